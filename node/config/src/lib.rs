@@ -70,7 +70,7 @@ pub use sections::rate_and_ignored_attributes::{AttributeSettings, RateAttribute
 pub use sections::site::SiteConfig;
 pub use sections::user::UserConfig;
 pub use sections::v3::{Digest, SiteTransport, Version};
-pub use sections::web::{AccountConfig, Role, WebConfig};
+pub use sections::web::{AccountConfig, AccountLimits, Role, WebConfig};
 pub use upgrade::AutoFinalize;
 pub use values::member_address::MemberAddress;
 pub use values::pattern::Pattern;

@@ -149,7 +149,9 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         quality: QualityConfig::default(),
         protect: root.section("protect").read_with(protect::protect_rules),
         http: root.optional_section("http"),
-        web: root.optional_section("web"),
+        web: Some(root.section("web"))
+            .filter(|_| root.has("web"))
+            .map(|s| s.read_with(web::web_rules)),
         accounts: root.each("account", web::account_rules),
         secret_files: root.files_read(),
     };

@@ -72,10 +72,14 @@ pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
                     true => format!("{}[{index}]", section.name),
                     false => section.name.to_owned(),
                 };
-                reader.mistake(
-                    &join(&path, key.name),
-                    "remove this key before a rollback; the previous release rejects it",
-                );
+                let advice = match section.name {
+                    // Without the key, the account would have more rights.
+                    "account" => {
+                        "remove this whole account before a rollback; the previous release cannot limit it"
+                    }
+                    _ => "remove this key before a rollback; the previous release rejects it",
+                };
+                reader.mistake(&join(&path, key.name), advice);
             }
         }
     }

@@ -3,30 +3,31 @@
 
 mod csrf;
 mod failed_login_limit;
+mod fair_shares;
+pub mod limited_tokens;
+mod password_check;
 mod request_limits;
-
-use std::sync::Arc;
+mod single_sign_on;
 
 use axum::extract::Request;
-use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, COOKIE};
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
 use axum::middleware::Next;
 use axum::response::Response;
 use holdfast_config::{AccountConfig, Role};
 use holdfast_management::api::ErrorCode;
-use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
+use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
 
 use super::error::{RequestFailure, Result};
 use super::login_and_link_keys::SignableClaim;
 use super::server::Connection;
-use super::token_buckets::Throttle;
-use super::{WebState, audit, credentials};
-use failed_login_limit::FAILED_LOGIN_RATE;
-use request_limits::{BODY_BYTES_MAX, RUNNING_MAX, STREAMS_MAX, client_network};
+use super::{WebState, audit, credentials, now_unix_s};
+pub use fair_shares::StreamSlot;
+pub use password_check::{BROWSER_COOKIE, KnownBrowser};
+pub use request_limits::{AnonymousRequest, RequestLimits};
 
 const LOG_TARGET: &str = "holdfast::web::guard";
 
@@ -34,23 +35,6 @@ const LOG_TARGET: &str = "holdfast::web::guard";
 pub const LOGIN_COOKIE: &str = "holdfast_login";
 /// The form field with the CSRF token, which proves that the form comes from the console.
 pub const CSRF_FIELD: &str = "csrf";
-
-/// The rate limiters and concurrency limits for HTTP requests.
-#[derive(Debug)]
-pub struct RequestLimits {
-    /// The rate limiter for authenticated accounts. Signed links (`links`), unauthenticated clients
-    /// (`strangers`) and failed logins (`failures`) have their own, so that they cannot use up an account's
-    /// quota.
-    accounts: Throttle,
-    links: Throttle,
-    anonymous: Throttle,
-    failures: Throttle,
-    queries: Arc<Semaphore>,
-    commands: Arc<Semaphore>,
-    link_queries: Arc<Semaphore>,
-    streams: Arc<Semaphore>,
-    password_checks: Arc<Semaphore>,
-}
 
 /// The access rule of a route.
 #[derive(Clone, Copy, Debug)]
@@ -78,10 +62,18 @@ pub enum ClientKind {
 #[derive(Clone, Debug)]
 pub struct AuthenticatedAccount {
     pub account: AccountConfig,
-    /// The console login. `None` if the request used an API token.
-    pub login: Option<LoginCookie>,
+    pub credential: Credential,
     /// The value of [`CSRF_FIELD`].
     pub csrf_token: String,
+}
+
+/// How a request was authenticated.
+#[derive(Clone, Copy, Debug)]
+pub enum Credential {
+    Token,
+    Login(LoginCookie),
+    /// A trusted proxy has named the user, who has no `[[account]]`.
+    SingleSignOn,
 }
 
 /// The content of [`LOGIN_COOKIE`].
@@ -89,29 +81,12 @@ pub struct AuthenticatedAccount {
 pub struct LoginCookie {
     /// The account's logout count at the time of this login. A later logout invalidates the login.
     pub logouts: u64,
+    /// Whether the cookie has the attribute `Secure`. `None` if an earlier release has set it.
+    pub is_secure: Option<bool>,
 }
 
 impl SignableClaim for LoginCookie {
     const PURPOSE: &str = "login";
-}
-
-impl RequestLimits {
-    pub fn new(metrics: &Metrics) -> Self {
-        metrics.set_limit(Limit::WebRequestSize, BODY_BYTES_MAX as u64);
-        metrics.set_limit(Limit::WebLoginFailures, FAILED_LOGIN_RATE.burst.into());
-        metrics.set_limit(Limit::WebStreams, STREAMS_MAX as u64);
-        Self {
-            accounts: Throttle::default(),
-            links: Throttle::default(),
-            anonymous: Throttle::default(),
-            failures: Throttle::default(),
-            queries: Arc::new(Semaphore::new(RUNNING_MAX)),
-            commands: Arc::new(Semaphore::new(RUNNING_MAX)),
-            link_queries: Arc::new(Semaphore::new(RUNNING_MAX)),
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            password_checks: Arc::new(Semaphore::new(1)),
-        }
-    }
 }
 
 impl WebState {
@@ -120,74 +95,68 @@ impl WebState {
         let (mut parts, body) = request.into_parts();
         let connection = connection(&parts);
         let caller = self.authenticate(&parts.headers);
-        match &caller {
-            Ok(caller) => self.limit_rate(&self.limits.accounts, &caller.account.name)?,
-            // Many customers' requests come from the one IP address of the ISP's portal, so only invalid
-            // links count against that address's rate limit.
-            Err(_) if access.client == ClientKind::Customer => {}
-            Err(_) => self.limit_unauthenticated(connection.client)?,
-        }
+        self.limit_request_rate(access, &parts, caller.as_ref().ok())?;
         let (body, is_query) = (self.read_body(body).await?, parts.method.is_safe());
         let Some(role) = access.role else {
             if !is_query {
                 self.check_same_origin(&parts.headers)?;
             }
-            let handler = next.run(Request::from_parts(parts, body.into()));
-            return match access.client {
-                ClientKind::Customer => run_to_completion(&self.limits.link_queries, handler).await,
-                ClientKind::Browser | ClientKind::Program => Ok(handler.await),
-            };
+            return Ok(next.run(Request::from_parts(parts, body.into())).await);
         };
-        let caller = caller.inspect_err(|_| self.note_wrong_token(&parts))?;
-        let entry = audit::AuditRecord::of(&caller, &parts, &body);
-        let verdict = self.check_csrf(access, &parts, &caller, &body);
-        let verdict = verdict.and_then(|()| self.require(&caller, role, &entry.request));
+        let caller = caller.inspect_err(|failure| self.note_failed_authentication(&parts, failure))?;
+        let entry = audit::AuditRecord::of(&caller.account.name, &parts, &body);
+        let verdict = self
+            .check_csrf(access, &parts, &caller, &body)
+            .and_then(|()| self.check_token_limits(&caller, &parts))
+            .and_then(|()| self.require(&caller, role, &entry.request));
         verdict.inspect_err(|failure| entry.refused(&failure.error.message))?;
         if access.is_logged {
             entry.accepted();
         }
-        let permits = if is_query {
+        let queue = if is_query {
             &self.limits.queries
         } else {
             &self.limits.commands
         };
+        let name = caller.account.name.clone();
         parts.extensions.insert(caller);
+        parts.extensions.insert(entry);
         let handler = next.run(Request::from_parts(parts, body.into()));
-        connection
-            .slot
-            .protecting(run_to_completion(permits, handler))
-            .await
+        queue.run(&name, &connection, handler).await
     }
 
-    /// Authenticates a request by its bearer token, or else by its login cookie.
+    /// Authenticates a request by its bearer token, or else by its login cookie, or else by single sign-on.
     pub fn authenticate(&self, headers: &HeaderMap) -> Result<AuthenticatedAccount> {
         let config = self.config();
         let refusal = |text| RequestFailure::new(ErrorCode::Unauthenticated, text);
-        let caller = |account: &AccountConfig, login, csrf_token| AuthenticatedAccount {
+        let caller = |account: &AccountConfig, credential, csrf_token| AuthenticatedAccount {
             account: account.clone(),
-            login,
+            credential,
             csrf_token,
         };
-        if let Some(header) = headers.get(AUTHORIZATION) {
-            let token = header.to_str().ok().and_then(|text| text.split_once(' '));
-            let token = token.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-            let account = token.and_then(|(_, token)| credentials::by_token(&config.accounts, token.trim()));
-            let wrong =
-                "no [[account]] has this token; create one with \"holdfast account token\" and reload";
-            return Ok(caller(
-                account.ok_or_else(|| refusal(wrong))?,
-                None,
-                String::new(),
-            ));
+        if let Some(token) = bearer_token(headers) {
+            return match credentials::by_token(&config.accounts, token) {
+                Some(account) if now_unix_s() < account.limits.end_unix_s() => {
+                    Ok(caller(account, Credential::Token, String::new()))
+                }
+                Some(_) => Err(refusal(
+                    "this token has expired; create one with \"holdfast account token\" and reload",
+                )),
+                None => Err(refusal(
+                    "no [[account]] has this token; create one with \"holdfast account token\" and reload",
+                )),
+            };
         }
         let cookie = cookie(headers, LOGIN_COOKIE).unwrap_or_default();
         match self.keyring.verify::<LoginCookie>(&config, cookie) {
-            Some((account, login)) if login.logouts >= self.keyring.logouts(&account.name) => {
-                Ok(caller(account, Some(login), credentials::sha256(cookie)))
-            }
-            _ => Err(refusal(
-                "log in, or send a token in the header \"Authorization: Bearer TOKEN\"",
+            Some((account, login)) if login.logouts >= self.keyring.logouts(&account.name) => Ok(caller(
+                account,
+                Credential::Login(login),
+                credentials::sha256(cookie),
             )),
+            _ => single_sign_on::authenticate(&config, headers)?.ok_or_else(|| {
+                refusal("log in, or send a token in the header \"Authorization: Bearer TOKEN\"")
+            }),
         }
     }
 
@@ -206,10 +175,37 @@ impl WebState {
         Err(RequestFailure::new(ErrorCode::NotAllowed, text))
     }
 
-    fn note_wrong_token(&self, parts: &Parts) {
-        if parts.headers.contains_key(AUTHORIZATION) {
+    fn limit_request_rate(
+        &self,
+        access: AccessRule,
+        parts: &Parts,
+        caller: Option<&AuthenticatedAccount>,
+    ) -> Result<()> {
+        let kind = match (caller, access.client) {
+            (Some(caller), _) => return self.limit_account_rate(&caller.account),
+            // Many customers' requests come from the one IP address of the ISP's portal, so only invalid
+            // links count against that address's rate limit.
+            (None, ClientKind::Customer) => return Ok(()),
+            (None, ClientKind::Program) => AnonymousRequest::Api,
+            // The limit on failed logins applies instead, which tells the users of one address apart.
+            (None, ClientKind::Browser) if parts.method == Method::POST && parts.uri.path() == "/login" => {
+                return Ok(());
+            }
+            (None, ClientKind::Browser) => AnonymousRequest::Page {
+                last_account: self.last_account_of_browser(&parts.headers),
+            },
+        };
+        self.limit_unauthenticated(connection(parts).client, kind)
+    }
+
+    fn note_failed_authentication(&self, parts: &Parts, failure: &RequestFailure) {
+        let (client, reason) = (connection(parts).client, failure.error.message.as_str());
+        if bearer_token(&parts.headers).is_some() {
             self.metrics().count(Counter::WebLoginsFailed);
-            throttled!(warn, target: LOG_TARGET, client = %connection(parts).client, "a request to the HTTP API had a wrong token");
+            throttled!(warn, target: LOG_TARGET, %client, reason, "a request to the HTTP API had a wrong token");
+        } else if single_sign_on::is_attempted(&parts.headers) {
+            self.metrics().count(Counter::WebLoginsFailed);
+            throttled!(warn, target: LOG_TARGET, %client, reason, "a single sign-on failed");
         }
     }
 }
@@ -246,18 +242,13 @@ pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
     serde_urlencoded::from_bytes(encoded).unwrap_or_default()
 }
 
-/// Acquires a permit, then runs `work` to completion even if the client disconnects. A command must not stop
-/// halfway, and work that has moved to another thread must keep its permit.
-async fn run_to_completion<T: Send + 'static>(
-    permits: &Arc<Semaphore>,
-    work: impl Future<Output = T> + Send + 'static,
-) -> Result<T> {
-    let permit = permits.clone().acquire_owned().await;
-    let done = tokio::spawn(async move { (work.await, permit).0 }).await;
-    done.map_err(|_| {
-        RequestFailure::new(
-            ErrorCode::Internal,
-            "the request failed because of a bug; see the node's log",
-        )
-    })
+/// Other schemes are ignored, because a proxy with Basic or Kerberos authentication passes its header on.
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers
+        .get(AUTHORIZATION)?
+        .as_bytes()
+        .split_at_checked("bearer ".len())?;
+    scheme
+        .eq_ignore_ascii_case(b"bearer ")
+        .then(|| str::from_utf8(token).unwrap_or_default().trim())
 }

@@ -34,6 +34,7 @@ const PREFIX: &str = "/api/v1";
 const SUBSCRIBERS: &str = "subscribers";
 
 type WebStateExtractor = axum::extract::State<Arc<WebState>>;
+type Audit = axum::Extension<crate::audit::AuditRecord>;
 type ApiRouter = OpenApiRouter<Arc<WebState>>;
 
 #[derive(OpenApi)]
@@ -87,7 +88,12 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
             web.clone(),
             rules.get(&(method, path.as_str().to_owned())).copied(),
         );
+        let is_described = rules.keys().any(|(_, described)| described == path.as_str());
         async move {
+            if !is_described {
+                let text = "this route has no access rule because of a bug; please report it";
+                return Err(RequestFailure::new(ErrorCode::Internal, text));
+            }
             // Without a rule, the route has no handler for this method. The router then replies with the
             // allowed methods.
             let Some((access, takes_query)) = access else {

@@ -3,34 +3,41 @@
 use std::net::IpAddr;
 
 use axum::http::request::Parts;
-use holdfast_telemetry::names::printable;
+use holdfast_config::Config;
+use holdfast_management::api::ShowsSubscribers;
+use holdfast_telemetry::names::{self, printable};
 
-use super::access_control::{self, AuthenticatedAccount, CSRF_FIELD};
+use super::access_control::{self, CSRF_FIELD};
+use super::reverse_proxy::Scheme;
+use super::server::Connection;
 
 const LOG_TARGET: &str = "holdfast::web::audit";
 
 /// The audit record of one request. It is never truncated, because padding could otherwise hide which
-/// subscriber it concerns.
-#[derive(Debug)]
-pub struct AuditRecord<'a> {
-    pub operator: &'a str,
+/// subscriber it concerns. Handlers read it from the request's extensions.
+#[derive(Clone, Debug)]
+pub struct AuditRecord {
+    pub operator: String,
     pub client: IpAddr,
+    pub scheme: Scheme,
     /// The method and the path.
     pub request: String,
     /// The query, and the form or the JSON body, decoded so that the log can be searched for a name.
     pub parameters: String,
 }
 
-impl<'a> AuditRecord<'a> {
-    pub fn of(caller: &'a AuthenticatedAccount, parts: &Parts, body: &[u8]) -> Self {
+impl AuditRecord {
+    pub fn of(operator: &str, parts: &Parts, body: &[u8]) -> Self {
         let json = serde_json::from_slice::<serde_json::Value>(body).ok();
         let mut fields = access_control::fields(parts.uri.query().unwrap_or_default().as_bytes());
         fields.extend(access_control::fields(if json.is_none() { body } else { &[] }));
         fields.retain(|(name, _)| name != CSRF_FIELD);
         let fields = fields.iter().map(|(name, value)| format!("{name}={value}"));
+        let Connection { client, scheme, .. } = access_control::connection(parts);
         Self {
-            operator: &caller.account.name,
-            client: access_control::connection(parts).client,
+            operator: operator.to_owned(),
+            client,
+            scheme,
             request: format!("{} {}", parts.method, parts.uri.path()),
             parameters: Vec::from_iter(fields.chain(json.map(|json| json.to_string()))).join(" "),
         }
@@ -38,19 +45,34 @@ impl<'a> AuditRecord<'a> {
 
     pub fn accepted(&self) {
         let [operator, request, parameters] = self.texts();
-        tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, parameters, "an operator sent a request over HTTP");
+        tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, parameters, scheme = self.scheme.name(), "an operator sent a request over HTTP");
     }
 
     pub fn refused(&self, reason: &str) {
         let ([operator, request, parameters], reason) = (self.texts(), printable(reason));
-        tracing::warn!(target: LOG_TARGET, operator, client = %self.client, request, parameters, reason, "an operator was refused a request");
+        tracing::warn!(target: LOG_TARGET, operator, client = %self.client, request, parameters, reason, scheme = self.scheme.name(), "an operator was refused a request");
+    }
+
+    /// Logs the user names in an answer, because the request may have had only an address, a number or an ID.
+    pub fn accessed(&self, answer: &(impl ShowsSubscribers + ?Sized)) {
+        let [operator, request, _] = self.texts();
+        for subscribers in answer.audit_lines() {
+            tracing::info!(target: LOG_TARGET, operator, client = %self.client, request, subscribers, "an operator accessed subscribers");
+        }
+    }
+
+    /// Logs a user name from a request in one spelling: unescaped, in lower case and with its realm.
+    pub fn accessed_user(&self, config: &Config, user: &str) {
+        let name = names::folded(&names::bytes(user));
+        let full = names::with_realm(&name, config.login.default_realm.as_deref());
+        self.accessed(&names::text(&full.unwrap_or(name)));
     }
 
     fn texts(&self) -> [String; 3] {
-        [self.operator, &self.request, &self.parameters].map(printable)
+        [self.operator.as_str(), &self.request, &self.parameters].map(printable)
     }
 }
 
-pub fn logged_in(operator: &str, client: IpAddr) {
-    tracing::info!(target: LOG_TARGET, operator = printable(operator), %client, "an operator logged in to the console");
+pub fn logged_in(operator: &str, Connection { client, scheme, .. }: &Connection) {
+    tracing::info!(target: LOG_TARGET, operator = printable(operator), %client, scheme = scheme.name(), "an operator logged in to the console");
 }

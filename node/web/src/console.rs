@@ -3,6 +3,7 @@
 //! `maud` escapes every value in a template. Names from peers also pass through
 //! [`holdfast_telemetry::names::printable`], so that they cannot reorder the text around them.
 
+mod cookies;
 mod lacs;
 mod layout;
 mod line;
@@ -17,9 +18,9 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::Request;
 use axum::http::Method;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, SET_COOKIE};
 use axum::middleware::{self, Next};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, get, post};
 use holdfast_config::Role;
 use holdfast_management::api::ErrorCode;
@@ -93,7 +94,11 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
 /// Applies access control. Redirects an unauthenticated visitor to the login page, and renders any other
 /// error as a page.
 async fn admit(web: Arc<WebState>, access: AccessRule, request: Request, next: Next) -> Response {
-    let frame = PageLayout::new(&web, request.headers(), web.authenticate(request.headers()).ok());
+    let caller = web.authenticate(request.headers()).ok();
+    let caller = caller.filter(|it| !it.account.limits.restricts_routes());
+    let viewer = caller.as_ref().filter(|_| request.method() == Method::GET);
+    let cookie = viewer.and_then(|it| cookies::for_new_browser(&web, request.headers(), it));
+    let frame = PageLayout::new(&web, request.headers(), caller);
     let wanted = match *request.method() {
         Method::GET => request
             .uri()
@@ -108,7 +113,7 @@ async fn admit(web: Arc<WebState>, access: AccessRule, request: Request, next: N
             Redirect::to(&url("/login", &[("next", &wanted)])).into_response()
         }
         Some(failure) => failure.with_body(frame.failure(&failure.error)),
-        None => response,
+        None => (AppendHeaders(cookie.map(|it| (SET_COOKIE, it))), response).into_response(),
     }
 }
 

@@ -3,8 +3,8 @@
 use std::num::NonZeroU32;
 
 use holdfast_config::sections::web::{PASSWORD_SCHEME, PasswordHash, TOKEN_SCHEME};
-use holdfast_config::{AccountConfig, Secret};
-use ring::{digest, pbkdf2};
+use holdfast_config::{AccountConfig, AccountLimits, Secret};
+use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq;
 
 /// OWASP's recommendation for PBKDF2 with SHA-256, for a password that a person has chosen.
@@ -24,6 +24,11 @@ pub fn hash_token(token: &str) -> String {
     format!("{TOKEN_SCHEME}:{}", sha256(token))
 }
 
+/// Returns the `token_hash` of a token whose account has these limits.
+pub fn hash_token_with(token: &str, limits: &AccountLimits) -> String {
+    format!("{}:{}", limits.token_scheme(), sha256(token))
+}
+
 /// Returns the `password_hash` of a password, with a new salt.
 pub fn hash_password(password: &[u8], iterations: NonZeroU32) -> String {
     let salt = &hexadecimal(&rand::random::<[u8; 16]>());
@@ -32,8 +37,14 @@ pub fn hash_password(password: &[u8], iterations: NonZeroU32) -> String {
 
 /// Finds the account that has this token.
 pub(super) fn by_token<'a>(accounts: &'a [AccountConfig], token: &str) -> Option<&'a AccountConfig> {
-    let hash = Some(Secret::new(hash_token(token)));
-    accounts.iter().find(|account| account.token_hash == hash)
+    let digest = sha256(token);
+    let is_match = |hash: &Secret| {
+        let stored = hash.expose().rsplit(|byte| *byte == b':').next();
+        stored.unwrap_or_default().ct_eq(digest.as_bytes()).into()
+    };
+    accounts
+        .iter()
+        .find(|account| account.token_hash.as_ref().is_some_and(is_match))
 }
 
 /// Checks a password against `hash`. Without a hash it takes about as long, so that timing does not reveal
@@ -49,6 +60,10 @@ pub(super) fn verify_password(hash: Option<&Secret>, password: &[u8]) -> bool {
 
 pub(super) fn sha256(text: &str) -> String {
     hexadecimal(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
+}
+
+pub(super) fn hmac_sha256(key: &Secret, text: &str) -> String {
+    hexadecimal(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.expose()), text.as_bytes()).as_ref())
 }
 
 fn derive(password: &[u8], PasswordHash { iterations, salt }: PasswordHash<'_>) -> String {

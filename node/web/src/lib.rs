@@ -15,6 +15,7 @@ mod error;
 mod graph;
 mod login_and_link_keys;
 mod problem_and_session_poll;
+mod reverse_proxy;
 mod server;
 mod token_buckets;
 
@@ -54,7 +55,13 @@ impl WebState {
             members,
         });
         tokio::spawn(problem_and_session_poll::run(web.clone()));
-        api::router(&web).merge(console::router(&web)).with_state(web)
+        api::router(&web)
+            .merge(console::router(&web))
+            .layer(axum::middleware::map_request_with_state(
+                web.clone(),
+                reverse_proxy::apply_headers,
+            ))
+            .with_state(web)
     }
 
     fn backend(&self) -> &Arc<NodeBackend> {

@@ -79,7 +79,7 @@ impl Keyring {
     }
 
     /// Signs a claim for use in a URL or a cookie. The signature becomes invalid when the account's password
-    /// or token changes.
+    /// or token changes, and when the account expires.
     pub fn sign<T: SignableClaim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
         let signer = self.common.config.load().node.id.get();
         self.keys().sign(signer, account, expires_unix_s, claim)
@@ -182,7 +182,7 @@ impl KeyringContents {
             &BASE64.decode(signature).ok()?,
         )
         .ok()?;
-        (now_s < expires_unix_s).then_some((account, claim))
+        (now_s < expires_unix_s.min(account.limits.end_unix_s())).then_some((account, claim))
     }
 
     /// Merges the keys that member `from` has sent. A member can replace only its own key. Its copies of
@@ -276,6 +276,12 @@ mod tests {
         };
         assert_eq!(claim(&same, 99, &text), Some(7));
         assert_eq!(claim(&same, 100, &text), None);
+        let mut expiring = same.clone();
+        expiring.accounts[0].limits.expires = "1970-01-01T00:01".parse().ok();
+        assert_eq!(
+            [59, 60].map(|now_s| claim(&expiring, now_s, &text)),
+            [Some(7), None]
+        );
         assert_eq!(claim(&config("b"), 99, &text), None);
         assert!(keys.verify::<TestClaim<false>>(&same, 99, &text).is_none());
         assert_eq!(

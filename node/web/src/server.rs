@@ -22,6 +22,7 @@ use hyper_util::service::TowerToHyperService;
 use tokio::runtime::{Builder, Handle};
 
 use super::error::RequestFailure;
+use super::reverse_proxy::Scheme;
 use super::{WebState, with_security_headers};
 
 const LOG_TARGET: &str = "holdfast::web::server";
@@ -52,7 +53,9 @@ pub struct Server {
 /// The connection on which a request has arrived.
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
+    /// The peer's address, or the client's address that a trusted proxy has reported.
     pub client: IpAddr,
+    pub scheme: Scheme,
     pub slot: Arc<ConnectionSlot>,
 }
 
@@ -101,11 +104,16 @@ impl Server {
         let _on_own_thread = self.runtime.enter();
         let listener = connections::listen(address).map_err(|error| StartError::Listen(address, error))?;
         let handler = self.handler.clone();
+        let scheme = if self.certificate.is_some() {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        };
         let serve = move |stream, client: SocketAddr, slot| {
             let client = client.ip().to_canonical();
             handler
                 .clone()
-                .serve_connection(stream, Connection { client, slot })
+                .serve_connection(stream, Connection { client, scheme, slot })
         };
         tokio::spawn(connections::accept(
             listener,

@@ -1,14 +1,19 @@
 //! Rate limits for any number of clients in constant memory.
 
-use std::hash::{BuildHasher, Hash, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_lns::token_bucket::TokenBucket;
 
-/// The number of token buckets. Clients whose hashes collide share one. The hash has a random seed, so a
-/// client cannot choose whose bucket it shares.
-const BUCKETS: usize = 16_384;
+/// The number of sets of token buckets. A key's hash selects the set. The hash has a random seed, so a client
+/// cannot choose it.
+const SETS: usize = 2_048;
+/// Keys share a bucket only while all buckets of their set are in use.
+const BUCKETS_PER_SET: usize = 8;
+
+/// Buckets, each with the hash of its key.
+type BucketSet = [(u64, TokenBucket); BUCKETS_PER_SET];
 
 /// One event per `interval` on average, and `burst` at once.
 #[derive(Clone, Copy, Debug)]
@@ -19,36 +24,56 @@ pub struct Rate {
 
 /// A token bucket for each key, stored as the time at which it is full again.
 pub struct Throttle {
-    hasher: RandomState,
-    buckets: Mutex<Vec<TokenBucket>>,
+    seed: u128,
+    buckets: Mutex<Vec<BucketSet>>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self {
-            hasher: RandomState::new(),
-            buckets: Mutex::new(vec![TokenBucket::default(); BUCKETS]),
-        }
+        Self::new(rand::random())
     }
 }
 
 impl Throttle {
+    pub fn new(seed: u128) -> Self {
+        let buckets = Mutex::new(vec![BucketSet::default(); SETS]);
+        Self { seed, buckets }
+    }
+
+    /// Whether all of the key's tokens are available.
+    pub fn is_full(&self, now: Duration, key: impl Hash) -> bool {
+        self.with_bucket(Some(now), key, |bucket| bucket.is_full(now))
+    }
+
     /// Takes a token, or returns the time until one is available.
     pub fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
-        self.buckets()[self.index(key)].take(now, rate.burst, rate.interval)
+        self.with_bucket(Some(now), key, |bucket| {
+            bucket.take(now, rate.burst, rate.interval)
+        })
     }
 
     /// Puts a token back into the bucket.
     pub fn refund(&self, key: impl Hash, rate: Rate) {
-        self.buckets()[self.index(key)].refund(rate.interval);
+        self.with_bucket(None, key, |bucket| bucket.refund(rate.interval));
     }
 
-    fn index(&self, key: impl Hash) -> usize {
-        self.hasher.hash_one(key) as usize % BUCKETS
-    }
-
-    fn buckets(&self) -> MutexGuard<'_, Vec<TokenBucket>> {
-        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
+    /// With `now`, a key without a bucket takes over one that is full, and therefore unused.
+    fn with_bucket<T>(
+        &self,
+        now: Option<Duration>,
+        key: impl Hash,
+        work: impl FnOnce(&mut TokenBucket) -> T,
+    ) -> T {
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((self.seed, key));
+        let mut sets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let set = &mut sets[hash as usize % SETS];
+        let own = set.iter().position(|(owner, _)| *owner == hash).or_else(|| {
+            let now = now?;
+            let unused = set.iter().position(|(_, bucket)| bucket.is_full(now))?;
+            set[unused].0 = hash;
+            Some(unused)
+        });
+        work(&mut set[own.unwrap_or(0)].1)
     }
 }
 
@@ -61,6 +86,13 @@ impl std::fmt::Debug for Throttle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_thousand_keys_each_have_their_own_bucket() {
+        let (throttle, interval) = (Throttle::new(1), Duration::from_secs(1));
+        let take = |key: &u32| throttle.take(interval, key, Rate { interval, burst: 1 }).is_ok();
+        assert_eq!([(); 2].map(|()| (0..1_000).filter(take).count()), [1_000, 0]);
+    }
 
     #[test]
     fn throttle_allows_a_burst_and_then_one_event_per_interval() {

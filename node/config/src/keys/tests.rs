@@ -27,6 +27,7 @@ const SAMPLE: &str = r#"
 certificate = "/etc/holdfast/http.pem"
 key = "/etc/holdfast/http.key"
 [web]
+trusted_proxies = ["127.0.0.1"]
 certificate = "/etc/holdfast/web.pem"
 key = "/etc/holdfast/web.key"
 [[account]]

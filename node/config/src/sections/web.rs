@@ -1,14 +1,21 @@
 //! `[web]` and `[[account]]`: the HTTP API and the console, and who may use them.
 
+mod account_limits;
+mod single_sign_on;
+
 use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use ipnet::IpNet;
+
+pub use self::account_limits::{AccountLimits, Expiry, LIMITED_TOKEN_SCHEME, parse_realm};
+pub use self::single_sign_on::{SSO_NAME_PREFIX, SingleSignOn};
 use super::http::{TlsFiles, both_or_none, show_files};
 use crate::check::{check_unique_addresses, check_unique_names};
 use crate::keys::{
-    choices, combined, default_from_keys, duration, list_of, name, number, secret, section, value,
+    choices, combined, default_from_keys, duration, list, list_of, name, number, secret, section, value,
 };
 use crate::load::read::{Reader, Section};
 use crate::values::AddressWithPort;
@@ -41,6 +48,11 @@ section! {
         requests_per_second: u32 = number(1..=10_000).default(100),
         /// How long a login to the console lasts.
         login_duration: Duration = duration(MINUTE..=720 * HOUR).default("12h"),
+        /// Addresses or prefixes of [reverse proxies](reverse-proxy.md). `X-Forwarded-For` and `X-Forwarded-Proto` are
+        /// ignored from any other address.
+        trusted_proxies: Vec<IpNet> = list().example("10.0.0.8").unset("none", Vec::new()).since(13),
+        /// Logins that a trusted proxy has checked.
+        sso: SingleSignOn = SingleSignOn::keys(),
     }
 }
 
@@ -57,6 +69,8 @@ section! {
         /// For the API: the hash of the token, as `holdfast account token` prints it.
         token_hash: Option<Secret> = secret("token_hash_file", "portal", "token hash").example("sha256:HASH")
             .optional("no token"),
+        /// What the account may not do in spite of its role.
+        limits: AccountLimits = AccountLimits::keys(),
     }
 }
 
@@ -134,7 +148,9 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
         let parts = str::from_utf8(hash.expose())
             .ok()
             .and_then(|text| text.split_once(':'));
-        parts.is_some_and(|(scheme, digest)| scheme == TOKEN_SCHEME && is_digest(digest))
+        parts.is_some_and(|(scheme, digest)| {
+            [TOKEN_SCHEME, LIMITED_TOKEN_SCHEME].contains(&scheme) && is_digest(digest)
+        })
     };
     // Skip hashes in files that were not read. The Helm chart is validated without its secret files.
     let is_read = |key: &str| s.has(key) || s.reads_secret_files();
@@ -154,6 +170,7 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
     {
         wrong("token_hash", "token");
     }
+    account_limits::rules(account, s);
     let keys = [
         "password_hash",
         "password_hash_file",
@@ -166,6 +183,20 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
             "is missing; an account needs password_hash for the console, token_hash for the API, or both",
         );
     }
+}
+
+pub(crate) fn web_rules(web: &mut WebConfig, s: &Section<'_>) {
+    if web
+        .trusted_proxies
+        .iter()
+        .any(|network| network.prefix_len() == 0)
+    {
+        s.add_error(
+            "trusted_proxies",
+            "would let every client choose its own address; list only the proxies",
+        );
+    }
+    single_sign_on::rules(web, s);
 }
 
 pub(crate) fn check(config: &Config, reader: &Reader) {
@@ -183,7 +214,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         if account
             .token_hash
             .as_ref()
-            .is_some_and(|hash| !tokens.insert(hash.expose()))
+            .is_some_and(|hash| !tokens.insert(hash.expose().rsplit(|byte| *byte == b':').next()))
         {
             let text =
                 "is also that of an earlier account; create another token with \"holdfast account token\"";
@@ -191,6 +222,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         }
     }
     let Some(web) = &config.web else { return };
+    single_sign_on::check_account_names(&web.sso, &config.accounts, reader);
     check_unique_addresses("web.listen", &web.listen, reader);
     let http = config.http.iter().flat_map(|http| &http.listen);
     for (index, address) in web.listen.iter().enumerate() {
@@ -213,6 +245,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
 
 pub(crate) fn warning(config: &Config) -> Option<String> {
     let text = match (&config.web, config.accounts.is_empty()) {
+        (Some(web), _) if web.sso != SingleSignOn::default() => web.sso.warning()?,
         (Some(_), true) => {
             "[web] has no [[account]], so every login fails; create one with \"holdfast account password\""
         }

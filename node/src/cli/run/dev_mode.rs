@@ -59,6 +59,7 @@ pub(super) fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliErro
         role: Role::Operate,
         password_hash: Some(Secret::new(password_hash)),
         token_hash: Some(Secret::new(holdfast_web::credentials::hash_token(&token))),
+        limits: holdfast_config::AccountLimits::default(),
     });
     if let Some(url) = config
         .web

@@ -4,9 +4,12 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use holdfast_config::Role;
+use holdfast_config::sections::web::{Expiry, parse_realm};
+use holdfast_config::{AccountLimits, Role};
+use holdfast_service::human;
 use holdfast_telemetry::names;
 use holdfast_web::credentials;
+use time::OffsetDateTime;
 
 use super::init;
 use crate::cli::{CliError, output, password_input};
@@ -34,7 +37,16 @@ pub enum AccountCommand {
     ///
     /// The token is printed to standard error, and is stored nowhere. Add the section to the configuration of
     /// each node, and reload.
-    Token(AccountArgs),
+    Token {
+        #[command(flatten)]
+        account: AccountArgs,
+        /// Let the token do nothing but create graph links
+        #[arg(long)]
+        links_only: bool,
+        /// Let the token see only the subscribers of this realm; may be repeated
+        #[arg(long = "realm", value_name = "REALM", value_parser = parse_realm)]
+        realms: Vec<String>,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -45,32 +57,70 @@ pub struct AccountArgs {
     /// What the account may do
     #[arg(long, value_parser = PossibleValuesParser::new(Role::ALL.map(Role::name)).try_map(|name| Role::named(&name).ok_or("unknown role")))]
     role: Role,
+    /// End the account after a period such as 90d, or at a time such as 2030-06-30 (UTC by default)
+    #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
+    expires: Option<OffsetDateTime>,
 }
 
 pub fn run(command: AccountCommand) -> Result<(), CliError> {
-    let (AccountArgs { name, role }, key, hash) = match command {
+    let (account, keys) = match command {
         AccountCommand::Password {
             account,
             password_file,
         } => {
-            let password = choose_password(password_file)?;
-            (
-                account,
-                "password_hash",
-                credentials::hash_password(&password, credentials::ITERATIONS),
-            )
+            let hash = credentials::hash_password(&choose_password(password_file)?, credentials::ITERATIONS);
+            (account, format!("password_hash = \"{hash}\""))
         }
-        AccountCommand::Token(account) => {
+        AccountCommand::Token {
+            account,
+            links_only,
+            realms,
+        } => {
+            let limits = AccountLimits {
+                expires: account.expires.map(|time| Expiry {
+                    unix_s: time.unix_timestamp().unsigned_abs(),
+                }),
+                links_only,
+                realms: (!realms.is_empty()).then_some(realms),
+            };
             let token = credentials::new_token();
             output::print_stderr(format_args!("Token (shown only once): {token}"));
-            (account, "token_hash", credentials::hash_token(&token))
+            (account, token_keys(&token, &limits))
         }
     };
-    let name = toml_edit::Value::from(name);
+    let expires = account.expires.map_or_else(String::new, |time| {
+        let (date, (hour, minute, second)) = (time.date(), time.to_hms());
+        format!("\nexpires = \"{date}T{hour:02}:{minute:02}:{second:02}Z\"")
+    });
+    let (name, role) = (toml_edit::Value::from(account.name), account.role.name());
     output::print(format_args!(
-        "\n[[account]]\nname = {name}\nrole = \"{}\"\n{key} = \"{hash}\"",
-        role.name()
+        "\n[[account]]\nname = {name}\nrole = \"{role}\"\n{keys}{expires}"
     ))
+}
+
+fn token_keys(token: &str, limits: &AccountLimits) -> String {
+    let mut keys = vec![format!(
+        "token_hash = \"{}\"",
+        credentials::hash_token_with(token, limits)
+    )];
+    keys.extend(limits.links_only.then(|| "links_only = true".to_owned()));
+    keys.extend(
+        limits
+            .realms
+            .iter()
+            .map(|realms| format!("realms = {}", toml_edit::Array::from_iter(realms))),
+    );
+    keys.join("\n")
+}
+
+fn parse_expiry(text: &str) -> Result<OffsetDateTime, &'static str> {
+    let now_s = holdfast_io::clock::unix().as_secs();
+    let after_period = human::parse_period(text).map(|seconds| now_s.saturating_add(seconds));
+    let unix_s = after_period.or_else(|_| text.parse().map(|expiry: Expiry| expiry.unix_s));
+    let future = unix_s.ok().filter(|unix_s| *unix_s > now_s);
+    future
+        .and_then(|unix_s| OffsetDateTime::from_unix_timestamp(unix_s.try_into().ok()?).ok())
+        .ok_or("must be a period such as 90d, or a future time such as 2030-06-30 or 2030-06-30T18:00+02:00")
 }
 
 fn choose_password(file: Option<PathBuf>) -> Result<Vec<u8>, CliError> {

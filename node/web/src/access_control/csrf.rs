@@ -7,7 +7,7 @@ use holdfast_management::api::ErrorCode;
 use holdfast_telemetry::metrics::Counter;
 use subtle::ConstantTimeEq;
 
-use super::{AccessRule, AuthenticatedAccount, CSRF_FIELD, ClientKind, fields};
+use super::{AccessRule, AuthenticatedAccount, CSRF_FIELD, ClientKind, Credential, fields};
 use crate::WebState;
 use crate::error::{RequestFailure, Result};
 
@@ -23,7 +23,7 @@ impl WebState {
         is_own.then_some(()).ok_or_else(|| self.csrf_error())
     }
 
-    /// Protects against CSRF. A browser adds the login cookie automatically, so a command must prove that it
+    /// Protects against CSRF. A browser adds a login or sign-on automatically, so a command must prove that it
     /// comes from the console. A request with an API token needs no proof.
     pub(super) fn check_csrf(
         &self,
@@ -34,7 +34,9 @@ impl WebState {
     ) -> Result<()> {
         let is_query = parts.method.is_safe();
         // Viewing a console page needs no check, because another website may link to it.
-        if caller.login.is_none() || (is_query && access.client == ClientKind::Browser) {
+        if matches!(caller.credential, Credential::Token)
+            || (is_query && access.client == ClientKind::Browser)
+        {
             return Ok(());
         }
         let is_token = |(name, value): &(String, String)| {

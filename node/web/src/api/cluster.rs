@@ -37,6 +37,12 @@ struct Account {
     name: String,
     /// `read`, `support` or `operate`.
     role: &'static str,
+    /// When the account ends, in seconds since 1970. Absent if it does not expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_unix_s: Option<u64>,
+    /// The realms to which the token is limited. Absent if it sees all subscribers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    realms: Option<Vec<String>>,
 }
 
 /// Show the account that the token belongs to
@@ -46,6 +52,8 @@ async fn account(Extension(caller): Extension<AuthenticatedAccount>) -> Json<Acc
     Json(Account {
         name: caller.account.name,
         role: caller.account.role.name(),
+        expires_unix_s: caller.account.limits.expires.map(|expiry| expiry.unix_s),
+        realms: caller.account.limits.realms,
     })
 }
 

@@ -14,7 +14,9 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use super::subscribers::utc_offset;
-use super::{ApiRouter, WebStateExtractor};
+use super::{ApiRouter, Audit, WebStateExtractor};
+use crate::access_control::limited_tokens::Realms;
+use crate::audit::AuditRecord;
 use crate::error::{Path, Query, RequestFailure, Result};
 use crate::login_and_link_keys::SignableClaim;
 use crate::{WebState, graph};
@@ -65,6 +67,16 @@ impl SignableClaim for GraphChoice {
 }
 
 impl GraphChoice {
+    /// Checks the realm, and logs the subscriber. A LAC's graph has no user, and so is in no realm.
+    fn authorize(&self, web: &WebState, realms: &Realms, audit: &AuditRecord) -> Result<()> {
+        let user = self.user.as_deref().unwrap_or_default();
+        realms
+            .require_user(web, user)
+            .inspect_err(|failure| audit.refused(&failure.error.message))?;
+        audit.accessed_user(&web.config(), user);
+        Ok(())
+    }
+
     async fn fetch(&self, web: &WebState) -> Result<(SeriesReport, LocalTimeFormatter, u64)> {
         let subject = match (self.user.clone(), self.line.clone(), self.lac.clone()) {
             (Some(user), line, None) => QualityQueryTarget::Line { user, line },
@@ -113,9 +125,12 @@ impl GraphChoice {
         content((SeriesReport = "application/json"), (String = "image/svg+xml"), (String = "text/csv")))))]
 async fn graph(
     web: WebStateExtractor,
+    audit: Audit,
+    realms: Realms,
     Path(format): Path<Format>,
     Query(choice): Query<GraphChoice>,
 ) -> Result<Response> {
+    choice.authorize(&web, &realms, &audit)?;
     choice.render(&web, format).await
 }
 

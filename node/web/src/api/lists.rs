@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{ApiRouter, WebStateExtractor};
+use super::{ApiRouter, Audit, WebStateExtractor};
+use crate::access_control::limited_tokens::Realms;
 use crate::error::{Query, RequestFailure, Result};
 
 /// The default number of items per page.
@@ -67,6 +68,8 @@ struct SessionsQuery {
     responses((status = 200, description = "A page of sessions.", body = ListPage<SessionInfo>)))]
 async fn sessions(
     web: WebStateExtractor,
+    audit: Audit,
+    Realms(realms): Realms,
     Query(query): Query<SessionsQuery>,
 ) -> Result<Json<ListPage<SessionInfo>>> {
     let (backend, limit, user) = (web.backend(), limit(query.limit)?, query.user.as_deref());
@@ -75,16 +78,24 @@ async fn sessions(
             "user cannot be combined with find, nor sort with after",
         ));
     }
-    let page = match (&query.find, query.sort) {
-        (None, None) => backend.sessions(user, query.after, limit).await?,
-        (Some(who), None) => backend.find_page(who, query.after, limit).await?,
-        (who, Some(order)) => Page {
+    let page = match (realms, &query.find, query.sort) {
+        (Some(view), who, order) => {
+            view.sessions(who.as_deref(), user, order, query.after, limit)
+                .await?
+        }
+        (None, None, None) => backend.sessions(user, query.after, limit).await?,
+        (None, Some(who), None) => backend.find_page(who, query.after, limit).await?,
+        (None, who, Some(order)) => Page {
             items: backend
                 .rank(who.as_deref(), user, TopSessionsCollector::new(order, limit))
                 .await?,
             after: None,
         },
     };
+    // A program that polls the whole list in large pages would flood the log.
+    if user.is_some() || query.find.is_some() || page.items.len() <= LIMIT_DEFAULT {
+        audit.accessed(&page.items[..]);
+    }
     Ok(Json(page.into()))
 }
 
@@ -133,8 +144,14 @@ struct LacQuery {
 /// List the ten lines of a LAC with the highest loss, and then the highest latency
 #[utoipa::path(get, path = "/worst-lines", tag = "subscribers", security(("token" = ["read"])), params(LacQuery),
     responses((status = 200, description = "The lines, the worst first.", body = [WorstLine])))]
-async fn worst_lines(web: WebStateExtractor, Query(query): Query<LacQuery>) -> Result<Json<Vec<WorstLine>>> {
-    Ok(Json(web.members.worst_lines(&query.lac).await?))
+async fn worst_lines(
+    web: WebStateExtractor,
+    audit: Audit,
+    Query(query): Query<LacQuery>,
+) -> Result<Json<Vec<WorstLine>>> {
+    let lines = web.members.worst_lines(&query.lac).await?;
+    audit.accessed(&lines[..]);
+    Ok(Json(lines))
 }
 
 /// List site-to-site links

@@ -1,6 +1,7 @@
 //! API routes that stream server-sent events: cluster events, traces, and the progress of disconnecting a
 //! LAC's sessions at a limited rate.
 
+use std::collections::HashSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,17 +21,18 @@ use holdfast_service::paced_bulk_disconnect::{DisconnectRate, LacTunnelsAndSessi
 use holdfast_telemetry::metrics::Counter;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{ApiRouter, WebStateExtractor};
-use crate::WebState;
-use crate::access_control::{self, AuthenticatedAccount};
+use super::{ApiRouter, Audit, WebStateExtractor};
+use crate::access_control::limited_tokens::Realms;
+use crate::access_control::{self, AuthenticatedAccount, Credential, StreamSlot};
 use crate::error::{Body, Query, RequestFailure, Result};
 use crate::problem_and_session_poll::Problems;
 use crate::server::Connection;
+use crate::{WebState, now_unix_s};
 
 /// The maximum number of events that are queued for one client.
 const QUEUED_EVENTS_MAX: usize = 64;
@@ -38,6 +40,8 @@ const QUEUED_EVENTS_MAX: usize = 64;
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const TRACE_DEFAULT_S: u64 = 300;
 const TRACE_MAX_S: u64 = 3_600;
+/// How many subscribers a trace remembers having logged. Beyond that, it logs them again.
+const AUDITED_MAX: usize = 1_000;
 const RATE_DEFAULT: &str = "20/s";
 
 pub fn routes() -> ApiRouter {
@@ -79,7 +83,6 @@ struct StreamPermit {
     caller: AuthenticatedAccount,
     headers: HeaderMap,
     connection: Connection,
-    _permit: OwnedSemaphorePermit,
 }
 
 #[derive(Clone)]
@@ -98,14 +101,17 @@ impl FromRequestParts<Arc<WebState>> for StreamPermit {
                 .clone(),
             headers: parts.headers.clone(),
             connection: access_control::connection(parts),
-            _permit: web.acquire_stream_permit()?,
         })
     }
 }
 
 impl StreamPermit {
     /// Runs `work` until it ends, the client disconnects, or the account loses its role.
-    fn run<F: Future<Output = ()> + Send + 'static>(self, work: impl FnOnce(EventSender) -> F) -> Response {
+    fn run<F: Future<Output = ()> + Send + 'static>(
+        self,
+        slot: StreamSlot,
+        work: impl FnOnce(EventSender) -> F,
+    ) -> Response {
         let (sender, receiver) = mpsc::channel(QUEUED_EVENTS_MAX);
         let (events, work) = (EventSender(sender.clone()), work(EventSender(sender)));
         tokio::spawn(async move {
@@ -117,7 +123,7 @@ impl StreamPermit {
                 }
             };
             self.connection.slot.protecting(watched).await;
-            drop(self);
+            drop(slot);
         });
         let stream =
             Sse::new(ReceiverStream::new(receiver)).keep_alive(KeepAlive::new().interval(CHECK_INTERVAL));
@@ -126,13 +132,27 @@ impl StreamPermit {
     }
 
     async fn wait_until_revoked(&self) -> ApiError {
-        let is_same = |now: AuthenticatedAccount| now.account.role >= self.caller.account.role;
-        while self.web.authenticate(&self.headers).is_ok_and(is_same) {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+        let (before, config) = (&self.caller.account, self.web.config());
+        let end_unix_s = match (self.caller.credential, &config.web) {
+            // The proxy checks a user only when a request begins.
+            (Credential::SingleSignOn, Some(web)) => now_unix_s() + web.login_duration.as_secs(),
+            _ => before.limits.end_unix_s(),
+        };
+        let is_same = |AuthenticatedAccount { account, .. }| {
+            let has_same_users = account.limits.realms.is_none()
+                || self.web.config().login.default_realm == config.login.default_realm;
+            account.name == before.name
+                && account.role >= before.role
+                && account.limits == before.limits
+                && has_same_users
+        };
+        while now_unix_s() < end_unix_s && self.web.authenticate(&self.headers).is_ok_and(is_same) {
+            let left = Duration::from_secs(end_unix_s).saturating_sub(holdfast_io::clock::unix());
+            tokio::time::sleep(CHECK_INTERVAL.min(left)).await;
         }
         ApiError::new(
             ErrorCode::Unauthenticated,
-            "the login has ended, or the account has changed",
+            "the login has ended, or the account has expired or changed",
         )
     }
 }
@@ -177,22 +197,33 @@ fn encoded(event: &StreamEvent) -> Event {
 /// from before the request are not repeated, but the stream begins with the current problems.
 #[utoipa::path(get, path = "/events", tag = "subscribers", security(("token" = ["read"])),
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
-async fn events(web: WebStateExtractor, stream: StreamPermit) -> Response {
+async fn events(web: WebStateExtractor, Realms(realms): Realms, stream: StreamPermit) -> Result<Response> {
+    let slot = web
+        .limits
+        .event_streams
+        .open_stream(&stream.caller.account.name)?;
     let (mut calls, mut problems) = (web.members.follow_calls(), web.monitor.problems.subscribe());
     problems.mark_changed();
-    stream.run(|events| async move {
+    Ok(stream.run(slot, |events| async move {
         let mut known = Problems::new();
         loop {
             tokio::select! {
-                Some(change) = calls.next() => events.send(match change {
-                    CallNotification::Online(session) => StreamEvent::SessionOnline(session),
-                    CallNotification::Ended(call) => StreamEvent::CallEnded(call),
-                    CallNotification::Missed(count) => {
+                Some(change) = calls.next() => {
+                    if let CallNotification::Missed(count) = change {
                         web.metrics().add(Counter::WebEventsMissed, count);
-                        StreamEvent::Missed(count)
                     }
-                }).await,
-                Ok(()) = problems.changed() => {
+                    let visible = match &realms {
+                        Some(view) => view.notification(change),
+                        None => Some(change),
+                    };
+                    events.send(match visible {
+                        Some(CallNotification::Online(session)) => StreamEvent::SessionOnline(session),
+                        Some(CallNotification::Ended(call)) => StreamEvent::CallEnded(call),
+                        Some(CallNotification::Missed(count)) => StreamEvent::Missed(count),
+                        None => continue,
+                    }).await;
+                }
+                Ok(()) = problems.changed(), if realms.is_none() => {
                     let now = problems.borrow_and_update().clone();
                     events.send_changes(&known, &now).await;
                     known = now;
@@ -200,7 +231,7 @@ async fn events(web: WebStateExtractor, stream: StreamPermit) -> Response {
                 else => return,
             }
         }
-    })
+    }))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -225,6 +256,7 @@ struct TraceQuery {
 async fn trace(
     web: WebStateExtractor,
     Extension(caller): Extension<AuthenticatedAccount>,
+    audit: Audit,
     Query(query): Query<TraceQuery>,
     stream: StreamPermit,
 ) -> Result<Response> {
@@ -241,12 +273,27 @@ async fn trace(
             "seconds must be from 1 to {TRACE_MAX_S}"
         )));
     };
+    let slot = web.limits.traces.open_stream(&caller.account.name)?;
     let mut lines = web
         .backend()
         .trace(&query.who, Duration::from_secs(seconds), query.packets.is_some())
         .await?;
-    Ok(stream.run(|events| async move {
+    // A quiet session adds no line to the trace, but it is being watched.
+    audit.accessed(
+        &web.backend()
+            .find_page(&query.who, None, AUDITED_MAX)
+            .await?
+            .items[..],
+    );
+    Ok(stream.run(slot, |events| async move {
+        let mut audited = HashSet::new();
         while let Some(line) = lines.recv().await {
+            if audited.len() == AUDITED_MAX {
+                audited.clear();
+            }
+            if audited.insert(line.who.clone()) {
+                audit.accessed(&line.who);
+            }
             events.send(StreamEvent::Trace(line.into())).await;
         }
         events.send(StreamEvent::End {}).await;
@@ -279,9 +326,13 @@ async fn disconnect_lac(
         .unwrap_or(RATE_DEFAULT)
         .parse()
         .map_err(RequestFailure::bad_request)?;
+    let slot = web
+        .limits
+        .lac_disconnects
+        .open_stream(&stream.caller.account.name)?;
     let mut node = LocalNode(web.backend().clone());
     let selection = LacTunnelsAndSessions::of_lac(&mut node, &request.lac).await?;
-    Ok(stream.run(|events| async move {
+    Ok(stream.run(slot, |events| async move {
         let report = |progress| events.try_send(StreamEvent::Progress(progress));
         report(Progress {
             left: selection.sessions.len() as u64,

@@ -7,15 +7,19 @@ use holdfast_management::api::{
     ApiBackend, ApiError, ErrorCode, HolderReport, PastCall, Reply, SeriesReport, SessionInfo,
     TunnelOrSessionId,
 };
-use holdfast_service::why_summary::{Explanation, LocalTimeFormatter};
+use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
 use holdfast_service::{LocalNode, paced_bulk_disconnect};
 use serde::{Deserialize, Serialize};
 use time::UtcOffset;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{ApiRouter, WebStateExtractor};
+use super::{ApiRouter, Audit, WebStateExtractor};
+use crate::access_control::limited_tokens::Realms;
 use crate::error::{Body, Path, Query, RequestFailure, Result};
+
+const REALM_NOTE: &str = "This token is limited to realms, so the answer does not consider the LAC, the nodes, or \
+                          the line's loss and latency.";
 
 pub fn routes() -> ApiRouter {
     ApiRouter::new()
@@ -50,15 +54,30 @@ struct WhyQuery {
 /// Explain why a subscriber is offline, or what is wrong with the session
 #[utoipa::path(get, path = "/why", tag = "subscribers", security(("token" = ["read"])), params(WhyQuery),
     responses((status = 200, description = "The same as `holdfast why --json`.", body = Explanation)))]
-async fn why(web: WebStateExtractor, Query(query): Query<WhyQuery>) -> Result<Json<Explanation>> {
+async fn why(
+    web: WebStateExtractor,
+    audit: Audit,
+    Realms(realms): Realms,
+    Query(query): Query<WhyQuery>,
+) -> Result<Json<Explanation>> {
     let offset = utc_offset(query.utc_offset_minutes)?;
-    let report = web.backend().why(&query.who, false).await?;
+    let report = match &realms {
+        Some(view) => view.why(&query.who).await?,
+        None => web.backend().why(&query.who, false).await?,
+    };
+    audit.accessed(&report);
     let now_unix_s = report.now_unix_s;
-    Ok(Json(Explanation::new(
-        &query.who,
-        report,
-        LocalTimeFormatter { now_unix_s, offset },
-    )))
+    let mut explanation = Explanation::new(&query.who, report, LocalTimeFormatter { now_unix_s, offset });
+    if realms.is_some() {
+        let story = &mut explanation.story;
+        story.notes.push(REALM_NOTE.to_owned());
+        // The line may be lossy, so the answer must not clear it.
+        if !story.has_fault && explanation.report.sessions.iter().any(is_online) {
+            story.fault = "the line's graph".to_owned();
+            story.remedy = "Check it for loss and latency.".to_owned();
+        }
+    }
+    Ok(Json(explanation))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -75,8 +94,18 @@ struct HolderQuery {
 /// Show which subscriber had an address at a time
 #[utoipa::path(get, path = "/holder", tag = "subscribers", security(("token" = ["read"])), params(HolderQuery),
     responses((status = 200, description = "The sessions that had the address.", body = HolderReport)))]
-async fn holder(web: WebStateExtractor, Query(query): Query<HolderQuery>) -> Result<Json<HolderReport>> {
-    Ok(Json(web.backend().holder(query.address, query.at_unix_s).await?))
+async fn holder(
+    web: WebStateExtractor,
+    audit: Audit,
+    Realms(realms): Realms,
+    Query(query): Query<HolderQuery>,
+) -> Result<Json<HolderReport>> {
+    let report = match realms {
+        Some(view) => view.holder(query.address, query.at_unix_s).await?,
+        None => web.backend().holder(query.address, query.at_unix_s).await?,
+    };
+    audit.accessed(&report);
+    Ok(Json(report))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -98,8 +127,18 @@ impl SessionPath {
 /// Show one session with its diagnosis
 #[utoipa::path(get, path = "/sessions/{tunnel_id}/{session_id}", tag = "subscribers", security(("token" = ["read"])), params(SessionPath),
     responses((status = 200, description = "The session.", body = SessionInfo)))]
-async fn session(web: WebStateExtractor, Path(ids): Path<SessionPath>) -> Result<Json<SessionInfo>> {
-    Ok(Json(web.backend().session(ids.target()?).await?))
+async fn session(
+    web: WebStateExtractor,
+    audit: Audit,
+    Realms(realms): Realms,
+    Path(ids): Path<SessionPath>,
+) -> Result<Json<SessionInfo>> {
+    let session = match realms {
+        Some(view) => view.session(ids.target()?).await?,
+        None => web.backend().session(ids.target()?).await?,
+    };
+    audit.accessed(&session);
+    Ok(Json(session))
 }
 
 /// The result of a disconnect.
@@ -114,9 +153,16 @@ struct Disconnected {
     responses((status = 200, description = "The session has ended.", body = Disconnected)))]
 async fn disconnect_session(
     web: WebStateExtractor,
+    audit: Audit,
+    Realms(realms): Realms,
     Path(ids): Path<SessionPath>,
 ) -> Result<Json<Disconnected>> {
-    let sessions = web.backend().disconnect(ids.target()?).await?;
+    let id = ids.target()?;
+    if let Some(view) = realms {
+        view.require_session(id)?;
+    }
+    audit.accessed(web.backend().user_of(id).as_slice());
+    let sessions = web.backend().disconnect(id).await?;
     Ok(Json(Disconnected { sessions }))
 }
 
@@ -153,8 +199,19 @@ impl User {
 /// Disconnect all sessions of a user
 #[utoipa::path(post, path = "/disconnect-user", tag = "subscribers", security(("token" = ["support"])), request_body = User,
     responses((status = 200, description = "The sessions have ended. There may have been none.", body = Disconnected)))]
-async fn disconnect_user(web: WebStateExtractor, Body(user): Body<User>) -> Result<Json<Disconnected>> {
-    let sessions = paced_bulk_disconnect::user(&mut LocalNode(web.backend().clone()), user.name()?).await?;
+async fn disconnect_user(
+    web: WebStateExtractor,
+    audit: Audit,
+    realms: Realms,
+    Body(user): Body<User>,
+) -> Result<Json<Disconnected>> {
+    let name = user.name()?;
+    realms.require_user(&web, name)?;
+    audit.accessed_user(&web.config(), name);
+    let sessions = match realms.0 {
+        Some(view) => view.disconnect_user(name).await?,
+        None => paced_bulk_disconnect::user(&mut LocalNode(web.backend().clone()), name).await?,
+    };
     Ok(Json(Disconnected { sessions }))
 }
 
@@ -174,7 +231,8 @@ struct Export {
 /// Export the personal data that is stored about a user
 #[utoipa::path(get, path = "/export", tag = "subscribers", security(("token" = ["support"])), params(User),
     responses((status = 200, description = "The data.", body = Export)))]
-async fn export(web: WebStateExtractor, Query(user): Query<User>) -> Result<Json<Export>> {
+async fn export(web: WebStateExtractor, audit: Audit, Query(user): Query<User>) -> Result<Json<Export>> {
+    audit.accessed_user(&web.config(), user.name()?);
     let report = web.backend().why(user.name()?, true).await?;
     Ok(Json(Export {
         user: user.user,
@@ -199,7 +257,8 @@ struct Forgotten {
 /// Delete a user's call history and graphs on all nodes
 #[utoipa::path(post, path = "/forget", tag = "subscribers", security(("token" = ["operate"])), request_body = User,
     responses((status = 200, description = "What was deleted.", body = Forgotten)))]
-async fn forget(web: WebStateExtractor, Body(user): Body<User>) -> Result<Json<Forgotten>> {
+async fn forget(web: WebStateExtractor, audit: Audit, Body(user): Body<User>) -> Result<Json<Forgotten>> {
+    audit.accessed_user(&web.config(), user.name()?);
     let Reply::Forgotten {
         calls,
         sessions,

@@ -13,7 +13,8 @@ const byId = (id) => document.getElementById(id);
 // Returns whether the page was rendered for another time zone.
 function reportTimeZone() {
   const minutes = String(-new Date().getTimezoneOffset());
-  document.cookie = `holdfast_utc_offset=${minutes}; Path=/; Max-Age=31536000; SameSite=Lax`;
+  const secure = location.protocol === "https:" ? "; Secure" : "";
+  document.cookie = `holdfast_utc_offset=${minutes}; Path=/; Max-Age=31536000; SameSite=Lax${secure}`;
   return minutes !== document.documentElement.dataset.utcOffset;
 }
 

@@ -8,7 +8,7 @@ use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use axum::response::Html;
 use holdfast_config::Role;
-use holdfast_management::api::{ApiError, ErrorCode};
+use holdfast_management::api::{ApiError, ErrorCode, ShowsSubscribers};
 use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::names::printable;
 use maud::{DOCTYPE, Markup, html};
@@ -16,7 +16,8 @@ use time::UtcOffset;
 
 use super::ASSETS;
 use super::widgets::sentence;
-use crate::access_control::{self, AuthenticatedAccount, CSRF_FIELD};
+use crate::access_control::{self, AuthenticatedAccount, CSRF_FIELD, Credential};
+use crate::audit::AuditRecord;
 use crate::{WebState, credentials, now_unix_s};
 
 /// The cookie in which the console's script stores the browser's time zone, in minutes east of UTC.
@@ -32,6 +33,7 @@ pub type Page = Html<String>;
 pub struct PageLayout {
     pub clock: LocalTimeFormatter,
     caller: Option<AuthenticatedAccount>,
+    audit: Option<AuditRecord>,
     node: String,
     /// The path of the navigation's current entry.
     section: &'static str,
@@ -43,7 +45,10 @@ impl FromRequestParts<Arc<WebState>> for PageLayout {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, web: &Arc<WebState>) -> Result<Self, Infallible> {
-        Ok(Self::new(web, &parts.headers, parts.extensions.get().cloned()))
+        Ok(Self {
+            audit: parts.extensions.get().cloned(),
+            ..Self::new(web, &parts.headers, parts.extensions.get().cloned())
+        })
     }
 }
 
@@ -58,6 +63,7 @@ impl PageLayout {
                 offset: offset.unwrap_or(UtcOffset::UTC),
             },
             caller,
+            audit: None,
             node: format!("node {} ({})", node.id, node.name),
             section: "",
             searched: String::new(),
@@ -71,6 +77,13 @@ impl PageLayout {
     pub fn searching(self, searched: &str) -> Self {
         let searched = searched.to_owned();
         Self { searched, ..self }
+    }
+
+    /// Writes the subscribers that the page shows to the audit log.
+    pub fn audit(&self, shown: &(impl ShowsSubscribers + ?Sized)) {
+        if let Some(audit) = &self.audit {
+            audit.accessed(shown);
+        }
     }
 
     pub fn has_role(&self, role: Role) -> bool {
@@ -130,7 +143,7 @@ impl PageLayout {
         html! {
             header {
                 a.brand href="/" { img src=(icon) alt="" width="24" height="24"; "Holdfast" }
-                @if let Some(AuthenticatedAccount { account, .. }) = &self.caller {
+                @if let Some(AuthenticatedAccount { account, credential, .. }) = &self.caller {
                     nav aria-label="Main" {
                         @for (path, name) in [("/", "Overview"), ("/lacs", "LACs")] {
                             a href=(path) aria-current=[(path == self.section).then_some("page")] { (name) }
@@ -145,7 +158,8 @@ impl PageLayout {
                     form.account method="post" action="/logout" {
                         span { (printable(&account.name)) " " small { (account.role.name()) } }
                         (self.csrf_field())
-                        button { "Log out" }
+                        // Only the proxy can end a single sign-on.
+                        @if !matches!(credential, Credential::SingleSignOn) { button { "Log out" } }
                     }
                 }
             }

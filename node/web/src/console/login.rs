@@ -1,18 +1,19 @@
 //! The console's login and logout pages.
 
 use axum::Extension;
+use axum::http::HeaderMap;
 use axum::http::header::SET_COOKIE;
 use axum::response::{IntoResponse, Redirect, Response};
 use maud::html;
 use serde::Deserialize;
 
-use super::WebStateExtractor;
 use super::layout::{Page, PageLayout};
 use super::widgets::sentence;
-use crate::access_control::{AuthenticatedAccount, LOGIN_COOKIE, LoginCookie};
+use super::{WebStateExtractor, cookies};
+use crate::access_control::{AuthenticatedAccount, Credential, LOGIN_COOKIE, LoginCookie};
 use crate::error::{Form, Query};
+use crate::now_unix_s;
 use crate::server::Connection;
-use crate::{WebState, now_unix_s};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -31,10 +32,11 @@ pub async fn log_in(
     web: WebStateExtractor,
     frame: PageLayout,
     Extension(connection): Extension<Connection>,
+    headers: HeaderMap,
     Form(fields): Form<LoginForm>,
 ) -> Response {
     let account = match web
-        .check_password(connection.client, fields.name.trim(), fields.password)
+        .check_password(&connection, &headers, fields.name.trim(), fields.password)
         .await
     {
         Ok(account) => account,
@@ -52,30 +54,39 @@ pub async fn log_in(
         .web
         .as_ref()
         .map_or(0, |web| web.login_duration.as_secs());
+    let seconds = seconds.min(account.limits.end_unix_s().saturating_sub(now_unix_s()));
+    let is_secure = cookies::needs_secure(connection.scheme, &headers);
     let login = LoginCookie {
+        is_secure: Some(is_secure),
         logouts: web.keyring.logouts(&account.name),
     };
     let signed = web.keyring.sign(&account, now_unix_s() + seconds, &login);
     (
-        [(SET_COOKIE, cookie(&web, &signed, seconds))],
+        [(
+            SET_COOKIE,
+            cookies::set(LOGIN_COOKIE, &signed, seconds, is_secure),
+        )],
         Redirect::to(safe_redirect_target(&fields.next)),
     )
         .into_response()
 }
 
-pub async fn log_out(web: WebStateExtractor, Extension(caller): Extension<AuthenticatedAccount>) -> Response {
-    if let Some(login) = caller.login {
+pub async fn log_out(
+    web: WebStateExtractor,
+    Extension(caller): Extension<AuthenticatedAccount>,
+    Extension(connection): Extension<Connection>,
+    headers: HeaderMap,
+) -> Response {
+    if let Credential::Login(login) = caller.credential {
         web.keyring.log_out(&caller.account.name, login.logouts);
     }
-    ([(SET_COOKIE, cookie(&web, "", 0))], Redirect::to("/login")).into_response()
-}
-
-/// Builds the Set-Cookie value. With `SameSite=Lax`, a link from a ticket system opens its page without a new
-/// login.
-fn cookie(web: &WebState, value: &str, seconds: u64) -> String {
-    let is_tls = web.config().web.as_ref().is_some_and(|web| web.tls.is_some());
-    let secure = if is_tls { "; Secure" } else { "" };
-    format!("{LOGIN_COOKIE}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
+    let cookie = cookies::set(
+        LOGIN_COOKIE,
+        "",
+        0,
+        cookies::needs_secure(connection.scheme, &headers),
+    );
+    ([(SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
 }
 
 /// Returns `next` if it is a local path, and `/` otherwise, to prevent an open redirect. Browsers read a

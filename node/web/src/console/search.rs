@@ -37,6 +37,7 @@ pub async fn page(
     }
     let (report, mut lacs) = tokio::try_join!(web.backend().search(searched), web.backend().lacs())?;
     lacs.extend(lacs::gone(&web));
+    frame.audit(&report);
     lacs.retain(|lac| lacs::matches(lac, searched));
     match (&report.subscribers[..], &lacs[..]) {
         _ if report.site.is_some() || report.pseudowire.is_some() => {
@@ -51,6 +52,7 @@ pub async fn page(
     if let Ok(id @ TunnelOrSessionId::Session(..)) = searched.parse()
         && let Ok(it) = web.backend().session(id).await
     {
+        frame.audit(&it);
         return go(line_url(
             [&it.user, &it.site],
             [&it.circuit_id, &it.remote_id, &it.calling_number],

@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Format, GraphChoice, period};
-use crate::access_control::AuthenticatedAccount;
-use crate::api::{PREFIX, WebStateExtractor};
+use crate::access_control::limited_tokens::Realms;
+use crate::access_control::{AnonymousRequest, AuthenticatedAccount, Credential};
+use crate::api::{Audit, PREFIX, WebStateExtractor};
 use crate::error::{Body, Path, RequestFailure, Result};
 use crate::server::Connection;
 use crate::{audit, now_unix_s};
@@ -31,7 +32,7 @@ pub(super) struct Link {
     svg: String,
     csv: String,
     json: String,
-    /// When they expire, in seconds since 1970.
+    /// When they expire, in seconds since 1970. They never outlast the token.
     expires_unix_s: u64,
 }
 
@@ -41,15 +42,22 @@ pub(super) struct Link {
 pub(super) async fn create_link(
     web: WebStateExtractor,
     Extension(caller): Extension<AuthenticatedAccount>,
+    audit: Audit,
+    realms: Realms,
     Body(request): Body<LinkRequest>,
 ) -> Result<Json<Link>> {
     let valid_s = period("valid_for", request.valid_for.as_deref().unwrap_or(LINK_DEFAULT))?;
     if valid_s > LINK_MAX_S {
         return Err(RequestFailure::bad_request("valid_for can be at most 30d"));
     }
+    if matches!(caller.credential, Credential::SingleSignOn) {
+        let text = "a link ends with its [[account]], and a user of single sign-on has none; use a token";
+        return Err(RequestFailure::new(ErrorCode::NotAllowed, text));
+    }
+    request.graph.authorize(&web, &realms, &audit)?;
     // Fetch the graph once, so that the portal sees any error before its customer does.
     request.graph.fetch(&web).await?;
-    let expires_unix_s = now_unix_s() + valid_s;
+    let expires_unix_s = (now_unix_s() + valid_s).min(caller.account.limits.end_unix_s());
     let signed = web.keyring.sign(&caller.account, expires_unix_s, &request.graph);
     let [svg, csv, json] = ["svg", "csv", "json"].map(|format| format!("{PREFIX}/links/{signed}/{format}"));
     Ok(Json(Link {
@@ -73,20 +81,28 @@ pub(super) async fn follow_link(
     let config = web.config();
     let Some((account, choice)) = web.keyring.verify::<GraphChoice>(&config, &link) else {
         web.metrics().count(Counter::WebLoginsFailed);
-        web.limit_unauthenticated(connection.client)?;
+        web.limit_unauthenticated(connection.client, AnonymousRequest::InvalidLink)?;
         return Err(RequestFailure::new(
             ErrorCode::NotAllowed,
             "this link has expired or is invalid; get a new one",
         ));
     };
-    web.limit_link_rate(account)?;
+    web.limit_link_rate(account, (&choice.user, &choice.line, &choice.lac))?;
     // Do not log the path, because the link is a secret.
     let entry = audit::AuditRecord {
-        operator: &account.name,
+        operator: account.name.clone(),
         client: connection.client,
+        scheme: connection.scheme,
         request: "GET signed link".to_owned(),
         parameters: serde_json::json!(choice).to_string(),
     };
     entry.accepted();
-    choice.render(&web, format).await
+    // The account may have lost the realm since it created the link.
+    choice.authorize(&web, &Realms::of(&web, account), &entry)?;
+    let state = web.0.clone();
+    let render = async move { choice.render(&state, format).await };
+    web.limits
+        .link_queries
+        .run(&account.name, &connection, render)
+        .await?
 }
