@@ -74,6 +74,7 @@ pub async fn page(
         .backend()
         .series(QualityQueryTarget::Lac(name.clone()), period.seconds);
     let (report, worst) = tokio::try_join!(series, web.members.worst_lines(&name))?;
+    frame.audit(&worst[..]);
     let graph = GraphCard {
         report: &report,
         period: &period,

@@ -57,6 +57,7 @@ pub async fn page(
         .backend()
         .why_exactly(&who, is_pinned.then_some(&line))
         .await?;
+    frame.audit(&report);
     if report.subscribers_total > 1 && report.pseudowire.is_none() {
         let content =
             html! { h1 { (text(&who)) } section.card { (search::subscribers(&report, &who, clock)) } };
@@ -107,8 +108,13 @@ pub async fn page(
     Ok(frame.page(title, content))
 }
 
-pub async fn disconnect(web: WebStateExtractor, Form(form): Form<DisconnectForm>) -> Result<Redirect> {
+pub async fn disconnect(
+    web: WebStateExtractor,
+    frame: PageLayout,
+    Form(form): Form<DisconnectForm>,
+) -> Result<Redirect> {
     let session = web.backend().session(form.session).await.ok();
+    frame.audit(session.as_slice());
     if session.is_none_or(|it| it.acct_session_id != form.acct_session_id) {
         return Err(RequestFailure::new(
             ErrorCode::NotFound,
