@@ -103,6 +103,8 @@ terminationGracePeriodSeconds: 150
 
 # The web console and the HTTP API, behind the Service NAME-web. They are off without tlsSecret. Add the accounts to
 # config.account; "holdfast account" prints their hashes.
+# Behind an ingress controller, set config.web.trusted_proxies. For single sign-on, also set config.web.sso_secret_file
+# to a key of the Secret in `secrets`, and list the groups of each role, such as config.web.sso_support_groups.
 web:
   # Name of an existing Secret with tls.crt and tls.key, such as one that cert-manager renews.
   tlsSecret: ""

@@ -28,6 +28,9 @@
 {{- fail (printf "config.account[%d] refers to a key of a Secret, but `secrets` is empty; set `secrets` to the name of that Secret" $index) }}
 {{- end }}
 {{- end }}
+{{- if and (.Values.config.web).sso_secret_file (not .Values.secrets) }}
+{{- fail "config.web.sso_secret_file refers to a key of a Secret, but `secrets` is empty; set `secrets` to the name of that Secret" }}
+{{- end }}
 {{- if and (or .Values.config.account (hasKey .Values.config "web")) (not (.Values.web).tlsSecret) }}
 {{- fail "web.tlsSecret is missing: the console and the HTTP API need TLS; set it to the name of a Secret with tls.crt and tls.key" }}
 {{- end }}

@@ -1,10 +1,14 @@
 //! The HTTP API and the console, on real nodes.
 
 mod api;
+mod audit;
 mod browser;
 mod console;
+mod fairness;
 mod finalize;
 mod outages;
+mod limited_tokens;
+mod proxy;
 mod schema;
 mod security;
 

@@ -26,7 +26,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
             chart: context.workspace.join("helm"),
             programs: programs.clone(),
         };
-        let tests: [(&str, &dyn Fn() -> Result<()>); 10] = [
+        let tests: [(&str, &dyn Fn() -> Result<()>); 11] = [
             ("helm lint passes with Helm 3 and 4", &|| chart.lint()),
             (
                 "rendering is reproducible, and the same with Helm 3 and 4",
@@ -44,6 +44,9 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
             }),
             ("the requests follow the packet threads", &|| {
                 chart.requests_follow_threads()
+            }),
+            ("single sign-on and token limits reach the configuration", &|| {
+                chart.renders_sign_on_and_token_limits()
             }),
             ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
             ("invalid values are rejected with a clear error", &|| {
@@ -362,6 +365,18 @@ impl HelmChart {
         }
         let secrets = objects.iter().filter(|object| object["kind"] == "Secret");
         expect_that(secrets.count() == 0, || "a template makes a Secret".into())
+    }
+
+    /// These keys are not in [`values`], which the previous release must accept.
+    fn renders_sign_on_and_token_limits(&self) -> Result<()> {
+        let mut values = values();
+        values["config"]["web"] = json!({ "trusted_proxies": ["10.244.0.0/24"], "sso_secret_file": "sso" });
+        values["config"]["account"][0]["realms"] = json!(["shop.example"]);
+        let text = Value::from(self.objects(&values)?).to_string();
+        let keys = ["trusted_proxies = [", "sso_secret_file = ", "realms = ["];
+        expect_that(keys.iter().all(|key| text.contains(key)), || {
+            format!("the configuration lacks one of {keys:?}")
+        })
     }
 
     /// Runs `holdfast check` on the rendered configuration, with a pod's environment.

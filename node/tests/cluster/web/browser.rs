@@ -48,8 +48,7 @@ impl<'a> Browser<'a> {
             "--remote-debugging-pipe",
         ];
         arguments.extend(nix::unistd::geteuid().is_root().then_some("--no-sandbox"));
-        let options =
-            json!({ "goog:chromeOptions": { "args": arguments }, "goog:loggingPrefs": { "browser": "ALL" } });
+        let options = json!({ "acceptInsecureCerts": true, "goog:chromeOptions": { "args": arguments }, "goog:loggingPrefs": { "browser": "ALL" } });
         let created = session.send(
             "POST",
             "/session",
@@ -124,6 +123,14 @@ impl<'a> Browser<'a> {
             json!({ "actions": [{ "type": "key", "id": "keyboard", "actions": strokes }] }),
         )
         .unwrap();
+    }
+
+    /// The cookies of the current page, with their attributes.
+    pub fn cookies(&self) -> Vec<Value> {
+        self.session.get("/cookie").json()["value"]
+            .as_array()
+            .unwrap()
+            .clone()
     }
 
     /// The errors of scripts and the violations of the content security policy so far.
