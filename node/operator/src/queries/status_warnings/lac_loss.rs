@@ -37,7 +37,10 @@ fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
             human::percent(loss),
             lac.sessions
         );
-        Condition { subscribers: Some(lossy), ..Code::LacLoss.about(subject(lac), text) }
+        Condition {
+            subscribers: Some(lossy),
+            ..Code::LacLoss.about(subject(lac), text)
+        }
     })
 }
 
