@@ -74,7 +74,11 @@ impl NodeBackend {
             );
         }
         let (sites, wires) = (self.sites().await?, self.pseudowires().await?);
-        all.extend(status_warnings::link_conditions(&self.process, &sites, &wires));
+        all.extend(status_warnings::known_link_conditions(
+            &self.process,
+            &sites,
+            &wires,
+        ));
         all.sort_by_key(|cond| Reverse(cond.since_unix_s));
         lock(&self.process.problems.latest).clone_from(&all);
         Ok(all)

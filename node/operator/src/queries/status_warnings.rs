@@ -9,7 +9,9 @@ use std::sync::{Mutex, PoisonError};
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, ConditionCode as Code, EthernetInfo, RadiusStatus, SiteInfo};
+use holdfast_management::api::{
+    Condition, ConditionCode as Code, EthernetInfo, LacInfo, RadiusStatus, SiteInfo,
+};
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use holdfast_service::human;
@@ -88,7 +90,22 @@ pub fn supervision_conditions(process: &ProcessState) -> impl Iterator<Item = Co
 }
 
 /// Returns the conditions of LACs, sites and pseudowires.
-pub fn link_conditions(process: &ProcessState, sites: &[SiteInfo], wires: &[EthernetInfo]) -> Vec<Condition> {
+pub fn link_conditions(
+    process: &ProcessState,
+    lacs: &[LacInfo],
+    sites: &[SiteInfo],
+    wires: &[EthernetInfo],
+) -> Vec<Condition> {
+    check_lac_loss(process, lacs);
+    known_link_conditions(process, sites, wires)
+}
+
+/// As [`link_conditions`], with the loss of LACs as of its last check.
+pub(crate) fn known_link_conditions(
+    process: &ProcessState,
+    sites: &[SiteInfo],
+    wires: &[EthernetInfo],
+) -> Vec<Condition> {
     let because = |reason: &str| match reason {
         "" => String::new(),
         reason => format!(": {reason}"),
@@ -163,10 +180,14 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
 
 fn undecodable_rows_condition(shared: &NodeHandles) -> Option<Condition> {
     let rows = shared.directory.undecodable().unserved() as u64;
-    (rows > 0).then(|| Code::UndecodableRows.with(format!(
-            "this node cannot decode {} of the session table, and does not serve the affected sessions; upgrade it \
-             if another member runs a newer release, or else disconnect the sessions that its log names",
-human::count(rows, "row"))))
+    (rows > 0).then(|| {
+        Code::UndecodableRows.with(format!(
+            "this node cannot decode {} of the session table, and does not serve the affected sessions; \
+             upgrade it if another member runs a newer release, or else disconnect the sessions that its \
+             log names",
+            human::count(rows, "row")
+        ))
+    })
 }
 
 fn radius_conditions(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
@@ -177,11 +198,15 @@ fn radius_conditions(shared: &NodeHandles, process: &ProcessState) -> Vec<Condit
         .filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
     let down = down.map(|server| {
         let text = format!(
-            "the RADIUS server {} does not answer {} requests; check the server, the route to it and the shared secret",
+            "the RADIUS server {} does not answer {} requests; check the server, the route to it and the \
+             shared secret",
             server.address, server.purpose
         );
-Condition { node: shared.config.load().node.id.get(), ..Code::RadiusDown.about(subject(server), text) }
-});
+        Condition {
+            node: shared.config.load().node.id.get(),
+            ..Code::RadiusDown.about(subject(server), text)
+        }
+    });
     // A new process assumes that every server is alive, so only an answer ends a problem of the previous one.
     let is_over = |name: &str, was_observed: bool| {
         let server = servers.iter().find(|server| subject(server) == name);

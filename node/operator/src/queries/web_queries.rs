@@ -1,10 +1,10 @@
-//! The queries that the HTTP API and the console need beyond those of the control socket: the
+//! The queries that the HTTP API and the console need beyond those of the control socket: the problems and
 //! events of the whole cluster, single sessions, and pages of search results.
 
 use std::sync::Arc;
 
 use holdfast_management::api::{
-    ApiError, ErrorCode, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
+    ApiError, Condition, ErrorCode, LacInfo, Page, PastCall, SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_management::support::RealmFilter;
 use holdfast_monitoring::history::CallEvent;
@@ -15,7 +15,7 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::search::FoundSession;
-use super::{diagnosis, realm_view, search, why};
+use super::{diagnosis, realm_view, search, status_warnings, why};
 use crate::NodeBackend;
 use crate::backend::{list_sessions, page_of};
 use crate::cluster::member_rpc::MemberRpc;
@@ -40,6 +40,12 @@ pub struct CallNotificationStream {
 }
 
 impl MemberRpc {
+    /// All current problems, the newest first. `lacs` is the answer of `ApiBackend::lacs`.
+    pub async fn problems(&self, lacs: &[LacInfo]) -> Result<Vec<Condition>, ApiError> {
+        status_warnings::check_lac_loss(&self.backend.process, lacs);
+        self.backend.current_problems().await
+    }
+
     /// Returns the backend of this node.
     pub fn backend(&self) -> &Arc<NodeBackend> {
         &self.backend
