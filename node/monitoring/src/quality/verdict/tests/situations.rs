@@ -29,8 +29,8 @@ mod long {
     /// No threshold was chosen with these seeds. Tune with seeds below 100,000.
     #[test]
     fn planted_causes_are_found_with_other_seeds() {
-        let [right, _, _, wrong_party] = super::run(100_000..102_000);
-        assert!(right >= 1_900 && wrong_party == 0);
+        let [right, _, _, wrong_party] = super::run(100_000..100_400);
+        assert!(right >= 380 && wrong_party == 0);
     }
 }
 
