@@ -134,7 +134,7 @@ impl LineQualityHandle {
         self.ask_all(question, width).await
     }
 
-    /// Returns a short window of several series, in one round trip and one pass over the files.
+    /// Returns a short window of several series, in one round trip and one scan of the files.
     pub async fn query_keys(self: &Arc<Self>, keys: &BTreeSet<SeriesKey>, window: &BinWindow) -> QueryResult {
         let question = SeriesQuery {
             number: rand::random(),

@@ -117,7 +117,7 @@ async fn read(
 }
 
 /// Samples the session's own LAC, which comes first, and other LACs. A site-to-site tunnel has no LAC. Blocks
-/// for one pass over the session index.
+/// for one scan of the session index.
 fn sample_lacs(shared: &NodeHandles, own: SessionIds) -> Vec<SampledLac> {
     let (own_lac, mut others): (Vec<_>, Vec<_>) = connected(shared)
         .into_values()
