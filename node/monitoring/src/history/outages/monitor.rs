@@ -29,7 +29,7 @@ use super::detector::{Ended, Input, Outage, OutageDetector};
 use super::held::HeldProblems;
 use super::known_lacs::{GoneLac, KnownLacs};
 use super::rules::Kind;
-use super::stored::{FILE, StoredProblems};
+use super::stored::{FILE, StoredProblems, WRITTEN_FROM};
 use super::{census, text};
 use crate::history::CallRecord;
 
@@ -222,6 +222,9 @@ impl OutageMonitor {
 
     /// Writes the file if its content has changed. Blocks.
     pub fn save(&self) {
+        if self.common.table.published().version() < WRITTEN_FROM {
+            return;
+        }
         let mut written = lock(&self.written);
         let state = lock(&self.state);
         let stored = StoredProblems {
