@@ -59,6 +59,14 @@ pub fn remaining(common: &RuntimeHandles) -> Option<Duration> {
 
 /// Returns a status warning if this node is riding through, or has lost its quorum and cannot ride through.
 pub fn condition(common: &RuntimeHandles) -> Option<Condition> {
+    let mut condition = describe(common)?;
+    let sessions = common.directory.sessions() as u64;
+    condition.text += &format!(". The cluster last had {}", human::count(sessions, "session"));
+    condition.subscribers = Some(sessions);
+    Some(condition)
+}
+
+fn describe(common: &RuntimeHandles) -> Option<Condition> {
     if let RideThroughMode::Unable(reason) = common.table.published().ride_through.decision().mode {
         return Some(ConditionCode::NoRideThrough.with(format!(
             "this node cannot ride through the loss of its quorum, because {}. LACs give up the tunnels that no other \

@@ -153,7 +153,10 @@ fn begin(fixture: &mut ChaosFixture, fault: fn(&mut ChaosLab) -> Result<()>) -> 
     fixture.simulator.request(&Command::Mark)?;
     fault(&mut fixture.bed)?;
     let survivor = *fixture.bed.nodes.keys().last().expect("a cluster has nodes");
-    wait_for_problem(fixture, survivor, "riding_through")?;
+    let text = wait_for_problem(fixture, survivor, "riding_through")?;
+    expect_that(text.contains("last had") && !text.contains("had 0 "), || {
+        format!("the problem does not count the sessions: {text}")
+    })?;
     let address = fixture.simulator.sessions()?[0]
         .address
         .map(|address| address.to_string());
