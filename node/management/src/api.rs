@@ -22,6 +22,7 @@ mod status_report;
 mod table_failure;
 #[cfg(test)]
 mod tests;
+mod timeline;
 pub mod types;
 pub mod why_report;
 
@@ -42,6 +43,7 @@ pub use radius_attributes::AttributeCount;
 pub use server::{ApiBackend, serve};
 pub use site::SiteInfo;
 pub use table_failure::TableFailure;
+pub use timeline::{CallOutage, EventKind, TimelineEvent, TimelineQuery, TimelineReport, TimelineSample};
 pub use types::{
     ApiError, ErrorCode, FastPathStatus, InjectedFault, IpsecStatus, LineLimit, Page, PoolStatus,
     PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedSessionKind, Request, SessionInfo,

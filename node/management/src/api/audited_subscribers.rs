@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use holdfast_telemetry::names;
 
-use super::{HolderReport, Reply, SessionInfo, WhyReport, WorstLine};
+use super::{HolderReport, Reply, SessionInfo, TimelineEvent, WhyReport, WorstLine};
 
 /// Keeps a line short enough for journald and syslog.
 const NAMES_PER_LINE: usize = 25;
@@ -83,12 +83,19 @@ impl ShowsSubscribers for HolderReport {
     }
 }
 
+impl ShowsSubscribers for TimelineEvent {
+    fn subscriber_names(&self) -> Vec<&str> {
+        vec![&self.user]
+    }
+}
+
 impl ShowsSubscribers for Reply {
     fn subscriber_names(&self) -> Vec<&str> {
         match self {
             Self::Session(session) => session.subscriber_names(),
             Self::Why(report) => report.subscriber_names(),
             Self::Holder(report) => report.subscriber_names(),
+            Self::Timeline(report) => report.events.subscriber_names(),
             Self::Traced(line) => vec![&line.who],
             _ => Vec::new(),
         }

@@ -26,7 +26,10 @@ use super::types::{
     TunnelInfo, TunnelOrSessionId, VERSION, VersionedRequest,
 };
 use super::why_report::{TraceLine, WhyReport};
-use super::{Condition, HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, audit};
+use super::{
+    Condition, HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, TimelineQuery,
+    TimelineReport, audit,
+};
 
 const LOG_TARGET: &str = "holdfast::api::server";
 
@@ -147,6 +150,15 @@ pub trait ApiBackend: Send + Sync + 'static {
         _code: Option<&str>,
     ) -> impl Future<Output = Result<Vec<Condition>, ApiError>> + Send {
         let text = "nothing was dismissed: this node is still starting; see \"holdfast status\"";
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
+    /// Returns a part of the timeline.
+    fn timeline(
+        &self,
+        _query: TimelineQuery,
+    ) -> impl Future<Output = Result<TimelineReport, ApiError>> + Send {
+        let text = "this node is still starting; see \"holdfast status\"";
         std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
     }
 
@@ -347,6 +359,7 @@ async fn handle_request<B: ApiBackend>(
             let dismissed = backend.dismiss(&subject, code.as_deref()).await;
             return stream_all(dismissed, Reply::Problem, writer).await;
         }
+        Request::Timeline(query) => backend.timeline(query).await.map(Box::new).map(Reply::Timeline),
         Request::Lacs => return stream_all(backend.lacs().await, Reply::Lac, writer).await,
         Request::Trace {
             who,

@@ -133,6 +133,8 @@ pub enum Request {
     },
     /// Lists the problems of the whole cluster. Answered by one [`Reply::Problem`] each.
     Problems,
+    /// Gets past events of the whole cluster. Answered by [`Reply::Timeline`], also without a quorum.
+    Timeline(super::TimelineQuery),
     /// Dismisses problems on all members. Answered by one [`Reply::Problem`] each.
     Dismiss {
         /// The subject of the problems, or the host name or address of a LAC.
@@ -220,6 +222,8 @@ pub enum Reply {
     SharedNetworkCleared,
     /// One item of the response to [`Request::Problems`] or [`Request::Dismiss`].
     Problem(Box<super::Condition>),
+    /// The response to [`Request::Timeline`].
+    Timeline(Box<super::TimelineReport>),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
     /// The response to [`Request::Inject`].
