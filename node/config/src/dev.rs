@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::{Config, LoadError, Location, Secret, ValidationError};
 
-const TEXT: &str = include_str!("dev.toml");
+pub(crate) const TEXT: &str = include_str!("dev.toml");
 /// This variable is rejected, because it could expose the demo/demo login to the network.
 const LISTEN_VARIABLE: &str = "HOLDFAST_NODE__LISTEN";
 /// The name of the only user. It is also the password if the node listens on loopback.

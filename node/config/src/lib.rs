@@ -20,6 +20,7 @@ mod load;
 pub mod model;
 pub mod pool_slices;
 pub mod radius_attributes;
+mod redacted;
 mod reload_diff;
 pub mod sections;
 pub mod test_config;
@@ -36,6 +37,7 @@ pub use error::{LoadError, Location, ValidationError};
 pub use init_template::starter;
 pub use load::environment;
 pub use model::Config;
+pub use redacted::LenientConfig;
 pub use reload_diff::ReloadDiff;
 pub use sections::aaa_radius_realm::{
     AaaConfig, LocalUse, RadiusConfig, RealmConfig, Requirement, TlsSettings, Transport,

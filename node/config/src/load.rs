@@ -11,7 +11,7 @@ use std::io;
 use std::path::Path;
 
 use config::{ConfigError, Environment, File, FileFormat, Map, Source, Value};
-use environment::{PREFIX, is_name, overrides};
+use environment::{PREFIX, is_name};
 
 use super::check::{self, CertificateCheck};
 use super::error::{LoadError, Location, ValidationError};
@@ -19,6 +19,7 @@ use super::model::Config;
 use super::sections::{self, is_list};
 use super::{upgrade, warnings};
 pub use environment::environment;
+pub(crate) use environment::overrides;
 use line_numbers::LineNumbers;
 use read::{Reader, Section};
 use secret_file::SecretFileAccess;
@@ -157,7 +158,7 @@ fn secrets_beside(file: &Path) -> SecretFileAccess {
     SecretFileAccess::Below(file.parent().unwrap_or(Path::new("")).to_owned())
 }
 
-fn read_text(file: &Path) -> Result<String, LoadError> {
+pub(crate) fn read_text(file: &Path) -> Result<String, LoadError> {
     let octets = file_encoding::read_at_most(file, FILE_MIB_MAX << 20).map_err(|source| match source.kind() {
         io::ErrorKind::FileTooLarge => {
             let text = format!(
@@ -227,7 +228,7 @@ fn by_key(variables: &BTreeMap<String, String>) -> BTreeMap<String, String> {
         .collect()
 }
 
-fn key_of(variable: &str) -> String {
+pub(crate) fn key_of(variable: &str) -> String {
     variable
         .trim_start_matches(PREFIX)
         .to_lowercase()

@@ -6,3 +6,4 @@ pub mod dates;
 pub mod logging;
 pub mod metrics;
 pub mod names;
+pub mod redaction;

@@ -29,7 +29,7 @@ pub(super) fn is_name(key: &str) -> bool {
 /// Returns the environment variables that set a key, and an error for each malformed one.
 ///
 /// A `HOLDFAST_` variable without `__` names no key, and is ignored here.
-pub(super) fn overrides(
+pub(crate) fn overrides(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> (BTreeMap<String, String>, Vec<ValidationError>) {
     let (mut variables, mut errors) = (BTreeMap::new(), Vec::new());

@@ -11,7 +11,7 @@ use crate::values::duration::SECOND;
 use crate::{Config, TunMode};
 
 /// BIRD's control socket on Debian.
-const BIRD_SOCKET: &str = "/run/bird/bird.ctl";
+pub(crate) const BIRD_SOCKET: &str = "/run/bird/bird.ctl";
 
 section! {
     /// `[anycast]`. The default AS numbers are private (RFC 6996 §5).
