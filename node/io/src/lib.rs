@@ -28,6 +28,8 @@ pub mod clock;
 pub mod coa_socket;
 mod event_limiter;
 pub mod handle;
+#[deny(unsafe_code)]
+pub mod host_facts;
 mod icmp_source;
 pub mod inbound;
 pub mod inter_node;

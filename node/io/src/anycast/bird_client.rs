@@ -16,7 +16,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const ANSWER_MAX: usize = 4 << 20;
 /// The command that makes the connection read-only.
 const RESTRICT: &[u8] = b"restrict\n";
-const SHOW_PROTOCOLS: &[u8] = b"show protocols all\n";
+const SHOW_PROTOCOLS: &str = "show protocols all";
 
 /// The state of one of BIRD's BGP neighbours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,13 +49,18 @@ impl BirdClient {
     /// # Errors
     /// BIRD is not running, does not reply, or denies access.
     pub fn ask(&mut self) -> io::Result<BgpNeighbours> {
+        Ok(routers(&self.query(SHOW_PROTOCOLS)?))
+    }
+
+    /// Sends a read-only command, and returns the reply with its codes.
+    pub(crate) fn query(&mut self, line: &str) -> io::Result<String> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => self.connect()?,
         };
-        let answer = command(&mut stream, SHOW_PROTOCOLS)?;
+        let answer = command(&mut stream, format!("{line}\n").as_bytes())?;
         self.stream = Some(stream);
-        Ok(routers(&answer))
+        Ok(answer)
     }
 
     fn connect(&self) -> io::Result<UnixStream> {

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use ipnet::Ipv4Net;
+use ipnet::{IpNet, Ipv4Net};
 
-use super::route_lookup::{attribute, parse_u32};
+use super::route_lookup::{attribute, parse_address, parse_u32};
 use super::{Netlink, NetlinkRequest};
 
 /// `struct ifaddrmsg` in bytes: family, prefix length, flags, scope, interface index.
@@ -32,6 +32,24 @@ impl Netlink {
         self.request_dump(question, |_, message| {
             addresses.extend(parse_interface_address(message))
         })?;
+        Ok(addresses)
+    }
+
+    /// Lists the addresses of both families, each with the index of its interface.
+    pub(crate) fn all_addresses(&mut self) -> io::Result<Vec<(u32, IpNet)>> {
+        let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
+        question.push_bytes(&[0; ADDRESS_HEADER]);
+        let parse = |message: &[u8]| {
+            let (head, attributes) = message.split_at_checked(ADDRESS_HEADER)?;
+            let address =
+                attribute(attributes, libc::IFA_LOCAL).or(attribute(attributes, libc::IFA_ADDRESS))?;
+            Some((
+                parse_u32(&head[4..])?,
+                IpNet::new(parse_address(address)?, head[1]).ok()?,
+            ))
+        };
+        let mut addresses = Vec::new();
+        self.request_dump(question, |_, message| addresses.extend(parse(message)))?;
         Ok(addresses)
     }
 

@@ -3,12 +3,13 @@
 //! process has created.
 
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::AsRawFd;
 
 use ipnet::IpNet;
 
 use super::route_lookup::{ROUTE_HEADER, attribute, parse_address, parse_u32};
-use super::{Netlink, NetlinkRequest, ROUTE_PROTOCOL};
+use super::{Netlink, NetlinkRequest, ROUTE_PROTOCOL, Route};
 
 /// `NETLINK_GET_STRICT_CHK` makes the kernel apply the filter in a dump request. Kernels before 4.20 lack the
 /// option and send all tables.
@@ -37,6 +38,15 @@ impl Netlink {
             routes.extend(parse_holdfast_route(route, interface, table))
         })?;
         Ok(routes)
+    }
+
+    /// Visits the routes of all tables. A route with several next hops has no gateway, and the interface 0.
+    pub(crate) fn for_each_route(&mut self, mut take: impl FnMut(Route, Option<IpAddr>)) -> io::Result<()> {
+        self.dump_routes(0, 0, |message| {
+            if let Some((route, gateway)) = parse_any_route(message) {
+                take(route, gateway);
+            }
+        })
     }
 
     /// Dumps the routes that match `table` and `protocol`. A value of 0 matches all.
@@ -79,6 +89,24 @@ impl Netlink {
             outcome => outcome,
         }
     }
+}
+
+fn parse_any_route(message: &[u8]) -> Option<(Route, Option<IpAddr>)> {
+    let (head, attributes) = message.split_at_checked(ROUTE_HEADER)?;
+    let number = |kind| attribute(attributes, kind).and_then(parse_u32).unwrap_or(0);
+    let address = |kind| attribute(attributes, kind).and_then(parse_address);
+    let any = match i32::from(head[0]) {
+        libc::AF_INET => IpAddr::from([0_u8; 4]),
+        _ => IpAddr::from([0_u8; 16]),
+    };
+    let route = Route {
+        to: IpNet::new(address(libc::RTA_DST).unwrap_or(any), head[1]).ok()?,
+        interface: number(libc::RTA_OIF),
+        table: number(libc::RTA_TABLE),
+        protocol: head[5],
+        metric: number(libc::RTA_PRIORITY),
+    };
+    Some((route, address(libc::RTA_GATEWAY)))
 }
 
 /// Returns the destination of a route if the route is in the local table.

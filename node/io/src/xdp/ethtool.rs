@@ -11,15 +11,23 @@ const REPLY_WORDS: usize = 49;
 
 /// The driver's name, as `ethtool -i` shows it.
 pub fn driver(interface: &str) -> Option<String> {
-    let info = query(interface, GET_DRIVER)?;
-    let name = info[1..9].iter().flat_map(|word| word.to_ne_bytes());
-    Some(name.take_while(|byte| *byte != 0).map(char::from).collect())
+    Some(text(&query(interface, GET_DRIVER)?[1..9]))
+}
+
+/// The version of the NIC's firmware, as `ethtool -i` shows it.
+pub fn firmware(interface: &str) -> Option<String> {
+    Some(text(&query(interface, GET_DRIVER)?[17..25]))
 }
 
 /// The current and the highest number of channels that can transmit, as `ethtool -l` shows them.
 pub fn transmit_channels(interface: &str) -> Option<(u32, u32)> {
     let [_, _, max_tx, _, max_combined, _, tx, _, combined, ..] = query(interface, GET_CHANNELS)?;
     Some((tx + combined, max_tx.max(max_combined)))
+}
+
+fn text(words: &[u32]) -> String {
+    let bytes = words.iter().flat_map(|word| word.to_ne_bytes());
+    bytes.take_while(|byte| *byte != 0).map(char::from).collect()
 }
 
 fn query(interface: &str, command: u32) -> Option<[u32; REPLY_WORDS]> {
