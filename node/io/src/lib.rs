@@ -23,6 +23,7 @@
 
 #[deny(unsafe_code)]
 pub mod anycast;
+pub mod atomic_file;
 mod batch;
 pub mod clock;
 pub mod coa_socket;

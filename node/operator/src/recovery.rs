@@ -12,7 +12,7 @@ pub mod obsolete_data_dir;
 pub mod promotion;
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster::NodeId;
@@ -77,12 +77,7 @@ fn save_table(data_dir: &Path, save: impl Fn(&Path, &Path) -> io::Result<()>) ->
 
 /// Replaces a small file atomically and durably.
 fn write_file(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    let temporary = data_dir.join(format!("{name}.new"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temporary, data_dir.join(name))?;
-    File::open(data_dir)?.sync_all()
+    holdfast_io::atomic_file::replace(&data_dir.join(name), text.as_bytes())
 }
 
 /// Removes a file durably, if it exists.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -232,11 +232,7 @@ fn load(file: &Path) -> KeyringContents {
 }
 
 fn store(file: &Path, text: &str) -> io::Result<()> {
-    let new = file.with_extension("new");
-    let mut written = fs::File::create(&new)?;
-    written.write_all(text.as_bytes())?;
-    written.sync_data()?;
-    fs::rename(new, file)
+    holdfast_io::atomic_file::replace(file, text.as_bytes())
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use holdfast_io::atomic_file::TEMP_EXTENSION;
 use prost::Message;
 use prost::bytes::Bytes;
 
@@ -21,8 +22,6 @@ pub use retention::{PRUNE_INTERVAL, Retention};
 /// The first bytes of every file. The digit is the format version.
 pub(super) const FILE_MAGIC: &[u8; 8] = b"HFHIST 1";
 pub(super) const RECORD_HEADER_BYTES: usize = 6;
-/// The extension of the temporary file that is used to rewrite a file.
-const TEMP_EXTENSION: &str = "new";
 /// The file size at which a new file is started.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The longest time span that one file covers, so that expired records are deleted on time.

@@ -1,15 +1,14 @@
 //! Deletes the calls that have expired, exceed the size limit or must be forgotten.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::path::Path;
+use std::io::{self, Read};
 use std::time::Duration;
 
+use holdfast_io::atomic_file;
 use prost::Message;
 
 use super::{
-    FILE_MAGIC, HistoryFiles, RECORD_HEADER_BYTES, TEMP_EXTENSION, decode_end_time_ms, files, frame, framed,
-    path, records,
+    FILE_MAGIC, HistoryFiles, RECORD_HEADER_BYTES, decode_end_time_ms, files, frame, framed, path, records,
 };
 use crate::history::CallRecord;
 
@@ -95,7 +94,7 @@ impl HistoryFiles {
             self.remove(number)?;
         } else {
             if new != old {
-                replace(&path, &new)?;
+                atomic_file::replace(&path, &new)?;
             }
             self.oldest_ms.insert(number, oldest_ms);
         }
@@ -133,21 +132,10 @@ impl HistoryFiles {
     }
 }
 
-/// Replaces a file atomically, and durably: a power cut must not bring deleted records back.
-fn replace(path: &Path, octets: &[u8]) -> io::Result<()> {
-    let new = path.with_extension(TEMP_EXTENSION);
-    let mut file = File::create(&new)?;
-    if let Err(error) = file.write_all(octets).and_then(|()| file.sync_data()) {
-        // The disk is probably full. Report the write error, which is more informative.
-        let _ = fs::remove_file(&new);
-        return Err(error);
-    }
-    fs::rename(&new, path)?;
-    path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
     use crate::history::disk::DAY_MS;
     use crate::history::disk::tests::{record, users};

@@ -1,10 +1,10 @@
 //! The file `problems` in the data directory, which carries problems across a restart. It names no subscriber, and
 //! earlier releases ignore it.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::Path;
+use std::{fs, io};
 
+use holdfast_io::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::detector::{Ended, Outage};
@@ -40,11 +40,7 @@ impl StoredProblems {
 
     /// Replaces the file atomically.
     pub fn write(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(&Versioned::One(self))?)?;
-        file.sync_data()?;
-        fs::rename(new, path)
+        atomic_file::replace(path, &serde_json::to_vec(&Versioned::One(self))?)
     }
 }
 

@@ -4,11 +4,11 @@
 //! The state cannot be in the session table, which must keep the previous release's format. That release
 //! ignores the file.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
 use std::path::Path;
+use std::{fs, io};
 
 use holdfast_cluster::limits::COMMAND_VERSION;
+use holdfast_io::atomic_file;
 use serde::{Deserialize, Serialize};
 
 use super::countdown::FinalizationCountdown;
@@ -60,11 +60,7 @@ impl StoredCountdown {
     }
 
     fn replace(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
-        file.sync_data()?;
-        fs::rename(new, path)
+        atomic_file::replace(path, &serde_json::to_vec(self)?)
     }
 }
 
