@@ -6,6 +6,7 @@ mod address_history;
 mod call;
 mod cluster;
 mod disconnect;
+mod events;
 mod export_and_forget;
 mod keeper;
 mod kubernetes;
@@ -136,6 +137,11 @@ enum Command {
         #[command(flatten)]
         format: output::list::ListFormat,
     },
+    /// List past problems, failovers, restarts, reloads, upgrades, operators' actions and mass disconnects
+    ///
+    /// Any node answers for the whole cluster, also without a quorum. Times are local. Problems that began
+    /// earlier and lasted into the period are included.
+    Events(events::EventsArgs),
     /// Dismiss a problem that will not end, such as the outage of a retired LAC
     ///
     /// The command applies to all members. New failures raise the problem again.
@@ -499,6 +505,7 @@ pub fn main(commit: &str) -> ExitCode {
             node,
             format,
         }) => problems::dismiss(&node, subject, code, format),
+        Some(Command::Events(args)) => events::list(args),
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::Export { user, node }) => export_and_forget::export(&node, user),
         Some(Command::ClearSharedNetwork { network, node, json }) => {

@@ -170,6 +170,13 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(trace::serve(shared.clone())),
         tokio::spawn(trace::serve_packets(shared.clone())),
         tokio::spawn(process.history.outages().clone().run(shared.clone())),
+        tokio::spawn(
+            process
+                .history
+                .timeline()
+                .clone()
+                .keep_sampling(process.quality.clone()),
+        ),
         tokio::spawn(history::prune_periodically(common())),
         tokio::spawn(auto_membership::reconcile_membership(shared.clone())),
         tokio::spawn(removed_members::run(common())),

@@ -50,7 +50,7 @@ const PER_NODE: &[(&str, &[&str])] = &[
             "table",
         ],
     ),
-    ("[history]", &["megabytes"]),
+    ("[history]", &["megabytes", "timeline_megabytes"]),
     ("[quality]", &["cpu_percent", "megabytes"]),
     ("[web]", &["listen", "certificate"]),
     ("[[lac]]", &["path_mtu"]),

@@ -145,7 +145,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         users: root.each("user", user::user_rules),
         anycast: root.optional_section("anycast"),
         accounting: root.section("accounting").read_with(accounting::accounting_rules),
-        history: root.section("history").read(),
+        history: root.section("history").read_with(history::history_rules),
         quality: QualityConfig::default(),
         protect: root.section("protect").read_with(protect::protect_rules),
         http: root.optional_section("http"),

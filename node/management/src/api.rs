@@ -12,6 +12,7 @@ pub mod cluster;
 mod finalization;
 mod line_quality;
 pub mod listener;
+mod operator_actions;
 mod problem_codes;
 mod pseudowire;
 mod radius_attributes;
@@ -37,6 +38,7 @@ pub use line_quality::{
     SeriesReport, Trouble, WorstLine,
 };
 pub use listener::{BindError, Listener};
+pub use operator_actions::OperatorAction;
 pub use problem_codes::{Condition, ConditionCode};
 pub use pseudowire::EthernetInfo;
 pub use radius_attributes::AttributeCount;

@@ -1,9 +1,10 @@
-//! What a node checks and records: periodic health checks, the call history, line measurements, and the HTTP
-//! endpoints for health and metrics.
+//! What a node checks and records: periodic health checks, the call history, line measurements, the timeline,
+//! and the HTTP endpoints for health and metrics.
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod history;
 pub mod http;
 pub mod quality;
+pub mod timeline;
 pub mod watchers;

@@ -21,9 +21,10 @@ use holdfast_aaa::Filters;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ErrorCode, EthernetInfo, HolderReport,
-    InjectedFault, LacInfo, Page, QualityQueryTarget, ReloadReport, Reply, SeriesReport, SessionInfo,
-    SiteInfo, StatusReport, TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
+    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ErrorCode, EthernetInfo, EventKind,
+    HolderReport, InjectedFault, LacInfo, OperatorAction, Page, QualityQueryTarget, ReloadReport, Reply,
+    SeriesReport, SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport, TraceLine, TunStatus,
+    TunnelInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
@@ -182,9 +183,16 @@ impl NodeBackend {
         let read = tokio::task::spawn_blocking(move || read()).await;
         let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
         let apply = |config| reload::apply(&self.shared, &self.process.filters, &self.log, &config);
+        let timeline = self.process.history.timeline();
         match read.and_then(apply) {
-            Ok(report) => Ok(report),
+            Ok(report) => {
+                timeline.record_here(reload::event(&report));
+                Ok(report)
+            }
             Err(errors) => {
+                // The errors may quote the file, so only the log has them.
+                let text = "a reload was refused, and nothing changed; the node's log has the errors";
+                timeline.record_here(EventKind::Reload.event("refused", text));
                 self.shared.metrics.count(Counter::ReloadsFailed);
                 tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {errors}");
                 Err(ApiError::new(ErrorCode::Configuration, errors))
@@ -432,6 +440,14 @@ impl ApiBackend for NodeBackend {
 
     async fn dismiss(&self, subject: &str, code: Option<&str>) -> Result<Vec<Condition>, ApiError> {
         problems::dismiss(self, subject, code).await
+    }
+
+    async fn timeline(&self, query: TimelineQuery) -> Result<TimelineReport, ApiError> {
+        self.process.history.timeline().report(query).await
+    }
+
+    fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
+        self.process.history.timeline().record_action(action, failure);
     }
 
     async fn trace(

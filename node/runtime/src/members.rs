@@ -14,6 +14,7 @@ mod counter_transport;
 pub mod diagnostic_queries;
 pub mod failback_timing;
 mod failover_candidates;
+mod failover_reports;
 pub mod fitness;
 pub mod frozen;
 mod heartbeat_transports;
@@ -47,6 +48,7 @@ use tokio::sync::mpsc;
 pub use self::cluster_view::{ClusterView, has_applied};
 use self::config_consistency::{ConfigConsistencyChecker, ConfigDigests};
 pub use self::failover_candidates::FailoverCandidates;
+pub use self::failover_reports::Failover;
 use self::host_addresses::MemberHostNetworks;
 use self::joining::JoinRequest;
 use self::leader_messages::LeaderCommandQueues;
@@ -95,6 +97,7 @@ pub struct Members {
     pub(crate) timing: ArcSwap<ClusterTiming>,
     /// `[cluster] failure_timeout`.
     pub(crate) shortest_timeout: ArcSwap<Duration>,
+    failovers: failover_reports::FailoverReports,
 }
 
 /// The cluster's timers, and the measurements from which they are derived.
@@ -136,6 +139,7 @@ impl Members {
             health: ArcSwap::default(),
             timing: ArcSwap::default(),
             shortest_timeout: ArcSwap::default(),
+            failovers: Default::default(),
         }
     }
 

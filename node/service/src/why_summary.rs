@@ -8,7 +8,7 @@ use self::drops::PROVIDER;
 use self::findings::DiagnosisFinding;
 use super::human;
 use connecting::summarize_connecting;
-use offline_and_outage::{outage, summarize_offline};
+use offline_and_outage::{outage, outage_note, summarize_offline};
 pub use online_and_flapping::session_of_verdict;
 use online_and_flapping::summarize_online;
 use site::summarize_site_down;
@@ -86,7 +86,8 @@ pub struct Explanation {
 impl Explanation {
     /// Summarizes a node's report for the search text `query`.
     pub fn new(query: &str, report: WhyReport, clock: LocalTimeFormatter) -> Self {
-        let summary = summarize(query, &report, clock);
+        let mut summary = summarize(query, &report, clock);
+        summary.notes.extend(outage_note(&report, clock));
         Self {
             story: summary,
             report,

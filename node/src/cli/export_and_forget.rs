@@ -23,9 +23,13 @@ pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
             "holdfast: this login is shared by more than 100 lines; the series of the other lines are not exported",
         );
     }
-    output::print_json(
-        &json!({ "user": user, "sessions": report.sessions, "past": report.past, "series": report.series }),
-    )
+    output::print_json(&json!({
+        "user": user,
+        "sessions": report.sessions,
+        "past": report.past,
+        "series": report.series,
+        "events": report.events,
+    }))
 }
 
 /// Deletes a user's call history and graphs on all nodes. Asks for confirmation first if run at a terminal.

@@ -1,9 +1,9 @@
 //! `holdfast why`: tells support staff what is wrong with a subscriber's connection.
 
 use holdfast_management::api::{PastCall, Reply, Request, SessionInfo, WhyReport};
-use holdfast_service::human;
 use holdfast_service::human::{dash, or_dash};
 use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
+use holdfast_service::{human, timeline};
 use holdfast_telemetry::names;
 
 use super::output::text_table::Align::{Left, Right};
@@ -38,6 +38,10 @@ pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
         output.line(names::printable(line))?;
     }
     output.line(format!("Where to look: {}. {}", story.fault, story.remedy).trim_end())?;
+    if let Some(link) = report.outages.first() {
+        let (noun, at) = (timeline::outage_noun(&link.event), link.event.at_unix_s);
+        output.line(format_args!("Timeline of the {noun}: holdfast events --at @{at}"))?;
+    }
     if report.sessions.len() + report.past.len() > 0 {
         output.line("")?;
         table(&report, clock, &mut output)?;

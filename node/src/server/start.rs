@@ -27,6 +27,7 @@ use holdfast_management::api::BindError;
 use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
 use holdfast_monitoring::quality::LineQualityHandle;
+use holdfast_monitoring::timeline::{StopRecorder, Timeline};
 use holdfast_monitoring::watchers::protected_addresses;
 use holdfast_operator::cluster::finalization::UpgradeFinalizer;
 use holdfast_operator::cluster::rolling_restart;
@@ -132,6 +133,7 @@ pub struct RunningNode {
     pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
     /// Attaches the XDP program to NICs that come into use later.
     pub(super) attaching: tokio::task::JoinHandle<()>,
+    pub(super) stop_recorder: StopRecorder,
     _untracked: Option<NotrackTable>,
     _aggregates: crate::aggregates::ControlThread,
 }
@@ -215,6 +217,10 @@ impl RunningNode {
             members: members.clone(),
             metrics: metrics.clone(),
         };
+        // The timeline starts before the wait for a quorum, so that it records and answers during that wait.
+        let timeline = Timeline::start(common.clone(), replica.table().version())?;
+        let stop_recorder = timeline.stop_recorder();
+        front.waits.set_timeline(timeline.clone());
         let aggregates = crate::aggregates::start(common.clone());
         let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
         let engine = engine_state(&common, inputs.clone(), &replica, has_tun);
@@ -284,7 +290,12 @@ impl RunningNode {
             finalization,
             netmasks: Default::default(),
             filters: ArcSwap::from(filters),
-            history: CallHistory::start(common.clone(), checkpoint.clone(), quality.clone())?,
+            history: CallHistory::start_with_timeline(
+                common.clone(),
+                checkpoint.clone(),
+                quality.clone(),
+                timeline,
+            )?,
             quality,
             checkpoint,
             pulses: registry.clone(),
@@ -323,6 +334,7 @@ impl RunningNode {
             coa,
             front,
             protecting: Some(protecting),
+            stop_recorder,
             _untracked: untracked,
             _aggregates: aggregates,
         })

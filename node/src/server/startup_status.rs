@@ -11,10 +11,11 @@ use holdfast_cluster::NodeId;
 use holdfast_config::Config;
 use holdfast_io::process::service_manager;
 use holdfast_management::api::{
-    self, ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener, Page,
-    ReloadReport, Reply, SessionInfo, SiteInfo, StatusReport, TableFailure, TraceLine, TunnelInfo,
-    TunnelOrSessionId, WhyReport,
+    self, ApiBackend, ApiError, ClusterOperation, ClusterStatus, ErrorCode, InjectedFault, Listener,
+    OperatorAction, Page, ReloadReport, Reply, SessionInfo, SiteInfo, StatusReport, TableFailure,
+    TimelineQuery, TimelineReport, TraceLine, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
+use holdfast_monitoring::timeline::Timeline;
 use holdfast_operator::recovery::promotion::{self, PromotionCandidate};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::TableHandle;
@@ -40,6 +41,7 @@ pub struct StartupStatus {
     members: OnceLock<Arc<Members>>,
     loaded: OnceLock<(Config, TableHandle)>,
     failure: OnceLock<TableFailure>,
+    timeline: OnceLock<Arc<Timeline>>,
 }
 
 impl StartupStatus {
@@ -50,6 +52,7 @@ impl StartupStatus {
             members: OnceLock::new(),
             loaded: OnceLock::new(),
             failure: OnceLock::new(),
+            timeline: OnceLock::new(),
         }
     }
 
@@ -67,6 +70,10 @@ impl StartupStatus {
 
     pub fn set_members(&self, members: Arc<Members>) {
         let _ = self.members.set(members);
+    }
+
+    pub fn set_timeline(&self, timeline: Arc<Timeline>) {
+        let _ = self.timeline.set(timeline);
     }
 
     /// Aborts the startup after a panic of the session table. A delay lets operators and monitoring see the
@@ -118,7 +125,7 @@ impl StartupStatus {
     }
 }
 
-/// The control socket's backend during startup. It refuses every command except a promotion.
+/// The control socket's backend during startup. It refuses every command except a promotion and `events`.
 struct StartupCommandHandler(Arc<StartupStatus>);
 
 /// Serves the control socket until the future is dropped.
@@ -256,6 +263,19 @@ impl ApiBackend for StartupCommandHandler {
         _with_packets: bool,
     ) -> Result<mpsc::Receiver<TraceLine>, ApiError> {
         self.refusal()
+    }
+
+    async fn timeline(&self, query: TimelineQuery) -> Result<TimelineReport, ApiError> {
+        match self.0.timeline.get() {
+            Some(timeline) => timeline.report(query).await,
+            None => self.refusal(),
+        }
+    }
+
+    fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
+        if let (Some(timeline), None) = (self.0.timeline.get(), failure) {
+            timeline.record_action(action, None);
+        }
     }
 
     async fn forget(&self, _user: &str) -> Result<Reply, ApiError> {

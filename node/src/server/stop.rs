@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_lns::terminate_cause;
+use holdfast_monitoring::timeline::StopCause;
 use holdfast_operator::StopReason;
 use holdfast_operator::cluster::{add_and_remove, handover};
 use holdfast_operator::recovery::obsolete_data_dir;
@@ -32,6 +33,11 @@ impl RunningNode {
     /// Stops all parts of the node, and returns the exit code of the process.
     pub async fn stop(mut self, why: StopReason) -> ExitCode {
         self.attaching.abort();
+        self.stop_recorder.record(match why {
+            StopReason::Keep => StopCause::KeepingSessions,
+            StopReason::Disconnect => StopCause::Disconnecting,
+            StopReason::Broken(_) => StopCause::Failure,
+        });
         let keep = matches!(why, StopReason::Keep);
         // If the cluster takes over the sessions, LACs must not notice that this node is stopping.
         if !keep || self.shared.members.is_none() {

@@ -28,6 +28,18 @@ pub fn local_offset(time: OffsetDateTime) -> UtcOffset {
     UtcOffset::local_offset_at(time).unwrap_or(UtcOffset::UTC)
 }
 
+/// Formats seconds since 1970 as `YYYY-MM-DD HH:MM:SS` in a time zone.
+pub fn format_unix_s(unix_s: u64, zone: impl Fn(OffsetDateTime) -> UtcOffset) -> String {
+    let utc = i64::try_from(unix_s)
+        .ok()
+        .and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+    let local = utc
+        .and_then(|it| it.checked_to_offset(zone(it)))
+        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (hour, minute, second) = local.to_hms();
+    format!("{} {hour:02}:{minute:02}:{second:02}", local.date())
+}
+
 /// Converts `DATE[THH:MM[:SS][OFFSET]]` to seconds since 1970. A space may replace the `T`.
 pub fn parse_unix_s(text: &str, zone: TimeZoneFn) -> Option<i64> {
     let text = text.trim().to_ascii_uppercase();

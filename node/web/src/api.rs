@@ -8,6 +8,7 @@ mod graphs;
 mod lists;
 mod streams;
 mod subscribers;
+mod timeline;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -60,6 +61,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         subscribers::routes(),
         graphs::routes(),
         streams::routes(),
+        timeline::routes(),
     ];
     let routes = routes.into_iter().fold(ApiRouter::new(), ApiRouter::merge);
     let (router, description) = ApiRouter::with_openapi(OpenApiDocument::openapi())

@@ -9,8 +9,9 @@ mod layout;
 mod line;
 mod login;
 mod overview;
-mod problems;
+pub mod problems;
 mod search;
+pub mod timeline;
 mod widgets;
 
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use super::access_control::{AccessRule, ClientKind};
 use super::error::RequestFailure;
 
 type WebStateExtractor = axum::extract::State<Arc<WebState>>;
+type Audit = axum::Extension<crate::audit::AuditRecord>;
 
 /// The path, the media type and the content of each static file.
 const ASSETS: [(&str, &str, &str); 3] = [
@@ -73,6 +75,7 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         .route("/line", guarded(read, true, get(line::page)))
         .route("/lacs", guarded(read, false, get(lacs::list)))
         .route("/lac", guarded(read, true, get(lacs::page)))
+        .route("/timeline", guarded(read, true, get(timeline::page)))
         .route("/disconnect", guarded(support, true, post(line::disconnect)))
         .route(
             "/dismiss",

@@ -4,18 +4,22 @@
 //! Colours are attributes, so that an image needs no style sheet; the console overrides them by class.
 
 mod axis;
+mod event_marks;
+mod totals;
 
 use std::fmt::Write;
 
-use holdfast_management::api::{Measurement, SeriesReport};
+use holdfast_management::api::{Measurement, SeriesReport, TimelineEvent};
 use holdfast_service::human;
 use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::names;
 use maud::{Markup, PreEscaped, html};
 
 use self::axis::{TimeAxis, round_up};
+pub use self::event_marks::Severity;
+pub use self::totals::{sessions, sessions_and_traffic};
 
-/// Heights in pixels: a panel's title, its plot, the row of login marks, and the time axis.
+/// Heights in pixels: a panel's title, its plot, a row of marks, and the time axis.
 const TITLE: u32 = 30;
 const PLOT: u32 = 84;
 const MARKS: u32 = 14;
@@ -49,6 +53,9 @@ pub struct SessionEventMarker {
     pub text: String,
 }
 
+/// The two rows of marks below a graph: a line's logins and disconnects, and the events of the timeline.
+pub type Marks<'a> = (&'a [SessionEventMarker], &'a [TimelineEvent]);
+
 /// One value per column; `None` where nothing was measured.
 type ColumnValues = Vec<Option<f64>>;
 
@@ -63,17 +70,12 @@ struct GraphPanel {
 
 /// Draws the graph of a line or a LAC as inline SVG. It covers the last `seconds`, or the part of them that
 /// was measured.
-pub fn quality(
-    report: &SeriesReport,
-    clock: LocalTimeFormatter,
-    seconds: u64,
-    marks: &[SessionEventMarker],
-) -> Markup {
+pub fn quality(report: &SeriesReport, clock: LocalTimeFormatter, seconds: u64, marks: Marks<'_>) -> Markup {
     let times = report
         .bins
         .iter()
         .map(|bin| bin.from_unix_s)
-        .chain(marks.iter().map(|mark| mark.at_unix_s));
+        .chain(marks.0.iter().map(|mark| mark.at_unix_s));
     let timeline = TimeAxis::new(clock, seconds, report.bin_seconds, times);
     let columns = timeline.group(&report.bins, |bin| bin.from_unix_s, Measurement::sum);
     let values = |of: fn(&Measurement) -> Option<f64>| -> ColumnValues {
@@ -93,49 +95,23 @@ pub fn quality(
 }
 
 /// Draws the graph of a line or a LAC as a standalone SVG document.
-pub fn image(report: &SeriesReport, clock: LocalTimeFormatter, seconds: u64) -> String {
-    let (width, height) = (SCALES + IMAGE_WIDTH + 2 * IMAGE_MARGIN, height(3, 0));
+pub fn image(
+    report: &SeriesReport,
+    clock: LocalTimeFormatter,
+    seconds: u64,
+    events: &[TimelineEvent],
+) -> String {
+    let (width, height) = (
+        SCALES + IMAGE_WIDTH + 2 * IMAGE_MARGIN,
+        height(3, row_height(events)),
+    );
     let image = html! {
         svg xmlns="http://www.w3.org/2000/svg" width=(width) height=(height) viewBox={ "0 0 " (width) " " (height) } {
             rect width="100%" height="100%" fill="#fff" {}
-            svg x=(IMAGE_MARGIN + SCALES) width=(IMAGE_WIDTH) height=(height) overflow="visible" { (quality(report, clock, seconds, &[])) }
+            svg x=(IMAGE_MARGIN + SCALES) width=(IMAGE_WIDTH) height=(height) overflow="visible" { (quality(report, clock, seconds, (&[], events))) }
         }
     };
     image.into_string()
-}
-
-/// Draws the number of sessions over time. A column shows its lowest count, so that a short outage stays
-/// visible.
-pub fn sessions(counts: &[(u64, u64)], clock: LocalTimeFormatter, seconds: u64) -> Markup {
-    let timeline = TimeAxis::new(clock, seconds, 10, counts.iter().map(|(at, _)| *at));
-    let lowest = timeline.group(
-        counts,
-        |(at, _)| *at,
-        |counts| counts.iter().map(|(_, count)| *count).min().unwrap_or(0),
-    );
-    let values: ColumnValues = lowest
-        .iter()
-        .map(|count| count.map(|count| count as f64))
-        .collect();
-    let top = round_up((1.05 * highest(&values)).max(10.0));
-    let panel = GraphPanel {
-        legend: vec![("Sessions", BLUE)],
-        top,
-        label: |count| human::number(count as u64),
-        shapes: html! { (bars(&[], &values, top, BLUE, 0.18)) (steps(&values, top, BLUE)) },
-    };
-    let tips = lowest
-        .iter()
-        .map(|count| count.map(|count| human::count(count, "session")))
-        .collect();
-    let range = (lowest.iter().flatten().min(), lowest.iter().flatten().max());
-    let label = format!(
-        "Between {} and {} sessions since {}",
-        range.0.unwrap_or(&0),
-        range.1.unwrap_or(&0),
-        clock.at(timeline.start())
-    );
-    draw(&timeline, &[panel], tips, &[], &label)
 }
 
 type SeriesSelector<'a> = &'a dyn Fn(fn(&Measurement) -> Option<f64>) -> ColumnValues;
@@ -171,8 +147,12 @@ fn throughput(values: SeriesSelector<'_>) -> GraphPanel {
         values(|it| Some(it.rates()[0] as f64)),
         values(|it| Some(it.rates()[1] as f64)),
     );
-    let top = round_up(highest(&down).max(highest(&up)).max(10e3));
     let limited = values(|it| (it.down_drops > 0 || it.up_drops > 0).then_some(1.0));
+    rates(&down, &up, &limited)
+}
+
+fn rates(down: &[Option<f64>], up: &[Option<f64>], limited: &[Option<f64>]) -> GraphPanel {
+    let top = round_up(highest(down).max(highest(up)).max(10e3));
     let mut legend = vec![("Download", GREEN), ("Upload", VIOLET)];
     legend.extend(
         limited
@@ -186,8 +166,8 @@ fn throughput(values: SeriesSelector<'_>) -> GraphPanel {
         top,
         label: |rate| human::throughput(rate as u64),
         shapes: html! {
-            (bars(&[], &down, top, GREEN, 0.25)) (steps(&down, top, GREEN)) (steps(&up, top, VIOLET))
-            (bars(&vec![Some(0.95); limited.len()], &limited, 1.0, AMBER, 1.0))
+            (bars(&[], down, top, GREEN, 0.25)) (steps(down, top, GREEN)) (steps(up, top, VIOLET))
+            (bars(&vec![Some(0.95); limited.len()], limited, 1.0, AMBER, 1.0))
         },
     }
 }
@@ -209,6 +189,10 @@ fn summary(measured: &Measurement) -> String {
     format!("{loss}{}, {down} down, {up} up", latency.unwrap_or_default())
 }
 
+const fn row_height<T>(marks: &[T]) -> u32 {
+    if marks.is_empty() { 0 } else { MARKS }
+}
+
 const fn height(panels: usize, marks: u32) -> u32 {
     panels as u32 * (TITLE + PLOT) + marks + AXIS
 }
@@ -217,7 +201,7 @@ fn draw(
     timeline: &TimeAxis,
     panels: &[GraphPanel],
     tips: Vec<Option<String>>,
-    marks: &[SessionEventMarker],
+    (marks, events): Marks<'_>,
     label: &str,
 ) -> Markup {
     let marks: Vec<_> = marks
@@ -225,7 +209,7 @@ fn draw(
         .filter(|mark| mark.at_unix_s >= timeline.start())
         .collect();
     let bottom = panels.len() as u32 * (TITLE + PLOT);
-    let height = height(panels.len(), if marks.is_empty() { 0 } else { MARKS });
+    let height = height(panels.len(), row_height(&marks) + row_height(events));
     let ticks = timeline.ticks();
     html! {
         svg.graph role="img" aria-label=(label) width="100%" height=(height) overflow="visible" font-family="system-ui, sans-serif" font-size="12" {
@@ -242,6 +226,7 @@ fn draw(
                     }
                 }
             }
+            (event_marks::draw(timeline, events, panels.len() as u32, bottom + row_height(&marks)))
             @for mark in marks { (draw_mark(mark, &timeline.position(mark.at_unix_s), panels.len())) }
         }
     }
@@ -362,7 +347,7 @@ mod tests {
             now_unix_s: 9_950,
             offset: UtcOffset::UTC,
         };
-        let drawn = quality(&report, clock, 3_600, &[]).into_string();
+        let drawn = quality(&report, clock, 3_600, (&[], &[])).into_string();
         assert!(
             drawn.contains(r#"class="fill loss" d="M1 100.0V1.0h1V100.0zM9 100.0V50.0h1V100.0z""#),
             "{drawn}"

@@ -14,9 +14,9 @@ pub mod credentials;
 mod error;
 mod graph;
 mod login_and_link_keys;
-mod problem_and_session_poll;
 mod reverse_proxy;
 mod server;
+mod timeline;
 mod token_buckets;
 
 use std::sync::Arc;
@@ -42,7 +42,6 @@ struct WebState {
     members: Arc<MemberRpc>,
     keyring: Arc<login_and_link_keys::Keyring>,
     limits: access_control::RequestLimits,
-    monitor: problem_and_session_poll::StatusMonitor,
 }
 
 impl WebState {
@@ -51,10 +50,8 @@ impl WebState {
         let web = Arc::new(Self {
             keyring: login_and_link_keys::Keyring::start(members.common().clone()),
             limits: access_control::RequestLimits::new(&members.common().metrics),
-            monitor: problem_and_session_poll::StatusMonitor::default(),
             members,
         });
-        tokio::spawn(problem_and_session_poll::run(web.clone()));
         api::router(&web)
             .merge(console::router(&web))
             .layer(axum::middleware::map_request_with_state(

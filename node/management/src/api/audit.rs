@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::Duration;
 
 use holdfast_telemetry::logging::EscapedText;
 use nix::unistd::{Uid, User};
@@ -15,6 +16,9 @@ const LOG_TARGET: &str = "holdfast::api::audit";
 
 /// The value of `/proc/PID/loginuid` for a process outside any login session.
 const UNSET_LOGIN_UID: u32 = u32::MAX;
+
+/// How long a command waits for a directory service to name its operator.
+const NAME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The user and process at the other end of a control socket connection.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +48,17 @@ impl OperatorIdentity {
             Ok(Some(user)) => user.name,
             _ => format!("uid {uid}"),
         }
+    }
+}
+
+/// Returns the operator's login name, or the user ID if a directory service is slow.
+pub async fn operator_name(operator: Option<OperatorIdentity>) -> String {
+    let Some(operator) = operator else {
+        return "unknown".to_owned();
+    };
+    match tokio::time::timeout(NAME_TIMEOUT, tokio::task::spawn_blocking(move || operator.name())).await {
+        Ok(Ok(name)) => name,
+        _ => format!("uid {}", operator.uid),
     }
 }
 

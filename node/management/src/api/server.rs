@@ -15,7 +15,7 @@ use holdfast_telemetry::metrics::{Limit, Metrics};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OnceCell, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use super::cluster::{ClusterOperation, ClusterStatus};
@@ -27,8 +27,8 @@ use super::types::{
 };
 use super::why_report::{TraceLine, WhyReport};
 use super::{
-    Condition, HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, TimelineQuery,
-    TimelineReport, audit,
+    Condition, HolderReport, LacInfo, Listener, OperatorAction, QualityQueryTarget, SeriesReport,
+    TimelineQuery, TimelineReport, audit,
 };
 
 const LOG_TARGET: &str = "holdfast::api::server";
@@ -162,6 +162,9 @@ pub trait ApiBackend: Send + Sync + 'static {
         std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
     }
 
+    /// Records a command in the timeline. `failure` is its error.
+    fn record_action(&self, _action: OperatorAction, _failure: Option<&ApiError>) {}
+
     /// Finalizes an upgrade.
     fn finalize(&self) -> impl Future<Output = Result<super::Finalized, ApiError>> + Send {
         let text = "the upgrade was not finalized: this node is still starting; see \"holdfast status\"";
@@ -241,7 +244,7 @@ async fn refuse_connection(stream: UnixStream) {
 }
 
 async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io::Result<()> {
-    let operator = audit::OperatorIdentity::of(&stream);
+    let (operator, name) = (audit::OperatorIdentity::of(&stream), OnceCell::new());
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let mut writer = ReplyWriter::new(writer);
@@ -261,7 +264,8 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
                     time_limit = SHUTDOWN_CLIENT_TIMEOUT;
                 }
                 writer.accessed = audit::AccessedSubscribers::of(operator, &request, backend);
-                handle_request(request, backend, &mut writer).await?
+                let name = name.get_or_init(|| audit::operator_name(operator));
+                handle_and_record(request, name, backend, &mut writer).await?
             }
             Err(error) => Err(error),
         };
@@ -316,6 +320,24 @@ async fn stream_all<T>(
         writer.send(&reply(Box::new(item))).await?;
     }
     Ok(Ok(count))
+}
+
+/// As [`handle_request`], and records a command in the timeline.
+async fn handle_and_record<B: ApiBackend>(
+    request: Request,
+    operator: impl Future<Output = &String>,
+    backend: &B,
+    writer: &mut ReplyWriter,
+) -> io::Result<Result<u64, ApiError>> {
+    let action = match OperatorAction::of(&request, backend) {
+        Some(action) => Some(action.by(operator.await)),
+        None => None,
+    };
+    let outcome = handle_request(request, backend, writer).await?;
+    if let Some(action) = action {
+        backend.record_action(action, outcome.as_ref().err());
+    }
+    Ok(outcome)
 }
 
 /// Sends all replies to a request except the final `End` or `Error`, and returns their number.

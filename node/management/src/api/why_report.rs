@@ -40,12 +40,18 @@ pub struct WhyReport {
     /// Number of lines on the latest call's LAC that disconnected for the same reason within a minute of that call,
     /// including its own line.
     pub together: u64,
+    /// The outages and mass disconnects that calls in `past` were part of, in the order of the calls. Absent if none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<super::CallOutage>,
     /// Start of the call history for all subscribers, in Unix seconds; null if the history is empty.
     pub since_unix_s: Option<u64>,
     /// Refused attempts of LACs within the last hour, newest first.
     pub turned_away: Vec<PastCall>,
     /// Problems that impair this node or the nodes that serve the listed sessions, one sentence each.
     pub hindrances: Vec<String>,
+    /// The events of the timeline that name the user. Present only in an export.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub events: Vec<super::TimelineEvent>,
     /// Time series of the user's lines, in 100-second and hourly bins. Present only in an export.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub series: Vec<super::SeriesReport>,

@@ -9,12 +9,14 @@
 //! Every node sees the logins and ended calls of the whole cluster, and runs its own detector. The members exchange
 //! their results without Raft, so that a node learns what it has missed, and dismissing works without a quorum.
 
+mod call_links;
 mod census;
 mod classify;
 mod detector;
 mod evidence;
 mod held;
 mod known_lacs;
+mod mass_disconnects;
 mod monitor;
 mod rules;
 mod stored;

@@ -30,6 +30,7 @@ use super::search::{HistoryReader, of_user};
 use super::table_erasure::CompactionScheduler;
 use super::{CallRecord, disk, offline_log, refusal_deduplication, table_backup_search};
 use crate::quality::LineQualityHandle;
+use crate::timeline::Timeline;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
 
@@ -62,6 +63,7 @@ pub struct CallHistory {
     thread: Mutex<Option<JoinHandle<()>>>,
     index: Arc<tokio::sync::Mutex<HistoryBlockIndex>>,
     outages: Arc<OutageMonitor>,
+    timeline: Arc<Timeline>,
     followers: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
 }
 
@@ -73,14 +75,26 @@ impl CallHistory {
         checkpoint: Arc<CounterCheckpoint>,
         quality: Arc<LineQualityHandle>,
     ) -> io::Result<Self> {
+        let timeline = Timeline::start(common.clone(), common.table.published().version())?;
+        Self::start_with_timeline(common, checkpoint, quality, timeline)
+    }
+
+    /// As [`Self::start`], with a timeline that is already running.
+    pub fn start_with_timeline(
+        common: RuntimeHandles,
+        checkpoint: Arc<CounterCheckpoint>,
+        quality: Arc<LineQualityHandle>,
+        timeline: Arc<Timeline>,
+    ) -> io::Result<Self> {
         let data_dir = common.config.load().node.data_dir.clone();
         let dir = data_dir.join(HISTORY_DIR);
         let compaction = Arc::new(CompactionScheduler::load(&data_dir, clock::unix()));
         tokio::spawn(compaction.clone().run(common.clone()));
         let followers = Arc::new(OnceLock::new());
-        let outages = OutageMonitor::load(common.clone());
+        let outages = OutageMonitor::load(common.clone(), timeline.clone());
         let writer = HistoryWriter {
             outages: outages.clone(),
+            timeline: timeline.clone(),
             listeners: followers.clone(),
             common: common.clone(),
             checkpoint,
@@ -106,6 +120,7 @@ impl CallHistory {
             thread: Mutex::new(Some(thread)),
             index: Arc::new(HistoryBlockIndex::new(dir).into()),
             outages,
+            timeline,
             followers,
         })
     }
@@ -113,6 +128,10 @@ impl CallHistory {
     /// Returns the monitor that detects outages in the calls.
     pub fn outages(&self) -> &Arc<OutageMonitor> {
         &self.outages
+    }
+
+    pub fn timeline(&self) -> &Arc<Timeline> {
+        &self.timeline
     }
 
     /// Subscribes to future call events of the whole cluster.
@@ -130,7 +149,7 @@ impl CallHistory {
             // A panic of that thread has been reported already.
             let _ = thread.join();
         }
-        self.outages.save();
+        self.outages.stop();
     }
 
     /// Returns a reader as soon as no other search is running. The wait does not block a thread.
@@ -159,6 +178,7 @@ fn limits(config: &Config) -> Retention {
 /// The state of the thread that writes the history.
 struct HistoryWriter {
     outages: Arc<OutageMonitor>,
+    timeline: Arc<Timeline>,
     listeners: Arc<OnceLock<broadcast::Sender<CallEvent>>>,
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
@@ -305,14 +325,15 @@ impl HistoryWriter {
         }
     }
 
-    /// Deletes a user's calls (see [`of_user`]) and line measurements, and starts to erase the name from the
-    /// session table's files. Returns the number of calls.
+    /// Deletes a user's calls (see [`of_user`]) and line measurements, erases the name from the timeline, and
+    /// starts to erase it from the session table's files. Returns the number of calls.
     fn forget(&mut self, user: &[u8]) -> Result<u64, String> {
         let data_dir = self.common.config.load().node.data_dir.clone();
         let scheduled = self.compaction.forget(user).and(self.sync_log());
         let deleted = self.delete_calls(user).inspect_err(|_| self.disk = None);
         let outcome = scheduled
             .and(self.quality.forget(user))
+            .and(self.timeline.forget(user))
             .and(deleted)
             .and_then(|calls| {
                 Ok((

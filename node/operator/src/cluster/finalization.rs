@@ -20,7 +20,7 @@ use holdfast_cluster::{NodeId, Verdict};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiError, ErrorCode, Finalized, PendingFinalization};
+use holdfast_management::api::{ApiError, ErrorCode, EventKind, Finalized, PendingFinalization};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_runtime::table::ProposalReplyTarget;
 use tokio::sync::oneshot;
@@ -30,6 +30,7 @@ use tokio::time::{sleep, timeout};
 use self::countdown::{AutoFinalizeTime, FinalizationBlocker, FinalizationPollResult, FinalizationReadiness};
 use self::stored::StoredCountdown;
 use super::member_rpc::{MemberRequest, MemberRpc};
+use crate::NodeBackend;
 
 const LOG_TARGET: &str = "holdfast::operator::finalization";
 
@@ -96,7 +97,7 @@ impl UpgradeFinalizer {
             survey(&all)
                 .await
                 .map_err(|blocker| refusal(ErrorCode::Unavailable, blocker.to_string()))?;
-            raise_table_version(shared, "operator").await?;
+            raise_table_version(&all.backend, "operator").await?;
         }
         Ok(Finalized {
             previous_version,
@@ -189,7 +190,7 @@ pub async fn run_countdown(all: Arc<MemberRpc>) {
         let survey = survey(&all).await;
         if survey == Ok(AutoFinalizeTime::In(Duration::ZERO))
             && published.leads()
-            && let Err(error) = raise_table_version(shared, "auto_finalize").await
+            && let Err(error) = raise_table_version(&all.backend, "auto_finalize").await
         {
             tracing::warn!(target: LOG_TARGET, "{error}");
         }
@@ -273,9 +274,10 @@ async fn own_obstacle(shared: &NodeHandles) -> Option<FinalizationBlocker> {
     is_replaced.then_some(FinalizationBlocker::BinaryReplaced(published.me()))
 }
 
-async fn raise_table_version(shared: &NodeHandles, cause: &str) -> Result<(), ApiError> {
+async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), ApiError> {
     let (version, (waiter, verdict)) = (COMMAND_VERSION, oneshot::channel());
-    shared
+    backend
+        .shared
         .table
         .propose(ProposalReplyTarget::Waiter(waiter), Raise { version });
     let Ok(Ok(Verdict::Accepted { .. })) = timeout(COMMIT_TIMEOUT, verdict).await else {
@@ -289,6 +291,12 @@ async fn raise_table_version(shared: &NodeHandles, cause: &str) -> Result<(), Ap
         cause,
         "finalized the upgrade; a rollback is no longer possible"
     );
+    let text = format!("the upgrade to table version {version} was finalized (cause: {cause})");
+    backend
+        .process
+        .history
+        .timeline()
+        .record(EventKind::Upgrade.event("finalized", text));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Reloads the configuration: applies the settings that can change at run time, and reports what changed and what needs
 //! a restart.
 
+use std::collections::BTreeSet;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use holdfast_config::{Config, MemberConfig, ReloadDiff};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
 use holdfast_io::xdp;
-use holdfast_management::api::ReloadReport;
+use holdfast_management::api::{EventKind, ReloadReport, TimelineEvent};
 use holdfast_monitoring::watchers::unsupported_sections;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
@@ -115,6 +116,27 @@ pub fn apply(
     };
     log_report(&report);
     Ok(report)
+}
+
+/// Describes a reload for the timeline. It has only the first word of each change, which is a key or a section,
+/// because the rest may name a user.
+pub(crate) fn event(report: &ReloadReport) -> TimelineEvent {
+    let keys = |changes: &[String]| {
+        let keys = BTreeSet::from_iter(changes.iter().filter_map(|it| it.split([' ', ':']).next()));
+        Vec::from_iter(keys).join(", ")
+    };
+    let parts = [
+        ("changed", keys(&report.applied)),
+        ("waiting for a restart", keys(&report.needs_restart)),
+    ];
+    let parts = parts.iter().filter(|(_, keys)| !keys.is_empty());
+    let changes = String::from_iter(parts.map(|(what, keys)| format!("; {what}: {keys}")));
+    let changes = if changes.is_empty() {
+        " without changes"
+    } else {
+        &changes
+    };
+    EventKind::Reload.event("applied", format!("the configuration was reloaded{changes}"))
 }
 
 fn configure_pools(shared: &NodeHandles, config: &Config) {

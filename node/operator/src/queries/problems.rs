@@ -12,14 +12,18 @@ use holdfast_management::api::{
     ApiBackend, ApiError, ClusterOperation, Condition, ConditionCode, ErrorCode, NodeStatus,
 };
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
+use holdfast_monitoring::timeline::ProblemRecorder;
 use holdfast_telemetry::names;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::{status_warnings, why};
 use crate::{NodeBackend, ProcessState};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The LACs' statistics are queried only every Nth round, because the query reads the other members' disks.
-const ROUNDS_PER_LAC_QUERY: u64 = 4;
+const EARLY_SIGNS_INTERVAL: Duration = Duration::from_millis(500);
+/// The LACs' statistics are queried less often, because the query reads the other members' disks.
+const LAC_INTERVAL: Duration = Duration::from_secs(20);
 /// A live member that reports nothing for this long has been rolled back to a release without reports.
 const REPORT_LIFETIME: Duration = Duration::from_secs(60);
 
@@ -29,7 +33,7 @@ pub struct ProblemCache {
     /// Each other member's last report, and since when a newer one has been expected.
     reports: Mutex<BTreeMap<NodeId, (Duration, Vec<Condition>)>>,
     /// The result of the last check, so that a scrape waits for no member.
-    latest: Mutex<Vec<Condition>>,
+    latest: watch::Sender<Vec<Condition>>,
 }
 
 impl ProblemCache {
@@ -80,20 +84,65 @@ impl NodeBackend {
             &wires,
         ));
         all.sort_by_key(|cond| Reverse(cond.since_unix_s));
-        lock(&self.process.problems.latest).clone_from(&all);
+        self.process.problems.latest.send_replace(all.clone());
         Ok(all)
+    }
+
+    /// Follows the results of the checks.
+    pub fn follow_problems(&self) -> watch::Receiver<Vec<Condition>> {
+        self.process.problems.latest.subscribe()
     }
 }
 
-/// Checks for problems even if no operator asks. Spawn it as a task.
+/// Checks for problems even if no operator asks, and records the changes in the timeline. Spawn it as a task.
 pub async fn keep_checking(backend: Arc<NodeBackend>) {
-    for round in 1_u64.. {
-        // After an error, the metrics keep their values.
-        if round.is_multiple_of(ROUNDS_PER_LAC_QUERY) {
+    let check_lacs = async {
+        loop {
+            sleep(LAC_INTERVAL).await;
             let _ = backend.lacs().await;
         }
-        let _ = backend.current_problems().await;
-        tokio::time::sleep(INTERVAL).await;
+    };
+    let check_all = async {
+        loop {
+            let before = early_signs(&backend);
+            // After an error, the metrics keep their values.
+            let _ = backend.current_problems().await;
+            let changed = async {
+                while early_signs(&backend) == before {
+                    sleep(EARLY_SIGNS_INTERVAL).await;
+                }
+            };
+            let _ = timeout(INTERVAL, changed).await;
+        }
+    };
+    tokio::join!(record_changes(&backend), check_lacs, check_all);
+}
+
+/// What is cheap to read, and changes with the problems that may be over before the next regular check.
+fn early_signs(backend: &NodeBackend) -> impl PartialEq + use<> {
+    let members = backend
+        .shared
+        .members
+        .as_ref()
+        .map(|it| (it.alive(), it.is_lonely()));
+    let outages = backend.process.history.outages().outages();
+    (
+        members,
+        Vec::from_iter(outages.iter().map(|it| (it.identity(), it.subscribers))),
+    )
+}
+
+/// Records the result of every check, including those for an operator.
+async fn record_changes(backend: &NodeBackend) {
+    let recorder = Arc::new(Mutex::new(ProblemRecorder::new(
+        backend.process.history.timeline().clone(),
+    )));
+    let mut latest = backend.follow_problems();
+    while latest.changed().await.is_ok() {
+        let (recorder, problems) = (recorder.clone(), latest.borrow_and_update().clone());
+        // A panic has been reported already.
+        let _ = tokio::task::spawn_blocking(move || lock(&recorder).update(&problems)).await;
+        sleep(EARLY_SIGNS_INTERVAL).await;
     }
 }
 
@@ -124,7 +173,7 @@ pub(crate) fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, proces
         shared.config.load().node.id.get(),
         process.history.outages().outages(),
     );
-    let latest = lock(&process.problems.latest);
+    let latest = process.problems.latest.borrow();
     let others = latest
         .iter()
         .filter(|it| !it.is_outage() && [0, me].contains(&it.node));

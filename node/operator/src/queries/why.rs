@@ -188,6 +188,7 @@ fn search_locally(
         sessions,
         past: past.records.iter().map(past_call).collect(),
         past_more: past.more,
+        outages: process.history.outages().outages_of(&past.records),
         together: together.unwrap_or_default(),
         since_unix_s: history.since_ms()?.map(|since| since / 1_000),
         turned_away: turned_away.map(past_call).collect(),

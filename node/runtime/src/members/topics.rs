@@ -36,6 +36,8 @@ pub enum Topic {
     Counters,
     /// The open outages, and the problems that have ended.
     Outages,
+    /// The events and samples of the timeline.
+    Timeline,
 }
 
 /// Receives the messages of a topic. It is called on the peers thread, and must not block.
@@ -48,7 +50,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
@@ -61,6 +63,7 @@ impl Topic {
         Self::Frozen,
         Self::Counters,
         Self::Outages,
+        Self::Timeline,
     ];
 
     /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
@@ -82,6 +85,7 @@ impl Topic {
             Self::Frozen => 0xec,
             Self::Counters => 0xe8,
             Self::Outages => 0xf7,
+            Self::Timeline => 0xf8,
         }; TAG_BYTES]
     }
 }

@@ -134,6 +134,7 @@ impl TableThread {
         };
         for (from, applied) in self.engine.take_decided_assigns() {
             membership.assign_judged(from, applied);
+            membership.report_failover(from, self.engine.replica_mut().table());
         }
         let own = LocalStatus {
             incarnation: self.queues.published.incarnation(),

@@ -5,6 +5,7 @@ use holdfast_management::api::{PastCall, WhyReport};
 use super::drops::CARRIER;
 use super::findings::DiagnosisFinding;
 use super::{LocalTimeFormatter, REDIAL_S, Story, name, phase};
+use crate::timeline;
 
 /// If this many lines go down together, the cause is an outage and not a single line.
 const OUTAGE_LINES: u64 = 5;
@@ -37,6 +38,29 @@ pub(super) fn outage(
         "line" => DiagnosisFinding::fault(text, CARRIER, "Ask the carrier."),
         _ => DiagnosisFinding::fault(text, &newest.side_text, &newest.remedy),
     })
+}
+
+/// Names the last outage or mass disconnect of the timeline that one of the subscriber's calls was part of.
+pub(super) fn outage_note(report: &WhyReport, clock: LocalTimeFormatter) -> Option<String> {
+    let link = report.outages.first().filter(|_| report.subscribers_total <= 1)?;
+    let (call, event) = (report.past.get(link.call)?, &link.event);
+    let start = clock.at(event.at_unix_s);
+    let when = match event.until_unix_s.map(|until_s| clock.at(until_s)) {
+        None => format!("that began at {start} and is not over"),
+        Some(end) if end == start => format!("at {start}"),
+        Some(end) => format!("from {start} to {end}"),
+    };
+    Some(format!(
+        "The {} at {} was part of the {} {when}: {}.",
+        if call.online_seconds.is_some() {
+            "disconnect"
+        } else {
+            "failed call"
+        },
+        clock.at(call.over_unix_s),
+        timeline::outage_noun(event),
+        timeline::describe(event).trim_end_matches('.')
+    ))
 }
 
 pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: LocalTimeFormatter) -> Story {

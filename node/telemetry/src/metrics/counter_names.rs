@@ -157,6 +157,10 @@ counters! {
         "Transfers of a file with measurements of lines to another member that failed; they are tried again.";
     ProblemsDropped => "problems_dropped_total",
         "Failures, problems and LACs that the outage detection could not track or store, because of a limit or an error.";
+    TimelineEvents => "timeline_events_total", "Events that this node has recorded or updated in the timeline.";
+    TimelineDropped => "timeline_dropped_total",
+        "Events and samples that this node's timeline has lost to its size limit, its hourly limit or a damaged file.";
+    TimelineDiskErrors => "timeline_disk_errors_total", "Failed attempts to read or write the timeline's files.";
     HistoryDropped => "history_dropped_total",
         "Calls missing from the call history because they ended faster than they could be recorded or the \
          disk write failed.";

@@ -115,6 +115,8 @@ limits! {
         "Line probes of the whole cluster after a member has stalled; at the limit, lines are probed less often.";
     HistoryIndex => "history_index", "MiB",
         "Memory for the index of the call history; beyond it, searches read the oldest files in full and take longer.";
+    Timeline => "timeline", "MiB",
+        "Size of the timeline; at the limit, the oldest events of the kind that takes the most space are deleted.";
     QualityDisk => "quality_disk", "MiB",
         "Size of the measurements of lines; at the limit, or when the volume runs low on space, the oldest are deleted.";
     HttpConnections => "http_connections", "connections",

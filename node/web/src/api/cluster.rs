@@ -4,14 +4,14 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{
-    ApiBackend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, StatusReport,
+    ApiBackend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, Request, StatusReport,
 };
 use holdfast_operator::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
-use super::{ApiRouter, WebStateExtractor};
+use super::{ApiRouter, Audit, WebStateExtractor};
 use crate::access_control::AuthenticatedAccount;
 use crate::error::{Body, Query, RequestFailure, Result};
 
@@ -103,10 +103,12 @@ struct Dismissal {
 /// It applies to all members. New failures raise the problem again.
 #[utoipa::path(post, path = "/problems/dismiss", tag = "cluster", security(("token" = ["operate"])), request_body = Dismissal,
     responses((status = 200, description = "The dismissed problems.", body = [Condition])))]
-async fn dismiss(web: WebStateExtractor, Body(it): Body<Dismissal>) -> Result<Json<Vec<Condition>>> {
-    Ok(Json(
-        web.backend().dismiss(&it.subject, it.code.as_deref()).await?,
-    ))
+async fn dismiss(
+    web: WebStateExtractor,
+    audit: Audit,
+    Body(it): Body<Dismissal>,
+) -> Result<Json<Vec<Condition>>> {
+    Ok(Json(web.dismiss(&audit, it.subject, it.code).await?))
 }
 
 /// Show the members of the cluster
@@ -142,6 +144,7 @@ struct ClusterChange {
     responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
 async fn change_cluster(
     web: WebStateExtractor,
+    audit: Audit,
     Body(change): Body<ClusterChange>,
 ) -> Result<Json<ClusterStatus>> {
     let order = match (change.action, change.node.map(NodeId::new)) {
@@ -161,7 +164,10 @@ async fn change_cluster(
             ));
         }
     };
-    Ok(Json(web.backend().cluster(order).await?))
+    Ok(Json(
+        web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order))
+            .await?,
+    ))
 }
 
 /// Finalize an upgrade
@@ -170,8 +176,11 @@ async fn change_cluster(
 /// running the new release.
 #[utoipa::path(post, path = "/cluster/finalize", tag = "cluster", security(("token" = ["operate"])),
     responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
-async fn finalize(web: WebStateExtractor) -> Result<Json<Finalized>> {
-    Ok(Json(web.backend().finalize().await?))
+async fn finalize(web: WebStateExtractor, audit: Audit) -> Result<Json<Finalized>> {
+    Ok(Json(
+        web.recorded(&audit, Request::Finalize, web.backend().finalize())
+            .await?,
+    ))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -191,6 +200,7 @@ struct Promotion {
     responses((status = 202, description = "The node is about to restart.")))]
 async fn promote(
     web: WebStateExtractor,
+    audit: Audit,
     Body(Promotion { node, force }): Body<Promotion>,
 ) -> Result<StatusCode> {
     let own = web.backend().cluster(ClusterOperation::Show).await?.node;
@@ -199,7 +209,9 @@ async fn promote(
             "this is node {own}; send the request to node {node} itself"
         )));
     }
-    web.backend().cluster(ClusterOperation::Promote { force }).await?;
+    let order = ClusterOperation::Promote { force };
+    web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order))
+        .await?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -217,9 +229,20 @@ struct Revocation {
 /// This cannot be undone.
 #[utoipa::path(post, path = "/cluster/revoke", tag = "cluster", security(("token" = ["operate"])), request_body = Revocation,
     responses((status = 200, description = "The cluster after the change.", body = ClusterStatus)))]
-async fn revoke(web: WebStateExtractor, Body(it): Body<Revocation>) -> Result<Json<ClusterStatus>> {
+async fn revoke(
+    web: WebStateExtractor,
+    audit: Audit,
+    Body(it): Body<Revocation>,
+) -> Result<Json<ClusterStatus>> {
     let node = it.node.map_or(NodeId::NONE, NodeId::new);
-    Ok(Json(web.backend().revoke(&it.certificate, node).await?))
+    let request = Request::Revoke {
+        certificate: it.certificate.clone(),
+        node,
+    };
+    Ok(Json(
+        web.recorded(&audit, request, web.backend().revoke(&it.certificate, node))
+            .await?,
+    ))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -233,8 +256,14 @@ struct SharedNetwork {
 /// Let a Framed-IP-Netmask route a network again that several users have shared
 #[utoipa::path(post, path = "/shared-networks/clear", tag = "cluster", security(("token" = ["operate"])), request_body = SharedNetwork,
     responses((status = 204, description = "The network is no longer listed.")))]
-async fn clear_shared_network(web: WebStateExtractor, Body(it): Body<SharedNetwork>) -> Result<StatusCode> {
-    web.backend().clear_shared_network(it.network).await?;
+async fn clear_shared_network(
+    web: WebStateExtractor,
+    audit: Audit,
+    Body(it): Body<SharedNetwork>,
+) -> Result<StatusCode> {
+    let request = Request::ClearSharedNetwork { network: it.network };
+    web.recorded(&audit, request, web.backend().clear_shared_network(it.network))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -250,16 +279,11 @@ struct Reload {
 /// If the file has errors, the status is 422 and nothing changes.
 #[utoipa::path(post, path = "/reload", tag = "cluster", security(("token" = ["operate"])), request_body = Reload,
     responses((status = 200, description = "What has changed.", body = ReloadReport)))]
-async fn reload(
-    web: WebStateExtractor,
-    Extension(caller): Extension<AuthenticatedAccount>,
-    Body(it): Body<Reload>,
-) -> Result<Json<ReloadReport>> {
-    let operator = caller.account.name;
+async fn reload(web: WebStateExtractor, audit: Audit, Body(it): Body<Reload>) -> Result<Json<ReloadReport>> {
+    let (node, operator) = (it.node.map(NodeId::new), audit.operator.clone());
+    let reload = web.members.ask(node, MemberRequest::Reload { operator });
     Ok(Json(
-        web.members
-            .ask(it.node.map(NodeId::new), MemberRequest::Reload { operator })
-            .await?,
+        web.recorded_on(node, &audit, Request::Reload, reload).await?,
     ))
 }
 
@@ -279,18 +303,15 @@ struct Shutdown {
 /// Stop one node
 #[utoipa::path(post, path = "/shutdown", tag = "cluster", security(("token" = ["operate"])), request_body = Shutdown,
     responses((status = 202, description = "The node is about to stop.")))]
-async fn shutdown(
-    web: WebStateExtractor,
-    Extension(caller): Extension<AuthenticatedAccount>,
-    Body(it): Body<Shutdown>,
-) -> Result<StatusCode> {
+async fn shutdown(web: WebStateExtractor, audit: Audit, Body(it): Body<Shutdown>) -> Result<StatusCode> {
     let question = MemberRequest::Shutdown {
-        operator: caller.account.name,
+        operator: audit.operator.clone(),
         disconnect: it.disconnect,
         in_turn: it.in_turn,
     };
-    web.members
-        .ask::<()>(Some(NodeId::new(it.node)), question)
+    let (node, disconnect) = (Some(NodeId::new(it.node)), it.disconnect);
+    let stop = web.members.ask::<()>(node, question);
+    web.recorded_on(node, &audit, Request::Shutdown { disconnect }, stop)
         .await?;
     Ok(StatusCode::ACCEPTED)
 }

@@ -5,7 +5,7 @@ mod signed_links;
 use axum::Json;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use holdfast_management::api::{ApiBackend, Measurement, QualityQueryTarget, SeriesReport};
+use holdfast_management::api::{ApiBackend, Measurement, QualityQueryTarget, SeriesReport, TimelineEvent};
 use holdfast_service::csv::CsvColumns;
 use holdfast_service::human;
 use holdfast_service::why_summary::LocalTimeFormatter;
@@ -77,6 +77,10 @@ impl GraphChoice {
         Ok(())
     }
 
+    fn seconds(&self) -> Result<u64> {
+        period("last", self.last.as_deref().unwrap_or(LAST_DEFAULT))
+    }
+
     async fn fetch(&self, web: &WebState) -> Result<(SeriesReport, LocalTimeFormatter, u64)> {
         let subject = match (self.user.clone(), self.line.clone(), self.lac.clone()) {
             (Some(user), line, None) => QualityQueryTarget::Line { user, line },
@@ -87,20 +91,20 @@ impl GraphChoice {
                 ));
             }
         };
-        let seconds = period("last", self.last.as_deref().unwrap_or(LAST_DEFAULT))?;
+        let seconds = self.seconds()?;
         let offset = utc_offset(self.utc_offset_minutes)?;
         let report = web.backend().series(subject, seconds).await?;
         let now_unix_s = report.now_unix_s;
         Ok((report, LocalTimeFormatter { now_unix_s, offset }, seconds))
     }
 
-    async fn render(&self, web: &WebState, format: Format) -> Result<Response> {
+    async fn render(&self, web: &WebState, format: Format, events: &[TimelineEvent]) -> Result<Response> {
         let (report, clock, seconds) = self.fetch(web).await?;
         Ok(match format {
             Format::Json => Json(report).into_response(),
             Format::Svg => (
                 [(CONTENT_TYPE, "image/svg+xml")],
-                graph::image(&report, clock, seconds),
+                graph::image(&report, clock, seconds, events),
             )
                 .into_response(),
             Format::Csv => {
@@ -131,9 +135,16 @@ async fn graph(
     Query(choice): Query<GraphChoice>,
 ) -> Result<Response> {
     choice.authorize(&web, &realms, &audit)?;
-    choice.render(&web, format).await
+    let events = match (format, &realms.0) {
+        (Format::Svg, None) => {
+            web.graph_events(choice.seconds()?, choice.lac.as_deref().unwrap_or_default())
+                .await?
+        }
+        _ => Vec::new(),
+    };
+    choice.render(&web, format, &events).await
 }
 
-fn period(name: &str, text: &str) -> Result<u64> {
+pub fn period(name: &str, text: &str) -> Result<u64> {
     human::parse_period(text).map_err(|text| RequestFailure::bad_request(format!("{name} {text}")))
 }

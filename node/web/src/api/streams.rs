@@ -1,7 +1,7 @@
 //! API routes that stream server-sent events: cluster events, traces, and the progress of disconnecting a
 //! LAC's sessions at a limited rate.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use holdfast_config::Role;
 use holdfast_management::api::{
-    ApiBackend, ApiError, Condition, ErrorCode, PastCall, SessionInfo, TraceLine,
+    ApiBackend, ApiError, Condition, ErrorCode, OperatorAction, PastCall, SessionInfo, TraceLine,
 };
 use holdfast_operator::queries::web_queries::CallNotification;
 use holdfast_service::LocalNode;
@@ -30,7 +30,6 @@ use super::{ApiRouter, Audit, WebStateExtractor};
 use crate::access_control::limited_tokens::Realms;
 use crate::access_control::{self, AuthenticatedAccount, Credential, StreamSlot};
 use crate::error::{Body, Query, RequestFailure, Result};
-use crate::problem_and_session_poll::Problems;
 use crate::server::Connection;
 use crate::{WebState, now_unix_s};
 
@@ -43,6 +42,9 @@ const TRACE_MAX_S: u64 = 3_600;
 /// How many subscribers a trace remembers having logged. Beyond that, it logs them again.
 const AUDITED_MAX: usize = 1_000;
 const RATE_DEFAULT: &str = "20/s";
+
+/// Problems by their [`Condition::identity`].
+type Problems = BTreeMap<(u64, String, String), Condition>;
 
 pub fn routes() -> ApiRouter {
     ApiRouter::new()
@@ -202,7 +204,7 @@ async fn events(web: WebStateExtractor, Realms(realms): Realms, stream: StreamPe
         .limits
         .event_streams
         .open_stream(&stream.caller.account.name)?;
-    let (mut calls, mut problems) = (web.members.follow_calls(), web.monitor.problems.subscribe());
+    let (mut calls, mut problems) = (web.members.follow_calls(), web.backend().follow_problems());
     problems.mark_changed();
     Ok(stream.run(slot, |events| async move {
         let mut known = Problems::new();
@@ -224,7 +226,7 @@ async fn events(web: WebStateExtractor, Realms(realms): Realms, stream: StreamPe
                     }).await;
                 }
                 Ok(()) = problems.changed(), if realms.is_none() => {
-                    let now = problems.borrow_and_update().clone();
+                    let now = problems.borrow_and_update().iter().map(|it| (it.identity(), it.clone())).collect();
                     events.send_changes(&known, &now).await;
                     known = now;
                 }
@@ -332,6 +334,8 @@ async fn disconnect_lac(
         .open_stream(&stream.caller.account.name)?;
     let mut node = LocalNode(web.backend().clone());
     let selection = LacTunnelsAndSessions::of_lac(&mut node, &request.lac).await?;
+    let action = OperatorAction::disconnect_lac(&request.lac).by(&stream.caller.account.name);
+    web.backend().record_action(action, None);
     Ok(stream.run(slot, |events| async move {
         let report = |progress| events.try_send(StreamEvent::Progress(progress));
         report(Progress {

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use axum::Json;
 use holdfast_management::api::{
-    ApiBackend, ApiError, ErrorCode, HolderReport, PastCall, Reply, SeriesReport, SessionInfo,
-    TunnelOrSessionId,
+    ApiBackend, ApiError, ErrorCode, HolderReport, OperatorAction, PastCall, Reply, Request, SeriesReport,
+    SessionInfo, TimelineEvent, TunnelOrSessionId,
 };
 use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online};
 use holdfast_service::{LocalNode, paced_bulk_disconnect};
@@ -162,7 +162,7 @@ async fn disconnect_session(
         view.require_session(id)?;
     }
     audit.accessed(web.backend().user_of(id).as_slice());
-    let sessions = web.backend().disconnect(id).await?;
+    let sessions = web.disconnect(&audit, id).await?;
     Ok(Json(Disconnected { sessions }))
 }
 
@@ -172,10 +172,11 @@ async fn disconnect_session(
     responses((status = 200, description = "The tunnel is closing.", body = Disconnected)))]
 async fn disconnect_tunnel(
     web: WebStateExtractor,
+    audit: Audit,
     Path(id): Path<std::num::NonZeroU16>,
 ) -> Result<Json<Disconnected>> {
     let target = id.to_string().parse().map_err(RequestFailure::bad_request)?;
-    let sessions = web.backend().disconnect(target).await?;
+    let sessions = web.disconnect(&audit, target).await?;
     Ok(Json(Disconnected { sessions }))
 }
 
@@ -208,11 +209,15 @@ async fn disconnect_user(
     let name = user.name()?;
     realms.require_user(&web, name)?;
     audit.accessed_user(&web.config(), name);
-    let sessions = match realms.0 {
-        Some(view) => view.disconnect_user(name).await?,
-        None => paced_bulk_disconnect::user(&mut LocalNode(web.backend().clone()), name).await?,
+    let action = OperatorAction::disconnect_user(name).by(&audit.operator);
+    let outcome = match realms.0 {
+        Some(view) => view.disconnect_user(name).await,
+        None => paced_bulk_disconnect::user(&mut LocalNode(web.backend().clone()), name).await,
     };
-    Ok(Json(Disconnected { sessions }))
+    if outcome != Ok(0) {
+        web.backend().record_action(action, outcome.as_ref().err());
+    }
+    Ok(Json(Disconnected { sessions: outcome? }))
 }
 
 /// The personal data of a user.
@@ -226,6 +231,8 @@ struct Export {
     series: Vec<SeriesReport>,
     /// Whether more than 100 lines share the user name; the series of the others are missing then.
     series_more: bool,
+    /// The events of the timeline that name the user.
+    events: Vec<TimelineEvent>,
 }
 
 /// Export the personal data that is stored about a user
@@ -240,6 +247,7 @@ async fn export(web: WebStateExtractor, audit: Audit, Query(user): Query<User>) 
         past: report.past,
         series: report.series,
         series_more: report.series_more,
+        events: report.events,
     }))
 }
 
@@ -259,11 +267,16 @@ struct Forgotten {
     responses((status = 200, description = "What was deleted.", body = Forgotten)))]
 async fn forget(web: WebStateExtractor, audit: Audit, Body(user): Body<User>) -> Result<Json<Forgotten>> {
     audit.accessed_user(&web.config(), user.name()?);
+    let request = Request::Forget {
+        user: user.user.clone(),
+    };
     let Reply::Forgotten {
         calls,
         sessions,
         missing,
-    } = web.backend().forget(user.name()?).await?
+    } = web
+        .recorded(&audit, request, web.backend().forget(user.name()?))
+        .await?
     else {
         return Err(ApiError::new(ErrorCode::Internal, "the node gave an unexpected answer").into());
     };

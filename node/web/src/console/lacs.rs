@@ -79,6 +79,7 @@ pub async fn page(
         report: &report,
         period: &period,
         marks: &[],
+        events: &web.graph_events(period.seconds, &name).await?,
         page: ("/lac", &[("name", &name)]),
         in_api: &[("lac", &name)],
     };
@@ -113,16 +114,15 @@ pub fn sort(lacs: &mut [LacInfo]) {
 
 /// Returns the URL of a LAC's page. `address` may include a port.
 pub fn url_of(host_name: &str, address: &str) -> String {
+    url("/lac", &[("name", &full_name(host_name, address))])
+}
+
+/// Returns `HOST@ADDRESS`. `address` may include a port.
+pub fn full_name(host_name: &str, address: &str) -> String {
     let without_port = address
         .parse()
         .map(|address: std::net::SocketAddr| address.ip().to_string());
-    url(
-        "/lac",
-        &[(
-            "name",
-            &format!("{host_name}@{}", without_port.as_deref().unwrap_or(address)),
-        )],
-    )
+    format!("{host_name}@{}", without_port.as_deref().unwrap_or(address))
 }
 
 /// Whether the search text is this LAC's address or profile, or part of its host name.

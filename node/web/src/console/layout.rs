@@ -145,7 +145,7 @@ impl PageLayout {
                 a.brand href="/" { img src=(icon) alt="" width="24" height="24"; "Holdfast" }
                 @if let Some(AuthenticatedAccount { account, credential, .. }) = &self.caller {
                     nav aria-label="Main" {
-                        @for (path, name) in [("/", "Overview"), ("/lacs", "LACs")] {
+                        @for (path, name) in [("/", "Overview"), ("/lacs", "LACs"), ("/timeline", "Timeline")] {
                             a href=(path) aria-current=[(path == self.section).then_some("page")] { (name) }
                         }
                     }

@@ -7,6 +7,7 @@ use holdfast_management::api::{
     ApiBackend, ErrorCode, Measurement, PastCall, QualityQueryTarget, SeriesReport, SessionInfo,
     TunnelOrSessionId, WhyReport,
 };
+use holdfast_service::timeline::outage_noun;
 use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online, session_of_verdict};
 use holdfast_service::{human, session_details};
 use holdfast_telemetry::names::printable;
@@ -18,7 +19,7 @@ use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
 use super::widgets::{
     GraphCard, GraphPeriod, StatusColour, card, link, sentence, table, text, value_or_dash,
 };
-use super::{WebStateExtractor, first_non_empty, lacs, line_url, login, search, url};
+use super::{Audit, WebStateExtractor, first_non_empty, lacs, line_url, login, search, timeline, url};
 use crate::WebState;
 use crate::error::{Form, Query, RequestFailure, Result};
 use crate::graph::SessionEventMarker;
@@ -88,6 +89,7 @@ pub async fn page(
         report: &series,
         period: &period,
         marks: &marks(report, clock),
+        events: &web.graph_events(period.seconds, &lac_of(report, session)).await?,
         page: ("/line", &[("who", &who), ("line", &line)]),
         in_api: &[("user", user), ("line", if is_of_one_id { id } else { "" })],
     };
@@ -110,18 +112,18 @@ pub async fn page(
 
 pub async fn disconnect(
     web: WebStateExtractor,
-    frame: PageLayout,
+    audit: Audit,
     Form(form): Form<DisconnectForm>,
 ) -> Result<Redirect> {
     let session = web.backend().session(form.session).await.ok();
-    frame.audit(session.as_slice());
+    audit.accessed(session.as_slice());
     if session.is_none_or(|it| it.acct_session_id != form.acct_session_id) {
         return Err(RequestFailure::new(
             ErrorCode::NotFound,
             "that session has already ended, so nothing was disconnected",
         ));
     }
-    web.backend().disconnect(form.session).await?;
+    web.disconnect(&audit, form.session).await?;
     Ok(Redirect::to(login::safe_redirect_target(&form.next)))
 }
 
@@ -195,6 +197,20 @@ fn measured_line<'a>(report: &'a WhyReport, current: Option<&'a SessionInfo>) ->
     })
 }
 
+/// Returns the LAC of the session, or else of the last call.
+fn lac_of(report: &WhyReport, session: Option<&SessionInfo>) -> String {
+    let past = || {
+        report
+            .past
+            .first()
+            .map(|it| lacs::full_name(&it.lac, &it.lac_address))
+    };
+    session
+        .map(|it| lacs::full_name(&it.lac, &it.lac_address))
+        .or_else(past)
+        .unwrap_or_default()
+}
+
 fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
     let is_up = report.sessions.iter().any(is_online)
         || report.site.as_ref().is_some_and(|site| site.state == "called");
@@ -210,6 +226,9 @@ fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
             p data-announce { (tone.badge(state)) }
             h2 #verdict-heading { (printable(&story.headline)) }
             @if !story.notes.is_empty() { ul { @for note in &story.notes { li { (printable(note.trim())) } } } }
+            @if let Some(link) = report.outages.first() {
+                p { a href=(timeline::url_of(&link.event)) { "Show the " (outage_noun(&link.event)) " in the timeline" } }
+            }
             p.remedy { strong { "Where to look: " } (printable(&story.fault)) ". " (printable(&story.remedy)) }
         }
     }
@@ -312,11 +331,20 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
     };
     let row = |calls: &[PastCall]| {
         let call = &calls[0];
+        let outage = report
+            .outages
+            .iter()
+            .find(|it| report.past.get(it.call) == Some(call))
+            .map(|it| &it.event);
         let bytes = |bytes| value_or_dash(call.online_seconds.map(|_| bytes), human::octets);
         [
             html! { span.nowrap { (clock.at(call.over_unix_s)) } },
             value_or_dash(call.online_seconds, human::duration),
-            html! { (sentence(&call.cause)) @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } } },
+            html! {
+                (sentence(&call.cause))
+                @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } }
+                @if let Some(event) = outage { " " a href=(timeline::url_of(event)) { "Show the " (outage_noun(event)) } }
+            },
             text(
                 call.address
                     .as_ref()

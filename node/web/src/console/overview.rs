@@ -1,19 +1,22 @@
 //! The console's overview page: current problems, and the state of nodes, LACs, pools and RADIUS servers.
 
 use holdfast_management::api::{
-    ApiBackend, ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount, StatusReport,
+    ApiBackend, ClusterOperation, ClusterStatus, ConditionCode, LacInfo, NodeStatus, StateCount,
+    StatusReport, TimelineQuery,
 };
 use holdfast_service::{aggregates, finalization, human};
 use maud::{Markup, html};
 
 use super::layout::{Page, PageLayout};
 use super::widgets::Column::{MoreNumber, MoreText, Number, Text};
-use super::widgets::{StatusColour, card, sentence, stat_tiles, table, text, value_or_dash};
+use super::widgets::{StatusColour, card, event_legend, sentence, stat_tiles, table, text, value_or_dash};
 use super::{WebStateExtractor, lacs, problems};
 use crate::error::Result;
-use crate::{graph, problem_and_session_poll};
+use crate::graph;
 
 const LACS_SHOWN: usize = 8;
+/// The period of the graph.
+const GRAPH_S: u64 = 25 * 3_600;
 
 pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
     let backend = web.backend();
@@ -23,9 +26,13 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
         Some(_) => Some(backend.cluster(ClusterOperation::Show).await?),
         None => None,
     };
-    let mut counts = web.monitor.session_counts();
-    counts.retain(|(at, _)| *at < frame.clock.now_unix_s);
-    counts.push((frame.clock.now_unix_s, total(&status.sessions)));
+    let query = TimelineQuery {
+        since_unix_s: frame.clock.now_unix_s.saturating_sub(GRAPH_S),
+        limit: Some(TimelineQuery::LIMIT_MAX),
+        samples: true,
+        ..TimelineQuery::default()
+    };
+    let history = backend.timeline(query.clone()).await?;
     lacs::sort(&mut lacs);
     let content = html! {
         h1.unseen { "Overview" }
@@ -37,7 +44,8 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
         }
         section.card #totals data-live aria-label="Totals" {
             (totals(&status, cluster.as_ref(), &lacs))
-            (graph::sessions(&counts, frame.clock, problem_and_session_poll::RETENTION_S))
+            (graph::sessions(&history, &query, frame.clock))
+            p.legend { (event_legend()) span.downloads { a href="/timeline" { "Show the timeline" } } }
         }
         @if let Some(cluster) = &cluster { (card("nodes", "Nodes", nodes(cluster))) }
         @if !status.shared_networks.is_empty() {

@@ -2,14 +2,14 @@
 
 use axum::response::Redirect;
 use holdfast_config::Role;
-use holdfast_management::api::{ApiBackend, Condition, ConditionCode as Code};
+use holdfast_management::api::{Condition, ConditionCode as Code};
 use holdfast_service::human;
 use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::layout::PageLayout;
 use super::widgets::{StatusColour, sentence};
-use super::{WebStateExtractor, url};
+use super::{Audit, WebStateExtractor, url};
 use crate::error::{Form, Result};
 
 /// The problems whose subject is a LAC or a `[[lac]]`.
@@ -32,8 +32,12 @@ pub struct DismissForm {
     code: String,
 }
 
-pub async fn dismiss(web: WebStateExtractor, Form(form): Form<DismissForm>) -> Result<Redirect> {
-    web.backend().dismiss(&form.subject, Some(&form.code)).await?;
+pub async fn dismiss(
+    web: WebStateExtractor,
+    audit: Audit,
+    Form(form): Form<DismissForm>,
+) -> Result<Redirect> {
+    web.dismiss(&audit, form.subject, Some(form.code)).await?;
     Ok(Redirect::to("/"))
 }
 

@@ -1,6 +1,6 @@
 //! HTML components that several console pages use: cards, tables, badges and graphs.
 
-use holdfast_management::api::{Measurement, SeriesReport};
+use holdfast_management::api::{Measurement, SeriesReport, TimelineEvent};
 use holdfast_service::human;
 use holdfast_service::why_summary::LocalTimeFormatter;
 use holdfast_telemetry::names::printable;
@@ -11,7 +11,7 @@ use crate::error::{RequestFailure, Result};
 use crate::graph::{self, SessionEventMarker};
 
 /// The selectable graph periods: the value of the parameter `last`, and its label.
-const PERIODS: [(&str, &str); 5] = [
+pub const PERIODS: [(&str, &str); 5] = [
     ("1h", "1 hour"),
     ("6h", "6 hours"),
     ("25h", "25 hours"),
@@ -141,12 +141,22 @@ pub fn sentence(message: &str) -> String {
     format!("{first}{}.", characters.as_str())
 }
 
+/// Explains the marks of the timeline's events.
+pub fn event_legend() -> Markup {
+    html! {
+        span { span.loss aria-hidden="true" { "◆ " } "Fault or mass disconnect" }
+        span { span.down aria-hidden="true" { "● " } "Problem cleared" }
+        span { span.measured aria-hidden="true" { "■ " } "Other event" }
+    }
+}
+
 /// The card with the graph of a line or a LAC.
 #[derive(Debug)]
 pub struct GraphCard<'a> {
     pub report: &'a SeriesReport,
     pub period: &'a GraphPeriod,
     pub marks: &'a [SessionEventMarker],
+    pub events: &'a [TimelineEvent],
     /// The path and the parameters of the page.
     pub page: (&'a str, &'a [(&'a str, &'a str)]),
     /// The parameters of the same graph in the API.
@@ -169,12 +179,13 @@ impl GraphCard<'_> {
                 p.empty { "Nothing was measured in this period." }
             } @else {
                 (summary(&Measurement::sum(&self.report.bins)))
-                (graph::quality(self.report, clock, self.period.seconds, self.marks))
+                (graph::quality(self.report, clock, self.period.seconds, (self.marks, self.events)))
                 p.legend {
                     @if !self.marks.is_empty() {
                         span { span.down aria-hidden="true" { "▲ " } "Login" }
                         span { span.loss aria-hidden="true" { "▼ " } "Disconnect" }
                     }
+                    @if !self.events.is_empty() { (event_legend()) }
                     span { "Blank periods were not measured." }
                     @for node in &self.report.missing_nodes { span { "Node " (node) " did not answer, so there may be more gaps." } }
                     span.downloads {

@@ -13,7 +13,7 @@ const TICK_MINUTES: [u64; 15] = [
     1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440, 2_880, 7_200, 20_160,
 ];
 
-/// A time axis that is divided into columns of equal duration. The last column contains the current time.
+/// A time axis that is divided into columns of equal duration.
 #[derive(Debug)]
 pub struct TimeAxis {
     clock: LocalTimeFormatter,
@@ -31,12 +31,23 @@ impl TimeAxis {
         bin_s: u64,
         times: impl Iterator<Item = u64>,
     ) -> Self {
-        let (now, bin_s) = (clock.now_unix_s, bin_s.max(1));
+        Self::ending_at(clock.now_unix_s, clock, seconds, bin_s, times)
+    }
+
+    /// As [`Self::new`], with `last` instead of the current time in the last column.
+    pub fn ending_at(
+        last: u64,
+        clock: LocalTimeFormatter,
+        seconds: u64,
+        bin_s: u64,
+        times: impl Iterator<Item = u64>,
+    ) -> Self {
+        let bin_s = bin_s.max(1);
         let first = times
-            .filter(|at| at + bin_s > now.saturating_sub(seconds))
-            .fold(now, u64::min);
-        let column_s = (now / bin_s - first / bin_s + 1).div_ceil(COLUMNS_MAX) * bin_s;
-        let end = now / column_s + 1;
+            .filter(|at| at + bin_s > last.saturating_sub(seconds))
+            .fold(last, u64::min);
+        let column_s = (last / bin_s - first / bin_s + 1).div_ceil(COLUMNS_MAX) * bin_s;
+        let end = last / column_s + 1;
         let columns = (end - first / column_s).max(COLUMNS_MIN).min(end);
         Self {
             clock,
@@ -70,6 +81,18 @@ impl TimeAxis {
     /// Formats the start time of a column.
     pub fn name(&self, column: usize) -> String {
         self.clock.at(self.start + column as u64 * self.column_s)
+    }
+
+    pub fn time(&self, unix_s: u64) -> String {
+        self.clock.at(unix_s)
+    }
+
+    /// Returns in which of `places` equal parts of the axis a time lies, or `None` if it is outside.
+    pub fn place(&self, unix_s: u64, places: u64) -> Option<u64> {
+        let after = unix_s
+            .checked_sub(self.start)
+            .filter(|after| *after < self.span())?;
+        Some(after * places / self.span())
     }
 
     /// Returns the x position of a time, in percent of the width.

@@ -12,6 +12,7 @@ use holdfast_telemetry::names;
 use super::detector::Input;
 use super::evidence::{Caller, Failure};
 use super::known_lacs::KnownLacs;
+use super::mass_disconnects::Disconnect;
 use super::rules::{Kind, lac_name};
 use crate::history::CallRecord;
 
@@ -90,6 +91,15 @@ impl<'a> Call<'a> {
             is_conclusive,
         };
         kinds.iter().map(failure).map(Input::Failed).collect()
+    }
+
+    /// Returns `None` for a call that was never online.
+    pub fn disconnect(&self) -> Option<Disconnect> {
+        self.record.was_online().then(|| Disconnect {
+            lac: self.lac.clone(),
+            profile: self.subject(Kind::ProfileOutage, false),
+            why: self.record.why(),
+        })
     }
 
     /// Classifies a successful login.

@@ -12,7 +12,7 @@ use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_management::api::{Condition, ConditionCode};
+use holdfast_management::api::{CallOutage, Condition, ConditionCode};
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
@@ -24,14 +24,17 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
+use super::call_links::Suspects;
 use super::classify::{AcceptedBy, Call};
 use super::detector::{Ended, Input, Outage, OutageDetector};
 use super::held::HeldProblems;
 use super::known_lacs::{GoneLac, KnownLacs};
-use super::rules::Kind;
+use super::mass_disconnects::MassDisconnects;
+use super::rules::{Census, Kind};
 use super::stored::{FILE, StoredProblems, WRITTEN_FROM};
 use super::{census, text};
 use crate::history::CallRecord;
+use crate::timeline::{self, Timeline};
 
 const LOG_TARGET: &str = "holdfast::outages";
 
@@ -45,6 +48,7 @@ const INBOX_MAX: usize = 16_384;
 #[derive(Debug)]
 pub struct OutageMonitor {
     common: RuntimeHandles,
+    timeline: Arc<Timeline>,
     path: PathBuf,
     state: Mutex<State>,
     /// These two are apart from `state`, so that a query does not wait for the evaluation of a large outage.
@@ -62,6 +66,9 @@ struct State {
     inbox: mpsc::Receiver<Message>,
     stalled_setups: BTreeSet<TunnelId>,
     serial: u64,
+    mass_disconnects: MassDisconnects,
+    /// As of the last evaluation.
+    census: Census,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,7 +82,7 @@ enum Message {
 
 impl OutageMonitor {
     /// Restores the problems of the previous process.
-    pub fn load(common: RuntimeHandles) -> Arc<Self> {
+    pub fn load(common: RuntimeHandles, timeline: Arc<Timeline>) -> Arc<Self> {
         let path = common.config.load().node.data_dir.join(FILE);
         let stored = StoredProblems::read(&path).unwrap_or_else(|error| {
             common.metrics.count(Counter::ProblemsDropped);
@@ -99,6 +106,7 @@ impl OutageMonitor {
         let (sender, inbox) = mpsc::channel(INBOX_MAX);
         let monitor = Arc::new(Self {
             common,
+            timeline,
             path,
             outages: text::problems(&detector, &Default::default()).into(),
             state: State {
@@ -107,6 +115,8 @@ impl OutageMonitor {
                 inbox,
                 stalled_setups: BTreeSet::new(),
                 serial: 0,
+                mass_disconnects: MassDisconnects::default(),
+                census: Census::default(),
             }
             .into(),
             held: held.into(),
@@ -169,6 +179,7 @@ impl OutageMonitor {
     /// Clears problems on all members. Blocks.
     pub fn dismiss(&self, problems: &[Condition]) {
         for problem in problems {
+            self.timeline.record(timeline::dismissal(problem));
             let at_s = now_s().max(problem.since_unix_s);
             let ended = Ended {
                 code: problem.code.clone(),
@@ -184,7 +195,48 @@ impl OutageMonitor {
 
     /// Takes an ended or refused call, or a refused tunnel.
     pub fn note_ended(&self, record: &CallRecord) {
-        self.note(record, |call, serial| call.ended(serial));
+        let mut disconnect = None;
+        self.note(record, |call, serial| {
+            disconnect = call.disconnect();
+            call.ended(serial)
+        });
+        if disconnect.is_some_and(|it| {
+            !lock(&self.state)
+                .mass_disconnects
+                .note(now_s() * 1_000, record.over_ms, it)
+        }) {
+            self.common.metrics.count(Counter::ProblemsDropped);
+        }
+    }
+
+    /// Finds the outages and mass disconnects that these calls were part of. Blocks.
+    pub fn outages_of(&self, records: &[CallRecord]) -> Vec<CallOutage> {
+        let config = self.common.config.load();
+        let suspects = |record| {
+            Some(Suspects::of(&Call::new(
+                &config,
+                &lock(&self.state).lacs,
+                record,
+            )?))
+        };
+        let suspects = Vec::from_iter(records.iter().map(suspects));
+        let events = self
+            .timeline
+            .select(|event| suspects.iter().flatten().any(|it| it.include(event)));
+        let link = |call: usize| {
+            let event = suspects[call]
+                .as_ref()?
+                .find(records[call].over_ms / 1_000, &events)?
+                .clone();
+            Some(CallOutage { call, event })
+        };
+        (0..records.len()).filter_map(link).collect()
+    }
+
+    /// Records the last disconnects of a stopping node, and writes the file. Blocks.
+    pub fn stop(&self) {
+        self.record_mass_disconnects(&mut lock(&self.state));
+        self.save();
     }
 
     /// Takes a login that is still waiting for RADIUS, and passes it to the other members.
@@ -290,6 +342,22 @@ impl OutageMonitor {
             .chain(open)
             .for_each(|it| self.send(&it));
         self.publish(text::problems(detector, &census));
+        state.census = census;
+        self.record_mass_disconnects(state);
+    }
+
+    fn record_mass_disconnects(&self, state: &mut State) {
+        let State {
+            mass_disconnects,
+            census,
+            lacs,
+            ..
+        } = state;
+        for (id, event) in
+            mass_disconnects.evaluate(now_s() * 1_000, census, lacs, |ms| self.timeline.id_at(ms))
+        {
+            self.timeline.record_as(id, event);
+        }
     }
 
     fn note_stalled_setups(&self, stalled: &BTreeMap<TunnelId, CallRecord>) {

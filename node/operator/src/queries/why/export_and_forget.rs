@@ -37,6 +37,7 @@ pub async fn export(
                 .collect(),
             sessions_total: found.len() as u64,
             past: past.iter().map(past_call).collect(),
+            events: process.history.timeline().of_user(name),
             series,
             series_more,
             ..WhyReport::default()

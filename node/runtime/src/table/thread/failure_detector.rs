@@ -3,6 +3,7 @@
 
 pub mod rules;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
 use std::time::Duration;
@@ -12,13 +13,13 @@ use holdfast_cluster::commands::Assign;
 use holdfast_cluster::liveness::{self, Health, Liveness, Reassign};
 use holdfast_cluster::replica::{self, Lineage};
 use holdfast_cluster::table::Ownership;
-use holdfast_cluster::{NodeId, Replica, Timers};
+use holdfast_cluster::{NodeId, Replica, Table, Timers};
 use holdfast_io::clock;
 use holdfast_protocol::Group;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
 use self::rules::{WitnessAsLeaderTicks, to_liveness_members};
-use crate::members::{ClusterTiming, Members, PeerNotification};
+use crate::members::{ClusterTiming, Failover, Members, PeerNotification};
 use crate::peers::StoredMembership;
 use crate::table::forwarding::isolation_limit::IsolationMonitor;
 
@@ -66,6 +67,8 @@ pub struct FailureDetector {
     isolation: IsolationMonitor,
     /// The stored membership in this node's Hello.
     past: StoredMembership,
+    /// The failovers that this node has proposed, by the failed member.
+    proposed: BTreeMap<NodeId, Failover>,
 }
 
 impl FailureDetector {
@@ -93,6 +96,7 @@ impl FailureDetector {
             members,
             metrics,
             past: StoredMembership::default(),
+            proposed: BTreeMap::new(),
         }
     }
 
@@ -168,7 +172,7 @@ impl FailureDetector {
         let due = self
             .liveness
             .reassign(now, &groups, &self.members.witnesses.load());
-        let assign = |reassign| self.assign(reassign, leadership.term);
+        let assign = |reassign| self.assign(reassign, leadership.term, replica.table());
         FailureDetectorOutput {
             assigns: due.into_iter().map(assign).collect(),
             timers,
@@ -223,7 +227,7 @@ impl FailureDetector {
         Some(next)
     }
 
-    fn assign(&self, reassign: Reassign, term: u64) -> Assign {
+    fn assign(&mut self, reassign: Reassign, term: u64, table: &Table) -> Assign {
         let from = reassign.from;
         if from != NodeId::NONE {
             self.metrics.count(Counter::Takeovers);
@@ -242,6 +246,19 @@ impl FailureDetector {
                 to = %crate::table::format_node_ids(&reassign.alive),
                 "the groups of a node that {why} are reassigned to other nodes (failover)"
             );
+            let tunnels = table
+                .tunnels()
+                .filter(|(id, _)| table.ownership(id.group()).owner == from);
+            let sessions = tunnels.map(|(_, tunnel)| tunnel.session_count() as u64).sum();
+            self.proposed.insert(
+                from,
+                Failover {
+                    from,
+                    cause: why,
+                    sessions,
+                    at: clock::unix(),
+                },
+            );
         }
         rules::assign_command(reassign, term)
     }
@@ -250,6 +267,15 @@ impl FailureDetector {
     /// time.
     pub fn assign_judged(&mut self, from: NodeId, applied: u64) {
         self.liveness.handle_verdict(from, applied);
+    }
+
+    /// Reports a decided failover for the timeline, if it has taken effect.
+    pub(super) fn report_failover(&mut self, from: NodeId, table: &Table) {
+        if let Some(failover) = self.proposed.remove(&from)
+            && Group::all().all(|group| table.ownership(group).owner != from)
+        {
+            self.members.report_failover(failover);
+        }
     }
 
     fn process_outputs(&mut self) {

@@ -100,7 +100,7 @@ pub(super) async fn follow_link(
     // The account may have lost the realm since it created the link.
     choice.authorize(&web, &Realms::of(&web, account), &entry)?;
     let state = web.0.clone();
-    let render = async move { choice.render(&state, format).await };
+    let render = async move { choice.render(&state, format, &[]).await };
     web.limits
         .link_queries
         .run(&account.name, &connection, render)

@@ -1,0 +1,152 @@
+//! Derives events from the difference between the current problems and those that are open in the timeline. No I/O.
+//!
+//! Any member raises a problem that the timeline lacks, and the member that raised it last clears it. A problem
+//! therefore stays one event across restarts, and members whose views differ do not undo each other's events.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_management::api::EventKind::{ProblemCleared, ProblemDismissed, ProblemRaised};
+use holdfast_management::api::{Condition, ConditionCode, EventKind, TimelineEvent};
+
+use super::entry::{Entry, EventId, truncated};
+
+/// For how long this node must disagree with the timeline if its own view may be the outdated one.
+pub const DOUBT_MS: u64 = 20_000;
+/// A problem is backdated to its start by at most this time, so that its event has not expired already.
+const BACKDATING_MAX_MS: u64 = 3_600_000;
+
+/// See [`Condition::identity`].
+type Identity = (u64, String, String);
+
+#[derive(Debug)]
+pub struct ProblemTracker {
+    me: u64,
+    /// The problems of the last update, each with the time of the event that it had, if any.
+    seen: BTreeMap<Identity, Option<u64>>,
+    /// Since when each doubtful change has been due.
+    doubts: BTreeMap<Identity, u64>,
+}
+
+impl ProblemTracker {
+    pub fn new(me: u64) -> Self {
+        Self {
+            me,
+            seen: BTreeMap::new(),
+            doubts: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the events to record. `acts_for` gets another node and whether a problem is one of the whole cluster.
+    pub fn update(
+        &mut self,
+        now_ms: u64,
+        problems: &[Condition],
+        entries: &[Arc<Entry>],
+        acts_for: impl Fn(u64, bool) -> bool,
+        id_at: impl Fn(u64) -> EventId,
+    ) -> Vec<(EventId, TimelineEvent)> {
+        let (mut last, mut events) = (last_events(entries), Vec::new());
+        let (seen, doubts) = (std::mem::take(&mut self.seen), std::mem::take(&mut self.doubts));
+        let mut is_settled = |key: &Identity| {
+            let since_ms = doubts.get(key).copied().unwrap_or(now_ms);
+            self.doubts.insert(key.clone(), since_ms);
+            now_ms.abs_diff(since_ms) >= DOUBT_MS
+        };
+        let own = problems.iter().filter(|it| [0, self.me].contains(&it.node));
+        for (key, problem) in
+            BTreeMap::from_iter(own.map(|it| ((it.node, &*it.code, truncated(&it.subject)), it)))
+        {
+            let (last, key) = (last.remove(&key), owned(key));
+            let (last_ms, recorded_ms) = (last.map(|(id, _)| id.at_ms), seen.get(&key).copied().flatten());
+            let since_ms = problem.since_unix_s.saturating_mul(1_000);
+            let raised_ms = match last {
+                Some((id, open)) if open.is(ProblemRaised) => {
+                    let has_grown = id.recorder == self.me && problem.subscribers > open.subscribers;
+                    events.extend(has_grown.then(|| (id, raised(problem))));
+                    last_ms
+                }
+                // A limit has deleted the event.
+                _ if recorded_ms > last_ms => recorded_ms,
+                Some((end, _)) if since_ms <= end.at_ms && !is_settled(&key) => None,
+                _ => {
+                    // The start is known to the second. Its end keeps the problem behind the event that caused it.
+                    let start_ms = since_ms
+                        .saturating_add(999)
+                        .clamp(now_ms.saturating_sub(BACKDATING_MAX_MS), now_ms);
+                    let at_ms = start_ms.max(last_ms.unwrap_or(0).saturating_add(1));
+                    events.push((id_at(at_ms), raised(problem)));
+                    Some(at_ms)
+                }
+            };
+            self.seen.insert(key, raised_ms);
+        }
+        for (key, (id, open)) in last.into_iter().filter(|(_, (_, it))| it.is(ProblemRaised)) {
+            let (key, is_ours) = (
+                owned(key),
+                id.recorder == self.me || acts_for(id.recorder, open.node == 0),
+            );
+            if is_ours && (seen.contains_key(&key) || is_settled(&key)) {
+                events.push((
+                    id_at(now_ms.max(id.at_ms.saturating_add(1))),
+                    end(ProblemCleared, key),
+                ));
+            }
+        }
+        events
+    }
+}
+
+/// Returns the event for a problem that an operator dismisses.
+pub fn dismissal(problem: &Condition) -> TimelineEvent {
+    end(ProblemDismissed, problem.identity())
+}
+
+/// Returns what the events of one problem, or of one mass disconnect, have in common.
+pub fn identity(event: &TimelineEvent) -> (u64, &str, &str) {
+    (event.node, &event.code, &event.subject)
+}
+
+pub fn is_end(event: &TimelineEvent) -> bool {
+    event.is(ProblemCleared) || event.is(ProblemDismissed)
+}
+
+fn last_events(entries: &[Arc<Entry>]) -> BTreeMap<(u64, &str, &str), (EventId, &TimelineEvent)> {
+    let events = entries
+        .iter()
+        .filter_map(|entry| Some((entry.id, entry.event()?)));
+    let mut last = BTreeMap::new();
+    for (id, event) in events.filter(|(_, it)| it.is(ProblemRaised) || is_end(it)) {
+        last.insert(identity(event), (id, event));
+    }
+    last
+}
+
+fn owned((node, code, subject): (u64, &str, &str)) -> Identity {
+    (node, code.to_owned(), subject.to_owned())
+}
+
+fn raised(problem: &Condition) -> TimelineEvent {
+    let meaning = ConditionCode::ALL.iter().find(|(code, _)| *code == problem.code);
+    let text = meaning.map_or("", |(_, text)| text.trim_end_matches('.'));
+    TimelineEvent {
+        node: problem.node,
+        subject: problem.subject.clone(),
+        detail: problem.text.clone(),
+        subscribers: problem.subscribers,
+        ..ProblemRaised.event(&problem.code, text)
+    }
+}
+
+fn end(kind: EventKind, (node, code, subject): Identity) -> TimelineEvent {
+    let how = if kind == ProblemDismissed {
+        "was dismissed"
+    } else {
+        "is over"
+    };
+    TimelineEvent {
+        node,
+        subject,
+        ..kind.event(&code, format!("the problem {code} {how}"))
+    }
+}

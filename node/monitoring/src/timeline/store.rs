@@ -1,0 +1,242 @@
+//! The entries in memory, within the limits of age and size. No I/O.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use holdfast_config::HistoryConfig;
+use holdfast_management::api::TimelineEvent;
+
+use super::entry::{Entry, EventId, HOUR_MS, Hour, Sample};
+
+/// The maximum number of events with one kind and code in one hour. The first and the last half are kept.
+pub const HOURLY_EVENTS_MAX: usize = 1_000;
+const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// The times before which data has expired, in milliseconds since 1970, and the size limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    pub events_from_ms: u64,
+    pub samples_from_ms: u64,
+    pub users_from_ms: u64,
+    pub bytes_max: usize,
+}
+
+/// The content of one hour's file.
+#[derive(Debug, Default)]
+pub struct Loaded {
+    pub entries: Vec<Entry>,
+    pub damaged_lines: u64,
+}
+
+#[derive(Debug)]
+pub struct Store {
+    retention: Retention,
+    /// The entries with their sizes in bytes.
+    entries: BTreeMap<EventId, (Arc<Entry>, usize)>,
+    /// By kind and code. The samples are one more class.
+    classes: BTreeMap<Option<(String, String)>, Class>,
+    /// The sum of the digests of each hour's entries.
+    digests: BTreeMap<Hour, u64>,
+    unsaved: BTreeSet<Hour>,
+    dropped: u64,
+}
+
+/// Entries that compete for the same space.
+#[derive(Debug, Default)]
+struct Class {
+    ids: BTreeSet<EventId>,
+    bytes: usize,
+}
+
+impl Retention {
+    /// The times advance once per minute. Without a timeline, the overview still needs one day of samples.
+    pub fn at(now_ms: u64, config: &HistoryConfig) -> Self {
+        let from = |days: u32| match days {
+            0 => u64::MAX,
+            days => (now_ms - now_ms % MINUTE_MS).saturating_sub(u64::from(days) * DAY_MS),
+        };
+        Self {
+            events_from_ms: from(config.timeline_days),
+            samples_from_ms: from(config.timeline_days.max(1)),
+            users_from_ms: from(config.days),
+            bytes_max: (config.timeline_megabytes as usize) << 20,
+        }
+    }
+
+    fn keeps(&self, entry: &Entry) -> bool {
+        entry.id.at_ms
+            >= entry
+                .event()
+                .map_or(self.samples_from_ms, |_| self.events_from_ms)
+    }
+}
+
+impl Store {
+    pub fn new(retention: Retention) -> Self {
+        Self {
+            retention,
+            entries: BTreeMap::new(),
+            classes: BTreeMap::new(),
+            digests: BTreeMap::new(),
+            unsaved: BTreeSet::new(),
+            dropped: 0,
+        }
+    }
+
+    /// Deletes what the limits no longer allow.
+    pub fn set_retention(&mut self, retention: Retention) {
+        if std::mem::replace(&mut self.retention, retention) == retention {
+            return;
+        }
+        let old = self.entries.range(..first_id(retention.events_from_ms));
+        let expired = Vec::from_iter(old.filter(|(_, (it, _))| !retention.keeps(it)).map(|(id, _)| *id));
+        expired.into_iter().for_each(|id| self.remove(id));
+        self.erase_users(|event| event.at_unix_s < retention.users_from_ms / 1_000);
+        self.shrink();
+    }
+
+    /// Adds an entry, unless it has expired or the store has a copy that is as new.
+    pub fn insert(&mut self, mut entry: Entry) {
+        let id = entry.id;
+        if id.at_ms < self.retention.users_from_ms {
+            entry.erase_user();
+        }
+        if !self.retention.keeps(&entry) || self.get(id).is_some_and(|old| old.revision >= entry.revision) {
+            return;
+        }
+        self.remove(id);
+        let (bytes, class) = (
+            entry.line().len(),
+            self.classes.entry(class_of(&entry)).or_default(),
+        );
+        class.ids.insert(id);
+        class.bytes += bytes;
+        let start_ms = id.hour().0 * HOUR_MS;
+        let mut of_hour = class
+            .ids
+            .range(first_id(start_ms)..first_id(start_ms.saturating_add(HOUR_MS)));
+        let is_flood = entry.event().is_some() && of_hour.clone().count() > HOURLY_EVENTS_MAX;
+        let surplus = is_flood
+            .then(|| of_hour.nth(HOURLY_EVENTS_MAX / 2).copied())
+            .flatten();
+        *self.digests.entry(id.hour()).or_default() += u64::from(entry.digest());
+        self.unsaved.insert(id.hour());
+        self.entries.insert(id, (entry.into(), bytes));
+        if let Some(id) = surplus {
+            self.remove(id);
+            self.dropped += 1;
+        }
+        self.shrink();
+    }
+
+    /// Adds the content of a file. The hour counts as saved only if the file has exactly what is kept.
+    pub fn load(&mut self, hour: Hour, file: Loaded) {
+        let digest: u64 = file.entries.iter().map(|it| u64::from(it.digest())).sum();
+        file.entries.into_iter().for_each(|entry| self.insert(entry));
+        self.dropped += file.damaged_lines;
+        match file.damaged_lines == 0 && self.digests.get(&hour) == Some(&digest) {
+            true => self.unsaved.remove(&hour),
+            false => self.unsaved.insert(hour),
+        };
+    }
+
+    /// Erases the subscriber's name from the matching events.
+    pub fn erase_users(&mut self, is_match: impl Fn(&TimelineEvent) -> bool) {
+        for entry in self.events() {
+            if entry
+                .event()
+                .is_some_and(|event| !event.user.is_empty() && is_match(event))
+            {
+                let mut entry = Entry::clone(&entry);
+                entry.erase_user();
+                self.insert(entry);
+            }
+        }
+    }
+
+    pub fn get(&self, id: EventId) -> Option<&Entry> {
+        self.entries.get(&id).map(|(entry, _)| &**entry)
+    }
+
+    /// Returns all entries that are events, the oldest first.
+    pub fn events(&self) -> Vec<Arc<Entry>> {
+        let classes = self.classes.iter().filter(|(name, _)| name.is_some());
+        let mut ids = Vec::from_iter(classes.flat_map(|(_, class)| &class.ids));
+        ids.sort();
+        ids.into_iter().map(|id| self.entries[id].0.clone()).collect()
+    }
+
+    /// Returns the samples from a time on, each with its start in seconds.
+    pub fn samples(&self, from_s: u64) -> impl Iterator<Item = (u64, Sample)> {
+        let entries = self.entries.range(first_id(from_s.saturating_mul(1_000))..);
+        entries.filter_map(|(id, (entry, _))| Some((id.at_ms / 1_000, entry.sample()?)))
+    }
+
+    /// Returns the entries of an hour that follow `after`, with their sizes.
+    pub fn of_hour(&self, hour: Hour, after: Option<EventId>) -> impl Iterator<Item = &(Arc<Entry>, usize)> {
+        let start = after.map_or(Included(first_id(hour.0.saturating_mul(HOUR_MS))), Excluded);
+        let entries = self.entries.range((start, Unbounded));
+        entries
+            .take_while(move |(id, _)| id.hour() == hour)
+            .map(|(_, entry)| entry)
+    }
+
+    pub fn digests(&self) -> &BTreeMap<Hour, u64> {
+        &self.digests
+    }
+
+    /// The hours whose files are out of date.
+    pub fn unsaved(&mut self) -> &mut BTreeSet<Hour> {
+        &mut self.unsaved
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.classes.values().map(|class| class.bytes).sum()
+    }
+
+    /// Returns how many entries were lost to a limit or to damage since the last call.
+    pub fn take_dropped(&mut self) -> u64 {
+        std::mem::take(&mut self.dropped)
+    }
+
+    /// Deletes the oldest entries of the largest class, so that a flood displaces only itself.
+    fn shrink(&mut self) {
+        while self.bytes() > self.retention.bytes_max {
+            let largest = self.classes.values().max_by_key(|class| class.bytes);
+            let oldest = largest.and_then(|class| class.ids.first());
+            self.remove(*oldest.expect("only entries take space"));
+            self.dropped += 1;
+        }
+    }
+
+    fn remove(&mut self, id: EventId) {
+        let Some((entry, bytes)) = self.entries.remove(&id) else {
+            return;
+        };
+        let class = self
+            .classes
+            .get_mut(&class_of(&entry))
+            .expect("each entry is in its class");
+        class.ids.remove(&id);
+        class.bytes -= bytes;
+        let rest = self.digests.remove(&id.hour()).unwrap_or(0) - u64::from(entry.digest());
+        self.digests.extend((rest > 0).then_some((id.hour(), rest)));
+        self.unsaved.insert(id.hour());
+    }
+}
+
+fn class_of(entry: &Entry) -> Option<(String, String)> {
+    entry
+        .event()
+        .map(|event| (event.kind.clone(), event.code.clone()))
+}
+
+const fn first_id(at_ms: u64) -> EventId {
+    EventId {
+        at_ms,
+        recorder: 0,
+        serial: 0,
+    }
+}
