@@ -27,6 +27,7 @@ mod shutdown;
 mod sites;
 mod socket_selection;
 mod status;
+mod support_bundle;
 mod trace;
 mod tunnels;
 mod why;
@@ -249,6 +250,12 @@ enum Command {
     },
     /// Show a subscriber's L2TP and PPP negotiation live, on all nodes
     Trace(trace::TraceArgs),
+    /// Write an archive for a bug report, without secrets
+    ///
+    /// The archive has the versions, configuration, status, problems, counters and timeline, and facts about the
+    /// kernel, NICs and BIRD, of all members that answer. The command needs no quorum, and collects what it can if
+    /// the daemon is down.
+    SupportBundle(support_bundle::SupportBundleArgs),
     /// Print the personal data stored about a user, as JSON
     Export {
         /// Full user name
@@ -456,6 +463,7 @@ fn parse(commit: &str) -> Cli {
 /// Runs the `holdfast` program. `--version` prints `commit`.
 pub fn main(commit: &str) -> ExitCode {
     let _flush = holdfast_telemetry::logging::stderr::FlushOnExit;
+    holdfast_operator::support_facts::COMMIT.get_or_init(|| commit.to_owned());
     let result = match parse(commit).command {
         None => output::print(Cli::command().render_help()),
         Some(Command::Run(args)) => return run::run(args),
@@ -507,6 +515,7 @@ pub fn main(commit: &str) -> ExitCode {
         }) => problems::dismiss(&node, subject, code, format),
         Some(Command::Events(args)) => events::list(args),
         Some(Command::Trace(args)) => trace::trace(args),
+        Some(Command::SupportBundle(args)) => support_bundle::run(args),
         Some(Command::Export { user, node }) => export_and_forget::export(&node, user),
         Some(Command::ClearSharedNetwork { network, node, json }) => {
             shared_networks::clear(&node, network.trunc(), json)

@@ -72,9 +72,16 @@ impl LenientConfig {
             .unwrap_or_else(|| STANDARD_SOCKET.into())
     }
 
-    pub fn data_dir(&self) -> PathBuf {
-        self.path("node", "data_dir")
-            .unwrap_or_else(|| NodeConfig::default().data_dir)
+    /// A valid configuration that has only this one's data directory and `[history]`, to read stored data with.
+    pub fn storage(&self) -> Config {
+        let section = leading_section("history").expect("the section exists");
+        let history = self.section(section, &BTreeSet::new(), PersonalData::Withheld);
+        let readable = Vec::from_iter(history.into_iter().filter(|line| !line.contains(WITHHELD)));
+        let parse = |more: &str| Config::parse(Path::new(""), &[dev::TEXT, more].concat(), []);
+        let config = parse(&readable.join("\n")).or_else(|_| parse(""));
+        let mut config = config.expect("the built-in settings are valid");
+        config.node.data_dir = self.path("node", "data_dir").unwrap_or(config.node.data_dir);
+        config
     }
 
     /// BIRD's control socket, if the node uses BIRD.

@@ -20,6 +20,7 @@ pub mod server;
 mod session_reports;
 mod site;
 mod status_report;
+mod support_facts;
 mod table_failure;
 #[cfg(test)]
 mod tests;
@@ -44,6 +45,7 @@ pub use pseudowire::EthernetInfo;
 pub use radius_attributes::AttributeCount;
 pub use server::{ApiBackend, serve};
 pub use site::SiteInfo;
+pub use support_facts::{SupportFacts, SupportFile};
 pub use table_failure::TableFailure;
 pub use timeline::{CallOutage, EventKind, TimelineEvent, TimelineQuery, TimelineReport, TimelineSample};
 pub use types::{

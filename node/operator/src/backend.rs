@@ -37,6 +37,7 @@ use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::logging::LogLevelHandle;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
+use holdfast_telemetry::redaction::PersonalData;
 
 use super::cluster::{drain_and_rebalance, frozen_queries};
 use super::commands::{disconnect, reload};
@@ -44,7 +45,7 @@ use super::queries::search::FoundSession;
 use super::queries::{
     counters, fast_path, ipsec, problems, quality, session_info, sites, status_warnings, trace, why,
 };
-use super::{ConfigSource, StopReason};
+use super::{ConfigSource, StopReason, support_facts};
 
 const LOG_TARGET: &str = "holdfast::operator::backend";
 
@@ -134,7 +135,7 @@ pub struct NodeBackend {
     pub(super) process: Arc<ProcessState>,
     counters: CounterFreshness,
     stop: mpsc::Sender<StopReason>,
-    source: ConfigSource,
+    pub(super) source: ConfigSource,
     log: LogLevelHandle,
 }
 
@@ -355,6 +356,17 @@ impl ApiBackend for NodeBackend {
             .and_then(|info| TunnelId::new(info.tunnel_id))
             .map(TunnelOrSessionId::Tunnel);
         Ok(Page { items, after })
+    }
+
+    async fn support_facts(
+        &self,
+        node: Option<NodeId>,
+        personal: PersonalData,
+    ) -> Result<holdfast_management::api::SupportFacts, ApiError> {
+        match node {
+            Some(node) => support_facts::of_member(self, node, personal).await,
+            None => support_facts::of_this_node(self, personal).await,
+        }
     }
 
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {

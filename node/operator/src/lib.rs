@@ -6,6 +6,7 @@
 //! * `recovery` promotes a node after the loss of a quorum.
 //! * `live_and_ready` and `prometheus` supply the HTTP endpoints, and `systemd_status` reports the health to
 //!   systemd.
+//! * `support_facts` collects this node's part of a support bundle.
 //! * `xdp_attach_timing` decides when to attach the XDP program if that resets the NIC's link.
 //! * `l2tpv3_over_ip` opens the sockets for L2TPv3 over IP.
 //!
@@ -19,6 +20,7 @@ mod live_and_ready;
 mod prometheus;
 pub mod queries;
 pub mod recovery;
+pub mod support_facts;
 pub mod systemd_status;
 pub mod xdp_attach_timing;
 

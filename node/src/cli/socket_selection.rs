@@ -22,7 +22,8 @@ pub fn home() -> Result<PathBuf, CliError> {
         })
 }
 
-fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
+/// Returns the path of the control socket that the arguments name.
+pub fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
     if let Some(socket) = &args.socket {
         return Ok(socket.clone());
     }

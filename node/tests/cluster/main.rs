@@ -23,6 +23,7 @@ mod refusals;
 mod single_call_lac;
 mod site_to_site;
 mod subscriber_traffic;
+mod support_bundle;
 mod switching;
 mod test_lac;
 mod undecodable;

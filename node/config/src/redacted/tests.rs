@@ -130,3 +130,12 @@ fn node_is_found_despite_syntax_errors() {
         assert!(config.redacted(Withheld).contains("not valid TOML"));
     }
 }
+
+#[test]
+fn retention_applies_despite_errors() {
+    let variable = ("HOLDFAST_HISTORY__TIMELINE_DAYS".to_owned(), "2".to_owned());
+    let history = LenientConfig::parse("[history]\ndays = 1\nmegabytes = 'x'", vec![variable])
+        .storage()
+        .history;
+    assert_eq!((history.days, history.timeline_days), (1, 2));
+}

@@ -6,6 +6,7 @@ use std::fs;
 use std::time::Duration;
 
 use holdfast_telemetry::logging::EscapedText;
+use holdfast_telemetry::redaction::PersonalData;
 use nix::unistd::{Uid, User};
 use tokio::net::UnixStream;
 
@@ -130,6 +131,13 @@ pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
             of: QualityQueryTarget::Line { user, .. },
             ..
         } => ("looked at the graph of a line", user.clone()),
+        Request::SupportFacts {
+            node,
+            personal_data: PersonalData::Included,
+        } => (
+            "collected a support bundle with personal data",
+            node.map(|node| format!("node {node}")).unwrap_or_default(),
+        ),
         Request::Find { who } => ("searched for sessions", who.clone()),
         Request::Trace { who, packets, .. } if packets.is_empty() => ("started a trace", who.clone()),
         Request::Trace { who, .. } => ("started a trace with data packets", who.clone()),

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::{Limit, Metrics};
+use holdfast_telemetry::redaction::PersonalData;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
@@ -54,6 +55,18 @@ const SHUTDOWN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3600);
 pub trait ApiBackend: Send + Sync + 'static {
     /// Returns the status report, including all counters if `counters` is set.
     fn status(&self, counters: bool) -> impl Future<Output = Result<StatusReport, ApiError>> + Send;
+
+    /// Returns this node's or another member's part of a support bundle.
+    fn support_facts(
+        &self,
+        _node: Option<NodeId>,
+        _personal: PersonalData,
+    ) -> impl Future<Output = Result<super::SupportFacts, ApiError>> + Send {
+        std::future::ready(Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "this node is still starting",
+        )))
+    }
 
     /// Lists all site-to-site tunnels.
     fn sites(&self) -> impl Future<Output = Result<Vec<SiteInfo>, ApiError>> + Send;
@@ -417,6 +430,10 @@ async fn handle_request<B: ApiBackend>(
             .revoke(&certificate, node)
             .await
             .map(|status| Reply::Cluster(Box::new(status))),
+        Request::SupportFacts { node, personal_data } => backend
+            .support_facts(node, personal_data)
+            .await
+            .map(|facts| Reply::SupportFacts(Box::new(facts))),
         Request::Inject { fault } => backend.inject(fault).await.map(|()| Reply::Injected),
     };
     match reply {

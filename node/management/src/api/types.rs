@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use holdfast_cluster::NodeId;
 use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_telemetry::redaction::PersonalData;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use utoipa::ToSchema;
 
@@ -151,6 +152,13 @@ pub enum Request {
         #[serde(default)]
         node: NodeId,
     },
+    /// Gets one node's part of a support bundle. Answered by [`Reply::SupportFacts`].
+    SupportFacts {
+        /// Another member, or `None` for the node that receives the request.
+        node: Option<NodeId>,
+        /// Whether the configuration and the routes may have personal data.
+        personal_data: PersonalData,
+    },
     /// Injects a fault, for tests. Answered by [`Reply::Injected`]. Refused unless the process was started with fault
     /// injection enabled.
     Inject {
@@ -226,6 +234,8 @@ pub enum Reply {
     Timeline(Box<super::TimelineReport>),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
+    /// The response to [`Request::SupportFacts`].
+    SupportFacts(Box<super::SupportFacts>),
     /// The response to [`Request::Inject`].
     Injected,
     /// Ends a successful response.

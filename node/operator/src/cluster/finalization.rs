@@ -62,6 +62,11 @@ struct FinalizerState {
 }
 
 impl UpgradeFinalizer {
+    /// The channel to the other members; `None` while the node starts or stops.
+    pub(crate) fn members(&self) -> Option<Arc<MemberRpc>> {
+        self.members.get().and_then(Weak::upgrade)
+    }
+
     /// Reads the stored countdown, and caps the table version that `replica` may reach without a
     /// finalization, so that a rollback stays possible.
     pub fn open(config: &Config, replica: &mut Replica) -> Self {
@@ -91,7 +96,7 @@ impl UpgradeFinalizer {
             |code, why: String| ApiError::new(code, format!("the upgrade was not finalized: {why}"));
         let previous_version = shared.table.published().version();
         if previous_version < COMMAND_VERSION {
-            let all = self.members.get().and_then(Weak::upgrade);
+            let all = self.members();
             let all = all
                 .ok_or_else(|| refusal(ErrorCode::Unavailable, "this node is starting or stopping".into()))?;
             survey(&all)

@@ -15,6 +15,7 @@ use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::redaction::PersonalData;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -23,9 +24,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::NodeBackend;
 use crate::commands::shared_networks;
 use crate::queries::{quality, status_warnings, why};
+use crate::{NodeBackend, support_facts};
 
 const LOG_TARGET: &str = "holdfast::operator::members";
 
@@ -63,6 +64,7 @@ pub enum MemberRequest {
     Finalization,
     SharedNetworks,
     ClearSharedNetwork(ipnet::Ipv4Net),
+    SupportFacts(PersonalData),
     Reload {
         operator: String,
     },
@@ -189,6 +191,7 @@ impl MemberRpc {
             | MemberRequest::SharedNetworks
             | MemberRequest::ClearSharedNetwork(_) => QUERY_TIMEOUT,
             MemberRequest::Reload { .. } | MemberRequest::Shutdown { .. } => COMMAND_TIMEOUT,
+            MemberRequest::SupportFacts(_) => support_facts::MEMBER_TIMEOUT,
         };
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
             let text =
@@ -255,6 +258,9 @@ async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> R
         MemberRequest::WorstLines { lac } => Ok(json!(
             why::blocking(move || quality::worst_local_lines(&backend.shared, &lac)).await?
         )),
+        MemberRequest::SupportFacts(personal) => {
+            Ok(json!(support_facts::of_this_node(&backend, personal).await?))
+        }
         MemberRequest::Finalization => Ok(json!(backend.process.finalization.report(&backend.shared).await)),
         MemberRequest::SharedNetworks => Ok(json!(shared_networks::withheld(&backend.shared))),
         MemberRequest::ClearSharedNetwork(network) => {
