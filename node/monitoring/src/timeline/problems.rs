@@ -69,6 +69,8 @@ impl ProblemTracker {
                 // A limit has deleted the event.
                 _ if recorded_ms > last_ms => recorded_ms,
                 Some((end, _)) if since_ms <= end.at_ms && !is_settled(&key) => None,
+                // A member that is starting has not reported its routes yet.
+                _ if problem.is_any(&[ConditionCode::MemberNoRoute]) && !is_settled(&key) => None,
                 _ => {
                     // The start is known to the second. Its end keeps the problem behind the event that caused it.
                     let start_ms = since_ms
@@ -144,9 +146,15 @@ fn end(kind: EventKind, (node, code, subject): Identity) -> TimelineEvent {
     } else {
         "is over"
     };
+    let detail = match subject.as_str() {
+        "" => String::new(),
+        member if code.starts_with("member_") => format!("the problem {code} of node {member} {how}"),
+        subject => format!("the problem {code} of {subject} {how}"),
+    };
     TimelineEvent {
         node,
         subject,
+        detail,
         ..kind.event(&code, format!("the problem {code} {how}"))
     }
 }

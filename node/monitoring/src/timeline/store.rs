@@ -11,6 +11,8 @@ use super::entry::{Entry, EventId, HOUR_MS, Hour, Sample};
 
 /// The maximum number of events with one kind and code in one hour. The first and the last half are kept.
 pub const HOURLY_EVENTS_MAX: usize = 1_000;
+/// An upper estimate of a sample's line, which saves encoding every sample at each start.
+const SAMPLE_BYTES: usize = 150;
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
@@ -108,7 +110,7 @@ impl Store {
         }
         self.remove(id);
         let (bytes, class) = (
-            entry.line().len(),
+            entry.event().map_or(SAMPLE_BYTES, |_| entry.line().len()),
             self.classes.entry(class_of(&entry)).or_default(),
         );
         class.ids.insert(id);
@@ -201,10 +203,16 @@ impl Store {
         std::mem::take(&mut self.dropped)
     }
 
-    /// Deletes the oldest entries of the largest class, so that a flood displaces only itself.
+    /// Deletes the oldest entries of the largest class, so that a flood displaces only itself. Half of the space is
+    /// reserved for the samples, which are the largest class in normal operation.
     fn shrink(&mut self) {
         while self.bytes() > self.retention.bytes_max {
-            let largest = self.classes.values().max_by_key(|class| class.bytes);
+            let reserved = self.retention.bytes_max / 2;
+            let classes = self
+                .classes
+                .iter()
+                .filter(|(name, class)| name.is_some() || class.bytes > reserved);
+            let largest = classes.map(|(_, class)| class).max_by_key(|class| class.bytes);
             let oldest = largest.and_then(|class| class.ids.first());
             self.remove(*oldest.expect("only entries take space"));
             self.dropped += 1;

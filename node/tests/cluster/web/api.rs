@@ -299,6 +299,10 @@ fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
         survey.get("read", "/graph/{format}", "json?user=257&last=1h")["bins"][0]["seconds"].as_u64()
             > Some(0)
     );
+    assert_eq!(
+        survey.get("read", "/timeline", "?kind=restart")["events"][0]["code"],
+        "started"
+    );
     assert_eq!(survey.get("read", "/lacs", "")[0]["sessions"], 5);
     assert_eq!(
         [

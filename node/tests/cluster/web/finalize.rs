@@ -1,6 +1,7 @@
 //! Tests that the console and the metrics show an upgrade that is not finalized yet (it can still be rolled
 //! back), and the API route that finalizes it.
 
+use super::timeline::until_once;
 use super::{HttpClient, configure};
 use crate::fixture::TestCluster;
 use crate::members::finalize::run_previous_release;
@@ -38,12 +39,18 @@ fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
     cluster.until("it is shown", || {
         is_shown() == [true; 2] && are_set() == [true; 3]
     });
+    until_once(&cluster, 1, ("upgrade", "not_finalized", 1));
+    assert!(!cluster.path("1/timeline").exists());
     let operator = HttpClient::with_token(&cluster, 1, "operate");
     cluster.until("it is finalized", || {
         operator.send("POST", "/api/v1/cluster/finalize", "").status == 200
     });
     cluster.until("nothing is pending", || {
         is_shown() == [false; 2] && are_set() == [false; 3]
+    });
+    until_once(&cluster, 1, ("upgrade", "finalized", 0));
+    cluster.until("the timeline is stored", || {
+        cluster.path("1/timeline/process").exists()
     });
     cluster.until("the audit log has it", || {
         cluster.log(1).contains("POST /api/v1/cluster/finalize")

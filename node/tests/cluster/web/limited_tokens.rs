@@ -62,6 +62,42 @@ fn link(client: &HttpClient, graph: &Value) -> super::HttpResponse {
 }
 
 #[test]
+fn timeline_does_not_reach_resellers_or_signed_links() {
+    let cluster = TestCluster::new();
+    configure(
+        &cluster,
+        &[1],
+        "[[user]]\nname = 'ann@a.example'\npassword = 'pw'\n",
+    );
+    let _node = cluster.start(1);
+    let reseller = add_token(&cluster, "reseller", &["--realm", "a.example"]);
+    let (lac, staff) = (
+        LacThread::new(&cluster, 1, 1),
+        HttpClient::with_token(&cluster, 1, "operate"),
+    );
+    (1..=4).for_each(|call| lac.dial(call, &(256 + call).to_string()));
+    lac.dial(5, "ann@a.example");
+    cluster.until("all are online", || (1..=5).all(|call| lac.is_up(call)));
+    let tunnel = format!("/api/v1/tunnels/{}", staff.session(&cluster, "257")["tunnel_id"]);
+    assert_eq!(staff.send("DELETE", &tunnel, "").status, 200);
+    for path in [
+        "/api/v1/why?who=ann@a.example",
+        "/api/v1/graph/svg?user=ann@a.example",
+    ] {
+        let has_event = |text: &str| text.contains("mass_disconnect") || text.contains("event-mark");
+        cluster.until("staff see the event", || has_event(&staff.get(path).text));
+        let answer = reseller.get(path);
+        assert!(answer.status == 200 && !has_event(&answer.text), "{answer:?}");
+    }
+    let created = link(&staff, &json!({ "user": "ann@a.example" })).json();
+    let image = staff.get(created["svg"].as_str().unwrap());
+    assert!(
+        image.status == 200 && !image.text.contains("event-mark"),
+        "{image:?}"
+    );
+}
+
+#[test]
 fn every_route_stream_and_page_refuses_a_limited_token_unless_written_for_it() {
     let cluster = TestCluster::new();
     configure(&cluster, &[1], "requests_per_second = 10000\n");

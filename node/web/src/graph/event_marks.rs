@@ -55,13 +55,13 @@ fn mark(axis: &TimeAxis, group: &[TimelineEvent], panels: u32, y: u32) -> Markup
     };
     html! {
         a href=(crate::console::timeline::url_of(main)) tabindex="-1" {
-            svg.mark.event.(class) x=(axis.position(main.at_unix_s)) overflow="visible" fill=(colour) stroke=(colour) {
+            svg.event-mark.(class) x=(axis.position(main.at_unix_s)) overflow="visible" fill=(colour) stroke=(colour) {
                 title {
                     @for event in group.iter().take(LISTED_MAX) { (axis.time(event.at_unix_s)) ": " (summary(event)) "\n" }
                     @if group.len() > LISTED_MAX { "and " (group.len() - LISTED_MAX) " more" }
                 }
                 @for panel in (0..panels).filter(|_| severity == Severity::Fault) {
-                    path d={ "M0 " (panel * (TITLE + PLOT) + TITLE) "v" (PLOT) } opacity="0.4" {}
+                    path d={ "M0 " (panel * (TITLE + PLOT) + TITLE) "v" (PLOT) } stroke=(GREY.1) stroke-dasharray="5 3" opacity="0.6" {}
                 }
                 path d={ "M0 " (y) (shape) } stroke="none" {}
             }

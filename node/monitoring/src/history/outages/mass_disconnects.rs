@@ -178,9 +178,9 @@ fn event(scope: Scope, why: Why, total: Batch) -> TimelineEvent {
     TimelineEvent {
         until_unix_s: Some(total.last_ms / 1_000),
         subscribers: Some(total.count),
-        detail: format!("{sessions} of {of} {} ended: {cause}", scope.subject),
+        detail: format!("{sessions} of {of} {} went offline: {cause}", scope.subject),
         subject: scope.subject,
-        ..EventKind::MassDisconnect.event(&code(why), format!("{sessions} ended: {cause}"))
+        ..EventKind::MassDisconnect.event(&code(why), format!("{sessions} went offline: {cause}"))
     }
 }
 
