@@ -15,6 +15,7 @@ use holdfast_cluster::NodeId;
 use holdfast_telemetry::redaction::{PersonalData, WITHHELD};
 use toml_edit::{Item, Table, TableLike, Value};
 
+use crate::keys::{KeyInfo, KeyValueType};
 use crate::load::{key_of, overrides, read_text};
 use crate::sections::anycast::BIRD_SOCKET;
 use crate::sections::{SECTIONS, SectionInfo};
@@ -160,7 +161,7 @@ impl LenientConfig {
                     (Some(text), _) if key.is_list => {
                         (text.split(',').map(str::trim).collect(), FROM_ENVIRONMENT)
                     }
-                    (Some(text), _) => (text.into(), FROM_ENVIRONMENT),
+                    (Some(text), _) => (typed(key, text), FROM_ENVIRONMENT),
                     (None, Some(item)) => (item.as_value().cloned().unwrap_or_else(|| WITHHELD.into()), ""),
                     (None, None) => continue,
                 };
@@ -208,6 +209,14 @@ impl ReloadDiff {
         changes
             .map(|change| leading_section(change).map_or("other", |section| section.name))
             .collect()
+    }
+}
+
+/// Gives the value of an environment variable the type that it would have in the file.
+fn typed(key: &KeyInfo, text: &str) -> Value {
+    match key.kind {
+        KeyValueType::Boolean | KeyValueType::Number(..) => text.parse().unwrap_or_else(|_| text.into()),
+        _ => text.into(),
     }
 }
 

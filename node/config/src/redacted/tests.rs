@@ -96,7 +96,7 @@ fn environment_overrides_are_redacted_like_the_file() {
     );
     let shown = config.redacted(Included).to_lowercase();
     assert!(
-        shown.contains("id = \"3\" # from the environment") && !shown.contains("planted"),
+        shown.contains("id = 3 # from the environment") && !shown.contains("planted"),
         "{shown}"
     );
     assert_eq!(config.node(), NodeId::new(3));

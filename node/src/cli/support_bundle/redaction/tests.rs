@@ -21,7 +21,7 @@ fn every_problem_is_classified_once() {
 
 #[test]
 fn text_that_can_quote_a_secret_is_never_shown() {
-    let failure = TableFailure::from(panics::catch(|| panic!("key: planted")).map(|()| ()).unwrap_err());
+    let failure = TableFailure::from(panics::catch::<()>(|| panic!("key: planted")).unwrap_err());
     let rejected = disconnect_reasons::cause(Why::RadiusRefused, b"wrong password planted");
     let report = json!({
         "later_field": [{"name": "planted"}],
