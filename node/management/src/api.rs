@@ -12,6 +12,7 @@ pub mod cluster;
 mod finalization;
 mod line_quality;
 pub mod listener;
+mod operator_actions;
 mod problem_codes;
 mod pseudowire;
 mod radius_attributes;
@@ -19,9 +20,11 @@ pub mod server;
 mod session_reports;
 mod site;
 mod status_report;
+mod support_facts;
 mod table_failure;
 #[cfg(test)]
 mod tests;
+mod timeline;
 pub mod types;
 pub mod why_report;
 
@@ -36,12 +39,15 @@ pub use line_quality::{
     SeriesReport, Trouble, WorstLine,
 };
 pub use listener::{BindError, Listener};
+pub use operator_actions::OperatorAction;
 pub use problem_codes::{Condition, ConditionCode};
 pub use pseudowire::EthernetInfo;
 pub use radius_attributes::AttributeCount;
 pub use server::{ApiBackend, serve};
 pub use site::SiteInfo;
+pub use support_facts::{SupportFacts, SupportFile};
 pub use table_failure::TableFailure;
+pub use timeline::{CallOutage, EventKind, TimelineEvent, TimelineQuery, TimelineReport, TimelineSample};
 pub use types::{
     ApiError, ErrorCode, FastPathStatus, InjectedFault, IpsecStatus, LineLimit, Page, PoolStatus,
     PrefixPoolStatus, RadiusStatus, ReloadReport, Reply, ReportedSessionKind, Request, SessionInfo,

@@ -21,9 +21,10 @@ use holdfast_aaa::Filters;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ErrorCode, EthernetInfo, HolderReport,
-    InjectedFault, LacInfo, Page, QualityQueryTarget, ReloadReport, Reply, SeriesReport, SessionInfo,
-    SiteInfo, StatusReport, TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
+    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ErrorCode, EthernetInfo, EventKind,
+    HolderReport, InjectedFault, LacInfo, OperatorAction, Page, QualityQueryTarget, ReloadReport, Reply,
+    SeriesReport, SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport, TraceLine, TunStatus,
+    TunnelInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
@@ -36,6 +37,7 @@ use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::logging::LogLevelHandle;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
+use holdfast_telemetry::redaction::PersonalData;
 
 use super::cluster::{drain_and_rebalance, frozen_queries};
 use super::commands::{disconnect, reload};
@@ -43,7 +45,7 @@ use super::queries::search::FoundSession;
 use super::queries::{
     counters, fast_path, ipsec, problems, quality, session_info, sites, status_warnings, trace, why,
 };
-use super::{ConfigSource, StopReason};
+use super::{ConfigSource, StopReason, support_facts};
 
 const LOG_TARGET: &str = "holdfast::operator::backend";
 
@@ -133,7 +135,7 @@ pub struct NodeBackend {
     pub(super) process: Arc<ProcessState>,
     counters: CounterFreshness,
     stop: mpsc::Sender<StopReason>,
-    source: ConfigSource,
+    pub(super) source: ConfigSource,
     log: LogLevelHandle,
 }
 
@@ -182,9 +184,16 @@ impl NodeBackend {
         let read = tokio::task::spawn_blocking(move || read()).await;
         let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
         let apply = |config| reload::apply(&self.shared, &self.process.filters, &self.log, &config);
+        let timeline = self.process.history.timeline();
         match read.and_then(apply) {
-            Ok(report) => Ok(report),
+            Ok(report) => {
+                timeline.record_here(reload::event(&report));
+                Ok(report)
+            }
             Err(errors) => {
+                // The errors may quote the file, so only the log has them.
+                let text = "a reload was refused, and nothing changed; the node's log has the errors";
+                timeline.record_here(EventKind::Reload.event("refused", text));
                 self.shared.metrics.count(Counter::ReloadsFailed);
                 tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {errors}");
                 Err(ApiError::new(ErrorCode::Configuration, errors))
@@ -349,6 +358,17 @@ impl ApiBackend for NodeBackend {
         Ok(Page { items, after })
     }
 
+    async fn support_facts(
+        &self,
+        node: Option<NodeId>,
+        personal: PersonalData,
+    ) -> Result<holdfast_management::api::SupportFacts, ApiError> {
+        match node {
+            Some(node) => support_facts::of_member(self, node, personal).await,
+            None => support_facts::of_this_node(self, personal).await,
+        }
+    }
+
     async fn sites(&self) -> Result<Vec<SiteInfo>, ApiError> {
         let (_, elapsed_ms) = self.table_time().await;
         Ok(sites::list(&self.shared, elapsed_ms))
@@ -432,6 +452,14 @@ impl ApiBackend for NodeBackend {
 
     async fn dismiss(&self, subject: &str, code: Option<&str>) -> Result<Vec<Condition>, ApiError> {
         problems::dismiss(self, subject, code).await
+    }
+
+    async fn timeline(&self, query: TimelineQuery) -> Result<TimelineReport, ApiError> {
+        self.process.history.timeline().report(query).await
+    }
+
+    fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
+        self.process.history.timeline().record_action(action, failure);
     }
 
     async fn trace(

@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_telemetry::metrics::{Limit, Metrics};
+use holdfast_telemetry::redaction::PersonalData;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter};
 use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OnceCell, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use super::cluster::{ClusterOperation, ClusterStatus};
@@ -26,7 +27,10 @@ use super::types::{
     TunnelInfo, TunnelOrSessionId, VERSION, VersionedRequest,
 };
 use super::why_report::{TraceLine, WhyReport};
-use super::{Condition, HolderReport, LacInfo, Listener, QualityQueryTarget, SeriesReport, audit};
+use super::{
+    Condition, HolderReport, LacInfo, Listener, OperatorAction, QualityQueryTarget, SeriesReport,
+    TimelineQuery, TimelineReport, audit,
+};
 
 const LOG_TARGET: &str = "holdfast::api::server";
 
@@ -51,6 +55,18 @@ const SHUTDOWN_CLIENT_TIMEOUT: Duration = Duration::from_secs(3600);
 pub trait ApiBackend: Send + Sync + 'static {
     /// Returns the status report, including all counters if `counters` is set.
     fn status(&self, counters: bool) -> impl Future<Output = Result<StatusReport, ApiError>> + Send;
+
+    /// Returns this node's or another member's part of a support bundle.
+    fn support_facts(
+        &self,
+        _node: Option<NodeId>,
+        _personal: PersonalData,
+    ) -> impl Future<Output = Result<super::SupportFacts, ApiError>> + Send {
+        std::future::ready(Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "this node is still starting",
+        )))
+    }
 
     /// Lists all site-to-site tunnels.
     fn sites(&self) -> impl Future<Output = Result<Vec<SiteInfo>, ApiError>> + Send;
@@ -150,6 +166,18 @@ pub trait ApiBackend: Send + Sync + 'static {
         std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
     }
 
+    /// Returns a part of the timeline.
+    fn timeline(
+        &self,
+        _query: TimelineQuery,
+    ) -> impl Future<Output = Result<TimelineReport, ApiError>> + Send {
+        let text = "this node is still starting; see \"holdfast status\"";
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
+    /// Records a command in the timeline. `failure` is its error.
+    fn record_action(&self, _action: OperatorAction, _failure: Option<&ApiError>) {}
+
     /// Finalizes an upgrade.
     fn finalize(&self) -> impl Future<Output = Result<super::Finalized, ApiError>> + Send {
         let text = "the upgrade was not finalized: this node is still starting; see \"holdfast status\"";
@@ -229,7 +257,7 @@ async fn refuse_connection(stream: UnixStream) {
 }
 
 async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io::Result<()> {
-    let operator = audit::OperatorIdentity::of(&stream);
+    let (operator, name) = (audit::OperatorIdentity::of(&stream), OnceCell::new());
     let (reader, writer) = stream.into_split();
     let mut reader = BufReader::new(reader);
     let mut writer = ReplyWriter::new(writer);
@@ -249,7 +277,8 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
                     time_limit = SHUTDOWN_CLIENT_TIMEOUT;
                 }
                 writer.accessed = audit::AccessedSubscribers::of(operator, &request, backend);
-                handle_request(request, backend, &mut writer).await?
+                let name = name.get_or_init(|| audit::operator_name(operator));
+                handle_and_record(request, name, backend, &mut writer).await?
             }
             Err(error) => Err(error),
         };
@@ -306,6 +335,24 @@ async fn stream_all<T>(
     Ok(Ok(count))
 }
 
+/// As [`handle_request`], and records a command in the timeline.
+async fn handle_and_record<B: ApiBackend>(
+    request: Request,
+    operator: impl Future<Output = &String>,
+    backend: &B,
+    writer: &mut ReplyWriter,
+) -> io::Result<Result<u64, ApiError>> {
+    let action = match OperatorAction::of(&request, backend) {
+        Some(action) => Some(action.by(operator.await)),
+        None => None,
+    };
+    let outcome = handle_request(request, backend, writer).await?;
+    if let Some(action) = action {
+        backend.record_action(action, outcome.as_ref().err());
+    }
+    Ok(outcome)
+}
+
 /// Sends all replies to a request except the final `End` or `Error`, and returns their number.
 async fn handle_request<B: ApiBackend>(
     request: Request,
@@ -347,6 +394,7 @@ async fn handle_request<B: ApiBackend>(
             let dismissed = backend.dismiss(&subject, code.as_deref()).await;
             return stream_all(dismissed, Reply::Problem, writer).await;
         }
+        Request::Timeline(query) => backend.timeline(query).await.map(Box::new).map(Reply::Timeline),
         Request::Lacs => return stream_all(backend.lacs().await, Reply::Lac, writer).await,
         Request::Trace {
             who,
@@ -382,6 +430,10 @@ async fn handle_request<B: ApiBackend>(
             .revoke(&certificate, node)
             .await
             .map(|status| Reply::Cluster(Box::new(status))),
+        Request::SupportFacts { node, personal_data } => backend
+            .support_facts(node, personal_data)
+            .await
+            .map(|facts| Reply::SupportFacts(Box::new(facts))),
         Request::Inject { fault } => backend.inject(fault).await.map(|()| Reply::Injected),
     };
     match reply {

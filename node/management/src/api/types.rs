@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use holdfast_cluster::NodeId;
 use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_telemetry::redaction::PersonalData;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use utoipa::ToSchema;
 
@@ -133,6 +134,8 @@ pub enum Request {
     },
     /// Lists the problems of the whole cluster. Answered by one [`Reply::Problem`] each.
     Problems,
+    /// Gets past events of the whole cluster. Answered by [`Reply::Timeline`], also without a quorum.
+    Timeline(super::TimelineQuery),
     /// Dismisses problems on all members. Answered by one [`Reply::Problem`] each.
     Dismiss {
         /// The subject of the problems, or the host name or address of a LAC.
@@ -148,6 +151,13 @@ pub enum Request {
         /// The member that the certificate was issued for; 0 if unknown.
         #[serde(default)]
         node: NodeId,
+    },
+    /// Gets one node's part of a support bundle. Answered by [`Reply::SupportFacts`].
+    SupportFacts {
+        /// Another member, or `None` for the node that receives the request.
+        node: Option<NodeId>,
+        /// Whether the configuration and the routes may have personal data.
+        personal_data: PersonalData,
     },
     /// Injects a fault, for tests. Answered by [`Reply::Injected`]. Refused unless the process was started with fault
     /// injection enabled.
@@ -220,8 +230,12 @@ pub enum Reply {
     SharedNetworkCleared,
     /// One item of the response to [`Request::Problems`] or [`Request::Dismiss`].
     Problem(Box<super::Condition>),
+    /// The response to [`Request::Timeline`].
+    Timeline(Box<super::TimelineReport>),
     /// The response to [`Request::Cluster`] or [`Request::Revoke`].
     Cluster(Box<ClusterStatus>),
+    /// The response to [`Request::SupportFacts`].
+    SupportFacts(Box<super::SupportFacts>),
     /// The response to [`Request::Inject`].
     Injected,
     /// Ends a successful response.
