@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
+use holdfast_protocol::TunnelId;
 
 use super::Invariant;
 use crate::sim::{CallNumber, LossReason, ObservedEvent, World, remote_lns};
@@ -32,6 +33,9 @@ pub(super) struct SessionSurvivalInvariant {
     disconnected: BTreeSet<CallNumber>,
     /// When a node without a quorum last acknowledged and discarded a control message.
     discarded_at: Option<Duration>,
+    /// The tunnels that need a skip of discarded messages, and when a panic last made their actor forget the
+    /// copies that it had counted.
+    skip_interrupted_at: BTreeMap<TunnelId, Duration>,
 }
 
 impl SessionSurvivalInvariant {
@@ -49,6 +53,13 @@ impl SessionSurvivalInvariant {
         world.longest_calm(RETRANSMIT_CYCLE) < enough
     }
 
+    /// A skip needs three of the LAC's six copies of a message, and a restarted actor may get fewer.
+    fn was_skip_interrupted(&self, world: &World, lac: usize) -> bool {
+        let tunnel = world.lacs()[lac].tunnel();
+        let interrupted_at = tunnel.and_then(|tunnel| self.skip_interrupted_at.get(&tunnel));
+        interrupted_at.is_some_and(|at| world.now() < *at + RETRANSMIT_CYCLE)
+    }
+
     fn note_given_up(&mut self, peer: usize, at: Duration) {
         let latest = self.given_up.entry(peer).or_default();
         *latest = at.max(*latest);
@@ -64,6 +75,15 @@ impl Invariant for SessionSurvivalInvariant {
             given_up.is_some_and(|at| may_be_unnoticed(*at, world))
         };
         match event {
+            ObservedEvent::TunnelPanicked { tunnel } if awaits_skip(world, *tunnel) => {
+                self.skip_interrupted_at.insert(*tunnel, world.now());
+                Ok(())
+            }
+            ObservedEvent::TunnelLost { lac, loss, .. } | ObservedEvent::ClientDown { lac, loss, .. }
+                if *loss == LossReason::TimedOut && self.was_skip_interrupted(world, *lac) =>
+            {
+                Ok(())
+            }
             ObservedEvent::Effect {
                 effect: Effect::TunnelChanged { row, .. },
                 ..
@@ -146,6 +166,15 @@ impl Invariant for SessionSurvivalInvariant {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether the LAC is retransmitting into a tunnel that has had messages discarded, while the cluster is working.
+fn awaits_skip(world: &World, tunnel: TunnelId) -> bool {
+    let lac = world.lacs().iter().find(|lac| lac.tunnel() == Some(tunnel));
+    let since = lac.and_then(|lac| lac.waiting_since());
+    world.discarded().contains(&tunnel)
+        && world.is_calm()
+        && since.is_some_and(|since| since + ROUND_TRIP < world.now())
 }
 
 /// An idle peer notices that its tunnel was given up only when its next HELLO gets no answer.

@@ -26,6 +26,9 @@ pub struct Options {
     /// Minutes of virtual time with faults; two minutes without faults follow
     #[arg(long, default_value_t = 3)]
     minutes: u64,
+    /// Use long losses of the quorum as the only faults [default: in every 16th seed]
+    #[arg(long, conflicts_with = "nodes")]
+    outages: bool,
     /// Inject a known bug, to check that the simulation detects it
     #[arg(long, value_enum)]
     bug: Option<Bug>,
@@ -86,7 +89,7 @@ impl Options {
                 trace: self.trace.clone(),
                 ..SimulationParams::of_seed(seed, self.nodes, self.minutes, self.bug)
             };
-            let run = run(&setup);
+            let run = run(&if self.outages { setup.with_outages() } else { setup });
             if run.failure.is_some() {
                 failed.store(true, Ordering::Relaxed);
             }
@@ -112,8 +115,9 @@ impl Options {
         let nodes = self
             .nodes
             .map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
+        let outages = if self.outages { " --outages" } else { "" };
         println!(
-            "repeat: cargo testbed sim --seeds 1 --seed {} --minutes {}{nodes}{bug}",
+            "repeat: cargo testbed sim --seeds 1 --seed {} --minutes {}{nodes}{outages}{bug}",
             run.seed, self.minutes
         );
     }

@@ -109,6 +109,8 @@ pub enum ObservedEvent {
     /// A tunnel's owner has skipped a gap in the peer's Ns, assuming that a node without a quorum discarded
     /// those messages.
     Skipped { tunnel: TunnelId },
+    /// An injected panic restarts the actor of this tunnel.
+    TunnelPanicked { tunnel: TunnelId },
     /// A node sends a PPP frame.
     Frame {
         node: u64,

@@ -48,6 +48,8 @@ pub struct SimulationParams {
     pub shards: usize,
     /// Whether actor panics, and CoA and Disconnect requests, are injected.
     pub panics_and_coa: bool,
+    /// Whether some of the tunnels' proposals are lost, as in a full queue, also after the fault phase.
+    pub loses_proposals: bool,
     pub lacs: usize,
     pub subscribers: usize,
     /// Number of site-to-site tunnels.
@@ -152,6 +154,8 @@ impl SimulationParams {
             default_route: link_rng.happens(500),
             shards: 1 + SimRng::new(seed, 11).index(2),
             panics_and_coa: true,
+            // Other faults seldom lose a proposal, and the next change of its tunnel repairs that in time.
+            loses_proposals: bug == Some(Bug::NoResubmission),
             lacs,
             subscribers,
             sites: SimRng::new(seed, 8).index(3),

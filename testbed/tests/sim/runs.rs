@@ -454,6 +454,12 @@ mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
     fn simulation_detects_a_lost_proposal_that_is_never_retried() {
-        found_by(Bug::NoResubmission, 60);
+        let failure = |bug, seed| {
+            let setup = SimulationParams::of_seed(seed, None, 1, Some(Bug::NoResubmission));
+            run(&SimulationParams { bug, ..setup }).failure
+        };
+        let seed = (1..=10).find(|seed| failure(Some(Bug::NoResubmission), *seed).is_some());
+        let fixed = failure(None, seed.expect("the bug is found within ten seeds"));
+        assert!(fixed.is_none(), "seed {seed:?}: {fixed:?}");
     }
 }

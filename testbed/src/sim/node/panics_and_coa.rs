@@ -38,11 +38,17 @@ impl Process {
             3..5 => {
                 let (tunnel, _) = rng.pick(&own)?;
                 shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
+                self.fact(ObservedEvent::TunnelPanicked { tunnel });
                 format!("tunnel {tunnel} panics")
             }
             5 => {
                 let (tunnel, _) = rng.pick(&own)?;
                 shared.shard_of(tunnel).send(ShardInput::InjectPanic);
+                for (other, _) in own {
+                    if std::ptr::eq(shared.shard_of(other), shared.shard_of(tunnel)) {
+                        self.fact(ObservedEvent::TunnelPanicked { tunnel: other });
+                    }
+                }
                 format!("the shard of tunnel {tunnel} panics")
             }
             kind => self.inject_coa_request(rng, kind == 6)?,

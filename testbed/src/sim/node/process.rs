@@ -91,6 +91,7 @@ pub struct Process {
     pub(super) health: HealthState,
     pub(super) outbox: RaftOutbox,
     pub(super) inbox: VecDeque<TableThreadInput>,
+    pub(super) loses_proposals: bool,
     /// The table's thread waits for its disk.
     pub(super) busy: bool,
     /// End of a disk stall, in simulation time.
@@ -168,6 +169,7 @@ impl Process {
             health: HealthState::default(),
             outbox,
             inbox: VecDeque::new(),
+            loses_proposals: setup.loses_proposals,
             busy: false,
             disk_stalled_until: Duration::ZERO,
             groups: Vec::new(),

@@ -10,6 +10,7 @@ use holdfast_cluster::{Effect, NodeId};
 use holdfast_protocol::Group;
 use holdfast_runtime::members::placement::{pass_leadership, unwilling_leaders};
 use holdfast_runtime::table::engine::EngineStepResult;
+use holdfast_runtime::table::handle::{ProposalReplyTarget, TableRequest};
 use holdfast_runtime::table::thread::failure_detector::rules::to_liveness_members;
 
 use super::process::{Process, ProcessOutput};
@@ -20,6 +21,9 @@ use crate::sim::facts::ObservedEvent;
 /// thread continues after `PAUSE`.
 const YIELD_PER_MILLE: u64 = 20;
 const PAUSE: Duration = Duration::from_micros(300);
+
+/// Applies to runs with `SimulationParams::loses_proposals`.
+const LOST_PROPOSALS_PER_MILLE: u64 = 200;
 
 /// An input for the table's thread, other than the engines' requests.
 #[derive(Debug)]
@@ -137,7 +141,13 @@ impl Process {
     fn exchange(&mut self) -> Result<(), ReplicaError> {
         self.runtime.table.replica_mut().serve_snapshots()?;
         while let Some(request) = self.runtime.poll_request() {
-            self.runtime.table.handle_input(request);
+            let is_change = matches!(
+                request,
+                TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _)
+            );
+            if !(self.loses_proposals && is_change && self.rng.happens(LOST_PROPOSALS_PER_MILLE)) {
+                self.runtime.table.handle_input(request);
+            }
         }
         let replica = self.runtime.table.replica_mut();
         let unwilling = || unwilling_leaders(&self.witnesses, &self.liveness.health());
