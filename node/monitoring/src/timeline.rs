@@ -52,6 +52,8 @@ use self::writer::Command;
 const COMMANDS_MAX: usize = 2;
 /// How long a query waits for the files to be read after a start.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stopping node waits for the last write.
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The handle through which the node records and reads events.
 #[derive(Debug)]
@@ -64,7 +66,7 @@ pub struct Timeline {
     has_disk_error: AtomicBool,
 }
 
-/// Records the stop of the node. Dropping it blocks until the files are written.
+/// Records the stop of the node. Dropping it waits for the files to be written.
 #[derive(Debug)]
 pub struct StopRecorder {
     timeline: Arc<Timeline>,
@@ -135,7 +137,6 @@ impl Timeline {
     pub(crate) fn record_as(&self, id: EventId, event: TimelineEvent) {
         self.common.metrics.count(Counter::TimelineEvents);
         self.publish(id, Content::event(id, event));
-        self.save_soon();
     }
 
     /// Returns a part of the timeline.
@@ -231,6 +232,9 @@ impl Timeline {
         });
         let kept = store.get(id).cloned();
         drop(store);
+        if kept.as_ref().is_some_and(Entry::is_urgent) {
+            self.save_soon();
+        }
         if let Some((members, entry)) = self.common.members.as_ref().zip(kept) {
             members
                 .peers()
@@ -282,9 +286,10 @@ impl Drop for StopRecorder {
             self.record(StopCause::NotReady);
             let is_clean = self.cause != Some(StopCause::Failure);
             let (done, outcome) = mpsc::channel();
-            // Both fail only after a panic of the writer, which has been reported already.
-            let _ = self.timeline.writer.send(Command::Stop { is_clean, done });
-            let _ = outcome.recv();
+            // With a hung disk, the writer's queue is full, so even the request can block.
+            let writer = self.timeline.writer.clone();
+            let _ = std::thread::Builder::new().spawn(move || writer.send(Command::Stop { is_clean, done }));
+            let _ = outcome.recv_timeout(STOP_TIMEOUT);
         }
     }
 }
@@ -295,12 +300,18 @@ pub fn read_stored(config: &Config, query: &TimelineQuery) -> io::Result<Timelin
         files::Files::in_data_dir(&config.node.data_dir),
         Store::new(retention(config)),
     );
+    let mut warnings = Vec::new();
     for hour in files.hours()? {
-        store.load(hour, files.read(hour)?);
+        match files.read(hour) {
+            Ok(file) => store.load(hour, file),
+            Err(error) => warnings.push(error.to_string()),
+        }
     }
-    view::Snapshot::of(&store, query)
-        .report(clock::unix().as_secs(), query)
-        .map_err(io::Error::other)
+    let report = view::Snapshot::of(&store, query).report(clock::unix().as_secs(), query);
+    Ok(TimelineReport {
+        warnings,
+        ..report.map_err(io::Error::other)?
+    })
 }
 
 fn retention(config: &Config) -> Retention {

@@ -27,7 +27,7 @@ use holdfast_management::api::BindError;
 use holdfast_monitoring::history::{self, CallHistory};
 use holdfast_monitoring::http::HttpError;
 use holdfast_monitoring::quality::LineQualityHandle;
-use holdfast_monitoring::timeline::{StopRecorder, Timeline};
+use holdfast_monitoring::timeline::{StopCause, StopRecorder, Timeline};
 use holdfast_monitoring::watchers::protected_addresses;
 use holdfast_operator::cluster::finalization::UpgradeFinalizer;
 use holdfast_operator::cluster::rolling_restart;
@@ -219,7 +219,8 @@ impl RunningNode {
         };
         // The timeline starts before the wait for a quorum, so that it records and answers during that wait.
         let timeline = Timeline::start(common.clone(), replica.table().version())?;
-        let stop_recorder = timeline.stop_recorder();
+        let mut stop_recorder = timeline.stop_recorder();
+        let mut record_failure = |_: &StartError| stop_recorder.record(StopCause::Failure);
         front.waits.set_timeline(timeline.clone());
         let aggregates = crate::aggregates::start(common.clone());
         let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
@@ -244,7 +245,10 @@ impl RunningNode {
         }
         protected_addresses::install_initial(&common, replica.table()).await;
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
-        front.serve_during(report_panic(&front, rebuild)).await?;
+        front
+            .serve_during(report_panic(&front, rebuild))
+            .await
+            .inspect_err(&mut record_failure)?;
         promoted.unwrap_or_default().restore(&common.directory);
         let fd_sync = own.map(|own| KeeperDescriptorSync::start(own, claim, dataplane.clone()));
         let fd_sync = fd_sync.transpose().map_err(StartError::Keeper)?;
@@ -267,13 +271,18 @@ impl RunningNode {
         // The outage detection needs the logins between the ended calls that the node applies while it starts.
         common.table.published().calls_over.want_logins();
         let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
-        let table = front.serve_during(report_panic(&front, table)).await?;
+        let table = front
+            .serve_during(report_panic(&front, table))
+            .await
+            .inspect_err(&mut record_failure)?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &registry)?;
         front.waits.allow_promotion(config.clone(), common.table.clone());
         let table_thread = watch_table(thread, stop.clone())?;
+        let taking = take_groups(&config, &common.table, members.as_ref(), &front);
         front
-            .serve_during(take_groups(&config, &common.table, members.as_ref(), &front))
-            .await?;
+            .serve_during(timeline.during_wait_for_quorum(taking))
+            .await
+            .inspect_err(record_failure)?;
         let routing = Arc::default();
         let protecting = protected_addresses::start(common.clone(), Arc::clone(&routing)).await;
         // Take over from the previous process's XDP program before any actor can change the table, and before

@@ -81,7 +81,7 @@ impl WebState {
         };
         events.retain(|it| match () {
             () if it.is(EventKind::MassDisconnect) || OF_LACS.iter().any(|code| code.name() == it.code) => {
-                includes(lac, &it.subject) || includes(&it.subject, lac)
+                !lac.is_empty() && (includes(lac, &it.subject) || includes(&it.subject, lac))
             }
             // The other actions concern single sessions or LACs, and their effects have their own marks.
             () if it.is(EventKind::OperatorAction) => it.node != 0 || it.code == "rebalance",

@@ -19,7 +19,7 @@ use super::session_memory::dial_up_to;
 use super::{BenchParams, LACS, hang_up_all, open_tunnels};
 use crate::restart::Error;
 
-const PAGES: [(&str, &str); 12] = [
+const PAGES: [(&str, &str); 13] = [
     ("overview", "/"),
     ("search, one match", "/search?q=user7@isp.example"),
     ("search, a number", "/search?q=%2B49+30+5000007"),
@@ -29,6 +29,7 @@ const PAGES: [(&str, &str); 12] = [
     ("search, no match", "/search?q=nobody"),
     ("line", "/line?who=user7@isp.example"),
     ("line, 30 days", "/line?who=user7@isp.example&last=30d"),
+    ("timeline, 30 days", "/timeline?last=30d"),
     ("all LACs", "/lacs"),
     ("one LAC", "/lac?name=lac0"),
     ("profile with all lines", "/lac?name=any"),

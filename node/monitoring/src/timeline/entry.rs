@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 /// The time that a sample covers. It equals a bin of the line measurements, which supply the traffic.
 pub const SAMPLE_S: u64 = 100;
 pub const HOUR_MS: u64 = 3_600_000;
+/// Entries that are further in the future come from a wrong clock, and are ignored. They are not deleted, because
+/// the wrong clock may be this node's.
+pub const CLOCK_AHEAD_MAX_MS: u64 = HOUR_MS;
+/// Later updates of an event wait for the next periodic write, because the Raft log shares the disk.
+const URGENT_REVISIONS: u32 = 10;
 /// Longer texts are truncated, so that an entry always fits into a frame.
 const TEXT_BYTES_MAX: usize = 1_024;
 
@@ -108,6 +113,11 @@ impl Entry {
             event.user.clear();
             self.revision = u32::MAX;
         }
+    }
+
+    /// Whether the entry must be written at once: a new event, one of its first updates, or an erasure.
+    pub fn is_urgent(&self) -> bool {
+        self.event().is_some() && !(URGENT_REVISIONS..u32::MAX).contains(&self.revision)
     }
 
     /// The entry's line in a file.

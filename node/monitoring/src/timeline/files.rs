@@ -39,7 +39,14 @@ impl Files {
     }
 
     pub fn read(&self, hour: Hour) -> io::Result<Loaded> {
-        let bytes = or_default(fs::read(self.dir.join(hour.0.to_string())))?;
+        let path = self.dir.join(hour.0.to_string());
+        let bytes = or_default(fs::read(&path)).map_err(|error| {
+            let text = format!(
+                "cannot read {}: {error}; repair or delete that file",
+                path.display()
+            );
+            io::Error::new(error.kind(), text)
+        })?;
         let Some(lines) = bytes.strip_prefix(HEADER.as_bytes()) else {
             return Ok(Loaded {
                 damaged_lines: 1,

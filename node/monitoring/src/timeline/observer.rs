@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
-use holdfast_management::api::{Condition, EventKind, TimelineEvent};
+use holdfast_management::api::{Condition, ConditionCode, EventKind, TimelineEvent};
 use holdfast_runtime::members::Failover;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
 use holdfast_service::human;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::entry::{Content, Entry, EventId, SAMPLE_S, Sample};
 use super::exchange::{Exchange, Message};
-use super::problems::ProblemTracker;
+use super::problems::{ProblemTracker, raised};
 use super::{Timeline, now_ms};
 use crate::quality::LineQualityHandle;
 
@@ -25,6 +25,8 @@ use crate::quality::LineQualityHandle;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often each member is asked for its digests.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+/// A start that waits this long for a quorum is a problem.
+const QUORUM_WAIT: Duration = Duration::from_secs(5);
 /// The maximum number of queued messages from other members. The next comparison makes up for further ones.
 const INBOX_MAX: usize = 1_024;
 
@@ -71,6 +73,23 @@ impl ProblemRecorder {
 }
 
 impl Timeline {
+    /// Runs the wait for a quorum at the start, and records a problem if the wait is long. The regular checks begin
+    /// only afterwards, and clear that problem.
+    pub async fn during_wait_for_quorum<T>(&self, wait: impl Future<Output = T>) -> T {
+        let mut wait = std::pin::pin!(wait);
+        loop {
+            if let Ok(done) = timeout(QUORUM_WAIT, &mut wait).await {
+                return done;
+            }
+            if self.common.members.as_ref().is_some_and(|it| it.is_lonely()) {
+                let text =
+                    "this node cannot finish its start, because it cannot reach a quorum of the cluster";
+                self.record_here(raised(&ConditionCode::NoQuorum.with(text)));
+                return wait.await;
+            }
+        }
+    }
+
     /// Samples the session count and this node's traffic once per second. Spawn it as a task.
     pub async fn keep_sampling(self: Arc<Self>, quality: Arc<LineQualityHandle>) {
         self.until_loaded().await;
@@ -162,7 +181,7 @@ fn receive(timeline: &Timeline, exchange: &mut Exchange, bytes: &[u8]) -> Vec<Me
     let mut store = timeline.store();
     if entries
         .iter()
-        .any(|it| it.event().is_some() && store.get(it.id) != Some(it))
+        .any(|it| it.is_urgent() && store.get(it.id) != Some(it))
     {
         timeline.save_soon();
     }

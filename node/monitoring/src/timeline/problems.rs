@@ -9,12 +9,14 @@ use std::sync::Arc;
 use holdfast_management::api::EventKind::{ProblemCleared, ProblemDismissed, ProblemRaised};
 use holdfast_management::api::{Condition, ConditionCode, EventKind, TimelineEvent};
 
-use super::entry::{Entry, EventId, truncated};
+use super::entry::{CLOCK_AHEAD_MAX_MS, Entry, EventId, truncated};
 
 /// For how long this node must disagree with the timeline if its own view may be the outdated one.
 pub const DOUBT_MS: u64 = 20_000;
 /// A problem is backdated to its start by at most this time, so that its event has not expired already.
 const BACKDATING_MAX_MS: u64 = 3_600_000;
+/// An open problem whose event was deleted is recorded again, but not in the hour whose limit may have deleted it.
+const RAISE_AGAIN_MS: u64 = 2 * BACKDATING_MAX_MS;
 
 /// See [`Condition::identity`].
 type Identity = (u64, String, String);
@@ -46,7 +48,7 @@ impl ProblemTracker {
         acts_for: impl Fn(u64, bool) -> bool,
         id_at: impl Fn(u64) -> EventId,
     ) -> Vec<(EventId, TimelineEvent)> {
-        let (mut last, mut events) = (last_events(entries), Vec::new());
+        let (mut last, mut events) = (last_events(now_ms, entries), Vec::new());
         let (seen, doubts) = (std::mem::take(&mut self.seen), std::mem::take(&mut self.doubts));
         let mut is_settled = |key: &Identity| {
             let since_ms = doubts.get(key).copied().unwrap_or(now_ms);
@@ -54,6 +56,9 @@ impl ProblemTracker {
             now_ms.abs_diff(since_ms) >= DOUBT_MS
         };
         let own = problems.iter().filter(|it| [0, self.me].contains(&it.node));
+        let is_cut_off = own
+            .clone()
+            .any(|it| it.is_any(&[ConditionCode::NoQuorum, ConditionCode::TableFailed]));
         for (key, problem) in
             BTreeMap::from_iter(own.map(|it| ((it.node, &*it.code, truncated(&it.subject)), it)))
         {
@@ -67,7 +72,7 @@ impl ProblemTracker {
                     last_ms
                 }
                 // A limit has deleted the event.
-                _ if recorded_ms > last_ms => recorded_ms,
+                _ if recorded_ms > last_ms.max(now_ms.checked_sub(RAISE_AGAIN_MS)) => recorded_ms,
                 Some((end, _)) if since_ms <= end.at_ms && !is_settled(&key) => None,
                 // A member that is starting has not reported its routes yet.
                 _ if problem.is_any(&[ConditionCode::MemberNoRoute]) && !is_settled(&key) => None,
@@ -88,9 +93,12 @@ impl ProblemTracker {
                 owned(key),
                 id.recorder == self.me || acts_for(id.recorder, open.node == 0),
             );
-            if is_ours && (seen.contains_key(&key) || is_settled(&key)) {
+            // A node without a quorum no longer reports the other members' problems, although they go on.
+            let is_observable = !is_cut_off || open.node != 0;
+            if is_ours && is_observable && (seen.contains_key(&key) || is_settled(&key)) {
+                let missing_since_ms = doubts.get(&key).copied().unwrap_or(now_ms);
                 events.push((
-                    id_at(now_ms.max(id.at_ms.saturating_add(1))),
+                    id_at(missing_since_ms.max(id.at_ms.saturating_add(1))),
                     end(ProblemCleared, key),
                 ));
             }
@@ -113,9 +121,13 @@ pub fn is_end(event: &TimelineEvent) -> bool {
     event.is(ProblemCleared) || event.is(ProblemDismissed)
 }
 
-fn last_events(entries: &[Arc<Entry>]) -> BTreeMap<(u64, &str, &str), (EventId, &TimelineEvent)> {
+fn last_events(
+    now_ms: u64,
+    entries: &[Arc<Entry>],
+) -> BTreeMap<(u64, &str, &str), (EventId, &TimelineEvent)> {
     let events = entries
         .iter()
+        .take_while(|entry| entry.id.at_ms <= now_ms + CLOCK_AHEAD_MAX_MS)
         .filter_map(|entry| Some((entry.id, entry.event()?)));
     let mut last = BTreeMap::new();
     for (id, event) in events.filter(|(_, it)| it.is(ProblemRaised) || is_end(it)) {
@@ -128,7 +140,7 @@ fn owned((node, code, subject): (u64, &str, &str)) -> Identity {
     (node, code.to_owned(), subject.to_owned())
 }
 
-fn raised(problem: &Condition) -> TimelineEvent {
+pub fn raised(problem: &Condition) -> TimelineEvent {
     let meaning = ConditionCode::ALL.iter().find(|(code, _)| *code == problem.code);
     let text = meaning.map_or("", |(_, text)| text.trim_end_matches('.'));
     TimelineEvent {

@@ -1,5 +1,6 @@
 //! The entries in memory, within the limits of age and size. No I/O.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use holdfast_config::HistoryConfig;
 use holdfast_management::api::TimelineEvent;
 
 use super::entry::{Entry, EventId, HOUR_MS, Hour, Sample};
+use super::problems::is_end;
 
 /// The maximum number of events with one kind and code in one hour. The first and the last half are kept.
 pub const HOURLY_EVENTS_MAX: usize = 1_000;
@@ -37,6 +39,8 @@ pub struct Store {
     retention: Retention,
     /// The entries with their sizes in bytes.
     entries: BTreeMap<EventId, (Arc<Entry>, usize)>,
+    /// The result of [`Self::events`], until an event changes.
+    events: OnceCell<Arc<[Arc<Entry>]>>,
     /// By kind and code. The samples are one more class.
     classes: BTreeMap<Option<(String, String)>, Class>,
     /// The sum of the digests of each hour's entries.
@@ -80,6 +84,7 @@ impl Store {
         Self {
             retention,
             entries: BTreeMap::new(),
+            events: OnceCell::new(),
             classes: BTreeMap::new(),
             digests: BTreeMap::new(),
             unsaved: BTreeSet::new(),
@@ -109,6 +114,7 @@ impl Store {
             return;
         }
         self.remove(id);
+        self.note_change(&entry);
         let (bytes, class) = (
             entry.event().map_or(SAMPLE_BYTES, |_| entry.line().len()),
             self.classes.entry(class_of(&entry)).or_default(),
@@ -119,12 +125,13 @@ impl Store {
         let mut of_hour = class
             .ids
             .range(first_id(start_ms)..first_id(start_ms.saturating_add(HOUR_MS)));
-        let is_flood = entry.event().is_some() && of_hour.clone().count() > HOURLY_EVENTS_MAX;
+        // Without its end, a problem would count as open. The number of starts limits that of the ends.
+        let is_flood =
+            entry.event().is_some_and(|it| !is_end(it)) && of_hour.clone().count() > HOURLY_EVENTS_MAX;
         let surplus = is_flood
             .then(|| of_hour.nth(HOURLY_EVENTS_MAX / 2).copied())
             .flatten();
         *self.digests.entry(id.hour()).or_default() += u64::from(entry.digest());
-        self.unsaved.insert(id.hour());
         self.entries.insert(id, (entry.into(), bytes));
         if let Some(id) = surplus {
             self.remove(id);
@@ -146,12 +153,12 @@ impl Store {
 
     /// Erases the subscriber's name from the matching events.
     pub fn erase_users(&mut self, is_match: impl Fn(&TimelineEvent) -> bool) {
-        for entry in self.events() {
+        for entry in self.events().iter() {
             if entry
                 .event()
                 .is_some_and(|event| !event.user.is_empty() && is_match(event))
             {
-                let mut entry = Entry::clone(&entry);
+                let mut entry = Entry::clone(entry);
                 entry.erase_user();
                 self.insert(entry);
             }
@@ -163,11 +170,10 @@ impl Store {
     }
 
     /// Returns all entries that are events, the oldest first.
-    pub fn events(&self) -> Vec<Arc<Entry>> {
-        let classes = self.classes.iter().filter(|(name, _)| name.is_some());
-        let mut ids = Vec::from_iter(classes.flat_map(|(_, class)| &class.ids));
-        ids.sort();
-        ids.into_iter().map(|id| self.entries[id].0.clone()).collect()
+    pub fn events(&self) -> Arc<[Arc<Entry>]> {
+        let all = self.entries.values().map(|(entry, _)| entry);
+        let collect = || all.filter(|entry| entry.event().is_some()).cloned().collect();
+        self.events.get_or_init(collect).clone()
     }
 
     /// Returns the samples from a time on, each with its start in seconds.
@@ -183,6 +189,10 @@ impl Store {
         entries
             .take_while(move |(id, _)| id.hour() == hour)
             .map(|(_, entry)| entry)
+    }
+
+    pub fn has_expired(&self, hour: Hour) -> bool {
+        hour.0 < self.retention.samples_from_ms / HOUR_MS
     }
 
     pub fn digests(&self) -> &BTreeMap<Hour, u64> {
@@ -231,7 +241,14 @@ impl Store {
         class.bytes -= bytes;
         let rest = self.digests.remove(&id.hour()).unwrap_or(0) - u64::from(entry.digest());
         self.digests.extend((rest > 0).then_some((id.hour(), rest)));
-        self.unsaved.insert(id.hour());
+        self.note_change(&entry);
+    }
+
+    fn note_change(&mut self, entry: &Entry) {
+        self.unsaved.insert(entry.id.hour());
+        if entry.event().is_some() {
+            self.events.take();
+        }
     }
 }
 

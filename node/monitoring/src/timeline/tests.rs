@@ -47,7 +47,7 @@ fn disconnect(user: &str) -> TimelineEvent {
 }
 
 fn ask(store: &Store, query: TimelineQuery) -> Option<TimelineReport> {
-    Snapshot::of(store, &query).report(1_000_000, &query).ok()
+    Snapshot::of(store, &query).report(u32::MAX.into(), &query).ok()
 }
 
 fn all(store: &Store) -> TimelineReport {
@@ -194,6 +194,82 @@ fn problem_is_one_event_across_members_restarts_and_lagging_views() {
         step(51_000 + DOUBT_MS, &mut nodes[1..2], &outage(9), false).len(),
         3,
         "it was not over"
+    );
+}
+
+/// Runs one check of node 1, and returns the kind, code and time of each new event.
+fn check(
+    tracker: &mut ProblemTracker,
+    store: &mut Store,
+    now_ms: u64,
+    problems: &[Condition],
+) -> Vec<String> {
+    store.set_retention(retention(now_ms));
+    let events = tracker.update(now_ms, problems, &store.events(), |_, _| false, |ms| id(1, ms));
+    let record = |(id, event): (EventId, TimelineEvent)| {
+        let line = format!("{} {} {}", event.kind, event.code, id.at_ms / 1_000);
+        add(
+            store,
+            EventId {
+                serial: rand::random(),
+                ..id
+            },
+            event,
+        );
+        line
+    };
+    events.into_iter().map(record).collect()
+}
+
+#[test]
+fn dead_member_is_not_reported_as_recovered_when_the_quorum_is_lost() {
+    let (mut tracker, mut store) = (ProblemTracker::new(1), Store::new(retention(0)));
+    let mut step =
+        |now_s: u64, problems: &[Condition]| check(&mut tracker, &mut store, now_s * 1_000, problems);
+    let alone = [Condition {
+        node: 1,
+        since_unix_s: 10,
+        ..ConditionCode::NoQuorum.with("")
+    }];
+    step(1, &[ConditionCode::MemberUnresponsive.about(3, "")]);
+    assert_eq!(step(11, &alone), ["problem_raised no_quorum 10"]);
+    assert!(step(99, &alone).is_empty());
+    assert_eq!(step(100, &[]), ["problem_cleared no_quorum 100"]);
+    assert_eq!(step(120, &[]), ["problem_cleared member_unresponsive 100"]);
+}
+
+#[test]
+fn open_problem_is_recorded_again_when_its_event_expires() {
+    let (mut tracker, mut store) = (ProblemTracker::new(1), Store::new(retention(0)));
+    let down = [ConditionCode::SiteDown.about("a", "")];
+    let new = [0, 29, 31, 32].map(|day| check(&mut tracker, &mut store, day * DAY_MS, &down).len());
+    assert_eq!(new, [1, 0, 1, 0]);
+}
+
+#[test]
+fn entries_from_a_clock_that_is_far_ahead_are_ignored() {
+    let (mut store, down) = (Store::new(retention(0)), [ConditionCode::SiteDown.about("a", "")]);
+    check(&mut ProblemTracker::new(1), &mut store, 20 * DAY_MS, &down);
+    for at_ms in [0, 20 * DAY_MS] {
+        let content = Content::Sample(Sample::default());
+        store.insert(Entry {
+            id: id(2, at_ms),
+            revision: 0,
+            content,
+        });
+    }
+    assert_eq!(
+        check(&mut ProblemTracker::new(1), &mut store, 1_000, &down),
+        ["problem_raised site_down 0"]
+    );
+    let query = TimelineQuery {
+        samples: true,
+        ..TimelineQuery::default()
+    };
+    let report = Snapshot::of(&store, &query).report(1, &query).unwrap();
+    assert_eq!(
+        (report.events.len(), report.samples.len(), report.sample_seconds),
+        (1, 1, 100)
     );
 }
 

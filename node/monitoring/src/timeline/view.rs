@@ -9,7 +9,7 @@ use holdfast_management::api::{
 };
 use holdfast_telemetry::names;
 
-use super::entry::{Entry, SAMPLE_S, Sample};
+use super::entry::{CLOCK_AHEAD_MAX_MS, Entry, SAMPLE_S, Sample};
 use super::problems::{identity, is_end};
 use super::store::Store;
 
@@ -21,7 +21,7 @@ const SAMPLES_MAX: u64 = 1_000;
 /// What a query needs from the store, so that the store is not locked while the answer is built.
 #[derive(Debug)]
 pub struct Snapshot {
-    entries: Vec<Arc<Entry>>,
+    entries: Arc<[Arc<Entry>]>,
     samples: Vec<(u64, Sample)>,
 }
 
@@ -45,6 +45,9 @@ impl Snapshot {
     }
 
     pub fn report(&self, now_unix_s: u64, query: &TimelineQuery) -> Result<TimelineReport, ApiError> {
+        let until_s = query
+            .until_unix_s
+            .unwrap_or(now_unix_s + CLOCK_AHEAD_MAX_MS / 1_000);
         let mut shown = distinct(&self.entries);
         check(query, &shown).map_err(|text| ApiError::new(ErrorCode::BadRequest, text))?;
         shown.retain(|it| {
@@ -54,13 +57,14 @@ impl Snapshot {
                 it.at_s
             };
             it.until_s.unwrap_or(open_end_s) >= query.since_unix_s
-                && query.until_unix_s.is_none_or(|until_s| it.at_s <= until_s)
+                && it.at_s <= until_s
                 && (query.kinds.is_empty() || query.kinds.iter().any(|kind| selects(kind, &it.event.kind)))
         });
         let more = shown
             .len()
             .saturating_sub(query.limit.unwrap_or(TimelineQuery::LIMIT_DEFAULT));
-        let (sample_seconds, samples) = combine(&self.samples);
+        let end = self.samples.partition_point(|(at_s, _)| *at_s <= until_s);
+        let (sample_seconds, samples) = combine(&self.samples[..end]);
         Ok(TimelineReport {
             now_unix_s,
             events: shown[more..].iter().map(Shown::to_event).collect(),

@@ -104,10 +104,14 @@ impl<'a> Writer<'a> {
         };
         let mut outcome = Ok(());
         unread.retain(|hour| {
-            let read = self
-                .files
-                .read(*hour)
-                .map(|file| self.timeline.store().load(*hour, file));
+            let has_expired = self.timeline.store().has_expired(*hour);
+            let read = match has_expired {
+                true => self.files.write(*hour, &[]),
+                false => self
+                    .files
+                    .read(*hour)
+                    .map(|file| self.timeline.store().load(*hour, file)),
+            };
             read.map_err(|error| outcome = Err(error)).is_err()
         });
         outcome

@@ -142,6 +142,8 @@ async fn graph(
         }
         _ => Vec::new(),
     };
+    // The file may be passed on to a customer, so it must not name sites, pseudowires or servers.
+    let events = Vec::from_iter(events.into_iter().map(|it| it.without_personal_data()));
     choice.render(&web, format, &events).await
 }
 

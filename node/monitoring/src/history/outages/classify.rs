@@ -99,6 +99,8 @@ impl<'a> Call<'a> {
             lac: self.lac.clone(),
             profile: self.subject(Kind::ProfileOutage, false),
             why: self.record.why(),
+            caller: digest((&self.lac, &self.record.user)),
+            online_ms: self.record.online_ms,
         })
     }
 

@@ -8,6 +8,7 @@ use holdfast_management::api::{EventKind, TimelineEvent};
 use holdfast_management::support::disconnect_reasons;
 use holdfast_service::human;
 
+use super::evidence::Caller;
 use super::known_lacs::KnownLacs;
 use super::rules::{Census, Kind, MANY};
 use crate::timeline::EventId;
@@ -19,20 +20,27 @@ const SHARE_PERCENT: u64 = 10;
 const MANY_ON_ANY_LAC: u64 = 1_000;
 /// The maximum number of pairs of a LAC and a reason that are tracked.
 const TRACKED_MAX: usize = 131_072;
+/// The maximum number of subscribers whose last disconnect is remembered.
+const CALLERS_MAX: usize = 1_000_000;
 
 /// The end of a session that was online.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug)]
 pub struct Disconnect {
     /// `HOST@ADDRESS`.
     pub lac: String,
     pub profile: String,
     pub why: Why,
+    pub caller: Caller,
+    /// For how long the session was online.
+    pub online_ms: u64,
 }
 
 #[derive(Debug, Default)]
 pub struct MassDisconnects {
-    /// The disconnects since the last evaluation.
-    new: BTreeMap<Disconnect, Batch>,
+    /// The disconnects since the last evaluation, by LAC, profile and reason.
+    new: BTreeMap<(String, String, Why), Batch>,
+    /// The time of each subscriber's last disconnect within the window.
+    last_ms: BTreeMap<(Caller, Why), u64>,
     bursts: BTreeMap<(Scope, Why), Burst>,
 }
 
@@ -64,15 +72,25 @@ struct OpenEvent {
 impl MassDisconnects {
     /// Returns `false` if a limit is reached. Ignores old disconnects, which a node applies while it catches up.
     pub fn note(&mut self, now_ms: u64, at_ms: u64, disconnect: Disconnect) -> bool {
-        let has_room = self.new.len() + self.bursts.len() < TRACKED_MAX;
+        let has_room = self.new.len() + self.bursts.len() < TRACKED_MAX && self.last_ms.len() < CALLERS_MAX;
         if has_room && now_ms.abs_diff(at_ms) < WINDOW_MS {
+            let Disconnect {
+                lac,
+                profile,
+                why,
+                caller,
+                online_ms,
+            } = disconnect;
+            // A flapping line counts once. Sessions that share a name, but were online together, all count.
+            let previous_ms = self.last_ms.insert((caller, why), at_ms);
+            let is_redial = previous_ms.is_some_and(|ms| ms <= at_ms.saturating_sub(online_ms));
             add(
                 &mut self.new,
-                disconnect,
+                (lac, profile, why),
                 Batch {
                     first_ms: at_ms,
                     last_ms: at_ms,
-                    count: 1,
+                    count: u64::from(!is_redial),
                 },
             );
         }
@@ -88,8 +106,10 @@ impl MassDisconnects {
         id_at: impl Fn(u64) -> EventId,
     ) -> Vec<(EventId, TimelineEvent)> {
         self.bursts.retain(|_, burst| burst.expire(now_ms));
+        self.last_ms
+            .retain(|_, at_ms| now_ms.abs_diff(*at_ms) < WINDOW_MS);
         let mut batches = BTreeMap::new();
-        for (Disconnect { lac, profile, why }, batch) in std::mem::take(&mut self.new) {
+        for ((lac, profile, why), batch) in std::mem::take(&mut self.new) {
             // Any other peer may be a VPN client, whose name and address are personal data.
             let is_lac = known.contains(&lac) || batch.count > 1;
             let scope = if is_lac {
@@ -191,6 +211,15 @@ mod tests {
 
     /// Ends one session at each of the times, beside 1,000 that stay online. Returns the events' subjects and counts.
     fn events(why: Why, lac: fn(u64) -> String, seconds: impl Iterator<Item = u64>) -> Vec<(String, u64)> {
+        events_of_one_name(why, lac, seconds, u64::MAX)
+    }
+
+    fn events_of_one_name(
+        why: Why,
+        lac: fn(u64) -> String,
+        seconds: impl Iterator<Item = u64>,
+        online_ms: u64,
+    ) -> Vec<(String, u64)> {
         let (mut census, mut known) = (Census::default(), KnownLacs::default());
         census.lacs.insert(
             "a@::1".into(),
@@ -201,7 +230,7 @@ mod tests {
         );
         known.update(0, &census, [].iter());
         let (mut detector, mut events) = (MassDisconnects::default(), BTreeMap::new());
-        for ms in seconds.map(|second| second * 1_000) {
+        for ms in seconds.map(|second| WINDOW_MS + second * 1_000) {
             detector.note(
                 ms,
                 ms,
@@ -209,6 +238,8 @@ mod tests {
                     lac: lac(ms),
                     profile: "vpn".into(),
                     why,
+                    caller: Caller::Known(1),
+                    online_ms,
                 },
             );
             events.extend(detector.evaluate(ms, &census, &known, |at_ms| EventId {
@@ -234,6 +265,14 @@ mod tests {
         assert_eq!(
             events(Why::HungUp, lac, (0..300).map(|it| it / 10)),
             [(lac(0), 300)]
+        );
+    }
+
+    #[test]
+    fn flapping_line_is_no_mass_disconnect() {
+        assert_eq!(
+            events_of_one_name(Why::Internal, |_| "a@::1".to_owned(), 0..300, 500),
+            []
         );
     }
 
