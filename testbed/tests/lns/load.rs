@@ -94,15 +94,11 @@ fn hang_up_all(world: &mut World) {
     }
 }
 
-#[test]
-fn ten_thousand_sessions_open_and_close_on_a_lossy_network() {
-    ten_thousand_sessions(1);
-}
-
 mod long {
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn ten_thousand_sessions_open_and_close_with_another_seed() {
+    fn ten_thousand_sessions_open_and_close_on_a_lossy_network() {
+        super::ten_thousand_sessions(1);
         super::ten_thousand_sessions(2);
     }
 }
