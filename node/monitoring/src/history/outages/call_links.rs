@@ -91,6 +91,8 @@ mod tests {
         }];
         let is_linked = |(lac, over_s): (&str, u64)| {
             let disconnect = Some(Disconnect {
+                caller: super::super::evidence::Caller::Known(1),
+                online_ms: 1,
                 lac: lac.into(),
                 profile: "any".into(),
                 why: Why::LineLost,
