@@ -25,6 +25,11 @@ fn planted_causes_are_found_and_no_wrong_party_is_blamed() {
     assert!(right >= 228 && wrong_party == 0);
 }
 
+#[test]
+fn regression_seed_blames_no_wrong_party() {
+    assert_eq!(run(1_183..1_184)[Score::WrongParty as usize], 0);
+}
+
 mod long {
     /// No threshold was chosen with these seeds. Tune with seeds below 100,000.
     #[test]
