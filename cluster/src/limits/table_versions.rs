@@ -18,10 +18,11 @@
 ///   records of a larger mass redial.
 /// * Version 12 adds the extension lists of rows, and ride-through.
 /// * Version 13 stores the networks that subscribers share, and expiry dates.
+/// * Version 14 stores quotas and the state of backup lines, and lets a customer's lines share addresses.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 14 } else { 13 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 15 } else { 14 };
 
 /// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table
 /// to this version automatically, and beyond it only when the upgrade is finalized.
@@ -98,6 +99,12 @@ pub const EXPIRY_FROM: u32 = 13;
 /// First table version that stores [shared networks](crate::Table::shared_networks): IPv4 networks that
 /// contain the addresses of several subscribers.
 pub const SHARED_NETWORKS_FROM: u32 = 13;
+
+/// First table version in which a session may have a quota.
+pub const QUOTAS_FROM: u32 = 14;
+
+/// First table version in which a customer's lines may share addresses, and a line may be marked as silent.
+pub const MULTI_LINE_FROM: u32 = 14;
 
 /// The oldest table version that this binary can apply. Nodes without a common version cannot form a cluster.
 pub const OLDEST_COMMAND_VERSION: u32 = 1;
