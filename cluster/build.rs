@@ -26,7 +26,9 @@ const EXTENSIBLE: &[&str] = &[
     "records.FormatRow",
     "records.LineRateRow",
     "records.LineRatesRow",
+    "records.MultiLine",
     "records.PseudowireRow",
+    "records.Silence",
     "records.TimersRow",
 ];
 

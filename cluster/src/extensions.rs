@@ -3,8 +3,8 @@
 //!
 //! The generated row types are public and exhaustive, so the list is stored beside the row. A command sets or
 //! clears single entries ([`ExtensionChange`]) and never replaces the list, so an owner preserves the entries
-//! that it does not know. `apply` does not decode the values, so members that know different tags still hold
-//! the same table.
+//! that it does not know. `apply` decodes only the values that its table version defines, so members that know
+//! different tags still hold the same table.
 //!
 //! To add an entry, define a message in `proto/records.proto`, list it in `build.rs`, and give it a tag in
 //! `known!`.
@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
-use crate::records::{AuditDue, Expiry, ExtensionEntry};
+use crate::records::{AuditDue, Expiry, ExtensionEntry, MultiLine, Silence};
 use crate::table::Refusal;
 
 /// The value of an entry.
@@ -69,6 +69,8 @@ macro_rules! known {
 known! {
     1 => AuditDue, mandatory: false;
     2 => Expiry, mandatory: true;
+    4 => MultiLine, mandatory: true;
+    5 => Silence, mandatory: false;
 }
 
 impl AuditDue {
@@ -87,6 +89,28 @@ impl Expiry {
     /// Creates the entry for a session that expires at this Unix time, in seconds.
     pub fn new(unix_s: u64) -> Self {
         Self { unix_s }
+    }
+}
+
+// prost does not derive this for a message with a list of messages.
+impl Eq for MultiLine {}
+
+impl MultiLine {
+    /// Whether both lines belong to the same customer.
+    pub fn is_same_customer(&self, other: &Self) -> bool {
+        (&self.group, self.is_named) == (&other.group, other.is_named)
+    }
+
+    /// Whether both lines may hold this address or prefix at the same time.
+    pub fn may_share(&self, other: &Self, network: &crate::records::Prefix) -> bool {
+        self.is_same_customer(other) && self.shared.contains(network) && other.shared.contains(network)
+    }
+}
+
+impl Silence {
+    /// Creates the entry for a line that was found to be silent at this Unix time, in seconds.
+    pub fn new(since_unix_s: u64) -> Self {
+        Self { since_unix_s }
     }
 }
 
@@ -191,6 +215,13 @@ impl ExtensionChange {
             session_id: session.get().into(),
             ..self
         }
+    }
+
+    pub(crate) fn tag(&self) -> Option<u32> {
+        self.action.as_ref().map(|action| match action {
+            Action::Set(entry) => entry.tag,
+            Action::Clear(tag) => *tag,
+        })
     }
 
     /// The session whose list changes; `None` for the tunnel's own list.

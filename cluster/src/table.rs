@@ -282,7 +282,8 @@ impl Table {
         self.half_open.get(&(peer, u32::from(peer_tunnel.get()))).copied()
     }
 
-    /// Returns the session that is assigned this address, or a prefix that contains it.
+    /// Returns the session that is assigned this address, or a prefix that contains it. Of several lines
+    /// that share it, that is the one with the lowest IDs.
     pub fn holder(&self, address: IpAddr) -> Option<(TunnelId, SessionId)> {
         self.addresses
             .holder(address)

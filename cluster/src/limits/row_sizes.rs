@@ -23,3 +23,6 @@ pub const UNACKNOWLEDGED_OCTETS_MAX: usize = 1024 * 1024;
 
 /// Maximum number of addresses and prefixes per session. More are refused.
 pub const ADDRESSES_PER_SESSION_MAX: usize = 16;
+
+/// Maximum number of sessions that share one address or prefix. More are refused.
+pub const LINES_PER_ADDRESS_MAX: usize = 8;

@@ -2,7 +2,8 @@
 //! released address is not given to another user.
 //!
 //! Addresses and prefixes of both families are ranges (spans) of 128-bit numbers, in which IPv4 has its
-//! IPv4-mapped IPv6 form. Assigned and released ranges never overlap, so one ordered map holds both.
+//! IPv4-mapped IPv6 form. Assigned and released ranges never overlap, so one ordered map holds both. The lines
+//! of one customer can share a range, whose hold-down then begins when the last of them releases it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -70,16 +71,34 @@ impl AddressRange {
 }
 
 /// The session to which an address is assigned.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OwningSession {
     pub(crate) tunnel: TunnelId,
     pub(crate) session: SessionId,
 }
 
+impl OwningSession {
+    /// The refusal for another session that wants this session's address.
+    pub(crate) fn conflict(self) -> AddressRefusal {
+        AddressRefusal::Taken {
+            tunnel: self.tunnel,
+            session: self.session,
+        }
+    }
+}
+
 /// The state of an address range. The type is kept small, because each dual-stack session has three ranges.
 #[derive(Clone, Debug)]
 enum RangeState {
-    Held { holder: OwningSession, host_bits: u8 },
+    Held {
+        holder: OwningSession,
+        host_bits: u8,
+    },
+    /// Two or more holders, sorted.
+    Shared {
+        holders: Arc<Vec<OwningSession>>,
+        host_bits: u8,
+    },
     Released(Arc<ReleasedRange>),
 }
 
@@ -126,9 +145,27 @@ impl AddressIndexBuilder {
             .push((release.span.first, RangeState::Released(release.into())));
     }
 
-    /// Builds the index. Fails if two ranges overlap.
-    pub(crate) fn sort(mut self) -> Result<AddressIndex, &'static str> {
+    /// Builds the index. Fails if two ranges overlap, unless they are equal and `may_share` allows it.
+    pub(crate) fn sort(
+        mut self,
+        may_share: impl Fn(AddressRange, [OwningSession; 2]) -> bool,
+    ) -> Result<AddressIndex, &'static str> {
         self.0.sort_unstable_by_key(|(first, _)| *first);
+        self.0.dedup_by(|(next, other), (first, one)| {
+            let span = AddressRange {
+                first: *first,
+                last: one.last(*first),
+            };
+            let is_shared = (*next, other.last(*next)) == (span.first, span.last)
+                && one
+                    .holder()
+                    .zip(other.holder())
+                    .is_some_and(|pair| may_share(span, pair.into()));
+            if is_shared {
+                *one = RangeState::held_by(span, [one.holders(), other.holders()].concat());
+            }
+            is_shared
+        });
         for [(first, one), (next, other)] in self.0.array_windows() {
             if one.last(*first) >= *next {
                 return Err(match one.holder().and(other.holder()) {
@@ -155,23 +192,42 @@ impl RangeState {
         Self::Held { holder, host_bits }
     }
 
+    /// `holders` must not be empty.
+    fn held_by(span: AddressRange, mut holders: Vec<OwningSession>) -> Self {
+        if let [only] = holders[..] {
+            return Self::held(span, only);
+        }
+        holders.sort_unstable();
+        Self::Shared {
+            holders: holders.into(),
+            host_bits: (span.last - span.first).count_ones() as u8,
+        }
+    }
+
     fn last(&self, first: u128) -> u128 {
         match self {
-            Self::Held { host_bits, .. } => first | host_mask((*host_bits).into()),
+            Self::Held { host_bits, .. } | Self::Shared { host_bits, .. } => {
+                first | host_mask((*host_bits).into())
+            }
             Self::Released(release) => release.span.last,
         }
     }
 
     fn holder(&self) -> Option<OwningSession> {
+        self.holders().first().copied()
+    }
+
+    fn holders(&self) -> &[OwningSession] {
         match self {
-            Self::Held { holder, .. } => Some(*holder),
-            Self::Released(_) => None,
+            Self::Held { holder, .. } => std::slice::from_ref(holder),
+            Self::Shared { holders, .. } => holders,
+            Self::Released(_) => &[],
         }
     }
 
     fn release(&self) -> Option<&Arc<ReleasedRange>> {
         match self {
-            Self::Held { .. } => None,
+            Self::Held { .. } | Self::Shared { .. } => None,
             Self::Released(release) => Some(release),
         }
     }
@@ -191,11 +247,8 @@ impl AddressIndex {
         for (&first, found) in self.overlapping(span) {
             match found {
                 RangeState::Held { .. } if self.unchecked => freed.push(first),
-                RangeState::Held { holder: by, .. } => {
-                    return Err(AddressRefusal::Taken {
-                        tunnel: by.tunnel,
-                        session: by.session,
-                    });
+                RangeState::Held { .. } | RangeState::Shared { .. } => {
+                    return Err(found.holders()[0].conflict());
                 }
                 RangeState::Released(release) => {
                     let same_user = release.span == span && user == Some(&release.user);
@@ -219,7 +272,22 @@ impl AddressIndex {
         Ok(())
     }
 
-    /// Releases `span` and starts its hold-down. Does nothing unless it is assigned to `holder`.
+    /// The sessions to which exactly this range is assigned.
+    pub(crate) fn holders(&self, span: AddressRange) -> &[OwningSession] {
+        let found = self.uses.get(&span.first);
+        found
+            .filter(|found| found.last(span.first) == span.last)
+            .map_or(&[], RangeState::holders)
+    }
+
+    /// Adds `holder` to the [holders](Self::holders) of an assigned range.
+    pub(crate) fn share(&mut self, span: AddressRange, holder: OwningSession) {
+        let holders = [self.holders(span), &[holder]].concat();
+        self.set(span.first, Some(RangeState::held_by(span, holders)));
+    }
+
+    /// Takes `span` from `holder`, and starts its hold-down unless another session shares it. Does nothing unless
+    /// it is assigned to `holder`.
     pub(crate) fn release(
         &mut self,
         span: AddressRange,
@@ -227,7 +295,11 @@ impl AddressIndex {
         user: Option<&[u8]>,
         now_ms: u64,
     ) {
-        if self.uses.get(&span.first).and_then(RangeState::holder) == Some(holder) {
+        let holders = self.holders(span);
+        if holders.len() > 1 {
+            let others = holders.iter().copied().filter(|other| *other != holder).collect();
+            self.set(span.first, Some(RangeState::held_by(span, others)));
+        } else if holders == [holder] {
             let release = ReleasedRange {
                 span,
                 since_ms: now_ms,

@@ -4,6 +4,8 @@
 //! Session rows are changed in an overlay, which is merged into the table on success. Addresses are changed
 //! in place, with an undo log for rollback.
 
+mod shared_addresses;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -44,12 +46,18 @@ pub(super) struct SessionTransaction<'a> {
     tunnel: TunnelId,
     /// The tunnel's row after the change.
     row: Arc<TunnelRow>,
+    extensions: &'a [ExtensionChange],
     added: usize,
     staged: StagedChanges,
 }
 
 impl<'a> SessionTransaction<'a> {
-    pub(super) fn new(table: &'a mut Table, tunnel: TunnelId, row: Arc<TunnelRow>) -> Self {
+    pub(super) fn new(
+        table: &'a mut Table,
+        tunnel: TunnelId,
+        row: Arc<TunnelRow>,
+        extensions: &'a [ExtensionChange],
+    ) -> Self {
         let staged = StagedChanges {
             overlay: ChangedSessions::new(),
             events: Vec::new(),
@@ -59,17 +67,14 @@ impl<'a> SessionTransaction<'a> {
             table,
             tunnel,
             row,
+            extensions,
             added: 0,
             staged,
         }
     }
 
     /// Stages all session changes in order. After an error, the caller must roll back the address index.
-    pub(super) fn run(
-        &mut self,
-        change: ChangeTunnel,
-        extensions: &[ExtensionChange],
-    ) -> Result<(), Refusal> {
+    pub(super) fn run(&mut self, change: ChangeTunnel) -> Result<(), Refusal> {
         for session in change.sessions {
             let id = session.id();
             let result = match session.change {
@@ -82,8 +87,9 @@ impl<'a> SessionTransaction<'a> {
         if matches!(self.row.state(), TunnelState::Closing | TunnelState::Closed) {
             self.remove_all(change.terminate_cause, change.reason.map(Arc::new));
         }
-        let mut of_sessions = extensions.iter().filter(|change| change.session_id != 0);
-        of_sessions.try_for_each(|change| self.change_extensions(change))
+        let mut of_sessions = self.extensions.iter().filter(|change| change.session_id != 0);
+        of_sessions.try_for_each(|change| self.change_extensions(change))?;
+        self.check_changed_lines()
     }
 
     pub(super) fn finish(self) -> StagedChanges {
@@ -298,7 +304,9 @@ impl<'a> SessionTransaction<'a> {
                 .table
                 .addresses
                 .take(*span, holder, user, now_ms, self.table.version);
-            taken.map_err(|why| Refusal::Address { session: id, why })?;
+            taken
+                .or_else(|why| self.share(*span, holder, why))
+                .map_err(|why| Refusal::Address { session: id, why })?;
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Initiator, NodeId, session_id, tunnel_id};
 use crate::limits::{COMMAND_VERSION, SNAPSHOT_VERSION};
-use crate::records::{ExtensionEntry, TunnelState};
+use crate::records::{ExtensionEntry, MultiLine, TunnelState};
 use crate::snapshot;
 
 /// Why a table cannot be restored from a snapshot.
@@ -81,10 +81,20 @@ impl Restore {
 
     /// Returns the complete table.
     pub fn finish(self) -> Result<Table, RestoreError> {
+        let line = |of: OwningSession| {
+            self.table
+                .tunnel(of.tunnel)?
+                .session_extensions(of.session)?
+                .get::<MultiLine>()
+        };
+        let may_share = |span: AddressRange, [one, other]: [OwningSession; 2]| {
+            let lines = line(one).zip(line(other));
+            one != other && lines.is_some_and(|(one, other)| one.may_share(&other, &span.to_prefix()))
+        };
         match self.version {
             0 => Err(RestoreError::Inconsistent("no version")),
             _ => Ok(Table {
-                addresses: self.spans.sort().map_err(RestoreError::Inconsistent)?,
+                addresses: self.spans.sort(may_share).map_err(RestoreError::Inconsistent)?,
                 ..self.table
             }),
         }

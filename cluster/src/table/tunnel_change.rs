@@ -31,8 +31,8 @@ impl Table {
         let before = Arc::clone(&tunnel.row);
         let row = Arc::new(self.updated_row(&before, &mut change)?);
         let list = tunnel_extensions(&tunnel.extensions, extensions)?;
-        let mut transaction = SessionTransaction::new(self, id, Arc::clone(&row));
-        if let Err(refusal) = transaction.run(change, extensions) {
+        let mut transaction = SessionTransaction::new(self, id, Arc::clone(&row), extensions);
+        if let Err(refusal) = transaction.run(change) {
             self.addresses.rollback();
             return Err(refusal);
         }
