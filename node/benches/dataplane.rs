@@ -71,6 +71,7 @@ fn table(sessions: u32) -> ForwardingTable {
             mtu: 1460,
             mss_clamp: true,
             is_probed: true,
+            shared_address: None,
             sequencing: false,
             mppe: None,
             filters: 0,

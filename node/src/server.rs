@@ -167,6 +167,10 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(witness_role::follow_role_changes(shared.clone())),
         tokio::spawn(local_diagnosis::serve(shared.clone())),
         tokio::spawn(local_diagnosis::sample_drops(shared.clone())),
+        tokio::spawn(holdfast_monitoring::backup_lines::run(
+            shared.clone(),
+            process.history.timeline().clone(),
+        )),
         tokio::spawn(trace::serve(shared.clone())),
         tokio::spawn(trace::serve_packets(shared.clone())),
         tokio::spawn(process.history.outages().clone().run(shared.clone())),

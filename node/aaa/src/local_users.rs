@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use holdfast_config::{Config, Mppe, UserConfig, UserPrefixes};
+use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::subscriber_profile::{
     AddressAssignment, PrefixAssignment, Route, ServiceSettings, SubscriberProfile,
 };
@@ -38,6 +39,7 @@ struct LocalUser {
     assignment: AddressAssignment,
     max_sessions: Option<u32>,
     policy: Option<String>,
+    line_group: Option<String>,
     routes: Vec<Route>,
     mppe: Option<Mode>,
     ipv4: bool,
@@ -84,6 +86,7 @@ impl LocalUsers {
             },
             max_sessions: user.max_sessions,
             policy: user.policy.clone(),
+            line_group: user.line_group.clone(),
             routes: user.routes.clone(),
             mppe: user.mppe.map(Mppe::mode),
             ipv4: user.ipv4,
@@ -159,6 +162,10 @@ impl LocalUsers {
                 ..ServiceSettings::default()
             },
             routes: user.routes.clone(),
+            line: LineSettings {
+                group: user.line_group.clone(),
+                ..LineSettings::default()
+            },
             ms_chap_success: accepted.ms_chap_success,
             mppe: user.mppe,
             mppe_keys: Keys::of_server(request, &user.password),
@@ -177,8 +184,11 @@ pub fn check_session_limit(
     profile: &SubscriberProfile,
     open_sessions: impl FnOnce(&str) -> u32,
 ) -> Result<(), Rejection> {
-    // A fixed address already limits its user to one session, because a new login replaces the stale session.
-    let (Some(limit), None | Some(AddressAssignment::Pool(_))) = (profile.max_sessions, &profile.ipv4) else {
+    // A fixed address that is not shared already limits its user to one session, because a new login replaces the
+    // stale session.
+    let replaces =
+        matches!(profile.ipv4, Some(AddressAssignment::Fixed(_))) && profile.line.granted.is_none();
+    let Some(limit) = profile.max_sessions.filter(|_| !replaces) else {
         return Ok(());
     };
     let open = open_sessions(&profile.user);

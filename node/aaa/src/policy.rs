@@ -64,6 +64,14 @@ impl Policies {
         self.resolve(name).is_some()
     }
 
+    /// Returns the metric of the first policy with `multi_line` that a CoA change names. Call it before
+    /// [`Self::complete_change`].
+    pub fn line_metric(&self, change: &SessionSettingsChange) -> Option<u32> {
+        let policies = change.policy.iter().chain(&change.policy_down);
+        let mut names = policies.chain(change.filters.iter().flatten());
+        names.find_map(|name| self.by_name.get(self.resolve(name)?.0)?.line_metric())
+    }
+
     /// Returns whether `[aaa] unknown_policy` is set.
     pub fn has_fallback(&self) -> bool {
         self.fallback.is_some()
@@ -239,6 +247,7 @@ fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, directio
     if direction != Some(Direction::Up) && !service.line_down.is_set() {
         service.line_down = line_down;
     }
+    profile.line.metric = profile.line.metric.or(policy.line_metric());
     if profile.session_timeout_s == 0 {
         profile.session_timeout_s = seconds(policy.session_timeout);
     }

@@ -359,6 +359,11 @@ impl Pools {
         Ok(displaced)
     }
 
+    /// Returns the session that uses an address, or has reserved it as its fixed address.
+    pub fn claimant(&self, address: Ipv4Addr) -> Option<SessionIds> {
+        Some(self.held.get(&address)?.conflicting_session()?.session)
+    }
+
     /// Whether this user has the address, reserved or in use.
     pub fn is_held_by(&self, address: Ipv4Addr, user: &str) -> bool {
         self.holder(address)

@@ -289,6 +289,11 @@ impl PrefixAllocator {
         Ok(displaced)
     }
 
+    /// Returns the session that uses a prefix, or has reserved it.
+    pub fn claimant(&self, prefix: Ipv6Net) -> Option<SessionIds> {
+        Some(self.held.get(&prefix)?.session)
+    }
+
     /// Returns the session that uses a prefix.
     pub fn user_of(&self, prefix: Ipv6Net) -> Option<SessionIds> {
         let holder = self.held.get(&prefix)?;

@@ -82,6 +82,8 @@ pub struct SessionEntry {
     pub interface_id: u64,
     /// The subscriber's own address.
     pub address: Option<Ipv4Addr>,
+    /// The metric and opening time of `address`, if other lines of the customer may have the same address.
+    pub shared_address: Option<SessionRoute>,
     /// Further prefixes of the subscriber, of either family.
     pub routes: Vec<SessionRoute>,
     /// The IPv4 and IPv6 DNS servers assigned to the session. The subscriber can reach them even at protected

@@ -14,6 +14,7 @@
 //! forward a reply to it.
 
 mod in_flight;
+pub mod line_check;
 mod loss_classifier;
 mod meter;
 mod schedule;

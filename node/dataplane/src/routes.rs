@@ -161,6 +161,8 @@ impl PrefixTable {
 #[derive(Debug, Default)]
 pub struct Routes {
     hosts: PartitionedHashMap<u32, u32>,
+    /// Ranks the sessions that share an address. `hosts` has the winner, so lookups never come here.
+    shared_hosts: PrefixTable,
     prefixes_v4: PrefixTable,
     prefixes_v6: PrefixTable,
 }
@@ -171,11 +173,27 @@ impl Routes {
         self.hosts.insert(address.to_bits(), session);
     }
 
-    /// Removes the route for `address`, unless it now points to another session.
+    /// Adds a route for an address that several sessions may have. The lowest rank wins.
+    pub fn insert_shared_host(&mut self, address: Ipv4Addr, session: u32, rank: RoutePreference) {
+        self.shared_hosts
+            .insert(32, address.to_bits().into(), RouteTarget { session, rank });
+        self.select_host(address.to_bits());
+    }
+
+    /// Removes the route of `session` for `address`. If it shared the address, the session with the next rank
+    /// takes over.
     pub fn remove_host(&mut self, address: Ipv4Addr, session: u32) {
+        self.shared_hosts.remove(32, address.to_bits().into(), session);
         if self.hosts.get(&address.to_bits()) == Some(&session) {
-            self.hosts.remove(&address.to_bits());
+            self.select_host(address.to_bits());
         }
+    }
+
+    fn select_host(&mut self, address: u32) {
+        match self.shared_hosts.find(address.into(), 32) {
+            Some(session) => self.hosts.insert(address, session),
+            None => self.hosts.remove(&address),
+        };
     }
 
     /// Adds a route for `prefix`. If several sessions have the prefix, the lowest rank wins.

@@ -5,6 +5,7 @@ pub mod expiry;
 pub mod grant_row;
 pub mod ipsec;
 pub mod mppe;
+pub mod multi_line;
 pub mod netmask;
 pub mod session_kind;
 pub mod terminating;

@@ -26,6 +26,7 @@ use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
 use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::expiry::ExpiryChange;
 use super::rows::mppe::{self, KeyDesyncDetector};
+use super::rows::multi_line::MultiLineChange;
 use super::rows::terminating;
 use super::session_change::SessionSettingsChange;
 use super::session_timeouts::Timeouts;
@@ -481,8 +482,15 @@ impl Session {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
         self.proposed.push_back((origin, Arc::new(row.clone())));
+        let multi_line = match (origin, &self.grant) {
+            (ProposalOrigin::Link(_), Some(grant)) if row.is_open() => {
+                MultiLineChange::Replace(grant.profile.line.granted.clone())
+            }
+            _ => MultiLineChange::Keep,
+        };
         self.commands.push_back(Command::Request(SessionRequest::Put {
             serial,
+            multi_line,
             row: Box::new(row),
             replaces,
             inherits,

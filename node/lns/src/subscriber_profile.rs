@@ -29,6 +29,8 @@ pub struct SubscriberProfile {
     pub routes: Vec<Route>,
     /// The network of a Framed-IP-Netmask. Once the login is granted, it is either the last of `routes` or `None`.
     pub network: Option<Ipv4Net>,
+    /// Whether the session shares its fixed addresses with the customer's other lines.
+    pub line: crate::rows::multi_line::LineSettings,
     /// DNS servers offered in IPCP. If empty, the configured servers are used.
     pub dns: Vec<Ipv4Addr>,
     /// DNS servers offered by Router Advertisements and DHCPv6. If empty, the configured servers are used.

@@ -31,6 +31,7 @@ use super::ride_through::sequence_gap::SequenceGapDetector;
 use super::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use super::{Now, terminate_cause};
 
+mod backup_lines;
 mod cdn_result_codes;
 mod commands;
 mod commit;
@@ -242,6 +243,7 @@ impl Tunnel {
             SessionRequest::Put {
                 serial,
                 mut row,
+                multi_line,
                 replaces,
                 inherits,
                 expiry,
@@ -249,6 +251,7 @@ impl Tunnel {
                 self.change_expiry(session, expiry);
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
+                self.change_multi_line(session, multi_line);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
                 self.changes.extend(steps.map(|step| put(step, None)));
                 self.changes.push_back(put(*row, replaces));

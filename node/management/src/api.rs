@@ -9,6 +9,7 @@ mod audit;
 mod audited_subscribers;
 pub mod client;
 pub mod cluster;
+mod customer_line;
 mod finalization;
 mod line_quality;
 pub mod listener;
@@ -33,6 +34,7 @@ pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use audited_subscribers::ShowsSubscribers;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
+pub use customer_line::{CustomerLine, LineRole};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
     EchoQuirk, FaultParty, LacInfo, LineQuality, LineSymptom, LineVerdict, Measurement, QualityQueryTarget,

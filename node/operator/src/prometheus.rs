@@ -211,6 +211,12 @@ fn table(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
         has_leader,
     );
     out.gauge(
+        "silent_lines",
+        "Primary and backup lines in the whole cluster that are marked as silent.",
+        &[],
+        shared.directory.customer_lines().silent().len(),
+    );
+    out.gauge(
         "unserved_rows",
         "Tunnels and sessions that this node does not serve because it cannot decode their stored state.",
         &[],

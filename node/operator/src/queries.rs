@@ -2,6 +2,7 @@
 
 pub(super) mod address_history;
 pub(super) mod counters;
+mod customer_lines;
 pub(super) mod diagnosis;
 pub(super) mod fast_path;
 mod gone_lacs;

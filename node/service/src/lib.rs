@@ -5,6 +5,7 @@
 
 pub mod aggregates;
 pub mod csv;
+pub mod customer_lines;
 pub mod finalization;
 pub mod human;
 pub mod paced_bulk_disconnect;

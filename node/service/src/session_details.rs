@@ -12,6 +12,7 @@ pub fn lines(info: &SessionInfo) -> LabelledLines {
     let diagnosis = info.diagnosis.clone().unwrap_or_default();
     [
         service(info, &diagnosis),
+        super::customer_lines::details(info),
         traffic(info, &diagnosis),
         access(info, &diagnosis),
     ]

@@ -132,7 +132,7 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
     {
         return pseudowire::summarize(wire, report, clock);
     }
-    if report.subscribers_total > 1 {
+    if has_several_customers(report) {
         return summarize_several_matches(query, report, clock);
     }
     let mut summary = match (report.sessions.first(), &report.site, report.past.first()) {
@@ -155,6 +155,15 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
         .notes
         .extend(report.turned_away.iter().map(|lac| refused_lac_note(lac, clock)));
     summary
+}
+
+/// Whether the search has matched several subscribers that are not all lines of one customer.
+pub fn has_several_customers(report: &WhyReport) -> bool {
+    let are_lines = |first: &SessionInfo| {
+        let is_line = |subscriber: &Subscriber| first.lines.iter().any(|line| line.user == subscriber.user);
+        first.has_lines(&report.sessions) && report.subscribers.iter().all(is_line)
+    };
+    report.subscribers_total > 1 && !report.sessions.first().is_some_and(are_lines)
 }
 
 pub fn is_online(session: &SessionInfo) -> bool {

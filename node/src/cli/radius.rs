@@ -320,6 +320,12 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         ("IPv6 link", session.link_prefix.clone()),
         ("IPv6 delegated", session.delegated_prefix.clone()),
         ("policy", session.policy.clone()),
+        (
+            "multi-line",
+            session
+                .line_metric
+                .map_or_else(String::new, |metric| format!("backup, metric {metric}")),
+        ),
         ("download", rate(session.rate_down_bits_per_second)),
         ("upload", rate(session.rate_up_bits_per_second)),
         ("session timeout", timeout(session.session_timeout_seconds)),

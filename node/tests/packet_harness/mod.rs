@@ -114,6 +114,7 @@ impl Lns {
             mtu: 1400,
             mss_clamp: true,
             is_probed: true,
+            shared_address: None,
             sequencing: false,
             mppe: None,
             filters: 0,

@@ -85,6 +85,8 @@ impl WebState {
             }
             // The other actions concern single sessions or LACs, and their effects have their own marks.
             () if it.is(EventKind::OperatorAction) => it.node != 0 || it.code == "rebalance",
+            // One customer's switch does not explain the graph of another line.
+            () if it.is(EventKind::LineSwitch) => it.subscribers > Some(1),
             () => true,
         });
         Ok(events)

@@ -81,6 +81,8 @@ pub struct GrantedSettings {
     pub policy: String,
     pub rate_down_bits_per_second: u64,
     pub rate_up_bits_per_second: u64,
+    /// The metric, if a policy has `multi_line`.
+    pub line_metric: Option<u32>,
     pub filters: Vec<String>,
     pub filter_rules: Vec<String>,
     pub session_timeout_seconds: u32,
@@ -216,6 +218,7 @@ fn granted(
         link_prefix: prefix(&profile.link_prefix),
         delegated_prefix: prefix(&profile.delegated_prefix),
         policy: profile.service.policy,
+        line_metric: profile.line.metric,
         rate_down_bits_per_second: profile.service.rate_down,
         rate_up_bits_per_second: profile.service.rate_up,
         filters: profile.service.filters,

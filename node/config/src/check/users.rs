@@ -6,19 +6,24 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::IpNet;
 
 use super::pools::is_host;
-use crate::Config;
 use crate::load::read::Reader;
 use crate::values::addresses;
 use crate::values::reserved_networks::{InfrastructureAddresses, NetIndex};
+use crate::{Config, UserConfig};
 
 pub(super) fn users(config: &Config, reader: &Reader) {
-    let mut fixed: BTreeMap<Ipv4Addr, &str> = BTreeMap::new();
+    let mut fixed: BTreeMap<Ipv4Addr, &UserConfig> = BTreeMap::new();
     let own = InfrastructureAddresses::of(config);
     let pool_names: HashSet<&String> = config.pools.iter().map(|pool| &pool.name).collect();
     let of_pools = config.pools.iter();
     let prefixes: NetIndex<&String> = of_pools
         .flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name)))
         .collect();
+    let multi_line = config
+        .policies
+        .iter()
+        .filter(|policy| policy.line_metric().is_some());
+    let multi_line: HashSet<&String> = multi_line.map(|policy| &policy.name).collect();
     for (index, user) in config.users.iter().enumerate() {
         addresses::check_user(&own, index, user, reader);
         if let Some(name) = &user.pool
@@ -29,19 +34,28 @@ pub(super) fn users(config: &Config, reader: &Reader) {
                 format!("there is no [[pool]] named \"{name}\""),
             );
         }
+        let policy = user.policy.as_ref().or(config.aaa.default_policy.as_ref());
+        let is_multi_line = policy.is_some_and(|name| multi_line.contains(name));
+        if user.line_group.is_some() && !is_multi_line {
+            let text = "has no effect, because the user has no policy with multi_line";
+            reader.mistake(&format!("user[{index}].line_group"), text);
+        }
         let Some(address) = user.address else { continue };
         let key = format!("user[{index}].address");
         let pool = user.pool.as_ref().filter(|name| pool_names.contains(name));
         if let Err(text) = fixed_address(&prefixes, pool, address) {
             reader.mistake(&key, text);
         }
-        if let Some(other) = fixed.insert(address, &user.name) {
+        if let Some(other) = fixed
+            .insert(address, user)
+            .filter(|other| !other.shares_line_group(user))
+        {
             reader.mistake(
                 &key,
-                format!("{address} is already assigned to the user \"{other}\""),
+                format!("{address} is already assigned to the user \"{}\"", other.name),
             );
         }
-        if user.max_sessions.is_some_and(|sessions| sessions > 1) {
+        if user.max_sessions.is_some_and(|sessions| sessions > 1) && !is_multi_line {
             let text =
                 "a user with a fixed address can have only one session; remove max_sessions or address";
             reader.mistake(&format!("user[{index}].max_sessions"), text);

@@ -70,6 +70,7 @@ pub enum AddressingAttribute {
     },
     Route,
     Route6,
+    LineGroup,
     Address6,
     InterfaceId,
     LinkPrefix,

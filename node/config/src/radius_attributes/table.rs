@@ -144,6 +144,7 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(MICROSOFT, 29, "MS-Secondary-DNS-Server"), vsa(ERX, 5, "ERX-Secondary-Dns"), vsa(NOKIA, 10, "Alc-Secondary-Dns"),
         vsa(HUAWEI, 136, "Huawei-Secondary-DNS"), vsa(ASCEND, 136, "Ascend-Client-Secondary-DNS"),
         unassigned(136, "X-Ascend-Client-Secondary-DNS");
+    Action::Network(N::LineGroup), "line group, whose lines may share addresses": pair("holdfast:line-group");
     Action::Network(N::DnsList), "IPv4 DNS servers": pair("ip:dns-servers");
     Action::Network(N::Dns6 { is_primary: true }), "first IPv6 DNS server": vsa(ERX, 47, "ERX-Ipv6-Primary-Dns");
     Action::Network(N::Dns6 { is_primary: false }), "IPv6 DNS server":

@@ -177,8 +177,13 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
             if let Some(text) = error.or_else(|| pool_overlap_error(&pools, prefix)) {
                 reader.mistake(&key, text);
             }
-            // A user's link prefix may lie inside the same user's delegated prefix.
-            let is_foreign = |(_, (holder, _)): &(IpNet, &(usize, &str))| *holder != index;
+            // A user's link prefix may lie inside the same user's delegated prefix, which other lines may share.
+            let is_foreign = |(net, (holder, _)): &(IpNet, &(usize, &str))| {
+                let other = &config.users[*holder];
+                let is_shared = other.shares_line_group(user)
+                    && outer_prefix(&other.ipv6, *net) == outer_prefix(ipv6, prefix.into());
+                *holder != index && !is_shared
+            };
             if let Some((_, (_, other))) = fixed.overlapping(prefix).find(is_foreign) {
                 reader.mistake(
                     &key,
@@ -188,6 +193,14 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
             fixed.add(prefix, (index, &user.name));
         }
     }
+}
+
+/// Returns the user's delegated prefix if it contains `net`, and otherwise `net`.
+fn outer_prefix(user: &UserPrefixes, net: IpNet) -> IpNet {
+    user.delegated_prefix
+        .map(IpNet::V6)
+        .filter(|outer| outer.contains(&net))
+        .unwrap_or(net)
 }
 
 /// Returns an error if `prefix` cannot be a user's link prefix (with `link`) or delegated prefix. It applies

@@ -50,6 +50,12 @@ section! {
         line_type: LineType = value().default("auto"),
         /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
         line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
+        /// With `"backup"`, the [lines of one customer](business-lines.md#backup-lines) may have the same fixed address
+        /// and prefixes. Each line needs the setting at its login.
+        multi_line: MultiLineMode = value().default("off").since(14),
+        /// With `multi_line`: the working line with the lowest metric gets the downloads. The value is also added to
+        /// the metrics of the line's routes.
+        metric: u32 = number(0..=65_535).default(0).since(14),
         /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to
         /// existing sessions.
         weight: u8 = number(1..=u8::MAX).default(1),
@@ -74,6 +80,21 @@ choices!(RateMode {
     RateMode::Police => "police"
 });
 
+/// How a session relates to the other lines of its customer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MultiLineMode {
+    /// The session's addresses are its own.
+    #[default]
+    Off,
+    /// The lines share their fixed addresses, and one line gets the downloads.
+    Backup,
+}
+
+choices!(MultiLineMode {
+    MultiLineMode::Off => "off",
+    MultiLineMode::Backup => "backup"
+});
+
 choices!(LineType {
     LineType::Auto => "auto",
     LineType::Ethernet => "ethernet",
@@ -92,6 +113,11 @@ impl PolicyConfig {
                 overhead: self.line_overhead,
             },
         })
+    }
+
+    /// Returns `metric` if the policy has `multi_line`.
+    pub fn line_metric(&self) -> Option<u32> {
+        (self.multi_line != MultiLineMode::Off).then_some(self.metric)
     }
 
     /// Whether it has `rate_mode = "police"`.
@@ -155,6 +181,12 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
         }
     }
     line_rules(policy, s);
+    if policy.metric > 0 && policy.line_metric().is_none() {
+        s.add_error(
+            "metric",
+            "has no effect without multi_line; add multi_line = \"backup\"",
+        );
+    }
     for (timeout, key) in [
         (policy.session_timeout, "session_timeout"),
         (policy.idle_timeout, "idle_timeout"),

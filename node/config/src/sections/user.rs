@@ -17,8 +17,8 @@ section! {
         /// The user's password in cleartext, which CHAP requires.
         password: Secret = secret("password_file", "ada", "password").example("a long password")
             .required_or(Secret::new("")),
-        /// A fixed IPv4 address, inside or outside the pools. A user with a fixed address has one session;
-        /// with the default `[ppp] address_conflict`, a new login replaces the old session.
+        /// A fixed IPv4 address, inside or outside the pools. A user with a fixed address has one session,
+        /// unless the policy has `multi_line`; with the default `[ppp] address_conflict`, a new login replaces the old session.
         address: Option<Ipv4Addr> = value().example("203.0.113.7").optional("from the pool"),
         /// The `[[pool]]` that supplies this user's address.
         pool: Option<String> = value().example("standard").optional("as in `[[lac]]` or `[login]`"),
@@ -26,6 +26,9 @@ section! {
         max_sessions: Option<u32> = number(1..=1_000_000).optional("none"),
         /// The `[[policy]]` for this user's sessions.
         policy: Option<String> = value().example("fibre").optional("none"),
+        /// Users with the same line group are [lines of one customer](business-lines.md#backup-lines), and may have the
+        /// same fixed address and prefixes. Their policies need `multi_line`.
+        line_group: Option<String> = name::<253>().example("acme").optional("the user's own sessions").since(14),
         /// Networks routed to this user, at most 64, each optionally followed by a space and a metric
         /// (default 1). If two sessions have the same network, the session with the lower metric gets the
         /// traffic.
@@ -36,6 +39,13 @@ section! {
         ipv4: bool = value().default(true),
         /// The IPv6 settings of the user.
         ipv6: UserPrefixes = combined(UserPrefixes::keys(), ipv6_prefixes::user),
+    }
+}
+
+impl UserConfig {
+    /// Whether both users are in the same line group.
+    pub(crate) fn shares_line_group(&self, other: &Self) -> bool {
+        self.line_group.is_some() && self.line_group == other.line_group
     }
 }
 

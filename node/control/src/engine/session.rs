@@ -538,6 +538,7 @@ impl SessionEngine {
                     self.set_timer();
                 }
             }
+            SessionCommand::Trace(text) => self.trace(|| SessionEvent::Words(text.to_owned())),
             SessionCommand::Judged(answered) => self.on_radius_answer(&answered),
             SessionCommand::EarlierStop { login, is_pending } => self.on_earlier_stop(login, is_pending),
             SessionCommand::Refused(refused) => self.on_refused(*refused),

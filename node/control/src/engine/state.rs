@@ -291,6 +291,10 @@ impl ControlPlaneState {
                 Limit::SharedNetworks,
                 holdfast_cluster::limits::SHARED_NETWORKS_MAX,
             ),
+            (
+                Limit::LinesPerAddress,
+                holdfast_cluster::limits::LINES_PER_ADDRESS_MAX,
+            ),
             (Limit::TableEntries, SESSIONS_MAX),
             (Limit::TunnelIds, u16::MAX.into()),
             (

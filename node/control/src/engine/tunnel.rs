@@ -507,9 +507,12 @@ impl TunnelEngine {
 
     fn on_tunnel_command(&mut self, order: TunnelCommand) {
         // Without a core, queue the command. A request to restore a session need not wait, because all
-        // sessions are restored with their tunnel.
+        // sessions are restored with their tunnel. Marks are repeated each second while they apply.
         let waits = self.core.is_none()
-            && !matches!(order, TunnelCommand::BearSession(_) | TunnelCommand::Describe(_));
+            && !matches!(
+                order,
+                TunnelCommand::BearSession(_) | TunnelCommand::Describe(_) | TunnelCommand::MarkLines(..)
+            );
         if waits && self.waiting.len() < PENDING_COMMANDS_MAX {
             self.waiting.push(order);
         } else {
@@ -525,6 +528,9 @@ impl TunnelEngine {
             TunnelCommand::Probe => self.run(|core, now| core.probe(now)),
             TunnelCommand::Abandon => self.run(|core, now| core.abandon(now)),
             TunnelCommand::ClearReplaced(session) => self.clear_replaced(session),
+            TunnelCommand::MarkLines(sessions, silence) => {
+                self.run(|core, now| core.mark_lines(now, &sessions, silence))
+            }
             TunnelCommand::BearSession(session) => self.restore_session(session),
             TunnelCommand::GiveUpSession(session) => {
                 self.shard.shared.metrics.count(Counter::PanicLoops);

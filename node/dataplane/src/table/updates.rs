@@ -7,7 +7,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{ForwardingTable, MIN_MTU, Session, Tunnel, V3SessionState, encapsulation, key};
 use crate::encapsulation::Encapsulation;
-use crate::entry::{SessionEntry, TableUpdate, TunnelEntry};
+use crate::entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 use crate::ipsec::{IpsecRequirements, Protection};
 use crate::routes::Routes;
 use crate::sequence::ReceiveSequence;
@@ -196,12 +196,14 @@ impl ForwardingTable {
             }
         };
         let session = self.sessions.get(index).expect("it was just stored");
-        if let Some(address) = session.address {
-            self.routes.insert_host(address, index);
+        let rank = |route: &SessionRoute| (route.metric, Reverse(route.opened_ms), key);
+        match (session.address, &entry.shared_address) {
+            (Some(address), Some(route)) => self.routes.insert_shared_host(address, index, rank(route)),
+            (Some(address), None) => self.routes.insert_host(address, index),
+            (None, _) => {}
         }
         for route in &entry.routes {
-            let rank = (route.metric, Reverse(route.opened_ms), key);
-            self.routes.insert_prefix(route.net, index, rank);
+            self.routes.insert_prefix(route.net, index, rank(route));
         }
     }
 

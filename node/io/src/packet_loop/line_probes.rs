@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_dataplane::downlink::HEADROOM;
+use holdfast_dataplane::probe::line_check::LineCheck;
 use holdfast_dataplane::probe::{self, EchoReply, FRAME_BYTES, ProbeSchedule, ReplyAction};
 use holdfast_dataplane::{DropReason, TableUpdate};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
@@ -207,6 +208,9 @@ impl Worker {
 
     /// Handles a PPP frame if it answers a probe. Returns whether the session's actor needs the frame.
     pub(super) fn handle_probe_reply(&mut self, ids: SessionIds, frame: &[u8]) -> bool {
+        if LineCheck::is_reply(frame) {
+            return false;
+        }
         let Some(reply) = EchoReply::parse(frame) else {
             return true;
         };

@@ -143,6 +143,8 @@ pub enum SessionRequest {
         serial: u32,
         /// The new row.
         row: Box<SessionRow>,
+        /// Committed together with the row, because it decides whether the row's addresses may be shared.
+        multi_line: crate::rows::multi_line::MultiLineChange,
         /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
         /// The row's networks that another user released so recently that they are still reserved for that

@@ -1,10 +1,11 @@
 //! Proposes a tunnel's changes to the session table, and releases the held output once they are accepted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Refusal;
-use holdfast_cluster::commands::{ChangeTunnel, TunnelUpdate};
+use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
 use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
 use holdfast_cluster::records::{QueuedMessage, TunnelState};
 use holdfast_protocol::Progress;
@@ -71,7 +72,7 @@ impl Tunnel {
                     std::mem::take(&mut self.held),
                     std::mem::take(&mut self.extension_changes),
                 ),
-                false => Default::default(),
+                false => (Vec::new(), self.take_extension_changes_for(&change)),
             };
             let release = OutputAwaitingCommit {
                 progress,
@@ -82,6 +83,15 @@ impl Tunnel {
             self.commands.push_back(release.proposal(change.clone()));
             self.proposals.push(now.monotonic, change, release);
         }
+    }
+
+    /// Takes the extension changes of the sessions in one part of a split proposal, so that no row is stored without
+    /// its extensions.
+    fn take_extension_changes_for(&mut self, part: &ChangeTunnel) -> Vec<ExtensionChange> {
+        let sessions = BTreeSet::from_iter(part.sessions.iter().filter_map(|change| change.id()));
+        let is_in_part =
+            |change: &mut ExtensionChange| change.session().is_some_and(|id| sessions.contains(&id));
+        self.extension_changes.extract_if(.., is_in_part).collect()
     }
 
     fn has_changed(&self) -> bool {

@@ -42,12 +42,17 @@ impl<T: ShowsSubscribers> ShowsSubscribers for [T] {
 
 impl ShowsSubscribers for SessionInfo {
     fn subscriber_names(&self) -> Vec<&str> {
-        vec![first_known([
+        let own = first_known([
             &self.user,
             &self.circuit_id,
             &self.remote_id,
             &self.calling_number,
-        ])]
+        ]);
+        self.lines
+            .iter()
+            .map(|line| line.user.as_str())
+            .chain([own])
+            .collect()
     }
 }
 

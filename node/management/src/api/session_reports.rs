@@ -211,6 +211,16 @@ pub struct SessionInfo {
     pub dns_servers: Vec<String>,
     /// Networks that are routed to the subscriber, including that of a Framed-IP-Netmask.
     pub routes: Vec<String>,
+    /// The `metric` of the session's policy. Present only if the session has `multi_line`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub line_metric: Option<u32>,
+    /// The line group. Absent unless the session has `multi_line` and such a group.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub line_group: String,
+    /// The customer's lines including this one, the active ones first. Absent if no other session has the same
+    /// address, prefix or route.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lines: Vec<super::CustomerLine>,
     /// Name of the `[[site]]` that the session was dialled for; empty for a subscriber.
     pub site: String,
     /// Live diagnosis. Present only in the result of a `why` query or of a lookup of a single session.

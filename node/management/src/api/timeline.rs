@@ -46,7 +46,7 @@ pub struct TimelineEvent {
     /// When a raised problem or a series of disconnects ended; null for other events and for an open problem.
     pub until_unix_s: Option<u64>,
     /// `problem_raised`, `problem_cleared`, `problem_dismissed`, `failover`, `restart`, `reload`, `upgrade`,
-    /// `operator_action` or `mass_disconnect`. Later releases may add more.
+    /// `operator_action`, `mass_disconnect` or `line_switch`. Later releases may add more.
     pub kind: String,
     /// A stable name for the problem, the action or the cause, such as `lac_outage`.
     pub code: String,
@@ -121,6 +121,7 @@ kinds! {
     Upgrade => "upgrade",
     OperatorAction => "operator_action",
     MassDisconnect => "mass_disconnect",
+    LineSwitch => "line_switch",
 }
 
 impl TimelineQuery {

@@ -7,7 +7,9 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::limits::{IPSEC_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM};
+use holdfast_cluster::limits::{
+    IPSEC_FROM, MULTI_LINE_FROM, ONWARD_FROM, ORDERS_FROM, OUTGOING_CALLS_FROM, SITES_FROM,
+};
 use holdfast_config::Config;
 use holdfast_runtime::table::RuntimeHandles;
 
@@ -25,6 +27,17 @@ pub async fn check_after_startup(common: RuntimeHandles) {
 /// Logs a warning if `config` has sections that the cluster's table version does not support.
 pub fn warn(common: &RuntimeHandles, config: &Config) {
     let version = common.table.published().version();
+    if version < MULTI_LINE_FROM
+        && config
+            .policies
+            .iter()
+            .any(|policy| policy.line_metric().is_some())
+    {
+        tracing::warn!(
+            target: LOG_TARGET,
+            "multi_line in [[policy]] has no effect on logins until the upgrade is finalized; run \"holdfast cluster finalize\""
+        );
+    }
     let (sections, until) = unsupported_sections(config, version);
     if common.members.is_some() && !sections.is_empty() {
         tracing::warn!(

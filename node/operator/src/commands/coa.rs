@@ -4,6 +4,7 @@
 //! request. The receiving node replies once its own copy of the table shows the change. If the owner dies meanwhile,
 //! the request goes to the next owner. A request whose outcome stays unknown gets no reply.
 
+mod line_settings;
 mod resend_to_owner;
 mod session_count_and_kind;
 
@@ -271,19 +272,18 @@ fn has_quorum(shared: &NodeHandles) -> bool {
 /// A session that matches a request.
 type MatchedSession = (SessionIds, Arc<SessionRow>);
 
-/// Parses the requested change and resolves its policy names. Also returns the attributes that cannot be
-/// changed, which must equal the session's values.
+/// A change, with the attributes that cannot be changed and must equal the session's values.
+type RequestedChange<'r> = (
+    SessionSettingsChange,
+    ReplacedFilterScopes,
+    Vec<ClassifiedAttribute<'r>>,
+);
+
+/// Parses the requested change and resolves its policy names. Also returns the metric of a policy with `multi_line`.
 fn parse_requested_change<'r>(
     shared: &NodeHandles,
     request: &'r Request,
-) -> Result<
-    (
-        SessionSettingsChange,
-        ReplacedFilterScopes,
-        Vec<ClassifiedAttribute<'r>>,
-    ),
-    NakReason,
-> {
+) -> Result<(RequestedChange<'r>, Option<u32>), NakReason> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
     let context = AttributeContext {
@@ -297,11 +297,12 @@ fn parse_requested_change<'r>(
     };
     report_attribute_findings(shared, request, &reading.findings);
     let mut change = reading.change?;
+    let metric = policies.line_metric(&change);
     policies.complete_change(&mut change).map_err(|unknown| {
         ignored_attribute_log::count_unknown_name(&shared.engine, &unknown.0);
         NakReason::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
-    Ok((change, reading.replaced, reading.repeated))
+    Ok(((change, reading.replaced, reading.repeated), metric))
 }
 
 fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: &[AttributeResult<'_>]) {
@@ -315,7 +316,7 @@ async fn execute_request(
     addressed: IpAddr,
 ) -> Result<(), RequestError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
-    let change = parse_requested_change(shared, request)?;
+    let (change, metric) = parse_requested_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
     let wanted = session_match::parse_selector(&request.packet(), &nas, addressed)?;
     // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
@@ -324,6 +325,9 @@ async fn execute_request(
     let mut found = find_sessions(shared, wanted, request.is_disconnect()).await;
     if !is_exact {
         drop_later_sessions(shared, request, &mut found, until).await?;
+    }
+    if let [(ids, _)] = found[..] {
+        line_settings::check(shared, ids, metric, &change.2)?;
     }
     let (found, change) = plan(shared, request, found, change)?;
     send_to_owners_and_wait(shared, request, &found, &change, until).await
@@ -388,7 +392,7 @@ async fn find_sessions(shared: &Arc<NodeHandles>, wanted: SessionSelector, end: 
             .iter()
             .flat_map(|wanted| match (wanted.ids(), wanted.address()) {
                 (Some(ids), _) => vec![ids],
-                (None, Some(address)) => directory.holder(address).into_iter().collect(),
+                (None, Some(address)) => directory.holders(address).into_iter().collect(),
                 (None, None) => directory.named(&wanted.names()),
             });
         let mut seen = HashSet::new();

@@ -168,6 +168,7 @@ impl RealmView {
     fn redacted(&self, mut session: SessionInfo) -> Option<SessionInfo> {
         // The share of an aggregate rate shows how many other subscribers are active.
         session.aggregates.clear();
+        session.lines.retain(|line| self.includes_user(&line.user));
         session.diagnosis = session.diagnosis.map(redacted_diagnosis);
         self.realms
             .includes(&names::bytes(&session.user), &session.site)

@@ -65,7 +65,13 @@ pub fn build(
         .and(facts.as_ref())
         .map(|facts| shared.directory.netmasks().effective(&facts.row));
     let routes = routed.iter().flat_map(|row| route_sync::framed_routes(row));
+    let multi_line = shared.directory.customer_lines().multi_line(ids).cloned();
     SessionInfo {
+        line_metric: multi_line.as_ref().map(|line| line.metric),
+        line_group: multi_line
+            .filter(|line| line.is_named)
+            .map_or_else(String::new, |line| names::text(&line.group)),
+        lines: super::customer_lines::of(shared, ids),
         circuit_id: names::text(line.circuit_id),
         remote_id: names::text(line.remote_id),
         line_down_bits_per_second: actual.tx,

@@ -14,6 +14,8 @@ const TAG_BYTES: usize = 5;
 pub enum Topic {
     /// Line quality measurements.
     Quality,
+    /// The primary and backup lines from which a member has received packets.
+    LinesHeard,
     /// The members' problems, and requests that one member passes to another.
     Management,
     /// The keys that sign console logins and graph links.
@@ -50,8 +52,9 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Quality,
+        Self::LinesHeard,
         Self::Management,
         Self::Keyring,
         Self::Fitness,
@@ -74,6 +77,7 @@ impl Topic {
     const fn tag(self) -> [u8; TAG_BYTES] {
         [match self {
             Self::Quality => 0xe3,
+            Self::LinesHeard => 0xfb,
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
             Self::Fitness => 0xf1,

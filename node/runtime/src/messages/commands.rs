@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_cluster::records::{Reason, Why};
+use holdfast_cluster::records::{Reason, Silence, Why};
 use holdfast_lns::rows::ethernet::PseudowireSettings;
 use holdfast_lns::session::CallSetupProgress;
 use holdfast_lns::session_change::SessionSettingsChange;
@@ -33,6 +33,8 @@ pub enum TunnelCommand {
     Probe,
     /// Clear a session that a newer session of the same user has replaced.
     ClearReplaced(SessionId),
+    /// Mark these sessions' lines as silent or, with `None`, as working.
+    MarkLines(Vec<SessionId>, Option<Silence>),
     /// Restore a session from its row in the session table, for example after its state machine has panicked.
     BearSession(SessionId),
     /// Clear a session whose state machine keeps panicking.
@@ -102,6 +104,8 @@ pub enum SessionCommand {
     },
     /// End the session unless its subscriber answers an LCP echo. The subscriber seems to be redialling.
     Probe,
+    /// Show this text in the session's traces.
+    Trace(&'static str),
     /// The outcome of a switched session's outbound call.
     Onwards(Box<OutboundCallResult>),
     /// End the session for this reason: LCP Terminate-Request, then CDN.

@@ -8,6 +8,7 @@ pub mod filter_sets;
 pub mod inter_node;
 pub mod ipsec_transport_node;
 pub(super) mod isolation_limit;
+mod line_states;
 mod netmask_routes;
 pub mod packet_path;
 pub mod path_mtu_lookup;
@@ -36,6 +37,7 @@ use holdfast_dataplane::{
 };
 use holdfast_lns::admission::TunnelAdmission;
 use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
+use holdfast_lns::rows::multi_line::LineState;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{mppe, v3};
 use holdfast_lns::{ipv6, line_percent_and_overhead, reason, rows};
@@ -102,6 +104,8 @@ pub struct ForwardingUpdater {
     /// The sessions whose data messages carry sequence numbers, whichever node owns them.
     sequenced: BTreeMap<SessionIds, Arc<SharedSessionState>>,
     trunk_owners: TrunkOwnership,
+    /// The sessions that have `multi_line` or are silent.
+    line_states: BTreeMap<SessionIds, LineState>,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
 }
@@ -130,6 +134,7 @@ impl ForwardingUpdater {
             combinations,
             dns_servers: DnsServerLists::default(),
             undecodable: 0,
+            line_states: BTreeMap::new(),
             applied: 0,
             now: Duration::ZERO,
             established: Vec::new(),
@@ -255,6 +260,7 @@ impl ForwardingUpdater {
     fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
         let ids = (tunnel, session);
         self.sequenced.remove(&ids);
+        self.pass_on_shared_addresses(ids);
         self.change_holders(|holders, applied| holders.remove(applied, ids));
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
@@ -276,6 +282,8 @@ impl ForwardingUpdater {
             pools.release(self.now, self.applied, address, ids);
         }
         self.routes.set_row(ids, None);
+        self.line_states.remove(&ids);
+        self.directory.customer_lines().remove(ids);
         self.dataplane.update(TableUpdate::RemoveSession(tunnel, session));
     }
 
@@ -407,7 +415,9 @@ impl ForwardingUpdater {
             return;
         }
         self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
-        let row = &self.directory.netmasks().effective(row);
+        let (row, line) = (&self.directory.netmasks().effective(row), self.line_state(ids));
+        self.pass_on_shared_addresses(ids);
+        self.directory.customer_lines().put(ids, row, &line);
         let old = before
             .as_ref()
             .map(|before| prefixes_of_row(&before.row))
@@ -421,7 +431,7 @@ impl ForwardingUpdater {
         }
         let filters = self.update_filters(before.as_ref().map(|before| &*before.row), Some(row));
         if before.is_some() || row.ppp.is_some() {
-            self.routes.set_row(ids, Some(row));
+            self.routes.set_row(ids, Some((row, line.preference())));
         }
         let before = before.and_then(|before| before.address);
         if is_renamed || before != now_held {
@@ -561,7 +571,8 @@ impl ForwardingUpdater {
         shared: Arc<SharedSessionState>,
     ) -> SessionEntry {
         let ppp = row.ppp.as_ref();
-        let config = self.config.load();
+        let (config, line) = (self.config.load(), self.line_state((tunnel, session)));
+        let (address, route) = route_sync::address_route(row, line.preference()).unzip();
         SessionEntry {
             tunnel,
             session,
@@ -569,12 +580,9 @@ impl ForwardingUpdater {
             open: row.is_open(),
             ipv6: rows::is_ncp_open(row, Ncp::Ipv6cp),
             interface_id: ppp.map_or(0, ipv6::interface_id),
-            address: address(row).filter(|_| !row.is_open() || rows::is_ncp_open(row, Ncp::Ipcp)),
-            routes: if row.is_open() {
-                route_sync::routes(row)
-            } else {
-                route_sync::retained_prefixes(row)
-            },
+            address,
+            shared_address: route.filter(|_| line.multi_line.is_some()),
+            routes: route_sync::forwarded_routes(row, line.preference()),
             mtu: rows::link_mtu(ppp, config.ppp.mtu),
             mss_clamp: config.ppp.mss_clamp,
             sequencing: row.sequencing_required,

@@ -2,6 +2,7 @@
 
 pub mod aggregate_membership;
 pub(super) mod coa_index;
+pub mod customer_lines;
 pub mod directory;
 pub mod pseudowires;
 pub mod search_fields;

@@ -39,6 +39,8 @@ pub(super) fn summarize_online(
             .into_iter()
             .flat_map(|session| session_findings(session, report, clock)),
     );
+    let (silent_lines, other_lines) = crate::customer_lines::findings_and_notes(report);
+    findings.extend(silent_lines);
     findings.extend(repeated_disconnects(report));
     let failed = report
         .past
@@ -56,6 +58,7 @@ pub(super) fn summarize_online(
         false => "no current fault was found, but see the notes above",
     };
     let mut summary = Story::new(headline, findings, otherwise);
+    summary.notes.splice(..0, other_lines);
     let ipsec = session
         .diagnosis
         .as_ref()

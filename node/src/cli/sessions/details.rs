@@ -3,6 +3,7 @@
 use holdfast_management::api::{
     QualityQueryTarget, Reply, Request, SeriesReport, SessionInfo, TunnelOrSessionId,
 };
+use holdfast_service::customer_lines;
 use holdfast_service::session_details::lines;
 use holdfast_telemetry::names;
 
@@ -62,6 +63,16 @@ fn find(node: &NodeArgs, query: &str) -> Result<SessionInfo, CliError> {
     })?;
     if let (2.., 1, Some((tunnel, session))) = (count, exact_count, exact) {
         return find(node, &format!("{tunnel}/{session}"));
+    }
+    // The details of a customer's active line also list the other lines.
+    if count > 1 && count == found.len() && found[0].has_lines(&found) {
+        let first = found[0]
+            .lines
+            .iter()
+            .find(|line| found.iter().any(|info| line.is(info)));
+        if let Some(line) = first {
+            return find(node, &customer_lines::ids(line));
+        }
     }
     let text = match count {
         0 => format!(

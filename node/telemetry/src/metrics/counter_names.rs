@@ -219,6 +219,8 @@ counters! {
         "Failed kernel queries for the routes to the LACs; the previous result stays in effect.";
     RenewalsHeld => "sessions_renegotiations_held_total",
         "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
+    LineSwitches => "line_switches_total",
+        "Times that a customer's downloads moved to another of its lines. Only the leader counts them.";
     RedialsHeld => "redials_held_total",
         "Calls whose authentication was delayed by a few seconds because their line redials too often.";
     HalfOpenGaveWay => "half_open_gave_way_total",

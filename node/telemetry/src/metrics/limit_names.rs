@@ -58,6 +58,8 @@ limits! {
         "Sessions per [[lac]] section, if the section sets a limit.";
     UserSessions => "user_max_sessions", "sessions",
         "Sessions per user, if the user has a limit; further logins are rejected.";
+    LinesPerAddress => "lines_per_address", "sessions",
+        "Lines of one customer that share an address or prefix; further logins are rejected.";
     SharedNetworks => "shared_networks", "networks",
         "Networks that a Framed-IP-Netmask does not route, because several users share them; further ones are forgotten with their sessions.";
     OutsideNetworks => "outside_networks", "networks",

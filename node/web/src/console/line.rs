@@ -4,12 +4,14 @@
 use axum::response::Redirect;
 use holdfast_config::Role;
 use holdfast_management::api::{
-    ApiBackend, ErrorCode, Measurement, PastCall, QualityQueryTarget, SeriesReport, SessionInfo,
-    TunnelOrSessionId, WhyReport,
+    ApiBackend, CustomerLine, ErrorCode, LineRole, Measurement, PastCall, QualityQueryTarget, SeriesReport,
+    SessionInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_service::timeline::outage_noun;
-use holdfast_service::why_summary::{Explanation, LocalTimeFormatter, is_online, session_of_verdict};
-use holdfast_service::{human, session_details};
+use holdfast_service::why_summary::{
+    Explanation, LocalTimeFormatter, has_several_customers, is_online, session_of_verdict,
+};
+use holdfast_service::{customer_lines, human, session_details};
 use holdfast_telemetry::names::printable;
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -59,7 +61,7 @@ pub async fn page(
         .why_exactly(&who, is_pinned.then_some(&line))
         .await?;
     frame.audit(&report);
-    if report.subscribers_total > 1 && report.pseudowire.is_none() {
+    if has_several_customers(&report) && report.pseudowire.is_none() {
         let content =
             html! { h1 { (text(&who)) } section.card { (search::subscribers(&report, &who, clock)) } };
         return Ok(frame.page(&who, content));
@@ -102,6 +104,7 @@ pub async fn page(
             @if report.subscribers.is_empty() { a href=(url("/search", &[("q", &who)])) { "Search for similar names" } }
         }
         (summary_card(&explained))
+        div #lines data-live { (lines_card(&customer_lines::of_report(report))) }
         (graph.draw(clock))
         div #sessions data-live { @for session in &report.sessions { (session_card(session, report, &frame, &own_url)) } }
         @if frame.has_role(Role::Support) { (trace(if is_pinned { &line } else { &who })) }
@@ -234,6 +237,38 @@ fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
     }
 }
 
+/// Shows the lines of a customer that has several.
+fn lines_card(lines: &[CustomerLine]) -> Markup {
+    let row = |line: &CustomerLine| {
+        let colour = match line.role {
+            LineRole::Active => StatusColour::Good,
+            LineRole::Silent => StatusColour::Bad,
+            LineRole::Standby | LineRole::Negotiating | LineRole::Unknown => StatusColour::Plain,
+        };
+        [
+            link(&url("/line", &[("who", &line.user)]), &line.user),
+            colour.badge(customer_lines::role(line)),
+            text(&customer_lines::ids(line)),
+            text(&line.lac),
+            html! { (line.metric) },
+            text(&customer_lines::reason(line, lines)),
+        ]
+    };
+    let columns = [
+        Text("User"),
+        Text("State"),
+        Text("Session"),
+        MoreText("LAC"),
+        MoreNumber("Metric"),
+        MoreText("Reason"),
+    ];
+    html! {
+        @if !lines.is_empty() {
+            section.card aria-label="Lines" { h2 { "Lines of this customer" } (table(columns, lines.iter().map(row))) }
+        }
+    }
+}
+
 fn marks(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<SessionEventMarker> {
     let login = |at_unix_s| SessionEventMarker {
         at_unix_s,
@@ -260,7 +295,9 @@ fn session_card(session: &SessionInfo, report: &WhyReport, frame: &PageLayout, p
     let lines = session_details::lines(session);
     // A line without a label continues the one before it.
     let rows = lines.chunk_by(|_, (label, _)| label.is_empty());
-    let rows = rows.filter(|row| row[0].0 != "session" && row.iter().any(|(_, value)| !value.is_empty()));
+    let rows = rows.filter(|row| {
+        !["session", "lines"].contains(&row[0].0) && row.iter().any(|(_, value)| !value.is_empty())
+    });
     html! {
         section.card aria-label={ "Session " (ids) } {
             div.heading {

@@ -19,10 +19,11 @@ use crate::graph::{self, Severity};
 
 const EVENTS_PER_PAGE: usize = 100;
 /// The values of the parameter `kind` that the form offers, with their labels.
-const KINDS: [(&str, &str); 8] = [
+const KINDS: [(&str, &str); 9] = [
     ("", "All events"),
     ("problem", "Problems"),
     ("mass_disconnect", "Mass disconnects"),
+    ("line_switch", "Line switches"),
     ("failover", "Failovers"),
     ("restart", "Restarts"),
     ("reload", "Reloads"),

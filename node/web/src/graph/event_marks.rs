@@ -29,7 +29,8 @@ impl Severity {
             EventKind::MassDisconnect,
         ];
         match event.code.as_str() {
-            "restarted_after_crash" | "failed" | "refused" => Self::Fault,
+            "restarted_after_crash" | "failed" | "refused" | "line_silent" => Self::Fault,
+            "line_recovered" => Self::Recovery,
             _ if faults.into_iter().any(|kind| event.is(kind)) => Self::Fault,
             _ if event.is(EventKind::ProblemCleared) => Self::Recovery,
             _ => Self::Change,

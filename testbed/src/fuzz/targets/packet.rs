@@ -271,6 +271,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             mtu: MTU,
             mss_clamp: true,
             is_probed: true,
+            shared_address: None,
             sequencing,
             mppe: (session == ENCRYPTED).then(|| Box::new(KeyCheckpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,

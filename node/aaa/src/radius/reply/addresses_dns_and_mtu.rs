@@ -83,6 +83,10 @@ impl AddressAttributeReader {
             Kind::Pool { is_standard: false } => _ = self.pool.get_or_insert(a.text()?.to_owned()),
             Kind::Route => return add_route(profile, a, route4(a)?),
             Kind::Route6 => return add_route(profile, a, route6(a)?),
+            Kind::LineGroup => {
+                let name = Some(a.text()?).filter(|name| !name.is_empty());
+                profile.line.group = Some(name.ok_or(a.wrong("must be a name"))?.to_owned());
+            }
             Kind::Address6 => self.address6 = Some((host(a, a.ipv6()?)?, index)),
             Kind::InterfaceId => {
                 let id = <[u8; 8]>::try_from(a.value).ok().filter(|id| *id != [0; 8]);

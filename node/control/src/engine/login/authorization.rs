@@ -28,7 +28,7 @@ use ipv4_address::{assign, horizon, reused_networks};
 const LOG_TARGET: &str = "holdfast::actors::subscriber";
 
 /// The message for a subscriber who gets no address, whatever the cause.
-const NO_ADDRESS: &str = "No address available";
+pub(super) const NO_ADDRESS: &str = "No address available";
 
 /// Authenticates a local user, and finds an address. What is logged goes into `span`.
 pub fn authenticate_local(
@@ -58,6 +58,7 @@ pub fn grant(
     granted.user = names::text(name);
     apply_policies(shared, name, &mut granted, &span)?;
     super::mppe::decide(shared, ids.0, &mut granted)?;
+    super::shared_addresses::admit(shared, ids, name, &mut granted)?;
     let duplicate = super::duplicate_logins::admit(shared, ids, name, &mut granted)?;
     profile_and_network_checks::check(shared, ids, &mut granted)?;
     let claim = FixedAddressClaim {

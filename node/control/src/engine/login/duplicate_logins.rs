@@ -1,4 +1,5 @@
 //! Applies `[login]` to a subscriber who was accepted: default pools, address families, and one session per user.
+//! The last does not apply to a line with `multi_line`.
 
 use holdfast_aaa::{Rejection, default_pools_and_families};
 use holdfast_cluster::commands::SessionKey;
@@ -30,6 +31,7 @@ pub fn admit(
         LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
     })?;
     match config.login.duplicate_of(&profile.user) {
+        _ if profile.line.granted.is_some() => Ok(None),
         Duplicate::Allow => Ok(None),
         Duplicate::Replace => {
             let users = shared.subscribers.users.load();

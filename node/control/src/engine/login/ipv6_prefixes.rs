@@ -15,7 +15,7 @@ use holdfast_telemetry::{names, throttled};
 use ipnet::Ipv6Net;
 use tracing::span::EnteredSpan;
 
-use super::authorization;
+use super::{authorization, shared_addresses};
 use crate::engine::ControlPlaneState;
 
 const LOG_TARGET: &str = "holdfast::actors::prefixes";
@@ -91,7 +91,14 @@ fn reserve(
         PrefixAssignment::Fixed(prefix) => {
             // Many ISPs take the link prefix from the delegated one, which is reserved already.
             let delegated = assigned.pair[PrefixKind::Delegated as usize];
-            if !delegated.is_some_and(|delegated| delegated.contains(prefix)) {
+            if !delegated.is_some_and(|delegated| delegated.contains(prefix))
+                && !shared_addresses::joins(
+                    shared,
+                    claim.session,
+                    (*prefix).into(),
+                    prefixes.claimant(*prefix),
+                )
+            {
                 assigned.displaced =
                     prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
             }

@@ -487,6 +487,7 @@ impl SessionEngine {
         let Some(passed) = &self.switched else { return };
         let put = SessionRequest::Put {
             serial: 0,
+            multi_line: Default::default(),
             row: Box::new(passed.row.clone()),
             replaces: None,
             inherits: Vec::new(),

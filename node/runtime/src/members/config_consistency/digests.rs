@@ -138,7 +138,10 @@ fn pool_text(pool: &PoolConfig) -> String {
 /// Returns the text that is hashed for a policy. The keys from `line_percent_up` on are included only if they
 /// are set, to match releases without them.
 pub(super) fn policy_text(policy: &PolicyConfig) -> String {
-    let text = format!("{policy:?}");
+    if policy.line_metric().is_some() {
+        return format!("{policy:?}");
+    }
+    let text = format!("{policy:?}").replace(", multi_line: Off, metric: 0", "");
     match text.rsplit_once(", line_percent_up: ") {
         Some((earlier_keys, _)) if !policy.follows_line() && policy.weight == 1 && !policy.polices() => {
             format!("{earlier_keys} }}")
@@ -209,6 +212,7 @@ fn user_text(user: &UserConfig) -> String {
         pool,
         max_sessions,
         policy,
+        line_group,
         routes,
         mppe,
         ipv4,
@@ -219,6 +223,9 @@ fn user_text(user: &UserConfig) -> String {
     );
     if let Some(policy) = policy {
         text += &format!(" policy {policy:?}");
+    }
+    if let Some(group) = line_group {
+        text += &format!(" line_group {group:?}");
     }
     if let Some(mppe) = mppe {
         text += &format!(" mppe {mppe:?}");

@@ -51,7 +51,7 @@ impl ForwardingUpdater {
     }
 
     /// Checks that a session's row can be decoded, and publishes its expiry date. Returns whether the result
-    /// of the check has changed.
+    /// of the check, or the state of the session's line, has changed.
     pub(super) fn check_session(
         &mut self,
         ids: SessionIds,
@@ -60,7 +60,8 @@ impl ForwardingUpdater {
     ) -> bool {
         let expiry = list.and_then(Extensions::get::<Expiry>);
         self.directory.set_expiry(ids, expiry.map(|expiry| expiry.unix_s));
-        self.record((ids.0, Some(ids.1)), row.check_encoding(), list)
+        let has_new_state = list.is_some_and(|list| self.read_line_state(ids, list));
+        self.record((ids.0, Some(ids.1)), row.check_encoding(), list) || has_new_state
     }
 
     /// Stops forwarding a session's packets. An Ethernet pseudowire is also detached from its interface.

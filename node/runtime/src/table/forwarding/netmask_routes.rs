@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::{LoginConfig, NetmaskRoutes};
+use holdfast_lns::rows::multi_line::LineState;
 use holdfast_lns::rows::netmask;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::{names, throttled};
@@ -39,7 +40,14 @@ impl ForwardingUpdater {
         after: Option<&SessionRow>,
     ) {
         let config = self.config.load();
-        let [before, after] = [before, after].map(|row| subscriber(&config.login, row?));
+        // The index still has the state that belongs to `before`.
+        let known = self
+            .directory
+            .customer_lines()
+            .get(ids)
+            .map(|line| line.state.clone());
+        let both = [(before, known.unwrap_or_default()), (after, self.line_state(ids))];
+        let [before, after] = both.map(|(row, line)| subscriber(&config.login, row?, line));
         let found = self.directory.netmasks().replace(ids, before, after);
         for network in found {
             throttled!(warn, target: LOG_TARGET, %network, "two users are online inside the network of a Framed-IP-Netmask, so that \
@@ -48,14 +56,17 @@ impl ForwardingUpdater {
     }
 }
 
-fn subscriber(login: &LoginConfig, row: &SessionRow) -> Option<SubscriberAddressing> {
+fn subscriber(login: &LoginConfig, row: &SessionRow, line: LineState) -> Option<SubscriberAddressing> {
     let (address, ppp) = (address(row)?, row.ppp.as_ref()?);
     // The sessions of a name in `shared_users` belong to different customers.
     let is_shared = login
         .shared_users
         .iter()
         .any(|name| name.as_bytes().eq_ignore_ascii_case(&ppp.user));
-    let user = (names::folded(&ppp.user), is_shared.then_some(address));
+    let user = match line.multi_line.filter(|line| line.is_named) {
+        Some(line) => (true, line.group, None),
+        None => (false, names::folded(&ppp.user), is_shared.then_some(address)),
+    };
     Some(SubscriberAddressing {
         address,
         user: BuildHasherDefault::<DefaultHasher>::default().hash_one(user),

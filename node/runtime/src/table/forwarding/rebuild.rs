@@ -117,9 +117,11 @@ impl ForwardingUpdater {
                 let has_changed = self.check_session(ids, row, Some(list));
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
-                    SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => self
-                        .routes
-                        .set_row(ids, Some(&self.directory.netmasks().effective(row))),
+                    SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => {
+                        let (row, line) = (self.directory.netmasks().effective(row), self.line_state(ids));
+                        self.directory.customer_lines().put(ids, &row, &line);
+                        self.routes.set_row(ids, Some((&row, line.preference())));
+                    }
                     _ => self.put_session(ids.0, ids.1, row),
                 }
             }

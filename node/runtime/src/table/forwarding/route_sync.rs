@@ -7,6 +7,7 @@
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -18,6 +19,7 @@ use holdfast_dataplane::SessionRoute;
 use holdfast_io::KernelRoutes;
 use holdfast_io::anycast::AnycastService;
 use holdfast_lns::rows;
+use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::{IpNet, Ipv6Net};
@@ -56,7 +58,7 @@ impl PoolNetworks {
 #[derive(Debug, Default)]
 struct PendingRouteChanges {
     /// The changed rows, with `None` for a removed session.
-    rows: BTreeMap<SessionIds, Option<Arc<SessionRow>>>,
+    rows: BTreeMap<SessionIds, Option<(Arc<SessionRow>, LinePreference)>>,
     pools: Option<PoolNetworks>,
     owned: Option<BTreeSet<Group>>,
 }
@@ -100,9 +102,11 @@ impl RouteSync {
     }
 
     /// Records a session's new row or, with `None`, its removal.
-    pub(crate) fn set_row(&mut self, ids: SessionIds, row: Option<&Arc<SessionRow>>) {
+    pub(crate) fn set_row(&mut self, ids: SessionIds, row: Option<(&Arc<SessionRow>, LinePreference)>) {
         if self.thread.is_some() {
-            self.changes.rows.insert(ids, row.cloned());
+            self.changes
+                .rows
+                .insert(ids, row.map(|(row, line)| (row.clone(), line)));
         }
     }
 
@@ -142,7 +146,7 @@ pub(crate) fn retained_prefixes(row: &SessionRow) -> Vec<SessionRoute> {
 
 /// Returns the subscriber's routed networks and prefixes, excluding the IPv4 address, for each family whose
 /// NCP is open.
-pub(crate) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
+pub(crate) fn routes(row: &SessionRow, line: LinePreference) -> Vec<SessionRoute> {
     let Some(ppp) = &row.ppp else {
         return Vec::new();
     };
@@ -166,10 +170,34 @@ pub(crate) fn routes(row: &SessionRow) -> Vec<SessionRoute> {
         .filter(|(net, _)| if net.addr().is_ipv4() { ipv4 } else { ipv6 })
         .map(|(net, metric)| SessionRoute {
             net,
-            metric,
+            metric: line.effective_metric(metric, true),
             opened_ms: ppp.opened_table_ms(),
         })
         .collect()
+}
+
+/// Returns the routes that the forwarding tables have for a session, excluding the IPv4 address.
+pub(crate) fn forwarded_routes(row: &SessionRow, line: LinePreference) -> Vec<SessionRoute> {
+    if row.is_open() {
+        return routes(row, line);
+    }
+    let metric = line.effective_metric(0, false);
+    retained_prefixes(row)
+        .into_iter()
+        .map(|route| SessionRoute { metric, ..route })
+        .collect()
+}
+
+/// Returns the IPv4 address that the forwarding tables have for a session, with its route. Like the
+/// [prefixes](retained_prefixes), it stays while the session is not open.
+pub(crate) fn address_route(row: &SessionRow, line: LinePreference) -> Option<(Ipv4Addr, SessionRoute)> {
+    let address = super::address(row).filter(|_| !row.is_open() || rows::is_ncp_open(row, Ncp::Ipcp))?;
+    let route = SessionRoute {
+        net: IpAddr::V4(address).into(),
+        metric: line.effective_metric(0, row.is_open()),
+        opened_ms: row.ppp.as_ref()?.opened_table_ms(),
+    };
+    Some((address, route))
 }
 
 /// Returns a session's Framed-Routes without duplicates.
@@ -179,6 +207,6 @@ pub fn framed_routes(row: &SessionRow) -> impl Iterator<Item = IpNet> {
     routes.filter(move |net| seen.insert(*net))
 }
 
-fn net(prefix: &Prefix) -> Option<IpNet> {
+pub fn net(prefix: &Prefix) -> Option<IpNet> {
     IpNet::new(prefix.ip()?, u8::try_from(prefix.length).ok()?).ok()
 }

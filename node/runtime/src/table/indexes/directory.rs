@@ -39,6 +39,7 @@ use holdfast_telemetry::names;
 
 use crate::table::indexes::aggregate_membership::AggregateState;
 use crate::table::indexes::coa_index::CoaIndex;
+use crate::table::indexes::customer_lines::CustomerLines;
 use crate::table::indexes::pseudowires::PseudowireIndex;
 use crate::table::indexes::session_counts::SessionCounts;
 use crate::table::indexes::shared_network_detection::NetmaskIndex;
@@ -179,6 +180,7 @@ pub struct TunnelSessionIndex {
     aggregates: AggregateState,
     ended: EndedSessionQueue,
     netmasks: Mutex<NetmaskIndex>,
+    customer_lines: Mutex<CustomerLines>,
     undecodable: UndecodableRows,
     /// The expiry dates of the sessions that have one, in seconds since 1970.
     expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
@@ -229,6 +231,7 @@ impl TunnelSessionIndex {
             aggregates: AggregateState::new(shards),
             ended: EndedSessionQueue::default(),
             netmasks: Mutex::default(),
+            customer_lines: Mutex::default(),
             undecodable: UndecodableRows::default(),
             expiries: DashMap::default(),
             missing_filters: Default::default(),
@@ -385,6 +388,12 @@ impl TunnelSessionIndex {
         self.netmasks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The sessions that have a network in common. The table's thread needs this lock for every session. Take no other
+    /// lock while holding it.
+    pub fn customer_lines(&self) -> MutexGuard<'_, CustomerLines> {
+        self.customer_lines.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// The rows that this release cannot decode.
     pub fn undecodable(&self) -> &UndecodableRows {
         &self.undecodable
@@ -449,9 +458,18 @@ impl TunnelSessionIndex {
         self.coa.rarest(names)
     }
 
-    /// The session that has this address.
+    /// The first of [`Self::holders`].
     pub fn holder(&self, address: Ipv4Addr) -> Option<SessionIds> {
-        self.addresses.get(&address).map(|holder| *holder)
+        self.holders(address).pop_first()
+    }
+
+    /// The session that has this address, or the lines that share it.
+    pub fn holders(&self, address: Ipv4Addr) -> BTreeSet<SessionIds> {
+        let latest = self.addresses.get(&address).map(|holder| *holder);
+        self.customer_lines()
+            .holders(IpAddr::V4(address).into())
+            .chain(latest)
+            .collect()
     }
 
     /// The address that a session has, reserved or confirmed.

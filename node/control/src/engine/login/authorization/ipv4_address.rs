@@ -1,6 +1,6 @@
 //! Reserves and releases the IPv4 address of a subscriber.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::PoisonError;
 
 use holdfast_aaa::address_conflict::DisplacedSession;
@@ -15,7 +15,7 @@ use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 
 use crate::engine::ControlPlaneState;
-use crate::engine::login::ipv6_prefixes;
+use crate::engine::login::{ipv6_prefixes, shared_addresses};
 
 /// Returns the session's address, and the session that loses this address, if any. The session keeps its current
 /// address if that is still valid for the user.
@@ -31,11 +31,14 @@ pub(super) fn assign(
         .pools
         .lock()
         .unwrap_or_else(PoisonError::into_inner);
+    let joins =
+        |address| shared_addresses::joins(shared, key, IpAddr::V4(address).into(), pools.claimant(address));
     let own = shared
         .directory
         .address_of(key)
         .filter(|address| pools.is_held_by(*address, user));
     let (address, displaced) = match (assignment, own) {
+        (AddressAssignment::Fixed(address), _) if joins(*address) => (*address, None),
         (AddressAssignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
         (AddressAssignment::Pool(_), Some(address)) => (address, None),
         (AddressAssignment::Pool(pool), None) => {
@@ -130,6 +133,10 @@ pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: Se
 /// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
 pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     ipv6_prefixes::release(shared, tunnel, session);
+    shared
+        .directory
+        .customer_lines()
+        .set_granted((tunnel, session), None);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
         shared
             .subscribers

@@ -10,8 +10,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use holdfast_cluster::records::SessionRow;
 use holdfast_io::KernelRoutes;
 use holdfast_io::anycast::{AnycastService, NetworksToAnnounce, PoolSliceUsage, SubscriberRoutes};
-use holdfast_lns::rows;
-use holdfast_ppp::Ncp;
+use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::IpNet;
 
@@ -66,6 +65,8 @@ pub(super) fn run(
 #[derive(Debug, Default)]
 struct RouteSyncWorker {
     rows: BTreeMap<SessionIds, Arc<SessionRow>>,
+    /// The preferences that differ from the default, which few sessions have.
+    lines: BTreeMap<SessionIds, LinePreference>,
     outside: SubscriberRoutes,
     slices: PoolSliceUsage,
     ipsec: Vec<IpNet>,
@@ -84,8 +85,11 @@ impl RouteSyncWorker {
         for (ids, row) in changes.rows {
             if let Some(before) = self.rows.remove(&ids) {
                 self.update_networks(ids, &before, false);
+                self.lines.remove(&ids);
             }
-            if let Some(row) = row.filter(|row| row.ppp.is_some()) {
+            if let Some((row, line)) = row.filter(|(row, _)| row.ppp.is_some()) {
+                self.lines
+                    .extend((line != LinePreference::default()).then_some((ids, line)));
                 self.update_networks(ids, &row, true);
                 self.rows.insert(ids, row);
             }
@@ -116,15 +120,15 @@ impl RouteSyncWorker {
             self.outside.set(net, None, is_gained);
             self.are_slices_changed |= self.slices.set(net, ids.0.group(), is_gained);
         }
-        let opened = Reverse(row.ppp.as_ref().map_or(0, |ppp| ppp.opened_table_ms()));
-        let address = address
-            .filter(|_| rows::is_ncp_open(row, Ncp::Ipcp))
-            .map(|net| (net, 0));
-        let routes = super::routes(row)
+        let line = self.lines.get(&ids).copied().unwrap_or_default();
+        let address = super::address_route(row, line).filter(|_| row.is_open());
+        for route in address
+            .map(|(_, route)| route)
             .into_iter()
-            .map(|route| (route.net, route.metric));
-        for (net, metric) in address.into_iter().chain(routes) {
-            self.outside.set(net, Some((metric, opened, ids)), is_gained);
+            .chain(super::routes(row, line))
+        {
+            let rank = (route.metric, Reverse(route.opened_ms), ids);
+            self.outside.set(route.net, Some(rank), is_gained);
         }
     }
 

@@ -1,0 +1,108 @@
+//! Decides whether a login may share its fixed address and prefixes with other lines of the same customer.
+//!
+//! The session table enforces the same rules. Deciding here avoids a renegotiation, and gives a reason for a rejection.
+
+use std::net::IpAddr;
+
+use holdfast_cluster::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
+use holdfast_cluster::records::{MultiLine, Why};
+use holdfast_lns::rows::grant_row;
+use holdfast_lns::session::LoginDenial;
+use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
+use holdfast_protocol::SessionIds;
+use holdfast_telemetry::metrics::{Counter, Limit};
+use ipnet::IpNet;
+
+use super::authorization::NO_ADDRESS;
+use crate::engine::ControlPlaneState;
+
+/// Derives the line's stored setting from the profile, whose policies must have been applied.
+///
+/// # Errors
+/// Several lines share one of the addresses, and this login cannot join them.
+pub fn admit(
+    shared: &ControlPlaneState,
+    ids: SessionIds,
+    name: &[u8],
+    profile: &mut SubscriberProfile,
+) -> Result<(), LoginDenial> {
+    profile.line.granted = setting(shared, name, profile);
+    shared
+        .directory
+        .customer_lines()
+        .set_granted(ids, profile.line.granted.clone());
+    for net in fixed_networks(profile) {
+        let others = Vec::from_iter(
+            shared
+                .directory
+                .customer_lines()
+                .holders(net)
+                .filter(|other| *other != ids),
+        );
+        let (lines, can_join) = (others.len(), joins(shared, ids, net, others.first().copied()));
+        let why = match lines {
+            // A login can replace one session at most.
+            2.. if !can_join => {
+                "this login needs a policy with multi_line, and their user name or line group"
+            }
+            LINES_PER_ADDRESS_MAX.. => {
+                shared.metrics.hit(Limit::LinesPerAddress);
+                "that is the limit, so disconnect one of them"
+            }
+            _ => continue,
+        };
+        shared.metrics.count(Counter::AddressTaken);
+        let detail = format!("{lines} lines share {net}; {why}");
+        return Err(LoginDenial::new(NO_ADDRESS, Why::AddressInUse, detail));
+    }
+    Ok(())
+}
+
+/// Whether the login `ids` shares `net` with the session that the pools know as its holder. It then needs no
+/// reservation, and replaces no session.
+pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Option<SessionIds>) -> bool {
+    let Some(holder) = holder.filter(|holder| *holder != ids) else {
+        return false;
+    };
+    let lines = shared.directory.customer_lines();
+    let both = lines.granted(ids).zip(lines.multi_line(holder));
+    both.is_some_and(|(own, other)| own.may_share(other, &grant_row::prefix(net)))
+}
+
+fn setting(shared: &ControlPlaneState, name: &[u8], profile: &SubscriberProfile) -> Option<Box<MultiLine>> {
+    let metric = profile
+        .line
+        .metric
+        .filter(|_| shared.table.published().version() >= MULTI_LINE_FROM)?;
+    let (config, users) = (shared.config.load(), shared.subscribers.users.load());
+    let mut line = Box::<MultiLine>::default();
+    (line.metric, line.is_named) = (metric, profile.line.group.is_some());
+    line.group = profile
+        .line
+        .group
+        .clone()
+        .map_or_else(|| users.same_user().key(name), String::into_bytes);
+    // The sessions of a name in `shared_users` belong to different customers.
+    if line.is_named
+        || !config
+            .login
+            .shared_users
+            .iter()
+            .any(|user| users.same_user().matches(user, name))
+    {
+        line.shared = fixed_networks(profile).map(grant_row::prefix).collect();
+    }
+    Some(line)
+}
+
+fn fixed_networks(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
+    let address = match profile.ipv4 {
+        Some(AddressAssignment::Fixed(address)) => Some(IpAddr::V4(address).into()),
+        Some(AddressAssignment::Pool(_)) | None => None,
+    };
+    let prefixes = [&profile.link_prefix, &profile.delegated_prefix].map(|prefix| match prefix {
+        Some(PrefixAssignment::Fixed(prefix)) => Some(IpNet::V6(prefix.trunc())),
+        Some(PrefixAssignment::Pool(_)) | None => None,
+    });
+    address.into_iter().chain(prefixes.into_iter().flatten())
+}

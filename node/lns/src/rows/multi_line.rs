@@ -1,0 +1,93 @@
+//! The stored state of a session that is one of a customer's lines, and the line's resulting preference.
+
+use holdfast_cluster::extensions::Extensions;
+use holdfast_cluster::records::{MultiLine, Silence};
+
+/// Higher metrics count as this one, because the two highest bits say whether the line is usable.
+pub const METRIC_MAX: u32 = u32::MAX >> 2;
+const SILENT: u32 = 1 << 30;
+const NOT_OPEN: u32 = 1 << 31;
+
+/// A subscriber's settings for having several lines.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LineSettings {
+    /// The metric of the first policy with `multi_line`. Without such a policy, the session shares no address.
+    pub metric: Option<u32>,
+    /// The line group, which joins lines with different user names.
+    pub group: Option<String>,
+    /// What the session table stores. It is derived from the other fields when the login is granted.
+    pub granted: Option<Box<MultiLine>>,
+}
+
+/// What a new row does to the session's [`MultiLine`] entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum MultiLineChange {
+    #[default]
+    Keep,
+    /// A login replaces or removes the entry of an earlier login in the same call.
+    Replace(Option<Box<MultiLine>>),
+}
+
+/// The extensions of a session that decide whether it gets the traffic for a network that other sessions have too.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LineState {
+    pub multi_line: Option<Box<MultiLine>>,
+    pub silence: Option<Silence>,
+}
+
+/// Turns the configured metric of a session's network into the one that the forwarding tables and the announcements
+/// compare.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LinePreference {
+    metric: u32,
+    is_silent: bool,
+}
+
+impl LineState {
+    pub fn of(list: &Extensions) -> Self {
+        Self {
+            multi_line: list.get().map(Box::new),
+            silence: list.get(),
+        }
+    }
+
+    pub fn preference(&self) -> LinePreference {
+        LinePreference {
+            metric: self.multi_line.as_ref().map_or(0, |line| line.metric),
+            is_silent: self.silence.is_some(),
+        }
+    }
+}
+
+impl LinePreference {
+    /// A silent line loses against every other open one, and a line that is renegotiating loses against those.
+    pub fn effective_metric(self, configured: u32, is_open: bool) -> u32 {
+        let penalty = match (is_open, self.is_silent) {
+            (false, _) => NOT_OPEN,
+            (true, true) => SILENT,
+            (true, false) => 0,
+        };
+        penalty | configured.saturating_add(self.metric).min(METRIC_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_metric_outweighs_silence_or_a_closed_link() {
+        let metric = |configured, metric, is_silent, is_open| {
+            LinePreference { metric, is_silent }.effective_metric(configured, is_open)
+        };
+        let best_first = [
+            metric(5, 0, false, true),
+            metric(5, 1, false, true),
+            metric(u32::MAX, 9, false, true),
+            metric(0, 0, true, true),
+            metric(u32::MAX, 0, true, true),
+            metric(0, 0, false, false),
+        ];
+        assert!(best_first.is_sorted_by(|a, b| a < b), "{best_first:?}");
+    }
+}

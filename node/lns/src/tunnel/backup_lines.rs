@@ -1,0 +1,43 @@
+//! Stores which of a tunnel's sessions are lines of a customer with several, and which of them are silent.
+
+use holdfast_cluster::commands::ExtensionChange;
+use holdfast_cluster::extensions::Extension;
+use holdfast_cluster::limits::SESSION_CHANGES_MAX;
+use holdfast_cluster::records::{MultiLine, Silence};
+use holdfast_protocol::SessionId;
+
+use super::Tunnel;
+use crate::Now;
+use crate::rows::multi_line::MultiLineChange;
+
+impl Tunnel {
+    /// Marks lines as silent or, with `None`, as working. A carrier's outage affects thousands of lines, so they share
+    /// their proposals. Lines that are already marked that way are left alone.
+    pub fn mark_lines(&mut self, now: Now, sessions: &[SessionId], silence: Option<Silence>) {
+        let differs = |id: &SessionId| {
+            self.sessions.contains(id) && self.extension::<Silence>(Some(*id)).is_some() != silence.is_some()
+        };
+        let changed = Vec::from_iter(sessions.iter().copied().filter(differs));
+        let change = silence
+            .as_ref()
+            .map_or(ExtensionChange::clear(Silence::TAG), ExtensionChange::set);
+        for batch in changed.chunks(SESSION_CHANGES_MAX) {
+            for id in batch {
+                self.change_extension(change.clone().of_session(*id));
+            }
+            self.process_pending(now);
+        }
+    }
+
+    pub(super) fn change_multi_line(&mut self, session: SessionId, change: MultiLineChange) {
+        let change = match change {
+            MultiLineChange::Replace(Some(line)) => ExtensionChange::set(&*line),
+            // An older table version would reject the change, but then no session has extensions.
+            MultiLineChange::Replace(None) if self.extensions.contains_key(&Some(session)) => {
+                ExtensionChange::clear(MultiLine::TAG)
+            }
+            MultiLineChange::Replace(None) | MultiLineChange::Keep => return,
+        };
+        self.change_extension(change.of_session(session));
+    }
+}

@@ -1,0 +1,33 @@
+//! Refuses a CoA-Request that would change how a session relates to the other lines of its customer. Only a login
+//! decides that, so an ACK would confirm a move of the traffic that does not happen.
+
+use holdfast_aaa::coa::{ErrorCause, NakReason};
+use holdfast_aaa::radius::classification::ClassifiedAttribute;
+use holdfast_config::radius_attributes::{Action, AddressingAttribute};
+use holdfast_control::actors::context::NodeHandles;
+use holdfast_protocol::SessionIds;
+
+/// `metric` is that of the request's policy with `multi_line`, if it names one. `repeated` are its unchangeable
+/// attributes.
+pub(super) fn check(
+    shared: &NodeHandles,
+    ids: SessionIds,
+    metric: Option<u32>,
+    repeated: &[ClassifiedAttribute<'_>],
+) -> Result<(), NakReason> {
+    // A session without `multi_line` shares no address, so a new product with that setting can wait for its next login.
+    let Some(line) = shared.directory.customer_lines().multi_line(ids).cloned() else {
+        return Ok(());
+    };
+    let mut groups = repeated
+        .iter()
+        .filter(|item| item.action == Action::Network(AddressingAttribute::LineGroup));
+    if metric.is_none_or(|metric| metric == line.metric)
+        && groups.all(|item| line.is_named && item.value.value == line.group)
+    {
+        return Ok(());
+    }
+    let why =
+        "the metric and the line group of an active session cannot change; disconnect the session instead";
+    Err(NakReason::new(ErrorCause::UnsupportedAttribute, why))
+}

@@ -1,0 +1,215 @@
+//! Finds the sessions that have the same address, prefix or route, and are therefore lines of one customer. They are
+//! ranked as in the forwarding tables, so the first line of a network is the one that gets its downloads.
+//!
+//! A session without routes and without `multi_line` takes no space here.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
+use holdfast_cluster::records::{MultiLine, SessionRow};
+use holdfast_dataplane::SessionRoute;
+use holdfast_lns::rows::multi_line::LineState;
+use holdfast_protocol::SessionIds;
+use ipnet::IpNet;
+
+use crate::table::forwarding::route_sync;
+
+/// What lines compete for. An address always wins against a route for the same address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Network {
+    Address(Ipv4Addr),
+    Prefix(IpNet),
+}
+
+/// A session's position among those with the same network. The lowest wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rank {
+    /// See [`holdfast_lns::rows::multi_line::LinePreference::effective_metric`].
+    pub metric: u32,
+    opened_ms: Reverse<u64>,
+    pub ids: SessionIds,
+}
+
+/// A session that may have a network in common with others.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Line {
+    pub row: Arc<SessionRow>,
+    pub state: LineState,
+}
+
+/// The lines of all customers.
+#[derive(Debug, Default)]
+pub struct CustomerLines {
+    lines: BTreeMap<SessionIds, Line>,
+    /// The rank is always set; `None` serves only as the lower bound of a search.
+    claims: BTreeSet<(Network, Option<Rank>)>,
+    /// The networks that several sessions have.
+    shared: BTreeSet<Network>,
+    silent: BTreeSet<SessionIds>,
+    /// The sessions with `multi_line` by their addresses and prefixes. Unlike `claims`, it has those whose NCP is closed.
+    holders: BTreeSet<(IpNet, Option<SessionIds>)>,
+    /// The settings of the logins that this node has granted, which the table may not have yet.
+    granted: BTreeMap<SessionIds, Box<MultiLine>>,
+    /// Counts the changes to shared networks and silent lines.
+    revision: u64,
+}
+
+impl Line {
+    fn claims(&self, ids: SessionIds) -> Vec<(Network, Option<Rank>)> {
+        let (row, preference) = (&self.row, self.state.preference());
+        let rank = |route: SessionRoute| {
+            Some(Rank {
+                metric: route.metric,
+                opened_ms: Reverse(route.opened_ms),
+                ids,
+            })
+        };
+        let address = route_sync::address_route(row, preference).filter(|_| self.state.multi_line.is_some());
+        let address = address.map(|(address, route)| (Network::Address(address), rank(route)));
+        let routes = route_sync::forwarded_routes(row, preference).into_iter();
+        routes
+            .map(|route| (Network::Prefix(route.net.trunc()), rank(route)))
+            .chain(address)
+            .collect()
+    }
+
+    /// The fixed addresses and prefixes that the session holds in the table, and may share.
+    fn held(&self) -> impl Iterator<Item = IpNet> {
+        let shared = self
+            .state
+            .multi_line
+            .as_ref()
+            .map_or(&[][..], |line| &line.shared);
+        let held = self.row.ppp.iter().flat_map(|ppp| &ppp.addresses);
+        held.filter(|prefix| shared.contains(prefix))
+            .filter_map(route_sync::net)
+    }
+}
+
+impl CustomerLines {
+    /// Adds or updates a session.
+    pub fn put(&mut self, ids: SessionIds, row: &Arc<SessionRow>, state: &LineState) {
+        self.remove(ids);
+        if *state == LineState::default() && row.ppp.as_ref().is_none_or(|ppp| ppp.routes.is_empty()) {
+            return;
+        }
+        let line = Line {
+            row: row.clone(),
+            state: state.clone(),
+        };
+        for claim in line.claims(ids) {
+            self.claims.insert(claim);
+            self.update_shared(claim.0);
+        }
+        self.holders.extend(line.held().map(|net| (net, Some(ids))));
+        self.revision += u64::from(state.silence.is_some() && self.silent.insert(ids));
+        self.lines.insert(ids, line);
+    }
+
+    pub fn remove(&mut self, ids: SessionIds) {
+        let Some(line) = self.lines.remove(&ids) else {
+            return;
+        };
+        for claim in line.claims(ids) {
+            self.claims.remove(&claim);
+            self.update_shared(claim.0);
+        }
+        line.held()
+            .for_each(|net| _ = self.holders.remove(&(net, Some(ids))));
+        self.revision += u64::from(self.silent.remove(&ids));
+    }
+
+    fn update_shared(&mut self, network: Network) {
+        let is_shared = self.ranking(network).len() > 1;
+        self.shared.extend(is_shared.then_some(network));
+        self.revision += u64::from(is_shared || self.shared.remove(&network));
+    }
+
+    pub fn get(&self, ids: SessionIds) -> Option<&Line> {
+        self.lines.get(&ids)
+    }
+
+    /// The best lines of a network, at most [`LINES_PER_ADDRESS_MAX`]. Any number of sessions can have the same route.
+    pub fn ranking(&self, network: Network) -> Vec<Rank> {
+        let mut ranks = Vec::<Rank>::new();
+        let claims = self.claims.range((network, None)..);
+        for rank in claims.map_while(|(found, rank)| rank.filter(|_| *found == network)) {
+            if ranks.len() == LINES_PER_ADDRESS_MAX {
+                break;
+            }
+            // A session can have the same route with two metrics.
+            ranks.extend(ranks.iter().all(|better| better.ids != rank.ids).then_some(rank));
+        }
+        ranks
+    }
+
+    /// The networks of a session that other sessions have too, with the session's rank.
+    pub fn shared_by(&self, ids: SessionIds) -> Vec<(Network, Rank)> {
+        let mut claims = self.get(ids).map_or_else(Vec::new, |line| line.claims(ids));
+        claims.retain(|(network, _)| self.shared.contains(network));
+        claims.sort_unstable();
+        claims.dedup_by_key(|(network, _)| *network);
+        claims
+            .into_iter()
+            .filter_map(|(network, rank)| Some((network, rank?)))
+            .collect()
+    }
+
+    /// The sessions with `multi_line` that hold this address or prefix.
+    pub fn holders(&self, net: IpNet) -> impl Iterator<Item = SessionIds> {
+        self.holders
+            .range((net, None)..)
+            .map_while(move |(found, ids)| ids.filter(|_| *found == net))
+    }
+
+    /// The other sessions that hold an address or a prefix of this session.
+    pub fn other_holders(&self, ids: SessionIds) -> BTreeSet<SessionIds> {
+        let held = self.get(ids).into_iter().flat_map(Line::held);
+        held.flat_map(|net| self.holders(net))
+            .filter(|other| *other != ids)
+            .collect()
+    }
+
+    pub fn shared(&self) -> &BTreeSet<Network> {
+        &self.shared
+    }
+
+    pub fn silent(&self) -> &BTreeSet<SessionIds> {
+        &self.silent
+    }
+
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Records the setting of a login at this node or, with `None`, forgets it.
+    pub fn set_granted(&mut self, ids: SessionIds, line: Option<Box<MultiLine>>) {
+        match line {
+            Some(line) => self.granted.insert(ids, line),
+            None => self.granted.remove(&ids),
+        };
+    }
+
+    /// The setting of a session's latest login, if this node has granted it.
+    pub fn granted(&self, ids: SessionIds) -> Option<&MultiLine> {
+        self.granted.get(&ids).map(Box::as_ref)
+    }
+
+    /// The setting of a session, even if it is still negotiating at this node.
+    pub fn multi_line(&self, ids: SessionIds) -> Option<&MultiLine> {
+        let stored = || self.get(ids)?.state.multi_line.as_deref();
+        self.granted(ids).or_else(stored)
+    }
+}
+
+impl std::fmt::Display for Network {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Address(address) => address.fmt(f),
+            Self::Prefix(prefix) => prefix.fmt(f),
+        }
+    }
+}
