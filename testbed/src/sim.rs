@@ -5,7 +5,7 @@
 //! [`crate::invariants`] are checked after every step. A failure names its seed, and the seed reproduces it.
 
 mod command;
-mod configuration;
+pub(crate) mod configuration;
 mod event_queue;
 mod facts;
 mod faults;

@@ -4,6 +4,7 @@ mod accounting;
 mod extensions;
 mod ownership;
 mod sessions;
+mod shared_addresses;
 mod snapshots;
 mod tunnels;
 mod version;

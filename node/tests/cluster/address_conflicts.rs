@@ -1,6 +1,8 @@
 //! Tests of two logins that get the same address or overlapping prefixes. The mock RADIUS server assigns the
 //! addresses that the user name lists.
 
+mod backup_lines;
+
 use holdfast_host::process::Process;
 use holdfast_lab::caller::{Call, ConnectedLac};
 use holdfast_ppp_client::Client;
@@ -14,7 +16,7 @@ use crate::test_lac::connect_lac;
 struct TwoLacFixture {
     lacs: [ConnectedLac; 2],
     calls: u16,
-    _daemons: [Process; 3],
+    daemons: [Option<Process>; 3],
     _radius: MockRadius,
     cluster: TestCluster,
 }
@@ -24,7 +26,11 @@ type CallRef = (usize, SessionId);
 
 impl TwoLacFixture {
     fn new(policy: &str) -> Self {
-        let cluster = TestCluster::new();
+        Self::with_sections(TestCluster::new(), policy, "")
+    }
+
+    /// In `sections`, `NODE` stands for each node's address.
+    fn with_sections(cluster: TestCluster, policy: &str, sections: &str) -> Self {
         let radius = MockRadius::start(&cluster.address(0));
         let (address, port) = (radius.access.ip(), radius.access.port());
         let more = format!(
@@ -40,7 +46,8 @@ impl TwoLacFixture {
             let text = std::fs::read_to_string(&file).expect("written");
             let (head, _) = text.split_once("[ppp]").expect("the section");
             let more = more.replace("[ppp]\n", "[ppp]\nauth = [\"pap\"]\n");
-            std::fs::write(file, format!("{head}{more}")).expect("written");
+            let sections = sections.replace("NODE", &cluster.address(node));
+            std::fs::write(file, format!("{head}{more}{sections}")).expect("written");
         }
         let daemons = cluster.start_three();
         let lacs = [1, 2].map(|node| {
@@ -51,7 +58,7 @@ impl TwoLacFixture {
         Self {
             lacs,
             calls: 0,
-            _daemons: daemons,
+            daemons: daemons.map(Some),
             _radius: radius,
             cluster,
         }

@@ -19,13 +19,13 @@ use crate::subscriber_traffic::{PingingLac, l2tp_address};
 const USER: &str = "257";
 
 /// Sends CoA and Disconnect requests, and receives their replies.
-struct CoaClient {
-    socket: UdpSocket,
+pub struct CoaClient {
+    pub socket: UdpSocket,
     next: u8,
 }
 
 impl CoaClient {
-    fn new(cluster: &TestCluster) -> Self {
+    pub fn new(cluster: &TestCluster) -> Self {
         let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
         socket
             .set_read_timeout(Some(Duration::from_millis(5)))
@@ -34,7 +34,13 @@ impl CoaClient {
     }
 
     /// Builds a request whose Event-Timestamp is `age` seconds old.
-    fn request(&mut self, code: Code, age: u64, secret: &str, fill: impl FnOnce(&mut Builder)) -> Vec<u8> {
+    pub fn request(
+        &mut self,
+        code: Code,
+        age: u64,
+        secret: &str,
+        fill: impl FnOnce(&mut Builder),
+    ) -> Vec<u8> {
         self.next += 1;
         let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
         let mut builder = Builder::new(code, self.next);
@@ -49,7 +55,7 @@ impl CoaClient {
         builder.finish_request(secret.as_bytes()).expect("it fits")
     }
 
-    fn send(&self, cluster: &TestCluster, node: u8, request: &[u8]) {
+    pub fn send(&self, cluster: &TestCluster, node: u8, request: &[u8]) {
         let to = (cluster.address(node), 3799);
         self.socket.send_to(request, to).expect("sent");
     }

@@ -224,6 +224,10 @@ fn access_reply(request: &Packet) -> Builder {
                 .ipv4(attribute::FRAMED_IP_NETMASK, net.netmask());
         } else if let Some(route) = part.strip_prefix("route=") {
             reply.text(attribute::FRAMED_ROUTE, route);
+        } else if let Some(policy) = part.strip_prefix("policy=") {
+            reply.text(attribute::FILTER_ID, policy);
+        } else if part.starts_with("holdfast:") {
+            reply.vendor(9, 1, part.as_bytes());
         } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
             let kind = match prefix.prefix_len() {
                 64 => attribute::FRAMED_IPV6_PREFIX,

@@ -1,5 +1,6 @@
 //! The list of all chaos scenarios, and the lab that each requires.
 
+mod backup_lines;
 mod degraded;
 mod ethernet;
 pub mod ipsec;
@@ -161,6 +162,18 @@ pub const ALL: &[Scenario] = &[
                 killed",
         needs: LabRequirement::Cluster,
         play: routed_subscriber::routed_network,
+    },
+    Scenario {
+        name: "backup-line",
+        about: "a TCP download on a Linux CPE with two lines, while the primary line fails and returns, and each owner is killed",
+        needs: LabRequirement::Cluster,
+        play: backup_lines::linux_cpe,
+    },
+    Scenario {
+        name: "backup-carrier",
+        about: "5,000 customers keep their primary lines through faults of nodes, and switch when their carrier fails",
+        needs: LabRequirement::Cluster,
+        play: backup_lines::carrier_outage,
     },
     Scenario {
         name: "partition-owner",

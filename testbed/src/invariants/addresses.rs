@@ -1,19 +1,23 @@
 //! Invariant: no two sessions in a session table have the same address. A released address goes to another
 //! user only after every member that announces routes has applied the release, so that no packet reaches the
-//! wrong user.
+//! wrong user. The lines of one customer do share an address, and each node must forward to the best of them.
 //!
 //! The cluster stops waiting for an unreachable member after `isolation_limit`, but no simulated fault lasts
 //! that long.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{MultiLine, SessionRow, Silence};
 use holdfast_cluster::{Effect, Table};
+use holdfast_lns::rows::is_ncp_open;
+use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::table::forwarding::address;
 
 use super::Invariant;
+use crate::sim::configuration::shared_address;
 use crate::sim::{ObservedEvent, World};
 
 /// The current or most recent holder of an address.
@@ -37,6 +41,14 @@ impl Invariant for AddressReuseInvariant {
     const NAME: &'static str = "addresses";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        if let ObservedEvent::Effect {
+            node,
+            effect: Effect::SessionChanged { row, .. } | Effect::SessionRemoved { row, .. },
+        } = event
+            && let Some(shared) = address(row).filter(|_| is_line(row))
+        {
+            check_active_line(world, *node, shared)?;
+        }
         let ObservedEvent::Effect {
             node,
             effect: Effect::SessionChanged {
@@ -50,6 +62,9 @@ impl Invariant for AddressReuseInvariant {
             return Ok(());
         };
         let key = (*tunnel, *session);
+        if is_line(row) {
+            return Ok(());
+        }
         if let Some(other) = other_holder(process.replica().table(), key, address) {
             return Err(format!(
                 "sessions {}/{} and {tunnel}/{session} both have {address}",
@@ -96,6 +111,36 @@ impl AddressReuseInvariant {
             }
         }
         Ok(())
+    }
+}
+
+/// Whether the configuration lets this session's user share the address that the session has.
+fn is_line(row: &SessionRow) -> bool {
+    let user = row
+        .user()
+        .and_then(|name| str::from_utf8(name).ok()?.parse::<usize>().ok());
+    user.is_some_and(|user| user & 0xff == 0 && address(row) == Some(shared_address(user >> 8)))
+}
+
+fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), String> {
+    let Some(process) = world.process(node) else {
+        return Ok(());
+    };
+    let mut ranks = Vec::new();
+    for (tunnel, found) in process.replica().table().tunnels() {
+        for (session, row, list) in found.extended_sessions() {
+            if address(row) == Some(shared) && is_ncp_open(row, Ncp::Ipcp) {
+                let metric = list.get::<MultiLine>().map(|line| line.metric);
+                let opened = Reverse(row.ppp.as_ref().map(|ppp| ppp.opened_table_ms()));
+                ranks.push((list.get::<Silence>().is_some(), metric, opened, (tunnel, session)));
+            }
+        }
+    }
+    match (ranks.iter().min(), process.use_of(shared)) {
+        (Some(&(.., best)), found) if found != (Some(best), true) => Err(format!(
+            "node {node} has {found:?} for {shared}, but its lines are {ranks:?}"
+        )),
+        _ => Ok(()),
     }
 }
 

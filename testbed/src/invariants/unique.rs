@@ -1,4 +1,5 @@
-//! Invariant: no two online subscribers have the same address, or the same tunnel and session ID.
+//! Invariant: no two online subscribers have the same address, unless they are lines of one customer, or the same
+//! tunnel and session ID.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -6,6 +7,7 @@ use std::net::Ipv4Addr;
 use holdfast_protocol::SessionIds;
 
 use super::Invariant;
+use crate::sim::configuration::shared_address;
 use crate::sim::{CallNumber, ObservedEvent, World};
 
 #[derive(Debug, Default)]
@@ -24,9 +26,12 @@ impl Invariant for UniqueAddressAndIdInvariant {
                 tunnel,
                 session,
                 address,
+                lac,
                 ..
             } => {
-                if let Some(other) = self.addresses.insert(*address, *serial) {
+                if let Some(other) = self.addresses.insert(*address, *serial)
+                    && *address != shared_address(*lac)
+                {
                     return Err(format!("calls {other} and {serial} both have {address}"));
                 }
                 if let Some(other) = self.sessions.insert((*tunnel, *session), *serial) {

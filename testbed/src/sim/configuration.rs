@@ -21,6 +21,11 @@ pub fn is_radius_user(user: &[u8]) -> bool {
     user.last().is_some_and(|last| last % 2 == 1)
 }
 
+/// The address of a LAC's first subscriber, in a run with backup lines.
+pub fn shared_address(lac: usize) -> Ipv4Addr {
+    Ipv4Addr::new(10, 1, 0, 1 + lac as u8 / 3)
+}
+
 pub fn for_setup(setup: &SimulationParams) -> Config {
     let prefixes: Vec<String> = setup.pool.iter().map(ToString::to_string).collect();
     let mut text = format!(
@@ -72,11 +77,17 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
             &format!("name = 'w{vlan}'\ntrunk = '{TRUNK}'\nvlan = {vlan}\n{peer}"),
         );
     }
+    for metric in (0..2).filter(|_| setup.backup_lines) {
+        section(
+            "[[policy]]",
+            &format!("name = 'metric{metric}'\nmulti_line = 'backup'\nmetric = {metric}"),
+        );
+    }
     // One more LAC dials when the faults are over.
     for lac in 0..=setup.lacs as u32 {
         for user in (0..setup.subscribers as u32).map(|subscriber| lac << 8 | subscriber) {
             if !(setup.radius && is_radius_user(user.to_string().as_bytes())) {
-                section("[[user]]", &local_user(user));
+                section("[[user]]", &local_user(user, setup.backup_lines));
             }
         }
     }
@@ -86,8 +97,15 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
 /// Returns the settings of a `[[user]]` section. The first subscriber of each LAC has a static address, and
 /// the third may have only one session, so on redialling both must displace their stale sessions. The third
 /// also needs MPPE, so its link renegotiates to MS-CHAPv2.
-fn local_user(number: u32) -> String {
+fn local_user(number: u32, has_backup_lines: bool) -> String {
     let own = match number & 0xff {
+        0 if has_backup_lines => {
+            let (address, metric) = (shared_address(number as usize >> 8), number >> 8 & 1);
+            let prefix = format!("2001:db8:9:{}00::/56", address.octets()[3]);
+            format!(
+                "address = '{address}'\ndelegated_prefix = '{prefix}'\nline_group = '{address}'\npolicy = 'metric{metric}'"
+            )
+        }
         0 => format!("address = '{}'", Ipv4Addr::from(0x0a00_0001 + number)),
         2 => "max_sessions = 1\nmppe = 'required'".to_owned(),
         _ => String::new(),

@@ -212,6 +212,13 @@ impl Runtime {
             .is_some()
     }
 
+    /// The session to which the forwarding table sends the packets for an address.
+    pub fn route(&self, address: std::net::IpAddr) -> Option<SessionIds> {
+        let table = self.packets.0.lock().expect("not poisoned");
+        let session = table.session(table.route(address)?);
+        Some((table.tunnel_of(session).id, session.id))
+    }
+
     /// Whether the table has given this process its node's groups.
     pub fn has_groups(&self) -> bool {
         self.shared.table.published().incarnation() != 0

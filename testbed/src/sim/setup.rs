@@ -81,6 +81,8 @@ pub struct SimulationParams {
     /// Whether all nodes pick addresses from the same block of the pool, so that the session table has to
     /// refuse many as duplicates.
     pub shared_block: bool,
+    /// Whether the first subscribers of three LACs each are lines of one customer, with the same addresses.
+    pub backup_lines: bool,
     /// Whether RADIUS authenticates half of the subscribers. Otherwise all are local users.
     pub radius: bool,
     /// Whether the members exchange their counters, the bills are checked, and all LACs leave in the end.
@@ -150,6 +152,7 @@ impl SimulationParams {
             // Enabled only for remainders that no recorded regression seed has, so that those seeds keep
             // their sequence of events.
             reclaims: bug.is_none() && matches!(seed % 16, 11 | 13),
+            backup_lines: bug.is_none() && matches!(seed % 16, 6..=9),
             outages: false,
             default_route: link_rng.happens(500),
             shards: 1 + SimRng::new(seed, 11).index(2),

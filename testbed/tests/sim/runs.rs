@@ -55,6 +55,18 @@ fn runs_without_planted_bugs_violate_no_invariant() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
+/// Every subscriber must be online in the end, which the lines of a customer can only be if they share their address.
+#[test]
+fn backup_lines_share_an_address_through_faults() {
+    let setup = SimulationParams::of_seed(6, Some(3), 1, None);
+    let result = run(&SimulationParams {
+        backup_lines: true,
+        lacs: 3,
+        ..setup
+    });
+    assert!(result.failure.is_none(), "{:?}", result.failure);
+}
+
 /// With a Raft log of two entries, a node that falls behind gets a snapshot while it still owns tunnels. Each
 /// restored tunnel actor must get a new generation (fencing token).
 #[test]

@@ -1,8 +1,9 @@
 //! Injects actor panics, and CoA and Disconnect requests, into a simulated process.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{SessionRow, Silence};
 use holdfast_control::engine::session_commands;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session_change::SessionSettingsChange;
@@ -33,6 +34,7 @@ impl Process {
     pub fn inject_panic_or_coa(&mut self, rng: &mut SimRng) -> Option<String> {
         let shared = self.runtime.shared.clone();
         let own: Vec<_> = self.runtime.sessions().collect();
+        self.mark_lines(rng, &own);
         let what = match rng.below(10) {
             0..3 => self.panic_a_session(rng)?,
             3..5 => {
@@ -55,6 +57,33 @@ impl Process {
         };
         self.drain();
         Some(what)
+    }
+
+    /// Marks each of this node's primary and backup lines at random as silent or as working.
+    fn mark_lines(&self, rng: &mut SimRng, own: &[SessionIds]) {
+        let shared = &self.runtime.shared;
+        let lines = own
+            .iter()
+            .filter(|ids| shared.directory.customer_lines().multi_line(**ids).is_some());
+        for (tunnel, session) in lines {
+            let silence = rng.happens(500).then(|| Silence::new(1));
+            shared.order_tunnel(*tunnel, TunnelCommand::MarkLines(vec![*session], silence));
+        }
+    }
+
+    /// The session that gets the packets for an address, and whether the pools consider the address to be in use.
+    pub fn use_of(&self, address: Ipv4Addr) -> (Option<SessionIds>, bool) {
+        let pools = self
+            .runtime
+            .shared
+            .subscribers
+            .pools
+            .lock()
+            .expect("not poisoned");
+        (
+            self.runtime.route(address.into()),
+            pools.claimant(address).is_some(),
+        )
     }
 
     /// The number of CoA and Disconnect requests that this process has not answered.

@@ -163,7 +163,10 @@ fn a_policy_without_line_rates_has_the_digest_of_earlier_releases() {
     let earlier = "PolicyConfig { name: \"p\", rate_up: 1000, rate_down: 0, burst_up: 0, burst_down: 0, filters: [], \
                    session_timeout: 0ns, idle_timeout: 0ns }";
     assert_eq!(text(""), earlier);
-    assert_ne!(text("rate_mode = 'police'"), earlier);
+    let policed = ", line_percent_up: 0, line_percent_down: 0, line_type: Auto, line_overhead: None, weight: 1, \
+                   rate_mode: Police }";
+    assert_eq!(text("rate_mode = 'police'"), earlier.replace(" }", policed));
+    assert_ne!(text("multi_line = 'backup'"), earlier);
     assert_ne!(text("line_percent_up = 90"), text("line_percent_up = 91"));
 }
 

@@ -110,6 +110,7 @@ impl Node {
                     .expect("not poisoned")
                     .half_open()
             ),
+            format!("shared {:?}", directory.customer_lines().shared()),
             format!("forwarded {:?}", packets.sizes()),
             format!("unserved {}", directory.undecodable().unserved()),
         ]);
@@ -117,7 +118,9 @@ impl Node {
             let routed = packets
                 .route(address.into())
                 .map(|index| packets.session(index).id);
-            lines.insert(format!("{address} {:?} {routed:?}", directory.holder(address)));
+            let pools = self.shared.subscribers.pools.lock().expect("not poisoned");
+            let (holders, is_used) = (directory.holders(address), pools.claimant(address).is_some());
+            lines.insert(format!("{address} {holders:?} {is_used} {routed:?}"));
         }
         for (id, tunnel) in table.tunnels() {
             let facts = directory

@@ -9,7 +9,7 @@ use holdfast_cluster::commands::{
     StopTime, Take, Tick, TunnelUpdate,
 };
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
-use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_cluster::records::{MultiLine, SessionRow, TunnelRow, TunnelState};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{ME, rows};
@@ -86,7 +86,10 @@ impl CommandSequenceBuilder {
                     any_user: true,
                     ..SessionKey::new(tunnel, session)
                 };
-                self.put(change, Some(row), holder.map(key));
+                match operation {
+                    4 => self.put_line(change, id, row, a),
+                    _ => self.put(change, Some(row), holder.map(key)),
+                }
             }
             6 => {
                 let remove = RemoveSession {
@@ -217,6 +220,23 @@ impl CommandSequenceBuilder {
         });
     }
 
+    /// Puts a session that may share all its addresses with the other lines of one of two customers.
+    fn put_line(&mut self, mut change: ChangeTunnel, id: SessionId, row: SessionRow, bits: u8) {
+        let mut line = MultiLine::default();
+        (line.is_named, line.metric) = (bits >> 6 == 3, (bits >> 6).into());
+        line.shared = row.ppp.iter().flat_map(|ppp| ppp.addresses.clone()).collect();
+        change.sessions = vec![
+            PutSession {
+                row: Some(row),
+                replaces: None,
+            }
+            .into(),
+        ];
+        self.push(
+            ExtendedCommand::from(change).with_extensions(vec![ExtensionChange::set(&line).of_session(id)]),
+        );
+    }
+
     fn push(&mut self, command: impl Into<ExtendedCommand>) {
         self.last = command.into();
         let mut batch = ExtendedBatch::default();
@@ -246,9 +266,13 @@ fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
 }
 
 /// Builds a change to a row's extension list. The bits of `flags` select the tunnel's list instead of the
-/// session's (1), removal (2), the mandatory flag (4) and a known tag (8).
+/// session's (1), removal (2), the mandatory flag (4) and a known tag (8), which the higher bits choose.
 fn extension(session: SessionId, [flags, value]: [u8; 2]) -> ExtensionChange {
-    let tag = if flags & 8 != 0 { 1 } else { 9_000 };
+    let tag = if flags & 8 != 0 {
+        1 + u32::from(flags >> 4) % 5
+    } else {
+        9_000
+    };
     let change = match flags & 2 {
         0 => ExtensionChange::set_encoded(tag, flags & 4 != 0, vec![8, value]),
         _ => ExtensionChange::clear(tag),

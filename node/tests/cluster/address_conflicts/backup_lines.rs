@@ -1,0 +1,172 @@
+//! Tests of customers with a line at each of two LACs.
+
+use std::time::{Duration, Instant};
+
+use holdfast_aaa::radius::Packet;
+use holdfast_cluster::limits::MULTI_LINE_FROM;
+use holdfast_config::radius_attributes::dictionary::{Code, attribute};
+use holdfast_management::api::{LineRole, SessionInfo};
+use nix::sys::signal::Signal;
+
+use super::*;
+use crate::coa::CoaClient;
+use crate::fixture::text;
+
+const ADDRESSES: &str = "100.64.0.9+2001:db8:1::/56+2001:db8:1::/64";
+
+/// A user name for which the mock RADIUS server sends the customer's addresses, this policy and this line group.
+fn line(name: &str, policy: &str, group: &str) -> String {
+    format!("{name}+{ADDRESSES}+policy={policy}+holdfast:line-group={group}")
+}
+
+fn start() -> TwoLacFixture {
+    let cluster = TestCluster::new();
+    let sections = format!(
+        "[login]\nduplicate = 'refuse'\n[[policy]]\nname = 'plain'\n\
+         [[policy]]\nname = 'primary'\nmulti_line = 'backup'\n\
+         [[policy]]\nname = 'backup'\nmulti_line = 'backup'\nmetric = 10\n\
+         [coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
+        cluster.address(0)
+    );
+    let mut bed = TwoLacFixture::with_sections(cluster, "replace-same-user", &sections);
+    bed.poll_until("the table can store lines", |bed| {
+        (1..=3).all(|node| bed.cluster.status(node)["table_version"].as_u64() >= Some(MULTI_LINE_FROM.into()))
+    });
+    bed
+}
+
+impl TwoLacFixture {
+    /// Like [`Self::until`], for a condition that runs a command.
+    fn poll_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
+        let last = std::cell::Cell::new(Instant::now());
+        self.until(what, |bed| {
+            last.get().elapsed() > Duration::from_millis(300) && (done(bed), last.set(Instant::now())).0
+        });
+    }
+
+    /// Runs a command on node 3, at which no LAC's packets arrive.
+    fn run(&self, command: &[&str]) -> String {
+        text(
+            &self
+                .cluster
+                .holdfast(&[command, &["--config", "3.toml"]].concat())
+                .stdout,
+        )
+    }
+
+    /// Waits until the lines of `user`'s customer have these roles, in the order of their metrics.
+    fn until_roles(&mut self, user: &str, roles: &[LineRole]) {
+        self.poll_until(&format!("{user} has {roles:?}"), |bed| {
+            serde_json::from_str(&bed.run(&["session", user, "--json"])).is_ok_and(|mut info: SessionInfo| {
+                info.lines.sort_by_key(|line| line.metric);
+                info.lines.iter().map(|line| &line.role).eq(roles)
+            })
+        });
+    }
+
+    /// Returns the Error-Cause of the reply to a CoA-Request, or `None` for an ACK.
+    fn change_policy(&mut self, (kind, value): (u8, &[u8]), policy: &str) -> Option<u32> {
+        let (mut client, mut reply) = (CoaClient::new(&self.cluster), [0; 4096]);
+        let request = client.request(Code::COA_REQUEST, 0, SECRET, |builder| {
+            builder.octets(kind, value).text(attribute::FILTER_ID, policy);
+        });
+        self.poll_until("a reply arrives", |bed| {
+            client.send(&bed.cluster, 3, &request);
+            client.socket.peek(&mut [0]).is_ok()
+        });
+        let length = client.socket.recv(&mut reply).expect("a reply has arrived");
+        let packet = Packet::parse(&reply[..length]).expect("well-formed");
+        packet.first(attribute::ERROR_CAUSE)?.u32().ok()
+    }
+}
+
+#[test]
+fn only_the_lines_of_one_customer_share_addresses() {
+    let mut bed = start();
+    let users = [line("fibre", "primary", "acme"), line("dsl", "backup", "acme")];
+    // A CPE that starts dials all its lines at once.
+    let lines = [(0, 0), (0, 1), (1, 1)].map(|(lac, user)| bed.place_call(lac, &users[user]));
+    bed.until("all lines are up", |bed| {
+        lines.iter().all(|line| bed.is_up(*line))
+    });
+    bed.until_roles(
+        "100.64.0.9",
+        &[LineRole::Active, LineRole::Standby, LineRole::Standby],
+    );
+    let strangers = [
+        line("eve", "primary", "other"),
+        line("eve", "plain", "acme"),
+        format!("acme+{ADDRESSES}+policy=primary"),
+    ];
+    for user in &strangers {
+        let call = bed.dial(0, user);
+        assert!(!bed.is_up(call), "{user}");
+    }
+
+    let fibre = (attribute::USER_NAME, users[0].as_bytes());
+    assert_eq!(
+        bed.change_policy((attribute::FRAMED_IP_ADDRESS, &[100, 64, 0, 9]), "plain"),
+        Some(508)
+    );
+    assert_eq!(bed.change_policy(fibre, "backup"), Some(401));
+    assert_eq!(bed.change_policy(fibre, "plain"), None);
+
+    // The last line keeps the address, although it was not the last to log in.
+    let latest = bed.dial(0, &users[1]);
+    for (lac, call) in [lines[1], lines[2], latest] {
+        bed.lacs[lac].hang_up(call.get());
+    }
+    bed.until_roles(&users[0], &[]);
+    let stranger = bed.dial(1, &strangers[0]);
+    assert!(bed.is_up(lines[0]) && !bed.is_up(stranger));
+    assert_eq!(bed.counter_sum("prefix_pool_exhausted_total"), 0);
+    bed.assert_no_login_was_repeated();
+}
+
+#[test]
+fn silent_line_loses_its_traffic_until_it_is_stable_under_a_new_owner() {
+    let mut bed = start();
+    let by_route = |metric| format!("site{metric}+route=198.51.100.0/28 0.0.0.0 {metric}");
+    let customers = [
+        [line("fibre", "primary", "acme"), line("dsl", "backup", "acme")],
+        [by_route(1), by_route(5)],
+    ];
+    let calls = customers
+        .each_ref()
+        .map(|users| [0, 1].map(|lac| bed.dial(lac, &users[lac])));
+    let until_all = |bed: &mut TwoLacFixture, roles: [LineRole; 2]| {
+        customers
+            .iter()
+            .for_each(|users| bed.until_roles(&users[0], &roles));
+    };
+    until_all(&mut bed, [LineRole::Active, LineRole::Standby]);
+    // A CPE that has not yet answered a few times gets a longer timeout.
+    let began = Instant::now();
+    bed.until("the lines have answered", |_| {
+        began.elapsed() > Duration::from_secs(5)
+    });
+
+    bed.lacs[0].impair = Box::new(|_, _| None);
+    until_all(&mut bed, [LineRole::Silent, LineRole::Active]);
+    let why = bed.run(&["why", "100.64.0.9"]);
+    let explains = [
+        "metric 0) is silent",
+        "metric 10) is active: the preferred line does not work",
+    ];
+    assert!(explains.iter().all(|text| why.contains(text)), "{why}");
+    let has_event = |code| {
+        move |bed: &TwoLacFixture| {
+            bed.run(&["events", "--kind", "line_switch", "--json"])
+                .contains(code)
+        }
+    };
+    bed.poll_until("the timeline has the switch", has_event("line_silent"));
+
+    bed.daemons[0].take().expect("node 1 runs").stop(Signal::SIGKILL);
+    bed.lacs[0].send_to(&bed.cluster.address(2));
+    until_all(&mut bed, [LineRole::Silent, LineRole::Active]);
+    bed.lacs[0].impair = Box::new(|_, _| Some(Duration::ZERO));
+    until_all(&mut bed, [LineRole::Active, LineRole::Standby]);
+    bed.poll_until("the timeline has the return", has_event("line_recovered"));
+    assert!(calls.as_flattened().iter().all(|call| bed.is_up(*call)));
+}
