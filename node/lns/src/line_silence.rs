@@ -132,6 +132,11 @@ impl SilenceDetector {
         }
     }
 
+    /// Whether the CPE has shown that it limits the rate of all its replies.
+    pub fn is_rate_limited(&self) -> bool {
+        self.long_gaps > 1
+    }
+
     fn follow_mark(&mut self, is_marked: bool) {
         if std::mem::replace(&mut self.is_marked, is_marked) == is_marked {
             return;
@@ -153,7 +158,7 @@ impl SilenceDetector {
         );
         if gap_s <= SHORT_GAP_S.into() {
             self.short_gaps = self.short_gaps.saturating_add(1);
-            let needed = if self.long_gaps > 1 {
+            let needed = if self.is_rate_limited() {
                 SHORT_GAPS_AFTER_SEVERAL
             } else {
                 SHORT_GAPS_AFTER_ONE

@@ -12,10 +12,11 @@ mod reports;
 mod switches;
 mod watch_list;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::MULTI_LINE_FROM;
 use holdfast_cluster::records::Silence;
 use holdfast_control::actors::context::NodeHandles;
@@ -23,7 +24,7 @@ use holdfast_dataplane::DropReason;
 use holdfast_dataplane::probe::line_check::LineCheck;
 use holdfast_io::clock;
 use holdfast_lns::line_silence::{LineChange, Observation};
-use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::topics::Topic;
 use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
 use holdfast_runtime::peers::Frame;
@@ -33,12 +34,13 @@ use self::reports::{ClusterWatch, Inbox, Report};
 use self::watch_list::WatchList;
 use crate::timeline::Timeline;
 
+const ROUND: Duration = Duration::from_secs(1);
 /// How long the other members' reports of a round may take.
 const REPORT_WAIT: Duration = Duration::from_millis(250);
 /// The checks of a round are sent in this many bursts, so that a carrier's outage overflows no queue.
 const BURSTS: usize = 40;
 const BURST_INTERVAL: Duration = Duration::from_millis(10);
-/// Fewer lines are checked in one burst only if they are the last.
+/// Smaller bursts would only wake the packet threads more often.
 const BURST_LINES_MIN: usize = 32;
 
 struct Monitor {
@@ -53,8 +55,13 @@ struct Monitor {
 /// Runs until the node stops. Spawn it as a task.
 pub async fn run(node: Arc<NodeHandles>, timeline: Arc<Timeline>) {
     let mut monitor = Monitor::new(node.clone());
+    let mut began = clock::since_boot();
     loop {
-        sleep(Duration::from_secs(1) - Duration::new(0, clock::unix().subsec_nanos())).await;
+        // After a round that has overrun, waiting for the next full second would double the timeouts.
+        if clock::since_boot() < began + ROUND {
+            sleep(ROUND - Duration::new(0, clock::unix().subsec_nanos())).await;
+        }
+        began = clock::since_boot();
         let switched = monitor.list.refresh(&node).await;
         if node.table.published().leads() {
             switches::record(&node, &timeline, switched);
@@ -115,9 +122,11 @@ impl Monitor {
         let (published, members) = (self.node.table.published(), self.node.members.as_deref());
         let mut reports = self.inbox.take();
         reports.insert(published.me(), own);
-        let serving = members
-            .iter()
-            .flat_map(|all| all.alive().into_iter().filter(|id| !all.is_witness(*id)));
+        // A member that still owns groups is in contact with the leader and receives packets, even if this node cannot
+        // reach it.
+        let owners = Group::all().map(|group| published.owner(group)).filter(|id| *id != NodeId::NONE);
+        let alive = members.iter().flat_map(|all| all.alive().into_iter().filter(|id| !all.is_witness(*id)));
+        let serving = BTreeSet::from_iter(alive.chain(owners)).into_iter();
         let health = serving.map(|id| (id, members.is_some_and(|all| all.health(id).is_sick())));
         let is_uncertain = self.cluster.is_uncertain(health.collect(), &reports);
         if members.is_some_and(|all| !all.has_lease() || all.is_witness(published.me())) {

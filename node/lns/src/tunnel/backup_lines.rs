@@ -1,5 +1,7 @@
 //! Stores which of a tunnel's sessions are lines of a customer with several, and which of them are silent.
 
+use std::collections::BTreeSet;
+
 use holdfast_cluster::commands::ExtensionChange;
 use holdfast_cluster::extensions::Extension;
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
@@ -12,10 +14,13 @@ use crate::rows::multi_line::MultiLineChange;
 
 impl Tunnel {
     /// Marks lines as silent or, with `None`, as working. A carrier's outage affects thousands of lines, so they share
-    /// their proposals. Lines that are already marked that way are left alone.
+    /// their proposals. Lines that are already marked that way, or whose extensions are just changing, are left alone.
     pub fn mark_lines(&mut self, now: Now, sessions: &[SessionId], silence: Option<Silence>) {
+        let proposed = self.proposals.pending().flat_map(|pending| &pending.extensions);
+        let changing = BTreeSet::from_iter(proposed.chain(&self.extension_changes).filter_map(ExtensionChange::session));
         let differs = |id: &SessionId| {
-            self.sessions.contains(id) && self.extension::<Silence>(Some(*id)).is_some() != silence.is_some()
+            let stored = self.extensions.get(&Some(*id)).and_then(|list| list.get::<Silence>());
+            self.sessions.contains(id) && !changing.contains(id) && stored.is_some() != silence.is_some()
         };
         let changed = Vec::from_iter(sessions.iter().copied().filter(differs));
         let change = silence

@@ -33,6 +33,8 @@ pub struct WatchList {
     /// The line that gets the downloads of each shared network.
     active: BTreeMap<Network, SessionIds>,
     revision: u64,
+    /// Whether the table has been read before. What it holds at the start is no change.
+    has_started: bool,
 }
 
 impl WatchedLine {
@@ -88,6 +90,7 @@ impl WatchedLine {
 impl WatchList {
     /// Follows the session table, and returns the moves of traffic since the last call.
     pub async fn refresh(&mut self, node: &RuntimeHandles) -> Vec<Switch> {
+        let has_started = std::mem::replace(&mut self.has_started, true);
         if node.directory.customer_lines().revision() == self.revision {
             return Vec::new();
         }
@@ -98,7 +101,7 @@ impl WatchList {
         };
         let switches;
         (switches, *self) = tokio::task::spawn_blocking(read).await.unwrap_or_default();
-        switches
+        if has_started { switches } else { Vec::new() }
     }
 
     /// Takes the index's lock once for each network, because the table's thread needs it too.
@@ -111,6 +114,9 @@ impl WatchList {
             BTreeMap::new(),
             BTreeMap::from_iter(silent.iter().map(|ids| (*ids, false))),
         );
+        // What is known about a CPE must outlast a redial of the customer's other line.
+        let limited = self.lines.iter().filter(|(_, line)| line.detector.is_rate_limited());
+        watched.extend(limited.map(|(ids, _)| (*ids, false)));
         for network in networks {
             let ranking = index().ranking(network);
             active.extend(ranking.first().map(|best| (network, best.ids)));
@@ -131,6 +137,7 @@ impl WatchList {
             lines: watched.into_iter().filter_map(line).collect(),
             active,
             revision,
+            has_started: true,
         }
     }
 

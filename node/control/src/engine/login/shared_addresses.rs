@@ -61,10 +61,11 @@ pub fn admit(
 /// Whether the login `ids` shares `net` with the session that the pools know as its holder. It then needs no
 /// reservation, and replaces no session.
 pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Option<SessionIds>) -> bool {
-    let Some(holder) = holder.filter(|holder| *holder != ids) else {
+    let lines = shared.directory.customer_lines();
+    // A line that authenticates again may be that holder itself.
+    let Some(holder) = holder.into_iter().chain(lines.holders(net)).find(|holder| *holder != ids) else {
         return false;
     };
-    let lines = shared.directory.customer_lines();
     let both = lines.granted(ids).zip(lines.multi_line(holder));
     both.is_some_and(|(own, other)| own.may_share(other, &grant_row::prefix(net)))
 }

@@ -157,10 +157,10 @@ fn find_earlier_session(
         .iter()
         .map(|name| shared.directory.sessions_of_user(name, ids));
     // Many lines may share a name. If the LAC does not identify the line, a user's only session is assumed to be on the
-    // same line.
+    // same line, and so is a silent one.
     let is_only_one = counts.sum::<u32>() == 1;
-    let is_same_line = |theirs: &SessionRow| match line.is_empty() || theirs.calling_number.is_empty() {
-        true => is_only_one,
+    let is_same_line = |ids, theirs: &SessionRow| match line.is_empty() || theirs.calling_number.is_empty() {
+        true => is_only_one || shared.directory.customer_lines().silent().contains(&ids),
         false => theirs.calling_number == *line,
     };
     let mut sessions = spellings
@@ -171,7 +171,7 @@ fn find_earlier_session(
         PppRole::Relay | PppRole::Absent => false,
     };
     let (earlier, facts) =
-        sessions.find(|(_, facts)| can_be_probed(&facts.row) && is_same_line(&facts.row))?;
+        sessions.find(|(ids, facts)| can_be_probed(&facts.row) && is_same_line(*ids, &facts.row))?;
     Some((earlier, facts.row))
 }
 

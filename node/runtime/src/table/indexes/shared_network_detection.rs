@@ -29,8 +29,9 @@ pub(crate) struct SubscriberAddressing {
 /// The wide netmasks in use, and the networks that are known to be shared.
 #[derive(Debug, Default)]
 pub struct NetmaskIndex {
-    /// The session and the user of each address.
-    online: BTreeMap<Ipv4Addr, (SessionIds, u64)>,
+    /// The user of each address and session; a customer's lines can share an address. `None` serves only as the lower
+    /// bound of a search.
+    online: BTreeMap<(Ipv4Addr, Option<SessionIds>), u64>,
     /// The sessions whose netmask claims each network. Unless the network is in `shared`, only one user is
     /// online in it.
     claims: BTreeMap<Ipv4Net, BTreeSet<SessionIds>>,
@@ -160,7 +161,7 @@ impl NetmaskIndex {
             .filter(|network| self.claims.contains_key(network))
             .filter(|network| self.users(*network).next().is_some_and(|user| user != new.user))
             .collect();
-        self.online.insert(new.address, (ids, new.user));
+        self.online.insert((new.address, Some(ids)), new.user);
         if let Some(network) = new.claim {
             let sessions = self.claims.entry(network).or_default();
             sessions.insert(ids);
@@ -172,14 +173,7 @@ impl NetmaskIndex {
     }
 
     fn remove(&mut self, ids: SessionIds, old: SubscriberAddressing) {
-        // After a snapshot, the new holder of an address may be seen before the former one.
-        if self
-            .online
-            .get(&old.address)
-            .is_some_and(|(holder, _)| *holder == ids)
-        {
-            self.online.remove(&old.address);
-        }
+        self.online.remove(&(old.address, Some(ids)));
         if let Some(network) = old.claim
             && let Some(sessions) = self.claims.get_mut(&network)
             && sessions.remove(&ids)
@@ -208,8 +202,8 @@ impl NetmaskIndex {
 
     fn users(&self, network: Ipv4Net) -> impl Iterator<Item = u64> {
         self.online
-            .range(network.network()..=network.broadcast())
-            .map(|(_, (_, user))| *user)
+            .range((network.network(), None)..)
+            .map_while(move |((address, _), user)| network.contains(address).then_some(*user))
     }
 }
 
