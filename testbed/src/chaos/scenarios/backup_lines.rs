@@ -58,7 +58,11 @@ fn download_through_faults(fixture: &mut ChaosFixture) -> Result<()> {
     for (drops, user) in [(&primary_lines()[..], "backup0"), (&[], "primary0")] {
         expect_progress(fixture)?;
         set_drops(fixture, drops)?;
-        let moved = wait(fixture, user, |fixture| Ok(active_line(fixture)?.user == user))?;
+        let moved = wait(fixture, user, |fixture| {
+            // xl2tpd does not redial after pppd's keepalive has failed. It ignores this command while it has a call.
+            fixture.real_client()?.guest().check("echo 'c primary' >/run/primary")?;
+            Ok(active_line(fixture)?.user == user)
+        })?;
         let resumed = moved + expect_progress(fixture)?;
         fixture.note(format!(
             "{user} is active after {moved:.1?}, and has carried a second of TCP after {resumed:.1?}"
@@ -151,19 +155,16 @@ fn connect_carrier(fixture: &ChaosFixture, (policy, source_port): (&str, u16)) -
     Ok(carrier)
 }
 
-/// Replaces the real client's session with one xl2tpd and one pppd for each line. xl2tpd takes the place of PPPoE, and
-/// redials instead of pppd.
+/// Replaces the real client's session with one xl2tpd and one pppd for each line. xl2tpd takes the place of PPPoE.
 fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
     let client = fixture.real_client()?;
     client.hang_up()?;
     let guest = client.guest();
     guest.check("while pidof pppd >/dev/null; do sleep 0.05; done")?;
+    guest.write("ip-up", &Vec::from_iter(file_in_manual("ip-up.d/route")).join("\n"))?;
+    guest.check("cat /share/ip-up >/etc/ppp/ip-up")?;
     for (name, port) in LINES {
-        let (_, file) = MANUAL
-            .split_once(&format!("# /etc/ppp/peers/{name}\n"))
-            .expect("the manual has the file");
-        let options = file.lines().take_while(|line| !["", "```"].contains(line));
-        let options = options.filter(|line| {
+        let options = file_in_manual(&format!("peers/{name}")).filter(|line| {
             !["plugin", "user", "persist"]
                 .iter()
                 .any(|word| line.starts_with(word))
@@ -177,7 +178,7 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
         guest.write(name, &Vec::from_iter(options.chain([own.as_str()])).join("\n"))?;
         let tunnel = format!(
             "[global]\nport = {port}\nmax retries = 200\ncap backoff = 2\n[lac {name}]\nlns = {ANYCAST}\nautodial = yes\n\
-             redial = yes\nredial timeout = 1\npppoptfile = /share/{name}\n"
+             pppoptfile = /share/{name}\n"
         );
         guest.write(&format!("{name}.conf"), &tunnel)?;
         guest.check(&format!(
@@ -185,6 +186,11 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
         ))?;
     }
     Ok(())
+}
+
+fn file_in_manual(name: &str) -> impl Iterator<Item = &'static str> + use<> {
+    let (_, file) = MANUAL.split_once(&format!("# /etc/ppp/{name}")).expect("the manual has the file");
+    file.lines().skip(1).take_while(|line| !["", "```"].contains(line))
 }
 
 /// Starts one TCP download, which ends when the CPE stops reading.
