@@ -27,6 +27,7 @@ const EXTENSIBLE: &[&str] = &[
     "records.LineRateRow",
     "records.LineRatesRow",
     "records.PseudowireRow",
+    "records.Quota",
     "records.TimersRow",
 ];
 

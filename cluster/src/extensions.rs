@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
-use crate::records::{AuditDue, Expiry, ExtensionEntry};
+use crate::records::{AuditDue, Expiry, ExtensionEntry, Quota};
 use crate::table::Refusal;
 
 /// The value of an entry.
@@ -69,6 +69,7 @@ macro_rules! known {
 known! {
     1 => AuditDue, mandatory: false;
     2 => Expiry, mandatory: true;
+    3 => Quota, mandatory: true;
 }
 
 impl AuditDue {

@@ -41,7 +41,7 @@ use holdfast_monitoring::watchers::reload_on_change::FileWatcher;
 use holdfast_monitoring::watchers::thread_health::HealthMonitor;
 use holdfast_monitoring::watchers::{
     certificate_log, disk_space, fitness_poll, frozen_member_poll, ipsec_channels, path_mtu_poll_and_warning,
-    reachability, readiness, removed_members, unsupported_sections,
+    quota_poll, reachability, readiness, removed_members, unsupported_sections,
 };
 use holdfast_operator::cluster::member_rpc::MemberRpc;
 use holdfast_operator::cluster::{auto_membership, handover, leader_commands, rolling_restart, witness_role};
@@ -182,6 +182,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(removed_members::run(common())),
         tokio::spawn(certificate_log::run(shared.config.clone())),
         tokio::spawn(process.checkpoint.clone().keep()),
+        tokio::spawn(quota_poll::run(shared.clone())),
         tokio::spawn(fitness_poll::run(shared.clone())),
         tokio::spawn(fitness_poll::send_config_digests(common())),
         tokio::spawn(handover::hand_over_while_unfit(shared.clone())),

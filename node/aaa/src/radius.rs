@@ -15,6 +15,7 @@ pub mod classification;
 pub mod client;
 pub mod error;
 pub mod packet;
+pub mod quota;
 pub mod radius_test_report;
 mod rate_formats;
 pub mod rates_and_filters;

@@ -13,7 +13,7 @@ mod name;
 pub mod table;
 
 pub use action::{
-    Action, AddressingAttribute, Direction, Family, MppeAttribute, RateOrFilterAttribute, SessionAttribute,
-    UnsupportedRestriction,
+    Action, AddressingAttribute, Direction, Family, MppeAttribute, QuotaAttribute, RateOrFilterAttribute,
+    SessionAttribute, UnsupportedRestriction,
 };
 pub use name::AttributeName;

@@ -20,6 +20,7 @@ mod output;
 mod owner_relay;
 pub mod panic_recovery;
 pub mod pseudowires;
+pub mod quotas;
 mod restore_pacing;
 mod ride_through;
 mod session;

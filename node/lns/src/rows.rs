@@ -6,6 +6,7 @@ pub mod grant_row;
 pub mod ipsec;
 pub mod mppe;
 pub mod netmask;
+pub mod quota;
 pub mod session_kind;
 pub mod terminating;
 pub mod v3;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::SessionKey;
-use holdfast_cluster::records::{PppRow, Reason, SessionRow};
+use holdfast_cluster::records::{PppRow, Quota, Reason, SessionRow};
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::{
@@ -26,6 +26,7 @@ use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
 use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::expiry::ExpiryChange;
 use super::rows::mppe::{self, KeyDesyncDetector};
+use super::rows::quota::QuotaChange;
 use super::rows::terminating;
 use super::session_change::SessionSettingsChange;
 use super::session_timeouts::Timeouts;
@@ -125,7 +126,7 @@ pub struct Session {
     renewals: TokenBucket,
     desync: Option<Box<KeyDesyncDetector>>,
     /// Rows that are proposed but not yet accepted.
-    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>)>,
+    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>, QuotaChange)>,
     next_serial: u32,
     commands: VecDeque<Command>,
 }
@@ -319,7 +320,7 @@ impl Session {
         if serial != awaited {
             return;
         }
-        let Some((origin, row)) = self.proposed.pop_front() else {
+        let Some((origin, row, _)) = self.proposed.pop_front() else {
             return;
         };
         let was_open = self.row.is_open();
@@ -350,7 +351,7 @@ impl Session {
         if self
             .proposed
             .iter()
-            .any(|(origin, _)| *origin == ProposalOrigin::Sequence)
+            .any(|(origin, ..)| *origin == ProposalOrigin::Sequence)
         {
             return;
         }
@@ -360,14 +361,29 @@ impl Session {
         self.drain_link_output(now);
     }
 
-    /// Proposes a change to an open session's settings. The requester reads the result from the session
-    /// table.
+    /// Proposes a change to the settings of an open session without a quota. The requester reads the result from
+    /// the session table.
     pub fn change(&mut self, now: Now, change: &SessionSettingsChange) {
         if let Some(row) = change.applied(self.latest_row()) {
             let expiry = ExpiryChange::from_coa(change.expires_unix_s);
-            self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), expiry);
+            self.propose_change(row, expiry, QuotaChange::Keep);
         }
         self.drain_link_output(now);
+    }
+
+    /// Proposes new settings, which the caller has derived from [`Self::latest_row`] and [`Self::latest_quota`].
+    pub fn propose_change(&mut self, row: SessionRow, expiry: ExpiryChange, quota: QuotaChange) {
+        self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), expiry, quota);
+    }
+
+    /// Returns the quota that the next change builds on: the newest proposed one, or else the `stored` one.
+    pub fn latest_quota(&self, stored: Option<Quota>) -> Option<Quota> {
+        self.proposed
+            .iter()
+            .fold(stored, |quota, (.., change)| match change {
+                QuotaChange::Keep => quota,
+                QuotaChange::Replace(new) => new.as_deref().cloned(),
+            })
     }
 
     /// Returns the user name that the CPE sent to this instance, authenticated or not.
@@ -441,6 +457,7 @@ impl Session {
     fn commit(&mut self, now: Now, serial: u32, transition: Transition) {
         let mut row = self.latest_row();
         let (mut replaces, mut inherits, mut expiry) = (None, Vec::new(), ExpiryChange::Keep);
+        let mut quota = QuotaChange::Keep;
         match transition {
             Transition::Open(link) => {
                 if row.ppp.as_ref().is_some_and(|ppp| !ppp.is_open()) {
@@ -454,6 +471,7 @@ impl Session {
                 if let Some(grant) = &mut self.grant {
                     let service = &grant.profile.service;
                     LineRatePolicy::store(&mut row, [service.line_up, service.line_down]);
+                    quota = QuotaChange::Replace(grant.profile.quota.clone());
                     replaces = grant.replaces;
                     expiry = ExpiryChange::from_login(grant.profile.expires_unix_s);
                     // The networks reused from another user are named only when the first NCP opens. After
@@ -463,11 +481,25 @@ impl Session {
             }
             Transition::Leave { ending } => terminating::mark_not_open(&mut row, ending),
         }
-        self.propose_row_with(ProposalOrigin::Link(serial), row, replaces, inherits, expiry);
+        self.propose_row_with(
+            ProposalOrigin::Link(serial),
+            row,
+            replaces,
+            inherits,
+            expiry,
+            quota,
+        );
     }
 
     fn propose_row(&mut self, origin: ProposalOrigin, row: SessionRow) {
-        self.propose_row_with(origin, row, None, Vec::new(), ExpiryChange::Keep);
+        self.propose_row_with(
+            origin,
+            row,
+            None,
+            Vec::new(),
+            ExpiryChange::Keep,
+            QuotaChange::Keep,
+        );
     }
 
     fn propose_row_with(
@@ -477,22 +509,25 @@ impl Session {
         replaces: Option<SessionKey>,
         inherits: Vec<ReusedPrefix>,
         expiry: ExpiryChange,
+        quota: QuotaChange,
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
-        self.proposed.push_back((origin, Arc::new(row.clone())));
+        self.proposed
+            .push_back((origin, Arc::new(row.clone()), quota.clone()));
         self.commands.push_back(Command::Request(SessionRequest::Put {
             serial,
             row: Box::new(row),
             replaces,
             inherits,
             expiry,
+            quota,
         }));
     }
 
     /// Returns the row that the next change builds on: the newest proposed row, or else the accepted one.
-    fn latest_row(&self) -> SessionRow {
-        SessionRow::clone(self.proposed.back().map_or(&self.row, |(_, row)| row))
+    pub fn latest_row(&self) -> SessionRow {
+        SessionRow::clone(self.proposed.back().map_or(&self.row, |(_, row, _)| row))
     }
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::applied_coa_requests::{self, CoaRequestId, ReplayCheck};
 use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::grant_row;
+use super::rows::quota::QuotaLimits;
 
 /// New values for an open session. Fields that are `None` are left unchanged. The change is written as one
 /// row, so it is atomic.
@@ -50,6 +51,9 @@ pub struct SessionSettingsChange {
     /// The expiry date in seconds since 1970. It is stored beside the row, so [`Self::is_in`] does not see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_unix_s: Option<u64>,
+    /// New limits for the data volume. They are stored beside the row; see [`crate::rows::quota::apply`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota: Option<QuotaLimits>,
     /// Idle timeout in seconds without user data, or 0 for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle_timeout_s: Option<u32>,

@@ -6,6 +6,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
+use holdfast_cluster::records::Quota;
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -39,6 +40,8 @@ pub struct SubscriberProfile {
     pub session_timeout_s: u32,
     /// When the session ends at the latest, in seconds since 1970.
     pub expires_unix_s: Option<u64>,
+    /// The data volume that the session may use.
+    pub quota: Option<Box<Quota>>,
     /// Idle timeout in seconds without user data, or 0 for none.
     pub idle_timeout_s: u32,
     /// Seconds between interim accounting records, or 0 for the configured interval.

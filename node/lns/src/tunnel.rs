@@ -245,8 +245,10 @@ impl Tunnel {
                 replaces,
                 inherits,
                 expiry,
+                quota,
             } => {
                 self.change_expiry(session, expiry);
+                self.change_quota(session, quota);
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));

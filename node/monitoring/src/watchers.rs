@@ -8,6 +8,7 @@ pub mod frozen_member_poll;
 pub mod ipsec_channels;
 pub mod path_mtu_poll_and_warning;
 pub mod protected_addresses;
+pub mod quota_poll;
 pub mod reachability;
 pub mod readiness;
 pub mod reload_on_change;

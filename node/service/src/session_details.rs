@@ -3,7 +3,7 @@
 use holdfast_management::api::{Diagnosis, LineLimit, ReportedSessionKind, SessionAggregate, SessionInfo};
 
 use super::human::{self, bit_rate};
-use super::why_summary::{drops, findings, quality};
+use super::why_summary::{drops, findings, quality, quota};
 
 type LabelledLines = Vec<(&'static str, String)>;
 
@@ -120,6 +120,7 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
                 moved(info.rx_octets, info.rx_packets),
             ]),
         ),
+        ("quota", info.quota.as_ref().map_or_else(String::new, quota::text)),
         (
             "line quality",
             diagnosis

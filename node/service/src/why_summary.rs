@@ -20,6 +20,7 @@ mod offline_and_outage;
 mod online_and_flapping;
 mod pseudowire;
 pub mod quality;
+pub mod quota;
 mod site;
 
 /// A CPE that has not redialled within this time probably will not.

@@ -24,6 +24,7 @@ use holdfast_protocol::TunnelId;
 use holdfast_protocol::iana::UDP_PORT;
 use holdfast_runtime::radius_sockets::{RadiusHandle, RadiusOutcome};
 use holdfast_service::human;
+use holdfast_service::why_summary::quota;
 use holdfast_telemetry::dates::{self, WallTime};
 use holdfast_telemetry::names;
 use md5::{Digest, Md5};
@@ -128,6 +129,7 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
         context: AttributeContext {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
+            stores_quotas: true,
             time: WallTime {
                 unix_s: clock::unix().as_secs(),
                 zone: dates::local_offset,
@@ -324,6 +326,10 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         ("upload", rate(session.rate_up_bits_per_second)),
         ("session timeout", timeout(session.session_timeout_seconds)),
         ("idle timeout", timeout(session.idle_timeout_seconds)),
+        (
+            "quota",
+            session.quota.as_ref().map_or_else(String::new, quota::text),
+        ),
         ("filters", session.filters.join(", ")),
     ];
     settings.extend(

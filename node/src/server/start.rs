@@ -290,6 +290,7 @@ impl RunningNode {
         front.serve_during(take_over_fast_path(fd_sync.clone())).await?;
         tokio::task::spawn_blocking(move || dataplane.fast().map(FastPath::catch_up));
         let checkpoint = Arc::new(CounterCheckpoint::load(common.clone()));
+        engine.counters.get_or_init(|| checkpoint.counters());
         let quality = LineQualityHandle::start(common.clone())?;
         let process = Arc::new(ProcessState {
             started: clock::since_boot(),

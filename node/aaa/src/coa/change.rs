@@ -15,6 +15,7 @@ use super::immutable_attributes::{is_constant, is_repeatable};
 use super::session_match::is_identification_attribute;
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::{ClassifiedAttribute, items};
+use crate::radius::quota::{self, QuotaCollector};
 use crate::radius::rates_and_filters::{self, AttributeContext, RequestedRatesAndFilters};
 use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
 use crate::radius::{Attribute, AttributeValueError, Packet};
@@ -45,7 +46,7 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
         SessionSettingsChange::default(),
         rates_and_filters::RateAndFilterCollector::new(context),
     );
-    let mut repeated = Vec::new();
+    let (mut repeated, mut volume) = (Vec::new(), QuotaCollector::default());
     let mut findings = collect_results(packet, context, |index, item| {
         match (service.take(index, item), item.action) {
             // Reject instead of ignoring, because an ACK would wrongly confirm the change.
@@ -58,6 +59,7 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
                 repeated.push(item.clone());
                 Outcome::Applied
             }
+            (None, Action::Quota(kind)) => volume.take(item, kind),
             (None, Action::Session(SessionAttribute::Expiry)) => {
                 merge_expiry(&mut change.expires_unix_s, &item.value, context.time.zone)
                     .map_or_else(Outcome::rejected, |_| Outcome::Applied)
@@ -68,6 +70,7 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
             (None, _) => Outcome::Rejected(UNCHANGEABLE),
         }
     });
+    change.quota = volume.finish(&mut findings);
     let wanted = service.finish(&mut findings);
     let replaced = replaced_scopes(&wanted, context);
     let change = with_service(change, wanted);
@@ -98,6 +101,8 @@ pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) 
                     .unwrap_or_else(Outcome::rejected)
             }
             (None, attribute::ACCT_TERMINATE_CAUSE) => Outcome::Applied,
+            // A quota ends with its session, whatever its value.
+            _ if matches!(item.action, Action::Quota(_)) => Outcome::Applied,
             _ if is_repeatable(item) => {
                 repeated.push(item.clone());
                 Outcome::Applied
@@ -140,6 +145,7 @@ fn collect_results<'a>(
         item,
     };
     let items = items(packet).into_iter().filter(|item| !changes_nothing(item));
+    let items = items.map(|item| quota::if_available(item, context.stores_quotas));
     items.enumerate().map(finding).collect()
 }
 

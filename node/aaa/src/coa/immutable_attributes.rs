@@ -140,7 +140,7 @@ impl CurrentSession<'_> {
                             .map_or(0, |identity| identity.termination_action),
                     ),
             ),
-            // An unsupported attribute with a neutral value, such as a quota of 0. No session has a quota.
+            // An unsupported attribute with a neutral value, such as a time limit of 0.
             Action::Unsupported(_) => AttributeComparison::Same,
             _ => AttributeComparison::NoEffect,
         }
@@ -319,7 +319,12 @@ mod tests {
             (22, b"203.0.113.8 255.255.255.248 distance 1 tag 5", b"nonsense"),
             (171, b"homes", b"unpaid"),
             (169, &[0x20; 16], &[0x21; 16]),
-            (227, &[0; 4], &[0, 0, 0, 1]),
+            // pfSense-Max-Total-Octets.
+            (
+                26,
+                b"\0\0\x35\x4c\x03\x06\0\0\0\0",
+                b"\0\0\x35\x4c\x03\x06\0\0\0\x01",
+            ),
             (29, &[0; 4], &[0, 0, 0, 1]),
         ];
         for (kind, same, other) in cases {

@@ -7,7 +7,9 @@ use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_config::radius_attributes::{Action, AddressingAttribute, RateOrFilterAttribute};
 use holdfast_config::values::reserved_networks::{self, InfrastructureAddresses};
 use holdfast_lns::rows::mppe;
+use holdfast_lns::rows::quota::Usage;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
+use holdfast_management::api::SessionQuota;
 use holdfast_ppp::mppe::Mode;
 use holdfast_telemetry::names;
 use serde::Serialize;
@@ -15,6 +17,7 @@ use serde::Serialize;
 use super::attribute_results::{AttributeResult, Outcome};
 use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
+use super::quota;
 use super::reply::{self, AccessRequestInfo, LoginDecision};
 use crate::default_pools_and_families;
 
@@ -84,6 +87,7 @@ pub struct GrantedSettings {
     pub filters: Vec<String>,
     pub filter_rules: Vec<String>,
     pub session_timeout_seconds: u32,
+    pub quota: Option<SessionQuota>,
     pub idle_timeout_seconds: u32,
 }
 
@@ -221,6 +225,9 @@ fn granted(
         filters: profile.service.filters,
         filter_rules: profile.service.rules,
         session_timeout_seconds: timeouts.filter(|seconds| *seconds > 0).min().unwrap_or(0),
+        quota: profile
+            .quota
+            .map(|limits| quota::report(&limits, Usage::default())),
         idle_timeout_seconds: profile.idle_timeout_s,
     })
 }
@@ -247,7 +254,8 @@ fn format_value(item: &ClassifiedAttribute<'_>) -> String {
         Action::Network(AddressingAttribute::LinkPrefix | AddressingAttribute::DelegatedPrefix) => {
             a.prefix().map(|value| value.to_string()).ok()
         }
-        Action::Service(
+        Action::Quota(_)
+        | Action::Service(
             RateOrFilterAttribute::Rate(..)
             | RateOrFilterAttribute::PeakRate(_)
             | RateOrFilterAttribute::ZteRate(_)

@@ -32,6 +32,8 @@ pub struct AttributeContext<'c> {
     pub settings: &'c AttributeSettings,
     /// The current time and time zone, for expiry dates.
     pub time: WallTime,
+    /// Whether the version of the session table can store quotas.
+    pub stores_quotas: bool,
 }
 
 /// A configuration without policies, filters or overrides of the attribute table.
@@ -43,6 +45,7 @@ impl Default for AttributeContext<'_> {
             policies,
             settings,
             time: WallTime::default(),
+            stores_quotas: true,
         }
     }
 }

@@ -21,6 +21,7 @@ use super::attribute_results::{AttributeResult, Outcome};
 use super::attributes::Attribute;
 use super::classification::{ClassifiedAttribute, items};
 use super::packet::Packet;
+use super::quota::{self, QuotaCollector};
 use super::rates_and_filters::{self, AttributeContext};
 use super::unsupported::{self, PART_OF_VOLUME};
 use crate::policy::UnknownPolicy;
@@ -108,7 +109,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
             true => Outcome::IgnoredOnPurpose,
             false => Outcome::Applied,
         },
-        item,
+        item: quota::if_available(item, request.context.stores_quotas),
     };
     let mut findings: Vec<AttributeResult<'a>> = items(packet).into_iter().map(finding).collect();
     let mut profile = SubscriberProfile {
@@ -122,6 +123,7 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         rates_and_filters::RateAndFilterCollector::new(request.context),
         AddressAttributeReader::default(),
     );
+    let mut volume = QuotaCollector::default();
     let mut mppe = mppe::MppeCollector::default();
     for (index, AttributeResult { item, outcome }) in findings.iter_mut().enumerate() {
         if *outcome != Outcome::Applied {
@@ -136,6 +138,13 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
             (Action::Session(kind), _) => apply_session_attribute(&mut profile, &item.value, kind, request),
             (Action::Tunnel { .. }, _) => Outcome::Applied,
+            (Action::Quota(kind), None) => volume.take(item, kind),
+            // A quota also applies to a switched session, so it is not left to the next LNS.
+            (Action::Unsupported(kind), None)
+                if request.context.stores_quotas && quota::is_unreadable(item) =>
+            {
+                unsupported::outcome(item, kind)
+            }
             (Action::Network(_) | Action::Service(_) | Action::Mppe(_) | Action::Unsupported(_), _)
                 if is_switched =>
             {
@@ -151,6 +160,8 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     profile.service = service.finish(&mut findings).service;
     network.finish(&mut profile, &mut findings);
     mppe.finish(&mut profile, &mut findings);
+    let limits = volume.finish(&mut findings).unwrap_or_default();
+    profile.quota = limits.applied(None).map(Box::new);
     unsupported::join_volumes(&mut findings);
     profile.message.truncate(LONGEST_MESSAGE);
     let decision = decide(packet, request, profile, &findings);

@@ -52,7 +52,8 @@ pub fn join_volumes(findings: &mut [AttributeResult<'_>]) {
     }
 }
 
-fn is_zero(item: &ClassifiedAttribute<'_>) -> bool {
+/// Returns whether the value is 0, as an integer or as text.
+pub fn is_zero(item: &ClassifiedAttribute<'_>) -> bool {
     match item.value.value {
         [0, 0, 0, 0] | b"0" => true,
         // Juniper's per-service limits begin with a tag.

@@ -10,6 +10,8 @@ pub enum Action {
     Network(AddressingAttribute),
     /// Rate limits and filters of a session whose PPP this LNS runs. A CoA-Request can change them.
     Service(RateOrFilterAttribute),
+    /// The data volume of any session. A CoA-Request can change it.
+    Quota(QuotaAttribute),
     /// MPPE encryption for a session whose PPP this LNS runs.
     Mppe(MppeAttribute),
     /// Requests tunnel switching. `is_read` is false for a tunnel attribute whose value Holdfast ignores.
@@ -45,6 +47,19 @@ pub enum SessionAttribute {
     Expiry,
     IdleTimeout,
     InterimInterval,
+}
+
+/// Attributes about the data volume. A limit without a direction is for the sum of both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum QuotaAttribute {
+    /// Bits 0 to 31 of a limit in bytes.
+    Octets(Option<Direction>),
+    /// Bits 32 to 63 of the same vendor's limit.
+    Gigawords(Option<Direction>),
+    /// pppd's Session-Octets-Limit.
+    SessionOctets,
+    /// pppd's Octets-Direction, which selects what Session-Octets-Limit counts.
+    SessionDirection,
 }
 
 /// Attributes about MPPE (RFC 2548 §2.4).
@@ -141,7 +156,7 @@ pub enum UnsupportedRestriction {
     Redirect,
     /// A rate limit in a format that Holdfast does not read.
     Rate,
-    /// A limit on the bytes of a session.
+    /// A data volume in a format that Holdfast does not read.
     Quota,
     /// A time limit in a format that Holdfast does not read.
     Time,

@@ -12,6 +12,7 @@ fn section(action: Action) -> &'static str {
             "Timeouts and accounting"
         }
         Action::Session(_) => "Login",
+        Action::Quota(_) => "Quotas",
         Action::Mppe(_) => "MPPE",
         Action::Network(_) => "Addresses, routes and DNS",
         Action::Service(_) => "Rate limits and filters",

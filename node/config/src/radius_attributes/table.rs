@@ -12,8 +12,8 @@ use super::dictionary::vendor::{
 };
 use super::dictionary::{self, attribute as a};
 use super::{
-    Action, AddressingAttribute as N, MppeAttribute, RateOrFilterAttribute as S, SessionAttribute,
-    UnsupportedRestriction as U,
+    Action, AddressingAttribute as N, MppeAttribute, QuotaAttribute as Q, RateOrFilterAttribute as S,
+    SessionAttribute, UnsupportedRestriction as U,
 };
 
 /// A group of attributes with the same action.
@@ -116,6 +116,24 @@ pub static TABLE: &[AttributeGroup] = rows! {
     Action::Session(SessionAttribute::IdleTimeout), "maximum time without traffic in seconds":
         standard(a::IDLE_TIMEOUT), vsa(ASCEND, 244, "Ascend-Idle-Limit"), vsa(CISCO, 244, "Cisco-Idle-Limit");
     Action::Session(SessionAttribute::InterimInterval), "seconds between Interim-Updates, at least 60": standard(a::ACCT_INTERIM_INTERVAL);
+
+    Action::Quota(Q::Octets(Some(Up))), "upload quota in bytes":
+        vsa(MIKROTIK, 1, "Mikrotik-Recv-Limit"), vsa(CHILLISPOT, 1, "ChilliSpot-Max-Input-Octets");
+    Action::Quota(Q::Gigawords(Some(Up))), "adds multiples of 4 GiB to the upload quota":
+        vsa(MIKROTIK, 14, "Mikrotik-Recv-Limit-Gigawords"), vsa(CHILLISPOT, 21, "ChilliSpot-Max-Input-Gigawords");
+    Action::Quota(Q::Octets(Some(Down))), "download quota in bytes":
+        vsa(MIKROTIK, 2, "Mikrotik-Xmit-Limit"), vsa(CHILLISPOT, 2, "ChilliSpot-Max-Output-Octets");
+    Action::Quota(Q::Gigawords(Some(Down))), "adds multiples of 4 GiB to the download quota":
+        vsa(MIKROTIK, 15, "Mikrotik-Xmit-Limit-Gigawords"), vsa(CHILLISPOT, 22, "ChilliSpot-Max-Output-Gigawords");
+    Action::Quota(Q::Octets(None)), "total quota in bytes":
+        vsa(MIKROTIK, 17, "Mikrotik-Total-Limit"), vsa(CHILLISPOT, 3, "ChilliSpot-Max-Total-Octets");
+    Action::Quota(Q::Gigawords(None)), "adds multiples of 4 GiB to the total quota":
+        vsa(MIKROTIK, 18, "Mikrotik-Total-Limit-Gigawords"), vsa(CHILLISPOT, 23, "ChilliSpot-Max-Total-Gigawords");
+    Action::Quota(Q::SessionOctets), "quota in bytes, by default for the total":
+        unassigned(227, "Session-Octets-Limit");
+    Action::Quota(Q::SessionDirection),
+        "what Session-Octets-Limit counts: 0 total, 1 upload, 2 download, 3 or 4 each direction":
+        unassigned(228, "Octets-Direction");
 
     Action::Network(N::Address), "fixed IPv4 address": standard(a::FRAMED_IP_ADDRESS);
     Action::Network(N::Netmask), "routes the network of the fixed address to the subscriber": standard(a::FRAMED_IP_NETMASK);
@@ -288,14 +306,8 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(AIRESPACE, 8, "Airespace-Real-Time-Bandwidth-Average-Contract"),
         vsa(AIRESPACE, 13, "Airespace-Data-Bandwidth-Average-Contract-Upstream"),
         vsa(AIRESPACE, 14, "Airespace-Real-Time-Bandwidth-Average-Contract-Upstream");
-    Action::Unsupported(U::Quota), "Holdfast does not end a session at a data volume":
-        vsa(MIKROTIK, 1, "Mikrotik-Recv-Limit"), vsa(MIKROTIK, 2, "Mikrotik-Xmit-Limit"), vsa(MIKROTIK, 17, "Mikrotik-Total-Limit"),
-        vsa(MIKROTIK, 14, "Mikrotik-Recv-Limit-Gigawords"), vsa(MIKROTIK, 15, "Mikrotik-Xmit-Limit-Gigawords"),
-        vsa(MIKROTIK, 18, "Mikrotik-Total-Limit-Gigawords"), vsa(CHILLISPOT, 1, "ChilliSpot-Max-Input-Octets"),
-        vsa(CHILLISPOT, 2, "ChilliSpot-Max-Output-Octets"), vsa(CHILLISPOT, 3, "ChilliSpot-Max-Total-Octets"),
-        vsa(HUAWEI, 15, "Huawei-Remanent-Volume"), unassigned(227, "Session-Octets-Limit"),
-        vsa(CHILLISPOT, 21, "ChilliSpot-Max-Input-Gigawords"), vsa(CHILLISPOT, 22, "ChilliSpot-Max-Output-Gigawords"),
-        vsa(CHILLISPOT, 23, "ChilliSpot-Max-Total-Gigawords"), vsa(PFSENSE, 3, "pfSense-Max-Total-Octets"),
+    Action::Unsupported(U::Quota), "Holdfast cannot read this kind of quota":
+        vsa(HUAWEI, 15, "Huawei-Remanent-Volume"), vsa(PFSENSE, 3, "pfSense-Max-Total-Octets"),
         vsa(H3C, 15, "H3C-Remanent-Volume"), vsa(NETELASTIC, 15, "NetElastic-Remanent-Volume"),
         vsa(ERX, 50, "Sdx-Session-Volume-Quota"), vsa(ERX, 67, "ERX-Service-Volume"),
         vsa(ERX, 179, "ERX-Service-Volume-Gigawords"), vsa(NOKIA, 95, "Alc-Credit-Control-CategoryMap"),
@@ -321,7 +333,7 @@ pub static TABLE: &[AttributeGroup] = rows! {
 
     Action::Ignore, "has no effect": vsa(MICROSOFT, 12, "MS-CHAP-MPPE-Keys"), vsa(MIKROTIK, 11, "Mikrotik-Mark-Id");
     Action::Harmless, "is not needed for the service":
-        standard(a::FRAMED_ROUTING), standard(a::FRAMED_COMPRESSION), standard(a::PORT_LIMIT), unassigned(228, "Octets-Direction"),
+        standard(a::FRAMED_ROUTING), standard(a::FRAMED_COMPRESSION), standard(a::PORT_LIMIT),
         pair("ip:ip-unnumbered"), command!("ip unnumbered"), vsa(MICROSOFT, 30, "MS-Primary-NBNS-Server"),
         vsa(MICROSOFT, 31, "MS-Secondary-NBNS-Server"), vsa(WISPR, 1, "WISPr-Location-ID"), vsa(WISPR, 2, "WISPr-Location-Name"),
         vsa(WISPR, 3, "WISPr-Logoff-URL"), vsa(WISPR, 5, "WISPr-Bandwidth-Min-Up"), vsa(WISPR, 6, "WISPr-Bandwidth-Min-Down"),

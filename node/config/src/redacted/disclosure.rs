@@ -38,7 +38,7 @@ pub(super) const KEYS: &[(&str, Disclosure, &str)] = &[
     ("login", Public, "pool link_pool delegated_pool default_realm fixed_blocks"),
     ("login", Personal, "shared_users"),
     ("aaa", Public, "radius nas_identifier nas_ip_address nas_ipv6_address patience default_policy"),
-    ("aaa", Public, "unknown_policy ignore_attributes"),
+    ("aaa", Public, "unknown_policy quota_policy ignore_attributes"),
     ("coa", Public, "listen window"),
     ("anycast", Public, "addresses local_as neighbour_as neighbours lac_neighbours core_neighbours"),
     ("anycast", Public, "bfd_interval bfd_multiplier router_id bird_socket table"),

@@ -59,6 +59,10 @@ section! {
         /// timeouts from RADIUS take precedence over it.
         default_policy: Option<String> = name::<253>().example("fibre").optional("none")
             .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()),
+        /// The `[[policy]]` whose rate limits and filters restrict a session that has used up its
+        /// [quota](business-lines.md#quotas).
+        quota_policy: Option<String> = name::<253>().example("fibre").optional("the session ends").since(14)
+            .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()),
         /// Exceptions to the table of RADIUS attributes.
         attributes: AttributeSettings = AttributeSettings::keys(),
     }
@@ -290,6 +294,13 @@ pub fn check(config: &Config, reader: &Reader) {
             "aaa.default_policy",
             format!("there is no [[policy]] named {name:?}"),
         );
+    }
+    if let Some(name) = &config.aaa.quota_policy
+        && !config.policies.iter().any(|policy| policy.name == *name)
+    {
+        let text =
+            format!("there is no [[policy]] named {name:?}; add it, or remove this key to end such sessions");
+        reader.mistake("aaa.quota_policy", text);
     }
     if config.radius.is_empty() && config.aaa.local != LocalUse::Only {
         reader.mistake("aaa.local", "must be \"only\" when there is no [[radius]] server");

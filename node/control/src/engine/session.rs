@@ -7,6 +7,7 @@
 mod expiry_date_timer;
 mod login;
 mod next_lns_search;
+mod quota_enforcement;
 mod restore;
 mod switching;
 
@@ -544,8 +545,8 @@ impl SessionEngine {
             SessionCommand::ReserveSequence if is_switched => self.reserve_switched_sequence(),
             SessionCommand::ReserveSequence => self.run(|core, now| core.reserve_sequence(now)),
             SessionCommand::Checkpoint(request) => self.run(|core, now| core.store_checkpoint(now, &request)),
-            SessionCommand::Change(change) if is_switched => self.change_switched(&change),
-            SessionCommand::Change(change) => self.run(|core, now| core.change(now, &change)),
+            SessionCommand::Change(change) => self.apply_change(&change),
+            SessionCommand::EnforceQuota => self.enforce_quota(),
             SessionCommand::Probe => self.run(|core, now| core.probe(now)),
             SessionCommand::Close(why) if is_switched => self.disconnect_switched(why),
             SessionCommand::Close(why) => self.run(|core, now| {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, Why};
+use holdfast_lns::rows::quota;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
 use holdfast_runtime::messages::SessionCommand;
@@ -28,14 +29,22 @@ pub fn send(shared: &ControlPlaneState, order: &RemoteSessionCommand) {
 /// Returns whether the command has completed or become impossible, according to this node's table. `None`
 /// means that it is pending.
 pub fn outcome(shared: &ControlPlaneState, order: &RemoteSessionCommand) -> Option<RemoteCommandOutcome> {
-    let outcome = order.outcome(row(shared, order).as_deref());
-    // If the row records the request's ID, the expiry date was committed with it and needs no check.
+    let stored = order.ids().and_then(|ids| shared.directory.quotas().get(ids));
+    // A change applies to the session's own service, which the quota policy may hide.
+    let row = row(shared, order).map(|row| match stored.as_deref() {
+        None => row,
+        stored => Arc::new(quota::unthrottled(Arc::unwrap_or_clone(row), stored)),
+    });
+    let outcome = order.outcome(row.as_deref());
+    // If the row records the request's ID, the quota and the expiry date were committed with it and need no check.
+    let limits = order.change.quota.filter(|_| order.change.order.is_none());
+    let lacks_quota = limits.is_some_and(|limits| !limits.are_in(stored.as_deref()));
     let date = order
         .change
         .expires_unix_s
         .filter(|_| order.change.order.is_none());
     let lacks_date = date.is_some() && date != order.ids().and_then(|ids| shared.directory.expiry(ids));
-    outcome.filter(|outcome| *outcome != RemoteCommandOutcome::Done || !lacks_date)
+    outcome.filter(|outcome| *outcome != RemoteCommandOutcome::Done || !(lacks_date || lacks_quota))
 }
 
 /// Executes the command if this node owns the session.

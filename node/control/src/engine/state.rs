@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -37,6 +37,7 @@ use holdfast_runtime::table::forwarding::packet_path::DataplaneControl;
 use holdfast_runtime::table::forwarding::route_sync::RouteSync;
 use holdfast_runtime::table::forwarding::{AddressPools, ForwardingUpdater};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
+use holdfast_runtime::traffic::CounterStore;
 use holdfast_telemetry::dates::{self, TimeZoneFn, WallTime};
 use holdfast_telemetry::metrics::{Limit, Metrics};
 
@@ -87,6 +88,8 @@ pub struct ControlPlaneState {
     pub gate: Arc<AdmissionState>,
     /// The other LNSs that this node dials.
     pub endpoints: Mutex<EndpointHealth>,
+    /// The traffic counters of all nodes and processes, once the counter files are loaded.
+    pub counters: OnceLock<Arc<CounterStore>>,
     /// When the process began to receive packets, as time since boot.
     pub(super) started: Duration,
     /// The counter that forms the low 32 bits of the next generation (fencing token) for a restarted tunnel
@@ -202,6 +205,7 @@ impl ControlPlaneState {
             subscribers,
             gate: Arc::new(gate),
             endpoints: Mutex::default(),
+            counters: OnceLock::new(),
             started: now,
             next_generation: AtomicU32::new(1),
         }

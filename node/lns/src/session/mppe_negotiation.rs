@@ -46,7 +46,7 @@ impl Session {
         let in_flight = self
             .proposed
             .iter()
-            .filter(|(origin, _)| *origin == ProposalOrigin::Checkpoint);
+            .filter(|(origin, ..)| *origin == ProposalOrigin::Checkpoint);
         if in_flight.count() >= CHECKPOINTS_IN_FLIGHT_MAX {
             return;
         }

@@ -12,7 +12,7 @@ mod disconnect_causes;
 mod idle_detection;
 
 use holdfast_cluster::overloaded::Opened;
-use holdfast_cluster::records::{Onward, PppRow, SessionRow};
+use holdfast_cluster::records::{Onward, PppRow, Quota, SessionRow};
 use holdfast_ppp::{AuthRequest, Credential, Handed};
 use holdfast_protocol::avp::VendorAvp;
 use holdfast_protocol::iana::{VENDOR_ADSL_FORUM, proxy_authen};
@@ -134,7 +134,7 @@ pub fn switched_row(
     }
 }
 
-/// The accounting and the time limits of a switched session.
+/// The accounting, time limits and quota of a switched session.
 #[derive(Clone, Debug, Default)]
 pub struct SwitchedSessionSettings {
     /// The subscriber's RADIUS identity.
@@ -145,16 +145,19 @@ pub struct SwitchedSessionSettings {
     pub session_timeout_s: u32,
     /// When the session ends at the latest, in seconds since 1970.
     pub expires_unix_s: Option<u64>,
+    /// The data volume that the session may use.
+    pub quota: Option<Box<Quota>>,
     /// Idle timeout in seconds without user data, or 0 for none.
     pub idle_timeout_s: u32,
 }
 
-/// Returns whether a change affects only time limits and accounting. Nothing else can be applied to a
+/// Returns whether a change affects only time limits, the quota and accounting. Nothing else can be applied to a
 /// switched session.
 pub fn can_apply(change: &SessionSettingsChange) -> bool {
     let rest = SessionSettingsChange {
         session_timeout_s: None,
         expires_unix_s: None,
+        quota: None,
         idle_timeout_s: None,
         interim_interval_s: None,
         classes: None,

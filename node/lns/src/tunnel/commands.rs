@@ -13,6 +13,7 @@ use super::cdn_result_codes::CallRefusal;
 use crate::hold_down_transfer::ReusedPrefix;
 use crate::reason::SessionEndCause;
 use crate::rows::expiry::ExpiryChange;
+use crate::rows::quota::QuotaChange;
 
 #[cfg(doc)]
 use super::Tunnel;
@@ -150,6 +151,8 @@ pub enum SessionRequest {
         inherits: Vec<ReusedPrefix>,
         /// Committed together with the row.
         expiry: ExpiryChange,
+        /// Committed together with the row.
+        quota: QuotaChange,
     },
     /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
     BegunAnew,

@@ -71,7 +71,7 @@ impl Tunnel {
                     std::mem::take(&mut self.held),
                     std::mem::take(&mut self.extension_changes),
                 ),
-                false => Default::default(),
+                false => (Vec::new(), self.take_extensions_of(&change)),
             };
             let release = OutputAwaitingCommit {
                 progress,

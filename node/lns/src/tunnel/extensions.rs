@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange};
 use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
-use holdfast_cluster::records::{Expiry, TunnelState, Why};
+use holdfast_cluster::records::{Expiry, Quota, TunnelState, Why};
 use holdfast_protocol::SessionId;
 
 use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::proposals::InFlightProposal;
 use crate::reason::{self, SessionEndCause};
 use crate::rows::expiry::ExpiryChange;
+use crate::rows::quota::QuotaChange;
 use crate::{Now, terminate_cause};
 
 /// The extension lists of a tunnel (under `None`) and of its sessions. Empty lists may be absent.
@@ -58,6 +59,17 @@ impl Tunnel {
         self.process_pending(now);
     }
 
+    pub(super) fn change_quota(&mut self, session: SessionId, change: QuotaChange) {
+        let change = match change {
+            QuotaChange::Replace(Some(quota)) => ExtensionChange::set(&*quota),
+            QuotaChange::Replace(None) if self.extension::<Quota>(Some(session)).is_some() => {
+                ExtensionChange::clear(Quota::TAG)
+            }
+            QuotaChange::Replace(None) | QuotaChange::Keep => return,
+        };
+        self.change_extension(change.of_session(session));
+    }
+
     pub(super) fn change_expiry(&mut self, session: SessionId, change: ExpiryChange) {
         let change = match change {
             ExpiryChange::Set(unix_s) => ExtensionChange::set(&Expiry::new(unix_s)),
@@ -69,6 +81,14 @@ impl Tunnel {
             ExpiryChange::Clear | ExpiryChange::Keep => return,
         };
         self.change_extension(change.of_session(session));
+    }
+
+    /// Takes the changes for the sessions in one part of a split proposal. Otherwise a failover between the parts
+    /// could leave a session without its restrictions.
+    pub(super) fn take_extensions_of(&mut self, part: &ChangeTunnel) -> Vec<ExtensionChange> {
+        let is_in_part =
+            |change: &mut ExtensionChange| part.sessions.iter().any(|it| it.id() == change.session());
+        self.extension_changes.extract_if(.., is_in_part).collect()
     }
 
     pub(super) fn accept_extensions(&mut self, changes: &[ExtensionChange]) {

@@ -323,6 +323,28 @@ mod tests {
     }
 
     #[test]
+    fn extension_change_stays_with_its_row_in_a_split_proposal() {
+        let set = |session| {
+            ExtensionChange::set(&holdfast_cluster::records::Expiry::new(7)).of_session(id(session))
+        };
+        let (mut tunnel, last) = (
+            with_calls(&[]),
+            holdfast_cluster::limits::SESSION_CHANGES_MAX as u16 + 1,
+        );
+        tunnel.changes.extend((1..=last).map(|it| put(call(it), None)));
+        tunnel.change_extension(set(1));
+        tunnel.change_extension(set(last));
+        tunnel.process_pending(NOW);
+        let parts = drain(&mut tunnel)
+            .into_iter()
+            .filter_map(|command| match command {
+                Command::ProposeExtended(_, extensions) => Some(extensions),
+                _ => None,
+            });
+        assert_eq!(Vec::from_iter(parts), [[set(1)], [set(last)]]);
+    }
+
+    #[test]
     fn extension_changes_are_resubmitted_unless_their_session_was_refused() {
         let mark = holdfast_cluster::records::AuditDue::new(7, 8);
         let set = ExtensionChange::set(&mark);

@@ -4,6 +4,7 @@ use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::quota::SessionQuota;
 use super::why_report::Diagnosis;
 
 /// The IPsec state of a tunnel on one node.
@@ -173,6 +174,8 @@ pub struct SessionInfo {
     pub connected_seconds: Option<u64>,
     /// Time until the expiry date from RADIUS, in seconds; null if the session has none.
     pub expires_in_seconds: Option<u64>,
+    /// The data volume from RADIUS; null if the session has none.
+    pub quota: Option<SessionQuota>,
     /// Time since the call arrived, in seconds.
     pub age_seconds: u64,
     /// Packets received from the subscriber.

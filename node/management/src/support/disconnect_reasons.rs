@@ -253,12 +253,25 @@ pub fn is_mppe_failure(why: Why, detail: &[u8]) -> bool {
     why == Why::NoCommonMethod && detail.starts_with(MPPE_PREFIX)
 }
 
+/// Begins the detail of a session timeout that stands for a used-up quota.
+pub const QUOTA_USED_UP: &str = "the quota is used up";
+/// The suggested action for a used-up quota.
+pub const QUOTA_REMEDY: &str =
+    "If the subscriber should have more volume, top up the account in the billing system.";
+
+fn is_quota(why: Why, detail: &[u8]) -> bool {
+    why == Why::SessionTimeout && detail.starts_with(QUOTA_USED_UP.as_bytes())
+}
+
 /// Returns the cause with its detail text, escaped for a terminal.
 pub fn cause(why: Why, detail: &[u8]) -> String {
     let cause = describe_reason(why).cause;
     match () {
         () if detail.is_empty() => cause.to_owned(),
-        () if is_discarded_radius_reply(why, detail) || is_mppe_failure(why, detail) => {
+        () if is_discarded_radius_reply(why, detail)
+            || is_mppe_failure(why, detail)
+            || is_quota(why, detail) =>
+        {
             names::escape_for_display(detail)
         }
         () => format!("{cause}: {}", names::escape_for_display(detail)),
@@ -283,6 +296,7 @@ pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
         false if is_mppe_failure(why, detail) => {
             "Check that the CPE uses MS-CHAPv2 and stateless MPPE with 128-bit keys, and that the line does not lose many packets."
         }
+        false if is_quota(why, detail) => QUOTA_REMEDY,
         false => describe_reason(why).remedy,
         true if detail.ends_with(RADIUS_UNSIGNED_SUFFIX) => {
             "Make the server add a Message-Authenticator to its answers, or set require_message_authenticator = \"auto\" in its [[radius]] section."
@@ -296,6 +310,7 @@ pub fn key(why: Why, detail: &[u8]) -> String {
     match is_discarded_radius_reply(why, detail) {
         true => "radius_discarded".to_owned(),
         false if is_mppe_failure(why, detail) => "mppe".to_owned(),
+        false if is_quota(why, detail) => "quota".to_owned(),
         false => why.as_str_name().trim_start_matches("WHY_").to_lowercase(),
     }
 }

@@ -28,7 +28,7 @@ use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_config::values::duration;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::login::ignored_attribute_log;
-use holdfast_control::engine::session_commands;
+use holdfast_control::engine::{quotas, session_commands};
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
 use holdfast_lns::session_change::SessionSettingsChange;
@@ -290,6 +290,7 @@ fn parse_requested_change<'r>(
         policies: &policies,
         settings: &config.aaa.attributes,
         time: shared.engine.wall_time(),
+        stores_quotas: quotas::are_storable(&shared.engine),
     };
     let reading = match request.is_disconnect() {
         true => change::parse_disconnect(&packet, context),

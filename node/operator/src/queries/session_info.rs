@@ -3,8 +3,10 @@
 use std::net::IpAddr;
 
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
+use holdfast_aaa::radius::quota;
 use holdfast_cluster::records::{Onward, SessionRow, SocketAddress};
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_control::engine::quotas;
 use holdfast_dataplane::rate::{AggregateMembership, Medium, RateLimit};
 use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -109,6 +111,11 @@ pub fn build(
             .directory
             .expiry(ids)
             .map(|date| date.saturating_sub(shared.engine.wall_time().unix_s)),
+        quota: shared
+            .directory
+            .quotas()
+            .get(ids)
+            .map(|it| quota::report(&it, quotas::usage(&shared.engine, ids, row))),
         onward: SessionKind::of(row)
             .next_lns()
             .map_or_else(String::new, describe_next_lns),

@@ -19,7 +19,6 @@ use std::{fs, io};
 use compact_str::CompactString;
 use holdfast_cluster::Table;
 use holdfast_cluster::table::Owed;
-use holdfast_dataplane::SessionTotals;
 use holdfast_io::clock;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
@@ -135,6 +134,11 @@ impl CounterCheckpoint {
         }
     }
 
+    /// The counters of all nodes and processes.
+    pub fn counters(&self) -> Arc<CounterStore> {
+        self.reports.clone()
+    }
+
     /// A session's totals as last written, by its accounting id.
     pub fn totals(&self, id: &str) -> TrafficTotals {
         lock(&self.shown).of(id)
@@ -240,8 +244,11 @@ impl CounterCheckpoint {
                 .map(|session| session.row.acct_session_id.as_str().into())
                 .collect();
             live.extend(
-                ids.into_iter()
-                    .zip(batch.iter().map(|session| totals(&session.shared.totals()))),
+                ids.into_iter().zip(
+                    batch
+                        .iter()
+                        .map(|session| TrafficTotals::from(&session.shared.totals())),
+                ),
             );
         });
         live
@@ -255,7 +262,7 @@ impl CounterCheckpoint {
         let Some((stops, _)) = stops else {
             // Without the table, any session may still need its Stop.
             let departed = self.common.directory.ended_session_counters().into_iter();
-            counted.extend(departed.map(|(id, shared)| (id.into(), totals(&shared.totals()))));
+            counted.extend(departed.map(|(id, shared)| (id.into(), TrafficTotals::from(&shared.totals()))));
             return counted.extend(
                 self.reports
                     .ids()
@@ -322,7 +329,7 @@ impl CounterCheckpoint {
     /// Returns the session's traffic that this process has counted.
     fn counted(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
         let counted = self.common.directory.counted(ids, acct_session_id);
-        counted.as_ref().map(totals).unwrap_or_default()
+        counted.as_ref().map(TrafficTotals::from).unwrap_or_default()
     }
 
     /// Returns the session's traffic that this node has counted, including earlier processes.
@@ -399,16 +406,6 @@ fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     // The maps are replaced whole, so they are consistent whatever happened to an earlier holder.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn totals(counted: &SessionTotals) -> TrafficTotals {
-    TrafficTotals {
-        rx_packets: counted.received_packets,
-        rx_octets: counted.received_octets,
-        tx_packets: counted.sent_packets,
-        tx_octets: counted.sent_octets,
-        drops: counted.drops.iter().sum(),
-    }
 }
 
 fn replace_file(path: &Path, text: &str) -> io::Result<()> {

@@ -124,6 +124,13 @@ impl Members {
         self.send_paced(reached, last.into_iter().map(Frame::Counters));
     }
 
+    /// Sends [`CounterExchange::early_report`] to the connected members. This call blocks.
+    pub fn report_early(&self, ids: &[String]) {
+        let connected = self.counter_peers().into_iter().filter(|peer| peer.is_connected);
+        let frames = self.exchange().early_report(ids).map(|message| frame(&message));
+        self.send_paced(connected.map(|peer| peer.node).collect(), frames);
+    }
+
     /// Returns the members for which all frames were queued.
     fn send_paced(&self, mut nodes: Vec<NodeId>, mut frames: impl Iterator<Item = Frame>) -> Vec<NodeId> {
         while !nodes.is_empty()

@@ -93,6 +93,8 @@ pub enum SessionCommand {
     Checkpoint(Box<holdfast_dataplane::mppe::KeyCheckpointRequest>),
     /// Apply a change, such as a new rate limit. The sender sees the result in the table.
     Change(Box<SessionSettingsChange>),
+    /// End or throttle the session if its quota is used up.
+    EnforceQuota,
     /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.
     EarlierStop {
         /// Identifies the login attempt that sent the query.

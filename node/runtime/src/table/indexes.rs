@@ -4,6 +4,7 @@ pub mod aggregate_membership;
 pub(super) mod coa_index;
 pub mod directory;
 pub mod pseudowires;
+pub mod quotas;
 pub mod search_fields;
 pub mod session_counts;
 pub mod shared_network_detection;

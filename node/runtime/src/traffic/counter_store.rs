@@ -206,6 +206,14 @@ impl CounterStore {
         })
     }
 
+    /// Returns a session's sum over all nodes as it is recorded, and as it would be after [`Self::count`].
+    pub fn preview(&self, id: &str, counted: TrafficTotals) -> [TrafficTotals; 2] {
+        let ((node, incarnation), mut tally) = (self.identity(), self.tally(id));
+        let recorded = tally.sum();
+        tally.count(node, incarnation, counted);
+        [recorded, tally.sum()]
+    }
+
     /// Like [`Self::count`], but returns what all processes of this node have forwarded.
     pub fn count_own(&self, id: &str, counted: TrafficTotals) -> TrafficTotals {
         total(self.count(id, counted).of(self.identity().0))

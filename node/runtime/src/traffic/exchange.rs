@@ -202,6 +202,11 @@ impl CounterExchange {
             .map(|message| message.encode_to_vec())
     }
 
+    /// The messages that report this node's counters of some sessions between two periodic reports.
+    pub fn early_report(&self, ids: &[String]) -> impl Iterator<Item = Vec<u8>> {
+        split(ids.iter().map(|id| self.reports.encoded_own(id))).map(|message| message.encode_to_vec())
+    }
+
     /// Returns whether all members were connected and in sync since the last call. No member then has newer
     /// counters of an ended process, so the tallies can be compacted.
     pub fn take_settled(&self) -> bool {

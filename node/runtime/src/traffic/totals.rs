@@ -1,6 +1,7 @@
 //! The packet and byte totals of one session.
 
 use holdfast_cluster::records::Traffic;
+use holdfast_dataplane::SessionTotals;
 use prost::encoding::{decode_varint, encode_varint};
 
 /// Octets and packets of one session since it began, over all processes.
@@ -25,6 +26,18 @@ impl From<TrafficTotals> for Traffic {
             output_octets: totals.tx_octets,
             input_packets: totals.rx_packets,
             output_packets: totals.tx_packets,
+        }
+    }
+}
+
+impl From<&SessionTotals> for TrafficTotals {
+    fn from(counted: &SessionTotals) -> Self {
+        Self {
+            rx_packets: counted.received_packets,
+            rx_octets: counted.received_octets,
+            tx_packets: counted.sent_packets,
+            tx_octets: counted.sent_octets,
+            drops: counted.drops.iter().sum(),
         }
     }
 }

@@ -55,6 +55,7 @@ pub fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
 pub fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
+    findings.extend(super::quota::used_up(session));
     findings.extend(check_filters(session, &diagnosis));
     findings.extend(at_rate_limit(session, &diagnosis));
     findings.extend(diagnosis.dropped.iter().map(dropped));

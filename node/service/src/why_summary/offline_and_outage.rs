@@ -66,7 +66,8 @@ pub(super) fn outage_note(report: &WhyReport, clock: LocalTimeFormatter) -> Opti
 pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let (query, when, cause) = (call_name(newest), clock.since(newest.over_unix_s), &newest.cause);
     let mut findings = unnamed_calls(report, clock);
-    let is_quiet = findings.is_empty() && newest.over_unix_s + REDIAL_S <= report.now_unix_s;
+    let is_quota = newest.why == "quota";
+    let is_quiet = findings.is_empty() && !is_quota && newest.over_unix_s + REDIAL_S <= report.now_unix_s;
     let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
     let is_explained = is_recent && matches!(newest.side.as_str(), "provider" | "carrier");
     let headline = if let Some(outage) = outage(newest, report, clock) {
@@ -96,7 +97,9 @@ pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Lo
     };
     // The side "nowhere" means that the disconnect was intended, although the subscriber has not reconnected
     // yet.
-    let fault = if newest.side == "nowhere" {
+    let fault = if is_quota {
+        super::drops::ACCOUNT
+    } else if newest.side == "nowhere" {
         ""
     } else {
         &newest.side_text

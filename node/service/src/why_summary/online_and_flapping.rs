@@ -65,6 +65,7 @@ pub(super) fn summarize_online(
             .notes
             .push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
+    summary.notes.extend(super::quota::notes(&report.sessions));
     let line = line_quality(session).filter(|_| report.sessions_total <= 1);
     let recent = line.and_then(|line| quality::recent(&line.recent));
     summary

@@ -80,7 +80,9 @@ counters! {
         "Sessions closed because PPP negotiation timed out.";
     SessionsEchoTimeout => "sessions_echo_timeout_total",
         "Sessions closed because LCP Echo-Requests went unanswered.";
-    SessionsTimedOut => "sessions_timed_out_total", "Sessions closed because their Session-Timeout expired.";
+    QuotaEnded => "sessions_quota_ended_total", "Sessions closed because their quota was used up.";
+    QuotaThrottled => "sessions_quota_throttled_total", "Sessions that got [aaa] quota_policy because their quota was used up.";
+    SessionsTimedOut => "sessions_timed_out_total", "Sessions closed at their Session-Timeout, expiry date or quota.";
     SessionsIdle => "sessions_idle_total", "Sessions closed because their Idle-Timeout expired.";
     Renegotiations => "ppp_renegotiations_total", "LCP renegotiations on open links.";
     PppMalformedFrame => "ppp_malformed_frame_total",

@@ -2,6 +2,7 @@
 //! the resulting filters permit.
 
 mod billing;
+mod quotas;
 
 use std::path::Path;
 
@@ -61,6 +62,10 @@ struct LoginResult {
 }
 
 fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
+    login_with(true, more, attributes)
+}
+
+fn login_with(stores_quotas: bool, more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
     let config = Config::parse(Path::new("h.toml"), &format!("{BASE}\n{more}"), []).expect("valid");
     let policies = Policies::of(&config);
     let mut builder = Builder::new(Code::ACCESS_ACCEPT, 1);
@@ -80,6 +85,7 @@ fn login(more: &str, attributes: &[RawAttribute<'_>]) -> LoginResult {
         context: AttributeContext {
             policies: &policies,
             settings: &config.aaa.attributes,
+            stores_quotas,
             time: dates::WallTime {
                 unix_s: NOW_UNIX_S,
                 zone: dates::UTC,
@@ -364,7 +370,7 @@ fn ignored_attributes_are_reported() {
         ((99_999, 1, b"?"), "Attr-26.99999.1"),
         ((0, 26, b"\0\0\x01\xad\0\0\0\x66x"), "Attr-26.429"),
         ((14988, 19, b"nowhere"), "Mikrotik-Address-List"),
-        ((14988, 17, &[0; 4]), "Mikrotik-Total-Limit"),
+        ((13644, 3, &[0; 4]), "pfSense-Max-Total-Octets"),
         ((4874, 1, b"default"), "ERX-Virtual-Router-Name"),
         ((311, 8, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Types"),
         (cisco_av_pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),

@@ -142,6 +142,7 @@ fn on_reply(
             policies: &policies,
             settings: &config.aaa.attributes,
             time: shared.wall_time(),
+            stores_quotas: crate::engine::quotas::are_storable(shared),
         },
     };
     let reading = reply::read(&packet, &info);

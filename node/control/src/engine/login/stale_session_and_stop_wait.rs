@@ -97,6 +97,23 @@ impl StaleSessionCheck {
         })
     }
 
+    /// Waits for the Stop of the user's last session with a quota. Without that Stop, RADIUS would grant the same
+    /// volume again. `None` if there was no such session.
+    pub(crate) fn after_quota(shared: &Arc<ControlPlaneState>, name: &[u8]) -> Option<Self> {
+        let earlier = shared.directory.quotas().last_ended(name)?;
+        shared.table.published().accounting.stop_of(earlier)?;
+        let checked_at = shared.now().monotonic;
+        Some(Self {
+            shared: shared.clone(),
+            earlier,
+            row: Arc::default(),
+            checked_at,
+            has_ended: true,
+            until: checked_at + ACCOUNTING_STOP_TIMEOUT,
+            pause: MIN_POLL_INTERVAL,
+        })
+    }
+
     pub(crate) fn poll(&mut self) -> StaleSessionAction {
         let published = self.shared.table.published();
         if self.has_ended {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::limits::EXPIRY_FROM;
+use holdfast_cluster::records::Reason;
 use holdfast_lns::rows::expiry;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::Cause;
@@ -30,12 +31,17 @@ impl SessionEngine {
 
     pub(super) fn expire(&mut self) {
         self.has_expired = true;
+        self.time_out(expiry::reason());
+    }
+
+    /// Ends the session with the cause Session-Timeout.
+    pub(super) fn time_out(&mut self, reason: Reason) {
         if self.switched.is_some() {
             self.on_ended(Cause::SessionTimeout);
-            return self.terminate_switched(Cause::SessionTimeout, expiry::reason());
+            return self.terminate_switched(Cause::SessionTimeout, reason);
         }
         self.run(|core, now| {
-            core.give_reason(expiry::reason());
+            core.give_reason(reason);
             core.close(now, Cause::SessionTimeout);
         });
     }

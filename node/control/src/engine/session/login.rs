@@ -162,6 +162,7 @@ impl SessionEngine {
         }
         let mut decision = authentication::finish(&self.shard.shared, self.ids(), answered, || self.span());
         if let Ok(grant) = &mut decision {
+            self.set_quota_base(&mut grant.profile);
             self.make_expiry_storable(&mut grant.profile);
         }
         match decision {
@@ -266,6 +267,7 @@ impl SessionEngine {
     fn check_earlier_session(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
         let probe = |core: &Session| {
             StaleSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
+                .or_else(|| StaleSessionCheck::after_quota(&self.shard.shared, &request.name))
         };
         match self.core().and_then(probe) {
             Some(mut settling) => {

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use holdfast_cluster::Refusal;
 use holdfast_cluster::records::SessionRow;
+use holdfast_lns::reason::SessionEndCause;
 use holdfast_lns::rows::session_kind::{self, SessionKind};
 use holdfast_lns::session::Session;
+use holdfast_lns::terminate_cause;
 use holdfast_lns::tunnel::{RefusedSessionChange, SessionRequest};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::message::Proxy;
@@ -115,10 +117,19 @@ impl SessionEngine {
                 shared.link_config(profile)
             }
         };
+        let ending = self.interrupted_quota_reason(&row);
+        if let Some(reason) = ending.clone() {
+            // The tunnel keeps the first reason, and the new core announces a plain session timeout.
+            self.request(SessionRequest::Ending(SessionEndCause {
+                terminate_cause: terminate_cause::SESSION_TIMEOUT,
+                reason,
+            }));
+        }
         let (now, seed) = (self.shard.now(), self.shard.seed());
         let Some(mut core) = catch_panic(|| Box::new(Session::born(now, config, row, proxy, seed))) else {
             return self.on_panic();
         };
+        ending.into_iter().for_each(|reason| core.give_reason(reason));
         core.serve_as(shared.subscribers.duid);
         self.core = Some(core);
         self.run(|core, now| {

@@ -8,14 +8,14 @@
 use std::time::Duration;
 
 use holdfast_cluster::limits::{NUMBERED_ONWARD_FROM, ONWARD_FROM};
-use holdfast_cluster::records::{Caller, Onward, Reason, SessionRow, Why};
+use holdfast_cluster::records::{Caller, Onward, Quota, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::rows::expiry::ExpiryChange;
+use holdfast_lns::rows::quota::QuotaChange;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::SEQUENCE_BLOCK;
-use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::session_timeouts::Timeouts;
 use holdfast_lns::subscriber_profile::{RadiusIdentity, SubscriberProfile};
 use holdfast_lns::switching::next_lns_attempts::{self, LnsSelection};
@@ -85,6 +85,11 @@ impl SwitchedSession {
         })
     }
 
+    /// The row and the quota, as last proposed.
+    pub(super) fn row_and_quota(&self) -> (SessionRow, Option<Quota>) {
+        (self.row.clone(), self.subscriber.terms.quota.as_deref().cloned())
+    }
+
     /// The user name. It is empty if the session is switched because of its LAC, and the LAC has sent no name.
     pub(super) fn user(&self) -> &[u8] {
         &self.subscriber.user
@@ -151,10 +156,13 @@ impl SessionEngine {
             let reason = reason::of(Why::OnwardSilent, "a failover interrupted the setup");
             return self.clear_switched(&reason, b"");
         }
-        let subscriber = remembered.unwrap_or_else(|| SwitchedSubscriber {
+        let mut subscriber = remembered.unwrap_or_else(|| SwitchedSubscriber {
             user: row.user().unwrap_or_default().to_vec(),
             ..SwitchedSubscriber::default()
         });
+        if recorded.is_some() {
+            subscriber.terms.quota = self.stored_quota().map(Box::new);
+        }
         self.switched = Some(SwitchedSession::new(
             row,
             subscriber,
@@ -193,6 +201,7 @@ impl SessionEngine {
             interim_interval_s: profile.interim_interval_s,
             session_timeout_s: profile.session_timeout_s,
             expires_unix_s: profile.expires_unix_s,
+            quota: profile.quota,
             idle_timeout_s: profile.idle_timeout_s,
         };
         self.switch_after_lcp(targets, request, terms);
@@ -453,7 +462,8 @@ impl SessionEngine {
             &passed.row,
         );
         let expiry = ExpiryChange::from_login(passed.subscriber.terms.expires_unix_s);
-        self.put_row(expiry);
+        let quota = QuotaChange::Replace(passed.subscriber.terms.quota.clone());
+        self.put_row(expiry, quota);
         self.update_switched_timeouts();
     }
 
@@ -465,25 +475,26 @@ impl SessionEngine {
         self.set_timer();
     }
 
-    /// Applies new time limits or accounting attributes from a CoA-Request or a Disconnect-Request.
-    pub(super) fn change_switched(&mut self, change: &SessionSettingsChange) {
+    /// Applies new limits or accounting attributes from a CoA-Request or a Disconnect-Request.
+    pub(super) fn change_switched(&mut self, row: SessionRow, expiry: ExpiryChange, quota: QuotaChange) {
         let Some(passed) = &mut self.switched else { return };
-        if let Some(row) = change.applied(passed.row.clone()) {
-            passed.row = row;
-            self.put_row(ExpiryChange::from_coa(change.expires_unix_s));
-            self.update_switched_timeouts();
+        passed.row = row;
+        if let QuotaChange::Replace(new) = &quota {
+            passed.subscriber.terms.quota.clone_from(new);
         }
+        self.put_row(expiry, quota);
+        self.update_switched_timeouts();
     }
 
     /// Reserves another block of sequence numbers. The LAC requires them, and half of the reserved ones are used.
     pub(super) fn reserve_switched_sequence(&mut self) {
         if let Some(passed) = &mut self.switched {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
-            self.put_row(ExpiryChange::Keep);
+            self.put_row(ExpiryChange::Keep, QuotaChange::Keep);
         }
     }
 
-    fn put_row(&self, expiry: ExpiryChange) {
+    fn put_row(&self, expiry: ExpiryChange, quota: QuotaChange) {
         let Some(passed) = &self.switched else { return };
         let put = SessionRequest::Put {
             serial: 0,
@@ -491,6 +502,7 @@ impl SessionEngine {
             replaces: None,
             inherits: Vec::new(),
             expiry,
+            quota,
         };
         self.request(put);
     }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use holdfast_aaa::coa::{ErrorCause, NakReason, Request};
 use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_control::engine::session_commands;
+use holdfast_control::engine::{quotas, session_commands};
 use holdfast_io::clock;
 use holdfast_lns::applied_coa_requests::REPLAY_HISTORY_MAX;
+use holdfast_lns::rows::quota;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::members::remote_session_commands::{RemoteCommandOutcome, RemoteSessionCommand};
@@ -40,7 +41,11 @@ pub(super) async fn send_to_owners_and_wait(
         for (ids, row, order) in waiting {
             match session_commands::outcome(&shared.engine, &order) {
                 Some(RemoteCommandOutcome::Done) => log(ids, row, end),
-                Some(RemoteCommandOutcome::Gone) if has_expired(shared, row, change) => log(ids, row, end),
+                Some(RemoteCommandOutcome::Gone)
+                    if has_expired(shared, row, change) || is_used_up(shared, ids, row, change) =>
+                {
+                    log(ids, row, end)
+                }
                 Some(RemoteCommandOutcome::Gone) => {
                     let why = "the session ended before the change was applied";
                     return Err(NakReason::new(ErrorCause::SessionContextNotFound, why).into());
@@ -87,6 +92,17 @@ fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &SessionSettingsC
         || change
             .expires_unix_s
             .is_some_and(|date| date <= clock::unix().as_secs())
+}
+
+/// Whether the change sets a quota that the session has already used up.
+fn is_used_up(
+    shared: &NodeHandles,
+    ids: SessionIds,
+    row: &SessionRow,
+    change: &SessionSettingsChange,
+) -> bool {
+    let limits = change.quota.and_then(|limits| limits.applied(None));
+    limits.is_some_and(|limits| quota::used_up(&limits, quotas::usage(&shared.engine, ids, row)).is_some())
 }
 
 fn log((tunnel, session): SessionIds, row: &SessionRow, end: bool) {

@@ -9,7 +9,7 @@ use holdfast_cluster::records::SessionRow;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
-use holdfast_lns::rows::{expiry, grant_row};
+use holdfast_lns::rows::{expiry, grant_row, quota};
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::switching::relayed_avps;
 use holdfast_telemetry::metrics::{Counter, Limit};
@@ -72,7 +72,9 @@ pub(super) fn plan(
     if !has_effect {
         return Ok((Vec::new(), change));
     }
-    let current = found[0].1.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
+    let stored = shared.directory.quotas().get(found[0].0);
+    let own = quota::unthrottled(SessionRow::clone(&found[0].1), stored.as_deref());
+    let current = own.ppp.as_ref().and_then(|ppp| ppp.service.as_ref());
     replaced.keep_rest(
         &mut change,
         &grant_row::service(current),

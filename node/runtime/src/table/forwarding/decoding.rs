@@ -50,7 +50,7 @@ impl ForwardingUpdater {
         }
     }
 
-    /// Checks that a session's row can be decoded, and publishes its expiry date. Returns whether the result
+    /// Checks that a session's row can be decoded, and publishes its quota and expiry date. Returns whether the result
     /// of the check has changed.
     pub(super) fn check_session(
         &mut self,
@@ -58,6 +58,9 @@ impl ForwardingUpdater {
         row: &SessionRow,
         list: Option<&Extensions>,
     ) -> bool {
+        if let Some(list) = list {
+            self.directory.quotas().set(ids, list.get());
+        }
         let expiry = list.and_then(Extensions::get::<Expiry>);
         self.directory.set_expiry(ids, expiry.map(|expiry| expiry.unix_s));
         self.record((ids.0, Some(ids.1)), row.check_encoding(), list)

@@ -40,6 +40,7 @@ use holdfast_telemetry::names;
 use crate::table::indexes::aggregate_membership::AggregateState;
 use crate::table::indexes::coa_index::CoaIndex;
 use crate::table::indexes::pseudowires::PseudowireIndex;
+use crate::table::indexes::quotas::QuotaIndex;
 use crate::table::indexes::session_counts::SessionCounts;
 use crate::table::indexes::shared_network_detection::NetmaskIndex;
 use crate::table::indexes::tunnel_ids::TunnelIdAllocator;
@@ -180,6 +181,7 @@ pub struct TunnelSessionIndex {
     ended: EndedSessionQueue,
     netmasks: Mutex<NetmaskIndex>,
     undecodable: UndecodableRows,
+    quotas: QuotaIndex,
     /// The expiry dates of the sessions that have one, in seconds since 1970.
     expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
@@ -230,6 +232,7 @@ impl TunnelSessionIndex {
             ended: EndedSessionQueue::default(),
             netmasks: Mutex::default(),
             undecodable: UndecodableRows::default(),
+            quotas: QuotaIndex::default(),
             expiries: DashMap::default(),
             missing_filters: Default::default(),
             unreported: DashMap::new(),
@@ -521,6 +524,11 @@ impl TunnelSessionIndex {
         for entry in &self.tunnels {
             visit(*entry.key(), entry.value());
         }
+    }
+
+    /// The quotas of the sessions that have one.
+    pub fn quotas(&self) -> &QuotaIndex {
+        &self.quotas
     }
 
     /// The expiry date of a session, in seconds since 1970.

@@ -70,6 +70,7 @@ const FIELDS: &[(&str, Rule, &str)] = &[
     ("sessions", Personal, "acct_session_id filters filter_rules onward lac lac_address circuit_id remote_id"),
     ("sessions", Personal, "dns_servers routes site"),
     ("sessions.pseudowire", Personal, "remote_end_id"),
+    ("sessions.quota.limits", Public, "direction"),
     ("sessions.aggregates", Public, "name"),
     ("sessions.line_limit_up", Public, "line_type"),
     ("sessions.line_limit_down", Public, "line_type"),

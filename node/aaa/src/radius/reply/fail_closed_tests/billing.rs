@@ -80,7 +80,7 @@ fn unsupported_attribute_rejects_the_login_only_if_its_value_restricts() {
 
 #[test]
 fn a_volume_of_4_gib_is_not_reported_as_unlimited() {
-    let login = login("", &[(14559, 3, &[0; 4]), (14559, 23, &[0, 0, 0, 1])]);
+    let login = login_with(false, "", &[(14559, 3, &[0; 4]), (14559, 23, &[0, 0, 0, 1])]);
     login.assert_rejected_for("ChilliSpot-Max-Total-Gigawords");
     assert!(login.reported.is_empty(), "{:?}", login.reported);
 }

@@ -257,6 +257,8 @@ impl TunnelSessionIndex {
     pub(in crate::table) fn remove_session(&self, session: SessionIds) -> Option<SessionIndexEntry> {
         let removed = self.sessions.remove(&session);
         self.undecodable.set((session.0, Some(session.1)), None);
+        self.quotas
+            .end(session, removed.as_ref().and_then(|(_, entry)| entry.row.user()));
         self.set_expiry(session, None);
         let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);

@@ -1,0 +1,142 @@
+//! Ends or throttles a session whose quota is used up, and applies CoA changes with regard to the quota.
+
+use std::sync::Arc;
+
+use holdfast_cluster::records::{Quota, Reason, Service, SessionRow, Why};
+use holdfast_lns::reason;
+use holdfast_lns::rows::expiry::ExpiryChange;
+use holdfast_lns::rows::quota::{self, QuotaChange};
+use holdfast_lns::rows::terminating;
+use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
+use holdfast_management::support::disconnect_reasons::QUOTA_USED_UP;
+use holdfast_ppp::Cause;
+use holdfast_telemetry::logging::EscapedText;
+use holdfast_telemetry::metrics::Counter;
+
+use super::SessionEngine;
+use crate::engine::quotas;
+use crate::engine::trace_events::SessionEvent;
+
+const LOG_TARGET: &str = "holdfast::actors::session";
+
+impl SessionEngine {
+    /// Makes the quota of a new login in the same call count from the last Interim-Update. RADIUS has not deducted
+    /// the traffic since then, so a subscriber could otherwise get it for free by renegotiating PPP.
+    pub(super) fn set_quota_base(&self, profile: &mut SubscriberProfile) {
+        let counters = self.shard.shared.counters.get();
+        if let (Some(quota), Some(core), Some(counters)) = (&mut profile.quota, self.core(), counters) {
+            let billed = counters.tally(&core.row().acct_session_id).billed;
+            (quota.base_up, quota.base_down) = (billed.rx_octets, billed.tx_octets);
+        }
+    }
+
+    /// Applies a change from a CoA-Request or a Disconnect-Request.
+    pub(super) fn apply_change(&mut self, change: &SessionSettingsChange) {
+        let Some((row, before)) = self.latest_row_and_quota() else {
+            return;
+        };
+        let (usage, policy) = (
+            quotas::usage(&self.shard.shared, self.ids(), &row),
+            self.quota_policy(),
+        );
+        let Some((row, after)) = quota::apply(change, (row, before.as_ref()), usage, policy.as_ref()) else {
+            return;
+        };
+        match [&before, &after].map(|it| it.as_ref().is_some_and(quota::is_throttled)) {
+            [false, true] => {
+                self.shard.shared.metrics.count(Counter::QuotaThrottled);
+                self.report_throttling(&row, "the quota is used up, so [aaa] quota_policy applies");
+            }
+            [true, false] => self.report_throttling(&row, "[aaa] quota_policy no longer applies"),
+            [false, false] | [true, true] => {}
+        }
+        let quota = match after == before {
+            true => QuotaChange::Keep,
+            false => QuotaChange::Replace(after.map(Box::new)),
+        };
+        let expiry = ExpiryChange::from_coa(change.expires_unix_s);
+        match self.switched {
+            Some(_) => self.change_switched(row, expiry, quota),
+            None => self.run(|core, _| core.propose_change(row, expiry, quota)),
+        }
+    }
+
+    /// Checks the quota again, because a top-up or a login may be pending, and then acts on it.
+    pub(super) fn enforce_quota(&mut self) {
+        if self.shard.is_paused() || self.is_lease_expired() {
+            return;
+        }
+        let latest = self.latest_row_and_quota().filter(|(row, _)| row.is_open());
+        let Some(reason) = latest.and_then(|(row, quota)| self.quota_reason(&row, &quota?)) else {
+            return;
+        };
+        if self.quota_policy().is_some() {
+            return self.apply_change(&SessionSettingsChange::default());
+        }
+        self.shard.shared.metrics.count(Counter::QuotaEnded);
+        self.time_out(reason);
+    }
+
+    /// The reason of a session that an earlier owner began to end at its quota. The row has only the cause.
+    pub(super) fn interrupted_quota_reason(&self, row: &SessionRow) -> Option<Reason> {
+        terminating::cause(row).filter(|cause| *cause == Cause::SessionTimeout)?;
+        self.quota_reason(row, &self.stored_quota()?)
+    }
+
+    pub(super) fn stored_quota(&self) -> Option<Quota> {
+        self.shard
+            .shared
+            .directory
+            .quotas()
+            .get(self.ids())
+            .map(Arc::unwrap_or_clone)
+    }
+
+    /// `None` if the session has volume left, or is already throttled.
+    fn quota_reason(&self, row: &SessionRow, limits: &Quota) -> Option<Reason> {
+        let usage = quotas::usage(&self.shard.shared, self.ids(), row);
+        let balance = quota::used_up(limits, usage).filter(|_| !quota::is_throttled(limits))?;
+        let detail = format!(
+            "{QUOTA_USED_UP} ({} limit of {} bytes)",
+            balance.direction, balance.limit
+        );
+        Some(reason::of(Why::SessionTimeout, detail))
+    }
+
+    /// Includes the changes that the table has not accepted yet.
+    fn latest_row_and_quota(&self) -> Option<(SessionRow, Option<Quota>)> {
+        match &self.switched {
+            Some(switched) => Some(switched.row_and_quota()),
+            None => self
+                .core()
+                .map(|core| (core.latest_row(), core.latest_quota(self.stored_quota()))),
+        }
+    }
+
+    /// `None` if the session must end at its limit. A switched session can have no rate limit or filter.
+    fn quota_policy(&self) -> Option<Service> {
+        let config = self.shard.shared.config.load();
+        let name = config
+            .aaa
+            .quota_policy
+            .as_ref()
+            .filter(|_| self.switched.is_none())?;
+        let policy = config.policies.iter().find(|policy| policy.name == *name)?;
+        Some(Service {
+            policy: name.clone(),
+            rate_up: policy.rate_up,
+            rate_down: policy.rate_down,
+            burst_up: policy.burst_up,
+            burst_down: policy.burst_down,
+            filters: policy.filters.clone(),
+            ..Service::default()
+        })
+    }
+
+    fn report_throttling(&mut self, row: &SessionRow, text: &str) {
+        let _span = self.span();
+        tracing::info!(target: LOG_TARGET, user = %EscapedText(row.user().unwrap_or_default()), "{text}");
+        self.trace(|| SessionEvent::Words(text.to_owned()));
+    }
+}
