@@ -1,5 +1,7 @@
 //! Tests of CoA and Disconnect requests at nodes that do not own the session (S-157, S-158, S-159).
 
+mod quotas;
+
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::time::{Duration, SystemTime};

@@ -200,6 +200,18 @@ impl PingingLac {
         self.next_ping
     }
 
+    /// Sends one ping through each of these nodes. Returns how many pings were sent and answered so far.
+    pub fn ping_once(&mut self, cluster: &TestCluster, nodes: &[u8]) -> [u64; 2] {
+        for node in nodes {
+            if self.is_online() {
+                self.ping(l2tp_address(cluster, *node));
+            }
+            self.poll();
+        }
+        self.poll();
+        [self.next_ping.into(), self.answered.len() as u64]
+    }
+
     /// Whether the LNS has cleared the call.
     pub fn is_cleared(&self) -> bool {
         self.lac.first().over

@@ -5,6 +5,7 @@ mod certificates;
 mod configuration;
 mod database;
 mod originate_coa;
+mod sqlcounter;
 mod stock;
 
 use std::collections::BTreeMap;
@@ -104,6 +105,17 @@ impl FreeRadius {
             (Ipv4Addr::LOCALHOST, STANDARD_PORTS),
             users,
             more,
+        )
+    }
+
+    /// Like [`Self::start`], with SQL accounting for users whose names begin with `q`. `sqlcounter` deducts their
+    /// traffic from the check attribute Max-Volume, and the reply has the rest as a quota.
+    pub fn start_with_sqlcounter(users: &str) -> Result<Self> {
+        Self::start_at(
+            None,
+            (Ipv4Addr::LOCALHOST, unused_ports()?),
+            users,
+            sqlcounter::prepare,
         )
     }
 

@@ -10,6 +10,7 @@ mod freeradius;
 mod l2tpns_migration;
 mod login_storm;
 mod mock_server;
+mod quotas;
 mod redial;
 mod server_faults;
 
@@ -39,6 +40,7 @@ fn run_all(program: &Path, context: &TestRunContext) -> SuiteOutcome {
         .chain(accounting::TESTS)
         .chain(attributes::TESTS)
         .chain(coa::TESTS)
+        .chain(quotas::TESTS)
         .chain(server_faults::TESTS)
         .chain(login_storm::TESTS)
         .chain(redial::TESTS)

@@ -10,6 +10,7 @@ mod extensions;
 mod handover;
 mod load;
 mod outgoing;
+mod quotas;
 mod setup;
 mod speeds;
 mod subscriber_isolation;

@@ -142,6 +142,8 @@ pub struct World {
     pub bad_records: bool,
     /// Whether the RADIUS server ignores Access-Requests.
     pub radius_silent: bool,
+    /// The Session-Octets-Limit of each Access-Accept.
+    pub quota: Option<u32>,
     held: Vec<TableProposal>,
     arrivals: BTreeMap<u64, ArrivingMessage>,
     order: BinaryHeap<Reverse<(Duration, u64)>>,
@@ -178,6 +180,7 @@ impl World {
             records: BTreeMap::new(),
             bad_records: false,
             radius_silent: false,
+            quota: None,
             held: Vec::new(),
             arrivals: BTreeMap::new(),
             order: BinaryHeap::new(),

@@ -157,3 +157,46 @@ fn user_name_with_or_without_the_default_realm_is_the_same_user() {
         assert!(other.client.is_up() && !other.over, "{rule}");
     }
 }
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_switched_session_keeps_its_quota_across_a_restart_and_ends_despite_the_quota_policy() {
+        let cluster = TestCluster::new();
+        let lns = MockLns::start(&cluster.address(1), false);
+        let endpoint = lns.address.to_string();
+        let sections =
+            "[aaa]\nforward = true\nquota_policy = 'slow'\n[[policy]]\nname = 'slow'\nrate_up = '1M'";
+        let (_radius, daemon) = start(&cluster, sections, move |reply| {
+            reply.vendor(MIKROTIK, 15, &[0, 0, 0, 1]);
+            reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoint.as_bytes());
+        });
+        let limit = |at: usize| sessions(&cluster, 4)[0]["quota"]["limits"][at].clone();
+        let mut caller = lac(&cluster);
+        let call = caller.place_call(1);
+        caller.until("the session has its quota", |_| {
+            limit(0)["limit_bytes"] == 1_u64 << 32
+        });
+        caller.until("the subscriber's frames are counted", |_| {
+            sessions(&cluster, 4)[0]["rx_octets"].as_u64() > Some(0)
+        });
+        drop(daemon);
+        let _daemon = cluster.start(4);
+        cluster.until("the new process has the quota", || limit(0).is_object());
+        let set_upload = |bytes: u32| {
+            request(&cluster, Code::COA_REQUEST, |b| {
+                b.vendor(MIKROTIK, 1, &bytes.to_be_bytes())
+            })
+        };
+        assert_eq!(set_upload(1_000_000), ACK);
+        assert!(
+            limit(1)["left_bytes"]
+                .as_u64()
+                .is_some_and(|left| left < 1_000_000)
+        );
+        assert_eq!(set_upload(1), ACK);
+        caller.until("the session ends", |caller| caller.lac.call(call).over);
+        until_why_contains(&cluster, "the quota is used up (upload limit");
+    }
+}

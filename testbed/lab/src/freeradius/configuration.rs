@@ -12,6 +12,7 @@ pub(super) struct ExtraConfig {
     pub(super) policies: String,
     /// Top-level lines, outside the default virtual server.
     pub(super) sites: String,
+    pub(super) authorize: String,
     pub(super) preacct: String,
     pub(super) accounting: String,
     pub(super) session: String,
@@ -32,6 +33,7 @@ pub(super) fn configuration(
         modules,
         policies,
         sites,
+        authorize,
         preacct,
         accounting,
         session,
@@ -110,6 +112,7 @@ server default {{
     chap
     mschap
     files
+{authorize}
     pap
   }}
   authenticate {{

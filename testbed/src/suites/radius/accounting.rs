@@ -35,7 +35,7 @@ pub(super) const TESTS: &[Test] = &[
 const TIMEOUT: Duration = Duration::from_secs(120);
 const BEFORE_INTERIM: Duration = Duration::from_secs(4);
 /// Size of the IP packet of one simulator ping.
-const PING_OCTETS: u64 = 20 + 8 + 32;
+pub(super) const PING_OCTETS: u64 = 20 + 8 + 32;
 /// Longer than an election, so that the test detects a session clock that stops during the downtime.
 const DOWNTIME: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,7 +53,11 @@ fn records(radius: &FreeRadius, status: &str) -> Vec<AccountingRecord> {
     records
 }
 
-fn wait_for_record(fixture: &RadiusFixture, radius: &FreeRadius, status: &str) -> Result<AccountingRecord> {
+pub(super) fn wait_for_record(
+    fixture: &RadiusFixture,
+    radius: &FreeRadius,
+    status: &str,
+) -> Result<AccountingRecord> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(record) = records(radius, status).pop() {
@@ -71,13 +75,13 @@ fn number(record: &AccountingRecord, name: &str) -> Result<u64> {
 }
 
 /// Returns the byte count of one direction, including Gigawords.
-fn octets_of(record: &AccountingRecord, direction: &str) -> Result<u64> {
+pub(super) fn octets_of(record: &AccountingRecord, direction: &str) -> Result<u64> {
     let low = number(record, &format!("Acct-{direction}-Octets"))?;
     Ok(number(record, &format!("Acct-{direction}-Gigawords"))? << 32 | low)
 }
 
 /// Sends at least 100 pings, waits for all replies, and returns the number of pings.
-fn ping(simulator: &mut Simulator) -> Result<u64> {
+pub(super) fn ping(simulator: &mut Simulator) -> Result<u64> {
     let set = |simulator: &mut Simulator, interval_ms| {
         let command = Command::Ping {
             interval_ms,
@@ -98,7 +102,7 @@ fn ping(simulator: &mut Simulator) -> Result<u64> {
     Ok(simulator.report().map_err(Error::unmet)?.pings_sent)
 }
 
-fn hang_up(simulator: &mut Simulator) -> Result<()> {
+pub(super) fn hang_up(simulator: &mut Simulator) -> Result<()> {
     let command = Command::HangUp {
         from: 0,
         sessions: None,

@@ -233,6 +233,9 @@ impl World {
         }
         let mut accept = Builder::new(Code::ACCESS_ACCEPT, 0);
         accept.octets(attribute::FRAMED_IP_ADDRESS, &address.octets());
+        if let Some(bytes) = self.quota {
+            accept.u32(227, bytes);
+        }
         callback(RadiusOutcome::Reply {
             group: "default".into(),
             server: "radius".into(),

@@ -1,0 +1,75 @@
+//! Tests a prepaid data volume whose balance FreeRADIUS keeps with `sqlcounter`.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::freeradius::{FreeRadius, SECRET};
+use holdfast_lab::load_generator::Command;
+use holdfast_lab::node_api;
+
+use super::Test;
+use super::accounting::{PING_OCTETS, hang_up, octets_of, ping, wait_for_record};
+use super::fixture::{RadiusFixture, server};
+
+pub(super) const TESTS: &[Test] = &[Test {
+    name: "freeradius: a quota from sqlcounter ends the session, and the next login gets the rest",
+    run: prepaid_volume,
+}];
+
+const SMALL: u64 = 6_000;
+const LARGE: u64 = 10 << 32;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn prepaid_volume(program: &Path) -> Result<()> {
+    let user = |name, bytes| format!("{name} Cleartext-Password := \"secret\", Max-Volume := {bytes}\n\n");
+    let radius = FreeRadius::start_with_sqlcounter(&(user("q-small", SMALL) + &user("q-large", LARGE)))?;
+    let fixture = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
+    use_up(&fixture, &radius)?;
+    wait_for_accounting(&fixture, 1)?;
+    fixture.expect_refused("q-small", "maximum")?;
+
+    let (mut first, _) = fixture.expect_up("q-large")?;
+    expect_limit(&fixture, LARGE)?;
+    let used = 2 * PING_OCTETS * ping(&mut first)?;
+    hang_up(&mut first)?;
+    wait_for_accounting(&fixture, 2)?;
+    let _second = fixture.expect_up("q-large")?;
+    expect_limit(&fixture, LARGE - used)
+}
+
+fn use_up(fixture: &RadiusFixture, radius: &FreeRadius) -> Result<()> {
+    let (mut line, _) = fixture.expect_up("q-small")?;
+    let pings = Command::Ping {
+        interval_ms: 10,
+        host: None,
+        fast_sessions: 0,
+        fast_interval_us: 0,
+    };
+    line.request(&pings).map_err(Error::unmet)?;
+    let stop = wait_for_record(fixture, radius, "Stop")?;
+    let delivered = 2 * PING_OCTETS * line.report().map_err(Error::unmet)?.pings_answered;
+    let billed = octets_of(&stop, "Input")? + octets_of(&stop, "Output")?;
+    let is_right = stop["Acct-Terminate-Cause"] == "Session-Timeout" && billed >= delivered.max(SMALL);
+    fixture.expect(is_right, || format!("the Stop bills {delivered} bytes: {stop:?}"))?;
+    fixture.expect_logged(&["subscriber offline", "the quota is used up"])
+}
+
+/// Waits until the server has confirmed the Start and Stop of this many sessions.
+fn wait_for_accounting(fixture: &RadiusFixture, sessions: u64) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
+    while fixture.counter("accounting_delivered_total")? < 2 * sessions {
+        fixture.expect(Instant::now() < deadline, || "the Stop is confirmed".into())?;
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
+
+fn expect_limit(fixture: &RadiusFixture, bytes: u64) -> Result<()> {
+    let sessions = node_api::sessions(&fixture.node.socket()).map_err(Error::unmet)?;
+    let quotas = sessions.iter().filter_map(|session| session.quota.as_ref());
+    let limits = Vec::from_iter(quotas.map(|quota| quota.limits[0].limit_bytes));
+    fixture.expect(limits == [bytes], || {
+        format!("a quota of {bytes} bytes: {sessions:?}")
+    })
+}
