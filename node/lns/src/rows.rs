@@ -7,6 +7,7 @@ pub mod ipsec;
 pub mod mppe;
 pub mod multi_line;
 pub mod netmask;
+pub mod quota;
 pub mod session_kind;
 pub mod terminating;
 pub mod v3;

@@ -247,8 +247,10 @@ impl Tunnel {
                 replaces,
                 inherits,
                 expiry,
+                quota,
             } => {
                 self.change_expiry(session, expiry);
+                self.change_quota(session, quota);
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
                 self.change_multi_line(session, multi_line);

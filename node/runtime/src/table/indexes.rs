@@ -5,6 +5,7 @@ pub(super) mod coa_index;
 pub mod customer_lines;
 pub mod directory;
 pub mod pseudowires;
+pub mod quotas;
 pub mod search_fields;
 pub mod session_counts;
 pub mod shared_network_detection;

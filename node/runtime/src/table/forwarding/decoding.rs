@@ -50,7 +50,7 @@ impl ForwardingUpdater {
         }
     }
 
-    /// Checks that a session's row can be decoded, and publishes its expiry date. Returns whether the result
+    /// Checks that a session's row can be decoded, and publishes its quota and expiry date. Returns whether the result
     /// of the check, or the state of the session's line, has changed.
     pub(super) fn check_session(
         &mut self,
@@ -58,6 +58,9 @@ impl ForwardingUpdater {
         row: &SessionRow,
         list: Option<&Extensions>,
     ) -> bool {
+        if let Some(list) = list {
+            self.directory.quotas().set(ids, list.get());
+        }
         let expiry = list.and_then(Extensions::get::<Expiry>);
         self.directory.set_expiry(ids, expiry.map(|expiry| expiry.unix_s));
         let has_new_state = list.is_some_and(|list| self.read_line_state(ids, list));
