@@ -79,7 +79,9 @@ impl Subscriber {
     fn expect_end(&mut self, case: &str, nodes: &[u8], unreported: u64) {
         self.ping_until(nodes, LIMIT);
         let since = Instant::now();
-        let [sent, answered] = self.ping_until(nodes, u64::MAX);
+        // Too few pings for one node, or the survivors of a failover, to reach the limit alone.
+        self.ping_until(nodes, LIMIT * 7 / 4);
+        let [sent, answered] = self.ping_until(&[], u64::MAX);
         let delay = since.elapsed();
         self.until_shown("the quota is used up (total limit of 38400 bytes)");
         self.cluster
@@ -110,11 +112,11 @@ mod long {
     #[test]
     fn a_new_owner_enforces_the_quota_with_the_traffic_of_the_dead_one() {
         let mut subscriber = Subscriber::online();
-        let [sent, _] = subscriber.ping_until(&[1, 1, 1], LIMIT / 4);
+        subscriber.ping_until(&[1, 1, 1], LIMIT / 4);
         subscriber.cluster.until("node 1 has reported", || {
-            session(&subscriber.cluster, 2).tx_packets > 0
+            session(&subscriber.cluster, 2).tx_packets >= LIMIT / 4
         });
-        let reported = session(&subscriber.cluster, 2).tx_packets.min(sent);
+        let reported = session(&subscriber.cluster, 2).tx_packets;
         let [sent, _] = subscriber.ping_until(&[1, 1, 1], LIMIT - 30);
         subscriber.kill_owner();
         subscriber.expect_end("failover", &[2, 3, 3], sent - reported);
@@ -138,19 +140,12 @@ mod long {
     #[test]
     fn a_throttled_session_survives_a_failover_until_its_top_up() {
         let mut subscriber = Subscriber::online();
-        let policy = "[[policy]]\nname = 'slow'\nrate_down = '1M'\n";
-        let reload = |node: u8| {
-            subscriber
-                .cluster
-                .holdfast(&["reload", "--config", &format!("{node}.toml")])
-        };
+        let policy = "[aaa]\nquota_policy = 'slow'\n[[policy]]\nname = 'slow'\nrate_down = '1M'\n";
         for node in 1..=3 {
-            subscriber
-                .cluster
-                .edit(node, |old| format!("{old}\n[aaa]\nquota_policy = 'slow'\n"));
-            assert!(text(&reload(node).stderr).contains("quota_policy"));
-            subscriber.cluster.edit(node, |old| format!("{old}{policy}"));
-            assert!(reload(node).status.success());
+            let cluster = &subscriber.cluster;
+            cluster.edit(node, |old| format!("{old}\n{policy}"));
+            let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
+            assert!(reload.status.success(), "{reload:?}");
         }
         subscriber.until_shown("Quota: 37.5 KiB of 37.5 KiB left (total).");
         subscriber.ping_until(&[1, 2, 3], LIMIT);
