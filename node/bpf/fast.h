@@ -36,7 +36,8 @@ struct flow_entry {
 	__u8 overhead, weight;	/* what a packet costs on the subscriber's line (node/dataplane/src/rate/packet_cost.rs) */
 	__u64 packets, octets;	/* only XDP writes these; later releases read them at this offset */
 	__u64 until;		/* the token bucket as a virtual clock, in steps since boot; the slow path charges it too */
-	__u32 price;		/* cost of 1 << shift bytes, in steps; 0: no rate limit */
+	__u32 price;		/* cost of 1 << shift bytes, in steps; 0: no rate limit. Its lowest byte is too small to
+				 * matter, and holds this node's part of the rate, or 0 (division.h). */
 	__u32 burst:30;		/* how far `until` may be ahead, in 1 << BURST_SHIFT steps */
 	__u32 is_policed:1;	/* whether IP packets above its own rate are dropped instead of queued */
 	__u32 is_member:1;	/* whether `memberships` has the session; then it has a `price` too */

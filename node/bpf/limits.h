@@ -2,6 +2,7 @@
  *
  * Enforces a session's rate limits (node/dataplane/src/rate/rate_and_burst.rs) and filters (node/dataplane/src/filter). */
 #pragma once
+#include "division.h"
 #include "packet.h"
 
 /* A policer reserves the last eighth of its burst for frames of at most this many bytes. */
@@ -99,13 +100,17 @@ static __always_inline int police(struct flow_entry *entry, __u32 octets)
  * used, so the queue is empty when half of the burst is free again, and this packet overtakes no other. */
 static __always_inline int is_within_rate(struct flow_entry *entry, enum direction direction, __u32 octets, struct cpu_cache *cache)
 {
+	__u64 cost;
+
 	if (!entry->price)
 		return 1;
 	/* A bucket that was full at the last reading of the clock is still full. Charging it as of that time can add
 	 * this packet to a burst, but never raises the rate. */
 	if (entry->until > cache->now * STEPS)
 		cache->now = bpf_ktime_get_boot_ns();
-	return advance(&entry->until, cost_now(entry, direction, octets), (__u64)entry->burst << BURST_SHIFT >> 1, cache->now);
+	cost = cost_now(entry, direction, octets);
+	sample(entry, direction, cost, cache);
+	return advance(&entry->until, divided(entry, cost, cache->now), (__u64)entry->burst << BURST_SHIFT >> 1, cache->now);
 }
 
 /* Whether an upstream packet that would have to wait is dropped here, which limits what one subscriber costs the

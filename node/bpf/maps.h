@@ -30,8 +30,8 @@ const volatile __u32 tun = 0;
 const volatile __u8 carries_ethernet = 0;
 
 /* The flow entries, by slot. The daemon writes a slot before any map refers to it. While a map does, only its
- * counters and token bucket change; a changed session gets new slots. The program therefore never reads a partly
- * written entry. */
+ * counters, token bucket and part of the rate change; a changed session gets new slots. The program therefore never
+ * reads a partly written entry. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, 2 * PAIRS_MAX);
@@ -319,6 +319,7 @@ struct cpu_cache {
 	__u32 id;		/* its upper half is the last IPv4 Identification that was sent */
 	__u32 nic;		/* the last ingress interface that was found in `own`, or 0, */
 	__u64 mac;		/* and its address */
+	__u32 draw;		/* decides which packets are sampled (division.h); it outlasts the tick */
 	struct cached_route hops[1 << ROUTE_CACHE_BITS];
 };
 

@@ -80,7 +80,7 @@ static __always_inline int has_shaper_stopped(__u64 now_ns)
  * the queue, because the packet threads may only be late. */
 static __always_inline int use_reserve(struct flow_entry *entry, enum direction direction, __u64 cost, __u64 *flow, __u64 now_ns)
 {
-	__u64 reserve = (RESERVE + cost_now(entry, direction, entry->mtu)) * (flow ? 1 : 2);
+	__u64 reserve = (RESERVE + divided(entry, cost_now(entry, direction, entry->mtu), now_ns)) * (flow ? 1 : 2);
 
 	if (flow && !advance(flow, THIN_SHARE * cost, 4 * RESERVE, now_ns))
 		return 0;
@@ -91,14 +91,15 @@ static __always_inline int use_reserve(struct flow_entry *entry, enum direction 
 __noinline int treat_excess(__u32 slot, __u32 octets, __u32 hash, __u32 is_priority, __u64 now_ns)
 {
 	struct flow_entry *entry = bpf_map_lookup_elem(&ways, &slot);
-	__u64 *flow = is_priority ? 0 : bpf_map_lookup_elem(&flows, &hash), cost;
+	__u64 *flow = is_priority ? 0 : bpf_map_lookup_elem(&flows, &hash), whole, cost;
 	enum direction direction = slot & 1;
 
 	if (!entry)
 		return QUEUE;
-	cost = cost_now(entry, direction, octets);
+	whole = cost_now(entry, direction, octets);
+	cost = divided(entry, whole, now_ns);
 	/* A full aggregate computes its level from the queued traffic, so traffic above the share must be queued. */
-	if (entry->is_policed && cost == cost_of(entry, octets)) {
+	if (entry->is_policed && whole == cost_of(entry, octets)) {
 		if (police_ip(entry, cost, flow, now_ns))
 			return FORWARD;
 	} else if (has_shaper_stopped(now_ns) && use_reserve(entry, direction, cost, flow, now_ns)) {

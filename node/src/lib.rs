@@ -7,6 +7,7 @@ pub mod aggregates;
 mod aliases;
 pub mod call;
 pub mod cli;
+mod rate_division;
 pub mod server;
 
 #[doc(hidden)]

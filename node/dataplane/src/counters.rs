@@ -25,6 +25,7 @@ use super::drop_reason::DropReason;
 use super::inner_mtu::UNLIMITED;
 use super::ledger::{self, CacheLine, SessionCounterBlock};
 use super::probe::{LineQualityMeter, ProbeSettings};
+use super::rate::division::RatePart;
 use super::rate::{Aggregates, Direction, SessionBuckets};
 use super::sequence::SendSequence;
 
@@ -199,7 +200,36 @@ impl SharedSessionState {
         }
         self.buckets.up.share(&slots.directions[0].until);
         self.buckets.down.share(&slots.directions[1].until);
-        self.xdp_counters().begin(slots);
+        let mut fast = self.xdp_counters();
+        for direction in Direction::BOTH {
+            slots.directions[direction as usize].set_part(self.buckets.part(direction));
+        }
+        fast.begin(slots);
+    }
+
+    /// Sets [`SessionBuckets::part`] on both paths.
+    pub fn set_rate_part(&self, direction: Direction, part: Option<RatePart>) {
+        if self.buckets.part(direction) == part {
+            return;
+        }
+        // While the lock is held, the slots cannot go to another session.
+        let fast = self.xdp_counters();
+        self.buckets.set_part(direction, part);
+        if let Some(slots) = fast.current {
+            slots.directions[direction as usize].set_part(part);
+        }
+    }
+
+    /// Returns the packets and bytes of one direction. This is cheaper than [`Self::totals`].
+    pub(crate) fn forwarded(&self, direction: Direction) -> [u64; 2] {
+        let fast = self.xdp_counters().totals().counts;
+        let counts = self
+            .shards
+            .all()
+            .iter()
+            .map(|line| line.read(0))
+            .fold(fast, ledger::sum);
+        counts.as_chunks().0[direction as usize]
     }
 
     /// Takes the final counts and the token buckets out of slots that the XDP program no longer updates.

@@ -8,6 +8,7 @@
 mod aggregate;
 mod arena;
 mod codel;
+pub mod division;
 mod dscp_priority;
 mod flow_hash;
 mod flow_queues;

@@ -10,8 +10,8 @@
 //! site-to-site sessions, switched L2TPv3 sessions and tunnels with IPsec use the slow path (the daemon's
 //! packet threads), which can serve any session.
 //!
-//! A slot is written before any key points to it, and is never modified while a key does. A session that
-//! changes gets new slots, so no packet sees a partly updated session.
+//! A slot is written before any key points to it, and its forwarding fields never change while a key does.
+//! A session that changes gets new slots, so no packet sees a partly updated session.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

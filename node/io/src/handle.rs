@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::TrySendError;
+use holdfast_dataplane::rate::division::RateSamples;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{ShardCounters, ShardTotals, SharedSessionState, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -81,6 +82,7 @@ struct SharedDataplaneState {
     synced_until_ms: Arc<AtomicU64>,
     refused: AtomicU64,
     capture: Arc<PacketCapture>,
+    rate_samples: Option<Arc<RateSamples>>,
     trunks: Arc<SharedTrunkState>,
     addresses: Vec<SocketAddr>,
     fast: OnceLock<Result<FastPath, FastPathError>>,
@@ -157,6 +159,7 @@ impl Dataplane {
             Arc::<PacketCapture>::default(),
             Arc::<SharedTrunkState>::default(),
         );
+        let rate_samples = transport.is_some().then(Arc::<RateSamples>::default);
         let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
@@ -195,6 +198,7 @@ impl Dataplane {
                 synced_until_ms: Arc::clone(&synced_until_ms),
                 accepted,
                 capture: Arc::clone(&capture),
+                rate_samples: rate_samples.clone(),
                 trunks: Arc::clone(&trunks),
                 progress: progress.sign_on(
                     &thread_name(index),
@@ -210,6 +214,7 @@ impl Dataplane {
             synced_until_ms,
             refused: AtomicU64::new(0),
             capture,
+            rate_samples,
             trunks,
             addresses,
             fast: OnceLock::new(),
@@ -247,6 +252,11 @@ impl Dataplane {
     /// Returns the fast path if it has started.
     pub fn fast(&self) -> Option<&FastPath> {
         self.fast_path()?.as_ref().ok()
+    }
+
+    /// Returns the packet threads' samples of rate-limited traffic, or `None` on a standalone node.
+    pub fn rate_samples(&self) -> Option<&RateSamples> {
+        self.inner.rate_samples.as_deref()
     }
 
     /// Returns the tap that copies subscriber packets for an operator's trace.

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::offload::Coalescer;
+use holdfast_dataplane::rate::division::RateSamples;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 use tokio::sync::mpsc;
@@ -107,6 +108,8 @@ pub(crate) struct PacketThreadResources {
     pub(crate) trunks: Arc<SharedTrunkState>,
     /// Selects the packets to copy for an operator's packet trace.
     pub(crate) capture: Arc<PacketCapture>,
+    /// Takes the samples that reveal busy sessions. `None` on a standalone node.
+    pub(crate) rate_samples: Option<Arc<RateSamples>>,
     /// Reports progress to the thread watchdog on each wakeup.
     pub(crate) progress: ProgressReporter,
 }

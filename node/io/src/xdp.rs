@@ -34,6 +34,8 @@ use trunks::TrunkBpfMaps;
 pub use trunks::UsableTrunk;
 use update_queue::UpdateQueue;
 
+use holdfast_dataplane::ledger::CacheLine;
+use holdfast_dataplane::rate::division::RateSamples;
 use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator};
 use holdfast_dataplane::{SharedSessionState, TableUpdate};
 
@@ -426,6 +428,11 @@ impl FastPath {
     /// Returns the maps of the aggregate rate limits, or `None` until the XDP program is loaded.
     pub fn aggregates(&self) -> Option<holdfast_dataplane::rate::XdpAggregates> {
         self.shared.state().map(|state| state.kernel.aggregates)
+    }
+
+    /// Returns the XDP program's samples, or `None` on a standalone node and until the program is loaded.
+    pub fn rate_samples(&self) -> Option<RateSamples<&'static [CacheLine]>> {
+        self.shared.state()?.kernel.rate_samples
     }
 
     /// Which NICs the fast path uses, and why it does not use others.

@@ -136,6 +136,7 @@ pub struct RunningNode {
     pub(super) stop_recorder: StopRecorder,
     _untracked: Option<NotrackTable>,
     _aggregates: crate::aggregates::ControlThread,
+    _rate_division: Option<crate::rate_division::DivisionThread>,
 }
 
 impl RunningNode {
@@ -223,6 +224,7 @@ impl RunningNode {
         let mut record_failure = |_: &StartError| stop_recorder.record(StopCause::Failure);
         front.waits.set_timeline(timeline.clone());
         let aggregates = crate::aggregates::start(common.clone());
+        let rate_division = crate::rate_division::start(common.clone());
         let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
         let engine = engine_state(&common, inputs.clone(), &replica, has_tun);
         let filters = Arc::new(Filters::new(&config.filters, &Filters::default()));
@@ -346,6 +348,7 @@ impl RunningNode {
             stop_recorder,
             _untracked: untracked,
             _aggregates: aggregates,
+            _rate_division: rate_division,
         })
     }
 }

@@ -32,6 +32,7 @@ const ALL_TESTS: &[&str] = &["xdp::"];
 const QUICK_TESTS: &[&str] = &[
     "both_paths_produce_the_same_bytes",
     "reaches_the_ring",
+    "part_of_a_rate_applies",
     "::debian_kernel::",
 ];
 /// The tests take a few minutes, and several times as long on a busy host.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 
 use crate::ledger::{self, TrafficCounts};
+use crate::rate::division::RatePart;
 
 /// A [`crate::xdp::FlowEntry`] in the kernel's map: one direction of a session.
 #[derive(Debug, Default)]
@@ -18,6 +19,16 @@ pub struct XdpFlowSlot {
 }
 
 impl XdpFlowSlot {
+    /// Writes this node's part of the rate to the lowest byte of the entry's `price`, if the entry has a limit.
+    pub(super) fn set_part(&self, part: Option<RatePart>) {
+        let limit = self.limit.load(Relaxed);
+        if limit as u32 != 0 {
+            let rest = limit & !u64::from(RatePart::WHOLE.0);
+            self.limit
+                .store(rest | part.map_or(0, |part| part.0.into()), Relaxed);
+        }
+    }
+
     /// Overwrites an unused slot with the bytes of a [`crate::xdp::FlowEntry`].
     pub fn fill(&self, bytes: [u8; 64]) {
         let (flow, rest) = bytes.split_at(self.way.len());

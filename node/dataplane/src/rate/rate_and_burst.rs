@@ -8,6 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 
 use super::aggregate::AggregateMembership;
+use super::division::RatePart;
 use super::dscp_priority::{PRIORITY_BURST, PRIORITY_SHARE, QueueBypassReason};
 use super::pacer::PAUSE_MAX;
 use super::packet_cost::{AccessLine, Overhead};
@@ -159,6 +160,17 @@ impl RateLimit {
             burst: self.burst,
             overhead: self.overhead.at_rate(rate, self.rate),
         })
+    }
+
+    /// A part of this limit. The burst keeps its length in time, so the parts' bursts add up to the whole burst.
+    pub(super) fn divided(self, part: RatePart) -> Self {
+        let rate = (self.rate * u64::from(part.0) / u64::from(RatePart::WHOLE.0)).max(1);
+        Self { rate, ..self }
+    }
+
+    /// Whether a packet takes longer than `ns` nanoseconds at this rate. Needs no division.
+    pub(super) fn takes_longer(&self, bytes: usize, ns: u32) -> bool {
+        self.overhead.charged(bytes) as u64 * 8_000_000_000 > self.rate.saturating_mul(ns.into())
     }
 
     /// The rate of full-size IP packets, in bit/s. Never 0, which reports use for "unlimited".
@@ -373,6 +385,11 @@ impl TokenBucket {
     /// Whether more than half of the burst is used, so that the fast path leaves the packets to the slow path.
     pub fn is_low(&self, limit: &RateLimit, now: Duration) -> bool {
         self.virtual_clock().load(Relaxed).saturating_sub(steps(now)) > limit.burst / 2
+    }
+
+    /// Returns the time until the bucket is full again.
+    pub(super) fn deficit(&self, now: Duration) -> Duration {
+        Duration::from_nanos(self.virtual_clock().load(Relaxed).saturating_sub(steps(now)) / STEPS_PER_NS)
     }
 
     /// Returns the time until the next packet may pass, which can be zero.

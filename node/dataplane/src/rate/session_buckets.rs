@@ -2,10 +2,11 @@
 //! limits the total rate of many sessions by giving each a rate, its share.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32};
 use std::sync::{Arc, OnceLock};
 
 use super::aggregate::{AggregateMembership, Aggregates, Direction};
+use super::division::RatePart;
 use super::rate_and_burst::{RateLimit, RateLimits, TokenBucket};
 use super::shaper::LimitAndBucket;
 
@@ -18,6 +19,8 @@ pub struct SessionBuckets {
     pub down: TokenBucket,
     membership: AtomicU32,
     is_policed: AtomicBool,
+    /// See [`Self::part`], by direction. 0 means none.
+    parts: [AtomicU8; 2],
     aggregates: OnceLock<Arc<Aggregates>>,
 }
 
@@ -41,15 +44,30 @@ impl SessionBuckets {
         AggregateMembership::unpacked(self.membership.load(Relaxed))
     }
 
-    /// Returns the effective limit and its bucket. That limit is the lowest of the session's own and its
-    /// shares of aggregates.
+    /// Returns the effective limit and its bucket. That limit is this node's part of the lowest of the session's own
+    /// limit and its shares of aggregates.
     pub fn rate(&self, direction: Direction) -> Option<LimitAndBucket<'_>> {
-        let bucket = self.bucket(direction);
-        let own = bucket.limit()?;
+        let whole = self.undivided(direction)?;
         Some((
-            self.lowered(&own, direction).map_or(own, |(limit, _)| limit),
-            bucket,
+            self.part(direction).map_or(whole, |part| whole.divided(part)),
+            self.bucket(direction),
         ))
+    }
+
+    /// Returns this node's part of the rate while the session is busy; see [`super::division`].
+    pub fn part(&self, direction: Direction) -> Option<RatePart> {
+        let part = self.parts[direction as usize].load(Relaxed);
+        (part > 0).then_some(RatePart(part))
+    }
+
+    pub(crate) fn set_part(&self, direction: Direction, part: Option<RatePart>) {
+        self.parts[direction as usize].store(part.map_or(0, |part| part.0), Relaxed);
+    }
+
+    /// The limit for the whole cluster.
+    pub(super) fn undivided(&self, direction: Direction) -> Option<RateLimit> {
+        let own = self.bucket(direction).limit()?;
+        Some(self.lowered(&own, direction).map_or(own, |(limit, _)| limit))
     }
 
     /// Notes a packet that the limit has delayed. It must also be counted as sent or received.
@@ -78,7 +96,7 @@ impl SessionBuckets {
         Some((own.lowered_to(share)?, number))
     }
 
-    fn bucket(&self, direction: Direction) -> &TokenBucket {
+    pub(super) fn bucket(&self, direction: Direction) -> &TokenBucket {
         match direction {
             Direction::Up => &self.up,
             Direction::Down => &self.down,

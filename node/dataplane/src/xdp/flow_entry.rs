@@ -69,7 +69,7 @@ pub struct FlowEntry {
     pub counted: [u64; 2],
     /// See [`crate::counters::XdpFlowSlot::until`].
     pub until: u64,
-    /// See [`XdpRateLimit`].
+    /// See [`XdpRateLimit`]. In a slot, [`crate::rate::SessionBuckets::part`] replaces the lowest byte.
     pub price: u32,
     /// See [`XdpRateLimit`]. The highest bits are [`IS_MEMBER`] and [`IS_POLICED`].
     pub burst: u32,

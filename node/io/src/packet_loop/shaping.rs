@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use holdfast_dataplane::downlink::{HEADROOM, V2_DATA_HEADERS_LEN};
 use holdfast_dataplane::ip::IpHeaderView;
+use holdfast_dataplane::rate::division::{BucketId, RateSample, RateSampler};
 use holdfast_dataplane::rate::{
-    DequeueResult, Direction, EnqueueResult, QueueBypassReason, ReleasePacer, SLOT_BYTES, SessionIds, Shaper,
+    DequeueResult, Direction, EnqueueResult, QueueBypassReason, RateLimit, ReleasePacer, SLOT_BYTES,
+    SessionIds, Shaper,
 };
 use holdfast_dataplane::{DropReason, SessionEntry};
 
@@ -25,6 +27,7 @@ pub(super) struct Shapers {
     pub(super) down: Shaper,
     up: Shaper,
     pacer: ReleasePacer,
+    sampler: RateSampler,
     /// Upstream packets that have left their queue.
     released: Vec<u8>,
 }
@@ -72,6 +75,7 @@ impl Worker {
         let Some(rate) = session.rate(Direction::Down).filter(|_| session.open) else {
             return true;
         };
+        self.sample(index, Direction::Down, &rate.0, view.length);
         let ids = self.queue_ids(index);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
         let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
@@ -95,6 +99,7 @@ impl Worker {
             return true;
         };
         let view = IpHeaderView::parse(packet).expect("the packet has been classified");
+        self.sample(index, Direction::Up, &rate.0, packet.len());
         let ids = self.queue_ids(index);
         let offered = self.shapers.up.offer(ids, packet, &view, self.now, rate);
         self.count_offered(index, offered, DropReason::RateUp)
@@ -113,6 +118,7 @@ impl Worker {
         let Some((limit, bucket)) = session.rate(direction) else {
             return true;
         };
+        self.sample(index, direction, &limit, bytes);
         if !bucket.take(&limit, self.now, bytes) {
             return priority.is_some_and(|priority| bucket.take_ahead(&limit, self.now, bytes, priority));
         }
@@ -130,10 +136,28 @@ impl Worker {
     pub(super) fn try_bypass_queue(&self, index: u32, bytes: usize, largest: usize) -> bool {
         let rate = self.table.session(index).rate(Direction::Down);
         rate.is_none_or(|rate| {
-            self.shapers
+            let passes = self
+                .shapers
                 .down
-                .passes(self.queue_ids(index), bytes, largest, self.now, rate)
+                .passes(self.queue_ids(index), bytes, largest, self.now, rate);
+            if passes {
+                self.sample(index, Direction::Down, &rate.0, bytes);
+            }
+            passes
         })
+    }
+
+    /// Samples the traffic of a session that is not yet known to be busy. The XDP program has already sampled the
+    /// packets in the ring.
+    #[inline]
+    fn sample(&self, index: u32, direction: Direction, limit: &RateLimit, bytes: usize) {
+        if let Some(samples) = &self.shard.rate_samples
+            && let Some(weight) = self.shapers.sampler.select(limit, bytes)
+            && self.table.session(index).shared.buckets.part(direction).is_none()
+        {
+            let bucket = BucketId::new(self.queue_ids(index), direction);
+            samples.record(RateSample { bucket, weight });
+        }
     }
 
     /// Sends the queued packets that may leave now, unless the thread pauses to collect a larger batch.

@@ -226,6 +226,7 @@ pub(super) mod tests {
             accepted: AcceptedSources::default(),
             trunks: Arc::default(),
             capture: Arc::default(),
+            rate_samples: None,
             progress: ThreadProgressRegistry::default().sign_on("shard-0", Duration::MAX, Duration::ZERO),
         };
         (Worker::new(shard), remote, core)

@@ -18,6 +18,7 @@ use holdfast_dataplane::counters::{SessionXdpSlots, XdpFlowSlot};
 use holdfast_dataplane::ledger::CacheLine;
 use holdfast_dataplane::protect::ProtectedAddresses;
 use holdfast_dataplane::rate::XdpAggregates;
+use holdfast_dataplane::rate::division::RateSamples;
 use holdfast_dataplane::xdp::{
     AddressIndex, FlowEntry, FlowEntryPair, Ipv6Endpoints, MapUpdate, OUTER6, RadixNode, RuleList,
     V3HeaderFields, VERSION_3, XdpPseudowireKey, XdpSessionCapacity,
@@ -176,6 +177,8 @@ pub struct XdpProgram {
     /// One word for each slot: see [`SessionXdpSlots::policed`].
     policed: &'static [CacheLine],
     pub(super) aggregates: XdpAggregates,
+    /// `None` on a standalone node.
+    pub(super) rate_samples: Option<RateSamples<&'static [CacheLine]>>,
     /// `None` after the rings have been opened.
     pub(super) rings: Option<RingBufferMaps>,
     memberships: Array<MapData, u32>,
@@ -200,14 +203,22 @@ pub struct XdpProgram {
 }
 
 impl XdpProgram {
-    /// Loads the XDP program into the kernel.
+    /// Loads the XDP program into the kernel. The function is long because it lists every map.
     pub fn load(config: FastPathConfig<'_>) -> Result<Self, FastPathError> {
         let port = config.listen.first().map_or(0, SocketAddr::port);
         let port = u16::from_ne_bytes(port.to_be_bytes());
         let tun = index_of(config.tun)?;
         let carries_ethernet = u8::from(!config.trunks().is_empty());
         let pairs = config.capacity.pairs();
+        let divides_rates = u8::from(!config.is_standalone);
+        let sample_lines = if config.is_standalone {
+            1
+        } else {
+            RateSamples::LINES
+        };
         let mut program = sized_loader(config.capacity)
+            .map_max_entries("division", (sample_lines * LINE_WORDS) as u32)
+            .override_global("divides_rates", &divides_rates, true)
             .override_global("carries_ethernet", &carries_ethernet, true)
             .override_global("listen_port", &port, true)
             .override_global("tun", &tun, true)
@@ -237,7 +248,7 @@ impl XdpProgram {
             settings: mapped(&levels, XdpAggregates::SETTINGS_LINES)?,
             counters: mapped(&aggregated, XdpAggregates::COUNTERS_LINES)?,
         };
-        let (rings, readers) = (take("rings"), take("readers"));
+        let (rings, readers, division) = (take("rings"), take("readers"), take("division"));
         let (heartbeat, index) = (take("heartbeat"), take("address_index"));
         for name in [PROGRAM, PROBE] {
             let loaded = program.program_mut(name).expect("defined in the BPF object");
@@ -249,6 +260,7 @@ impl XdpProgram {
             slots,
             policed,
             aggregates,
+            rate_samples: (!config.is_standalone).then_some(RateSamples(mapped(&division, sample_lines)?)),
             rings: Some(RingBufferMaps::new(rings, &readers, &heartbeat)?),
             index: map_index(&index, config.capacity)?,
             memberships: memberships.try_into().map_err(load_error)?,

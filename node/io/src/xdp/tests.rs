@@ -29,6 +29,7 @@ mod lookups;
 mod neighbours;
 mod nic_detection;
 mod policing;
+mod rate_division;
 mod redirects;
 mod resets;
 mod rings;
@@ -155,8 +156,15 @@ impl XdpFixture {
     }
 
     fn on(interfaces: &[String]) -> Self {
+        Self::load(interfaces, true)
+    }
+
+    fn load(interfaces: &[String], is_standalone: bool) -> Self {
         let listen = [tunnel(4).local.expect("an address")];
-        let config = config(interfaces, &listen);
+        let config = FastPathConfig {
+            is_standalone,
+            ..config(interfaces, &listen)
+        };
         let mut kernel = XdpProgram::load(config).expect("the XDP program loads");
         let _hooks = kernel.attach(interfaces).expect("veth supports XDP");
         kernel.set_lease(u64::MAX).expect("a map");

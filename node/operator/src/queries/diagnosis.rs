@@ -143,6 +143,11 @@ async fn measure(
 
 fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
     let most = |of: fn(&SessionDiagnostics) -> u32| observed.iter().map(|one| of(one)).max().unwrap_or(0);
+    let nodes = |of: fn(&SessionDiagnostics) -> Option<u64>| {
+        let mut nodes = Vec::from_iter(observed.iter().filter_map(|one| of(one)));
+        nodes.sort_unstable();
+        nodes
+    };
     let phase = observed
         .iter()
         .map(|one| one.phase.as_str())
@@ -160,6 +165,8 @@ fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
         problem: observed.iter().find_map(|one| one.problem.as_ref()).map(problem),
         dropped: dropped(info.drops, observed),
         is_shaped: observed.iter().any(|one| one.is_shaped),
+        rate_down_nodes: nodes(|one| one.divides_down),
+        rate_up_nodes: nodes(|one| one.divides_up),
         unacknowledged: most(|one| one.unacknowledged),
         unacknowledged_by_next_lns: most(|one| one.unacknowledged_by_next_lns),
         ipsec: observed.iter().find_map(|one| one.ipsec.clone()).map(Into::into),

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_dataplane::rate::Direction;
+use holdfast_dataplane::rate::division::RatePart;
 use holdfast_io::clock;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_lns::session::CallSetupProgress;
@@ -169,6 +171,8 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
             }),
             drops: legs.flat_map(|leg| drops(shared, leg)).collect(),
             is_shaped: is_shaped(shared, *ids),
+            divides_down: own_id_if_divided(shared, *ids, Direction::Down),
+            divides_up: own_id_if_divided(shared, *ids, Direction::Up),
             phase: progress.as_ref().map_or("", |known| known.phase.key()).to_owned(),
             problem: progress.as_ref().and_then(|known| known.problem.clone()),
             user: progress.map(|known| known.user).unwrap_or_default(),
@@ -203,12 +207,24 @@ fn drops(shared: &NodeHandles, (tunnel, session): SessionIds) -> Vec<DroppedPack
 /// Whether a packet for the subscriber would have to wait for the rate limit now.
 fn is_shaped(shared: &NodeHandles, (tunnel, session): SessionIds) -> bool {
     shared.directory.session(tunnel, session).is_some_and(|facts| {
-        let rate = facts
-            .shared
-            .buckets
-            .rate(holdfast_dataplane::rate::Direction::Down);
+        let rate = facts.shared.buckets.rate(Direction::Down);
         rate.is_some_and(|(limit, bucket)| bucket.is_exhausted(&limit, clock::since_boot()))
     })
+}
+
+/// Returns this node's ID if it leaves a part of the session's rate to other members.
+fn own_id_if_divided(
+    shared: &NodeHandles,
+    (tunnel, session): SessionIds,
+    direction: Direction,
+) -> Option<u64> {
+    let part = shared
+        .directory
+        .session(tunnel, session)?
+        .shared
+        .buckets
+        .part(direction)?;
+    (part < RatePart::WHOLE).then(|| shared.table.published().me().get())
 }
 
 async fn progress(

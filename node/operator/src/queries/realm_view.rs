@@ -189,6 +189,8 @@ fn redacted_diagnosis(mut full: Diagnosis) -> Diagnosis {
         problem: full.problem,
         dropped: full.dropped,
         is_shaped: full.is_shaped,
+        rate_down_nodes: full.rate_down_nodes,
+        rate_up_nodes: full.rate_up_nodes,
         is_ipcp_down: full.is_ipcp_down,
         portals: full.portals,
         denying_by_default: full.denying_by_default,

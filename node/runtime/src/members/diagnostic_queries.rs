@@ -53,6 +53,12 @@ pub struct SessionDiagnostics {
     pub drops: Vec<DroppedPacketCount>,
     #[prost(bool, tag = "3")]
     pub is_shaped: bool,
+    /// The member's ID, if it shares the downstream rate with other members.
+    #[prost(uint64, optional, tag = "20")]
+    pub divides_down: Option<u64>,
+    /// The same for the upstream rate.
+    #[prost(uint64, optional, tag = "21")]
+    pub divides_up: Option<u64>,
     /// This field and the following ones come from the owner only.
     #[prost(string, tag = "4")]
     pub phase: String,

@@ -26,6 +26,8 @@ pub enum Topic {
     Records,
     /// The traffic under each aggregate, a rate limit that many sessions share.
     Aggregates,
+    /// How much of each busy session's rate a member uses.
+    RateUsage,
     /// When a member last received packets of sessions that were cleared during an outage.
     LastHeard,
     /// Until when released addresses go only to their last user, after a recovery from a lost quorum.
@@ -50,7 +52,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::Quality,
         Self::Management,
         Self::Keyring,
@@ -58,6 +60,7 @@ impl Topic {
         Self::Settings,
         Self::Records,
         Self::Aggregates,
+        Self::RateUsage,
         Self::LastHeard,
         Self::HoldDown,
         Self::Frozen,
@@ -80,6 +83,7 @@ impl Topic {
             Self::Settings => 0xf2,
             Self::Records => 0xf3,
             Self::Aggregates => 0xe6,
+            Self::RateUsage => 0xfb,
             Self::LastHeard => 0xea,
             Self::HoldDown => 0xed,
             Self::Frozen => 0xec,

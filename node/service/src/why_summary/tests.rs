@@ -119,6 +119,19 @@ fn only_a_healthy_session_is_reported_as_fault_free() {
 }
 
 #[test]
+fn nodes_that_share_a_reached_rate_limit_are_named() {
+    let summary = summary_of_session(|session, found| {
+        (session.rate_down_bits_per_second, found.is_shaped) = (1_000_000, true);
+        found.rate_down_nodes = vec![1, 2, 3];
+    });
+    assert_fault_and_note(
+        &summary,
+        "rate limit",
+        "Nodes 1, 2 and 3 forward the downstream traffic",
+    );
+}
+
+#[test]
 fn lowest_of_session_and_aggregate_limits_is_reported_as_bottleneck() {
     let summary = |limit, is_shaped| {
         summary_of_session(|session, found| {

@@ -308,6 +308,12 @@ counters! {
     MppeOpened => "mppe_sessions_opened_total", "Sessions that opened with MPPE encryption.";
     MppeFailed => "mppe_failures_total",
         "Calls that ended because the subscriber refused required MPPE, stopped it, or could no longer decrypt.";
+    RatesDivided => "rates_divided_total",
+        "Times that this member began to share a session's rate limit with other members.";
+    RateSamplesDropped => "rate_samples_dropped_total",
+        "Packet samples dropped because many sessions became busy at once, which delays the division of their rates.";
+    RateReportsDropped => "rate_reports_dropped_total",
+        "Messages about another member's use of rate limits that were malformed or out of sequence.";
     PeersConnected => "peers_connected_total",
         "Outgoing connections established to other members, including reconnections.";
     PeersLost => "peers_lost_total", "Established connections to other members that ended.";

@@ -119,6 +119,9 @@ limits! {
         "Size of the timeline; at the limit, the oldest events of the kind that takes the most space are deleted.";
     QualityDisk => "quality_disk", "MiB",
         "Size of the measurements of lines; at the limit, or when the volume runs low on space, the oldest are deleted.";
+    BusyRates => "busy_rates", "rates",
+        "Rate limits of busy sessions that this member measures, one per direction; it allows further sessions their \
+         whole rate, whatever other members forward.";
     HttpConnections => "http_connections", "connections",
         "HTTP connections for health checks and metrics; at the limit, the oldest is closed.";
     WebConnections => "web_connections", "connections",

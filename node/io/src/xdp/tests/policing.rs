@@ -23,7 +23,7 @@ fn policed(membership: AggregateMembership) -> (XdpFixture, Arc<SharedSessionSta
 }
 
 /// How many packets of a flow are forwarded, at most `count`, and the verdict on the last one.
-fn send(
+pub(super) fn send(
     bed: &mut XdpFixture,
     direction: Direction,
     (is_v6, port, bytes): (bool, u16, usize),

@@ -24,11 +24,18 @@ pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
             down,
             &session.line_limit_down,
             diagnosis.is_shaped || has_drops("rate_down"),
+            &diagnosis.rate_down_nodes,
         ),
-        ("upstream", up, &session.line_limit_up, has_drops("rate_up")),
+        (
+            "upstream",
+            up,
+            &session.line_limit_up,
+            has_drops("rate_up"),
+            &diagnosis.rate_up_nodes,
+        ),
     ];
     let mut findings = Vec::new();
-    for (direction, (limit, now), line, is_held) in directions {
+    for (direction, (limit, now), line, is_held, nodes) in directions {
         let share_of = |aggregate: &SessionAggregate| match direction {
             "upstream" => aggregate.share_up_bits_per_second,
             _ => aggregate.share_down_bits_per_second,
@@ -48,6 +55,7 @@ pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
             }
             None => {}
         }
+        findings.extend(divided(direction, nodes).filter(|_| is_held || is_near));
         if line.as_ref().is_some_and(|line| line.speed_bits_per_second == 0) {
             findings.push(DiagnosisFinding::caveat(format!(
                 "The LAC has not reported the line's {direction} speed, so the rate limit cannot follow it."
@@ -55,6 +63,14 @@ pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
         }
     }
     findings
+}
+
+fn divided(direction: &str, nodes: &[u64]) -> Option<DiagnosisFinding> {
+    let (last, others) = nodes.split_last().filter(|(_, others)| !others.is_empty())?;
+    let others = Vec::from_iter(others.iter().map(u64::to_string)).join(", ");
+    Some(DiagnosisFinding::caveat(format!(
+        "Nodes {others} and {last} forward the {direction} traffic, and the limit applies to their sum."
+    )))
 }
 
 fn aggregate_full(direction: &str, name: &str, share: u64, is_held: bool) -> DiagnosisFinding {
