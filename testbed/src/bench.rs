@@ -86,12 +86,17 @@ pub struct Options {
     /// Measure how well an aggregate rate holds in a cluster of three, also during failures (needs root)
     #[arg(long)]
     aggregate: bool,
+    /// Measure how well three nodes hold a subscriber to one rate, in the cases whose name has this text (needs root)
+    ///
+    /// The case "mixed-releases" runs only with `--baseline`.
+    #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
+    one_rate: Option<String>,
     /// Measure the CPU time for an ISP's traffic with rate limits, beside l2tpns, in this many rounds (needs root)
     ///
     /// `--only` selects among its cases, which have names such as "mix/shaped" and "downloads/policed".
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     isp_mix: Option<u8>,
-    /// Path of a second `holdfast` binary, such as an earlier release, for `--isp-mix` and the `setup` cases
+    /// Path of a second `holdfast` binary, such as an earlier release, for `--isp-mix`, `--one-rate` and `setup` cases
     #[arg(long, value_name = "PROGRAM", conflicts_with = "setup")]
     baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
@@ -144,6 +149,7 @@ impl Options {
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
             || self.scale.or(self.redial).is_some()
             || self.shaping.is_some()
+            || self.one_rate.is_some()
             || self.aggregate;
         if !self.setup && !has_own_bed && counts == [None; 5] {
             return Ok(self
@@ -223,6 +229,13 @@ impl Options {
             crate::chaos::prepare()?;
             holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
             self.print(&forwarding::aggregate(&setting.program)?)?;
+        }
+        if let Some(filter) = &self.one_rate {
+            crate::chaos::prepare()?;
+            holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
+            for (_, result) in forwarding::one_rate(&setting.program, self.baseline.as_deref(), filter) {
+                self.print(&result?)?;
+            }
         }
         if let Some(rounds) = self.isp_mix {
             crate::chaos::prepare()?;

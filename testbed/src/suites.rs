@@ -25,6 +25,7 @@ pub mod parallel;
 pub mod protoc;
 pub mod purity;
 pub mod radius;
+mod rates;
 pub mod realclient;
 pub mod scenarios;
 pub mod unit;
@@ -60,7 +61,7 @@ pub enum MachineUsage {
 /// The suite that runs only if a Kubernetes cluster is specified.
 pub const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--long`, or if `--only` names them.
-pub const ONLY_IN_LONG: [&str; 2] = [libraries::NAME, "bench"];
+pub const ONLY_IN_LONG: [&str; 3] = [libraries::NAME, "rates", "bench"];
 
 /// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end
 /// at about the same time.
@@ -260,6 +261,13 @@ pub const ALL: &[Suite] = &[
         load: MachineUsage::Waits,
         after: None,
         run: image::run,
+    },
+    Suite {
+        name: "rates",
+        about: "with --long: three nodes hold TCP downloads to one rate limit, also during failures",
+        load: MachineUsage::Measures,
+        after: None,
+        run: rates::run,
     },
     Suite {
         name: "bench",

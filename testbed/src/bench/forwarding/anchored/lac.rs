@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use holdfast_lab::caller::{ScriptedLac, data_message};
+use holdfast_ppp_client::Client;
 use holdfast_protocol::Settings;
 use holdfast_protocol::header::{self, DataHeader, Packet};
 
@@ -41,6 +42,20 @@ pub fn users() -> String {
 
 impl Lac {
     pub fn dial(bed: &ClusterTopology, kind: BenchSessionKind) -> Result<Self> {
+        Self::dial_as(bed, kind, SESSIONS, false)
+    }
+
+    /// Dials two plain sessions, of which the first also negotiates IPv6.
+    pub fn dial_with_ipv6(bed: &ClusterTopology) -> Result<Self> {
+        Self::dial_as(bed, BenchSessionKind::Plain, 2, true)
+    }
+
+    fn dial_as(
+        bed: &ClusterTopology,
+        kind: BenchSessionKind,
+        sessions: u16,
+        wants_ipv6: bool,
+    ) -> Result<Self> {
         let (socket, name) = (bed.bind(LAC)?, format!("{kind:?}"));
         socket.set_read_timeout(Some(IDLE_TIME))?;
         let settings = Settings {
@@ -53,7 +68,7 @@ impl Lac {
             Duration::ZERO,
             socket.local_addr()?,
             kind as u16 + 1,
-            SESSIONS,
+            sessions,
             settings,
         );
         lac.line.sequencing = kind == BenchSessionKind::Sequenced;
@@ -68,18 +83,25 @@ impl Lac {
         );
         loop {
             let is_silent = !lac.step(start.elapsed())?;
+            if let Some(first) = lac.lac.line.calls.values_mut().next()
+                && first.client.wants_ipv6 != wants_ipv6
+            {
+                // Only this kind of client retransmits IPV6CP.
+                first.client = Client::full("257", "pw", 257);
+                first.client.wants_ipv6 = true;
+            }
             let up = lac
                 .lac
                 .line
                 .calls
                 .values()
-                .filter(|call| call.client.is_up())
+                .filter(|call| call.client.is_up() && call.client.has_ipv6() == call.client.wants_ipv6)
                 .count();
-            if is_silent && up == usize::from(SESSIONS) {
+            if is_silent && up == usize::from(sessions) {
                 return Ok(lac);
             }
             if start.elapsed() > DIAL_TIMEOUT {
-                return Err(format!("{up} of {SESSIONS} sessions of the kind {kind:?} came up").into());
+                return Err(format!("{up} of {sessions} sessions of the kind {kind:?} came up").into());
             }
         }
     }

@@ -52,6 +52,16 @@ pub struct ClusterTopology {
     _certificates: tempfile::TempDir,
 }
 
+/// The variants of a [`ClusterTopology`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClusterOptions<'a> {
+    pub has_fast_path: bool,
+    /// Whether the link to member N also has 2001:db8:N::/64.
+    pub has_ipv6: bool,
+    /// Another program for the last member.
+    pub last_program: Option<&'a Path>,
+}
+
 impl ClusterTopology {
     /// Starts two members without the fast path.
     pub fn build(program: &Path, cores: &CpuCoreAssignment) -> Result<Self> {
@@ -60,6 +70,21 @@ impl ClusterTopology {
 
     /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
     pub fn with_members(count: u8, program: &Path, cores: &CpuCoreAssignment, users: String) -> Result<Self> {
+        let options = ClusterOptions {
+            has_fast_path: count > 2,
+            ..ClusterOptions::default()
+        };
+        Self::with_options(count, program, cores, users, options)
+    }
+
+    /// Like [`Self::with_members`]. The function is long because each step needs the results of the earlier ones.
+    pub fn with_options(
+        count: u8,
+        program: &Path,
+        cores: &CpuCoreAssignment,
+        users: String,
+        options: ClusterOptions<'_>,
+    ) -> Result<Self> {
         let (outside, has_mesh) = (quiet_router("out")?, count == 2);
         let namespaces = (1..=count)
             .map(|id| quiet_router(&format!("m{id}")))
@@ -84,6 +109,9 @@ impl ClusterTopology {
         let mut members = Vec::new();
         for (id, namespace) in (1..).zip(namespaces) {
             connect(id, &namespace, &outside)?;
+            if options.has_ipv6 {
+                connect_ipv6(id, &namespace, &outside)?;
+            }
             if has_mesh {
                 namespace.bring_up("mesh", format!("{}/24", address(id)))?;
             } else {
@@ -95,7 +123,7 @@ impl ClusterTopology {
                 id: u64::from(id),
                 shards: 1,
                 tun: "always",
-                tun_lines: if has_mesh {
+                tun_lines: if !options.has_fast_path {
                     "fast_path = []\n"
                 } else {
                     "fast_path = [\"access\"]\n"
@@ -108,6 +136,7 @@ impl ClusterTopology {
                 launcher: namespace.pinned_launcher(&cores.server_list()),
                 ..Settings::default()
             };
+            let program = options.last_program.filter(|_| id == count).unwrap_or(program);
             let mut node = NodeUnderTest::with(program, &settings)?;
             node.daemon.spawn()?;
             let arrivals = InterfaceCounterReader::open(&outside, &format!("m{id}"))?;
@@ -193,5 +222,18 @@ fn connect(id: u8, member: &Namespace, outside: &Namespace) -> Result<()> {
         .up([1, 2].map(|host| format!("10.72.{id}.{host}/24")))?;
     member.ip(&format!("addr add {}/32 dev lo", LNS.ip()))?;
     member.ip(&format!("route add default via 10.72.{id}.2"))?;
+    Ok(())
+}
+
+fn connect_ipv6(id: u8, member: &Namespace, outside: &Namespace) -> Result<()> {
+    for (namespace, interface, host) in [(member, "access", 1), (outside, &format!("m{id}"), 2)] {
+        namespace.sysctl(&format!("ipv6/conf/{interface}/accept_dad"), 0)?;
+        namespace.sysctl("ipv6/conf/all/disable_ipv6", 0)?;
+        namespace.sysctl("ipv6/conf/all/forwarding", 1)?;
+        namespace.ip(&format!(
+            "addr add 2001:db8:{id}::{host}/64 dev {interface} nodad"
+        ))?;
+    }
+    member.ip(&format!("-6 route add default via 2001:db8:{id}::2"))?;
     Ok(())
 }
