@@ -31,6 +31,7 @@ const EXTENSIBLE: &[&str] = &[
     "records.Quota",
     "records.Silence",
     "records.TimersRow",
+    "records.UnequalDelays",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

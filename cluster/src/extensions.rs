@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
-use crate::records::{AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, Silence};
+use crate::records::{AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, Silence, UnequalDelays};
 use crate::table::Refusal;
 
 /// The value of an entry.
@@ -72,6 +72,7 @@ known! {
     3 => Quota, mandatory: true;
     4 => MultiLine, mandatory: true;
     5 => Silence, mandatory: false;
+    6 => UnequalDelays, mandatory: false;
 }
 
 impl AuditDue {

@@ -72,6 +72,7 @@ fn table(sessions: u32) -> ForwardingTable {
             mss_clamp: true,
             is_probed: true,
             shared_address: None,
+            bond: None,
             sequencing: false,
             mppe: None,
             filters: 0,

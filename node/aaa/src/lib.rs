@@ -14,6 +14,7 @@
 pub mod accounting;
 pub mod address_conflict;
 mod attribute_counts;
+pub mod bonding;
 pub mod coa;
 pub mod default_pools_and_families;
 pub mod filter_names;

@@ -5,6 +5,7 @@ use std::collections::{HashMap, HashSet};
 
 use holdfast_config::radius_attributes::Direction;
 use holdfast_config::{Config, FilterConfig, PolicyConfig};
+use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::subscriber_profile::{ServiceSettings, SubscriberProfile};
 
@@ -64,12 +65,18 @@ impl Policies {
         self.resolve(name).is_some()
     }
 
-    /// Returns the metric of the first policy with `multi_line` that a CoA change names. Call it before
+    /// Returns the settings of the first policy with `multi_line` that a CoA change names. Call it before
     /// [`Self::complete_change`].
-    pub fn line_metric(&self, change: &SessionSettingsChange) -> Option<u32> {
+    pub fn line_settings(&self, change: &SessionSettingsChange) -> LineSettings {
         let policies = change.policy.iter().chain(&change.policy_down);
-        let mut names = policies.chain(change.filters.iter().flatten());
-        names.find_map(|name| self.by_name.get(self.resolve(name)?.0)?.line_metric())
+        let (names, mut line) = (
+            policies.chain(change.filters.iter().flatten()),
+            LineSettings::default(),
+        );
+        for policy in names.filter_map(|name| self.by_name.get(self.resolve(name)?.0)) {
+            apply_multi_line(&mut line, policy);
+        }
+        line
     }
 
     /// Returns whether `[aaa] unknown_policy` is set.
@@ -223,6 +230,13 @@ impl Policies {
     }
 }
 
+/// The first policy with `multi_line` decides.
+fn apply_multi_line(line: &mut LineSettings, policy: &PolicyConfig) {
+    if line.metric.is_none() {
+        (line.metric, line.bond) = (policy.line_metric(), policy.bond());
+    }
+}
+
 /// Copies a policy's values into the unset fields of a profile, for one `direction` or, with `None`, for
 /// both.
 fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, direction: Option<Direction>) {
@@ -247,7 +261,7 @@ fn apply_policy(profile: &mut SubscriberProfile, policy: &PolicyConfig, directio
     if direction != Some(Direction::Up) && !service.line_down.is_set() {
         service.line_down = line_down;
     }
-    profile.line.metric = profile.line.metric.or(policy.line_metric());
+    apply_multi_line(&mut profile.line, policy);
     if profile.session_timeout_s == 0 {
         profile.session_timeout_s = seconds(policy.session_timeout);
     }

@@ -57,6 +57,7 @@ pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
         mss_clamp: true,
         is_probed: true,
         shared_address: None,
+        bond: None,
         sequencing: false,
         mppe: None,
         filters: NO_FILTERS,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
+use super::bond::Bond;
 use super::counters::{SharedSessionState, SharedTunnelState};
 use super::encapsulation::Encapsulation;
 use super::ethernet::EthernetPseudowireEntry;
@@ -84,6 +85,8 @@ pub struct SessionEntry {
     pub address: Option<Ipv4Addr>,
     /// The metric and opening time of `address`, if other lines of the customer may have the same address.
     pub shared_address: Option<SessionRoute>,
+    /// Set if the line shares downloads with other lines. It must have a shaped download rate.
+    pub bond: Option<Bond>,
     /// Further prefixes of the subscriber, of either family.
     pub routes: Vec<SessionRoute>,
     /// The IPv4 and IPv6 DNS servers assigned to the session. The subscriber can reach them even at protected

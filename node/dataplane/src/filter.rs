@@ -119,6 +119,16 @@ pub enum FilterSet {
 pub struct DenyingFilter<'a>(Option<&'a Filter>);
 
 impl FilterSet {
+    /// Whether all filters permit a packet. Counts nothing.
+    pub(crate) fn permits(&self, direction: Direction, view: &IpHeaderView, packet: &[u8]) -> bool {
+        match (self, PacketFields::of(view, packet)) {
+            (Self::Filters(filters), Some(flow)) => {
+                filters.iter().all(|filter| filter.passes(direction, &flow))
+            }
+            _ => false,
+        }
+    }
+
     /// Applies all filters to a packet.
     ///
     /// # Errors

@@ -17,6 +17,7 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
+pub mod bond;
 pub mod checksum;
 pub mod counters;
 pub mod downlink;

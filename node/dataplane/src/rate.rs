@@ -25,6 +25,7 @@ pub use aggregate::{
 };
 pub use arena::SLOT_BYTES;
 pub use dscp_priority::QueueBypassReason;
+pub(crate) use flow_hash::FlowId;
 pub use flow_queues::DequeueResult;
 pub use pacer::ReleasePacer;
 pub use packet_cost::{AccessLine, Medium, OVERHEAD_MAX};

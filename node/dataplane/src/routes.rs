@@ -63,6 +63,9 @@ struct RouteTarget {
 #[repr(Rust, packed(4))]
 struct PackedNetworkAddress(u128);
 
+/// Bonding looks at this many backup routes of a network. Any number of sessions can have the same route.
+const BACKUPS_SEARCHED: usize = 2 * crate::bond::BOND_LINES_MAX;
+
 /// The prefixes of one family, by length, the longest first. Few lengths are in use, so a lookup is a few probes.
 #[derive(Debug, Default)]
 struct PrefixTable {
@@ -136,6 +139,25 @@ impl PrefixTable {
                 self.backups.remove(&(length, network));
             }
         }
+    }
+
+    /// The active route and the backup routes of exactly this prefix.
+    fn targets(&self, length: u8, network: u128) -> Option<(RouteTarget, &[RouteTarget])> {
+        let (_, networks) = self.by_length.iter().find(|(other, _)| *other == length)?;
+        let active = *networks.get(&PackedNetworkAddress(network))?;
+        let backups = self
+            .backups
+            .get(&(length, network))
+            .map_or(&[][..], Vec::as_slice);
+        Some((active, &backups[..backups.len().min(BACKUPS_SEARCHED)]))
+    }
+
+    /// The [`Self::targets`] of the longest match.
+    fn matching_targets(&self, address: u128, width: u8) -> Option<(RouteTarget, &[RouteTarget])> {
+        self.by_length.iter().find_map(|(length, _)| {
+            let mask = u128::MAX.checked_shl(u32::from(width - length)).unwrap_or(0);
+            self.targets(*length, address & mask)
+        })
     }
 
     fn find(&self, address: u128, width: u8) -> Option<u32> {
@@ -238,6 +260,39 @@ impl Routes {
         networks
             .get(&PackedNetworkAddress(network))
             .map(|held| held.session)
+    }
+
+    /// If `destination` is routed to `session`, returns the other sessions that have that route with the same metric.
+    pub(crate) fn equals_of(&self, session: u32, destination: IpAddr) -> impl Iterator<Item = u32> + Clone {
+        let targets = match destination {
+            IpAddr::V4(address) if self.owner(address).is_some() => {
+                self.shared_hosts.targets(32, address.to_bits().into())
+            }
+            IpAddr::V4(address) => self.prefixes_v4.matching_targets(address.to_bits().into(), 32),
+            IpAddr::V6(address) => self.prefixes_v6.matching_targets(address.to_bits(), 128),
+        };
+        let targets = targets.filter(|(active, _)| active.session == session);
+        let (metric, backups) = targets.map_or((0, &[][..]), |(active, backups)| (active.rank.0, backups));
+        backups
+            .iter()
+            .filter(move |other| other.rank.0 == metric)
+            .map(|other| other.session)
+    }
+
+    /// The sessions that have this shared address or one of these prefixes, with any metric. A session can repeat.
+    pub(crate) fn sharing(&self, address: Option<Ipv4Addr>, prefixes: &[IpNet]) -> impl Iterator<Item = u32> {
+        let of_address = address.and_then(|address| self.shared_hosts.targets(32, address.to_bits().into()));
+        let of_prefixes = prefixes.iter().filter_map(|prefix| match prefix.trunc() {
+            IpNet::V4(net) => self
+                .prefixes_v4
+                .targets(net.prefix_len(), net.network().to_bits().into()),
+            IpNet::V6(net) => self
+                .prefixes_v6
+                .targets(net.prefix_len(), net.network().to_bits()),
+        });
+        let targets = of_prefixes.chain(of_address);
+        targets
+            .flat_map(|(active, backups)| backups.iter().map(|other| other.session).chain([active.session]))
     }
 
     /// Returns whether a host route, or a prefix longer than `length`, matches `address`.

@@ -4,6 +4,7 @@
 //! session IDs are random and sparse: a paged array would cost up to 1 KiB per session. With four shards, a
 //! session takes about 200 bytes per shard, including its counters and its share of the tunnel.
 
+mod bonds;
 mod updates;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
+use super::bond::{BondMode, FlowLines};
 use super::counters::{SharedSessionState, SharedTunnelState};
 use super::encapsulation::{Encapsulation, Pseudowire};
 use super::ethernet::{EthernetPseudowire, EthernetPseudowireTable};
@@ -73,7 +75,8 @@ pub struct Session {
     pub id: SessionId,
     /// The peer's IDs in L2TPv2. For L2TPv3, see [`ForwardingTable::encapsulation`].
     peer: Option<SessionIds>,
-    /// The effective MTU in bytes: [`SessionEntry::mtu`], or less if the path MTU to the LAC requires it.
+    /// The effective MTU in bytes: [`SessionEntry::mtu`], or less if the path MTU to the LAC or another line of its
+    /// bond requires it.
     pub mtu: u16,
     /// See [`SessionEntry::open`].
     pub open: bool,
@@ -89,6 +92,8 @@ pub struct Session {
     pub filters: u16,
     /// Whether the session has any [`SessionEntry::limits`]. The limits themselves are stored in `shared`.
     pub limited: bool,
+    /// See [`SessionEntry::bond`].
+    pub bond: Option<BondMode>,
     /// See [`SessionEntry::magics`].
     pub magics: MagicNumbers,
     /// Ns expected from the LAC.
@@ -181,6 +186,10 @@ pub struct ForwardingTable {
     /// Additional state of each L2TPv3 session, keyed by tunnel and session ID.
     wires: TrustedKeyMap<u32, V3SessionState>,
     circuits: EthernetPseudowireTable,
+    /// The flows of each line with [`BondMode::Flows`], by session index.
+    bond_flows: TrustedKeyMap<u32, Arc<FlowLines>>,
+    /// See [`Self::changed_bond_lines`].
+    changed_bonds: Vec<u32>,
     /// Caches the key and index of the last session looked up, so that a burst from one session needs only
     /// one lookup.
     last: Option<(u32, u32)>,
@@ -202,6 +211,8 @@ impl ForwardingTable {
             ciphers: Ciphers::default(),
             wires: TrustedKeyMap::default(),
             circuits: EthernetPseudowireTable::default(),
+            bond_flows: TrustedKeyMap::default(),
+            changed_bonds: Vec::new(),
             last: None,
         }
     }

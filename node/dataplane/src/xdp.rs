@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Open sessions and tunnel-switched sessions use the fast path. Sessions with sequence numbers or MPPE,
-//! site-to-site sessions, switched L2TPv3 sessions and tunnels with IPsec use the slow path (the daemon's
-//! packet threads), which can serve any session.
+//! site-to-site sessions, switched L2TPv3 sessions, lines that are bonded by flow and tunnels with IPsec use the slow
+//! path (the daemon's packet threads), which can serve any session.
 //!
 //! A slot is written before any key points to it, and its forwarding fields never change while a key does.
 //! A session that changes gets new slots, so no packet sees a partly updated session.
@@ -210,6 +210,14 @@ impl XdpUpdateTranslator {
             _ => {}
         }
         self.table.apply(update);
+        // The keys that the update has moved are recorded already, and the others still have their old slots.
+        for ids in self.table.changed_bond_lines() {
+            if let Some(line) = self.find(ids)
+                && names.sessions.insert(ids)
+            {
+                self.record_current_slots(&mut names, line.address, line.routes.iter().copied());
+            }
+        }
         self.reconcile(names)
     }
 
@@ -312,9 +320,12 @@ impl XdpUpdateTranslator {
         address: Option<Ipv4Addr>,
         routes: impl Iterator<Item = IpNet>,
     ) {
-        names
-            .addresses
-            .extend(address.map(|address| (address, self.slot_of_address(address))));
+        if let Some(address) = address {
+            names
+                .addresses
+                .entry(address)
+                .or_insert_with(|| self.slot_of_address(address));
+        }
         for prefix in routes.map(|net| net.trunc()).chain(address.map(host_prefix)) {
             names
                 .prefixes

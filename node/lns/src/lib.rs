@@ -11,6 +11,7 @@ use std::time::Duration;
 pub mod access_line;
 pub mod admission;
 pub mod applied_coa_requests;
+pub mod bonding;
 pub mod dialling;
 pub mod early_frames;
 pub mod entropy;

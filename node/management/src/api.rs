@@ -35,7 +35,7 @@ pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use audited_subscribers::ShowsSubscribers;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
-pub use customer_line::{CustomerLine, LineRole};
+pub use customer_line::{BondState, CustomerLine, LineRole};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
     EchoQuirk, FaultParty, LacInfo, LineQuality, LineSymptom, LineVerdict, Measurement, QualityQueryTarget,

@@ -8,6 +8,7 @@
 //!
 //! Rounds follow the wall clock, so that the members' reports arrive in time. Clocks that differ cost one round.
 
+mod bond_delays;
 mod reports;
 mod switches;
 mod watch_list;
@@ -30,6 +31,7 @@ use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
 use holdfast_runtime::peers::Frame;
 use tokio::time::sleep;
 
+use self::bond_delays::BondDelays;
 use self::reports::{ClusterWatch, Inbox, Report};
 use self::watch_list::WatchList;
 use crate::timeline::Timeline;
@@ -46,6 +48,7 @@ const BURST_LINES_MIN: usize = 32;
 struct Monitor {
     node: Arc<NodeHandles>,
     inbox: Arc<Inbox>,
+    delays: Arc<BondDelays>,
     cluster: ClusterWatch,
     list: WatchList,
     /// The packets that this node had dropped unread by the last round.
@@ -86,6 +89,7 @@ impl Monitor {
             members.topics().listen(Topic::LinesHeard, inbox.clone());
         }
         Self {
+            delays: BondDelays::listen(&node),
             node,
             inbox,
             cluster: ClusterWatch::default(),
@@ -96,6 +100,7 @@ impl Monitor {
 
     /// Tells the other members what this node has received since the last round.
     fn report(&mut self) -> Report {
+        self.delays.report(&self.node, &self.list);
         let shards = self.node.dataplane.totals().into_iter();
         let drops = shards
             .map(|it| it.dropped(DropReason::Backlog) + it.dropped(DropReason::SocketFull))
@@ -136,6 +141,7 @@ impl Monitor {
                 .for_each(|line| line.detector.skip_round());
             return Vec::new();
         }
+        self.delays.end_round(&self.node, &mut self.list);
         let mut heard = Vec::from_iter(reports.into_values().flat_map(|report| report.heard));
         heard.sort();
         let (mut marks, mut checks, now) = (BTreeMap::<_, Vec<_>>::new(), Vec::new(), clock::since_boot());

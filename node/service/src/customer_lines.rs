@@ -1,6 +1,7 @@
 //! Describes the lines of a customer that has several: which one is active, and why.
 
-use holdfast_management::api::{CustomerLine, LineRole, SessionInfo, WhyReport};
+use holdfast_lns::bonding::{BondObstacle, UNEQUAL_ABOVE_MS};
+use holdfast_management::api::{BondState, CustomerLine, LineRole, SessionInfo, WhyReport};
 
 use crate::human;
 use crate::why_summary::findings::DiagnosisFinding;
@@ -39,6 +40,12 @@ pub fn reason(line: &CustomerLine, all: &[CustomerLine]) -> String {
     let is_down = |other: &CustomerLine| other.role >= LineRole::Silent;
     let has_equal = |role| others().any(|other| (other.role, other.metric) == (role, line.metric));
     match line.role {
+        LineRole::Active if line.is_sharing => format!("it is {}", setting(line.bond)),
+        LineRole::Active
+            if line.bond.is_some() && others().all(|other| is_down(other) && other.bond.is_some()) =>
+        {
+            "no other line of the bond works".into()
+        }
         LineRole::Active if others().any(|other| other.role == LineRole::Active) => {
             format!("it is preferred for {}", line.active_for.join(", "))
         }
@@ -64,6 +71,31 @@ pub fn reason(line: &CustomerLine, all: &[CustomerLine]) -> String {
     }
 }
 
+/// Says what `multi_line` does for a line.
+fn setting(bond: Option<BondState>) -> String {
+    match bond {
+        None => "backup".into(),
+        Some(BondState::Packets) => "bonded by packet".into(),
+        Some(BondState::Flows) => "bonded by flow".into(),
+        Some(BondState::UnequalDelays) => {
+            format!(
+                "bonded by flow (the lines' round-trip times differed by more than {UNEQUAL_ABOVE_MS} ms)"
+            )
+        }
+        Some(other) => obstacle(other).map_or("bonded".into(), |why| format!("not bonded ({why})")),
+    }
+}
+
+fn obstacle(bond: BondState) -> Option<BondObstacle> {
+    match bond {
+        BondState::NoRate => Some(BondObstacle::NoRate),
+        BondState::Policed => Some(BondObstacle::Policed),
+        BondState::Sequenced => Some(BondObstacle::Sequenced),
+        BondState::Encrypted => Some(BondObstacle::Encrypted),
+        BondState::Packets | BondState::Flows | BondState::UnequalDelays | BondState::Unknown => None,
+    }
+}
+
 fn describe(line: &CustomerLine, all: &[CustomerLine]) -> String {
     let CustomerLine {
         user, lac, metric, ..
@@ -79,8 +111,8 @@ fn describe(line: &CustomerLine, all: &[CustomerLine]) -> String {
 /// The labelled lines of text for `holdfast session`.
 pub(crate) fn details(info: &SessionInfo) -> Vec<(&'static str, String)> {
     let setting = info.line_metric.map(|metric| match info.lines.len() {
-        0 => format!("backup, metric {metric}; no other line is online"),
-        _ => format!("backup, metric {metric}"),
+        0 => format!("{}, metric {metric}; no other line is online", setting(info.bond)),
+        _ => format!("{}, metric {metric}", setting(info.bond)),
     });
     let labels = ["lines"].into_iter().chain(std::iter::repeat(""));
     [
@@ -105,6 +137,13 @@ pub(crate) fn findings_and_notes(report: &WhyReport) -> (Vec<DiagnosisFinding>, 
             )),
             _ => notes.push(text),
         }
+        findings.extend(line.bond.and_then(obstacle).map(|why| {
+            DiagnosisFinding::fault(
+                format!("Line {} is not bonded: {why}.", ids(line)),
+                "the settings of that line",
+                "Correct the settings; until then, the line acts as a backup line.",
+            )
+        }));
     }
     if all.is_empty()
         && report

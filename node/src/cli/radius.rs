@@ -324,9 +324,12 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         ("policy", session.policy.clone()),
         (
             "multi-line",
-            session
-                .line_metric
-                .map_or_else(String::new, |metric| format!("backup, metric {metric}")),
+            session.line_metric.map_or_else(String::new, |metric| {
+                format!(
+                    "{}, metric {metric}",
+                    if session.is_bonded { "bond" } else { "backup" }
+                )
+            }),
         ),
         ("download", rate(session.rate_down_bits_per_second)),
         ("upload", rate(session.rate_up_bits_per_second)),

@@ -115,6 +115,7 @@ impl Lns {
             mss_clamp: true,
             is_probed: true,
             shared_address: None,
+            bond: None,
             sequencing: false,
             mppe: None,
             filters: 0,

@@ -86,6 +86,8 @@ pub struct GrantedSettings {
     pub rate_up_bits_per_second: u64,
     /// The metric, if a policy has `multi_line`.
     pub line_metric: Option<u32>,
+    /// Whether that policy bonds the lines.
+    pub is_bonded: bool,
     pub filters: Vec<String>,
     pub filter_rules: Vec<String>,
     pub session_timeout_seconds: u32,
@@ -171,7 +173,8 @@ fn granted(
 ) -> Result<GrantedSettings, String> {
     let is_local = profile.next.is_empty();
     let of_lac = config.lac_named(lac).map(|lac| lac.mppe.mode());
-    match of_lac.max(profile.mppe) {
+    profile.mppe = of_lac.max(profile.mppe);
+    match profile.mppe {
         Some(Mode::Required) if !is_local => return Err(mppe::REJECT_SWITCHED.to_owned()),
         Some(Mode::Required) if mppe::lacks_keys(&profile) => {
             return Err(mppe::REJECT_WITHOUT_KEYS.to_owned());
@@ -184,6 +187,7 @@ fn granted(
             .policies
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
+        crate::bonding::check(config, &profile, false).map_err(|obstacle| obstacle.to_string())?;
         default_pools_and_families::apply_defaults(config, lac, &mut profile)
             .map_err(|error| error.to_string())?;
         reserved_networks::check(&profile, &InfrastructureAddresses::of(config))
@@ -223,6 +227,7 @@ fn granted(
         delegated_prefix: prefix(&profile.delegated_prefix),
         policy: profile.service.policy,
         line_metric: profile.line.metric,
+        is_bonded: profile.line.bond.is_some(),
         rate_down_bits_per_second: profile.service.rate_down,
         rate_up_bits_per_second: profile.service.rate_up,
         filters: profile.service.filters,

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use holdfast_dataplane::bond::BondMode;
 use holdfast_dataplane::rate::{OVERHEAD_MAX, RATE_MAX};
 use holdfast_lns::line_percent_and_overhead::{LineRatePolicy, LineType};
 
@@ -51,7 +52,8 @@ section! {
         /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
         line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
         /// With `"backup"`, the [lines of one customer](business-lines.md#backup-lines) may have the same fixed address
-        /// and prefixes. Each line needs the setting at its login.
+        /// and prefixes. With `"bond"`, lines with the same metric also [share the downloads](business-lines.md#bonding),
+        /// and `"bond-flows"` always keeps each flow on one line. Each line needs the setting at its login.
         multi_line: MultiLineMode = value().default("off").since(14),
         /// With `multi_line`: the working line with the lowest metric gets the downloads. The value is also added to
         /// the metrics of the line's routes.
@@ -88,11 +90,17 @@ pub enum MultiLineMode {
     Off,
     /// The lines share their fixed addresses, and one line gets the downloads.
     Backup,
+    /// The lines also share the downloads, by packet if their delays allow it.
+    Bond,
+    /// The lines share the downloads by flow.
+    BondFlows,
 }
 
 choices!(MultiLineMode {
     MultiLineMode::Off => "off",
-    MultiLineMode::Backup => "backup"
+    MultiLineMode::Backup => "backup",
+    MultiLineMode::Bond => "bond",
+    MultiLineMode::BondFlows => "bond-flows"
 });
 
 choices!(LineType {
@@ -118,6 +126,15 @@ impl PolicyConfig {
     /// Returns `metric` if the policy has `multi_line`.
     pub fn line_metric(&self) -> Option<u32> {
         (self.multi_line != MultiLineMode::Off).then_some(self.metric)
+    }
+
+    /// The kind of bonding that `multi_line` selects.
+    pub fn bond(&self) -> Option<BondMode> {
+        match self.multi_line {
+            MultiLineMode::Off | MultiLineMode::Backup => None,
+            MultiLineMode::Bond => Some(BondMode::Packets),
+            MultiLineMode::BondFlows => Some(BondMode::Flows),
+        }
     }
 
     /// Whether it has `rate_mode = "police"`.
@@ -205,6 +222,9 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
 }
 
 fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
+    if policy.bond().is_some() && policy.polices() {
+        s.add_error("rate_mode", "\"police\" would drop the packets that the other bonded lines should carry; remove it, or use multi_line = \"backup\"");
+    }
     if policy.follows_line() && policy.polices() {
         s.add_error(
             "rate_mode",

@@ -511,7 +511,10 @@ impl TunnelEngine {
         let waits = self.core.is_none()
             && !matches!(
                 order,
-                TunnelCommand::BearSession(_) | TunnelCommand::Describe(_) | TunnelCommand::MarkLines(..)
+                TunnelCommand::BearSession(_)
+                    | TunnelCommand::Describe(_)
+                    | TunnelCommand::MarkLines(..)
+                    | TunnelCommand::MarkDelays(..)
             );
         if waits && self.waiting.len() < PENDING_COMMANDS_MAX {
             self.waiting.push(order);
@@ -530,6 +533,10 @@ impl TunnelEngine {
             TunnelCommand::ClearReplaced(session) => self.clear_replaced(session),
             TunnelCommand::MarkLines(sessions, silence) => {
                 self.run(|core, now| core.mark_lines(now, &sessions, silence))
+            }
+            TunnelCommand::MarkDelays(sessions, are_unequal) => {
+                let mark = are_unequal.then(holdfast_cluster::records::UnequalDelays::default);
+                self.run(|core, now| core.mark_lines(now, &sessions, mark))
             }
             TunnelCommand::BearSession(session) => self.restore_session(session),
             TunnelCommand::GiveUpSession(session) => {

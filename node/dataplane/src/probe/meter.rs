@@ -25,6 +25,8 @@ pub struct LineQualityMeter {
     shortest_us: AtomicU32,
     longest_us: AtomicU32,
     echoes: AtomicU8,
+    /// See [`Self::take_round_trip_ms`]. 0 means none.
+    latest_ms: AtomicU8,
     /// The fields of [`ProbeStreak`]. Only the packet thread writes them.
     has_answered: AtomicBool,
     is_streak_lost: AtomicBool,
@@ -82,6 +84,13 @@ impl LineQualityMeter {
             }
         }
         self.replies.fetch_add(REPLY + u64::from(round_trip_us), Relaxed);
+        self.latest_ms
+            .store(round_trip_us.div_ceil(1_000).min(u8::MAX.into()) as u8, Relaxed);
+    }
+
+    /// The latest round-trip time since the last call, up to 255 ms.
+    pub fn take_round_trip_ms(&self) -> Option<u8> {
+        Some(self.latest_ms.swap(0, Relaxed)).filter(|ms| *ms > 0)
     }
 
     pub(super) fn note_outcomes(&self, outcomes: ProbeLossCounts, echoes: EchoBehaviour) {

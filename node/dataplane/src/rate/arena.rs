@@ -86,6 +86,15 @@ impl PacketArena {
         true
     }
 
+    /// The oldest packet of `list`.
+    #[inline]
+    pub(super) fn peek(&self, list: &PacketList) -> Option<&[u8]> {
+        let length = self.slots.get(list.head as usize)?.length;
+        self.octets
+            .get(list.head as usize * SLOT_BYTES..)?
+            .get(..length.into())
+    }
+
     /// Removes the oldest packet of `list` and passes it to `to`. Returns its length and the time at which it
     /// was queued.
     pub(super) fn pop(&mut self, list: &mut PacketList, to: impl FnOnce(&[u8])) -> Option<(usize, Duration)> {

@@ -37,7 +37,7 @@ impl QueueBypassReason {
 
     /// Returns the priority of an IP packet. The DSCP of TCP is ignored, because TCP would grow until it used
     /// the whole priority allowance.
-    pub(super) fn of(view: &IpHeaderView) -> Option<Self> {
+    pub(crate) fn of(view: &IpHeaderView) -> Option<Self> {
         if VOICE.contains(&view.dscp_bits) && view.protocol != TCP {
             return Some(Self::Voice);
         }

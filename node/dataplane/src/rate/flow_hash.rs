@@ -4,10 +4,10 @@ use crate::ip::{self, IpHeaderView, TCP, UDP};
 
 /// A hash of the addresses, the protocol and the ports of a packet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct FlowId(pub(super) u32);
+pub(crate) struct FlowId(pub(crate) u32);
 
 impl FlowId {
-    pub(super) fn of(packet: &[u8], view: &IpHeaderView) -> Self {
+    pub(crate) fn of(packet: &[u8], view: &IpHeaderView) -> Self {
         // Only the first fragment has the ports, but all fragments must stay in one flow.
         let (addresses, is_fragment) = match view.source.is_ipv4() {
             true => (12..20, ip::fragment_word(packet) != (false, 0)),

@@ -132,9 +132,28 @@ impl FairQueue {
         limit: Option<&RateLimit>,
         out: &mut [u8],
     ) -> DequeueResult {
-        let target = codel::target(limit);
+        self.pop_if(arena, now, codel::target(limit), out, |_, _| true)
+    }
+
+    /// Like [`Self::pop`], but stops at a packet that `may_leave` refuses. It is also told whether the packet is the
+    /// only one of its flow.
+    pub(super) fn pop_if(
+        &mut self,
+        arena: &mut PacketArena,
+        now: Duration,
+        target: Duration,
+        out: &mut [u8],
+        mut may_leave: impl FnMut(&[u8], bool) -> bool,
+    ) -> DequeueResult {
         let mut popped = DequeueResult::default();
         while let Some(number) = self.next_flow() {
+            let flow = &self.flows[number];
+            if arena
+                .peek(&flow.list)
+                .is_some_and(|next| !may_leave(next, next.len() == flow.bytes as usize))
+            {
+                break;
+            }
             let copy = |packet: &[u8]| out[..packet.len()].copy_from_slice(packet);
             let (length, since) = self.remove(arena, number, copy).expect("the flow has a packet");
             let flow = &mut self.flows[number];

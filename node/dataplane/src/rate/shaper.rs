@@ -1,6 +1,8 @@
 //! The traffic shaper of one packet thread in one direction. It has a queue for each session that exceeds its
 //! rate limit.
 
+mod bonded;
+
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
@@ -92,7 +94,20 @@ impl Shaper {
         packet: &[u8],
         view: &IpHeaderView,
         now: Duration,
+        rate: LimitAndBucket<'_>,
+    ) -> EnqueueResult {
+        self.offer_shared(ids, packet, view, now, rate, std::iter::empty())
+    }
+
+    /// Like [`Self::offer`], for a queue that the lines with the limits `others` help to empty.
+    pub fn offer_shared(
+        &mut self,
+        ids: SessionIds,
+        packet: &[u8],
+        view: &IpHeaderView,
+        now: Duration,
         (limit, bucket): LimitAndBucket<'_>,
+        others: impl Iterator<Item = RateLimit>,
     ) -> EnqueueResult {
         let queue = self.queue(ids);
         if queue.is_none() && bucket.take(&limit, now, packet.len()) {
@@ -104,8 +119,10 @@ impl Shaper {
         if priority.is_some_and(|priority| bucket.take_ahead(&limit, now, packet.len(), priority)) {
             return EnqueueResult::Send;
         }
-        let bytes_max = limit.bytes_in(QUEUE_TIME_MAX).max(QUEUE_BYTES_MIN);
-        match self.open(ids, || now + bucket.wait(&limit, now).min(WAIT_MAX)) {
+        let more: usize = others.map(|other| other.bytes_in(QUEUE_TIME_MAX)).sum();
+        let bytes_max = (limit.bytes_in(QUEUE_TIME_MAX) + more).max(QUEUE_BYTES_MIN);
+        let wait_max = if more == 0 { WAIT_MAX } else { Duration::ZERO };
+        match self.open(ids, || now + bucket.wait(&limit, now).min(wait_max)) {
             Some((queue, arena)) => enqueue(queue, arena, (flow, packet), now, bytes_max),
             None => EnqueueResult::Full,
         }

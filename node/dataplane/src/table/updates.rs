@@ -6,6 +6,7 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{ForwardingTable, MIN_MTU, Session, Tunnel, V3SessionState, encapsulation, key};
+use crate::bond::Bond;
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
 use crate::ipsec::{IpsecRequirements, Protection};
@@ -15,7 +16,7 @@ use crate::slab::NONE;
 use crate::{inner_mtu, mppe};
 
 /// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.
-fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
+pub(super) fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
     let takes = session.shared.takes();
     let overhead = encapsulation.overhead(&tunnel.peer, session.sequencing)
         + if session.encrypted { mppe::OVERHEAD } else { 0 };
@@ -27,6 +28,7 @@ impl ForwardingTable {
     /// Applies one change.
     pub fn apply(&mut self, update: TableUpdate) {
         self.last = None;
+        self.changed_bonds.clear();
         match update {
             TableUpdate::Filters(number, set) => {
                 self.filters.insert(number.into(), set);
@@ -48,6 +50,7 @@ impl ForwardingTable {
                 }
             }
         }
+        self.equalize_bond_mtus();
     }
 
     fn set_ipsec_rules(&mut self, rules: Arc<IpsecRequirements>) {
@@ -101,22 +104,25 @@ impl ForwardingTable {
     }
 
     /// Recomputes the MTU of a tunnel's sessions from its current path MTU.
-    pub fn follow_path(&mut self, tunnel: u16) {
+    fn follow_path(&mut self, tunnel: u16) {
         let index = self.tunnel_index[usize::from(tunnel)];
         let Some(tunnel) = self.tunnels.get(index) else {
             return;
         };
-        for session in &tunnel.sessions {
+        let mut bonded = Vec::new();
+        for index in &tunnel.sessions {
             let session = self
                 .sessions
-                .get_mut(*session)
+                .get_mut(*index)
                 .expect("a tunnel lists sessions that exist");
             session.mtu = effective_mtu(
                 tunnel,
                 session,
                 &encapsulation(&self.wires, session, || tunnel.id),
             );
+            bonded.extend(session.bond.map(|_| *index));
         }
+        bonded.into_iter().for_each(|index| self.note_bond_change(index));
     }
 
     fn remove_tunnel(&mut self, tunnel: TunnelId) {
@@ -164,6 +170,7 @@ impl ForwardingTable {
             encrypted: entry.mppe.is_some(),
             filters: entry.filters,
             limited: !entry.limits.is_unlimited(),
+            bond: entry.bond.as_ref().map(Bond::mode),
             magics: entry.magics,
             receive: ReceiveSequence::default(),
             address: entry.address,
@@ -172,11 +179,12 @@ impl ForwardingTable {
             position: tunnel.sessions.len() as u16,
         };
         session.mtu = effective_mtu(tunnel, &session, &entry.encapsulation);
-        let index = match self.session_index.get(&key) {
+        let index = match self.session_index.get(&key).copied() {
             Some(index) => {
+                self.note_bond_change(index);
                 let known = self
                     .sessions
-                    .get_mut(*index)
+                    .get_mut(index)
                     .expect("the index names sessions that exist");
                 session.position = known.position;
                 if Arc::ptr_eq(&known.shared, &session.shared) {
@@ -185,8 +193,8 @@ impl ForwardingTable {
                     session.shared.set_onward(known.shared.onward());
                 }
                 let old = std::mem::replace(known, session);
-                unroute(&mut self.routes, &old, *index);
-                *index
+                unroute(&mut self.routes, &old, index);
+                index
             }
             None => {
                 let index = self.sessions.insert(session);
@@ -205,6 +213,11 @@ impl ForwardingTable {
         for route in &entry.routes {
             self.routes.insert_prefix(route.net, index, rank(route));
         }
+        match entry.bond {
+            Some(Bond::Flows(flows)) => _ = self.bond_flows.entry(index).or_insert(flows),
+            Some(Bond::Packets) | None => _ = self.bond_flows.remove(&index),
+        }
+        self.note_bond_change(index);
     }
 
     fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
@@ -229,6 +242,8 @@ impl ForwardingTable {
 
     /// Removes a session from every structure except its tunnel's list.
     fn drop_session(&mut self, tunnel: TunnelId, index: u32) -> Option<Session> {
+        self.note_bond_change(index);
+        self.bond_flows.remove(&index);
         let session = self.sessions.remove(index)?;
         self.session_index.remove(&key(tunnel.get(), session.id.get()));
         self.ciphers.put((tunnel, session.id), None);

@@ -7,6 +7,7 @@ use holdfast_protocol::SessionIds;
 use holdfast_protocol::v3::iana::IP_PROTOCOL;
 use holdfast_protocol::v3::{Format, Transport};
 
+use crate::bond::BondMode;
 use crate::ip::UDP;
 use crate::ipsec::Protection;
 use crate::rate::{AggregateMembership, RateLimit, XdpRateLimit};
@@ -113,7 +114,11 @@ impl FlowEntryPair {
     pub(super) fn for_session(table: &ForwardingTable, session: &Session, port: u16) -> Option<Self> {
         let switched = session.shared.onward();
         let is_subscriber = !session.shared.is_line() || table.is_ethernet(session);
-        let is_plain = session.open && is_subscriber && session.filters < FILTERS_MAX;
+        // The XDP program would send every flow of a bond on the first line.
+        let is_plain = session.open
+            && is_subscriber
+            && session.bond != Some(BondMode::Flows)
+            && session.filters < FILTERS_MAX;
         if session.is_anchored() || !(is_plain || switched.is_some()) || !table.is_active(session) {
             return None;
         }

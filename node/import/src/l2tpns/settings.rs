@@ -28,7 +28,7 @@ const REPLIES: &str = "Holdfast applies attributes that l2tpns ignored: the rate
                        unknown_policy";
 const REQUESTS: &str =
     "Acct-Session-Id and NAS-Port have different formats, and NAS-Identifier is always sent";
-const MULTILINK: &str = "Holdfast does not support Multilink PPP, which l2tpns offered: the lines of a bundle become separate logins of one user";
+const MULTILINK: &str = "Holdfast does not support Multilink PPP, which l2tpns offered: the lines of a bundle become separate logins of one user, which multi_line in a [[policy]] can bond";
 const HOST_NAME: &str = "is not set, so l2tpns sent the system host name to LACs. If a LAC checks that \
                          name, set [node] host_name to it";
 

@@ -6,6 +6,7 @@
 //! to another node is first moved to a buffer of its own (a slot) and then handled individually.
 
 use holdfast_dataplane::DropReason;
+use holdfast_dataplane::bond::BondMode;
 use holdfast_dataplane::downlink::{self, HEADROOM, V2_DATA_HEADERS_LEN};
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::split::finish_checksum;
@@ -145,7 +146,18 @@ impl Worker {
                     let shared = &table.session(session).shared;
                     shared.count_drops(self.shard.settings.shard, *reason, packets as u32);
                 })?;
-                Ok((session, view))
+                if table.session(session).bond != Some(BondMode::Flows) {
+                    return Ok((session, view));
+                }
+                let packet = &packet[..view.length];
+                let line = table
+                    .line_of_flow(self.now, session, packet, &view)
+                    .unwrap_or(session);
+                if self.tracer.is_on() && self.tracer.ids_if_traced(table, session).is_none() {
+                    self.tracer
+                        .note_downlink(self.now, (table, line), (header, split.as_ref()), packet);
+                }
+                Ok((line, view))
             })
         } else {
             Err(DropReason::Isolated)

@@ -32,12 +32,13 @@ impl Worker {
         let packet = downlink::inner_packet(datagram)?;
         // Look up the session by destination, as for a packet from the TUN device. A tunnel-switched packet can
         // have the address of a local subscriber, who must not receive it.
-        let (session, view) = downlink::route(&self.table, packet).ok()?;
-        let entry = self.table.session(session);
-        let peer = self.destination_of(self.table.tunnel_of(entry), 0).ok()?.to;
-        if to != peer || !is_addressed_to(datagram, &self.table.encapsulation(entry)) {
-            return None;
-        }
+        let (first, view) = downlink::route(&self.table, packet).ok()?;
+        let session = self.table.bond_lines(first, view.destination).find(|line| {
+            let entry = self.table.session(*line);
+            self.destination_of(self.table.tunnel_of(entry), 0)
+                .is_ok_and(|peer| peer.to == to)
+                && is_addressed_to(datagram, &self.table.encapsulation(entry))
+        })?;
         if view.length <= usize::from(self.table.session(session).mtu) {
             self.refresh_path_mtu(session);
         }
@@ -60,7 +61,7 @@ impl Worker {
         };
         tunnel.shared.set_path_mtu(mtu);
         let id = tunnel.id;
-        self.table.follow_path(id.get());
+        self.table.apply(TableUpdate::Path(id));
         for shard in &self.shard.shards {
             // A shard with a full mailbox detects the change when one of its own datagrams is rejected.
             let _ = shard.updates.try_send(TableUpdate::Path(id).into());

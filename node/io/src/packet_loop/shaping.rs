@@ -1,8 +1,11 @@
 //! Traffic shaping: queues packets in both directions until the session's rate limit lets them leave
 //! ([`holdfast_dataplane::rate`]).
 
+mod bonding;
+
 use std::time::Duration;
 
+use holdfast_dataplane::bond::BondMode;
 use holdfast_dataplane::downlink::{HEADROOM, V2_DATA_HEADERS_LEN};
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::rate::division::{BucketId, RateSample, RateSampler};
@@ -78,7 +81,11 @@ impl Worker {
         self.sample(index, Direction::Down, &rate.0, view.length);
         let ids = self.queue_ids(index);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
-        let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
+        let others = bonding::other_limits(&self.table, index, view);
+        let offered = self
+            .shapers
+            .down
+            .offer_shared(ids, packet, view, self.now, rate, others);
         self.count_offered(index, offered, DropReason::RateDown)
     }
 
@@ -88,7 +95,11 @@ impl Worker {
             return true;
         };
         let ids = self.queue_ids(index);
-        let offered = self.shapers.down.offer(ids, packet, view, self.now, rate);
+        let others = bonding::other_limits(&self.table, index, view);
+        let offered = self
+            .shapers
+            .down
+            .offer_shared(ids, packet, view, self.now, rate, others);
         self.count_offered(index, offered, DropReason::RateDown)
     }
 
@@ -216,6 +227,9 @@ impl Worker {
 
     fn drain(&mut self, number: u32, index: u32) {
         self.note_release(index, Direction::Down);
+        if self.table.session(index).bond == Some(BondMode::Packets) {
+            return self.drain_bond(number, index);
+        }
         loop {
             let is_encrypted = self.table.session(index).encrypted;
             match is_encrypted.then(|| self.wait_for_key(index)) {

@@ -90,7 +90,20 @@ impl PacketTracer {
         }
     }
 
-    fn ids_if_traced(&self, table: &ForwardingTable, session: u32) -> Option<SessionIds> {
+    /// Copies a packet that leaves on a line of a bond, unless it has been copied on its arrival for the first line.
+    pub(super) fn note_bonded(
+        &mut self,
+        now: Duration,
+        table: &ForwardingTable,
+        [first, line]: [u32; 2],
+        packet: &[u8],
+    ) {
+        if self.ids_if_traced(table, first).is_none() {
+            self.note_answer(now, table, line, packet);
+        }
+    }
+
+    pub(super) fn ids_if_traced(&self, table: &ForwardingTable, session: u32) -> Option<SessionIds> {
         let entry = table.session(session);
         let ids = (table.tunnel_of(entry).id, entry.id);
         self.tap.is_traced(ids).then_some(ids)

@@ -1,7 +1,10 @@
 //! The stored state of a session that is one of a customer's lines, and the line's resulting preference.
 
 use holdfast_cluster::extensions::Extensions;
-use holdfast_cluster::records::{MultiLine, Silence};
+use holdfast_cluster::records::{MultiLine, SessionRow, Silence, UnequalDelays};
+use holdfast_dataplane::bond::BondMode;
+
+use crate::bonding::BondObstacle;
 
 /// Higher metrics count as this one, because the two highest bits say whether the line is usable.
 pub const METRIC_MAX: u32 = u32::MAX >> 2;
@@ -13,6 +16,8 @@ const NOT_OPEN: u32 = 1 << 31;
 pub struct LineSettings {
     /// The metric of the first policy with `multi_line`. Without such a policy, the session shares no address.
     pub metric: Option<u32>,
+    /// Set if that policy bonds the lines.
+    pub bond: Option<BondMode>,
     /// The line group, which joins lines with different user names.
     pub group: Option<String>,
     /// What the session table stores. It is derived from the other fields when the login is granted.
@@ -33,6 +38,7 @@ pub enum MultiLineChange {
 pub struct LineState {
     pub multi_line: Option<Box<MultiLine>>,
     pub silence: Option<Silence>,
+    pub has_unequal_delays: bool,
 }
 
 /// Turns the configured metric of a session's network into the one that the forwarding tables and the announcements
@@ -43,12 +49,33 @@ pub struct LinePreference {
     is_silent: bool,
 }
 
+/// The kind of bonding that a line got at its login.
+pub fn configured_bond(line: &MultiLine) -> Option<BondMode> {
+    line.is_bonded.then_some(if line.keeps_flows_whole {
+        BondMode::Flows
+    } else {
+        BondMode::Packets
+    })
+}
+
 impl LineState {
     pub fn of(list: &Extensions) -> Self {
         Self {
             multi_line: list.get().map(Box::new),
             silence: list.get(),
+            has_unequal_delays: list.get::<UnequalDelays>().is_some(),
         }
+    }
+
+    /// How the line is bonded now, or why it is not. `None` if it is not open, or is not meant to be bonded.
+    pub fn bond(&self, row: &SessionRow, is_policed: bool) -> Option<Result<BondMode, BondObstacle>> {
+        let mode = configured_bond(self.multi_line.as_deref()?).filter(|_| row.is_open())?;
+        let mode = if self.has_unequal_delays {
+            BondMode::Flows
+        } else {
+            mode
+        };
+        Some(BondObstacle::of(row, is_policed).map_or(Ok(mode), Err))
     }
 
     pub fn preference(&self) -> LinePreference {

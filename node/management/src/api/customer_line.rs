@@ -21,8 +21,36 @@ pub struct CustomerLine {
     pub metric: u32,
     /// The common networks whose downloads this line gets.
     pub active_for: Vec<String>,
+    /// Present if the line is open and is meant to be bonded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bond: Option<BondState>,
+    /// Whether the line shares downloads with another line at the moment.
+    pub is_sharing: bool,
     /// How long the line has been marked as silent, in seconds; null if it is not.
     pub silent_seconds: Option<u64>,
+}
+
+/// How a line is bonded, or why it acts as a backup line instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BondState {
+    /// The bond spreads single packets.
+    Packets,
+    /// The bond spreads whole flows, because of `multi_line = "bond-flows"`.
+    Flows,
+    /// The bond spreads whole flows, because the delays of its lines differ.
+    UnequalDelays,
+    /// Not bonded: the line has no download rate.
+    NoRate,
+    /// Not bonded: the line's rate is policed.
+    Policed,
+    /// Not bonded: the line uses sequence numbers.
+    Sequenced,
+    /// Not bonded: the line uses MPPE.
+    Encrypted,
+    /// A state of a later release.
+    #[serde(other)]
+    Unknown,
 }
 
 /// What one of a customer's lines does at the moment.

@@ -217,6 +217,9 @@ pub struct SessionInfo {
     /// The `metric` of the session's policy. Present only if the session has `multi_line`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line_metric: Option<u32>,
+    /// Present if the session is open and is meant to be bonded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bond: Option<super::BondState>,
     /// The line group. Absent unless the session has `multi_line` and such a group.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub line_group: String,

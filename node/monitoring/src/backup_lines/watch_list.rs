@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_dataplane::{SharedSessionState, SharedTunnelState};
+use holdfast_lns::bonding::LineDelay;
 use holdfast_lns::line_silence::{Observation, SilenceDetector};
+use holdfast_lns::rows::multi_line::METRIC_MAX;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::customer_lines::Network;
@@ -22,6 +24,8 @@ pub struct WatchedLine {
     /// The part of an observation that comes from the session table.
     pub stored: Observation,
     pub magic: u32,
+    pub is_bonded: bool,
+    pub delay: LineDelay,
     session: Arc<SharedSessionState>,
     tunnel: Arc<SharedTunnelState>,
     last_received: Option<Duration>,
@@ -55,6 +59,13 @@ impl WatchedLine {
         }
     }
 
+    /// The round-trip time that this node has measured since the last call, if the line is bonded.
+    pub fn take_round_trip_ms(&self) -> Option<u8> {
+        self.is_bonded
+            .then(|| self.session.meter.take_round_trip_ms())
+            .flatten()
+    }
+
     pub fn is_probed(&self) -> bool {
         self.tunnel.plan().interval_s == 1
     }
@@ -69,8 +80,14 @@ impl WatchedLine {
         let facts = node.directory.session(ids.0, ids.1)?;
         let ppp = facts.row.ppp.as_ref().filter(|ppp| ppp.is_open())?;
         let is_new = ppp.lasted(node.table.published().elapsed_ms()) < NEW_SESSION_AGE;
-        let (detector, last_received) = match before.filter(|line| Arc::ptr_eq(&line.session, &facts.shared))
-        {
+        let bond = node
+            .directory
+            .customer_lines()
+            .get(ids)?
+            .state
+            .bond(&facts.row, facts.is_policed);
+        let before = before.filter(|line| Arc::ptr_eq(&line.session, &facts.shared));
+        let (detector, last_received) = match before {
             Some(line) => (line.detector, line.last_received),
             None => (SilenceDetector::new(is_new), facts.shared.last_received()),
         };
@@ -78,6 +95,8 @@ impl WatchedLine {
             detector,
             stored,
             magic: ppp.local_magic,
+            is_bonded: matches!(bond, Some(Ok(_))),
+            delay: before.map(|line| line.delay).unwrap_or_default(),
             session: facts.shared,
             tunnel: node
                 .directory
@@ -141,8 +160,36 @@ impl WatchList {
         }
     }
 
+    /// A bonded line that falls silent or recovers moves traffic even if it is not the first line.
+    fn bond_switch(&self, after: &Self, node: &RuntimeHandles, ids: SessionIds) -> Option<Switch> {
+        let is_silent = after
+            .lines
+            .get(&ids)
+            .filter(|line| line.is_bonded)?
+            .stored
+            .is_marked;
+        self.lines
+            .get(&ids)
+            .filter(|line| line.stored.is_marked != is_silent)?;
+        let index = node.directory.customer_lines();
+        let first = index.shared_by(ids).into_iter().find_map(|(network, own)| {
+            let first = *index.ranking(network).first()?;
+            let is_bonded = after.lines.get(&first.ids)?.is_bonded;
+            (is_bonded && first.ids != ids && first.metric == own.metric & METRIC_MAX).then_some(first.ids)
+        })?;
+        let (from, to, cause) = match is_silent {
+            true => (ids, first, SwitchCause::Silent),
+            false => (first, ids, SwitchCause::Recovered),
+        };
+        Some(Switch { from, to, cause })
+    }
+
     fn switches_to(&self, after: &Self, node: &RuntimeHandles) -> Vec<Switch> {
-        let mut switches = BTreeMap::new();
+        let in_bonds = after
+            .lines
+            .keys()
+            .filter_map(|ids| self.bond_switch(after, node, *ids));
+        let mut switches = BTreeMap::from_iter(in_bonds.map(|switch| ((switch.from, switch.to), switch)));
         let new = after
             .active
             .keys()

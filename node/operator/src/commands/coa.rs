@@ -32,6 +32,7 @@ use holdfast_control::engine::login::ignored_attribute_log;
 use holdfast_control::engine::{quotas, session_commands};
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
+use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::logging::EscapedText;
@@ -279,11 +280,11 @@ type RequestedChange<'r> = (
     Vec<ClassifiedAttribute<'r>>,
 );
 
-/// Parses the requested change and resolves its policy names. Also returns the metric of a policy with `multi_line`.
+/// Parses the requested change and resolves its policy names. Also returns a policy's `multi_line` settings.
 fn parse_requested_change<'r>(
     shared: &NodeHandles,
     request: &'r Request,
-) -> Result<(RequestedChange<'r>, Option<u32>), NakReason> {
+) -> Result<(RequestedChange<'r>, LineSettings), NakReason> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
     let context = AttributeContext {
@@ -298,12 +299,12 @@ fn parse_requested_change<'r>(
     };
     report_attribute_findings(shared, request, &reading.findings);
     let mut change = reading.change?;
-    let metric = policies.line_metric(&change);
+    let line = policies.line_settings(&change);
     policies.complete_change(&mut change).map_err(|unknown| {
         ignored_attribute_log::count_unknown_name(&shared.engine, &unknown.0);
         NakReason::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
-    Ok(((change, reading.replaced, reading.repeated), metric))
+    Ok(((change, reading.replaced, reading.repeated), line))
 }
 
 fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: &[AttributeResult<'_>]) {
@@ -317,7 +318,7 @@ async fn execute_request(
     addressed: IpAddr,
 ) -> Result<(), RequestError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
-    let (change, metric) = parse_requested_change(shared, request)?;
+    let (change, line) = parse_requested_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
     let wanted = session_match::parse_selector(&request.packet(), &nas, addressed)?;
     // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
@@ -328,7 +329,7 @@ async fn execute_request(
         drop_later_sessions(shared, request, &mut found, until).await?;
     }
     if let [(ids, _)] = found[..] {
-        line_settings::check(shared, ids, metric, &change.2)?;
+        line_settings::check(shared, ids, &line, &change.2)?;
     }
     let (found, change) = plan(shared, request, found, change)?;
     send_to_owners_and_wait(shared, request, &found, &change, until).await

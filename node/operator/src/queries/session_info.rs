@@ -73,6 +73,7 @@ pub fn build(
         line_group: multi_line
             .filter(|line| line.is_named)
             .map_or_else(String::new, |line| names::text(&line.group)),
+        bond: super::customer_lines::bond_state(shared, ids),
         lines: super::customer_lines::of(shared, ids),
         circuit_id: names::text(line.circuit_id),
         remote_id: names::text(line.remote_id),

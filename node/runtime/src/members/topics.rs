@@ -16,6 +16,8 @@ pub enum Topic {
     Quality,
     /// The primary and backup lines from which a member has received packets.
     LinesHeard,
+    /// The round-trip times of bonded lines.
+    BondDelays,
     /// The members' problems, and requests that one member passes to another.
     Management,
     /// The keys that sign console logins and graph links.
@@ -54,9 +56,10 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 16] = [
         Self::Quality,
         Self::LinesHeard,
+        Self::BondDelays,
         Self::Management,
         Self::Keyring,
         Self::Fitness,
@@ -80,7 +83,8 @@ impl Topic {
     const fn tag(self) -> [u8; TAG_BYTES] {
         [match self {
             Self::Quality => 0xe3,
-            Self::LinesHeard => 0xfb,
+            Self::LinesHeard => 0xfc,
+            Self::BondDelays => 0xc9,
             Self::Management => 0xe4,
             Self::Keyring => 0xe5,
             Self::Fitness => 0xf1,

@@ -35,6 +35,8 @@ pub enum TunnelCommand {
     ClearReplaced(SessionId),
     /// Mark these sessions' lines as silent or, with `None`, as working.
     MarkLines(Vec<SessionId>, Option<Silence>),
+    /// Store whether the bonds of these sessions have lines with unequal delays.
+    MarkDelays(Vec<SessionId>, bool),
     /// Restore a session from its row in the session table, for example after its state machine has panicked.
     BearSession(SessionId),
     /// Clear a session whose state machine keeps panicking.

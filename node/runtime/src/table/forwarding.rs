@@ -452,6 +452,7 @@ impl ForwardingUpdater {
             filters,
             name_servers,
             is_probed,
+            bond: line.bond(row, is_policed).and_then(Result::ok).map(Into::into),
             limits: limits.within(membership, SessionKind::of(row).next_lns().is_some()),
             ..entry
         }));
@@ -590,6 +591,7 @@ impl ForwardingUpdater {
             name_servers: Arc::default(),
             filters: NO_FILTERS,
             is_probed: false,
+            bond: None,
             limits: limits(row),
             magics: ppp.map_or_else(MagicNumbers::default, |ppp| MagicNumbers {
                 local: ppp.local_magic,

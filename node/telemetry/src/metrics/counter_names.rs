@@ -221,6 +221,10 @@ counters! {
         "Failed kernel queries for the routes to the LACs; the previous result stays in effect.";
     RenewalsHeld => "sessions_renegotiations_held_total",
         "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
+    BondLoginsRejected => "bond_logins_rejected_total",
+        "Logins of bonded lines that were rejected for lack of a shaped download rate, or for MPPE or sequence numbers.";
+    BondModeChanges => "bond_mode_changes_total",
+        "Bonded lines of this node that changed between spreading packets and spreading flows because of their delays.";
     LineSwitches => "line_switches_total",
         "Times that a customer's downloads moved to another of its lines. Only the leader counts them.";
     RedialsHeld => "redials_held_total",

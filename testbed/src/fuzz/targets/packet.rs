@@ -272,6 +272,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             mss_clamp: true,
             is_probed: true,
             shared_address: None,
+            bond: None,
             sequencing,
             mppe: (session == ENCRYPTED).then(|| Box::new(KeyCheckpoint::new(&MPPE_KEY, &MPPE_KEY))),
             filters: 0,

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 
 use holdfast_cluster::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
 use holdfast_cluster::records::{MultiLine, Why};
+use holdfast_dataplane::bond::BondMode;
 use holdfast_lns::rows::grant_row;
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
@@ -19,7 +20,7 @@ use crate::engine::ControlPlaneState;
 /// Derives the line's stored setting from the profile, whose policies must have been applied.
 ///
 /// # Errors
-/// Several lines share one of the addresses, and this login cannot join them.
+/// Several lines share one of the addresses, and this login cannot join them. Or the line cannot be bonded.
 pub fn admit(
     shared: &ControlPlaneState,
     ids: SessionIds,
@@ -27,6 +28,7 @@ pub fn admit(
     profile: &mut SubscriberProfile,
 ) -> Result<(), LoginDenial> {
     profile.line.granted = setting(shared, name, profile);
+    check_bond(shared, ids, profile)?;
     shared
         .directory
         .customer_lines()
@@ -70,6 +72,24 @@ pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Op
     both.is_some_and(|(own, other)| own.may_share(other, &grant_row::prefix(net)))
 }
 
+fn check_bond(
+    shared: &ControlPlaneState,
+    ids: SessionIds,
+    profile: &SubscriberProfile,
+) -> Result<(), LoginDenial> {
+    if profile.line.granted.is_none() {
+        return Ok(());
+    }
+    let is_sequenced = shared
+        .directory
+        .session(ids.0, ids.1)
+        .is_some_and(|call| call.row.sequencing_required);
+    holdfast_aaa::bonding::check(&shared.config.load(), profile, is_sequenced).map_err(|obstacle| {
+        shared.metrics.count(Counter::BondLoginsRejected);
+        LoginDenial::new("Service not available", Why::Misconfigured, obstacle.to_string())
+    })
+}
+
 fn setting(shared: &ControlPlaneState, name: &[u8], profile: &SubscriberProfile) -> Option<Box<MultiLine>> {
     let metric = profile
         .line
@@ -78,6 +98,8 @@ fn setting(shared: &ControlPlaneState, name: &[u8], profile: &SubscriberProfile)
     let (config, users) = (shared.config.load(), shared.subscribers.users.load());
     let mut line = Box::<MultiLine>::default();
     (line.metric, line.is_named) = (metric, profile.line.group.is_some());
+    line.is_bonded = profile.line.bond.is_some();
+    line.keeps_flows_whole = profile.line.bond == Some(BondMode::Flows);
     line.group = profile
         .line
         .group

@@ -5,14 +5,15 @@ use holdfast_aaa::coa::{ErrorCause, NakReason};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_config::radius_attributes::{Action, AddressingAttribute};
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_lns::rows::multi_line::{LineSettings, configured_bond};
 use holdfast_protocol::SessionIds;
 
-/// `metric` is that of the request's policy with `multi_line`, if it names one. `repeated` are its unchangeable
+/// `wanted` comes from the request's policy with `multi_line`, if it names one. `repeated` are its unchangeable
 /// attributes.
 pub(super) fn check(
     shared: &NodeHandles,
     ids: SessionIds,
-    metric: Option<u32>,
+    wanted: &LineSettings,
     repeated: &[ClassifiedAttribute<'_>],
 ) -> Result<(), NakReason> {
     // A session without `multi_line` shares no address, so a new product with that setting can wait for its next login.
@@ -22,12 +23,13 @@ pub(super) fn check(
     let mut groups = repeated
         .iter()
         .filter(|item| item.action == Action::Network(AddressingAttribute::LineGroup));
-    if metric.is_none_or(|metric| metric == line.metric)
+    if wanted
+        .metric
+        .is_none_or(|metric| (metric, wanted.bond) == (line.metric, configured_bond(&line)))
         && groups.all(|item| line.is_named && item.value.value == line.group)
     {
         return Ok(());
     }
-    let why =
-        "the metric and the line group of an active session cannot change; disconnect the session instead";
+    let why = "multi_line, the metric and the line group of an active session cannot change; disconnect the session instead";
     Err(NakReason::new(ErrorCause::UnsupportedAttribute, why))
 }

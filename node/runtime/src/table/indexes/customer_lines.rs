@@ -158,6 +158,17 @@ impl CustomerLines {
             .collect()
     }
 
+    /// The sessions that have a shared network of this session with the same metric, including itself. They can repeat.
+    pub fn equals_of(&self, ids: SessionIds) -> impl Iterator<Item = SessionIds> {
+        self.shared_by(ids).into_iter().flat_map(|(network, own)| {
+            let equal = self
+                .ranking(network)
+                .into_iter()
+                .filter(move |rank| rank.metric == own.metric);
+            equal.map(|rank| rank.ids)
+        })
+    }
+
     /// The sessions with `multi_line` that hold this address or prefix.
     pub fn holders(&self, net: IpNet) -> impl Iterator<Item = SessionIds> {
         self.holders
