@@ -83,6 +83,9 @@ pub struct Options {
     /// All cases take 25 minutes.
     #[arg(long, value_name = "PATTERNS", num_args = 0..=1, default_missing_value = "")]
     shaping: Option<String>,
+    /// Measure downloads over two bonded lines, in the cases whose name has this text (needs root)
+    #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
+    bonding: Option<String>,
     /// Measure how well an aggregate rate holds in a cluster of three, also during failures (needs root)
     #[arg(long)]
     aggregate: bool,
@@ -148,6 +151,7 @@ impl Options {
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
             || self.scale.or(self.redial).is_some()
+            || self.bonding.is_some()
             || self.shaping.is_some()
             || self.one_rate.is_some()
             || self.aggregate;
@@ -234,6 +238,13 @@ impl Options {
             crate::chaos::prepare()?;
             holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
             for (_, result) in forwarding::one_rate(&setting.program, self.baseline.as_deref(), filter) {
+                self.print(&result?)?;
+            }
+        }
+        if let Some(filter) = &self.bonding {
+            crate::chaos::prepare()?;
+            holdfast_host::apt::install_missing(&[("ethtool", "ethtool")])?;
+            for (_, result) in forwarding::bonding(&setting.program, filter) {
                 self.print(&result?)?;
             }
         }

@@ -1,6 +1,7 @@
 //! The list of all suites that the test command runs.
 
 pub mod bench;
+mod bonding;
 pub mod cargo;
 mod chart;
 mod code_map;
@@ -61,7 +62,7 @@ pub enum MachineUsage {
 /// The suite that runs only if a Kubernetes cluster is specified.
 pub const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--long`, or if `--only` names them.
-pub const ONLY_IN_LONG: [&str; 3] = [libraries::NAME, "rates", "bench"];
+pub const ONLY_IN_LONG: [&str; 4] = [libraries::NAME, "rates", "bonding", "bench"];
 
 /// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end
 /// at about the same time.
@@ -268,6 +269,13 @@ pub const ALL: &[Suite] = &[
         load: MachineUsage::Measures,
         after: None,
         run: rates::run,
+    },
+    Suite {
+        name: "bonding",
+        about: "with --long: TCP downloads and a call over two bonded lines with different delays",
+        load: MachineUsage::Measures,
+        after: None,
+        run: bonding::run,
     },
     Suite {
         name: "bench",

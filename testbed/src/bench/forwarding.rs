@@ -3,6 +3,7 @@
 
 mod aggregate;
 mod anchored;
+mod bonding;
 mod cases;
 mod coalesce;
 mod cores;
@@ -39,6 +40,7 @@ mod udp;
 
 pub use aggregate::aggregate;
 pub use anchored::anchored;
+pub use bonding::bonding;
 pub use cases::quick_case_names;
 pub use ethernet::ethernet;
 pub use fast_path::FAST_PATH_SHARE;

@@ -84,18 +84,30 @@ impl Lines {
 fn step(lines: &mut [Line], now: Duration, device: &SyncDevice, shared: &Lines) {
     lines.iter_mut().for_each(|line| line.receive(now, shared));
     // A late thread must not add to the reordering, so the frames of both lines arrive in the order of their times.
-    while let Some(line) = lines.iter_mut().min_by_key(|line| line.down.front().map_or(Duration::MAX, |(due, _)| *due))
+    while let Some(line) = lines
+        .iter_mut()
+        .min_by_key(|line| line.down.front().map_or(Duration::MAX, |(due, _)| *due))
         && let Some((_, frame)) = line.down.pop_front_if(|(due, _)| *due <= now)
     {
         match ip_packet(&frame) {
             Some(packet) => _ = device.send(packet),
-            None => line.lac.line.calls.values_mut().for_each(|call| call.client.handle_input(now, &frame)),
+            None => line
+                .lac
+                .line
+                .calls
+                .values_mut()
+                .for_each(|call| call.client.handle_input(now, &frame)),
         }
     }
     let mut buffer = [0; 2_048];
     for line in lines {
-        while line.at == shared.uplink.load(Relaxed) && let Ok(length) = device.recv(&mut buffer) {
-            line.up.push_back((now + ROUND_TRIP, [&PROTOCOL_IPV4.to_be_bytes(), &buffer[..length]].concat()));
+        while line.at == shared.uplink.load(Relaxed)
+            && let Ok(length) = device.recv(&mut buffer)
+        {
+            line.up.push_back((
+                now + ROUND_TRIP,
+                [&PROTOCOL_IPV4.to_be_bytes(), &buffer[..length]].concat(),
+            ));
         }
         line.send(now, shared);
     }
@@ -103,7 +115,9 @@ fn step(lines: &mut [Line], now: Duration, device: &SyncDevice, shared: &Lines) 
 }
 
 fn ip_packet(frame: &[u8]) -> Option<&[u8]> {
-    split(frame).filter(|frame| frame.protocol == PROTOCOL_IPV4).map(|frame| frame.information)
+    split(frame)
+        .filter(|frame| frame.protocol == PROTOCOL_IPV4)
+        .map(|frame| frame.information)
 }
 
 impl Line {
@@ -146,7 +160,10 @@ impl Line {
                 let time = Duration::from_secs_f64(bytes as f64 * 8e-6 / (RATES[self.at] * LINE_SPEED));
                 self.busy_until = self.busy_until.max(now) + time;
                 let due = self.busy_until + self.delays[usize::from(bytes == 0)];
-                self.down.insert(self.down.partition_point(|(other, _)| *other <= due), (due, data.payload.to_vec()));
+                self.down.insert(
+                    self.down.partition_point(|(other, _)| *other <= due),
+                    (due, data.payload.to_vec()),
+                );
             }
         }
     }
@@ -160,7 +177,8 @@ impl Line {
         }
         for call in lac.calls.values_mut() {
             call.client.handle_timeout(now);
-            self.up.extend(call.client.out.drain(..).map(|frame| (now + ROUND_TRIP, frame)));
+            self.up
+                .extend(call.client.out.drain(..).map(|frame| (now + ROUND_TRIP, frame)));
             let ids = lac.connection.peer().tunnel.zip(call.peer);
             while let Some((_, frame)) = self.up.pop_front_if(|(due, _)| *due <= now) {
                 if let Some((tunnel, session)) = ids.filter(|_| !shared.is_cut[self.at].load(Relaxed)) {
