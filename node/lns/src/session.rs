@@ -468,11 +468,13 @@ impl Session {
                 let opened = opened.map_or((now.table_ms, now.elapsed_ms), |at| (at.table_ms, at.elapsed_ms));
                 let mut ppp = rows::ppp_row(&link, self.grant.as_deref(), row.ppp.as_ref(), opened);
                 self.write_mppe(&mut ppp, row.ppp.as_ref());
-                row.ppp = Some(ppp);
+                let was_granted = row.ppp.replace(ppp).is_some();
                 if let Some(grant) = &mut self.grant {
                     let service = &grant.profile.service;
                     LineRatePolicy::store(&mut row, [service.line_up, service.line_down]);
-                    quota = QuotaChange::Replace(grant.profile.quota.clone());
+                    if was_granted || grant.profile.quota.is_some() {
+                        quota = QuotaChange::Replace(grant.profile.quota.clone());
+                    }
                     replaces = grant.replaces;
                     expiry = ExpiryChange::from_login(grant.profile.expires_unix_s);
                     // The networks reused from another user are named only when the first NCP opens. After

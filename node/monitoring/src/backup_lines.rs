@@ -129,8 +129,12 @@ impl Monitor {
         reports.insert(published.me(), own);
         // A member that still owns groups is in contact with the leader and receives packets, even if this node cannot
         // reach it.
-        let owners = Group::all().map(|group| published.owner(group)).filter(|id| *id != NodeId::NONE);
-        let alive = members.iter().flat_map(|all| all.alive().into_iter().filter(|id| !all.is_witness(*id)));
+        let owners = Group::all()
+            .map(|group| published.owner(group))
+            .filter(|id| *id != NodeId::NONE);
+        let alive = members
+            .iter()
+            .flat_map(|all| all.alive().into_iter().filter(|id| !all.is_witness(*id)));
         let serving = BTreeSet::from_iter(alive.chain(owners)).into_iter();
         let health = serving.map(|id| (id, members.is_some_and(|all| all.health(id).is_sick())));
         let is_uncertain = self.cluster.is_uncertain(health.collect(), &reports);

@@ -148,6 +148,21 @@ fn only_a_top_up_lifts_the_policy_and_restores_the_latest_plan() {
 }
 
 #[test]
+fn a_throttled_session_keeps_the_policy_that_selects_its_aggregate() {
+    let mut world = online(Some("slow"));
+    download(&mut world, 1000);
+    let (directory, ids) = (&world.lns.shared.directory, world.sessions()[0]);
+    let row = directory.session(ids.0, ids.1).expect("online").row;
+    let service = row
+        .ppp
+        .as_ref()
+        .and_then(|ppp| ppp.service.as_ref())
+        .expect("throttled");
+    assert_eq!(service.policy, "");
+    assert_eq!(directory.quotas().get(ids).expect("a quota").policy, "slow");
+}
+
+#[test]
 fn removing_the_policy_never_frees_a_throttled_session() {
     let mut world = online(Some("slow"));
     download(&mut world, 1000);

@@ -123,6 +123,7 @@ pub fn report(limits: &Quota, usage: quota::Usage) -> SessionQuota {
     SessionQuota {
         limits: balances.collect(),
         throttled: quota::is_throttled(limits),
+        policy: limits.policy.clone(),
     }
 }
 

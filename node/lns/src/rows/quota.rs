@@ -118,12 +118,14 @@ pub fn apply(
     if let Some(quota) = &mut changed {
         // A new owner may know of less traffic than the one that throttled the session.
         let stays_throttled = quota.unthrottled.take().is_some() && limits.are_in(current);
+        quota.policy.clear();
         if let Some(policy) = policy.filter(|_| stays_throttled || used_up(quota, usage).is_some()) {
             let service = row.ppp.as_mut()?.service.get_or_insert_default();
             quota.unthrottled = Some(Service {
                 rules: Vec::new(),
                 ..service.clone()
             });
+            quota.policy.clone_from(&policy.policy);
             throttle(service, policy);
         }
     }
@@ -133,7 +135,6 @@ pub fn apply(
 /// Only adds restrictions, so that using up a quota neither speeds up a line nor opens a walled garden.
 fn throttle(service: &mut Service, policy: &Service) {
     let is_lower = |new: u64, old: u64| new > 0 && (old == 0 || new < old);
-    service.policy.clone_from(&policy.policy);
     if is_lower(policy.rate_up, service.rate_up) {
         (service.rate_up, service.burst_up) = (policy.rate_up, policy.burst_up);
     }

@@ -11,6 +11,8 @@ pub struct SessionQuota {
     pub limits: Vec<QuotaBalance>,
     /// True if a limit is used up, and the session has `[aaa] quota_policy`.
     pub throttled: bool,
+    /// The name of that policy. Empty unless the session is throttled.
+    pub policy: String,
 }
 
 /// One limit of a quota.

@@ -134,7 +134,10 @@ impl WatchList {
             BTreeMap::from_iter(silent.iter().map(|ids| (*ids, false))),
         );
         // What is known about a CPE must outlast a redial of the customer's other line.
-        let limited = self.lines.iter().filter(|(_, line)| line.detector.is_rate_limited());
+        let limited = self
+            .lines
+            .iter()
+            .filter(|(_, line)| line.detector.is_rate_limited());
         watched.extend(limited.map(|(ids, _)| (*ids, false)));
         for network in networks {
             let ranking = index().ranking(network);

@@ -17,7 +17,9 @@ pub fn text(quota: &SessionQuota) -> String {
             it.direction
         )
     };
-    let throttled = quota.throttled.then(|| "throttled".to_owned());
+    let throttled = quota
+        .throttled
+        .then(|| format!("throttled by the policy {}", quota.policy));
     Vec::from_iter(quota.limits.iter().map(part).chain(throttled)).join(", ")
 }
 
@@ -37,7 +39,7 @@ pub(super) fn used_up(session: &SessionInfo) -> Option<DiagnosisFinding> {
     let text = match quota.throttled {
         true => format!(
             "The quota is used up, so the policy {} restricts the session.",
-            session.policy
+            quota.policy
         ),
         false if quota.limits.iter().all(|limit| limit.left_bytes > 0) => return None,
         false => {

@@ -60,7 +60,10 @@ fn download_through_faults(fixture: &mut ChaosFixture) -> Result<()> {
         set_drops(fixture, drops)?;
         let moved = wait(fixture, user, |fixture| {
             // xl2tpd does not redial after pppd's keepalive has failed. It ignores this command while it has a call.
-            fixture.real_client()?.guest().check("echo 'c primary' >/run/primary")?;
+            fixture
+                .real_client()?
+                .guest()
+                .check("echo 'c primary' >/run/primary")?;
             Ok(active_line(fixture)?.user == user)
         })?;
         let resumed = moved + expect_progress(fixture)?;
@@ -161,7 +164,10 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
     client.hang_up()?;
     let guest = client.guest();
     guest.check("while pidof pppd >/dev/null; do sleep 0.05; done")?;
-    guest.write("ip-up", &Vec::from_iter(file_in_manual("ip-up.d/route")).join("\n"))?;
+    guest.write(
+        "ip-up",
+        &Vec::from_iter(file_in_manual("ip-up.d/route")).join("\n"),
+    )?;
     guest.check("cat /share/ip-up >/etc/ppp/ip-up")?;
     for (name, port) in LINES {
         let options = file_in_manual(&format!("peers/{name}")).filter(|line| {
@@ -189,8 +195,12 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
 }
 
 fn file_in_manual(name: &str) -> impl Iterator<Item = &'static str> + use<> {
-    let (_, file) = MANUAL.split_once(&format!("# /etc/ppp/{name}")).expect("the manual has the file");
-    file.lines().skip(1).take_while(|line| !["", "```"].contains(line))
+    let (_, file) = MANUAL
+        .split_once(&format!("# /etc/ppp/{name}"))
+        .expect("the manual has the file");
+    file.lines()
+        .skip(1)
+        .take_while(|line| !["", "```"].contains(line))
 }
 
 /// Starts one TCP download, which ends when the CPE stops reading.

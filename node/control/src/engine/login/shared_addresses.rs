@@ -65,7 +65,11 @@ pub fn admit(
 pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Option<SessionIds>) -> bool {
     let lines = shared.directory.customer_lines();
     // A line that authenticates again may be that holder itself.
-    let Some(holder) = holder.into_iter().chain(lines.holders(net)).find(|holder| *holder != ids) else {
+    let Some(holder) = holder
+        .into_iter()
+        .chain(lines.holders(net))
+        .find(|holder| *holder != ids)
+    else {
         return false;
     };
     let both = lines.granted(ids).zip(lines.multi_line(holder));

@@ -17,6 +17,7 @@ use std::time::Duration;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
+use holdfast_lns::rows::terminating;
 use holdfast_lns::session::LIVENESS_TIMEOUT;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{SessionIds, TunnelId};
@@ -100,8 +101,17 @@ impl StaleSessionCheck {
     /// Waits for the Stop of the user's last session with a quota. Without that Stop, RADIUS would grant the same
     /// volume again. `None` if there was no such session.
     pub(crate) fn after_quota(shared: &Arc<ControlPlaneState>, name: &[u8]) -> Option<Self> {
-        let earlier = shared.directory.quotas().last_ended(name)?;
-        shared.table.published().accounting.stop_of(earlier)?;
+        let is_ending = |ids: SessionIds| {
+            shared
+                .directory
+                .session(ids.0, ids.1)
+                .is_some_and(|entry| terminating::cause(&entry.row).is_some())
+        };
+        let spellings = shared.subscribers.users.load().same_user().spellings(name);
+        let earlier = spellings
+            .iter()
+            .filter_map(|name| shared.directory.quotas().last_ended(name))
+            .find(|ids| is_ending(*ids) || shared.table.published().accounting.stop_of(*ids).is_some())?;
         let checked_at = shared.now().monotonic;
         Some(Self {
             shared: shared.clone(),

@@ -7,6 +7,7 @@ use holdfast_cluster::records::{Expiry, SessionRow, TunnelRow};
 use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Effect, Table};
 use holdfast_dataplane::TableUpdate;
+use holdfast_lns::rows::terminating;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_telemetry::throttled;
 
@@ -60,6 +61,9 @@ impl ForwardingUpdater {
     ) -> bool {
         if let Some(list) = list {
             self.directory.quotas().set(ids, list.get());
+        }
+        if terminating::cause(row).is_some() {
+            self.directory.quotas().begin_end(ids, row.user());
         }
         let expiry = list.and_then(Extensions::get::<Expiry>);
         self.directory.set_expiry(ids, expiry.map(|expiry| expiry.unix_s));

@@ -8,6 +8,7 @@ use dashmap::DashMap;
 use holdfast_cluster::records::Quota;
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_protocol::SessionIds;
+use holdfast_telemetry::names;
 use tokio::sync::Notify;
 
 /// At least this many ended sessions are remembered, and at most twice as many.
@@ -42,7 +43,7 @@ impl QuotaIndex {
         }
     }
 
-    /// The user's session with a quota that has ended most recently.
+    /// The user's session with a quota that has ended, or begun to end, most recently.
     pub fn last_ended(&self, user: &[u8]) -> Option<SessionIds> {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         ended
@@ -51,7 +52,12 @@ impl QuotaIndex {
     }
 
     pub(in crate::table) fn end(&self, session: SessionIds, user: Option<&[u8]>) {
-        if let (Some(_), Some(user)) = (self.by_session.remove(&session), user) {
+        self.begin_end(session, user);
+        self.by_session.remove(&session);
+    }
+
+    pub(in crate::table) fn begin_end(&self, session: SessionIds, user: Option<&[u8]>) {
+        if let Some(user) = user.filter(|_| self.by_session.contains_key(&session)) {
             let [newer, older] = &mut *self.ended.lock().unwrap_or_else(PoisonError::into_inner);
             if newer.len() >= RECENTLY_ENDED {
                 *older = std::mem::take(newer);
@@ -73,6 +79,6 @@ impl QuotaIndex {
 
 fn hash(user: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
-    hasher.write(user);
+    hasher.write(&names::folded(user));
     hasher.finish()
 }

@@ -37,7 +37,13 @@ pub(super) fn assign(
         .directory
         .address_of(key)
         .filter(|address| pools.is_held_by(*address, user))
-.filter(|address| shared.directory.holders(*address).iter().all(|holder| *holder == key));
+        .filter(|address| {
+            shared
+                .directory
+                .holders(*address)
+                .iter()
+                .all(|holder| *holder == key)
+        });
     let (address, displaced) = match (assignment, own) {
         (AddressAssignment::Fixed(address), _) if joins(*address) => (*address, None),
         (AddressAssignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
@@ -139,9 +145,16 @@ pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId)
         .customer_lines()
         .set_granted((tunnel, session), None);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
-        let mut pools = shared.subscribers.pools.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = shared
+            .subscribers
+            .pools
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         // The reservation of a shared address may belong to another line.
-        if pools.claimant(address).is_none_or(|claimant| claimant == (tunnel, session)) {
+        if pools
+            .claimant(address)
+            .is_none_or(|claimant| claimant == (tunnel, session))
+        {
             pools.cancel(address);
         }
     }
