@@ -14,6 +14,7 @@ use holdfast_dataplane::rate::division::{
 use holdfast_io::clock;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
@@ -94,7 +95,13 @@ impl Division {
             xdp.expire_parts_at(now + PART_LIFETIME);
         }
         for message in step.report.iter().flat_map(UsageReport::encode) {
-            self.members.peers().order_all(&Topic::RateUsage.encode(&message));
+            for to in self.members.peers().connected() {
+                if !self.members.is_witness(to) {
+                    self.members
+                        .peers()
+                        .send(to, Frame::Order(Topic::RateUsage.encode(&message)));
+                }
+            }
         }
         metrics.set_current(Limit::BusyRates, step.measured as u64);
         metrics.add(Counter::RatesDivided, step.newly_divided);

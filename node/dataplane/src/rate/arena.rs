@@ -86,13 +86,12 @@ impl PacketArena {
         true
     }
 
-    /// The oldest packet of `list`.
+    /// The oldest packet of `list`, and the time at which it was queued.
     #[inline]
-    pub(super) fn peek(&self, list: &PacketList) -> Option<&[u8]> {
-        let length = self.slots.get(list.head as usize)?.length;
-        self.octets
-            .get(list.head as usize * SLOT_BYTES..)?
-            .get(..length.into())
+    pub(super) fn peek(&self, list: &PacketList) -> Option<(&[u8], Duration)> {
+        let slot = self.slots.get(list.head as usize)?;
+        let start = self.octets.get(list.head as usize * SLOT_BYTES..)?;
+        Some((start.get(..slot.length.into())?, slot.since))
     }
 
     /// Removes the oldest packet of `list` and passes it to `to`. Returns its length and the time at which it

@@ -135,24 +135,28 @@ impl FairQueue {
         self.pop_if(arena, now, codel::target(limit), out, |_, _| true)
     }
 
-    /// Like [`Self::pop`], but stops at a packet that `may_leave` refuses. It is also told whether the packet is the
-    /// only one of its flow.
+    /// Like [`Self::pop`], but stops at a packet that `may_leave` refuses. It is also told the flow's backlog: how long
+    /// the packet has waited, or zero if it is the flow's only one.
     pub(super) fn pop_if(
         &mut self,
         arena: &mut PacketArena,
         now: Duration,
         target: Duration,
         out: &mut [u8],
-        mut may_leave: impl FnMut(&[u8], bool) -> bool,
+        mut may_leave: impl FnMut(&[u8], Duration) -> bool,
     ) -> DequeueResult {
         let mut popped = DequeueResult::default();
         while let Some(number) = self.next_flow() {
             let flow = &self.flows[number];
-            if arena
-                .peek(&flow.list)
-                .is_some_and(|next| !may_leave(next, next.len() == flow.bytes as usize))
-            {
-                break;
+            if let Some((next, since)) = arena.peek(&flow.list) {
+                let since = if next.len() == flow.bytes as usize {
+                    now
+                } else {
+                    since
+                };
+                if !may_leave(next, now.saturating_sub(since)) {
+                    break;
+                }
             }
             let copy = |packet: &[u8]| out[..packet.len()].copy_from_slice(packet);
             let (length, since) = self.remove(arena, number, copy).expect("the flow has a packet");

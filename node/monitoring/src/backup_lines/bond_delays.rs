@@ -94,8 +94,14 @@ fn new_mark(node: &NodeHandles, list: &WatchList, ids: SessionIds) -> Option<boo
         .filter_map(|ids| list.lines.get(ids))
         .filter(|line| line.is_bonded);
     let round_trips = Vec::from_iter(bonded.map(|line| line.delay.round_trip_ms()));
-    Some(are_delays_unequal(&round_trips, state.has_unequal_delays))
-        .filter(|new| *new != state.has_unequal_delays)
+    // A line that has just joined is the first line, so it takes the mode of the others until it is measured.
+    let is_marked = |ids: &SessionIds| index.get(*ids).is_some_and(|line| line.state.has_unequal_delays);
+    let inherits = list.lines.get(&ids)?.delay.round_trip_ms().is_none() && equals.iter().any(is_marked);
+    Some(are_delays_unequal(
+        &round_trips,
+        state.has_unequal_delays || inherits,
+    ))
+    .filter(|new| *new != state.has_unequal_delays)
 }
 
 impl TopicListener for BondDelays {

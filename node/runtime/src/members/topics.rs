@@ -122,3 +122,14 @@ impl TopicListeners {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_topic_has_its_own_tag() {
+        let tags = std::collections::BTreeSet::from(Topic::ALL.map(Topic::tag));
+        assert_eq!(tags.len(), Topic::ALL.len());
+    }
+}

@@ -75,10 +75,12 @@ impl<Lines: Deref<Target = [CacheLine]>> RateSamples<Lines> {
     /// Moves the samples to `out`, and returns how many have been replaced by later ones.
     pub fn drain(&self, out: &mut Vec<RateSample>) -> u64 {
         let count = self.word(SAMPLE_COUNT).swap(0, Relaxed) as usize;
+        // After an overflow, unscaled samples would make busy sessions look idle.
+        let stands_for = count.div_ceil(SAMPLES_MAX) as u64;
         let words = (0..count.min(SAMPLES_MAX)).map(|at| self.word(FIRST_SAMPLE + at).swap(0, Relaxed));
         out.extend(words.filter(|word| *word != 0).map(|word| RateSample {
             bucket: BucketId(word % (1 << BucketId::BITS)),
-            weight: word >> BucketId::BITS,
+            weight: (word >> BucketId::BITS) * stands_for,
         }));
         count.saturating_sub(SAMPLES_MAX) as u64
     }

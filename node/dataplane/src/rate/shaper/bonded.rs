@@ -11,6 +11,9 @@ use crate::rate::{Direction, codel};
 /// CoDel's target for a bond. TCP takes some reordered packets for lost. The longer queue keeps the lines busy when it
 /// then slows down, and delays no other flow.
 const BOND_TARGET: Duration = Duration::from_millis(20);
+/// A flow with a longer backlog is no call. This is below [`BOND_TARGET`], so that such a flow is spread before it loses
+/// packets.
+const BULK_BACKLOG: Duration = Duration::from_millis(15);
 
 impl Shaper {
     /// Like [`Self::pop`], for the queue of the line `first`. Also returns the line that has been charged.
@@ -32,8 +35,8 @@ impl Shaper {
             WAIT_MAX
         };
         let (mut wait, mut line) = (Duration::ZERO, first);
-        let popped = waiting.queue.pop_if(arena, now, target, out, |packet, is_alone| {
-            (wait, line) = earliest_line(now, (table, first), packet, is_alone);
+        let popped = waiting.queue.pop_if(arena, now, target, out, |packet, backlog| {
+            (wait, line) = earliest_line(now, (table, first), packet, backlog);
             wait <= credit
         });
         waiting.waits = if wait <= credit || wait > WAIT_MAX {
@@ -57,7 +60,7 @@ fn earliest_line(
     now: Duration,
     (table, first): (&ForwardingTable, u32),
     packet: &[u8],
-    is_alone: bool,
+    backlog: Duration,
 ) -> (Duration, u32) {
     let wait_for = |line| {
         let (limit, bucket) = table.session(line).rate(Direction::Down)?;
@@ -65,8 +68,12 @@ fn earliest_line(
     };
     let on_first = wait_for(first).unwrap_or((Duration::ZERO, first));
     // Outside TCP, a flow that builds no queue is probably a call, even if its packets are large and unmarked.
-    let is_bulk =
-        |view: &IpHeaderView| QueueBypassReason::of(view).is_none() && (view.protocol == TCP || !is_alone);
+    // Small packets that do build one must use all lines, or the whole bond would wait for the first line.
+    let is_bulk = |view: &IpHeaderView| match QueueBypassReason::of(view) {
+        Some(QueueBypassReason::Voice) => false,
+        None if view.protocol == TCP => true,
+        Some(QueueBypassReason::Small) | None => backlog > BULK_BACKLOG,
+    };
     match IpHeaderView::parse(packet) {
         Ok(view) if !on_first.0.is_zero() && is_bulk(&view) => {
             let lines = table.permitted_lines(first, packet, &view).filter_map(wait_for);

@@ -165,6 +165,18 @@ fn calls_stay_on_the_first_line_even_beyond_their_priority_allowance() {
 }
 
 #[test]
+fn a_short_burst_stays_in_order_and_a_flood_of_small_packets_uses_both_lines() {
+    let (mut bed, frame) = (Bed::new(BondMode::Packets, |_| {}), udp(ADDRESS, 2, 700));
+    bed.saturate(&tcp6());
+    assert!(!bed.run(1, &[(&frame, 3)])[1].contains(&frame));
+    assert!(!bed.run(10, &[(&tcp6(), 8)])[1].contains(&frame));
+    let flood = [(&udp(ADDRESS, 3, 500), 16)];
+    bed.run(100, &flood);
+    let second = bed.run(50, &flood)[1].concat().len();
+    assert!(second > 190_000, "{second}");
+}
+
+#[test]
 fn remaining_line_takes_over_while_packets_are_queued() {
     for (gone, expected) in [(0, [0, 200]), (1, [100, 0])] {
         let mut bed = Bed::new(BondMode::Packets, |_| {});
