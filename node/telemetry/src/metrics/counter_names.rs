@@ -81,7 +81,8 @@ counters! {
     SessionsEchoTimeout => "sessions_echo_timeout_total",
         "Sessions closed because LCP Echo-Requests went unanswered.";
     QuotaEnded => "sessions_quota_ended_total", "Sessions closed because their quota was used up.";
-    QuotaThrottled => "sessions_quota_throttled_total", "Sessions that got [aaa] quota_policy because their quota was used up.";
+    QuotaThrottled => "sessions_quota_throttled_total",
+        "Sessions that got [aaa] quota_policy because their quota was used up.";
     SessionsTimedOut => "sessions_timed_out_total", "Sessions closed at their Session-Timeout, expiry date or quota.";
     SessionsIdle => "sessions_idle_total", "Sessions closed because their Idle-Timeout expired.";
     Renegotiations => "ppp_renegotiations_total", "LCP renegotiations on open links.";
