@@ -224,6 +224,7 @@ mod tests {
 
     fn users() -> LocalUsers {
         let user = |name: &str, password: &str| UserConfig {
+            line_group: None,
             name: name.to_owned(),
             password: holdfast_config::Secret::new(password),
             address: None,
@@ -293,6 +294,7 @@ mod tests {
             users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted")
         };
         let ada = |ipv4: bool, ipv6: UserPrefixes| UserConfig {
+            line_group: None,
             mppe: None,
             policy: None,
             routes: Vec::new(),

@@ -278,6 +278,8 @@ mod tests {
 
     fn policies() -> Policies {
         let policy = |name: &str, rate: u64, idle: u64| PolicyConfig {
+            multi_line: Default::default(),
+            metric: 0,
             name: name.to_owned(),
             rate_up: rate,
             rate_down: 10 * rate,

@@ -28,6 +28,7 @@ fn pool(name: &str, prefixes: &[&str], gateway: &str) -> PoolConfig {
 
 fn fixed(name: &str, at: &str) -> UserConfig {
     UserConfig {
+        line_group: None,
         name: name.to_owned(),
         password: Secret::new("x"),
         address: Some(address(at)),

@@ -33,6 +33,7 @@ fn pool(name: &str, link: &[&str], delegated: &[&str]) -> PoolConfig {
 
 fn user(name: &str, delegated: &str) -> UserConfig {
     UserConfig {
+        line_group: None,
         policy: None,
         routes: Vec::new(),
         name: name.to_owned(),
