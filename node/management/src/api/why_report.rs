@@ -95,10 +95,10 @@ pub struct Diagnosis {
     pub dropped: Vec<DropCount>,
     /// True if the rate limit is currently delaying packets to the subscriber.
     pub is_shaped: bool,
-    /// The nodes that currently share the session's downstream rate. Absent unless the session is busy on several nodes.
+    /// The nodes that currently share the session's downstream rate. Absent unless it is busy on several nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rate_down_nodes: Vec<u64>,
-    /// The nodes that currently share the session's upstream rate. Absent unless the session is busy on several nodes.
+    /// The nodes that currently share the session's upstream rate. Absent unless it is busy on several nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rate_up_nodes: Vec<u64>,
     /// Number of control messages whose acknowledgement from the LAC is overdue.

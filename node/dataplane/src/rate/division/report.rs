@@ -51,7 +51,7 @@ pub struct PeerUsage {
 }
 
 impl PeerUsage {
-    /// Takes a message. Returns `false` and discards its report if the message is malformed or an earlier one is missing.
+    /// Takes a message. Returns `false` and discards its report if the message is malformed or out of sequence.
     pub fn handle_input(&mut self, now: Duration, message: &[u8]) -> bool {
         let mut all = std::mem::take(&mut self.incomplete);
         let parts = message.split_first();
