@@ -242,6 +242,7 @@ fn ethernet(packet: &[u8]) -> Vec<u8> {
 #[test]
 fn bpf_object_was_compiled_from_the_current_source() {
     let source = concat!(
+        include_str!("../../../bpf/division.h"),
         include_str!("../../../bpf/ethernet.h"),
         include_str!("../../../bpf/fast.h"),
         include_str!("../../../bpf/limits.h"),
