@@ -46,7 +46,7 @@ def common(name, addresses, pool):
         section("[[pool]]", name="default", prefixes=[f"100.{pool}.0.0/24"], link_prefixes=[f"2001:db8:{pool}::/56"],
                 delegated_prefixes=[f"2001:db8:1{pool}::/48"], delegated_length=56),
         section("[[lac]]", name="protected", addresses=["127.0.0.13/32"], secret=SECRET, ipsec="routed"),
-        section("[[lac]]", name="without-mppe", addresses=["127.0.0.20/31"], secret=SECRET),
+        section("[[lac]]", name="without-mppe", addresses=["127.0.0.20/30"], secret=SECRET),
         section("[[lac]]", name="any", host_name="*", secret=SECRET, versions=[2, 3], mppe="optional"),
         section("[ipsec]", interfaces=["lo"]),
     ]
@@ -58,6 +58,8 @@ def recorded_node():
         section("[[policy]]", name="fibre", rate_up="40M", rate_down="100M", session_timeout="24h", filters=["no-mail"]),
         section("[[policy]]", name="dsl", rate_up="40M", rate_down="100M", line_percent_up=80, line_percent_down=90,
                 line_type="atm", line_overhead=10),
+        section("[[policy]]", name="bond", rate_down="20M", multi_line="bond-flows"),
+        section("[[policy]]", name="backup", multi_line="backup", metric=10),
         section("[[forward]]", name="shops", realms=["shop.example"], endpoints=["127.0.0.7"], secret=SECRET),
         # The server never answers accounting, so its records stay in the table.
         section("[[radius]]", address=NODE, auth_port=1812, acct_port=9, secret=SECRET),
@@ -65,6 +67,7 @@ def recorded_node():
         user("dual-stack", policy="fibre", routes=["203.0.113.0/28 1"]),
         user("line-rate", policy="dsl"),
         user("mppe", mppe="required"),
+        *(user(name, policy=name, address="203.0.113.77", line_group="acme") for name in ["bond", "backup"]),
         *map(user, ["ipv4", "ipv6", "v3", "outgoing", "ipsec-routed", "ending"]),
         site("site-other-port", "127.0.0.10", user="site"),
         site("site-mppe", FAR, user="mppe", mppe="required"),
@@ -90,6 +93,8 @@ def far_node():
         site("outgoing", NODE, call_number="123"),
         site("switched", NODE, user="switched@shop.example"),
         site("line-rate", "127.0.0.11"),
+        site("bond", "127.0.0.22"),
+        site("backup", "127.0.0.23"),
         site("ending", "127.0.0.12"),
         site("ipsec-routed", "127.0.0.13"),
         *(site(name, f"127.0.0.{last}", ipv6=False) for last, name in enumerate(REPLIES, 20)),
@@ -186,7 +191,7 @@ def copy(node, name):
 
 
 def record():
-    muted = threading.Event()
+    muted, silent = threading.Event(), threading.Event()
     threading.Thread(target=serve_radius, daemon=True).start()
     relay("127.0.0.7", FAR)
     relay("127.0.0.10", FAR, answer_port=1702)
@@ -195,18 +200,22 @@ def record():
     relay("127.0.0.13", NODE)
     relay("127.0.0.20", NODE)
     relay("127.0.0.21", NODE)
+    relay("127.0.0.22", NODE)
+    relay("127.0.0.23", NODE, lambda datagram: not (silent.is_set() and kind(datagram) is DATA) and datagram)
     start_node("far", far_node())
     node = start_node("node", recorded_node())
-    until("all sessions are online", lambda: online() == 20)
+    until("all sessions are online", lambda: online() == 22)
     time.sleep(3)
+    silent.set()
+    until("a line is silent", lambda: b'"silent"' in subprocess.run([PROGRAM, "why", "backup", "--json", "--config", "node.toml"], capture_output=True).stdout)
     # A half-open tunnel, a call without its ICCN, and a call without PPP.
     for last, lost in enumerate([SCCCN, ICCN, DATA], 14):
         relay(f"127.0.0.{last}", NODE, lambda datagram, lost=lost: kind(datagram) != lost and datagram)
         start("call", f"127.0.0.{last}", "--user", "ipv4", HOLDFAST_CALL_PASSWORD="pw", HOLDFAST_CALL_SECRET=SECRET)
-    until("the unfinished calls have rows", lambda: len(listed("sessions")) == 22)
+    until("the unfinished calls have rows", lambda: len(listed("sessions")) == 24)
     muted.set()
     start("disconnect", "--user", "ending", "--config", "node.toml")
-    until("a session is ending", lambda: online() == 19)
+    until("a session is ending", lambda: online() == 21)
     # Both copies must be made between two ticks of the table.
     before = applied()
     until("the table ticks", lambda: applied() != before)

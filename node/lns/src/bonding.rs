@@ -5,8 +5,8 @@ use holdfast_cluster::records::SessionRow;
 use crate::line_percent_and_overhead;
 use crate::rows::mppe;
 
-/// A bond spreads whole flows if the round-trip times of its lines differ by more than this. From 20 ms in one direction
-/// on, a download from a nearby server can be slower than on the faster line alone.
+/// A bond spreads whole flows if the round-trip times of its lines differ by more than this. From 20 ms in one
+/// direction on, a download from a nearby server can be slower than on the faster line alone.
 pub const UNEQUAL_ABOVE_MS: u8 = 15;
 /// It spreads packets again at this difference or less.
 const EQUAL_UP_TO_MS: u8 = 12;
@@ -39,11 +39,16 @@ impl BondObstacle {
 impl std::fmt::Display for BondObstacle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-Self::NoRate => "a bonded line needs a download rate; set rate_down, or send a rate from RADIUS",
-Self::Policed => "a bonded line must be shaped; remove rate_mode = \"police\"",
-Self::Sequenced => "a line with sequence numbers cannot be bonded; turn them off on the LAC, or use multi_line = \"backup\"",
-Self::Encrypted => "a line with MPPE cannot be bonded; turn MPPE off, or use multi_line = \"backup\"",
-})
+            Self::NoRate => "a bonded line needs a download rate; set rate_down, or send a rate from RADIUS",
+            Self::Policed => "a bonded line must be shaped; remove rate_mode = \"police\"",
+            Self::Sequenced => {
+                "a line with sequence numbers cannot be bonded; turn them off on the LAC, or use \
+                 multi_line = \"backup\""
+            }
+            Self::Encrypted => {
+                "a line with MPPE cannot be bonded; turn MPPE off, or use multi_line = \"backup\""
+            }
+        })
     }
 }
 

@@ -107,7 +107,8 @@ impl SilenceDetector {
         (seen.is_heard && self.stable_s >= needed_s).then_some(LineChange::Recovered)
     }
 
-    /// Takes the place of [`Self::end_round`] while this node can neither check the line nor learn what other nodes hear.
+    /// Takes the place of [`Self::end_round`] while this node can neither check the line nor learn what other nodes
+    /// hear.
     pub fn skip_round(&mut self) {
         self.quiet_s = 0;
         if self.is_marked {
@@ -115,8 +116,8 @@ impl SilenceDetector {
         }
     }
 
-    /// The frames that this node sends to the line now. `is_probed` means that the line gets an echo each second anyway.
-    /// More echoes would then distort the measurement of a CPE that rate-limits them, so they come last.
+    /// The frames that this node sends to the line now. `is_probed` means that the line gets an echo each second
+    /// anyway. More echoes would then distort the measurement of a CPE that rate-limits them, so they come last.
     pub fn checks(&self, is_owner: bool, is_probed: bool) -> &'static [LineCheck] {
         const BOTH: &[LineCheck] = &[LineCheck::Echo, LineCheck::UnknownProtocol];
         let short_s = u16::from(SHORT_GAP_S);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster::log::DiskLog;
-use holdfast_cluster::records::{Expiry, PppRow, Prefix, Quota, SessionRow, TunnelRow};
+use holdfast_cluster::records::{Expiry, MultiLine, PppRow, Prefix, Quota, SessionRow, Silence, TunnelRow};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
 use holdfast_lns::line_percent_and_overhead::{self, LineRatePolicy};
@@ -44,8 +44,10 @@ pub fn table(table: &Table) -> String {
                 String::from_utf8_lossy(row.user().unwrap_or_default())
             );
             session(&mut text, row);
-            show!(text, "quota": found.session_extensions(session_id).and_then(|list| list.get::<Quota>()));
-            show!(text, "expiry": found.session_extensions(session_id).and_then(|list| list.get::<Expiry>()));
+            if let Some(list) = found.session_extensions(session_id) {
+                show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>());
+                show!(text, "multi-line": list.get::<MultiLine>(), "silence": list.get::<Silence>());
+            }
             row.ppp.iter().for_each(|row| ppp(&mut text, row));
         }
     }

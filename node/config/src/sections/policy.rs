@@ -52,8 +52,9 @@ section! {
         /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
         line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
         /// With `"backup"`, the [lines of one customer](business-lines.md#backup-lines) may have the same fixed address
-        /// and prefixes. With `"bond"`, lines with the same metric also [share the downloads](business-lines.md#bonding),
-        /// and `"bond-flows"` always keeps each flow on one line. Each line needs the setting at its login.
+        /// and prefixes. With `"bond"`, lines with the same metric also [share the
+        /// downloads](business-lines.md#bonding), and `"bond-flows"` always keeps each flow on one line. Each line
+        /// needs the setting at its login.
         multi_line: MultiLineMode = value().default("off").since(14),
         /// With `multi_line`: the working line with the lowest metric gets the downloads. The value is also added to
         /// the metrics of the line's routes.
@@ -223,7 +224,11 @@ pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
 
 fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
     if policy.bond().is_some() && policy.polices() {
-        s.add_error("rate_mode", "\"police\" would drop the packets that the other bonded lines should carry; remove it, or use multi_line = \"backup\"");
+        s.add_error(
+            "rate_mode",
+            "\"police\" would drop the packets that the other bonded lines should carry; remove it, \
+             or use multi_line = \"backup\"",
+        );
     }
     if policy.follows_line() && policy.polices() {
         s.add_error(

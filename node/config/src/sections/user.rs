@@ -17,8 +17,8 @@ section! {
         /// The user's password in cleartext, which CHAP requires.
         password: Secret = secret("password_file", "ada", "password").example("a long password")
             .required_or(Secret::new("")),
-        /// A fixed IPv4 address, inside or outside the pools. A user with a fixed address has one session,
-        /// unless the policy has `multi_line`; with the default `[ppp] address_conflict`, a new login replaces the old session.
+        /// A fixed IPv4 address, inside or outside the pools. A user with a fixed address has one session, unless the
+        /// policy has `multi_line`; with the default `[ppp] address_conflict`, a new login replaces the old session.
         address: Option<Ipv4Addr> = value().example("203.0.113.7").optional("from the pool"),
         /// The `[[pool]]` that supplies this user's address.
         pool: Option<String> = value().example("standard").optional("as in `[[lac]]` or `[login]`"),

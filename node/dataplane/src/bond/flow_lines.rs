@@ -1,7 +1,8 @@
 //! Assigns whole flows to the lines of a bond.
 //!
-//! Every flow begins on the fastest line, so a single download gets that line's rate. A bulk flow moves only if its line
-//! is full and another line suits it better. Voice never moves. A race between two threads can only misplace a flow.
+//! Every flow begins on the fastest line, so a single download gets that line's rate. A bulk flow moves only if its
+//! line is full and another line suits it better. Voice never moves. A race between two threads can only misplace a
+//! flow.
 
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;

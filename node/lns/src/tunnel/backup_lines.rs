@@ -13,8 +13,9 @@ use crate::Now;
 use crate::rows::multi_line::MultiLineChange;
 
 impl Tunnel {
-    /// Sets or clears a mark of lines, such as their silence. A carrier's outage affects thousands of lines, so they share
-    /// their proposals. Lines that are already marked that way, or whose extensions are just changing, are left alone.
+    /// Sets or clears a mark of lines, such as their silence. A carrier's outage affects thousands of lines, so they
+    /// share their proposals. Lines that are already marked that way, or whose extensions are just changing, are left
+    /// alone.
     pub fn mark_lines<Mark: Extension>(&mut self, now: Now, sessions: &[SessionId], mark: Option<Mark>) {
         let proposed = self.proposals.pending().flat_map(|pending| &pending.extensions);
         let changing = BTreeSet::from_iter(

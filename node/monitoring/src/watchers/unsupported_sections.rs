@@ -35,7 +35,8 @@ pub fn warn(common: &RuntimeHandles, config: &Config) {
     {
         tracing::warn!(
             target: LOG_TARGET,
-            "multi_line in [[policy]] has no effect on logins until the upgrade is finalized; run \"holdfast cluster finalize\""
+            "multi_line in [[policy]] has no effect on logins until the upgrade is finalized; run \
+             \"holdfast cluster finalize\""
         );
     }
     let (sections, until) = unsupported_sections(config, version);

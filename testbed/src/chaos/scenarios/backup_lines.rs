@@ -181,7 +181,7 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
             ""
         };
         let own = format!("user {name}0 password pw mtu 1400 mru 1400 logfile /share/{name}.log {idle}\n");
-        guest.write(name, &Vec::from_iter(options.chain([own.as_str()])).join("\n"))?;
+        guest.write(name, &format!("{}\n{own}", Vec::from_iter(options).join("\n")))?;
         let tunnel = format!(
             "[global]\nport = {port}\nmax retries = 200\ncap backoff = 2\n[lac {name}]\nlns = {ANYCAST}\nautodial = yes\n\
              pppoptfile = /share/{name}\n"

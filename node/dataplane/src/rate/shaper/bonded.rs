@@ -1,5 +1,5 @@
-//! The queue of a [bond](crate::bond) that spreads packets. It belongs to the first line, and a packet gets its line when
-//! it leaves the queue.
+//! The queue of a [bond](crate::bond) that spreads packets. It belongs to the first line, and a packet gets its line
+//! when it leaves the queue.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::rate::{Direction, codel};
 /// CoDel's target for a bond. TCP takes some reordered packets for lost. The longer queue keeps the lines busy when it
 /// then slows down, and delays no other flow.
 const BOND_TARGET: Duration = Duration::from_millis(20);
-/// A flow with a longer backlog is no call. This is below [`BOND_TARGET`], so that such a flow is spread before it loses
-/// packets.
+/// A flow with a longer backlog is no call. This is below [`BOND_TARGET`], so that such a flow is spread before it
+/// loses packets.
 const BULK_BACKLOG: Duration = Duration::from_millis(15);
 
 impl Shaper {

@@ -30,6 +30,7 @@ pub(super) fn check(
     {
         return Ok(());
     }
-    let why = "multi_line, the metric and the line group of an active session cannot change; disconnect the session instead";
+    let why = "multi_line, the metric and the line group of an active session cannot change; disconnect \
+               the session instead";
     Err(NakReason::new(ErrorCause::UnsupportedAttribute, why))
 }

@@ -49,7 +49,8 @@ pub struct CustomerLines {
     /// The networks that several sessions have.
     shared: BTreeSet<Network>,
     silent: BTreeSet<SessionIds>,
-    /// The sessions with `multi_line` by their addresses and prefixes. Unlike `claims`, it has those whose NCP is closed.
+    /// The sessions with `multi_line` by their addresses and prefixes. Unlike `claims`, it has those whose NCP is
+    /// closed.
     holders: BTreeSet<(IpNet, Option<SessionIds>)>,
     /// The settings of the logins that this node has granted, which the table may not have yet.
     granted: BTreeMap<SessionIds, Box<MultiLine>>,

@@ -80,7 +80,8 @@ impl Bed {
         }
     }
 
-    /// Offers each packet so many times per tick. Returns the packets that each line was billed for, as its LAC got them.
+    /// Offers each packet so many times per tick. Returns the packets that each line was billed for, as its LAC got
+    /// them.
     fn run(&mut self, ticks: usize, offered: &[(&Vec<u8>, usize)]) -> [Vec<Vec<u8>>; 2] {
         let (mut received, mut buffer) = ([Vec::new(), Vec::new()], [0; 1_500]);
         for _ in 0..ticks {
