@@ -24,3 +24,50 @@ pub fn check(config: &Config, profile: &SubscriberProfile, is_sequenced: bool) -
         () => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::policy::Policies;
+
+    const CONFIG: &str = "[[pool]]\nname = 'p'\nprefixes = ['10.1.0.0/24']\n[[lac]]\nname = 'any'\nhost_name = '*'\n\
+        [[policy]]\nname = 'policed'\nrate_down = '1M'\nrate_mode = 'police'\n\
+        [[policy]]\nname = 'backup'\nmulti_line = 'backup'\n\
+        [[policy]]\nname = 'bond'\nmulti_line = 'bond'\n";
+
+    #[test]
+    fn only_a_plain_line_with_a_shaped_rate_can_be_bonded() {
+        let parse = |text: &str| Config::parse(Path::new("h.toml"), text, []);
+        let config = parse(CONFIG).expect("valid");
+        let obstacle = |names: &[&str], rate_down, mppe, is_sequenced| {
+            let mut profile = SubscriberProfile::default();
+            (profile.service.rate_down, profile.mppe) = (rate_down, Some(mppe));
+            profile.service.filters = names.iter().map(|name| (*name).to_owned()).collect();
+            Policies::of(&config)
+                .complete_login(&mut profile)
+                .expect("known names");
+            check(&config, &profile, is_sequenced).err()
+        };
+        assert_eq!(obstacle(&["bond"], 64_000, Mode::Off, false), None);
+        assert_eq!(obstacle(&["backup"], 0, Mode::Required, true), None);
+        assert_eq!(
+            obstacle(&["bond"], 0, Mode::Off, false),
+            Some(BondObstacle::NoRate)
+        );
+        assert_eq!(
+            obstacle(&["bond"], 64_000, Mode::Off, true),
+            Some(BondObstacle::Sequenced)
+        );
+        assert_eq!(
+            obstacle(&["bond"], 64_000, Mode::Required, false),
+            Some(BondObstacle::Encrypted)
+        );
+        assert_eq!(
+            obstacle(&["policed", "bond"], 0, Mode::Off, false),
+            Some(BondObstacle::Policed)
+        );
+        assert!(parse(&format!("{CONFIG}rate_down = '1M'\nrate_mode = 'police'\n")).is_err());
+    }
+}

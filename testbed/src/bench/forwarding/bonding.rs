@@ -55,7 +55,8 @@ pub struct BondingResult {
     voice_lost: usize,
     /// From the cut of a line to the last packet that was sent to it.
     skipped_after_s: Option<f64>,
-    /// Whether the goodput was in its accepted range, and voice arrived in order.
+    /// Whether the goodput was in its accepted range, and voice used only one line. A packet thread that is
+    /// several milliseconds late reorders packets even on one line, so the order is only reported.
     pub is_as_expected: bool,
 }
 
@@ -107,7 +108,8 @@ fn cases() -> Vec<Case> {
 }
 
 fn start_cluster(program: &Path, has_fast_path: bool) -> Result<ClusterTopology> {
-    let mut sections = String::new();
+    // The topology turns keepalives off, which would also turn off the probes that measure the delays.
+    let mut sections = "[quality]\nprobe_interval = '1s'\n".to_owned();
     for (at, rate) in RATES.iter().enumerate() {
         sections += &format!("[[policy]]\nname = 'line{at}'\nrate_down = '{rate}M'\nmulti_line = 'bond'\n");
         for number in 1..=cases().len() as u8 {
@@ -136,6 +138,12 @@ fn measure(customer: &Customer<'_>, case: &Case) -> Result<BondingResult> {
     thread::sleep(WARM_UP);
     let (goodput_mbit_s, voice) = downloads.goodput_during(|| customer.call(MEASURED));
     let voice = voice?;
+    let voice_lines = customer
+        .lines
+        .has_voice
+        .iter()
+        .filter(|has| has.load(Relaxed))
+        .count();
     let sent = *voice.iter().max().ok_or("no voice packet arrived")? as usize + 1;
     let voice_reordered = voice.windows(2).filter(|pair| pair[0] > pair[1]).count();
     wait_for_lines(customer, &state, 2)?;
@@ -154,7 +162,7 @@ fn measure(customer: &Customer<'_>, case: &Case) -> Result<BondingResult> {
         voice_reordered,
         voice_lost: sent.saturating_sub(voice.len()),
         skipped_after_s,
-        is_as_expected: (case.goodput_min..1.05 * SUM).contains(&goodput_mbit_s) && voice_reordered == 0,
+        is_as_expected: (case.goodput_min..1.05 * SUM).contains(&goodput_mbit_s) && voice_lines == 1,
     })
 }
 

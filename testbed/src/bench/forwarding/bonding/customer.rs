@@ -19,7 +19,7 @@ use super::{Case, Result, TIMEOUT};
 
 /// Shorter than the delay differences, so that a change of line would reorder the packets.
 const VOICE_INTERVAL: Duration = Duration::from_millis(4);
-const VOICE_BYTES: usize = 32;
+pub const VOICE_BYTES: usize = 32;
 
 /// The core reaches host N through member N. Host 2 has the lines' own address, and the others are in their route.
 pub struct Customer<'a> {

@@ -16,6 +16,7 @@ use socket2::SockRef;
 use tun_rs::SyncDevice;
 
 use super::super::anchored::topology::{ClusterTopology, LAC, LNS};
+use super::customer::VOICE_BYTES;
 use super::{Case, RATES, Result, TIMEOUT};
 
 /// The round-trip time of the line with the lower delay.
@@ -31,6 +32,8 @@ pub struct Lines {
     pub uplink: AtomicUsize,
     /// A cut line loses all frames, but its tunnel stays up.
     pub is_cut: [AtomicBool; 2],
+    /// Whether a line has carried a voice packet.
+    pub has_voice: [AtomicBool; 2],
     /// The IP bytes that each LAC has received.
     pub bytes: [AtomicU64; 2],
 }
@@ -120,6 +123,12 @@ fn ip_packet(frame: &[u8]) -> Option<&[u8]> {
         .map(|frame| frame.information)
 }
 
+fn is_voice(packet: &[u8]) -> bool {
+    const UDP: u8 = 17;
+    const HEADERS: usize = 28;
+    packet.len() == HEADERS + VOICE_BYTES && packet[9] == UDP
+}
+
 impl Line {
     fn new(bed: &ClusterTopology, now: Duration, (customer, at): (u8, usize), case: &Case) -> Result<Self> {
         let (socket, tunnel) = (bed.bind(LAC)?, tunnel(customer, at));
@@ -155,6 +164,7 @@ impl Line {
                 continue;
             };
             let bytes = ip_packet(data.payload).map_or(0, <[u8]>::len);
+            shared.has_voice[self.at].fetch_or(ip_packet(data.payload).is_some_and(is_voice), Relaxed);
             shared.bytes[self.at].fetch_add(bytes as u64, Relaxed);
             if !shared.is_cut[self.at].load(Relaxed) {
                 let time = Duration::from_secs_f64(bytes as f64 * 8e-6 / (RATES[self.at] * LINE_SPEED));
