@@ -18,6 +18,7 @@ enum trait {
 	OVER_IP = 32,	/* IP protocol 115 instead of UDP */
 	ETHERNET = 64,	/* an Ethernet pseudowire: `inner` is the number of its trunk, and `filters` its VLAN ID or 0 */
 	CARRIES_TAG = 128,	/* the VLAN's tag crosses the pseudowire */
+	BONDED = 128,	/* without ETHERNET: a line of a bond */
 };
 
 /* The forwarding state and counters of one direction of a session. It fills one cache line. */

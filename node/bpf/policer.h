@@ -115,6 +115,11 @@ __noinline int treat_excess(__u32 slot, __u32 octets, __u32 hash, __u32 is_prior
 static __always_inline enum treatment apply_rate_limit(const void *ip, const void *end, const struct packet_info *info, enum direction direction,
 						       struct cpu_cache *cache)
 {
+	/* A bond's first line is full most of the time. A call that changed between the two paths could be reordered. */
+	if (direction == DOWNSTREAM && info->entry->traits & BONDED && info->protocol != IPPROTO_TCP && has_priority(info)) {
+		sample(info->entry, direction, cost_now(info->entry, direction, info->octets), cache);
+		return QUEUE;
+	}
 	if (is_within_rate(info->entry, direction, info->octets, cache))
 		return FORWARD;
 	return treat_excess(info->entry->session * 2 + direction, info->octets, hash_of(ip, end, info), has_priority(info), cache->now);

@@ -25,6 +25,8 @@ pub const VERSION_3: u8 = 16;
 const OVER_IP: u8 = 32;
 pub(super) const ETHERNET: u8 = 64;
 pub(super) const CARRIES_TAG: u8 = 128;
+/// The meaning of that bit without [`ETHERNET`].
+const BONDED: u8 = 128;
 
 /// Only filter set IDs below this limit have rules in the kernel. Sessions with higher IDs use the slow path.
 pub const FILTERS_MAX: u16 = 1024;
@@ -182,7 +184,11 @@ impl FlowEntryPair {
             };
             return flows(switched);
         }
-        let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP)];
+        let special = [
+            (session.ipv6, IPV6),
+            (session.mss_clamp, CLAMP),
+            (session.bond.is_some(), BONDED),
+        ];
         let special = special.iter().filter(|(applies, _)| *applies);
         let entry = FlowEntry {
             inner: session.address.map_or([0; 4], |address| address.octets()),

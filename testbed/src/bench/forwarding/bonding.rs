@@ -55,8 +55,7 @@ pub struct BondingResult {
     voice_lost: usize,
     /// From the cut of a line to the last packet that was sent to it.
     skipped_after_s: Option<f64>,
-    /// Whether the goodput was in its accepted range, and voice used only one line. A packet thread that is
-    /// several milliseconds late reorders packets even on one line, so the order is only reported.
+    /// Whether the goodput was in its accepted range, and voice arrived in order on one line.
     pub is_as_expected: bool,
 }
 
@@ -162,7 +161,9 @@ fn measure(customer: &Customer<'_>, case: &Case) -> Result<BondingResult> {
         voice_reordered,
         voice_lost: sent.saturating_sub(voice.len()),
         skipped_after_s,
-        is_as_expected: (case.goodput_min..1.05 * SUM).contains(&goodput_mbit_s) && voice_lines == 1,
+        is_as_expected: (case.goodput_min..1.05 * SUM).contains(&goodput_mbit_s)
+            && voice_lines == 1
+            && voice_reordered == 0,
     })
 }
 

@@ -64,6 +64,23 @@ fn part_of_a_rate_applies_to_both_families_until_it_expires() {
 }
 
 #[test]
+fn calls_of_a_bond_always_use_the_slow_path_and_are_still_sampled() {
+    let mut bed = member();
+    let entry = replace_session(&mut bed, RateLimits::new(LIMIT, LIMIT));
+    let bond = Some(holdfast_dataplane::bond::Bond::Packets);
+    bed.apply(TableUpdate::Session(SessionEntry { bond, ..entry }));
+    assert_eq!(send(&mut bed, Down, (false, 1, 200), 1), (0, PASS));
+    let mut samples = Vec::new();
+    bed.kernel
+        .rate_samples
+        .expect("a member has the map")
+        .drain(&mut samples);
+    assert_eq!(samples.len(), 1);
+    assert_eq!(send(&mut bed, Down, (false, 1, 1_000), 1), (1, REDIRECT));
+    assert_eq!(send(&mut bed, Up, (false, 1, 200), 1), (1, REDIRECT));
+}
+
+#[test]
 fn packets_are_sampled_by_their_cost_until_the_session_is_measured() {
     let mut bed = member();
     let map = bed.kernel.rate_samples.expect("a member has the map");
