@@ -65,7 +65,14 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
 pub fn upgrade_and_rollback(previous: &Path, current: &Path) -> Result<()> {
     for (first, second) in [(previous, current), (current, previous)] {
         let bed = build_topology()?;
-        KeeperFixture::run_scenario(Node::new(&bed, first, settings())?, FEW_SESSIONS, |stage| {
+        // Only a table that the previous release has created allows a rollback.
+        let mut node = Node::new(&bed, previous, settings())?;
+        node.wait_for_keeper()?;
+        node.inner.terminate()?;
+        node.inner.daemon.set_program(first);
+        node.start()?;
+        kill_keeper(&mut node)?;
+        KeeperFixture::run_scenario(node, FEW_SESSIONS, |stage| {
             for (program, is_killed) in [(second, true), (first, true), (second, false), (first, false)] {
                 stage.without_loss("a change of release", |node| {
                     if is_killed {
