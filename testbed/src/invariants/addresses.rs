@@ -35,6 +35,8 @@ pub(super) struct AddressReuseInvariant {
     holders: BTreeMap<Ipv4Addr, AddressHolder>,
     /// The assignments already checked, as (address, session, start time).
     seen: BTreeSet<(Ipv4Addr, SessionIds, u64)>,
+    /// The shared addresses whose lines have changed, by node.
+    unchecked: BTreeMap<u64, BTreeSet<Ipv4Addr>>,
 }
 
 impl Invariant for AddressReuseInvariant {
@@ -47,7 +49,14 @@ impl Invariant for AddressReuseInvariant {
         } = event
             && let Some(shared) = address(row).filter(|_| is_line(row))
         {
-            check_active_line(world, *node, shared)?;
+            self.unchecked.entry(*node).or_default().insert(shared);
+        }
+        if let ObservedEvent::TableStep { node } = event
+            && world.process(*node).is_some_and(|process| !process.is_in_round())
+        {
+            for shared in self.unchecked.remove(node).unwrap_or_default() {
+                check_active_line(world, *node, shared)?;
+            }
         }
         let ObservedEvent::Effect {
             node,

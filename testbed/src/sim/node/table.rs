@@ -89,6 +89,11 @@ impl Process {
         }
     }
 
+    /// Whether the table's thread has paused within a round, so that the forwarding table may lag behind.
+    pub fn is_in_round(&self) -> bool {
+        self.busy
+    }
+
     /// Resumes the table's thread after a disk wait or a pause.
     pub fn on_resume(&mut self) {
         self.busy = false;
