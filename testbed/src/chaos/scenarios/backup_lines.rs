@@ -58,14 +58,14 @@ fn download_through_faults(fixture: &mut ChaosFixture) -> Result<()> {
     for (drops, user) in [(&primary_lines()[..], "backup0"), (&[], "primary0")] {
         expect_progress(fixture)?;
         set_drops(fixture, drops)?;
-        let moved = wait(fixture, user, |fixture| {
-            // xl2tpd does not redial after pppd's keepalive has failed. It ignores this command while it has a call.
-            fixture
-                .real_client()?
-                .guest()
-                .check("echo 'c primary' >/run/primary")?;
-            Ok(active_line(fixture)?.user == user)
-        })?;
+        if drops.is_empty() {
+            // xl2tpd does not notice that pppd's keepalive has ended the call, so it never redials.
+            let stop =
+                "pid=$(cat /run/primary.pid); kill $pid; while [ -e /proc/$pid/exe ]; do sleep 0.1; done";
+            fixture.real_client()?.guest().check(stop)?;
+            start_xl2tpd(fixture, "primary")?;
+        }
+        let moved = wait(fixture, user, |fixture| Ok(active_line(fixture)?.user == user))?;
         let resumed = moved + expect_progress(fixture)?;
         fixture.note(format!(
             "{user} is active after {moved:.1?}, and has carried a second of TCP after {resumed:.1?}"
@@ -187,10 +187,15 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
              pppoptfile = /share/{name}\n"
         );
         guest.write(&format!("{name}.conf"), &tunnel)?;
-        guest.check(&format!(
-            "xl2tpd -D -c /share/{name}.conf -p /run/{name}.pid -C /run/{name} >/share/{name}.l2tp 2>&1 &"
-        ))?;
+        start_xl2tpd(fixture, name)?;
     }
+    Ok(())
+}
+
+fn start_xl2tpd(fixture: &ChaosFixture, name: &str) -> Result<()> {
+    fixture.real_client()?.guest().check(&format!(
+        "xl2tpd -D -c /share/{name}.conf -p /run/{name}.pid -C /run/{name} >/share/{name}.l2tp 2>&1 &"
+    ))?;
     Ok(())
 }
 
