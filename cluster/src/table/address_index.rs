@@ -502,7 +502,7 @@ mod tests {
                 user: Arc::default(),
             });
             spans.hold(span("2001:db8::", 56), holder);
-            spans.sort().map(|spans| spans.releases().count())
+            spans.sort(|_, _| false).map(|spans| spans.releases().count())
         };
         assert_eq!(sorted("2001:db8:0:100::", "2001:db8:1::"), Ok(1));
         assert_eq!(

@@ -14,7 +14,7 @@ const TUNNEL: u16 = 0x0301;
 fn line(group: &str) -> MultiLine {
     MultiLine {
         group: group.into(),
-        shared: vec![Prefix::host(address(1))],
+        shared: vec![Prefix::host(address(1).into())],
         ..MultiLine::default()
     }
 }
@@ -50,7 +50,10 @@ fn log_in(bench: &mut TableFixture, sessions: &[(u16, Option<MultiLine>)]) -> bo
 }
 
 fn holder(bench: &TableFixture) -> Option<u16> {
-    bench.table.holder(address(1)).map(|(_, session)| session.get())
+    bench
+        .table
+        .holder(address(1).into())
+        .map(|(_, session)| session.get())
 }
 
 #[test]
