@@ -30,12 +30,20 @@ const COMMON: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// Known false positives, as (file, expression): the field has a forbidden name, but belongs to another type.
-const OTHER_TYPES: [(&str, &str); 6] = [
+const OTHER_TYPES: [(&str, &str); 8] = [
     ("node/aaa/src/accounting/interim_schedule.rs", "session.opened_ms"),
     ("node/dataplane/src/table/updates.rs", "route.opened_ms"),
     ("node/lns/src/admission/sccrq_duplicates.rs", "self.sccrq_hash"),
     ("node/lns/src/admission/sccrq_duplicates.rs", "earlier.sccrq_hash"),
     ("node/lns/src/rows.rs", "link.ncps"),
+    (
+        "node/runtime/src/table/forwarding/route_sync/worker.rs",
+        "route.opened_ms",
+    ),
+    (
+        "node/runtime/src/table/indexes/customer_lines.rs",
+        "route.opened_ms",
+    ),
     ("node/src/cli/tunnels.rs", "info.peer_window"),
 ];
 
