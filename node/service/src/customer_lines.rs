@@ -59,7 +59,7 @@ pub fn reason(line: &CustomerLine, all: &[CustomerLine]) -> String {
         LineRole::Standby if has_equal(LineRole::Active) => "a newer session has the same metric".into(),
         LineRole::Standby => "another line has a lower metric".into(),
         LineRole::Silent => format!(
-            "it stopped answering {} ago{}",
+            "it was found unresponsive {} ago{}",
             human::duration(line.silent_seconds.unwrap_or_default()),
             match line.active_for.is_empty() {
                 true => ", and gets no downloads until it is stable",
