@@ -141,6 +141,7 @@ line_percent_down = 90
 name = "fibre"
 rate_up = "10M"
 rate_down = "10M"
+multi_line = "backup"
 [[aggregate]]
 name = "all"
 [[filter]]
