@@ -132,6 +132,7 @@ password = "x"
 [[user]]
 name = "bob"
 password_file = "bob"
+policy = "fibre"
 [[policy]]
 name = "dsl"
 rate_up = "10M"
