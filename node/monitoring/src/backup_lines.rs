@@ -28,7 +28,6 @@ use holdfast_lns::line_silence::{LineChange, Observation};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::topics::Topic;
 use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
-use holdfast_runtime::peers::Frame;
 use tokio::time::sleep;
 
 use self::bond_delays::BondDelays;
@@ -114,9 +113,7 @@ impl Monitor {
         };
         if let Some(members) = &self.node.members {
             for message in report.encode().map(|part| Topic::LinesHeard.encode(&part)) {
-                for to in members.peers().connected() {
-                    members.peers().send(to, Frame::Order(message.clone()));
-                }
+                members.peers().order_all(&message);
             }
         }
         report

@@ -15,7 +15,6 @@ use holdfast_lns::rows::multi_line::configured_bond;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::messages::TunnelCommand;
-use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::metrics::Counter;
 
 use super::watch_list::WatchList;
@@ -47,11 +46,7 @@ impl BondDelays {
         for part in records.chunks(RECORDS_PER_MESSAGE).map(<[Record]>::as_flattened) {
             self.on_message(node.table.published().me(), part);
             if let Some(members) = &node.members {
-                for to in members.peers().connected() {
-                    members
-                        .peers()
-                        .send(to, Frame::Order(Topic::BondDelays.encode(part)));
-                }
+                members.peers().order_all(&Topic::BondDelays.encode(part));
             }
         }
     }
