@@ -13,7 +13,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::commands::TunnelUpdate;
 use crate::records::{TunnelRow, TunnelState};
-use crate::table::{AddressRefusal, Refusal, Verdict};
+use crate::table::{AddressRefusal, Refusal, Restore, Table, Verdict};
 use crate::testing::TableFixture;
 
 pub(super) fn tunnel(id: u16) -> TunnelId {
@@ -43,4 +43,14 @@ pub(super) fn close(state: TunnelState, deadline_ms: u64) -> Option<TunnelUpdate
 
 pub(super) fn row(bench: &TableFixture, id: u16) -> TunnelRow {
     TunnelRow::clone(bench.table.tunnel(tunnel(id)).expect("a tunnel").row())
+}
+
+/// Encodes a snapshot of the table, and returns the table that is restored from it.
+fn through_snapshot(table: &Table) -> Table {
+    let mut restore = Restore::default();
+    table
+        .image()
+        .encode(|part| restore.part(part))
+        .expect("the snapshot decodes");
+    restore.finish().expect("the snapshot is complete and consistent")
 }

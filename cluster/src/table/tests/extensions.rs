@@ -6,7 +6,7 @@ use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession
 use crate::extensions::{Extension, Extensions, Undecodable};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_FROM, EXTENSIONS_PER_ROW_MAX};
 use crate::records::AuditDue;
-use crate::table::{Effect, Restore};
+use crate::table::Effect;
 use crate::testing::{address, connected, create, open};
 
 const TUNNEL: u16 = 0x0301;
@@ -80,13 +80,7 @@ fn unknown_extensions_survive_other_changes_and_a_snapshot() {
             .is_accepted()
     );
 
-    let mut restore = Restore::default();
-    bench
-        .table
-        .image()
-        .encode(|part| restore.part(part))
-        .expect("it decodes");
-    bench.table = restore.finish().expect("it is complete");
+    bench.table = through_snapshot(&bench.table);
     assert_eq!(
         tags(&bench),
         [vec![AuditDue::TAG, UNKNOWN_TAG], vec![UNKNOWN_TAG]]

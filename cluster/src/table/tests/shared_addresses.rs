@@ -6,7 +6,6 @@ use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession
 use crate::extensions::Extension;
 use crate::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
 use crate::records::{MultiLine, Prefix};
-use crate::table::Restore;
 use crate::testing::{address, open};
 
 const TUNNEL: u16 = 0x0301;
@@ -82,13 +81,7 @@ fn only_lines_of_the_same_customer_share_a_fixed_address() {
 fn hold_down_begins_when_the_last_line_leaves_also_after_a_snapshot() {
     let mut bench = fixture(MULTI_LINE_FROM);
     assert!(log_in(&mut bench, &[7, 3].map(|id| (id, Some(line("acme"))))));
-    let mut restore = Restore::default();
-    bench
-        .table
-        .image()
-        .encode(|part| restore.part(part))
-        .expect("it decodes");
-    bench.table = restore.finish().expect("it is consistent");
+    bench.table = through_snapshot(&bench.table);
     for id in [3, 5, 7] {
         assert_eq!((holder(&bench), bench.table.released().count()), (Some(id), 0));
         assert!(bench.remove(TUNNEL, id).is_accepted());

@@ -27,13 +27,7 @@ fn snapshot_restores_the_whole_table() {
     );
     bench.advance_seconds(1);
 
-    let mut restore = Restore::default();
-    bench
-        .table
-        .image()
-        .encode(|part| restore.part(part))
-        .expect("decodes");
-    let restored = restore.finish().expect("whole");
+    let restored = through_snapshot(&bench.table);
     assert_eq!(restored.digest(), bench.table.digest());
     assert_eq!(restored.session_count(), bench.table.session_count());
     let mut again = TableFixture {

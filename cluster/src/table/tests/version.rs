@@ -72,13 +72,7 @@ fn table_version_survives_a_snapshot() {
             })
             .is_accepted()
     );
-    let mut restore = Restore::default();
-    bench
-        .table
-        .image()
-        .encode(|part| restore.part(part))
-        .expect("decodes");
-    assert_eq!(restore.finish().expect("whole").version(), COMMAND_VERSION);
+    assert_eq!(through_snapshot(&bench.table).version(), COMMAND_VERSION);
 }
 
 #[test]
