@@ -169,6 +169,11 @@ impl FailoverPlanner {
         self.leaving.contains_key(&node)
     }
 
+    /// Postpones the time at which the leases of degraded owners count as expired.
+    pub(super) fn extend_lease_waits(&mut self, delay: Duration) {
+        self.leaving.values_mut().for_each(|since| *since += delay);
+    }
+
     /// Stops lease renewal for degraded owners that have a better replacement. Returns those whose lease has
     /// expired, each with its newest incarnation in the table.
     fn fence_degraded_owners(

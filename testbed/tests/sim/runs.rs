@@ -349,6 +349,14 @@ mod long {
         }
     }
 
+    /// Regression seed: the leader's clock jumped while it waited for the lease of a degraded member to expire.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn a_clock_jump_does_not_put_two_nodes_on_one_vlan() {
+        let run = run_seed(648_028_541_801, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
     /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
     #[test]
     #[ignore = "slow: run by test --long"]

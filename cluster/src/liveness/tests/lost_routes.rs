@@ -126,6 +126,18 @@ fn node_without_routes_loses_its_lease_and_then_its_groups() {
 }
 
 #[test]
+fn a_jump_of_the_leaders_clock_does_not_end_a_members_lease() {
+    let mut liveness = one_of_three(1);
+    run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
+    assert!(request_lease(&mut liveness, 1_000, false) > 0);
+    assert_eq!(run_round_and_reassign(&mut liveness, 1_000, true), []);
+    for now in (6_020..6_220).step_by(20) {
+        assert_eq!(run_round_and_reassign(&mut liveness, now, true), [], "{now}");
+    }
+    assert_eq!(run_round_and_reassign(&mut liveness, 6_220, true).len(), 1);
+}
+
+#[test]
 fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
     let mut liveness = one_of_three(1);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
