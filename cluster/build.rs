@@ -27,6 +27,7 @@ const EXTENSIBLE: &[&str] = &[
     "records.LineRateRow",
     "records.LineRatesRow",
     "records.MultiLine",
+    "records.Vrf",
     "records.PseudowireRow",
     "records.Quota",
     "records.Silence",

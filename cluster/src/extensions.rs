@@ -16,7 +16,7 @@ use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
-use crate::records::{AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, Silence, UnequalDelays};
+use crate::records::{AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, Silence, UnequalDelays, Vrf};
 use crate::table::Refusal;
 
 /// The value of an entry.
@@ -73,6 +73,7 @@ known! {
     4 => MultiLine, mandatory: true;
     5 => Silence, mandatory: false;
     6 => UnequalDelays, mandatory: false;
+    7 => Vrf, mandatory: true;
 }
 
 impl AuditDue {
@@ -113,6 +114,13 @@ impl Silence {
     /// Creates the entry for a line that was found to be silent at this Unix time, in seconds.
     pub fn new(since_unix_s: u64) -> Self {
         Self { since_unix_s }
+    }
+}
+
+impl Vrf {
+    /// Creates the entry for a session in the VRF with this ID and name.
+    pub fn new(id: u16, name: String) -> Self {
+        Self { id: id.into(), name }
     }
 }
 

@@ -22,6 +22,7 @@ mod shared_networks;
 mod snapshot_image;
 mod snapshot_restore;
 mod tunnel_change;
+mod vrf_addresses;
 
 #[cfg(test)]
 mod property_tests;
@@ -46,7 +47,8 @@ pub use snapshot_restore::{Restore, RestoreError};
 use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Life, NodeId};
-use crate::records::{Prefix, SessionRow, TunnelRow};
+use crate::records::{Prefix, SessionRow, TunnelRow, Vrf};
+use vrf_addresses::{DEFAULT_VRF, VrfAddresses};
 
 /// The owner of a tunnel group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,7 +104,9 @@ pub struct Table {
     hold_down: BTreeMap<TunnelId, u64>,
     outbox: accounting_outbox::Outbox,
     /// The address index. Except for released addresses, it is derived from the rows.
-    addresses: address_index::AddressIndex,
+    addresses: VrfAddresses,
+    /// See [`Self::session_vrf`]. Snapshots do not contain it.
+    vrfs_of_removed: BTreeMap<(TunnelId, SessionId), Vrf>,
     /// Index of the half-open tunnels, derived from the rows.
     half_open: BTreeMap<PeerTunnelKey, TunnelId>,
     /// Derived from the rows.
@@ -132,7 +136,8 @@ impl Table {
             tunnels: BTreeMap::new(),
             hold_down: BTreeMap::new(),
             outbox: accounting_outbox::Outbox::default(),
-            addresses: address_index::AddressIndex::default(),
+            addresses: VrfAddresses::default(),
+            vrfs_of_removed: BTreeMap::new(),
             half_open: BTreeMap::new(),
             session_count: 0,
         }
@@ -282,42 +287,27 @@ impl Table {
         self.half_open.get(&(peer, u32::from(peer_tunnel.get()))).copied()
     }
 
-    /// Returns the session that is assigned this address, or a prefix that contains it. Of several lines
-    /// that share it, that is the one with the lowest IDs.
+    /// Returns the session that is assigned this address of the default VRF, or a prefix that contains it. Of several
+    /// lines that share it, that is the one with the lowest IDs.
     pub fn holder(&self, address: IpAddr) -> Option<(TunnelId, SessionId)> {
         self.addresses
+            .of(DEFAULT_VRF)?
             .holder(address)
             .map(|holder| (holder.tunnel, holder.session))
     }
 
     /// Returns the released single addresses that have not been reassigned, oldest first. Each item has the
     /// address, its remaining hold-down in milliseconds of table time, and its last user, who is exempt from
-    /// the hold-down.
+    /// the hold-down. The addresses are those of the default VRF.
     pub fn released(&self) -> impl Iterator<Item = (IpAddr, u64, Arc<[u8]>)> + '_ {
-        self.addresses.releases().filter_map(|release| {
-            let single = release.span.first == release.span.last;
-            let address = release.span.to_prefix().ip().filter(|_| single)?;
-            Some((
-                address,
-                release.hold_down_left_ms(self.now_ms),
-                release.user.clone(),
-            ))
-        })
+        self.released_in_vrf(DEFAULT_VRF)
+            .filter_map(|(prefix, left_ms, user)| Some((single_address(&prefix)?, left_ms, user)))
     }
 
     /// Like [`Self::released`], but for IPv6 prefixes.
     pub fn released_prefixes(&self) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
-        let prefixes = self
-            .addresses
-            .releases()
-            .filter(|release| release.span.first != release.span.last);
-        prefixes.map(|release| {
-            (
-                release.span.to_prefix(),
-                release.hold_down_left_ms(self.now_ms),
-                release.user.clone(),
-            )
-        })
+        self.released_in_vrf(DEFAULT_VRF)
+            .filter(|(prefix, ..)| single_address(prefix).is_none())
     }
 
     /// Erases the names of the last users of released addresses; see [`crate::replica::Replica::compact`].
@@ -413,4 +403,10 @@ impl Tunnel {
             .get(&session)
             .is_some_and(|session| session.replaced)
     }
+}
+
+fn single_address(prefix: &Prefix) -> Option<IpAddr> {
+    prefix
+        .ip()
+        .filter(|_| prefix.length as usize == 8 * prefix.address.len())
 }

@@ -155,6 +155,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lacks a filter or RADIUS: {{ $labels.reason }}"
           description: "holdfast status on that node gives the remedy."
+      - alert: HoldfastVrfDown
+        expr: holdfast_vrf_up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the routers of the VRF {{ $labels.vrf }}"
+          description: "holdfast status on that node gives the cause and the remedy."
       - alert: HoldfastMembersDiffer
         expr: max without (instance, pod, member) (holdfast_member_differs) == 1
         for: 15m

@@ -59,6 +59,7 @@ fn table(sessions: u32) -> ForwardingTable {
             }));
         }
         table.apply(TableUpdate::Session(SessionEntry {
+            vrf: Default::default(),
             tunnel,
             session: id,
             encapsulation: holdfast_dataplane::Encapsulation::V2(tunnel, id),

@@ -67,6 +67,8 @@ def recorded_node():
         user("dual-stack", policy="fibre", routes=["203.0.113.0/28 1"]),
         user("line-rate", policy="dsl"),
         user("mppe", mppe="required"),
+        section("[[vrf]]", name="red", id=7, gateway="10.0.0.1"),
+        user("vrf", vrf="red", address="203.0.113.77", routes=["0.0.0.0/0"]),
         *(user(name, policy=name, address="203.0.113.77", line_group="acme") for name in ["bond", "backup"]),
         *map(user, ["ipv4", "ipv6", "v3", "outgoing", "ipsec-routed", "ending"]),
         site("site-other-port", "127.0.0.10", user="site"),
@@ -95,6 +97,7 @@ def far_node():
         site("line-rate", "127.0.0.11"),
         site("bond", "127.0.0.22"),
         site("backup", "127.0.0.23"),
+        site("vrf", "127.0.0.24"),
         site("ending", "127.0.0.12"),
         site("ipsec-routed", "127.0.0.13"),
         *(site(name, f"127.0.0.{last}", ipv6=False) for last, name in enumerate(REPLIES, 20)),
@@ -201,10 +204,11 @@ def record():
     relay("127.0.0.20", NODE)
     relay("127.0.0.21", NODE)
     relay("127.0.0.22", NODE)
+    relay("127.0.0.24", NODE)
     relay("127.0.0.23", NODE, lambda datagram: not (silent.is_set() and kind(datagram) is DATA) and datagram)
     start_node("far", far_node())
     node = start_node("node", recorded_node())
-    until("all sessions are online", lambda: online() == 22)
+    until("all sessions are online", lambda: online() == 23)
     time.sleep(3)
     silent.set()
     until("a line is silent", lambda: b'"silent"' in subprocess.run([PROGRAM, "why", "backup", "--json", "--config", "node.toml"], capture_output=True).stdout)
@@ -212,10 +216,10 @@ def record():
     for last, lost in enumerate([SCCCN, ICCN, DATA], 14):
         relay(f"127.0.0.{last}", NODE, lambda datagram, lost=lost: kind(datagram) != lost and datagram)
         start("call", f"127.0.0.{last}", "--user", "ipv4", HOLDFAST_CALL_PASSWORD="pw", HOLDFAST_CALL_SECRET=SECRET)
-    until("the unfinished calls have rows", lambda: len(listed("sessions")) == 24)
+    until("the unfinished calls have rows", lambda: len(listed("sessions")) == 25)
     muted.set()
     start("disconnect", "--user", "ending", "--config", "node.toml")
-    until("a session is ending", lambda: online() == 21)
+    until("a session is ending", lambda: online() == 22)
     # Both copies must be made between two ticks of the table.
     before = applied()
     until("the table ticks", lambda: applied() != before)

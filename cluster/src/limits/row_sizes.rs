@@ -26,3 +26,6 @@ pub const ADDRESSES_PER_SESSION_MAX: usize = 16;
 
 /// Maximum number of sessions that share one address or prefix. More are refused.
 pub const LINES_PER_ADDRESS_MAX: usize = 8;
+
+/// The highest ID of a VRF. 0 is the default VRF.
+pub const VRF_ID_MAX: u16 = 1023;

@@ -19,10 +19,11 @@
 /// * Version 12 adds the extension lists of rows, and ride-through.
 /// * Version 13 stores the networks that subscribers share, and expiry dates.
 /// * Version 14 stores quotas and the state of backup lines, and lets a customer's lines share addresses.
+/// * Version 15 gives each VRF its own addresses.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 15 } else { 14 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 16 } else { 15 };
 
 /// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table
 /// to this version automatically, and beyond it only when the upgrade is finalized.
@@ -105,6 +106,9 @@ pub const QUOTAS_FROM: u32 = 14;
 
 /// First table version in which a customer's lines may share addresses, and a line may be marked as silent.
 pub const MULTI_LINE_FROM: u32 = 14;
+
+/// First table version in which a session may be in a [VRF](crate::records::Vrf).
+pub const VRFS_FROM: u32 = 15;
 
 /// The oldest table version that this binary can apply. Nodes without a common version cannot form a cluster.
 pub const OLDEST_COMMAND_VERSION: u32 = 1;

@@ -105,6 +105,8 @@ enum RangeState {
 /// All assigned and released address ranges. Changes can be rolled back to the last `commit`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddressIndex {
+    /// The ID of the VRF whose addresses these are.
+    pub(crate) vrf: u32,
     uses: BTreeMap<u128, RangeState>,
     /// The released ranges, oldest release first.
     released: BTreeSet<(u64, u128)>,
@@ -117,6 +119,7 @@ pub(crate) struct AddressIndex {
 /// A released address range, with its release time and last user.
 #[derive(Clone, Debug)]
 pub(crate) struct ReleasedRange {
+    pub(crate) vrf: u32,
     pub(crate) span: AddressRange,
     pub(crate) since_ms: u64,
     /// Empty if the last user is not known.
@@ -301,6 +304,7 @@ impl AddressIndex {
             self.set(span.first, Some(RangeState::held_by(span, others)));
         } else if holders == [holder] {
             let release = ReleasedRange {
+                vrf: self.vrf,
                 span,
                 since_ms: now_ms,
                 user: user.unwrap_or_default().into(),
@@ -465,6 +469,7 @@ mod tests {
             spans.put(
                 first,
                 Some(RangeState::Released(Arc::new(ReleasedRange {
+                    vrf: 0,
                     span: AddressRange { first, last: first },
                     since_ms: 0,
                     user: user.clone(),
@@ -497,6 +502,7 @@ mod tests {
             let mut spans = AddressIndexBuilder::default();
             spans.hold(span(held, 128), holder);
             spans.release(ReleasedRange {
+                vrf: 0,
                 span: span(released, 64),
                 since_ms: 5,
                 user: Arc::default(),

@@ -39,6 +39,7 @@ impl Table {
         batch: ExtendedBatch,
         effects: &mut Vec<Effect>,
     ) -> Vec<Verdict> {
+        self.vrfs_of_removed.clear();
         let origin = batch.origin;
         panics::note_entry(effects.len());
         let verdicts = batch

@@ -5,6 +5,7 @@
 //! in place, with an undo log for rollback.
 
 mod shared_addresses;
+mod vrfs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ use crate::limits::{
     ADDRESSES_PER_SESSION_MAX, ELAPSED_FROM, REPLACE_ANY_FROM, SESSION_ROW_OCTETS_MAX, SESSIONS_MAX,
     TRAFFIC_FINAL_FROM,
 };
-use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow, TunnelState};
+use crate::records::{AccountingKind, Reason, SessionRow, SessionState, TunnelRow, TunnelState, Vrf};
 
 /// Acct-Terminate-Cause "Port Preempted" (RFC 2866 §5.10).
 const CAUSE_PORT_PREEMPTED: u32 = 13;
@@ -38,6 +39,7 @@ pub(super) struct StagedChanges {
     overlay: ChangedSessions,
     events: Vec<(TunnelId, AccountingEvent)>,
     effects: Vec<Effect>,
+    vrfs_of_removed: Vec<((TunnelId, SessionId), Vrf)>,
 }
 
 /// Validates and stages the session changes of one command.
@@ -47,6 +49,8 @@ pub(super) struct SessionTransaction<'a> {
     /// The tunnel's row after the change.
     row: Arc<TunnelRow>,
     extensions: &'a [ExtensionChange],
+    /// The VRFs that `extensions` sets.
+    vrfs: BTreeMap<SessionId, Vrf>,
     added: usize,
     staged: StagedChanges,
 }
@@ -62,12 +66,14 @@ impl<'a> SessionTransaction<'a> {
             overlay: ChangedSessions::new(),
             events: Vec::new(),
             effects: Vec::new(),
+            vrfs_of_removed: Vec::new(),
         };
         Self {
             table,
             tunnel,
             row,
             extensions,
+            vrfs: BTreeMap::new(),
             added: 0,
             staged,
         }
@@ -75,6 +81,7 @@ impl<'a> SessionTransaction<'a> {
 
     /// Stages all session changes in order. After an error, the caller must roll back the address index.
     pub(super) fn run(&mut self, change: ChangeTunnel) -> Result<(), Refusal> {
+        self.assign_vrfs()?;
         for session in change.sessions {
             let id = session.id();
             let result = match session.change {
@@ -207,6 +214,8 @@ impl<'a> SessionTransaction<'a> {
         let released = self.move_addresses(id, Some(&before.row), None);
         debug_assert!(released.is_ok(), "releasing never fails");
         self.queue_accounting_stop(self.tunnel, before.accounted, terminate_cause);
+        let vrf = self.vrf(id).map(|vrf| ((self.tunnel, id), vrf));
+        self.staged.vrfs_of_removed.extend(vrf);
         let row = before.row;
         self.staged.effects.push(Effect::SessionRemoved {
             tunnel: self.tunnel,
@@ -241,16 +250,22 @@ impl<'a> SessionTransaction<'a> {
             });
         }
         let holder = OwningSession { tunnel, session };
-        let taken = address_ranges_of(row)?;
+        let (taken, vrf) = (address_ranges_of(row)?, self.vrf_id(holder));
+        let is_same_vrf = vrf
+            == self.vrf_id(OwningSession {
+                tunnel: self.tunnel,
+                session: by,
+            });
         for span in address_ranges_of(&stale.row)? {
             // An address that the new session takes over is released under the new user's name, which
             // bypasses the hold-down.
-            let user = match taken.contains(&span) {
+            let user = match is_same_vrf && taken.contains(&span) {
                 true => row.user(),
                 false => stale.row.user(),
             };
             self.table
                 .addresses
+                .change(vrf)
                 .release(span, holder, user, self.table.now_ms);
         }
         self.queue_accounting_stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
@@ -293,17 +308,24 @@ impl<'a> SessionTransaction<'a> {
         };
         let old = before.map_or(Ok(Vec::new()), address_ranges_of)?;
         let new = after.map_or(Ok(Vec::new()), address_ranges_of)?;
-        let now_ms = self.table.now_ms;
+        if old == new {
+            return Ok(());
+        }
+        let (now_ms, vrf) = (self.table.now_ms, self.vrf_id(holder));
         for span in old.iter().filter(|span| !new.contains(span)) {
             let user = before.and_then(SessionRow::user);
-            self.table.addresses.release(*span, holder, user, now_ms);
+            self.table
+                .addresses
+                .change(vrf)
+                .release(*span, holder, user, now_ms);
         }
         for span in new.iter().filter(|span| !old.contains(span)) {
             let user = after.and_then(SessionRow::user);
-            let taken = self
-                .table
-                .addresses
-                .take(*span, holder, user, now_ms, self.table.version);
+            let taken =
+                self.table
+                    .addresses
+                    .change(vrf)
+                    .take(*span, holder, user, now_ms, self.table.version);
             taken
                 .or_else(|why| self.share(*span, holder, why))
                 .map_err(|why| Refusal::Address { session: id, why })?;
@@ -426,6 +448,7 @@ impl Table {
     ) {
         let now_ms = self.now_ms;
         self.addresses.commit();
+        self.vrfs_of_removed.extend(staged.vrfs_of_removed);
         let changed = self.tunnel_mut(id);
         (changed.row, changed.extensions) = (row, extensions);
         for ((tunnel, session), after) in staged.overlay {

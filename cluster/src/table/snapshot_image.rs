@@ -120,6 +120,7 @@ impl TableImage {
                     prefix: Some(release.span.to_prefix()),
                     since_ms: release.since_ms,
                     user: release.user.to_vec(),
+                    vrf: release.vrf,
                 };
                 part.add(release.encoded_len(), |snapshot| snapshot.releases.push(release));
             } else {

@@ -1,5 +1,6 @@
 //! Rebuilds a table from the chunks of a snapshot.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_protocol::TunnelId;
@@ -8,6 +9,7 @@ use prost::Message;
 use super::accounting_outbox::Owed;
 use super::address_index::{AddressIndexBuilder, AddressRange, OwningSession, ReleasedRange};
 use super::apply::peer_key;
+use super::vrf_addresses::{VrfAddresses, vrf_id};
 use super::{Ownership, Session, Table, Tunnel};
 use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
@@ -49,7 +51,8 @@ pub enum RestoreError {
 #[derive(Debug, Default)]
 pub struct Restore {
     table: Table,
-    spans: AddressIndexBuilder,
+    /// By VRF ID.
+    spans: BTreeMap<u32, AddressIndexBuilder>,
     version: u32,
     /// The tunnel that a chunk continues if it starts without a tunnel row.
     last_tunnel: Option<TunnelId>,
@@ -91,10 +94,14 @@ impl Restore {
             let lines = line(one).zip(line(other));
             one != other && lines.is_some_and(|(one, other)| one.may_share(&other, &span.to_prefix()))
         };
+        let mut addresses = VrfAddresses::default();
+        for (vrf, spans) in self.spans {
+            addresses.insert(vrf, spans.sort(may_share).map_err(RestoreError::Inconsistent)?);
+        }
         match self.version {
             0 => Err(RestoreError::Inconsistent("no version")),
             _ => Ok(Table {
-                addresses: self.spans.sort(may_share).map_err(RestoreError::Inconsistent)?,
+                addresses,
                 ..self.table
             }),
         }
@@ -189,9 +196,11 @@ impl Restore {
         let row = Arc::new(row);
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
         let holder = OwningSession { tunnel, session };
+        let extensions = extensions(record.extensions)?;
+        let spans = self.spans.entry(vrf_id(&extensions)).or_default();
         for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
             let span = AddressRange::of(prefix).ok_or(RestoreError::Inconsistent("invalid address"))?;
-            self.spans.hold(span, holder);
+            spans.hold(span, holder);
         }
         let accounted = match record.accounted {
             true => Some(record.accounted_row.map_or_else(|| Arc::clone(&row), Arc::new)),
@@ -199,7 +208,7 @@ impl Restore {
         };
         let value = Session {
             row,
-            extensions: extensions(record.extensions)?,
+            extensions,
             accounted,
             replaced: record.replaced,
         };
@@ -220,11 +229,12 @@ impl Restore {
         let span = record.prefix.as_ref().and_then(AddressRange::of);
         let span = span.ok_or(RestoreError::Inconsistent("invalid released address"))?;
         let release = ReleasedRange {
+            vrf: record.vrf,
             span,
             since_ms: record.since_ms,
             user: record.user.into(),
         };
-        self.spans.release(release);
+        self.spans.entry(record.vrf).or_default().release(release);
         Ok(())
     }
 }

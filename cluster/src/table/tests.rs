@@ -8,6 +8,7 @@ mod shared_addresses;
 mod snapshots;
 mod tunnels;
 mod version;
+mod vrfs;
 
 use holdfast_protocol::{SessionId, TunnelId};
 

@@ -1,6 +1,6 @@
 //! Applies the address families and default pools of `[login]` and `[[lac]]` to an accepted subscriber's profile.
 
-use holdfast_config::{Config, DefaultPools, PoolConfig};
+use holdfast_config::{AddressSpace, DefaultPools, PoolConfig};
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use ipnet::IpNet;
 
@@ -13,6 +13,12 @@ pub enum NoAddressReason {
          send Framed-IP-Address or Framed-Pool, or set [login] pool"
     )]
     NoDefaultPool,
+    /// The same in a VRF.
+    #[error(
+        "no address or pool is assigned to this subscriber, and the VRF has no default IPv4 pool; send \
+         Framed-IP-Address, or add a [[pool]] with this vrf"
+    )]
+    NoPoolInVrf,
     /// The subscriber was assigned only address families that are disabled.
     #[error("this subscriber has no address of a family that [login] ipv4 and ipv6 allow")]
     NoFamily,
@@ -23,21 +29,24 @@ pub enum NoAddressReason {
 ///
 /// # Errors
 /// The subscriber would have no address.
-pub fn apply_defaults(
-    config: &Config,
+pub fn apply_defaults<'c>(
+    space: impl Into<AddressSpace<'c>>,
     lac: &str,
     profile: &mut SubscriberProfile,
 ) -> Result<(), NoAddressReason> {
-    let login = &config.login;
-    let lac = config.lac_named(lac);
+    let space = space.into();
+    let (login, lac) = (&space.config.login, space.config.lac_named(lac));
+    // The pools in `[[lac]]` and `[login]` belong to the default VRF.
     let named = |kind: fn(&DefaultPools) -> &Option<String>| {
         let of_lac = lac.and_then(|lac| kind(&lac.pools).clone());
-        of_lac.or_else(|| kind(&login.pools).clone())
+        of_lac
+            .or_else(|| kind(&login.pools).clone())
+            .filter(|_| space.vrf.is_none())
     };
     // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
     let by_radius = !profile.identity.server_group.is_empty();
     let choice = |named, has| PrefixPoolSelector {
-        config,
+        space,
         named,
         has,
         by_radius,
@@ -58,10 +67,12 @@ pub fn apply_defaults(
     match &mut profile.ipv4 {
         Some(AddressAssignment::Pool(pool @ None)) => {
             *pool = named(|pools| &pools.ipv4);
-            let is_reserved =
-                config.ipv4_pools().next().is_some() && !config.ipv4_pools().any(|pool| pool.default);
+            let is_reserved = (space.vrf.is_some() || space.ipv4_pools().next().is_some())
+                && !space.ipv4_pools().any(|pool| pool.default);
             if pool.is_none() && is_reserved {
-                return Err(NoAddressReason::NoDefaultPool);
+                return Err(space
+                    .vrf
+                    .map_or(NoAddressReason::NoDefaultPool, |_| NoAddressReason::NoPoolInVrf));
             }
         }
         None if profile.link_prefix.is_none() && profile.delegated_prefix.is_none() => {
@@ -74,7 +85,7 @@ pub fn apply_defaults(
 
 /// Chooses the pool for one kind of IPv6 prefix.
 struct PrefixPoolSelector<'c> {
-    config: &'c Config,
+    space: AddressSpace<'c>,
     /// The default pool that `[[lac]]` or `[login]` names.
     named: Option<String>,
     /// Whether a pool has prefixes of this kind.
@@ -85,21 +96,21 @@ struct PrefixPoolSelector<'c> {
 impl PrefixPoolSelector<'_> {
     fn apply(self, assignment: &mut Option<PrefixAssignment>) {
         let Self {
-            config,
+            space,
             named,
             has,
             by_radius,
         } = self;
+        let first = || space.pools().find(|pool| pool.default && has(pool));
         let pool = match &*assignment {
+            // A VRF has no keys that name its default pools.
+            None if by_radius && space.vrf.is_some() => first().map(|pool| pool.name.clone()),
             None if by_radius => named,
-            Some(PrefixAssignment::Pool(None)) => {
-                let first = || config.pools.iter().find(|pool| pool.default && has(pool));
-                named.or_else(|| first().map(|pool| pool.name.clone()))
-            }
+            Some(PrefixAssignment::Pool(None)) => named.or_else(|| first().map(|pool| pool.name.clone())),
             // A [[user]] has one `pool` setting for both families, and that pool may be IPv4 only. Use the
             // default prefix pool then.
             Some(PrefixAssignment::Pool(Some(own)))
-                if !by_radius && named.is_some() && !config.pool(own).is_some_and(has) =>
+                if !by_radius && named.is_some() && !space.pool(own).is_some_and(has) =>
             {
                 named
             }
@@ -111,6 +122,7 @@ impl PrefixPoolSelector<'_> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_config::Config;
     use std::path::Path;
 
     use holdfast_lns::subscriber_profile::Route;

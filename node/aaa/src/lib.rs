@@ -26,6 +26,7 @@ pub mod pool;
 pub mod prefixes;
 pub mod radius;
 pub mod unknown_policy_counts;
+pub mod vrf;
 
 pub use address_conflict::FixedAddressClaim;
 pub use attribute_counts::AttributeCounts;

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 
 use holdfast_config::{Config, Mppe, UserConfig, UserPrefixes};
 use holdfast_lns::rows::multi_line::LineSettings;
+use holdfast_lns::rows::vrf::VrfSettings;
 use holdfast_lns::subscriber_profile::{
     AddressAssignment, PrefixAssignment, Route, ServiceSettings, SubscriberProfile,
 };
@@ -40,6 +41,7 @@ struct LocalUser {
     max_sessions: Option<u32>,
     policy: Option<String>,
     line_group: Option<String>,
+    vrf: Option<String>,
     routes: Vec<Route>,
     mppe: Option<Mode>,
     ipv4: bool,
@@ -87,6 +89,7 @@ impl LocalUsers {
             max_sessions: user.max_sessions,
             policy: user.policy.clone(),
             line_group: user.line_group.clone(),
+            vrf: user.vrf.clone(),
             routes: user.routes.clone(),
             mppe: user.mppe.map(Mppe::mode),
             ipv4: user.ipv4,
@@ -166,6 +169,10 @@ impl LocalUsers {
                 group: user.line_group.clone(),
                 ..LineSettings::default()
             },
+            vrf: VrfSettings {
+                named: Vec::from_iter(user.vrf.clone()),
+                ..VrfSettings::default()
+            },
             ms_chap_success: accepted.ms_chap_success,
             mppe: user.mppe,
             mppe_keys: Keys::of_server(request, &user.password),
@@ -224,6 +231,7 @@ mod tests {
 
     fn users() -> LocalUsers {
         let user = |name: &str, password: &str| UserConfig {
+            vrf: None,
             line_group: None,
             name: name.to_owned(),
             password: holdfast_config::Secret::new(password),
@@ -294,6 +302,7 @@ mod tests {
             users.judge(&pap("ada", b"secret"), |_| 0).expect("accepted")
         };
         let ada = |ipv4: bool, ipv6: UserPrefixes| UserConfig {
+            vrf: None,
             line_group: None,
             mppe: None,
             policy: None,

@@ -11,11 +11,12 @@ use holdfast_lns::subscriber_profile::{ServiceSettings, SubscriberProfile};
 
 use super::filter_names::FilterScope;
 
-/// The configured policies and filter names.
+/// The configured policies with the names of the filters and VRFs.
 #[derive(Debug, Default)]
 pub struct Policies {
     by_name: HashMap<String, PolicyConfig>,
     filters: HashSet<String>,
+    vrfs: HashSet<String>,
     /// The policy that replaces an unknown name. With `None`, such a login is rejected.
     fallback: Option<String>,
     /// The policy for subscribers whose profile names none.
@@ -48,6 +49,7 @@ impl Policies {
             filters: filters.iter().map(|filter| filter.name.clone()).collect(),
             fallback: fallback.map(str::to_owned),
             default: None,
+            vrfs: HashSet::new(),
         }
     }
 
@@ -56,6 +58,7 @@ impl Policies {
         let fallback = config.aaa.unknown_policy.as_deref();
         Self {
             default: config.aaa.default_policy.clone(),
+            vrfs: config.vrfs.iter().map(|vrf| vrf.name.clone()).collect(),
             ..Self::new(&config.policies, &config.filters, fallback)
         }
     }
@@ -68,15 +71,25 @@ impl Policies {
     /// Returns the settings of the first policy with `multi_line` that a CoA change names. Call it before
     /// [`Self::complete_change`].
     pub fn line_settings(&self, change: &SessionSettingsChange) -> LineSettings {
-        let policies = change.policy.iter().chain(&change.policy_down);
-        let (names, mut line) = (
-            policies.chain(change.filters.iter().flatten()),
-            LineSettings::default(),
-        );
-        for policy in names.filter_map(|name| self.by_name.get(self.resolve(name)?.0)) {
-            apply_multi_line(&mut line, policy);
-        }
+        let mut line = LineSettings::default();
+        self.named_in(change)
+            .for_each(|policy| apply_multi_line(&mut line, policy));
         line
+    }
+
+    /// Returns the policies that a CoA change names. Call it before [`Self::complete_change`].
+    pub fn named_in(&self, change: &SessionSettingsChange) -> impl Iterator<Item = &PolicyConfig> {
+        let names = change
+            .policy
+            .iter()
+            .chain(&change.policy_down)
+            .chain(change.filters.iter().flatten());
+        names.filter_map(|name| self.by_name.get(self.resolve(name)?.0))
+    }
+
+    /// Whether this is the name of a `[[vrf]]` or of the default VRF.
+    pub fn knows_vrf(&self, name: &str) -> bool {
+        name == holdfast_config::DEFAULT_VRF || self.vrfs.contains(name)
     }
 
     /// Returns whether `[aaa] unknown_policy` is set.
@@ -102,6 +115,7 @@ impl Policies {
         };
         if let Some(default) = self.default.as_ref().and_then(|name| self.by_name.get(name)) {
             apply_policy(profile, default, scope.direction);
+            profile.vrf.of_default_policy.clone_from(&default.vrf);
             for filter in &default.filters {
                 self.add_filter(&mut profile.service.filters, scope.name(filter));
             }
@@ -147,6 +161,7 @@ impl Policies {
                 Some(policy) => {
                     let direction = direction.or(scope.direction);
                     apply_policy(profile, policy, direction);
+                    profile.vrf.named.extend(policy.vrf.clone());
                     has_policy[Direction::Up as usize] |= direction != Some(Direction::Down);
                     has_policy[Direction::Down as usize] |= direction != Some(Direction::Up);
                     policy.filters.iter().map(|filter| scope.name(filter)).collect()
@@ -278,6 +293,7 @@ mod tests {
 
     fn policies() -> Policies {
         let policy = |name: &str, rate: u64, idle: u64| PolicyConfig {
+            vrf: None,
             multi_line: Default::default(),
             metric: 0,
             name: name.to_owned(),

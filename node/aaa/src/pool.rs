@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use compact_str::CompactString;
 use holdfast_config::{PoolConfig, UserConfig, ends_in_0_or_255, is_host};
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_management::api::PoolStatus;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::Ipv4Net;
@@ -49,10 +50,11 @@ pub const RESERVATION_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 const EXTENDED_HOLD_DOWN_HINT: &str = " (up to isolation_limit while a member is down: start or remove that member, see \
     \"holdfast cluster status\"; also after a promotion)";
 
-/// The node's IPv4 pools and address assignments. All `now` arguments are relative to the same arbitrary
+/// One VRF's IPv4 pools and address assignments. All `now` arguments are relative to the same arbitrary
 /// origin.
 #[derive(Debug, Default)]
 pub struct Pools {
+    pub(crate) vrf: VrfId,
     pools: Vec<Pool>,
     /// The pools' gateway addresses, which belong to the LNS.
     gateways: BTreeSet<Ipv4Addr>,
@@ -157,7 +159,7 @@ pub enum AllocationError {
     #[error("the pool \"{0}\" is being drained (drain = true)")]
     Draining(String),
     /// The pool is not configured, for example because a reload has removed it.
-    #[error("the pool \"{0}\" does not exist")]
+    #[error("the pool \"{0}\" does not exist in the subscriber's VRF")]
     NoPool(String),
     /// The fixed address is used by a session that `address_conflict` does not allow to be replaced.
     #[error("the address {address} is in use by \"{user}\"")]
@@ -232,6 +234,10 @@ impl Pools {
     /// Sets the time after which every cluster node has either applied a release or stopped forwarding.
     pub fn set_isolation_wait(&mut self, wait: Duration) {
         self.wait = wait;
+    }
+
+    pub(crate) fn isolation_wait(&self) -> Duration {
+        self.wait
     }
 
     /// Marks an address as used by a session in the session table.

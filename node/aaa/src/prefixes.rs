@@ -12,6 +12,7 @@ use std::time::Duration;
 use compact_str::CompactString;
 use holdfast_config::{LINK_LENGTH, PoolConfig, UserConfig};
 use holdfast_dataplane::split_map::PartitionedHashMap;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_management::api::PrefixPoolStatus;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionIds;
@@ -41,9 +42,10 @@ pub enum PrefixKind {
 /// A session's link prefix and delegated prefix, in this order.
 pub type SessionPrefixes = [Option<Ipv6Net>; 2];
 
-/// The node's IPv6 prefix pools and prefix assignments.
+/// One VRF's IPv6 prefix pools and prefix assignments.
 #[derive(Debug, Default)]
 pub struct PrefixAllocator {
+    pub(crate) vrf: VrfId,
     pools: Vec<PrefixPool>,
     /// The static prefixes of local users.
     fixed: BTreeMap<Ipv6Net, String>,

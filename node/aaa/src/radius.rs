@@ -23,6 +23,7 @@ pub mod reply;
 pub mod request;
 mod tunnel_attributes;
 pub(crate) mod unsupported;
+pub mod vrf_names;
 
 pub use attributes::{Attribute, Builder};
 pub use authenticator::{verify_reply, verify_request};

@@ -80,9 +80,13 @@ pub fn check(config: &Config, reader: &Reader) {
     super::sections::web::check(config, reader);
     pools(config, reader);
     super::sections::login::check(config, reader);
-    addresses::check_pools(config, reader);
-    addresses::check_blocks(config, reader);
-    ipv6_prefixes::check(config, reader);
+    super::sections::vrf::check(config, reader);
+    for (space, local_users) in config.users_by_space() {
+        addresses::check_pools(space, reader);
+        addresses::check_blocks(space, reader);
+        ipv6_prefixes::check(space, &local_users, reader);
+        users(space, &local_users, reader);
+    }
     shadowed_lacs::check(&config.lacs, reader);
     anycast::check(config, reader);
     ipsec::check(config, reader);
@@ -95,7 +99,6 @@ pub fn check(config: &Config, reader: &Reader) {
     );
     super::sections::aggregate::check(config, reader);
     filter::check(config, reader);
-    users(config, reader);
 }
 
 /// An error in one of the cluster's certificate or key files.

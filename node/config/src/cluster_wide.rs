@@ -43,6 +43,7 @@ const PER_NODE: &[(&str, &[&str])] = &[
             "neighbours",
             "lac_neighbours",
             "core_neighbours",
+            "password",
             "bfd_interval",
             "bfd_multiplier",
             "router_id",
@@ -54,6 +55,10 @@ const PER_NODE: &[(&str, &[&str])] = &[
     ("[quality]", &["cpu_percent", "megabytes"]),
     ("[web]", &["listen", "certificate"]),
     ("[[lac]]", &["path_mtu"]),
+    (
+        "[[vrf]]",
+        &["device", "table", "neighbours", "neighbour_as", "password"],
+    ),
 ];
 
 /// A callback that receives a section's header, a key and the key's value, which may be a secret.
@@ -80,6 +85,7 @@ impl Config {
             realms,
             login,
             pools,
+            vrfs,
             lacs,
             forwards,
             sites,
@@ -128,6 +134,7 @@ impl Config {
         section(visit, "[quality]", [quality]);
         section(visit, "[protect]", [protect]);
         section(visit, "[[pool]]", pools);
+        section(visit, "[[vrf]]", sorted(vrfs, |item| &item.name));
         section(visit, "[[lac]]", lacs);
         section(visit, "[[forward]]", forwards);
         section(visit, "[[aggregate]]", aggregates);

@@ -8,6 +8,7 @@
 //!
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
+mod address_space;
 mod check;
 mod cluster_wide;
 mod decisions;
@@ -31,6 +32,7 @@ pub mod values;
 mod warnings;
 
 pub use crate::radius_attributes::AttributeName;
+pub use address_space::AddressSpace;
 pub use check::{CertificateCheck, CertificateFileError, ends_in_0_or_255, is_host};
 pub use dev::{DevOptions, DevSetup, DialInInstructions};
 pub use error::{LoadError, Location, ValidationError};
@@ -72,6 +74,7 @@ pub use sections::rate_and_ignored_attributes::{AttributeSettings, RateAttribute
 pub use sections::site::SiteConfig;
 pub use sections::user::UserConfig;
 pub use sections::v3::{Digest, SiteTransport, Version};
+pub use sections::vrf::{DEFAULT_VRF, VrfConfig};
 pub use sections::web::{AccountConfig, AccountLimits, Role, WebConfig};
 pub use upgrade::AutoFinalize;
 pub use values::member_address::MemberAddress;

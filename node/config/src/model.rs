@@ -14,7 +14,8 @@ use super::{
     PseudowireConfig, QualityConfig, RadiusConfig, RealmConfig, SiteConfig, TunConfig, UserConfig, WebConfig,
 };
 
-/// The complete configuration of a node.
+/// The complete configuration of a node. Its methods for networks and gateways describe the default VRF; for any other,
+/// see [`crate::AddressSpace`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     /// The node's identity and listen addresses.
@@ -45,8 +46,10 @@ pub struct Config {
     pub realms: Vec<RealmConfig>,
     /// Rules for every login.
     pub login: LoginConfig,
-    /// Address pools, in the file's order; names and prefixes are unique and do not overlap.
+    /// Address pools, in the file's order; names are unique, and the prefixes of one VRF do not overlap.
     pub pools: Vec<PoolConfig>,
+    /// The VRFs other than the default one. Names and IDs are unique.
+    pub vrfs: Vec<super::VrfConfig>,
     /// LAC profiles in the file's order; see [`Config::lac`] for which one applies.
     pub lacs: Vec<LacConfig>,
     /// The tunnel switching rules. The first match applies.
@@ -108,18 +111,13 @@ impl Config {
 
     /// Returns the IPv4 and IPv6 prefixes of all pools. Each is routed and announced as a whole.
     pub fn networks(&self) -> Vec<IpNet> {
-        let prefixes = self.pools.iter().flat_map(|pool| &pool.prefixes);
-        let units = self.prefix_units();
-        prefixes
-            .map(|prefix| IpNet::V4(*prefix))
-            .chain(units.map(|(prefix, _)| IpNet::V6(prefix)))
-            .collect()
+        self.default_space().networks()
     }
 
     /// Returns all networks that are routed and announced as a whole: the pools and the blocks of fixed
     /// addresses.
     pub fn whole_networks(&self) -> Vec<IpNet> {
-        [&self.networks()[..], &self.login.fixed_blocks].concat()
+        self.default_space().whole_networks()
     }
 
     /// `[l2tp] max_sessions`, capped at what the session table holds.
@@ -140,7 +138,7 @@ impl Config {
 
     /// The pools that hand out IPv4, in order.
     pub fn ipv4_pools(&self) -> impl Iterator<Item = &PoolConfig> {
-        self.pools.iter().filter(|pool| !pool.prefixes.is_empty())
+        self.default_space().ipv4_pools()
     }
 
     /// Returns the LNS's default IPv4 address inside sessions: the gateway of the first IPv4 pool.
@@ -153,12 +151,7 @@ impl Config {
     /// Returns the LNS's address inside a session whose subscriber has `address`: the gateway of the pool
     /// that contains it, or else of the first pool.
     pub fn gateway_for(&self, address: Ipv4Addr) -> Option<Ipv4Addr> {
-        let holds = |pool: &&PoolConfig| pool.prefixes.iter().any(|prefix| prefix.contains(&address));
-        self.pools
-            .iter()
-            .find(holds)
-            .or(self.ipv4_pools().next())
-            .map(|pool| pool.gateway)
+        self.default_space().gateway_for(address)
     }
 
     /// The `[[lac]]` with this name.

@@ -85,6 +85,7 @@ impl ReloadDiffBuilder {
         let (old_clients, new_clients) = (&old.coa.policy.clients, &new.coa.policy.clients);
         let lists = [
             list_changes("pool", &old.pools, &new.pools, |pool| &pool.name),
+            list_changes("vrf", &old.vrfs, &new.vrfs, |vrf| &vrf.name),
             list_changes("lac", &old.lacs, &new.lacs, |lac| &lac.name),
             list_changes("forward", &old.forwards, &new.forwards, |forward| &forward.name),
             list_changes("site", &old.sites, &new.sites, |site| &site.name),

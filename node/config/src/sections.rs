@@ -27,6 +27,7 @@ pub(super) mod rate_and_ignored_attributes;
 pub(super) mod site;
 pub(super) mod user;
 pub(super) mod v3;
+pub(super) mod vrf;
 pub mod web;
 
 use crate::keys::{DeclaredSection, KeyInfo};
@@ -73,6 +74,7 @@ pub(crate) const SECTIONS: &[SectionInfo] = &[
     list::<RateAttribute>("rate_attribute"),
     list::<Client>("coa_client"),
     list::<PoolConfig>("pool"),
+    list::<super::VrfConfig>("vrf"),
     list::<LacConfig>("lac"),
     list::<ForwardConfig>("forward"),
     list::<SiteConfig>("site"),
@@ -135,6 +137,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         ppp: root.section("ppp").read_with(ppp::ppp_rules),
         login: root.section("login").read_with(login::login_rules),
         pools: root.each("pool", pool::pool_rules),
+        vrfs: root.each("vrf", vrf::vrf_rules),
         lacs: root.each("lac", lac::lac_rules),
         forwards: root.each("forward", forward::forward_rules),
         sites: root.each("site", site::site_rules),

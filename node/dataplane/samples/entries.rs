@@ -41,6 +41,7 @@ pub fn tunnel(id: u16) -> TunnelEntry {
 
 pub fn session(tunnel: u16, id: u16, address: [u8; 4]) -> SessionEntry {
     SessionEntry {
+        vrf: Default::default(),
         tunnel: tunnel_id(tunnel),
         session: session_id(id),
         encapsulation: Encapsulation::V2(

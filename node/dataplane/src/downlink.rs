@@ -20,6 +20,7 @@ use super::mss;
 use super::sequence::NextSequence;
 use super::table::{ForwardingTable, Session};
 use super::uplink::{PPP_IPV4, PPP_IPV6, PPP_MPPE, ShardSettings};
+use super::vrf::VrfId;
 
 /// Length of the PPP Address, Control and Protocol fields.
 const PPP_HEADER: usize = 4;
@@ -85,6 +86,19 @@ pub fn anchor_shard(table: &ForwardingTable, session: &Session, policy: &ShardSe
 /// # Errors
 /// The reason to drop the packet.
 pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, IpHeaderView), DropReason> {
+    route_in(table, VrfId::DEFAULT, packet)
+}
+
+/// Like [`route`], for a packet from any VRF.
+///
+/// # Errors
+/// The reason to drop the packet.
+#[inline]
+pub fn route_in(
+    table: &ForwardingTable,
+    vrf: VrfId,
+    packet: &[u8],
+) -> Result<(u32, IpHeaderView), DropReason> {
     let view = IpHeaderView::parse(packet)?;
     // If a LAC's address is routed into the TUN device, our own L2TP datagrams would loop forever (S-100).
     let is_l2tp = || {
@@ -93,7 +107,7 @@ pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, IpHeaderVie
                 .udp_source(packet)
                 .is_some_and(|port| table.is_listening(port))
     };
-    if table.is_endpoint(view.source) && is_l2tp() {
+    if table.is_endpoint(view.source) && is_l2tp() && vrf.is_default() {
         return Err(DropReason::Recursion);
     }
     // All subscribers share one interface, so the kernel wrongly assumes that they can reach each other
@@ -101,7 +115,7 @@ pub fn route(table: &ForwardingTable, packet: &[u8]) -> Result<(u32, IpHeaderVie
     if icmp::is_redirect(packet, &view) {
         return Err(DropReason::Guard);
     }
-    let session = table.route(view.destination).ok_or(DropReason::NoRoute)?;
+    let session = table.route_in(vrf, view.destination).ok_or(DropReason::NoRoute)?;
     Ok((session, view))
 }
 

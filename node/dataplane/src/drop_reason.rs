@@ -139,6 +139,8 @@ drop_reasons! {
     Backlog = "backlog",
     /// A PPP frame whose deadline expired before it could be sent.
     Stale = "stale",
+    /// The packet's VRF is missing or not isolated on this host, and no other member can forward the packet.
+    NoVrf = "no_vrf",
     /// No local socket has the peer's address family.
     NoSocket = "no_socket",
     /// A control or PPP message longer than `MAX_DATAGRAM` octets.

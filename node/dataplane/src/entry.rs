@@ -16,6 +16,7 @@ use super::lcp_echo::MagicNumbers;
 use super::mppe::KeyCheckpoint;
 use super::protect::ProtectedAddresses;
 use super::rate::RateLimits;
+use super::vrf::{VrfEntry, VrfId};
 
 /// A tunnel that may exchange datagrams with its peer.
 #[derive(Clone, Debug)]
@@ -81,6 +82,8 @@ pub struct SessionEntry {
     pub ipv6: bool,
     /// The local IPv6 interface identifier. With fe80::/64 it forms the gateway's link-local address.
     pub interface_id: u64,
+    /// The VRF of the subscriber's address and routes.
+    pub vrf: VrfId,
     /// The subscriber's own address.
     pub address: Option<Ipv4Addr>,
     /// The metric and opening time of `address`, if other lines of the customer may have the same address.
@@ -121,6 +124,8 @@ pub enum TableUpdate {
     Filters(u16, Arc<FilterSet>),
     /// Replaces the set of addresses that subscribers must not reach.
     Protected(Arc<ProtectedAddresses>),
+    /// Replaces or removes the settings of a VRF.
+    Vrf(VrfId, Option<Arc<VrfEntry>>),
     /// Replaces the rules for which LACs must use IPsec.
     IpsecRules(Arc<IpsecRequirements>),
     /// Replaces the set of available IPsec SAs and interfaces.

@@ -50,6 +50,7 @@ pub mod slab;
 pub mod split_map;
 pub mod table;
 pub mod uplink;
+pub mod vrf;
 pub mod xdp;
 
 // The samples are also compiled in other crates, so they refer to this crate by its external name.

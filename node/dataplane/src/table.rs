@@ -28,6 +28,7 @@ use super::routes::{Routes, TrustedKeyMap};
 use super::sequence::ReceiveSequence;
 use super::slab::{NONE, Slab};
 use super::split_map::PartitionedHashMap;
+use super::vrf::{PerVrf, VrfEntry, VrfId};
 
 /// The minimum MTU of a subscriber's link in bytes (RFC 791 §3.2). A smaller MTU is raised to this value.
 pub const MIN_MTU: u16 = 68;
@@ -104,9 +105,8 @@ pub struct Session {
     pub routes: Box<[IpNet]>,
     /// See [`SessionEntry::shared`].
     pub shared: Arc<SharedSessionState>,
-    /// The session's index in its tunnel's list. It fits 16 bits because the list has at most one entry per
-    /// session ID.
-    position: u16,
+    /// See [`SessionEntry::vrf`].
+    pub vrf: VrfId,
 }
 
 impl Session {
@@ -177,7 +177,10 @@ pub struct ForwardingTable {
     tunnels: Slab<Tunnel>,
     sessions: Slab<Session>,
     session_index: PartitionedHashMap<u32, u32>,
-    routes: Routes,
+    /// Each session's place in its tunnel's list, by session index. It is not in [`Session`], which fills a cache line.
+    positions: Vec<u16>,
+    routes: PerVrf<Routes>,
+    vrfs: TrustedKeyMap<u32, Arc<VrfEntry>>,
     endpoints: LocalEndpoints,
     filters: TrustedKeyMap<u32, Arc<FilterSet>>,
     protected: Arc<ProtectedAddresses>,
@@ -203,7 +206,9 @@ impl ForwardingTable {
             tunnels: Slab::default(),
             sessions: Slab::default(),
             session_index: PartitionedHashMap::default(),
-            routes: Routes::default(),
+            positions: Vec::new(),
+            routes: PerVrf::default(),
+            vrfs: TrustedKeyMap::default(),
             endpoints: LocalEndpoints::new(listen),
             filters: TrustedKeyMap::default(),
             protected: Arc::default(),
@@ -347,14 +352,39 @@ impl ForwardingTable {
         Some((session, cipher, budget))
     }
 
-    /// The index of the session to which packets for `destination` go.
+    /// The index of the session to which packets for `destination` in the default VRF go.
     pub fn route(&self, destination: IpAddr) -> Option<u32> {
-        self.routes.find(destination)
+        self.route_in(VrfId::DEFAULT, destination)
     }
 
-    /// Returns the routes to all sessions.
+    /// Like [`Self::route`], for any VRF.
+    #[inline]
+    pub fn route_in(&self, vrf: VrfId, destination: IpAddr) -> Option<u32> {
+        self.routes.get(vrf)?.find(destination)
+    }
+
+    /// The sessions that have `destination`, at most one in each VRF.
+    pub fn route_in_all(&self, destination: IpAddr) -> impl Iterator<Item = u32> {
+        self.routes
+            .values()
+            .filter_map(move |routes| routes.find(destination))
+    }
+
+    /// The settings of a VRF other than the default one, if this node can forward its packets.
+    pub fn vrf(&self, vrf: VrfId) -> Option<&VrfEntry> {
+        self.vrfs.get(&vrf.0.into()).map(Arc::as_ref)
+    }
+
+    /// Returns the routes of a session's VRF.
+    pub fn routes_of(&self, session: &Session) -> &Routes {
+        self.routes
+            .get(session.vrf)
+            .expect("adding the session has created them")
+    }
+
+    /// Returns the routes to the sessions of the default VRF.
     pub fn routes(&self) -> &Routes {
-        &self.routes
+        &self.routes.default
     }
 
     /// Returns the addresses that subscribers must not reach.
@@ -375,7 +405,7 @@ impl ForwardingTable {
         }
         let networks = session.routes.iter().filter(|route| route.contains(&source));
         let longest = networks.map(IpNet::prefix_len).max();
-        longest.is_some_and(|length| !self.routes.has_longer(source, length))
+        longest.is_some_and(|length| !self.routes_of(session).has_longer(source, length))
     }
 
     /// Returns whether `address` is a local tunnel endpoint.

@@ -3,6 +3,8 @@
 //!
 //! This module never replies to a peer. Invalid datagrams are dropped and counted.
 
+mod in_vrf;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 
@@ -447,7 +449,7 @@ fn classify_frame(
                     .ok_or(DropReason::SourceAddress);
             }
         }
-        if session.owns(view.destination) {
+        if session.owns(view.destination) && !in_vrf::is_summarized(session, view.destination) {
             return Err(DropReason::LinkScope);
         }
     }
@@ -472,6 +474,9 @@ fn classify_frame(
                 packet,
             })
             .ok_or(DropReason::LinkScope);
+    }
+    if !session.vrf.is_default() {
+        return in_vrf::classify(table, index, packet, &view, octets);
     }
     if is_recursion(table, policy, &view, octets) {
         return Err(DropReason::Recursion);

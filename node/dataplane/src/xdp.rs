@@ -291,6 +291,7 @@ impl XdpUpdateTranslator {
             TableUpdate::Filters(..)
             | TableUpdate::Anchor(..)
             | TableUpdate::Protected(_)
+            | TableUpdate::Vrf(..)
             | TableUpdate::IpsecChannels(_) => BTreeSet::new(),
         }
     }

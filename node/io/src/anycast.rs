@@ -19,7 +19,7 @@
 pub mod announcer;
 pub mod bird_client;
 pub mod bird_config;
-mod desired_routes;
+pub(crate) mod desired_routes;
 pub mod heartbeat;
 pub mod parent_process;
 mod redundant_timer;

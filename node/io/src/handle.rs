@@ -24,6 +24,7 @@ use super::process::thread_progress::ThreadProgressRegistry;
 use super::socket::SocketGroup;
 use super::trunk::{SharedTrunkState, Trunk};
 use super::tun::Tun;
+use super::vrf::TapQueue;
 use super::xdp::{FastPath, FastPathConfig, FastPathError, RingBufferReader, UsableTrunk, XdpRestartState};
 
 const LOG_TARGET: &str = "holdfast::io::handle";
@@ -72,6 +73,7 @@ pub enum SendError {
 struct ShardHandle {
     remote: MailboxSender,
     ring: crossbeam_channel::Sender<RingBufferReader>,
+    vrf_queue: crossbeam_channel::Sender<TapQueue>,
     counters: Arc<ShardCounters>,
 }
 
@@ -172,7 +174,9 @@ impl Dataplane {
         for (index, (((mailbox, remote), sockets), tun)) in given.enumerate() {
             let counters = Arc::new(ShardCounters::default());
             let (ring, ring_receiver) = crossbeam_channel::bounded(1);
+            let (vrf_queue, vrf_queue_receiver) = crossbeam_channel::bounded(1);
             links.push(ShardHandle {
+                vrf_queue,
                 remote,
                 ring,
                 counters: Arc::clone(&counters),
@@ -187,6 +191,7 @@ impl Dataplane {
                 sockets,
                 tun,
                 ring_receiver,
+                vrf_queue_receiver,
                 has_backlog,
                 mailbox,
                 shards: remotes.clone(),
@@ -280,6 +285,15 @@ impl Dataplane {
             fast.note_trunks(faultless.map(trunk).collect());
         }
         self.inner.trunks.set(usable);
+    }
+
+    /// Gives each packet thread its queue of the VRFs' TAP interface.
+    pub(crate) fn set_vrf_queues(&self, queues: Vec<TapQueue>) {
+        for (link, queue) in self.inner.links.iter().zip(queues) {
+            // This fails only if the thread has stopped.
+            let _ = link.vrf_queue.send(queue);
+            link.remote.wake.notify();
+        }
     }
 
     /// How many shards there are.
@@ -424,6 +438,11 @@ impl Dataplane {
     /// Returns whether there is no forwarding deadline, as on a standalone node.
     pub fn forwards_for_ever(&self) -> bool {
         self.inner.forward_until_ms.load(Ordering::Relaxed) == u64::MAX
+    }
+
+    /// Whether the packet threads may forward user data now.
+    pub fn is_forwarding(&self) -> bool {
+        clock::since_boot().as_millis() < self.inner.forward_until_ms.load(Ordering::Relaxed).into()
     }
 
     /// Sets until when (time since boot) the forwarding table is known to be in sync with the cluster. Only

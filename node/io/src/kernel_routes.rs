@@ -87,6 +87,11 @@ impl KernelRoutes {
         unwanted.into_iter().for_each(|net| self.remove(net));
     }
 
+    /// Creates the manager of the routes in the other VRFs.
+    pub fn of_vrfs(&self) -> crate::vrf::VrfRoutes {
+        crate::vrf::VrfRoutes::new(self.interface)
+    }
+
     fn add(&mut self, net: IpNet) {
         if self.present.contains(&net) {
             return;

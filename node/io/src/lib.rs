@@ -52,6 +52,7 @@ pub mod socket;
 mod steering;
 pub mod trunk;
 pub mod tun;
+pub mod vrf;
 mod wake;
 pub mod xdp;
 

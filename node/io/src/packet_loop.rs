@@ -43,6 +43,7 @@ use super::process::thread_progress::ProgressReporter;
 use super::socket::ShardSocket;
 use super::trunk::SharedTrunkState;
 use super::tun::{TunQueue, UringWriter};
+use super::vrf::TapQueue;
 use super::xdp::RingBufferReader;
 use super::{MAX_DATAGRAM, clock};
 use anchored_sessions::InterNodeIo;
@@ -74,6 +75,7 @@ mod socket_pause;
 pub(crate) mod stall_recovery;
 mod trace_capture;
 mod tunnel_switching;
+mod vrfs;
 
 const LOG_TARGET: &str = "holdfast::io::shard";
 
@@ -85,6 +87,8 @@ pub(crate) struct PacketThreadResources {
     /// Delivers the ring buffer through which the XDP program passes packets for shaping, if one is ever
     /// created.
     pub(crate) ring_receiver: crossbeam_channel::Receiver<RingBufferReader>,
+    /// Delivers a queue of the VRFs' TAP interface whenever that interface is created.
+    pub(crate) vrf_queue_receiver: crossbeam_channel::Receiver<TapQueue>,
     /// Whether packets may have queued up in the sockets and the TUN device while no daemon was running.
     pub(crate) has_backlog: bool,
     pub(crate) mailbox: Mailbox,
@@ -125,7 +129,7 @@ impl PacketThreadResources {
             .transport
             .as_ref()
             .map(|(_, sockets)| poller.add(&sockets.receiving));
-        let ring = poller.reserve();
+        let (ring, vrfs) = (poller.reserve(), poller.reserve());
         let mut worker = Worker::new(self);
         let mut receive = ReceiveBatch::new();
         let mut ready = PollSet {
@@ -136,6 +140,7 @@ impl PacketThreadResources {
             members,
             tun,
             ring,
+            vrfs,
         };
         if worker.shard.has_backlog {
             worker.clear_backlog(&mut receive, BacklogFilter::Nothing);
@@ -155,6 +160,7 @@ struct PollSet {
     members: Option<usize>,
     tun: Option<usize>,
     ring: usize,
+    vrfs: usize,
     /// Index of the first trunk. The trunks come last, because they change.
     trunks: usize,
 }
@@ -171,6 +177,7 @@ struct Worker {
     redirected: Vec<Vec<u8>>,
     /// Delivers the packets that the fast path redirects to the shaping queues.
     fast_ring: Option<RingBufferReader>,
+    vrf_queue: Option<TapQueue>,
     /// Packets from this iteration that another shard must handle, because it has their session's sequence
     /// numbers or MPPE keys. Indexed by shard.
     bundles: Vec<PacketBundle>,
@@ -237,6 +244,7 @@ impl Worker {
             ring: ring.flatten(),
             redirected: vec![Vec::new(); shard.settings.shards],
             fast_ring: None,
+            vrf_queue: None,
             bundles: (0..shard.settings.shards)
                 .map(|_| PacketBundle::default())
                 .collect(),
@@ -308,6 +316,7 @@ impl Worker {
             }
         }
         self.serve_ring(ready, receive);
+        self.serve_vrfs(ready, receive);
         self.read_trunks(|trunk| ready.poller.is_ready(ready.trunks + trunk));
         self.announce();
         self.send_shaped();

@@ -386,13 +386,7 @@ fn open_queues(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Res
     }
     let device = descriptors[0].as_raw_fd();
     let offload = offload::negotiate(config.offload, header, |features| {
-        // SAFETY: TUNSETOFFLOAD takes its argument by value.
-        let result = unsafe { libc::ioctl(device, libc::TUNSETOFFLOAD as _, libc::c_ulong::from(features)) };
-        if result < 0 {
-            Err(io::Error::last_os_error())
-        } else {
-            Ok(())
-        }
+        set_number(device, libc::TUNSETOFFLOAD, features)
     });
     let queue = |descriptor| TunQueue::new(descriptor, offload);
     Ok(descriptors.into_iter().map(queue).collect())
@@ -400,7 +394,30 @@ fn open_queues(config: &TunConfig, queues: usize, first: Option<OwnedFd>) -> Res
 
 /// Opens a queue. With `header`, each packet is preceded by a virtio-net header.
 fn attach(config: &TunConfig, header: bool, first: bool) -> Result<OwnedFd, TunError> {
-    let name = config.name.clone();
+    let exclusive = if first { libc::IFF_TUN_EXCL } else { 0 };
+    let header = if header { libc::IFF_VNET_HDR } else { 0 };
+    open_queue(config.name.clone(), libc::IFF_TUN | header | exclusive)
+}
+
+/// Opens a queue of a TAP device that stays when the process exits.
+pub(crate) fn open_persistent_tap(name: &str) -> io::Result<OwnedFd> {
+    let queue = open_queue(name.to_owned(), libc::IFF_TAP).map_err(io::Error::other)?;
+    set_number(queue.as_raw_fd(), libc::TUNSETPERSIST, 1)?;
+    Ok(queue)
+}
+
+/// `request` must be one of the TUN driver's requests that take a number.
+fn set_number(queue: RawFd, request: libc::Ioctl, value: u32) -> io::Result<()> {
+    // SAFETY: Such a request takes its argument by value.
+    let result = unsafe { libc::ioctl(queue, request, libc::c_ulong::from(value)) };
+    if result < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
+}
+
+fn open_queue(name: String, flags: c_int) -> Result<OwnedFd, TunError> {
     let device: File = OpenOptions::new()
         .read(true)
         .write(true)
@@ -415,13 +432,19 @@ fn attach(config: &TunConfig, header: bool, first: bool) -> Result<OwnedFd, TunE
                 source,
             },
         })?;
-    let mut request = new_ifreq(&config.name);
-    let exclusive = if first { libc::IFF_TUN_EXCL } else { 0 };
-    let header = if header { libc::IFF_VNET_HDR } else { 0 };
-    let flags = libc::IFF_TUN | libc::IFF_NO_PI | libc::IFF_MULTI_QUEUE | header | exclusive;
+    let mut request = new_ifreq(&name);
+    let flags = flags | libc::IFF_NO_PI | libc::IFF_MULTI_QUEUE;
     request.ifr_ifru.ifru_flags = flags as libc::c_short;
     // SAFETY: TUNSETIFF reads and writes one ifreq, which `request` is.
     let result = unsafe { ioctl(device.as_raw_fd(), libc::TUNSETIFF, &mut request) };
+    // Every local user could attach another queue to a device without an owner, and read subscribers' packets.
+    let result = result.and_then(|()| {
+        set_number(
+            device.as_raw_fd(),
+            libc::TUNSETOWNER,
+            nix::unistd::geteuid().as_raw(),
+        )
+    });
     result.map_err(|source| match source.raw_os_error() {
         Some(libc::EPERM | libc::EACCES) => TunError::NotPermitted { name },
         Some(libc::EBUSY) => TunError::Busy { name },

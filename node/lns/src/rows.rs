@@ -2,6 +2,7 @@
 
 pub mod ethernet;
 pub mod expiry;
+pub mod extension_changes;
 pub mod grant_row;
 pub mod ipsec;
 pub mod mppe;
@@ -11,6 +12,7 @@ pub mod quota;
 pub mod session_kind;
 pub mod terminating;
 pub mod v3;
+pub mod vrf;
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};

@@ -24,10 +24,8 @@ use super::hold_down_transfer::ReusedPrefix;
 use super::ipv6::dhcp6::Duid;
 use super::ipv6::{self, Ipv6Services, PrefixDelegationClient};
 use super::line_percent_and_overhead::LineRatePolicy;
-use super::rows::expiry::ExpiryChange;
+use super::rows::extension_changes::{EntryChange, ExtensionChanges};
 use super::rows::mppe::{self, KeyDesyncDetector};
-use super::rows::multi_line::MultiLineChange;
-use super::rows::quota::QuotaChange;
 use super::rows::terminating;
 use super::session_change::SessionSettingsChange;
 use super::session_timeouts::Timeouts;
@@ -127,7 +125,7 @@ pub struct Session {
     renewals: TokenBucket,
     desync: Option<Box<KeyDesyncDetector>>,
     /// Rows that are proposed but not yet accepted.
-    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>, QuotaChange)>,
+    proposed: VecDeque<(ProposalOrigin, Arc<SessionRow>, EntryChange<Quota>)>,
     next_serial: u32,
     commands: VecDeque<Command>,
 }
@@ -366,15 +364,17 @@ impl Session {
     /// the session table.
     pub fn change(&mut self, now: Now, change: &SessionSettingsChange) {
         if let Some(row) = change.applied(self.latest_row()) {
-            let expiry = ExpiryChange::from_coa(change.expires_unix_s);
-            self.propose_change(row, expiry, QuotaChange::Keep);
+            self.propose_change(
+                row,
+                ExtensionChanges::of_coa(change.expires_unix_s, EntryChange::Keep),
+            );
         }
         self.drain_link_output(now);
     }
 
     /// Proposes new settings, which the caller has derived from [`Self::latest_row`] and [`Self::latest_quota`].
-    pub fn propose_change(&mut self, row: SessionRow, expiry: ExpiryChange, quota: QuotaChange) {
-        self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), expiry, quota);
+    pub fn propose_change(&mut self, row: SessionRow, extensions: ExtensionChanges) {
+        self.propose_row_with(ProposalOrigin::Change, row, None, Vec::new(), extensions);
     }
 
     /// Returns the quota that the next change builds on: the newest proposed one, or else the `stored` one.
@@ -382,8 +382,8 @@ impl Session {
         self.proposed
             .iter()
             .fold(stored, |quota, (.., change)| match change {
-                QuotaChange::Keep => quota,
-                QuotaChange::Replace(new) => new.as_deref().cloned(),
+                EntryChange::Keep => quota,
+                EntryChange::Replace(new) => new.as_deref().cloned(),
             })
     }
 
@@ -457,8 +457,7 @@ impl Session {
 
     fn commit(&mut self, now: Now, serial: u32, transition: Transition) {
         let mut row = self.latest_row();
-        let (mut replaces, mut inherits, mut expiry) = (None, Vec::new(), ExpiryChange::Keep);
-        let mut quota = QuotaChange::Keep;
+        let (mut replaces, mut inherits, mut extensions) = (None, Vec::new(), ExtensionChanges::default());
         match transition {
             Transition::Open(link) => {
                 if row.ppp.as_ref().is_some_and(|ppp| !ppp.is_open()) {
@@ -472,11 +471,8 @@ impl Session {
                 if let Some(grant) = &mut self.grant {
                     let service = &grant.profile.service;
                     LineRatePolicy::store(&mut row, [service.line_up, service.line_down]);
-                    if was_granted || grant.profile.quota.is_some() {
-                        quota = QuotaChange::Replace(grant.profile.quota.clone());
-                    }
+                    extensions = ExtensionChanges::of_login(&grant.profile, was_granted);
                     replaces = grant.replaces;
-                    expiry = ExpiryChange::from_login(grant.profile.expires_unix_s);
                     // The networks reused from another user are named only when the first NCP opens. After
                     // that, they are already in this row.
                     inherits = std::mem::take(&mut grant.inherits);
@@ -484,25 +480,11 @@ impl Session {
             }
             Transition::Leave { ending } => terminating::mark_not_open(&mut row, ending),
         }
-        self.propose_row_with(
-            ProposalOrigin::Link(serial),
-            row,
-            replaces,
-            inherits,
-            expiry,
-            quota,
-        );
+        self.propose_row_with(ProposalOrigin::Link(serial), row, replaces, inherits, extensions);
     }
 
     fn propose_row(&mut self, origin: ProposalOrigin, row: SessionRow) {
-        self.propose_row_with(
-            origin,
-            row,
-            None,
-            Vec::new(),
-            ExpiryChange::Keep,
-            QuotaChange::Keep,
-        );
+        self.propose_row_with(origin, row, None, Vec::new(), ExtensionChanges::default());
     }
 
     fn propose_row_with(
@@ -511,27 +493,18 @@ impl Session {
         row: SessionRow,
         replaces: Option<SessionKey>,
         inherits: Vec<ReusedPrefix>,
-        expiry: ExpiryChange,
-        quota: QuotaChange,
+        extensions: ExtensionChanges,
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
         self.proposed
-            .push_back((origin, Arc::new(row.clone()), quota.clone()));
-        let multi_line = match (origin, &self.grant) {
-            (ProposalOrigin::Link(_), Some(grant)) if row.is_open() => {
-                MultiLineChange::Replace(grant.profile.line.granted.clone())
-            }
-            _ => MultiLineChange::Keep,
-        };
+            .push_back((origin, Arc::new(row.clone()), extensions.quota.clone()));
         self.commands.push_back(Command::Request(SessionRequest::Put {
             serial,
-            multi_line,
             row: Box::new(row),
             replaces,
             inherits,
-            expiry,
-            quota,
+            extensions,
         }));
     }
 

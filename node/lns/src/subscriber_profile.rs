@@ -32,6 +32,8 @@ pub struct SubscriberProfile {
     pub network: Option<Ipv4Net>,
     /// Whether the session shares its fixed addresses with the customer's other lines.
     pub line: crate::rows::multi_line::LineSettings,
+    /// The VRF of the addresses and routes.
+    pub vrf: crate::rows::vrf::VrfSettings,
     /// DNS servers offered in IPCP. If empty, the configured servers are used.
     pub dns: Vec<Ipv4Addr>,
     /// DNS servers offered by Router Advertisements and DHCPv6. If empty, the configured servers are used.

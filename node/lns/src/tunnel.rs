@@ -243,17 +243,13 @@ impl Tunnel {
             SessionRequest::Put {
                 serial,
                 mut row,
-                multi_line,
                 replaces,
                 inherits,
-                expiry,
-                quota,
+                extensions,
             } => {
-                self.change_expiry(session, expiry);
-                self.change_quota(session, quota);
+                self.change_session_extensions(session, extensions);
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
-                self.change_multi_line(session, multi_line);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));
                 self.changes.extend(steps.map(|step| put(step, None)));
                 self.changes.push_back(put(*row, replaces));

@@ -28,6 +28,7 @@ mod table_failure;
 mod tests;
 mod timeline;
 pub mod types;
+mod vrf;
 pub mod why_report;
 
 pub use address_history::{HolderReport, Tenure};
@@ -58,4 +59,5 @@ pub use types::{
     ShardStatus, StateCount, StatusReport, TableStatus, TunStatus, TunnelInfo, TunnelIpsec,
     TunnelOrSessionId, VERSION, VersionedRequest,
 };
+pub use vrf::VrfStatus;
 pub use why_report::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};

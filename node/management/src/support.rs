@@ -20,6 +20,7 @@ pub use search_index::{
 };
 pub use subscriber_match::{
     AccessLineIds, MatchQuality, SearchableCallFields, SubscriberKey, SubscriberQuery, is_same_user,
+    split_vrf, stored_vrf_name,
 };
 pub use trace_event::TraceEvent;
 pub use trace_l2tp::{TracedControlMessage, data_message};

@@ -4,8 +4,8 @@ mod listing;
 mod status;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -275,6 +275,7 @@ impl ApiBackend for NodeBackend {
         let config = shared.config.load();
         let radius_attributes = shared.engine.subscribers.attribute_counts().report();
         Ok(StatusReport {
+            vrfs: self.shared.vrfs.status(self.shared.directory.vrfs()),
             version: env!("CARGO_PKG_VERSION").into(),
             node: config.node.name.clone(),
             node_id: config.node.id,
@@ -428,7 +429,16 @@ impl ApiBackend for NodeBackend {
     }
 
     async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
-        why::holder(&self.shared, &self.process, address, at_unix_s, None).await
+        why::holder(&self.shared, &self.process, (address, None), at_unix_s, None).await
+    }
+
+    async fn holder_in_vrf(
+        &self,
+        address: IpAddr,
+        vrf: String,
+        at_unix_s: u64,
+    ) -> Result<HolderReport, ApiError> {
+        why::holder(&self.shared, &self.process, (address, Some(vrf)), at_unix_s, None).await
     }
 
     async fn series(&self, of: QualityQueryTarget, seconds: u64) -> Result<SeriesReport, ApiError> {
@@ -561,13 +571,9 @@ impl ApiBackend for NodeBackend {
         }
         let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
         match fault {
-            InjectedFault::ForgetAddress(address) => shared
-                .engine
-                .subscribers
-                .pools
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .forget(address),
+            InjectedFault::ForgetAddress(address) => {
+                shared.engine.subscribers.lock_pools().default.forget(address)
+            }
             InjectedFault::ShardPanic(index) => {
                 let shard = shared.engine.shards.get(index as usize).ok_or_else(missing)?;
                 shard.send(ShardInput::InjectPanic);

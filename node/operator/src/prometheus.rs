@@ -4,7 +4,6 @@
 //! A node reports only the sessions and tunnels that it owns, so a sum over all nodes counts each once.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
 use holdfast_aaa::radius::client::{Health, ServerState};
 use holdfast_cluster::Table;
@@ -60,6 +59,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
         );
     }
     pools(&mut out, shared);
+    vrfs(&mut out, shared);
     sites(&mut out, shared);
     aggregates(&mut out, shared);
     super::queries::quality::metrics(&mut out, shared, &process.quality);
@@ -381,12 +381,29 @@ impl LacLoad {
 
 fn pools(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let now = clock::since_boot();
-    let pools = shared.engine.subscribers.pools.lock();
-    let pools = pools.unwrap_or_else(PoisonError::into_inner).status(now);
+    let pools = shared.engine.subscribers.pool_status(now);
     pools.iter().for_each(|status| pool(out, status));
-    let prefixes = shared.engine.subscribers.prefixes.lock();
-    let prefixes = prefixes.unwrap_or_else(PoisonError::into_inner).status(now);
+    let prefixes = shared.engine.subscribers.prefix_status(now);
     prefixes.iter().for_each(|status| prefix_pool(out, status));
+}
+
+fn vrfs(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
+    for vrf in shared.vrfs.status(shared.directory.vrfs()) {
+        let id = vrf.id.to_string();
+        let labels = [("vrf", vrf.name.as_str()), ("id", &id)];
+        out.gauge(
+            "vrf_up",
+            "1 while this node reaches the routers of the VRF.",
+            &labels,
+            u64::from(vrf.faults.is_empty()),
+        );
+        out.gauge(
+            "vrf_sessions",
+            "Sessions in the VRF, in the whole cluster.",
+            &labels,
+            vrf.sessions,
+        );
+    }
 }
 
 /// Exports a series for every configured pseudowire, so that an alert can refer to one that has never been

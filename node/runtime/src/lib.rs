@@ -11,3 +11,4 @@ pub mod peers;
 pub mod radius_sockets;
 pub mod table;
 pub mod traffic;
+pub mod vrfs;

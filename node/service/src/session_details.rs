@@ -66,6 +66,7 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
             info.pseudowire.as_ref().map_or_else(String::new, pseudowire),
         ),
         ("switched to", info.onward.clone()),
+        ("VRF", info.vrf.clone()),
         ("address", optional(&info.address)),
         ("link prefix", optional(&info.link_prefix)),
         ("delegated", optional(&info.delegated_prefix)),

@@ -228,7 +228,11 @@ fn subscriber_list_entry(subscriber: &Subscriber, clock: LocalTimeFormatter) -> 
     };
     let from = line.into_iter().find(|id| !id.is_empty() && !user.is_empty());
     let from = from.map_or_else(String::new, |line| format!(" (line {line})"));
-    format!("  {}{from} is {state}", name(site, user, line))
+    let vrf = match subscriber.vrf.as_str() {
+        "" => String::new(),
+        vrf => format!(" in the VRF {vrf}"),
+    };
+    format!("  {}{from}{vrf} is {state}", name(site, user, line))
 }
 
 fn node_problems(report: &WhyReport) -> impl Iterator<Item = DiagnosisFinding> {

@@ -12,13 +12,22 @@ use super::{CliError, NodeArgs, request};
 
 /// Asks the node and prints the answer.
 pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Result<(), CliError> {
-    let address: IpAddr = address.trim().parse().map_err(|_| {
+    let (address, vrf) = holdfast_management::support::split_vrf(address.trim());
+    let address: IpAddr = address.parse().map_err(|_| {
         CliError::Usage(format!(
             "--at needs an IPv4 or IPv6 address, not \"{}\"",
             names::printable(address)
         ))
     })?;
-    let Reply::Holder(report) = request::request_reply(node, Request::Holder { address, at_unix_s })? else {
+    let lookup = match vrf.map(str::to_owned) {
+        Some(vrf) => Request::HolderInVrf {
+            address,
+            vrf,
+            at_unix_s,
+        },
+        None => Request::Holder { address, at_unix_s },
+    };
+    let Reply::Holder(report) = request::request_reply(node, lookup)? else {
         return Err(request::unexpected_reply());
     };
     if json {
@@ -95,7 +104,8 @@ fn lines(address: IpAddr, report: &HolderReport, zone: fn(OffsetDateTime) -> Utc
 
 fn name(lease: &Tenure) -> String {
     match lease.site.as_str() {
-        "" => format!("\"{}\"", lease.user),
+        "" if lease.vrf.is_empty() => format!("\"{}\"", lease.user),
+        "" => format!("\"{}\" in the VRF {}", lease.user, lease.vrf),
         site => format!("site \"{site}\""),
     }
 }

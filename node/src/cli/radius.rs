@@ -321,6 +321,7 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         ("IPv4", session.ipv4.clone()),
         ("IPv6 link", session.link_prefix.clone()),
         ("IPv6 delegated", session.delegated_prefix.clone()),
+        ("VRF", session.vrf.clone()),
         ("policy", session.policy.clone()),
         (
             "multi-line",

@@ -108,7 +108,8 @@ fn row(info: &SessionInfo) -> [String; 14] {
                 .or(info.link_prefix.as_deref())
                 .or(info.delegated_prefix.as_deref())
                 .unwrap_or_default(),
-        ),
+        ) + if info.vrf.is_empty() { "" } else { "%" }
+            + &info.vrf,
         info.state.clone(),
         info.connected_seconds.map_or_else(dash, human::duration),
         human::octets(info.rx_octets),

@@ -24,6 +24,7 @@ pub fn status(node: &NodeArgs, counters: bool, json: bool) -> Result<(), CliErro
     radius(&report, &mut output)?;
     radius_attributes(&report, &mut output)?;
     prefix_pools(&report, &mut output)?;
+    vrfs(&report, &mut output)?;
     aggregates(&report, &mut output)?;
     shards(&report, &mut output)?;
     limits(&report, counters, &mut output)?;
@@ -98,6 +99,31 @@ fn states(counts: &[StateCount]) -> String {
     } else {
         format!("{total}: {}", parts.join(", "))
     }
+}
+
+fn vrfs(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
+    if report.vrfs.is_empty() {
+        return Ok(());
+    }
+    output.line("")?;
+    let mut table = TextTable::new([("VRF", Left), ("ID", Right), ("SESSIONS", Right), ("STATE", Left)]);
+    for vrf in &report.vrfs {
+        let state = match vrf.relay {
+            Some(node) => format!("down, uploads go through node {node}"),
+            None if vrf.faults.is_empty() => "up".to_owned(),
+            None => "down".to_owned(),
+        };
+        table.row(
+            [
+                vrf.name.clone(),
+                vrf.id.to_string(),
+                vrf.sessions.to_string(),
+                state,
+            ],
+            output,
+        )?;
+    }
+    table.finish(output)
 }
 
 fn pools(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {

@@ -39,8 +39,7 @@ pub fn open_tun(
         address: config.gateway(),
         mtu: config.tun.mtu,
         routes: config
-            .pools
-            .iter()
+            .ipv4_pools()
             .flat_map(|pool| pool.prefixes.clone())
             .collect(),
         routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
@@ -63,7 +62,12 @@ pub fn open_tun(
                      sysctl net.ipv4.ip_forward=1"
                 );
             }
-            if config.whole_networks().iter().any(|net| net.addr().is_ipv6()) && !host::forwards_ipv6() {
+            if config
+                .spaces()
+                .flat_map(|space| space.whole_networks())
+                .any(|net| net.addr().is_ipv6())
+                && !host::forwards_ipv6()
+            {
                 tracing::warn!(
                     target: LOG_TARGET,
                     "IPv6 forwarding is disabled in the kernel, so subscribers can reach only this host; run \

@@ -70,7 +70,10 @@ impl ManagementEndpoints {
     }
 
     async fn serve_http(&self, config: &Config, on_tun: bool) -> Result<(), StartError> {
-        let gateways = config.pools.iter().map(|pool| IpAddr::V4(pool.gateway));
+        let gateways = config
+            .default_space()
+            .pools()
+            .map(|pool| IpAddr::V4(pool.gateway));
         let anycast = config
             .anycast
             .iter()

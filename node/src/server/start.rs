@@ -51,6 +51,7 @@ use holdfast_runtime::table::handle::{self, TableHandle};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_runtime::table::thread::TableThread;
 use holdfast_runtime::table::thread::failure_detector::stored_membership;
+use holdfast_runtime::vrfs::VrfThread;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 
@@ -135,6 +136,7 @@ pub struct RunningNode {
     pub(super) attaching: tokio::task::JoinHandle<()>,
     pub(super) stop_recorder: StopRecorder,
     _untracked: Option<NotrackTable>,
+    _vrfs: VrfThread,
     _aggregates: crate::aggregates::ControlThread,
     _rate_division: Option<crate::rate_division::DivisionThread>,
 }
@@ -211,6 +213,7 @@ impl RunningNode {
         }
         let common = RuntimeHandles {
             ipsec,
+            vrfs: Arc::default(),
             config: Arc::new(ArcSwap::from_pointee(config.clone())),
             table,
             directory: Arc::new(TunnelSessionIndex::new(count)),
@@ -223,6 +226,7 @@ impl RunningNode {
         let mut stop_recorder = timeline.stop_recorder();
         let mut record_failure = |_: &StartError| stop_recorder.record(StopCause::Failure);
         front.waits.set_timeline(timeline.clone());
+        let vrfs = VrfThread::start(common.clone(), has_tun)?;
         let aggregates = crate::aggregates::start(common.clone());
         let rate_division = crate::rate_division::start(common.clone());
         let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
@@ -239,6 +243,7 @@ impl RunningNode {
                 routes,
                 presence.clone(),
                 common.directory.clone(),
+                common.vrfs.clone(),
             )?,
             filters.clone(),
         );
@@ -348,6 +353,7 @@ impl RunningNode {
             protecting: Some(protecting),
             stop_recorder,
             _untracked: untracked,
+            _vrfs: vrfs,
             _aggregates: aggregates,
             _rate_division: rate_division,
         })

@@ -2,6 +2,7 @@
 //! addresses that the user name lists.
 
 mod backup_lines;
+mod vrfs;
 
 use holdfast_host::process::Process;
 use holdfast_lab::caller::{Call, ConnectedLac};

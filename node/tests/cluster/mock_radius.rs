@@ -226,7 +226,10 @@ fn access_reply(request: &Packet) -> Builder {
             reply.text(attribute::FRAMED_ROUTE, route);
         } else if let Some(policy) = part.strip_prefix("policy=") {
             reply.text(attribute::FILTER_ID, policy);
-        } else if part.starts_with("holdfast:") {
+        } else if ["holdfast:", "ip:", "lcp:"]
+            .iter()
+            .any(|protocol| part.starts_with(protocol))
+        {
             reply.vendor(9, 1, part.as_bytes());
         } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
             let kind = match prefix.prefix_len() {

@@ -102,6 +102,7 @@ impl Lns {
     /// An open session whose ids are the same on both sides.
     pub fn session(&self, tunnel: u16, session: u16, address: [u8; 4]) -> SessionEntry {
         SessionEntry {
+            vrf: Default::default(),
             tunnel: tunnel_id(tunnel),
             session: session_id(session),
             encapsulation: holdfast_dataplane::Encapsulation::V2(tunnel_id(tunnel), session_id(session)),

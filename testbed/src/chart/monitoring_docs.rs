@@ -35,6 +35,7 @@ const LABELS: &[(&[&str], &str)] = &[
         "direction, pseudowire",
     ),
     (&["pseudowire_"], "pseudowire"),
+    (&["vrf_up", "vrf_sessions"], "id, vrf"),
     (&["radius_attribute_"], "attribute"),
     (&["radius_"], "group, purpose, server"),
     (&["shard_drops_"], "reason, shard"),

@@ -5,7 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster::log::DiskLog;
-use holdfast_cluster::records::{Expiry, MultiLine, PppRow, Prefix, Quota, SessionRow, Silence, TunnelRow};
+use holdfast_cluster::records::{
+    Expiry, MultiLine, PppRow, Prefix, Quota, SessionRow, Silence, TunnelRow, Vrf,
+};
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
 use holdfast_lns::line_percent_and_overhead::{self, LineRatePolicy};
@@ -45,7 +47,7 @@ pub fn table(table: &Table) -> String {
             );
             session(&mut text, row);
             if let Some(list) = found.session_extensions(session_id) {
-                show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>());
+                show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>(), "vrf": list.get::<Vrf>());
                 show!(text, "multi-line": list.get::<MultiLine>(), "silence": list.get::<Silence>());
             }
             row.ppp.iter().for_each(|row| ppp(&mut text, row));

@@ -16,12 +16,13 @@ impl SessionTransaction<'_> {
         new: OwningSession,
         refusal: AddressRefusal,
     ) -> Result<(), AddressRefusal> {
-        let holders = self.table.addresses.holders(span);
+        let vrf = self.vrf_id(new);
+        let holders = self.table.addresses.change(vrf).holders(span);
         let has_space = (1..LINES_PER_ADDRESS_MAX).contains(&holders.len()) && !holders.contains(&new);
         if self.table.version < MULTI_LINE_FROM || !has_space || self.conflict(span, new).is_some() {
             return Err(refusal);
         }
-        self.table.addresses.share(span, new);
+        self.table.addresses.change(vrf).share(span, new);
         Ok(())
     }
 
@@ -51,7 +52,13 @@ impl SessionTransaction<'_> {
             let lines = self.line(session).zip(self.line(other));
             lines.is_some_and(|(own, other)| own.may_share(&other, &span.to_prefix()))
         };
-        let mut holders = self.table.addresses.holders(span).iter().copied();
+        let mut holders = self
+            .table
+            .addresses
+            .of(self.vrf_id(session))?
+            .holders(span)
+            .iter()
+            .copied();
         holders.find(|other| *other != session && !may_share(*other))
     }
 

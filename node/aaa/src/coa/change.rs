@@ -7,6 +7,7 @@
 
 use holdfast_config::radius_attributes::dictionary::{FRAMED_PROTOCOL_PPP, attribute, service_type};
 use holdfast_config::radius_attributes::{Action, RateOrFilterAttribute, SessionAttribute};
+use holdfast_lns::rows::vrf::VrfSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
 
 use super::ack_nak::{ErrorCause, NakReason};
@@ -18,6 +19,7 @@ use crate::radius::classification::{ClassifiedAttribute, items};
 use crate::radius::quota::{self, QuotaCollector};
 use crate::radius::rates_and_filters::{self, AttributeContext, RequestedRatesAndFilters};
 use crate::radius::reply::{interim_interval, merge_expiry, merge_timeout};
+use crate::radius::vrf_names;
 use crate::radius::{Attribute, AttributeValueError, Packet};
 
 /// Maximum Class attributes per session. A request with more is rejected.
@@ -140,6 +142,9 @@ fn collect_results<'a>(
     let finding = |(index, item): (usize, ClassifiedAttribute<'a>)| AttributeResult {
         outcome: match context.settings.ignores(&item.name) {
             true => Outcome::IgnoredOnPurpose,
+            false if vrf_names::read(&item, context.policies, &mut VrfSettings::default()).is_some() => {
+                Outcome::Rejected(UNCHANGEABLE)
+            }
             false => take(index, &item),
         },
         item,

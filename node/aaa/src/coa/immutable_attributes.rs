@@ -11,7 +11,7 @@ use holdfast_config::radius_attributes::dictionary::{
 use holdfast_config::radius_attributes::{
     Action, AddressingAttribute as Kind, MppeAttribute, SessionAttribute,
 };
-use holdfast_config::{Config, NetmaskRoutes, PoolConfig};
+use holdfast_config::{AddressSpace, NetmaskRoutes, PoolConfig};
 use holdfast_lns::rows::{grant_row, mppe, netmask};
 use holdfast_lns::subscriber_profile::{PrefixAssignment, Route, SubscriberProfile};
 use holdfast_lns::{ipv6, rows};
@@ -38,7 +38,7 @@ enum AttributeComparison {
 
 /// The session that a request is compared with.
 struct CurrentSession<'c> {
-    config: &'c Config,
+    space: AddressSpace<'c>,
     row: &'c SessionRow,
     ppp: &'c PppRow,
     request: &'c Packet<'c>,
@@ -49,6 +49,7 @@ struct CurrentSession<'c> {
 pub fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
     match item.action {
         Action::Network(_)
+        | Action::Vrf
         | Action::Harmless
         | Action::Mppe(MppeAttribute::Policy | MppeAttribute::Types)
         | Action::Session(SessionAttribute::TerminationAction) => true,
@@ -70,17 +71,17 @@ pub fn is_constant(item: &ClassifiedAttribute<'_>) -> bool {
 
 /// Returns the first of the `repeated` attributes that must be rejected for this session. `has_effect` is
 /// true if the request changes something else or ends the session.
-pub fn check<'a>(
+pub fn check<'a, 'c>(
     request: &Packet<'a>,
     repeated: &[ClassifiedAttribute<'a>],
     has_effect: bool,
     row: &SessionRow,
-    config: &Config,
+    space: impl Into<AddressSpace<'c>>,
 ) -> Option<AttributeResult<'a>> {
     let not_open = PppRow::default();
     let ppp = row.ppp.as_ref().unwrap_or(&not_open);
     let current = CurrentSession {
-        config,
+        space: space.into(),
         row,
         ppp,
         request,
@@ -142,6 +143,8 @@ impl CurrentSession<'_> {
             ),
             // An unsupported attribute with a neutral value, such as a time limit of 0.
             Action::Unsupported(_) => AttributeComparison::Same,
+            // The session has been selected by this VRF.
+            Action::Vrf => AttributeComparison::Same,
             _ => AttributeComparison::NoEffect,
         }
     }
@@ -159,12 +162,12 @@ impl CurrentSession<'_> {
     }
 
     fn is_in_any_pool(&self) -> bool {
-        self.config.pools.iter().any(|pool| self.is_in(pool))
+        self.space.pools().any(|pool| self.is_in(pool))
     }
 
     fn compare_pool(&self, name: &str) -> AttributeComparison {
-        let config = self.config;
-        let overflow = std::iter::successors(config.pool(name), |pool| config.pool(pool.next.as_ref()?));
+        let config = self.space.config;
+        let overflow = std::iter::successors(self.space.pool(name), |pool| config.pool(pool.next.as_ref()?));
         if overflow.take(config.pools.len()).any(|pool| self.is_in(pool)) {
             return AttributeComparison::Same;
         }
@@ -189,7 +192,7 @@ impl CurrentSession<'_> {
         let Ok(net) = Ipv4Net::with_netmask(address, mask) else {
             return AttributeComparison::Different;
         };
-        let would_be_routed = match self.config.login.netmask_routes {
+        let would_be_routed = match self.space.config.login.netmask_routes {
             Some(NetmaskRoutes::All) => true,
             Some(NetmaskRoutes::None) => false,
             Some(NetmaskRoutes::Narrow) | None => !netmask::is_wide(net),
@@ -210,7 +213,7 @@ impl CurrentSession<'_> {
         let has_ipv6 = wanted.link_prefix.is_some()
             || wanted.delegated_prefix.is_some()
             || wanted.routes.iter().any(|route| route.net.addr().is_ipv6());
-        if has_ipv6 && !self.config.login.ipv6 {
+        if has_ipv6 && !self.space.config.login.ipv6 {
             return AttributeComparison::NoEffect;
         }
         same_if(
@@ -252,9 +255,8 @@ impl CurrentSession<'_> {
             (Some(PrefixAssignment::Fixed(net)), Some(own)) => *net == own,
             (Some(PrefixAssignment::Pool(name)), Some(own)) => {
                 let holder = self
-                    .config
-                    .pools
-                    .iter()
+                    .space
+                    .pools()
                     .find(|pool| of_pool(pool).iter().any(|net| net.contains(&own)));
                 match holder {
                     Some(pool) => name.as_ref() == Some(&pool.name),
@@ -271,6 +273,7 @@ impl CurrentSession<'_> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_config::Config;
     use std::path::Path;
 
     use super::*;

@@ -256,6 +256,14 @@ fn clipped(octets: &[u8]) -> &[u8] {
 }
 
 impl SessionSelector {
+    /// Whether the request names an address or a prefix, which several VRFs can have.
+    pub fn has_network(&self) -> bool {
+        use SessionCriterion::{Address, DelegatedPrefix, LinkPrefix};
+        self.0
+            .iter()
+            .any(|criterion| matches!(criterion, Address(_) | LinkPrefix(_) | DelegatedPrefix(_)))
+    }
+
     /// Returns this selector, and a variant with the default realm added to or removed from the User-Name.
     pub fn realm_variants(self, users: &UserNameMatcher) -> Vec<Self> {
         let mut other = self.clone();

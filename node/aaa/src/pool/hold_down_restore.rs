@@ -13,8 +13,8 @@ impl Pools {
     /// Loads the released addresses, which the table refuses to assign to another user during the hold-down.
     /// Addresses in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
-        for (address, hold_ms, user) in table.released() {
-            if let IpAddr::V4(address) = address {
+        for (prefix, hold_ms, user) in table.released_in_vrf(self.vrf.0.into()) {
+            if let (Some(IpAddr::V4(address)), 32) = (prefix.ip(), prefix.length) {
                 let user = names::text(&user);
                 let rest = self
                     .hold_down

@@ -15,6 +15,7 @@ fn pool(name: &str, prefixes: &[&str], gateway: &str) -> PoolConfig {
         .map(|prefix| prefix.parse().expect("a prefix"))
         .collect();
     PoolConfig {
+        vrf: None,
         name: name.to_owned(),
         prefixes,
         gateway: address(gateway),
@@ -28,6 +29,7 @@ fn pool(name: &str, prefixes: &[&str], gateway: &str) -> PoolConfig {
 
 fn fixed(name: &str, at: &str) -> UserConfig {
     UserConfig {
+        vrf: None,
         line_group: None,
         name: name.to_owned(),
         password: Secret::new("x"),

@@ -31,7 +31,7 @@ impl PrefixAllocator {
     /// Loads the released prefixes, which the table refuses to assign to another user during the hold-down.
     /// Prefixes in use are loaded later, when the forwarding tables are built.
     pub fn seed(&mut self, table: &Table, now: Duration) {
-        for (prefix, hold_ms, user) in table.released_prefixes() {
+        for (prefix, hold_ms, user) in table.released_in_vrf(self.vrf.0.into()) {
             let Some(prefix) = to_ipv6_net(Some(&prefix)) else {
                 continue;
             };

@@ -16,6 +16,7 @@ fn net(text: &str) -> Ipv6Net {
 
 fn pool(name: &str, link: &[&str], delegated: &[&str]) -> PoolConfig {
     PoolConfig {
+        vrf: None,
         default: true,
         next: None,
         drain: false,
@@ -33,6 +34,7 @@ fn pool(name: &str, link: &[&str], delegated: &[&str]) -> PoolConfig {
 
 fn user(name: &str, delegated: &str) -> UserConfig {
     UserConfig {
+        vrf: None,
         line_group: None,
         policy: None,
         routes: Vec::new(),

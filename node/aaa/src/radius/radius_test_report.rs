@@ -82,6 +82,8 @@ pub struct GrantedSettings {
     pub link_prefix: String,
     pub delegated_prefix: String,
     pub policy: String,
+    /// Empty for the default VRF.
+    pub vrf: String,
     pub rate_down_bits_per_second: u64,
     pub rate_up_bits_per_second: u64,
     /// The metric, if a policy has `multi_line`.
@@ -181,16 +183,19 @@ fn granted(
         }
         _ => {}
     }
+    let mut space = config.default_space();
     if is_local {
         request
             .context
             .policies
             .complete_login(&mut profile)
             .map_err(|unknown| unknown.to_string())?;
+        space =
+            crate::vrf::select(config, request.name, &mut profile.vrf).map_err(|error| error.to_string())?;
         crate::bonding::check(config, &profile, false).map_err(|obstacle| obstacle.to_string())?;
-        default_pools_and_families::apply_defaults(config, lac, &mut profile)
+        default_pools_and_families::apply_defaults(space, lac, &mut profile)
             .map_err(|error| error.to_string())?;
-        reserved_networks::check(&profile, &InfrastructureAddresses::of(config))
+        reserved_networks::check(&profile, &InfrastructureAddresses::in_space(space))
             .map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {
@@ -203,9 +208,9 @@ fn granted(
         None => String::new(),
     };
     let ipv4 = match profile.ipv4.as_ref().filter(|_| is_local) {
-        Some(AddressAssignment::Pool(Some(name))) if !config.pools.iter().any(|pool| pool.name == *name) => {
+        Some(AddressAssignment::Pool(Some(name))) if space.pool(name).is_none() => {
             return Err(format!(
-                "the reply names the pool {name:?}, which the configuration does not have"
+                "the reply names the pool {name:?}, which the configuration does not have in the subscriber's VRF"
             ));
         }
         Some(AddressAssignment::Pool(name)) => pool(name),
@@ -226,6 +231,7 @@ fn granted(
         link_prefix: prefix(&profile.link_prefix),
         delegated_prefix: prefix(&profile.delegated_prefix),
         policy: profile.service.policy,
+        vrf: profile.vrf.granted.map(|vrf| vrf.name).unwrap_or_default(),
         line_metric: profile.line.metric,
         is_bonded: profile.line.bond.is_some(),
         rate_down_bits_per_second: profile.service.rate_down,

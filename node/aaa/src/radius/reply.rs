@@ -132,7 +132,8 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
         let as_service = if is_switched {
             None
         } else {
-            service.take(index, item)
+            super::vrf_names::read(item, request.context.policies, &mut profile.vrf)
+                .or_else(|| service.take(index, item))
         };
         *outcome = match (item.action, as_service) {
             (_, Some(rejected @ Outcome::Rejected(_))) => rejected,
@@ -145,12 +146,16 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
             {
                 unsupported::outcome(item, kind)
             }
-            (Action::Network(_) | Action::Service(_) | Action::Mppe(_) | Action::Unsupported(_), _)
-                if is_switched =>
-            {
-                Outcome::Ignored(SWITCHED)
-            }
+            (
+                Action::Network(_)
+                | Action::Vrf
+                | Action::Service(_)
+                | Action::Mppe(_)
+                | Action::Unsupported(_),
+                _,
+            ) if is_switched => Outcome::Ignored(SWITCHED),
             (Action::Network(kind), _) => network.apply(index, &item.value, kind, &mut profile),
+            (Action::Vrf, _) => Outcome::Applied,
             (Action::Mppe(kind), _) => mppe.add_attribute(index, &item.value, kind),
             (_, Some(outcome)) => outcome,
             (Action::Unsupported(kind), None) => unsupported::outcome(item, kind),

@@ -31,7 +31,7 @@ pub fn outcome(item: &ClassifiedAttribute<'_>, kind: UnsupportedRestriction) -> 
 }
 
 /// Returns whether a VRF name refers to the main routing table.
-pub fn is_main_vrf(name: &str) -> bool {
+fn is_main_vrf(name: &str) -> bool {
     matches!(name, "default" | "default:default")
 }
 

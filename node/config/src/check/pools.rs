@@ -1,5 +1,6 @@
 //! Checks the IPv4 prefixes and gateways of `[[pool]]`.
 
+use std::collections::HashMap;
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
@@ -18,8 +19,9 @@ pub(super) fn pools(config: &Config, reader: &Reader) {
             "at least one [[pool]] is required for subscriber addresses",
         );
     }
-    let mut earlier = NetIndex::default();
+    let mut by_vrf = HashMap::<_, NetIndex<_>>::new();
     for (index, pool) in config.pools.iter().enumerate() {
+        let earlier = by_vrf.entry(pool.vrf_name()).or_default();
         let key = format!("pool[{index}].prefixes");
         let lists = ["prefixes", "link_prefixes", "delegated_prefixes"];
         let wrong = |list| reader.is_wrong(&format!("pool[{index}].{list}"));

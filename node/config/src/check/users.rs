@@ -9,13 +9,14 @@ use super::pools::is_host;
 use crate::load::read::Reader;
 use crate::values::addresses;
 use crate::values::reserved_networks::{InfrastructureAddresses, NetIndex};
-use crate::{Config, UserConfig};
+use crate::{AddressSpace, UserConfig};
 
-pub(super) fn users(config: &Config, reader: &Reader) {
+pub(super) fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], reader: &Reader) {
+    let config = space.config;
     let mut fixed: BTreeMap<Ipv4Addr, &UserConfig> = BTreeMap::new();
-    let own = InfrastructureAddresses::of(config);
-    let pool_names: HashSet<&String> = config.pools.iter().map(|pool| &pool.name).collect();
-    let of_pools = config.pools.iter();
+    let own = InfrastructureAddresses::in_space(space);
+    let pool_names: HashSet<&String> = space.pools().map(|pool| &pool.name).collect();
+    let of_pools = space.pools();
     let prefixes: NetIndex<&String> = of_pools
         .flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name)))
         .collect();
@@ -24,15 +25,19 @@ pub(super) fn users(config: &Config, reader: &Reader) {
         .iter()
         .filter(|policy| policy.line_metric().is_some());
     let multi_line: HashSet<&String> = multi_line.map(|policy| &policy.name).collect();
-    for (index, user) in config.users.iter().enumerate() {
+    for &(index, user) in users {
         addresses::check_user(&own, index, user, reader);
         if let Some(name) = &user.pool
             && !pool_names.contains(name)
         {
-            reader.mistake(
-                &format!("user[{index}].pool"),
-                format!("there is no [[pool]] named \"{name}\""),
-            );
+            let text = match config.pool(name) {
+                Some(_) => format!(
+                    "the pool \"{name}\" is not in the user's VRF \"{}\"",
+                    space.name()
+                ),
+                None => format!("there is no [[pool]] named \"{name}\""),
+            };
+            reader.mistake(&format!("user[{index}].pool"), text);
         }
         let policy = user.policy.as_ref().or(config.aaa.default_policy.as_ref());
         let is_multi_line = policy.is_some_and(|name| multi_line.contains(name));

@@ -41,19 +41,22 @@ impl LoginConfig {
 }
 
 impl Config {
+    /// The `[[realm]]` of a user name.
+    pub fn realm_of(&self, name: &[u8]) -> Option<&crate::RealmConfig> {
+        let realm = self.login.realm_of(name)?;
+        self.realms
+            .iter()
+            .find(|known| realm.eq_ignore_ascii_case(known.name.as_bytes()))
+    }
+
     /// Returns the RADIUS server groups that authenticate the user `name` from a LAC with this profile. An
     /// empty list selects the local users.
     pub fn radius_groups(&self, profile: &str, name: &[u8]) -> &[String] {
         if self.aaa.local == LocalUse::Only {
             return &[];
         }
-        let realm = self.login.realm_of(name);
-        let of_realm = self
-            .realms
-            .iter()
-            .find(|known| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.name.as_bytes())));
         let lac = || self.lac_named(profile);
-        match of_realm {
+        match self.realm_of(name) {
             Some(realm) => &realm.radius,
             None => lac()
                 .and_then(|lac| lac.radius.as_deref())

@@ -188,8 +188,9 @@ impl<T: FieldValue> Key<T> {
     }
 
     /// A changed value takes effect only at the next start of the daemon.
-    pub fn restart(self) -> Self {
-        self.with(|key| key.needs_restart = true)
+    pub fn restart(mut self) -> Self {
+        self.keys.iter_mut().for_each(|key| key.needs_restart = true);
+        self
     }
 
     /// Records which release added the key, as that release's format version of the session table.

@@ -61,6 +61,15 @@ delegated_prefixes = ["2001:db8:900::/40"]
 [[pool]]
 name = "standard"
 prefixes = ["100.64.0.0/24"]
+[[pool]]
+name = "spare"
+prefixes = ["10.7.0.0/24"]
+[[vrf]]
+name = "red"
+id = 2
+[[vrf]]
+name = "blue"
+id = 3
 [[lac]]
 name = "near"
 addresses = ["10.9.0.0/16"]

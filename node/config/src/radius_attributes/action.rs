@@ -12,6 +12,8 @@ pub enum Action {
     Service(RateOrFilterAttribute),
     /// The data volume of any session. A CoA-Request can change it.
     Quota(QuotaAttribute),
+    /// Names the session's VRF.
+    Vrf,
     /// MPPE encryption for a session whose PPP this LNS runs.
     Mppe(MppeAttribute),
     /// Requests tunnel switching. `is_read` is false for a tunnel attribute whose value Holdfast ignores.

@@ -14,7 +14,7 @@ fn section(action: Action) -> &'static str {
         Action::Session(_) => "Login",
         Action::Quota(_) => "Quotas",
         Action::Mppe(_) => "MPPE",
-        Action::Network(_) => "Addresses, routes and DNS",
+        Action::Network(_) | Action::Vrf => "Addresses, routes and DNS",
         Action::Service(_) => "Rate limits and filters",
         Action::Tunnel { .. } => "Tunnel switching",
         Action::Unsupported(_) => "Rejected",

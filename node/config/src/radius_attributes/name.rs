@@ -68,9 +68,10 @@ impl AttributeName {
             pairs.filter(|(known, _)| split_key(known.key).1.eq_ignore_ascii_case(name))
         };
         let exact = same_name().find(|(known, _)| split_key(known.key).0 == protocol);
-        // A restriction that Holdfast cannot apply to IPv4 cannot be applied to IPv6 either.
-        let unsupported = || same_name().find(|(_, row)| matches!(row.action, Action::Unsupported(_)));
-        match exact.or_else(unsupported) {
+        // A VRF, or a restriction that Holdfast cannot apply, means the same for IPv4 and IPv6.
+        let of_both_families =
+            || same_name().find(|(_, row)| matches!(row.action, Action::Vrf | Action::Unsupported(_)));
+        match exact.or_else(of_both_families) {
             _ if protocol == CiscoAvPairPrefix::Vpdn => Self::keyed(key),
             _ if name == split_key(INTERFACE_CONFIG).1 => Self::keyed(INTERFACE_CONFIG.to_owned()),
             Some((known, _)) => Self::keyed(known.key.to_owned()),

@@ -163,6 +163,11 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(HUAWEI, 136, "Huawei-Secondary-DNS"), vsa(ASCEND, 136, "Ascend-Client-Secondary-DNS"),
         unassigned(136, "X-Ascend-Client-Secondary-DNS");
     Action::Network(N::LineGroup), "line group, whose lines may share addresses": pair("holdfast:line-group");
+    Action::Vrf, "name of the session's VRF":
+        pair("ip:vrf-id"), pair("ip:vrf"), command!("ip vrf"), command!("vrf"),
+        vsa(ERX, 1, "ERX-Virtual-Router-Name"), vsa(ERX, 45, "ERX-IpV6-Virtual-Router"), vsa(HUAWEI, 94, "Huawei-VPN-Instance"),
+        vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name"),
+        vsa(H3C, 104, "H3C-VPN-Instance"), vsa(ZTE, 4, "ZTE-Context-Name");
     Action::Network(N::DnsList), "IPv4 DNS servers": pair("ip:dns-servers");
     Action::Network(N::Dns6 { is_primary: true }), "first IPv6 DNS server": vsa(ERX, 47, "ERX-Ipv6-Primary-Dns");
     Action::Network(N::Dns6 { is_primary: false }), "IPv6 DNS server":
@@ -250,12 +255,9 @@ pub static TABLE: &[AttributeGroup] = rows! {
         vsa(REDBACK, 15, "Tunnel-Domain"), vsa(REDBACK, 29, "Tunnel-Group"),
         vsa(MPD, 18, "mpd-action");
 
-    Action::Unsupported(U::Vrf), "Holdfast has no VRFs":
-        pair("ip:vrf-id"), pair("ip:vrf"), pair("ip:vpn-id"), command!("ip vrf"), command!("vrf"),
-        vsa(ERX, 1, "ERX-Virtual-Router-Name"), vsa(ERX, 25, "ERX-Redirect-VR-Name"), vsa(ERX, 45, "ERX-IpV6-Virtual-Router"),
-        vsa(HUAWEI, 94, "Huawei-VPN-Instance"), vsa(NOKIA, 17, "Alc-Retail-Serv-Id"), vsa(NOKIA, 100, "Alc-Serv-Id"),
-        vsa(ASCEND, 102, "Ascend-VRouter-Name"), vsa(REDBACK, 4, "Context-Name"), vsa(ACCEL_PPP, 1, "Accel-VRF-Name"),
-        vsa(H3C, 104, "H3C-VPN-Instance"), vsa(ZTE, 4, "ZTE-Context-Name"), vsa(ZTE, 190, "ZTE-VPN-ID");
+    Action::Unsupported(U::Vrf), "Holdfast selects a VRF only by its name":
+        pair("ip:vpn-id"), vsa(ERX, 25, "ERX-Redirect-VR-Name"), vsa(NOKIA, 17, "Alc-Retail-Serv-Id"),
+        vsa(NOKIA, 100, "Alc-Serv-Id"), vsa(ZTE, 190, "ZTE-VPN-ID");
     Action::Unsupported(U::Filter), "Holdfast cannot read this kind of filter":
         vsa(ASCEND, 90, "Ascend-Filter"), vsa(ASCEND, 242, "Ascend-Data-Filter"), unassigned(242, "X-Ascend-Data-Filter"),
         vsa(CISCO, 242, "Cisco-Data-Filter"), pair("ip:traffic-class"), pair("ACS:CiscoSecure-Defined-ACL"), command!("shutdown"),

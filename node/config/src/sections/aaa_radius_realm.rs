@@ -171,6 +171,20 @@ section! {
         name: String = name::<253>().example("isp.example").required(),
         /// RADIUS server groups for the users of this realm. `[]` selects the local users.
         radius: Vec<String> = list().example("default").default(""),
+        /// The [VRF](vrfs.md) of this realm's users, unless RADIUS, a `[[user]]` or their own policy names one.
+        vrf: Option<String> = value().example("red").optional("none").since(15),
+        /// The only VRFs that this realm's users can get. Set it if the realm's RADIUS server belongs to a reseller.
+        /// The default VRF is allowed only if the list has `"default"`.
+        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all").since(15),
+    }
+}
+
+impl RealmConfig {
+    /// Whether the realm's users may be in the VRF with this name.
+    pub fn allows_vrf(&self, vrf: &str) -> bool {
+        self.allowed_vrfs
+            .as_ref()
+            .is_none_or(|allowed| allowed.iter().any(|name| name == vrf))
     }
 }
 

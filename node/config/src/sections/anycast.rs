@@ -5,13 +5,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::keys::{duration, list, number, section, value};
+use crate::keys::{duration, list, number, secret, section, value};
 use crate::load::read::Reader;
 use crate::values::duration::SECOND;
-use crate::{Config, TunMode};
+use crate::{Config, Secret, TunMode};
 
 /// BIRD's control socket on Debian.
 pub(crate) const BIRD_SOCKET: &str = "/run/bird/bird.ctl";
+
+/// The longest TCP MD5 key that Linux accepts, in bytes.
+const PASSWORD_MAX: usize = 80;
 
 section! {
     /// `[anycast]`. The default AS numbers are private (RFC 6996 §5).
@@ -34,6 +37,9 @@ section! {
         /// if the routing table does not show this, for example because the access routers also announce the
         /// core routes.
         core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").restart(),
+        /// The TCP MD5 password of the BGP sessions with `neighbours`.
+        password: Option<Secret> = secret("password_file", "bgp", "BGP password").example("shared").optional("none")
+            .restart().since(15),
         /// Interval between BFD packets. `"0s"` disables BFD.
         bfd_interval: Duration = duration(Duration::ZERO..=10 * SECOND).default("50ms").restart(),
         /// Number of lost BFD packets after which a router is declared down.
@@ -63,10 +69,26 @@ impl AnycastConfig {
     }
 }
 
+/// BIRD's strings have no escapes.
+pub(super) fn check_password(key: &str, password: Option<&Secret>, reader: &Reader) {
+    let bytes = password.map_or(&[][..], Secret::expose);
+    if bytes.len() > PASSWORD_MAX
+        || bytes
+            .iter()
+            .any(|byte| !(b' '..=b'~').contains(byte) || *byte == b'"')
+    {
+        reader.mistake(
+            key,
+            format!("must have at most {PASSWORD_MAX} printable ASCII characters, and no double quote"),
+        );
+    }
+}
+
 pub(crate) fn check(config: &Config, reader: &Reader) {
     let Some(anycast) = &config.anycast else {
         return;
     };
+    check_password("anycast.password", anycast.password.as_ref(), reader);
     if anycast.addresses.is_empty() {
         reader.mistake(
             "anycast.addresses",
@@ -80,7 +102,11 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         );
     }
     let listened: HashSet<IpAddr> = config.node.listen.iter().map(SocketAddr::ip).collect();
-    let gateways: HashSet<IpAddr> = config.pools.iter().map(|pool| pool.gateway.into()).collect();
+    let gateways: HashSet<IpAddr> = config
+        .default_space()
+        .pools()
+        .map(|pool| pool.gateway.into())
+        .collect();
     let mut seen = HashSet::new();
     for (index, address) in anycast.addresses.iter().enumerate() {
         let key = format!("anycast.addresses[{index}]");

@@ -9,6 +9,7 @@ use crate::keys::{KeyValueType, converted, default_from_keys, list, number, sect
 use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::model::Config;
 use crate::values::reserved_networks::NetIndex;
+use crate::{AddressSpace, UserConfig};
 
 /// The length of a link prefix. SLAAC supports only a /64 (RFC 4862 §5.5.3, RFC 4291 §2.5.1).
 pub const LINK_LENGTH: u8 = 64;
@@ -64,9 +65,9 @@ impl PrefixPoolConfig {
 }
 
 impl Config {
-    /// Returns the IPv6 prefixes of all pools, each with the prefix length that a session gets from it.
+    /// Returns the IPv6 prefixes of the default VRF's pools, each with the length that a session gets from it.
     pub fn prefix_units(&self) -> impl Iterator<Item = (Ipv6Net, u8)> + '_ {
-        self.pools.iter().flat_map(|pool| pool.ipv6.units())
+        self.default_space().prefix_units()
     }
 }
 
@@ -104,10 +105,10 @@ pub fn user(config: UserPrefixes, s: &Section<'_>) -> UserPrefixes {
 }
 
 /// Reports invalid or overlapping IPv6 prefixes of pools and users.
-pub fn check(config: &Config, reader: &Reader) {
-    let own = own_addresses(config);
+pub fn check(space: AddressSpace<'_>, local_users: &[(usize, &UserConfig)], reader: &Reader) {
+    let own = own_addresses(space);
     let mut earlier = NetIndex::default();
-    for (index, pool) in config.pools.iter().enumerate() {
+    for (index, pool) in space.numbered_pools() {
         let ipv6 = &pool.ipv6;
         for (key, prefixes, length) in [
             ("link_prefixes", &ipv6.link, LINK_LENGTH),
@@ -125,14 +126,14 @@ pub fn check(config: &Config, reader: &Reader) {
             }
         }
     }
-    users(config, &own, reader);
+    users(space, local_users, &own, reader);
 }
 
-/// The addresses at which this node listens for L2TP.
-fn own_addresses(config: &Config) -> BTreeSet<IpAddr> {
+/// The addresses at which this node listens for L2TP, which it does only in the default VRF.
+fn own_addresses(AddressSpace { config, vrf }: AddressSpace<'_>) -> BTreeSet<IpAddr> {
     let anycast = config.anycast.iter().flat_map(|anycast| &anycast.addresses);
     let listen = config.node.listen.iter().map(|listen| listen.ip());
-    listen.chain(anycast.copied()).collect()
+    listen.chain(anycast.copied()).filter(|_| vrf.is_none()).collect()
 }
 
 /// Returns the errors of one pool prefix, apart from overlaps with other prefixes.
@@ -162,10 +163,10 @@ fn not_for_subscribers(own: &BTreeSet<IpAddr>, prefix: Ipv6Net) -> Option<String
     Some(format!("{prefix} contains this node's address {address}"))
 }
 
-fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
-    let pools: NetIndex<u8> = config.prefix_units().collect();
+fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], own: &BTreeSet<IpAddr>, reader: &Reader) {
+    let pools: NetIndex<u8> = space.prefix_units().collect();
     let mut fixed: NetIndex<(usize, &str)> = NetIndex::default();
-    for (index, user) in config.users.iter().enumerate() {
+    for &(index, user) in users {
         let ipv6 = &user.ipv6;
         for (key, prefix) in [
             ("link_prefix", ipv6.link_prefix),
@@ -179,7 +180,7 @@ fn users(config: &Config, own: &BTreeSet<IpAddr>, reader: &Reader) {
             }
             // A user's link prefix may lie inside the same user's delegated prefix, which other lines may share.
             let is_foreign = |(net, (holder, _)): &(IpNet, &(usize, &str))| {
-                let other = &config.users[*holder];
+                let other = &space.config.users[*holder];
                 let is_shared = other.shares_line_group(user)
                     && outer_prefix(&other.ipv6, *net) == outer_prefix(ipv6, prefix.into());
                 *holder != index && !is_shared
@@ -206,7 +207,14 @@ fn outer_prefix(user: &UserPrefixes, net: IpNet) -> IpNet {
 /// Returns an error if `prefix` cannot be a user's link prefix (with `link`) or delegated prefix. It applies
 /// to prefixes from both RADIUS and the configuration.
 pub fn user_prefix_error(config: &Config, prefix: Ipv6Net, link: bool) -> Option<String> {
-    length_or_address_error(&own_addresses(config), prefix, link)
+    config.default_space().prefix_error(prefix, link)
+}
+
+impl AddressSpace<'_> {
+    /// Like [`crate::unfit_prefix`], for any VRF.
+    pub fn prefix_error(self, prefix: Ipv6Net, link: bool) -> Option<String> {
+        length_or_address_error(&own_addresses(self), prefix, link)
+    }
 }
 
 fn length_or_address_error(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) -> Option<String> {

@@ -3,6 +3,7 @@
 
 use ipnet::IpNet;
 
+use crate::DEFAULT_VRF;
 use crate::keys::{choices, default_from_keys, keys_of, list, name, section, value};
 use crate::load::read::{Reader, Section};
 use crate::{Config, PoolConfig};
@@ -106,11 +107,14 @@ pub(crate) fn login_rules(config: &mut LoginConfig, s: &Section<'_>) {
 
 /// Reports references to pools that do not exist, or that lack the needed kind of address or prefix.
 pub(crate) fn check(config: &Config, reader: &Reader) {
-    let expect = |key: String, name: &Option<String>, list: &str, has: fn(&PoolConfig) -> bool| {
+    let expect = |key: String, vrf: &str, name: &Option<String>, list: &str, has: fn(&PoolConfig) -> bool| {
         let Some(name) = name else { return };
         match config.pool(name) {
             None => reader.mistake(&key, format!("there is no [[pool]] named \"{name}\"")),
             Some(pool) if !has(pool) => reader.mistake(&key, format!("the pool \"{name}\" has no {list}")),
+            Some(pool) if pool.vrf_name() != vrf => {
+                reader.mistake(&key, format!("the pool \"{name}\" is not in the VRF \"{vrf}\""))
+            }
             Some(_) => {}
         }
     };
@@ -119,19 +123,30 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     let lacs = lacs.map(|(index, lac)| (format!("lac[{index}]"), &lac.pools));
     for (table, pools) in lacs.chain([("login".to_owned(), &config.login.pools)]) {
         let key = |key: &str| format!("{table}.{key}");
-        expect(key("pool"), &pools.ipv4, "prefixes", has_ipv4);
-        expect(key("link_pool"), &pools.link, "link_prefixes", |pool| {
-            !pool.ipv6.link.is_empty()
-        });
+        expect(key("pool"), DEFAULT_VRF, &pools.ipv4, "prefixes", has_ipv4);
+        expect(
+            key("link_pool"),
+            DEFAULT_VRF,
+            &pools.link,
+            "link_prefixes",
+            |pool| !pool.ipv6.link.is_empty(),
+        );
         expect(
             key("delegated_pool"),
+            DEFAULT_VRF,
             &pools.delegated,
             "delegated_prefixes",
             |pool| !pool.ipv6.delegated.is_empty(),
         );
     }
     for (index, pool) in config.pools.iter().enumerate() {
-        expect(format!("pool[{index}].next"), &pool.next, "prefixes", has_ipv4);
+        expect(
+            format!("pool[{index}].next"),
+            pool.vrf_name(),
+            &pool.next,
+            "prefixes",
+            has_ipv4,
+        );
     }
 }
 

@@ -27,6 +27,8 @@ section! {
     pub struct PolicyConfig {
         /// Name of the policy. It must be unique among policies and filters.
         name: String = name::<253>().example("fibre-100").required(),
+        /// The [VRF](vrfs.md) of the sessions that log in with this policy.
+        vrf: Option<String> = value().example("red").optional("none").since(15).listed_after("metric"),
         /// Upload rate limit (from the subscriber), 1k to 400G bit/s.
         rate_up: u64 = converted(|rate: Rate| rate.0).example("40M").unset("unlimited", 0),
         /// Download rate limit (to the subscriber), 1k to 400G bit/s.

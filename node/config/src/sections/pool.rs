@@ -31,8 +31,17 @@ section! {
         /// Some old routers and firewalls reject addresses that end in .0 or .255. `true`: never assign such
         /// addresses. `false`: assign them last.
         skip_0_and_255: bool = value().default(false),
+        /// The [VRF](vrfs.md) whose subscribers use this pool. Pools of different VRFs may overlap.
+        vrf: Option<String> = value().example("red").optional("the default VRF").since(15),
         /// The IPv6 prefixes of the pool.
         ipv6: PrefixPoolConfig = PrefixPoolConfig::keys(),
+    }
+}
+
+impl PoolConfig {
+    /// The name of the pool's VRF.
+    pub fn vrf_name(&self) -> &str {
+        self.vrf.as_deref().unwrap_or(crate::DEFAULT_VRF)
     }
 }
 

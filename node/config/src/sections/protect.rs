@@ -26,8 +26,12 @@ section! {
 default_from_keys!(ProtectConfig);
 
 pub(crate) fn protect_rules(ProtectConfig { networks, open }: &mut ProtectConfig, s: &Section<'_>) {
+    check_lists(s, "networks", networks, open);
+}
+
+pub(super) fn check_lists(s: &Section<'_>, networks_key: &str, networks: &[IpNet], open: &[Rule]) {
     for (key, length, most) in [
-        ("networks", networks.len(), NETWORKS_MAX),
+        (networks_key, networks.len(), NETWORKS_MAX),
         ("open", open.len(), OPEN_MAX),
     ] {
         if length > most {

@@ -26,6 +26,8 @@ section! {
         max_sessions: Option<u32> = number(1..=1_000_000).optional("none"),
         /// The `[[policy]]` for this user's sessions.
         policy: Option<String> = value().example("fibre").optional("none"),
+        /// The [VRF](vrfs.md) of this user's sessions.
+        vrf: Option<String> = value().example("red").optional("as in the policy or the realm").since(15),
         /// Users with the same line group are [lines of one customer](business-lines.md#backup-lines), and may have the
         /// same fixed address and prefixes. Their policies need `multi_line`.
         line_group: Option<String> = name::<253>().example("acme").optional("the user's own sessions").since(14),

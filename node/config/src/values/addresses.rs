@@ -5,7 +5,7 @@ use ipnet::IpNet;
 
 use crate::load::read::{RawValue, Reader, Scalar};
 use crate::values::reserved_networks::{InfrastructureAddresses, ROUTES_MAX, overlapping_reserved_range};
-use crate::{Config, UserConfig};
+use crate::{AddressSpace, UserConfig};
 
 /// The metric of a route that does not specify one (RFC 2865 §5.22).
 const DEFAULT_METRIC: u32 = 1;
@@ -40,10 +40,10 @@ impl Scalar for Route {
 }
 
 /// Reports pools that contain an address of the node itself or a reserved address.
-pub fn check_pools(config: &Config, reader: &Reader) {
+pub fn check_pools(space: AddressSpace<'_>, reader: &Reader) {
     // A pool may contain its gateway, because the gateway is skipped when addresses are assigned.
-    let own = InfrastructureAddresses::but_gateways(config);
-    for (index, pool) in config.pools.iter().enumerate() {
+    let own = InfrastructureAddresses::hosts_in(space);
+    for (index, pool) in space.numbered_pools() {
         for (position, prefix) in pool.prefixes.iter().enumerate() {
             let key = format!("pool[{index}].prefixes[{position}]");
             let net = IpNet::V4(*prefix);
@@ -66,12 +66,14 @@ pub fn check_pools(config: &Config, reader: &Reader) {
 }
 
 /// Reports `[login] fixed_blocks` whose route would capture traffic that is not for subscribers.
-pub fn check_blocks(config: &Config, reader: &Reader) {
-    let own = InfrastructureAddresses::but_gateways(config);
-    for (index, block) in config.login.fixed_blocks.iter().enumerate() {
+pub fn check_blocks(space: AddressSpace<'_>, reader: &Reader) {
+    let own = InfrastructureAddresses::hosts_in(space);
+    let position = space.config.vrfs.iter().position(|vrf| vrf.name == space.name());
+    let section = position.map_or("login".to_owned(), |index| format!("vrf[{index}]"));
+    for (index, block) in space.fixed_blocks().iter().enumerate() {
         if let Some(why) = own.forbids(block) {
             let text = format!("{block} cannot be routed to subscribers: {why}; list smaller blocks instead");
-            reader.mistake(&format!("login.fixed_blocks[{index}]"), text);
+            reader.mistake(&format!("{section}.fixed_blocks[{index}]"), text);
         }
     }
 }
@@ -105,6 +107,7 @@ pub fn check_user(own: &InfrastructureAddresses, index: usize, user: &UserConfig
 
 #[cfg(test)]
 mod tests {
+    use crate::Config;
     use std::path::Path;
 
     use super::*;

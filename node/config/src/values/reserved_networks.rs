@@ -13,6 +13,7 @@ use holdfast_lns::rows::netmask;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net};
 
+use crate::AddressSpace;
 use crate::{Config, NetmaskRoutes};
 
 mod index;
@@ -48,7 +49,11 @@ const CANDIDATES_MAX: usize = 64;
 /// The addresses of this node, the other members and the routers. Each has its insertion order and a
 /// description for error messages.
 #[derive(Clone, Debug, Default)]
-pub struct InfrastructureAddresses(BTreeMap<IpAddr, (usize, String)>);
+pub struct InfrastructureAddresses {
+    addresses: BTreeMap<IpAddr, (usize, String)>,
+    /// In a VRF, a hub site may have a summary or the default route, which contains these addresses.
+    allows_summaries: bool,
+}
 
 /// Why an address or route from RADIUS or the configuration cannot be assigned to a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -74,12 +79,38 @@ pub enum AssignmentError {
 impl InfrastructureAddresses {
     /// Collects the addresses from the configuration, including the pools' gateways.
     pub fn of(config: &Config) -> Self {
-        let mut own = Self::but_gateways(config);
-        for pool in &config.pools {
+        Self::in_space(config.default_space())
+    }
+
+    /// Like [`Self::of`], for any VRF.
+    pub fn in_space(space: AddressSpace<'_>) -> Self {
+        let mut own = Self::hosts_in(space);
+        for pool in space.pools() {
             let text = format!("the gateway of the pool \"{}\"", pool.name);
             own = own.and(pool.gateway.into(), &text);
         }
         own
+    }
+
+    /// Like [`Self::but_gateways`], for any VRF.
+    pub(crate) fn hosts_in(space: AddressSpace<'_>) -> Self {
+        let Some(vrf) = space.vrf else {
+            return Self::but_gateways(space.config);
+        };
+        let none = Self {
+            allows_summaries: true,
+            ..Self::default()
+        };
+        let own = vrf
+            .neighbours
+            .iter()
+            .fold(none, |own, router| own.and(*router, "a BGP neighbour of the VRF"));
+        let gateway = vrf
+            .gateway
+            .filter(|gateway| space.pools().all(|pool| pool.gateway != *gateway));
+        gateway.into_iter().fold(own, |own, gateway| {
+            own.and(gateway.into(), "the gateway of the VRF")
+        })
     }
 
     /// Like [`Self::of`], but without the pools' gateways. No pool may contain any of these addresses.
@@ -113,19 +144,24 @@ impl InfrastructureAddresses {
                 note(ip, format!("the address of member {}", member.id));
             }
         }
-        Self(own)
+        Self {
+            addresses: own,
+            allows_summaries: false,
+        }
     }
 
     /// Adds an address, such as that of the subscriber's LAC. `what` describes it.
     pub fn and(mut self, address: IpAddr, what: &str) -> Self {
-        let rank = self.0.len();
-        self.0.entry(address).or_insert_with(|| (rank, what.to_owned()));
+        let rank = self.addresses.len();
+        self.addresses
+            .entry(address)
+            .or_insert_with(|| (rank, what.to_owned()));
         self
     }
 
     /// Returns the earliest added address within `net`, and its description.
     pub fn within(&self, net: &IpNet) -> Option<(IpAddr, &str)> {
-        let within = self.0.range(net.network()..=net.broadcast());
+        let within = self.addresses.range(net.network()..=net.broadcast());
         let (address, (_, what)) = within.take(CANDIDATES_MAX).min_by_key(|(_, (rank, _))| *rank)?;
         Some((*address, what))
     }
@@ -133,9 +169,12 @@ impl InfrastructureAddresses {
     /// Returns the reason why `net` cannot be assigned to a subscriber, or `None` if it can.
     pub fn forbids(&self, net: &IpNet) -> Option<String> {
         if net.prefix_len() == 0 {
-            return Some("it is the default route".to_owned());
+            return (!self.allows_summaries).then(|| "it is the default route".to_owned());
         }
-        if let Some((address, what)) = self.within(net) {
+        if let Some((address, what)) = self
+            .within(net)
+            .filter(|_| !self.allows_summaries || is_host(net))
+        {
             return Some(match net.addr() == address && is_host(net) {
                 true => format!("it is {what}"),
                 false => format!("it contains {address}, {what}"),
@@ -191,12 +230,18 @@ pub fn fixed(profile: &SubscriberProfile) -> impl Iterator<Item = IpNet> {
 /// Returns the route for a subscriber's Framed-IP-Netmask. There is none if the network overlaps a pool, or
 /// contains an entry of `[login] fixed_blocks` or an infrastructure address, because such a network does not
 /// belong to one subscriber. `[login] netmask_routes` may exclude further networks.
-pub fn route_of_netmask(config: &Config, own: &InfrastructureAddresses, network: Ipv4Net) -> Option<Route> {
-    let net = IpNet::V4(network);
+pub fn route_of_netmask<'c>(
+    space: impl Into<AddressSpace<'c>>,
+    own: &InfrastructureAddresses,
+    network: Ipv4Net,
+) -> Option<Route> {
+    let (space, net) = (space.into(), IpNet::V4(network));
     let overlaps = |pool: &IpNet| pool.contains(&net) || net.contains(pool);
-    let is_shared = config.networks().iter().any(overlaps)
-        || config.login.fixed_blocks.iter().any(|block| net.contains(block));
-    let is_wanted = match config.login.netmask_routes {
+    let is_shared =
+        space.networks().iter().any(overlaps) || space.fixed_blocks().iter().any(|block| net.contains(block));
+    let is_wanted = match space.config.login.netmask_routes {
+        // Shared networks are detected only in the default VRF.
+        None if space.vrf.is_some() => !netmask::is_wide(network),
         Some(NetmaskRoutes::All) | None => true,
         Some(NetmaskRoutes::Narrow) => !netmask::is_wide(network),
         Some(NetmaskRoutes::None) => false,

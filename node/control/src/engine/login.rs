@@ -10,3 +10,4 @@ pub mod profile_and_network_checks;
 pub mod sessions_per_user;
 pub(super) mod shared_addresses;
 pub mod stale_session_and_stop_wait;
+mod vrf;

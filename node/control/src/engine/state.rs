@@ -6,12 +6,11 @@ use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
-use holdfast_aaa::address_conflict::UserNameMatcher;
 use holdfast_aaa::{
     AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
 };
@@ -20,12 +19,14 @@ use holdfast_cluster::liveness::isolation;
 use holdfast_cluster::{Life, Table};
 use holdfast_config::Config;
 use holdfast_config::values::reserved_networks::NON_POOL_NETWORKS_MAX;
+use holdfast_dataplane::vrf::PerVrf;
 use holdfast_lns::Now;
 use holdfast_lns::admission::redial_throttle::LoginThrottle;
 use holdfast_lns::admission::sccrq_queue::WAITING_MAX;
 use holdfast_lns::admission::{AdmissionLimits, TunnelAdmission};
 use holdfast_lns::dialling::lns_health_and_hold_down::EndpointHealth;
 use holdfast_lns::ipv6::dhcp6::Duid;
+use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
 use holdfast_ppp::LinkConfig;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::members::ClusterView;
@@ -109,9 +110,9 @@ pub struct UsersPoliciesAndPools {
     /// RADIUS attributes that had no effect or caused a rejection.
     pub attribute_counts: Mutex<AttributeCounts>,
     /// The assigned and the free IPv4 addresses.
-    pub pools: Arc<Mutex<Pools>>,
+    pub pools: Arc<Mutex<PerVrf<Pools>>>,
     /// The assigned and the free IPv6 prefixes.
-    pub prefixes: Arc<Mutex<PrefixAllocator>>,
+    pub prefixes: Arc<Mutex<PerVrf<PrefixAllocator>>>,
     /// The DUID of the DHCPv6 server.
     pub duid: Duid,
     /// A cache of the link settings for each LAC profile. A reload clears it.
@@ -119,6 +120,32 @@ pub struct UsersPoliciesAndPools {
 }
 
 impl UsersPoliciesAndPools {
+    /// The IPv4 pools. A poisoned lock is ignored; see [`AddressPools`].
+    pub fn lock_pools(&self) -> MutexGuard<'_, PerVrf<Pools>> {
+        self.pools.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The IPv6 pools. A caller that needs both locks takes this one second.
+    pub fn lock_prefixes(&self) -> MutexGuard<'_, PerVrf<PrefixAllocator>> {
+        self.prefixes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The usage of the IPv4 pools of all VRFs.
+    pub fn pool_status(&self, now: Duration) -> Vec<PoolStatus> {
+        self.lock_pools()
+            .values()
+            .flat_map(|pools| pools.status(now))
+            .collect()
+    }
+
+    /// The usage of the IPv6 pools of all VRFs.
+    pub fn prefix_status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
+        self.lock_prefixes()
+            .values()
+            .flat_map(|pools| pools.status(now))
+            .collect()
+    }
+
     /// The unknown policy and filter names, locked.
     pub fn unknown_names(&self) -> MutexGuard<'_, UnknownPolicyCounts> {
         self.unknown_names.lock().expect("lock is not poisoned")
@@ -349,17 +376,15 @@ fn build_pools(
     table: &Table,
     now: Duration,
 ) -> AddressPools {
-    let mut pools = Pools::new(&config.pools, &config.users);
-    let mut prefixes = PrefixAllocator::new(&config.pools, &config.users);
-    pools.set_user_matcher(UserNameMatcher::from_config(config));
-    prefixes.set_user_matcher(UserNameMatcher::from_config(config));
+    let (mut pools, mut prefixes) = (PerVrf::<Pools>::default(), PerVrf::default());
     if let Some(cluster) = cluster {
-        let wait = isolation::wait(cluster.isolation_limit());
-        pools.set_isolation_wait(wait);
-        prefixes.set_isolation_wait(wait);
+        pools
+            .default
+            .set_isolation_wait(isolation::wait(cluster.isolation_limit()));
     }
-    pools.seed(table, now);
-    prefixes.seed(table, now);
+    holdfast_aaa::vrf::configure_pools(config, &mut pools, &mut prefixes);
+    pools.iter_mut().for_each(|(_, pools)| pools.seed(table, now));
+    prefixes.iter_mut().for_each(|(_, pools)| pools.seed(table, now));
     AddressPools {
         pools: Arc::new(Mutex::new(pools)),
         prefixes: Arc::new(Mutex::new(prefixes)),

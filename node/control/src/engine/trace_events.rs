@@ -268,6 +268,10 @@ fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) ->
         calling_number: row.calling_number.clone(),
         address: address(row).map(IpAddr::V4),
         prefixes: prefixes_of_row(row),
+        vrf: row
+            .id()
+            .map(|session| shared.directory.vrfs().name((tunnel, session)))
+            .unwrap_or_default(),
         ..subject(shared, tunnel)
     }
 }

@@ -24,7 +24,10 @@ impl ForwardingTable {
                 && self.is_active(line)
                 && !downlink::lacks_ipsec(self, line)
         };
-        let others = self.routes.equals_of(first, destination).filter(is_usable);
+        let others = self
+            .routes_of(self.session(first))
+            .equals_of(first, destination)
+            .filter(is_usable);
         [first].into_iter().chain(others).take(BOND_LINES_MAX)
     }
 
@@ -100,7 +103,7 @@ impl ForwardingTable {
     /// that begin while a line is silent can use it later.
     fn bonded_with(&self, index: u32) -> impl Iterator<Item = u32> {
         let line = self.session(index);
-        let others = self.routes.sharing(line.address, &line.routes);
+        let others = self.routes_of(line).sharing(line.address, &line.routes);
         others
             .filter(|other| self.session(*other).bond.is_some())
             .chain([index])

@@ -34,6 +34,8 @@ impl ForwardingTable {
                 self.filters.insert(number.into(), set);
             }
             TableUpdate::Protected(protected) => self.protected = protected,
+            TableUpdate::Vrf(vrf, Some(entry)) => _ = self.vrfs.insert(vrf.0.into(), entry),
+            TableUpdate::Vrf(vrf, None) => _ = self.vrfs.remove(&vrf.0.into()),
             TableUpdate::IpsecRules(rules) => self.set_ipsec_rules(rules),
             TableUpdate::IpsecChannels(channels) => self.ipsec.channels = channels,
             TableUpdate::Anchor(group, is_anchor) => self.ciphers.set_anchor(group, is_anchor),
@@ -176,7 +178,7 @@ impl ForwardingTable {
             address: entry.address,
             routes: entry.routes.iter().map(|route| route.net).collect(),
             shared: entry.shared,
-            position: tunnel.sessions.len() as u16,
+            vrf: entry.vrf,
         };
         session.mtu = effective_mtu(tunnel, &session, &entry.encapsulation);
         let index = match self.session_index.get(&key).copied() {
@@ -186,32 +188,35 @@ impl ForwardingTable {
                     .sessions
                     .get_mut(index)
                     .expect("the index names sessions that exist");
-                session.position = known.position;
                 if Arc::ptr_eq(&known.shared, &session.shared) {
                     session.receive = known.receive;
                 } else {
                     session.shared.set_onward(known.shared.onward());
                 }
                 let old = std::mem::replace(known, session);
-                unroute(&mut self.routes, &old, index);
+                unroute(self.routes.of(old.vrf), &old, index);
                 index
             }
             None => {
                 let index = self.sessions.insert(session);
+                self.positions
+                    .resize(self.positions.len().max(index as usize + 1), 0);
+                self.positions[index as usize] = tunnel.sessions.len() as u16;
                 tunnel.sessions.push(index);
                 self.session_index.insert(key, index);
                 index
             }
         };
         let session = self.sessions.get(index).expect("it was just stored");
+        let routes = self.routes.of(entry.vrf);
         let rank = |route: &SessionRoute| (route.metric, Reverse(route.opened_ms), key);
         match (session.address, &entry.shared_address) {
-            (Some(address), Some(route)) => self.routes.insert_shared_host(address, index, rank(route)),
-            (Some(address), None) => self.routes.insert_host(address, index),
+            (Some(address), Some(route)) => routes.insert_shared_host(address, index, rank(route)),
+            (Some(address), None) => routes.insert_host(address, index),
             (None, _) => {}
         }
         for route in &entry.routes {
-            self.routes.insert_prefix(route.net, index, rank(route));
+            routes.insert_prefix(route.net, index, rank(route));
         }
         match entry.bond {
             Some(Bond::Flows(flows)) => _ = self.bond_flows.entry(index).or_insert(flows),
@@ -231,12 +236,10 @@ impl ForwardingTable {
             .tunnels
             .get_mut(removed.tunnel.into())
             .expect("a tunnel outlives its sessions");
-        tunnel.sessions.swap_remove(removed.position as usize);
-        if let Some(moved) = tunnel.sessions.get(removed.position as usize) {
-            self.sessions
-                .get_mut(*moved)
-                .expect("a tunnel lists sessions that exist")
-                .position = removed.position;
+        let position = self.positions[index as usize];
+        tunnel.sessions.swap_remove(position.into());
+        if let Some(moved) = tunnel.sessions.get(usize::from(position)) {
+            self.positions[*moved as usize] = position;
         }
     }
 
@@ -249,7 +252,7 @@ impl ForwardingTable {
         self.ciphers.put((tunnel, session.id), None);
         self.wires.remove(&key(tunnel.get(), session.id.get()));
         self.circuits.remove((tunnel, session.id));
-        unroute(&mut self.routes, &session, index);
+        unroute(self.routes.of(session.vrf), &session, index);
         Some(session)
     }
 }

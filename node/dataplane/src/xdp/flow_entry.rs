@@ -119,6 +119,7 @@ impl FlowEntryPair {
         // The XDP program would send every flow of a bond on the first line.
         let is_plain = session.open
             && is_subscriber
+            && session.vrf.is_default()
             && session.bond != Some(BondMode::Flows)
             && session.filters < FILTERS_MAX;
         if session.is_anchored() || !(is_plain || switched.is_some()) || !table.is_active(session) {

@@ -26,7 +26,7 @@ const UNSUPPORTED_PARAMETERS: [(&str, &str); 4] = [
 ];
 
 const REPLIES: &str = "Holdfast applies attributes that accel-ppp ignored: the rate limits, ACLs, policy names and pools of many vendors, \
-                       Framed-MTU and Framed-IP-Netmask. It rejects a login with a restriction that it cannot apply, such as a VRF or an unknown \
+                       Framed-MTU and Framed-IP-Netmask. It rejects a login with a restriction that it cannot apply, such as an unknown VRF or \
                        Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and unknown_policy";
 const REQUESTS: &str = "Acct-Session-Id, NAS-Port and NAS-Port-Id have different formats, and \
                         NAS-Identifier is always sent. If the LAC sent no called and calling numbers, \

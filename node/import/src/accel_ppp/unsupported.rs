@@ -282,7 +282,7 @@ const CHANGED_MODULES: &[(&[&str], &str)] = &[
     (&["ipoe", "pppoe", "pptp", "sstp"], OTHER_ACCESS),
     (
         &["vrf"],
-        "all sessions share one routing table, and a login with a VRF attribute is rejected",
+        "add a [[vrf]] for each VRF (see docs/vrfs.md); until then, a login with a VRF attribute is rejected",
     ),
 ];
 

@@ -24,7 +24,7 @@ const ECHO_FAILURES_MAX: u64 = 100;
 
 const REPLIES: &str = "Holdfast applies attributes that l2tpns ignored: the rate limits, ACLs, policy names and pools of many vendors, Framed-Pool, \
                        Framed-MTU, Framed-IP-Netmask and Acct-Interim-Interval. It rejects a login with a restriction that it cannot apply, such as \
-                       a VRF or an unknown Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and \
+                       an unknown VRF or Filter-Id. Try each product with \"holdfast radius test USER\"; see [aaa] ignore_attributes and \
                        unknown_policy";
 const REQUESTS: &str =
     "Acct-Session-Id and NAS-Port have different formats, and NAS-Identifier is always sent";

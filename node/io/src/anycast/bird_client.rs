@@ -4,16 +4,19 @@
 //! stays in place.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::IpAddr;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_dataplane::vrf::VrfId;
+
 /// Socket timeout. BIRD replies immediately unless it is busy with a full routing table.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum reply size in bytes, enough for several thousand protocols.
-const ANSWER_MAX: usize = 4 << 20;
+const ANSWER_MAX: usize = 16 << 20;
 /// The command that makes the connection read-only.
 const RESTRICT: &[u8] = b"restrict\n";
 const SHOW_PROTOCOLS: &str = "show protocols all";
@@ -50,6 +53,28 @@ impl BirdClient {
     /// BIRD is not running, does not reply, or denies access.
     pub fn ask(&mut self) -> io::Result<BgpNeighbours> {
         Ok(routers(&self.query(SHOW_PROTOCOLS)?))
+    }
+
+    /// Returns the VRFs with an established BGP session. It relies on the protocol names of [`super::bird_config`].
+    ///
+    /// # Errors
+    /// As for [`Self::ask`].
+    pub fn connected_vrfs(&mut self) -> io::Result<BTreeSet<VrfId>> {
+        let answer = self.query("show protocols \"holdfast_vrf*_router*\"")?;
+        let id = |line: &str| {
+            line.split_once("holdfast_vrf")?
+                .1
+                .split_once('_')?
+                .0
+                .parse()
+                .ok()
+                .map(VrfId)
+        };
+        Ok(answer
+            .lines()
+            .filter(|line| line.contains(" Established"))
+            .filter_map(id)
+            .collect())
     }
 
     /// Sends a read-only command, and returns the reply with its codes.
@@ -109,16 +134,18 @@ fn is_complete(answer: &[u8]) -> bool {
 /// Parses the output of `show protocols all`.
 fn routers(answer: &str) -> BgpNeighbours {
     let (mut routers, mut state, mut current) = (BgpNeighbours::new(), None, None);
+    let mut is_in_vrf = false;
     for line in answer.lines() {
         // "1002-" begins a protocol; the lines about it follow.
         if line.starts_with("1002") {
-            (state, current) = (None, None);
+            (state, current, is_in_vrf) = (None, None, line.contains("holdfast_vrf"));
         }
         let Some((key, value)) = line.trim_start_matches("1006-").split_once(':') else {
             continue;
         };
         match (key.trim(), value.trim()) {
-            ("BGP state", value) => state = Some(value == "Established"),
+            // A neighbour in a VRF can have the address of a router in the default VRF.
+            ("BGP state", value) if !is_in_vrf => state = Some(value == "Established"),
             ("Neighbor address", value) => {
                 // A link-local address is followed by "%" and its interface.
                 let address = value

@@ -5,10 +5,12 @@
 //! node's routes alive (for 123 s in a test). Packets for an address or pool that the node no longer serves hit a
 //! blackhole route, so they neither loop nor trigger ICMP errors.
 
+mod vrfs;
+
 use std::fmt::{self, Write};
 use std::net::IpAddr;
 
-use holdfast_config::{AnycastConfig, Config};
+use holdfast_config::{AnycastConfig, Config, Secret};
 use ipnet::IpNet;
 
 use super::announcer::{METRIC_FALLBACK, METRIC_LAST_RESORT};
@@ -131,19 +133,51 @@ fn write(
     }
     writeln!(to, "\nprotocol device {{\n\tscan time 10;\n}}\n")?;
     let bfd = !anycast.bfd_interval.is_zero();
-    if bfd {
-        writeln!(
-            to,
-            "protocol bfd {{\n\tinterface \"*\" {{\n\t\tinterval {} us;\n\t\tmultiplier {};\n\t}};\n}}\n",
-            anycast.bfd_interval.as_micros(),
-            anycast.bfd_multiplier
-        )?;
-    }
+    // Without a VRF of its own, a protocol would also use the interfaces of the other VRFs.
+    let vrf = if config.vrfs.is_empty() {
+        ""
+    } else {
+        "\tvrf default;\n"
+    };
+    write_bfd(to, anycast, "", vrf)?;
     for family in families {
         write_tables(to, config, anycast, *family)?;
     }
-    write_filter(to, anycast, families)?;
-    write_routers(to, anycast, bfd)
+    write_filter(to, config, anycast, families)?;
+    write_template(to, anycast, bfd)?;
+    let options = vrf.to_owned() + &password_option(anycast.password.as_ref());
+    for (number, neighbour) in (1..).zip(&anycast.neighbours) {
+        write_router(
+            to,
+            &format!("holdfast_router{number}"),
+            (*neighbour, anycast.neighbour_as),
+            &options,
+            "",
+        )?;
+    }
+    config
+        .vrfs
+        .iter()
+        .try_for_each(|vrf| vrfs::write(to, anycast, vrf))
+}
+
+/// `name` is empty or ends with a space, and `options` are complete lines.
+fn write_bfd(to: &mut String, anycast: &AnycastConfig, name: &str, options: &str) -> fmt::Result {
+    if anycast.bfd_interval.is_zero() {
+        return Ok(());
+    }
+    writeln!(
+        to,
+        "protocol bfd {name}{{\n{options}\tinterface \"*\" {{\n\t\tinterval {} us;\n\t\tmultiplier {};\n\t}};\n}}\n",
+        anycast.bfd_interval.as_micros(),
+        anycast.bfd_multiplier
+    )
+}
+
+fn password_option(password: Option<&Secret>) -> String {
+    let option =
+        |password: &Secret| format!("\tpassword \"{}\";\n", String::from_utf8_lossy(password.expose()));
+    password.map(option).unwrap_or_default()
 }
 
 /// Writes the protocols that import Holdfast's kernel table into BIRD, and that export BGP and blackhole
@@ -187,10 +221,21 @@ fn write_tables(to: &mut String, config: &Config, anycast: &AnycastConfig, famil
     )
 }
 
-fn write_filter(to: &mut String, anycast: &AnycastConfig, families: &[Family]) -> fmt::Result {
+fn write_filter(
+    to: &mut String,
+    config: &Config,
+    anycast: &AnycastConfig,
+    families: &[Family],
+) -> fmt::Result {
     let ours = families
         .iter()
         .map(|family| format!("proto = \"holdfast_learn{family}\""))
+        .chain(
+            config
+                .vrfs
+                .first()
+                .map(|_| "proto ~ \"holdfast_vrf*_learn?\"".to_owned()),
+        )
         .collect::<Vec<_>>()
         .join(" || ");
     writeln!(
@@ -211,7 +256,7 @@ fn write_filter(to: &mut String, anycast: &AnycastConfig, families: &[Family]) -
     writeln!(to, "\t}}\n\taccept;\n}}\n")
 }
 
-fn write_routers(to: &mut String, anycast: &AnycastConfig, bfd: bool) -> fmt::Result {
+fn write_template(to: &mut String, anycast: &AnycastConfig, bfd: bool) -> fmt::Result {
     writeln!(
         to,
         "template bgp holdfast_router {{\n\tlocal as {};\n\thold time 9;\n\tkeepalive time 3;\n\
@@ -222,18 +267,24 @@ fn write_routers(to: &mut String, anycast: &AnycastConfig, bfd: bool) -> fmt::Re
     if bfd {
         writeln!(to, "\tbfd on;")?;
     }
-    writeln!(to, "}}")?;
-    for (index, neighbour) in anycast.neighbours.iter().enumerate() {
-        let channel = Family::of(*neighbour).channel();
-        writeln!(
-            to,
-            "\nprotocol bgp holdfast_router{} from holdfast_router {{\n\tneighbor {neighbour} as {};\n\
-             \t{channel} {{\n\t\timport all;\n\t\texport filter holdfast_export;\n\t\tnext hop self;\n\t}};\n}}",
-            index + 1,
-            anycast.neighbour_as
-        )?;
-    }
-    Ok(())
+    writeln!(to, "}}")
+}
+
+/// Writes a BGP session. The options of the protocol and of its channel are complete lines.
+fn write_router(
+    to: &mut String,
+    name: &str,
+    (neighbour, asn): (IpAddr, u32),
+    options: &str,
+    channel_options: &str,
+) -> fmt::Result {
+    let channel = Family::of(neighbour).channel();
+    writeln!(
+        to,
+        "\nprotocol bgp {name} from holdfast_router {{\n\tneighbor {neighbour} as {asn};\n{options}\
+         \t{channel} {{\n{channel_options}\t\timport all;\n\t\texport filter holdfast_export;\n\
+         \t\tnext hop self;\n\t}};\n}}"
+    )
 }
 
 #[cfg(test)]

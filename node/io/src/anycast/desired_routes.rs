@@ -19,7 +19,7 @@ const BATCH: usize = 1_024;
 
 /// The desired routes, and the queue of networks whose kernel routes need updating.
 #[derive(Debug, Default)]
-pub(super) struct DesiredRoutes {
+pub(crate) struct DesiredRoutes {
     /// The anycast addresses.
     always: Vec<IpNet>,
     announcement: Announcement,
@@ -36,14 +36,14 @@ pub(super) struct DesiredRoutes {
 }
 
 impl DesiredRoutes {
-    pub(super) fn new(always: Vec<IpNet>) -> Self {
+    pub(crate) fn new(always: Vec<IpNet>) -> Self {
         Self {
             always,
             ..Self::default()
         }
     }
 
-    pub(super) fn set(&mut self, now: &Announcement, outside: SubscriberRouteChanges) {
+    pub(crate) fn set(&mut self, now: &Announcement, outside: SubscriberRouteChanges) {
         for (net, group) in outside {
             let before = match group {
                 Some(group) => self.outside.insert(net, group),
@@ -76,7 +76,7 @@ impl DesiredRoutes {
     }
 
     /// Queues networks whose kernel routes may be out of date.
-    pub(super) fn mark_dirty(&mut self, nets: impl Iterator<Item = IpNet>) {
+    pub(crate) fn mark_dirty(&mut self, nets: impl Iterator<Item = IpNet>) {
         for net in nets {
             match self.is_aggregate(net) || self.announcement.slices.contains(&net) {
                 true => self.urgent.insert(net),
@@ -86,7 +86,7 @@ impl DesiredRoutes {
     }
 
     /// Takes the next batch of networks to update.
-    pub(super) fn take_due(&mut self) -> Vec<IpNet> {
+    pub(crate) fn take_due(&mut self) -> Vec<IpNet> {
         let batch: Vec<_> = self
             .others
             .extract_if(self.cursor.., |_| true)
@@ -100,12 +100,17 @@ impl DesiredRoutes {
         due
     }
 
-    pub(super) fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.urgent.is_empty() && self.others.is_empty()
     }
 
+    /// Whether the kernel must route this network to the packet threads. A slice is covered by its pool.
+    pub(crate) fn is_routed(&self, net: IpNet) -> bool {
+        self.is_aggregate(net) || self.outside.contains_key(&net)
+    }
+
     /// The metric of a network's route; `None` if it should have none.
-    pub(super) fn metric(&self, net: IpNet) -> Option<u32> {
+    pub(crate) fn metric(&self, net: IpNet) -> Option<u32> {
         let Announcement {
             standing,
             slices,

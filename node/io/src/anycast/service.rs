@@ -65,6 +65,8 @@ struct DesiredState {
     confirmed: Duration,
     /// See [`AnycastService::hold_withdrawn`].
     is_held: bool,
+    /// See [`AnycastService::level`].
+    level: AnnouncementLevel,
     /// Incremented on every change. `done` is the last revision applied to the kernel.
     revision: u64,
     done: u64,
@@ -175,6 +177,11 @@ impl AnycastService {
         self.shared.changed.notify_all();
     }
 
+    /// The level at which the routes of the default VRF are announced now.
+    pub(crate) fn level(&self) -> AnnouncementLevel {
+        self.shared.lock().level
+    }
+
     /// Withdraws all routes, and blocks until the kernel table is updated. The node keeps serving.
     pub fn withdraw(&self) {
         self.set_standing(AnnouncementLevel::Withdrawn);
@@ -224,6 +231,7 @@ fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &
         if desired.is_held || desired.awaits_networks || desired.confirmed < restored_at {
             announcement.standing = AnnouncementLevel::Withdrawn;
         }
+        desired.level = announcement.standing;
         let (revision, outside) = (desired.revision, std::mem::take(&mut desired.outside));
         drop(desired);
         let outcome = announcer.announce(&announcement, outside);

@@ -19,6 +19,8 @@ const VLAN_PRIORITIES: u16 = 3;
 const VLAN_PROTOCOL: u16 = 5;
 const BOND_MODE: u16 = 1;
 const BOND_HASH_POLICY: u16 = 14;
+/// IFLA_VRF_TABLE.
+const VRF_TABLE: u16 = 1;
 /// `IFF_RUNNING` follows the carrier with a delay of up to a second, and the kernel transmits only when both are set.
 const CARRIER: u32 = (libc::IFF_LOWER_UP | libc::IFF_RUNNING) as u32;
 /// `struct tcmsg` in bytes: family, padding, interface index, handle, parent, info.
@@ -45,6 +47,10 @@ pub struct Link {
     pub vlan: Option<Vlan>,
     /// Bond settings, if the interface is a bond.
     pub bond: Option<Bond>,
+    /// The routing table, if this is a VRF device.
+    pub vrf_table: Option<u32>,
+    /// Whether the interface is administratively up.
+    pub is_up: bool,
     /// The kinds of its root qdisc and of all qdiscs that an operator has added, such as `mq` and `tbf` (tc(8)).
     pub qdiscs: BTreeSet<String>,
     /// ID of the attached XDP program, or 0 if there is none.
@@ -138,6 +144,10 @@ fn parse_link(message: &[u8]) -> Option<Link> {
         name: parse_c_string(of(libc::IFLA_IFNAME)?),
         vlan: (kind == "vlan").then(|| parse_vlan(data)).flatten(),
         bond: (kind == "bond").then(|| parse_bond(data)),
+        vrf_table: attribute(data, VRF_TABLE)
+            .filter(|_| kind == "vrf")
+            .and_then(parse_u32),
+        is_up: parse_u32(&head[8..12])? & libc::IFF_UP as u32 != 0,
         kind,
         address: address.filter(|_| is_ethernet),
         mtu: number(libc::IFLA_MTU).unwrap_or_default(),
@@ -192,7 +202,7 @@ fn parse_bond(data: &[u8]) -> Bond {
 }
 
 /// Decodes a NUL-terminated string.
-fn parse_c_string(octets: &[u8]) -> String {
+pub(super) fn parse_c_string(octets: &[u8]) -> String {
     let end = octets
         .iter()
         .position(|octet| *octet == 0)
@@ -239,6 +249,8 @@ mod tests {
     #[test]
     fn vlan_link_is_parsed_with_its_parent_interface() {
         let mut expected = Link {
+            is_up: false,
+            vrf_table: None,
             index: 9,
             name: "eth1.7".into(),
             kind: "vlan".into(),

@@ -16,6 +16,19 @@ use super::{Netlink, NetlinkRequest, ROUTE_PROTOCOL, Route};
 const STRICT: libc::c_int = 12;
 
 impl Netlink {
+    /// Returns Holdfast's routes through any interface, in all tables.
+    pub(crate) fn all_our_routes(&mut self) -> io::Result<Vec<Route>> {
+        let mut routes = Vec::new();
+        self.dump_routes(0, ROUTE_PROTOCOL, |message| {
+            routes.extend(
+                parse_any_route(message)
+                    .map(|(route, _)| route)
+                    .filter(|route| route.protocol == ROUTE_PROTOCOL),
+            )
+        })?;
+        Ok(routes)
+    }
+
     /// Returns all IPv4 and IPv6 destinations in the local routing table.
     ///
     /// # Errors

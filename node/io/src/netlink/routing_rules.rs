@@ -2,6 +2,9 @@
 
 use std::io;
 
+use super::ROUTE_PROTOCOL;
+use super::links::parse_c_string;
+use super::nftables::nul_terminated;
 use super::route_lookup::{attribute, parse_u32};
 use super::{Netlink, NetlinkRequest};
 
@@ -13,18 +16,71 @@ const MARK: u16 = 10;
 const MARK_MASK: u16 = 16;
 const VRF: u16 = 19;
 const UID_RANGE: u16 = 20;
+const PRIORITY: u16 = 6;
+const PROTOCOL: u16 = 21;
+/// FR_ACT_BLACKHOLE.
+const BLACKHOLE: u8 = 6;
+/// FIB_RULE_INVERT.
+const INVERTED: u32 = 2;
+
+/// The priority of Holdfast's rules. They follow the rule that Linux adds with the first VRF device.
+pub(crate) const ISOLATION_PRIORITY: u32 = 1001;
+
+/// A rule for IPv4 or IPv6.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RoutingRule {
+    pub is_ipv6: bool,
+    pub priority: u32,
+    /// The input interface that the rule names.
+    pub input: Option<String>,
+    /// The rule matches only packets with a mark.
+    pub needs_mark: bool,
+    /// The rule looks up the table of the packet's VRF (`l3mdev`).
+    pub is_vrf: bool,
+    /// The rule looks up the host's own addresses.
+    pub is_local: bool,
+    pub is_ours: bool,
+}
 
 impl Netlink {
+    /// Returns the rules of each family in the order in which they apply.
+    pub(crate) fn routing_rules(&mut self) -> io::Result<Vec<RoutingRule>> {
+        let mut rules = Vec::new();
+        self.for_each_rule(|rule| rules.extend(parse_rule(rule)))?;
+        Ok(rules)
+    }
+
+    /// Adds or removes the rule that drops the packets from an interface unless its VRF has routed them. An ICMP error
+    /// would go to the host that has the sender's address in the default VRF, so the rule sends none.
+    pub(crate) fn set_isolation_rule(
+        &mut self,
+        is_ipv6: bool,
+        interface: &str,
+        is_wanted: bool,
+    ) -> io::Result<()> {
+        let mut request = match is_wanted {
+            true => NetlinkRequest::new(libc::RTM_NEWRULE, libc::NLM_F_CREATE),
+            false => NetlinkRequest::new(libc::RTM_DELRULE, 0),
+        };
+        let family = if is_ipv6 { libc::AF_INET6 } else { libc::AF_INET };
+        request.push_bytes(&[family as u8, 0, 0, 0, 0, 0, 0, BLACKHOLE, 0, 0, 0, 0]);
+        request.attribute(PRIORITY, &ISOLATION_PRIORITY.to_ne_bytes());
+        request.attribute(INPUT_INTERFACE, &nul_terminated(interface));
+        request.attribute(PROTOCOL, &[ROUTE_PROTOCOL]);
+        self.execute(request)
+    }
+
     /// Returns whether a packet's route may depend on its input interface.
     ///
     /// # Errors
     /// The netlink request failed or timed out.
     pub fn routes_by_interface(&mut self) -> io::Result<bool> {
-        self.any_rule(|rule| {
-            [INPUT_INTERFACE, VRF]
-                .iter()
-                .any(|kind| attribute(rule, *kind).is_some())
-        })
+        let rules = self.routing_rules()?;
+        // On a host with `[[vrf]]`, the TUN interface and the NICs of the fast path are in the default VRF.
+        let has_own_vrfs = rules.iter().any(|rule| rule.is_ours);
+        Ok(rules
+            .iter()
+            .any(|rule| (rule.input.is_some() && !rule.is_ours) || (rule.is_vrf && !has_own_vrfs)))
     }
 
     /// Returns whether the packets that `user` sends may be routed differently from root's.
@@ -59,16 +115,36 @@ impl Netlink {
 
     /// Whether the attributes of any rule satisfy `matches`.
     fn any_rule(&mut self, mut matches: impl FnMut(&[u8]) -> bool) -> io::Result<bool> {
+        let mut found = false;
+        self.for_each_rule(|rule| found |= matches(rule.get(RULE_HEADER..).unwrap_or_default()))?;
+        Ok(found)
+    }
+
+    fn for_each_rule(&mut self, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         let mut question = NetlinkRequest::new(libc::RTM_GETRULE, libc::NLM_F_DUMP);
         question.push_bytes(&[0; RULE_HEADER]);
-        let mut found = false;
-        let result = self.request_dump(question, |_, rule| {
-            found |= matches(rule.get(RULE_HEADER..).unwrap_or_default());
-        });
+        let result = self.request_dump(question, |_, rule| take(rule));
         match result {
             // The kernel does not support policy routing.
-            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(false),
-            result => result.map(|()| found),
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => Ok(()),
+            result => result,
         }
     }
+}
+
+fn parse_rule(message: &[u8]) -> Option<RoutingRule> {
+    let (head, attributes) = message.split_at_checked(RULE_HEADER)?;
+    let number = |kind| attribute(attributes, kind).and_then(parse_u32).unwrap_or(0);
+    let is_inverted = parse_u32(&head[8..])? & INVERTED != 0;
+    [libc::AF_INET, libc::AF_INET6]
+        .contains(&head[0].into())
+        .then(|| RoutingRule {
+            is_ipv6: i32::from(head[0]) == libc::AF_INET6,
+            priority: number(PRIORITY),
+            input: attribute(attributes, INPUT_INTERFACE).map(parse_c_string),
+            needs_mark: number(MARK) != 0 && !is_inverted,
+            is_vrf: attribute(attributes, VRF).is_some(),
+            is_local: head[4] == libc::RT_TABLE_LOCAL,
+            is_ours: attribute(attributes, PROTOCOL) == Some(&[ROUTE_PROTOCOL]),
+        })
 }

@@ -10,6 +10,7 @@
 //! | 1 | An MPPE frame from a subscriber, after the outer TOS and the local IDs. |
 //! | 2 | An Ethernet frame from the peer of a pseudowire, after the same header. |
 //! | 3 | The reply to an LCP echo that measures a line, for the node that sent the echo. |
+//! | 5, 7 | An IP packet from and for a subscriber in a VRF, after the same header as 1. |
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::uplink::{self, ShardSettings};
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::TunnelId;
 
 use super::Worker;
@@ -32,9 +34,11 @@ const SWITCHED: u8 = 0;
 const UPSTREAM: u8 = 1;
 const ETHERNET: u8 = 2;
 pub(super) const PROBE_REPLY: u8 = 3;
+pub(super) const VRF_UPSTREAM: u8 = 5;
+pub(super) const VRF_DOWNSTREAM: u8 = 7;
 
 /// Bytes in front of an upstream frame: the kind, the TOS, the tunnel ID and the session ID.
-const UPSTREAM_HEADER: usize = 6;
+pub(super) const UPSTREAM_HEADER: usize = 6;
 
 /// Maximum forwarded packets to take from the mailbox per loop iteration.
 const PASSED_PER_ROUND: u64 = 4 * BATCH as u64;
@@ -99,10 +103,15 @@ impl Worker {
         self.forward_with_ids(index, [ETHERNET << 4, 0], frame);
     }
 
-    fn forward_with_ids(&mut self, index: u32, [kind, tos]: [u8; 2], frame: &[u8]) {
+    pub(super) fn header_with_ids(&self, index: u32, [kind, tos]: [u8; 2]) -> [u8; UPSTREAM_HEADER] {
         let session = self.table.session(index);
         let [a, b] = self.table.tunnel_of(session).id.get().to_be_bytes();
         let [c, d] = session.id.get().to_be_bytes();
+        [kind, tos, a, b, c, d]
+    }
+
+    fn forward_with_ids(&mut self, index: u32, kind_and_tos: [u8; 2], frame: &[u8]) {
+        let ids = self.header_with_ids(index, kind_and_tos);
         let Some(slot) = self
             .free_slot()
             .get_mut(HEADROOM..HEADROOM + UPSTREAM_HEADER + frame.len())
@@ -110,7 +119,7 @@ impl Worker {
             return self.count_drops_of(index, DropReason::TooBig, 1);
         };
         let (header, rest) = slot.split_at_mut(UPSTREAM_HEADER);
-        header.copy_from_slice(&[kind, tos, a, b, c, d]);
+        header.copy_from_slice(&ids);
         rest.copy_from_slice(frame);
         self.forward_to_owner(index, UPSTREAM_HEADER + frame.len());
     }
@@ -239,7 +248,9 @@ impl Worker {
                 Some(UPSTREAM) => self.handle_forwarded_mppe(bytes, range),
                 Some(ETHERNET) => self.handle_forwarded_ethernet(&bytes[range]),
                 Some(PROBE_REPLY) => self.handle_forwarded_probe_reply(&bytes[range]),
-                _ => self.handle_forwarded_downstream(&bytes[range]),
+                Some(VRF_UPSTREAM) => self.handle_relayed_upload(&bytes[range]),
+                Some(VRF_DOWNSTREAM) => self.handle_labelled_download(&bytes[range]),
+                _ => self.handle_forwarded_downstream(VrfId::DEFAULT, &bytes[range]),
             };
             if let Err(reason) = taken {
                 self.shard.counters.count_drop(reason);
@@ -261,14 +272,19 @@ impl Worker {
         Ok(())
     }
 
-    fn handle_forwarded_ethernet(&mut self, record: &[u8]) -> Result<(), DropReason> {
+    /// Returns the index of the session that a record names, and the record's payload.
+    pub(super) fn split_ids<'r>(&mut self, record: &'r [u8]) -> Result<(u32, &'r [u8]), DropReason> {
         let (&[_, _, a, b, c, d], frame) = record
             .split_first_chunk::<UPSTREAM_HEADER>()
             .ok_or(DropReason::Runt)?;
         let index = self
             .table
             .find_session_again(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
-        let index = index.ok_or(DropReason::UnknownSession)?;
+        Ok((index.ok_or(DropReason::UnknownSession)?, frame))
+    }
+
+    fn handle_forwarded_ethernet(&mut self, record: &[u8]) -> Result<(), DropReason> {
+        let (index, frame) = self.split_ids(record)?;
         if !self.table.is_anchor(self.table.session(index)) {
             return Err(DropReason::PassAstray);
         }
@@ -276,12 +292,16 @@ impl Worker {
         Ok(())
     }
 
-    fn handle_forwarded_downstream(&mut self, packet: &[u8]) -> Result<(), DropReason> {
+    pub(super) fn handle_forwarded_downstream(
+        &mut self,
+        vrf: VrfId,
+        packet: &[u8],
+    ) -> Result<(), DropReason> {
         let free = self.free_slot()[HEADROOM..].get_mut(..packet.len());
         free.ok_or(DropReason::Oversize)?.copy_from_slice(packet);
         // Look up the session by destination address, because the sender's copy of the session table may be
         // older or newer.
-        let (index, view) = downlink::route(&self.table, packet)?;
+        let (index, view) = downlink::route_in(&self.table, vrf, packet)?;
         let session = self.table.session(index);
         if downlink::is_anchored_elsewhere(&self.table, session)
             || downlink::anchor_shard(&self.table, session, &self.shard.settings).is_some()

@@ -160,12 +160,17 @@ impl Worker {
     /// shard. A node that lacks the session's IPsec SA passes the packet to the owner too.
     pub(super) fn deliver(&mut self, session: u32, view: IpHeaderView) {
         let entry = self.table.session(session);
-        if downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry) {
-            return self.forward_to_owner(session, view.length);
+        let is_remote =
+            downlink::is_anchored_elsewhere(&self.table, entry) || downlink::lacks_ipsec(&self.table, entry);
+        let shard = downlink::anchor_shard(&self.table, entry, &self.shard.settings).filter(|_| !is_remote);
+        if !is_remote && shard.is_none() {
+            return self.deliver_here(session, view);
         }
-        match downlink::anchor_shard(&self.table, entry, &self.shard.settings) {
-            Some(shard) => self.forward_to_shard(shard, self.table.tunnel_of(entry).id, view.length),
-            None => self.deliver_here(session, view),
+        let tunnel = self.table.tunnel_of(entry).id;
+        match (self.label_download(session, view.length), shard) {
+            (Some(length), Some(shard)) => self.forward_to_shard(shard, tunnel, length),
+            (Some(length), None) => self.forward_to_owner(session, length),
+            (None, _) => {}
         }
     }
 
@@ -185,7 +190,7 @@ impl Worker {
             DownlinkAction::Fragment { view, mtu } => self.fragment(session, view, mtu),
             DownlinkAction::TooBig { view, mtu } => {
                 self.shard.counters.count_drop(DropReason::TooBig);
-                self.send_icmp_too_big(view, mtu);
+                self.send_icmp_too_big(self.table.session(session).vrf, view, mtu);
             }
             DownlinkAction::Drop(reason) => self.shard.counters.count_drop(reason),
         }

@@ -31,7 +31,9 @@ impl Worker {
             return false;
         }
         self.count_drops_of(session, DropReason::Filter, 1);
-        let own = self.errors.source_for_subscriber(self.now, view.source);
+        let own = self
+            .errors
+            .source_for_session(self.now, &self.table, session, view.source);
         let mut answer = [0; MAX_ANSWER];
         if let Some(length) = denied.answer(&view, packet, own, &mut answer) {
             self.free_slot()[HEADROOM..HEADROOM + length].copy_from_slice(&answer[..length]);

@@ -12,6 +12,7 @@ use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::split::finish_checksum;
 use holdfast_dataplane::offload::vnet::{GsoType, VNET_HEADER};
 use holdfast_dataplane::offload::{GsoSplitLayout, VnetHeader};
+use holdfast_dataplane::vrf::VrfId;
 use nix::errno::Errno;
 
 use super::Worker;
@@ -21,7 +22,7 @@ use crate::batch::BATCH;
 const LOG_TARGET: &str = "holdfast::io::shard::from_core";
 
 /// Maximum reads from the TUN device per loop iteration. A GSO packet is one read.
-const READS_PER_ROUND: usize = 2 * BATCH;
+pub(super) const READS_PER_ROUND: usize = 2 * BATCH;
 /// Reading stops for the iteration after this many bytes. This is about 200 us of work, and less than a
 /// socket buffer holds.
 const BYTES_PER_ROUND: usize = 256 * 1024;
@@ -42,7 +43,7 @@ impl Worker {
             let Some(tun) = &self.shard.tun else { return };
             match tun.read(self.send.read_buffer()) {
                 Ok((header, length)) => {
-                    self.handle_downstream_packet(&header, length);
+                    self.handle_downstream_packet(VrfId::DEFAULT, &header, length);
                     octets += length;
                     if std::mem::take(&mut self.slept) {
                         self.flush();
@@ -81,7 +82,7 @@ impl Worker {
             });
         let Some((session, view)) = ordinary else {
             self.copy_to_read_buffer(packet);
-            return self.handle_downstream_packet(&VnetHeader::default(), packet.len());
+            return self.handle_downstream_packet(VrfId::DEFAULT, &VnetHeader::default(), packet.len());
         };
         if let Err(reason) = downlink::apply_filters(&self.table, session, &view, packet, 1) {
             self.count_drops_of(session, reason, 1);
@@ -116,7 +117,7 @@ impl Worker {
     }
 
     /// Routes, filters and forwards the packet that was just read.
-    fn handle_downstream_packet(&mut self, header: &VnetHeader, length: usize) {
+    pub(super) fn handle_downstream_packet(&mut self, vrf: VrfId, header: &VnetHeader, length: usize) {
         let packet = &mut self.send.read_buffer()[VNET_HEADER..VNET_HEADER + length];
         let split = match header.kind {
             GsoType::Whole if length > MAX_DATAGRAM => Err(DropReason::MalformedIp),
@@ -136,7 +137,7 @@ impl Worker {
         let packets = split.as_ref().map_or(1, GsoSplitLayout::packets);
         let routed = if self.forwards {
             let table = &self.table;
-            downlink::route(table, packet).and_then(|(session, view)| {
+            downlink::route_in(table, vrf, packet).and_then(|(session, view)| {
                 if self.tracer.is_on() {
                     let packet = &packet[..view.length];
                     self.tracer
@@ -168,7 +169,7 @@ impl Worker {
             (Err(reason), _) => {
                 self.shard.counters.count_drops(reason, packets as u64);
                 if reason == DropReason::NoRoute {
-                    self.send_icmp_unreachable(length);
+                    self.send_icmp_unreachable(vrf, length);
                 }
             }
         }

@@ -8,10 +8,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_dataplane::ForwardingTable;
 use holdfast_dataplane::downlink::HEADROOM;
 use holdfast_dataplane::icmp::{self, IcmpErrorKind, MAX_ERROR};
 use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::offload::vnet::VNET_HEADER;
+use holdfast_dataplane::vrf::VrfId;
 
 use super::Worker;
 use crate::event_limiter::PerSecondLimiter;
@@ -48,9 +50,14 @@ impl IcmpErrorGenerator {
         }
     }
 
+    /// In a VRF, an error comes from the packet's destination, which the kernel accepts from Holdfast's interface.
+    fn source_for_core(&self, vrf: VrfId, to: IpAddr) -> Option<IpAddr> {
+        vrf.is_default().then(|| self.accepted.source_for(to, self.own))?
+    }
+
     /// Returns the source address for ICMP errors to a subscriber. The IPv6 address is never link-local,
     /// because the recipient may be a host behind the CPE.
-    pub(super) fn source_for_subscriber(&mut self, now: Duration, to: IpAddr) -> Option<IpAddr> {
+    fn source_for_subscriber(&mut self, now: Duration, to: IpAddr) -> Option<IpAddr> {
         if to.is_ipv4() {
             return Some(self.own.into());
         }
@@ -61,12 +68,26 @@ impl IcmpErrorGenerator {
             .insert(known.unwrap_or_else(|| (second, icmp_source::source_address_for(to))));
         own
     }
+
+    /// Returns the source address for ICMP errors to a session. With `None`, they come from the packet's destination.
+    pub(super) fn source_for_session(
+        &mut self,
+        now: Duration,
+        table: &ForwardingTable,
+        session: u32,
+        to: IpAddr,
+    ) -> Option<IpAddr> {
+        match table.session(session).vrf {
+            VrfId::DEFAULT => self.source_for_subscriber(now, to),
+            vrf => Some((*table.vrf(vrf)?.gateways.first().filter(|_| to.is_ipv4())?).into()),
+        }
+    }
 }
 
 impl Worker {
     /// Sends ICMP Fragmentation Needed or Packet Too Big to the sender of the packet in [`Self::free_slot`]
     /// (S-101).
-    pub(super) fn send_icmp_too_big(&mut self, view: IpHeaderView, mtu: u16) {
+    pub(super) fn send_icmp_too_big(&mut self, vrf: VrfId, view: IpHeaderView, mtu: u16) {
         let error = IcmpErrorKind::TooBig(mtu);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
         if !icmp::may_send_error(packet, &view, error) {
@@ -75,14 +96,14 @@ impl Worker {
         if !self.errors.too_big.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self.errors.accepted.source_for(view.source, self.errors.own);
+        let from = self.errors.source_for_core(vrf, view.source);
         let length = icmp::error(packet, &view, error, from, &mut self.errors.out);
-        self.write_error(length);
+        self.write_error(vrf, length);
     }
 
     /// Sends ICMP Unreachable for the packet of `length` bytes that was just read from the TUN device. Does
     /// nothing unless this node is in sync with its cluster, because the address might be assigned after all.
-    pub(super) fn send_icmp_unreachable(&mut self, length: usize) {
+    pub(super) fn send_icmp_unreachable(&mut self, vrf: VrfId, length: usize) {
         if self.now.as_millis() as u64 >= self.shard.synced_until_ms.load(Relaxed) {
             return;
         }
@@ -95,7 +116,7 @@ impl Worker {
         if !self.errors.unreachable.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self.errors.accepted.source_for(view.source, self.errors.own);
+        let from = self.errors.source_for_core(vrf, view.source);
         let length = icmp::error(
             packet,
             &view,
@@ -103,13 +124,13 @@ impl Worker {
             from,
             &mut self.errors.out,
         );
-        self.write_error(length);
+        self.write_error(vrf, length);
     }
 
-    /// Writes the error to the TUN device. ICMP errors are best effort, so a failed write is not retried.
-    fn write_error(&self, length: Option<usize>) {
+    /// Writes the error into the VRF. ICMP errors are best effort, so a failed write is not retried.
+    fn write_error(&self, vrf: VrfId, length: Option<usize>) {
         if let Some(length) = length
-            && self.write_tun(&self.errors.out[..length])
+            && self.write_to_vrf(vrf, &self.errors.out[..length])
         {
             self.shard.counters.count_icmp_error();
         }
@@ -126,7 +147,9 @@ impl Worker {
         if !self.errors.foreign_source.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self.errors.source_for_subscriber(self.now, view.source);
+        let from = self
+            .errors
+            .source_for_session(self.now, &self.table, session, view.source);
         let Some(length) = icmp::error(packet, &view, error, from, &mut self.errors.out) else {
             return;
         };
@@ -210,7 +233,7 @@ mod tests {
         packet[6] = 0x40;
         worker.free_slot()[HEADROOM..HEADROOM + packet.len()].copy_from_slice(&packet);
         let view = IpHeaderView::parse(&packet).expect("well formed");
-        worker.send_icmp_too_big(view, 100);
+        worker.send_icmp_too_big(VrfId::DEFAULT, view, 100);
         assert_eq!(
             worker.shard.counters.totals().icmp_errors,
             u64::from(PER_SECOND) + 1

@@ -255,9 +255,14 @@ impl Worker {
             UplinkAction::Packet { session, packet } => {
                 let bytes = &octets[packet.clone()];
                 if self.apply_upstream_filters(session, bytes) && self.shape_upstream(session, bytes) {
-                    let shared = &self.table.session(session).shared;
-                    shared.count_received(self.shard.settings.shard, bytes.len());
-                    return Some(packet);
+                    let entry = self.table.session(session);
+                    entry
+                        .shared
+                        .count_received(self.shard.settings.shard, bytes.len());
+                    if entry.vrf.is_default() {
+                        return Some(packet);
+                    }
+                    self.upload_in_vrf(session, bytes);
                 }
             }
             UplinkAction::Anchored { session, frame } => {

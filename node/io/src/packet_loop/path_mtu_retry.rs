@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::header::{self, Header};
+use holdfast_dataplane::ip::IpHeaderView;
 use holdfast_dataplane::{DropReason, Encapsulation, TableUpdate};
 
 use super::Worker;
@@ -32,13 +33,17 @@ impl Worker {
         let packet = downlink::inner_packet(datagram)?;
         // Look up the session by destination, as for a packet from the TUN device. A tunnel-switched packet can
         // have the address of a local subscriber, who must not receive it.
-        let (first, view) = downlink::route(&self.table, packet).ok()?;
-        let session = self.table.bond_lines(first, view.destination).find(|line| {
-            let entry = self.table.session(*line);
-            self.destination_of(self.table.tunnel_of(entry), 0)
-                .is_ok_and(|peer| peer.to == to)
-                && is_addressed_to(datagram, &self.table.encapsulation(entry))
-        })?;
+        let view = IpHeaderView::parse(packet).ok()?;
+        let session = self
+            .table
+            .route_in_all(view.destination)
+            .flat_map(|first| self.table.bond_lines(first, view.destination))
+            .find(|line| {
+                let entry = self.table.session(*line);
+                self.destination_of(self.table.tunnel_of(entry), 0)
+                    .is_ok_and(|peer| peer.to == to)
+                    && is_addressed_to(datagram, &self.table.encapsulation(entry))
+            })?;
         if view.length <= usize::from(self.table.session(session).mtu) {
             self.refresh_path_mtu(session);
         }

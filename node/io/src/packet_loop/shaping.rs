@@ -290,8 +290,12 @@ impl Worker {
                 .buckets
                 .count_held(self.shard.settings.shard, Direction::Up, length);
             self.shapers.pacer.count_packet();
-            self.coalesce(released, end..end + length);
-            end += length;
+            if session.vrf.is_default() {
+                self.coalesce(released, end..end + length);
+                end += length;
+            } else {
+                self.upload_in_vrf(index, &released[end..end + length]);
+            }
         }
     }
 

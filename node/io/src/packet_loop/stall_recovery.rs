@@ -140,7 +140,14 @@ impl Worker {
         let tun = self.shard.tun.as_ref();
         let from_tun = tun.map_or(0, |tun| drain_tun(tun, self.send.read_buffer()));
         let ring = self.fast_ring.as_mut();
-        let from_core = from_tun + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_| {}) as u64);
+        let from_vrfs = self.vrf_queue.as_ref().map_or(0, |queue| {
+            (0..BACKLOG_LIMIT)
+                .map_while(|_| queue.read(self.send.read_buffer()).ok())
+                .flatten()
+                .count() as u64
+        });
+        let from_core =
+            from_tun + from_vrfs + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_| {}) as u64);
         self.shard.counters.count_drops(DropReason::Backlog, from_core);
         (datagrams, from_core + passed)
     }
@@ -205,6 +212,7 @@ pub(super) mod tests {
         .expect("a pair");
         let (mailbox, remote) = mailbox::open().expect("an eventfd");
         let shard = PacketThreadResources {
+            vrf_queue_receiver: crossbeam_channel::never(),
             settings: ShardSettings {
                 shard: 0,
                 shards: 1,

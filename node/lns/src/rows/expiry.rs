@@ -13,29 +13,6 @@ use crate::{Now, reason};
 /// The longest time until a session's date is compared with the wall clock again, which may have been set meanwhile.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
-/// What a new row does to the session's expiry date.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ExpiryChange {
-    /// The date stays as it is.
-    Keep,
-    /// Removes the date, after a login without one.
-    Clear,
-    /// Sets the date, in seconds since 1970.
-    Set(u64),
-}
-
-impl ExpiryChange {
-    /// A login replaces the date of an earlier login in the same call.
-    pub fn from_login(unix_s: Option<u64>) -> Self {
-        unix_s.map_or(Self::Clear, Self::Set)
-    }
-
-    /// A CoA-Request without a date keeps the current one.
-    pub fn from_coa(unix_s: Option<u64>) -> Self {
-        unix_s.map_or(Self::Keep, Self::Set)
-    }
-}
-
 /// How long a session may wait until it compares its date with the wall clock again; zero if the date has passed.
 pub fn time_until_recheck(date_unix_s: u64, unix: Duration) -> Duration {
     Duration::from_secs(date_unix_s)

@@ -24,15 +24,6 @@ pub struct LineSettings {
     pub granted: Option<Box<MultiLine>>,
 }
 
-/// What a new row does to the session's [`MultiLine`] entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum MultiLineChange {
-    #[default]
-    Keep,
-    /// A login replaces or removes the entry of an earlier login in the same call.
-    Replace(Option<Box<MultiLine>>),
-}
-
 /// The extensions of a session that decide whether it gets the traffic for a network that other sessions have too.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LineState {

@@ -46,15 +46,6 @@ impl QuotaLimits {
     }
 }
 
-/// What a new row does to the session's quota.
-#[derive(Clone, Debug, PartialEq)]
-pub enum QuotaChange {
-    /// The quota stays as it is.
-    Keep,
-    /// The session has this quota, or none.
-    Replace(Option<Box<Quota>>),
-}
-
 /// One limit of a quota, and how much of it remains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Balance {

@@ -5,12 +5,10 @@ use std::collections::BTreeSet;
 use holdfast_cluster::commands::ExtensionChange;
 use holdfast_cluster::extensions::Extension;
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
-use holdfast_cluster::records::MultiLine;
 use holdfast_protocol::SessionId;
 
 use super::Tunnel;
 use crate::Now;
-use crate::rows::multi_line::MultiLineChange;
 
 impl Tunnel {
     /// Sets or clears a mark of lines, such as their silence. A carrier's outage affects thousands of lines, so they
@@ -40,17 +38,5 @@ impl Tunnel {
             }
             self.process_pending(now);
         }
-    }
-
-    pub(super) fn change_multi_line(&mut self, session: SessionId, change: MultiLineChange) {
-        let change = match change {
-            MultiLineChange::Replace(Some(line)) => ExtensionChange::set(&*line),
-            // An older table version would reject the change, but then no session has extensions.
-            MultiLineChange::Replace(None) if self.extensions.contains_key(&Some(session)) => {
-                ExtensionChange::clear(MultiLine::TAG)
-            }
-            MultiLineChange::Replace(None) | MultiLineChange::Keep => return,
-        };
-        self.change_extension(change.of_session(session));
     }
 }

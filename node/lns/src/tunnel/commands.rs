@@ -12,8 +12,7 @@ use holdfast_protocol::{CloseReason, SessionId};
 use super::cdn_result_codes::CallRefusal;
 use crate::hold_down_transfer::ReusedPrefix;
 use crate::reason::SessionEndCause;
-use crate::rows::expiry::ExpiryChange;
-use crate::rows::quota::QuotaChange;
+use crate::rows::extension_changes::ExtensionChanges;
 
 #[cfg(doc)]
 use super::Tunnel;
@@ -144,17 +143,13 @@ pub enum SessionRequest {
         serial: u32,
         /// The new row.
         row: Box<SessionRow>,
-        /// Committed together with the row, because it decides whether the row's addresses may be shared.
-        multi_line: crate::rows::multi_line::MultiLineChange,
         /// A stale session of the same user that this session replaces.
         replaces: Option<SessionKey>,
         /// The row's networks that another user released so recently that they are still reserved for that
         /// user (hold-down).
         inherits: Vec<ReusedPrefix>,
         /// Committed together with the row.
-        expiry: ExpiryChange,
-        /// Committed together with the row.
-        quota: QuotaChange,
+        extensions: ExtensionChanges,
     },
     /// The session has restarted after [`Command::Refused`]. All later requests come from the new instance.
     BegunAnew,

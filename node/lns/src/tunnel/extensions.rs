@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange};
 use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
-use holdfast_cluster::records::{Expiry, Quota, TunnelState, Why};
+use holdfast_cluster::records::{TunnelState, Why};
 use holdfast_protocol::SessionId;
 
 use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::proposals::InFlightProposal;
 use crate::reason::{self, SessionEndCause};
-use crate::rows::expiry::ExpiryChange;
-use crate::rows::quota::QuotaChange;
+use crate::rows::extension_changes::{EntryChange, ExtensionChanges};
 use crate::{Now, terminate_cause};
 
 /// The extension lists of a tunnel (under `None`) and of its sessions. Empty lists may be absent.
@@ -59,26 +58,21 @@ impl Tunnel {
         self.process_pending(now);
     }
 
-    pub(super) fn change_quota(&mut self, session: SessionId, change: QuotaChange) {
-        let change = match change {
-            QuotaChange::Replace(Some(quota)) => ExtensionChange::set(&*quota),
-            QuotaChange::Replace(None) if self.extension::<Quota>(Some(session)).is_some() => {
-                ExtensionChange::clear(Quota::TAG)
-            }
-            QuotaChange::Replace(None) | QuotaChange::Keep => return,
-        };
-        self.change_extension(change.of_session(session));
+    pub(super) fn change_session_extensions(&mut self, session: SessionId, changes: ExtensionChanges) {
+        self.change_entry(session, changes.expiry);
+        self.change_entry(session, changes.quota);
+        self.change_entry(session, changes.multi_line);
+        self.change_entry(session, changes.vrf);
     }
 
-    pub(super) fn change_expiry(&mut self, session: SessionId, change: ExpiryChange) {
+    fn change_entry<E: Extension>(&mut self, session: SessionId, change: EntryChange<E>) {
         let change = match change {
-            ExpiryChange::Set(unix_s) => ExtensionChange::set(&Expiry::new(unix_s)),
-            // Clear the date only if the session has extensions. Most have none, and an older table version
-            // would reject the change.
-            ExpiryChange::Clear if self.extensions.contains_key(&Some(session)) => {
-                ExtensionChange::clear(Expiry::TAG)
+            EntryChange::Replace(Some(value)) => ExtensionChange::set(&*value),
+            // Clear only an entry that exists, because an older table version would reject the change.
+            EntryChange::Replace(None) if self.extension::<E>(Some(session)).is_some() => {
+                ExtensionChange::clear(E::TAG)
             }
-            ExpiryChange::Clear | ExpiryChange::Keep => return,
+            EntryChange::Replace(None) | EntryChange::Keep => return,
         };
         self.change_extension(change.of_session(session));
     }

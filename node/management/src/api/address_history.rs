@@ -47,4 +47,6 @@ pub struct Tenure {
     pub from_unix_s: u64,
     /// Time at which the session ended, in Unix seconds; null while it is online.
     pub until_unix_s: Option<u64>,
+    /// Name of the session's VRF; empty for the default VRF.
+    pub vrf: String,
 }

@@ -119,7 +119,10 @@ pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
             ("asked why a subscriber is offline or has problems", who.clone())
         }
         Request::Why { who, all: true } => ("exported the data of a user", who.clone()),
-        Request::Holder { address, at_unix_s } => (
+        Request::Holder { address, at_unix_s }
+        | Request::HolderInVrf {
+            address, at_unix_s, ..
+        } => (
             "asked which subscriber had an address",
             format!("{address} at {at_unix_s}"),
         ),

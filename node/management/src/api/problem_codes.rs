@@ -42,6 +42,7 @@ macro_rules! codes {
 }
 
 codes! {
+    VrfDown => "vrf_down", "The node does not reach the routers of a VRF, or its host does not isolate the VRF.";
     NoTun => "no_tun", "The node has no TUN interface, so it forwards no traffic.";
     Removed => "removed", "The node was removed from the cluster.";
     DiskFull => "disk_full", "The volume of the data directory is full.";

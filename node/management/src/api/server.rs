@@ -102,6 +102,16 @@ pub trait ApiBackend: Send + Sync + 'static {
         at_unix_s: u64,
     ) -> impl Future<Output = Result<HolderReport, ApiError>> + Send;
 
+    /// Like [`Self::holder`], in one VRF.
+    fn holder_in_vrf(
+        &self,
+        _address: IpAddr,
+        _vrf: String,
+        _at_unix_s: u64,
+    ) -> impl Future<Output = Result<HolderReport, ApiError>> + Send {
+        async { Err(ApiError::new(ErrorCode::NotFound, "this node has no VRFs")) }
+    }
+
     /// Returns the measurements of a line or LAC for the last `seconds`.
     fn series(
         &self,
@@ -381,6 +391,14 @@ async fn handle_request<B: ApiBackend>(
             .why(&who, all)
             .await
             .map(|report| Reply::Why(Box::new(report))),
+        Request::HolderInVrf {
+            address,
+            vrf,
+            at_unix_s,
+        } => backend
+            .holder_in_vrf(address, vrf, at_unix_s)
+            .await
+            .map(|report| Reply::Holder(Box::new(report))),
         Request::Holder { address, at_unix_s } => backend
             .holder(address, at_unix_s)
             .await

@@ -232,6 +232,8 @@ pub struct SessionInfo {
     /// Live diagnosis. Present only in the result of a `why` query or of a lookup of a single session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub diagnosis: Option<Diagnosis>,
+    /// Name of the session's VRF; empty for the default VRF.
+    pub vrf: String,
 }
 
 /// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into

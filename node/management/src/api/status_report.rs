@@ -74,6 +74,8 @@ pub struct StatusReport {
     pub warnings: Vec<String>,
     /// The entries of `warnings` with their codes, plus problems of RADIUS servers and pools.
     pub conditions: Vec<super::Condition>,
+    /// The VRFs other than the default one.
+    pub vrfs: Vec<super::VrfStatus>,
 }
 
 /// Statistics of one packet thread (shard).

@@ -81,6 +81,15 @@ pub enum Request {
         /// The time to look up, in Unix seconds.
         at_unix_s: u64,
     },
+    /// Like [`Self::Holder`], in one VRF.
+    HolderInVrf {
+        /// The address to look up.
+        address: std::net::IpAddr,
+        /// The name of the VRF.
+        vrf: String,
+        /// The time to look up, in Unix seconds.
+        at_unix_s: u64,
+    },
     /// Gets the measurements of a line or a LAC over time. Answered by [`Reply::Series`].
     Series {
         /// The line or LAC.

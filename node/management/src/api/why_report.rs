@@ -80,6 +80,8 @@ pub struct Subscriber {
     pub over_unix_s: Option<u64>,
     /// Human-readable reason why the last call ended; empty unless the subscriber is offline.
     pub cause: String,
+    /// Name of the session's VRF; empty for the default VRF.
+    pub vrf: String,
 }
 
 /// Live observations of a session from all nodes. Collected only for a `why` query or a lookup of a single session.
@@ -216,6 +218,8 @@ pub struct PastCall {
     pub side_text: String,
     /// Suggested action; may be empty.
     pub remedy: String,
+    /// Name of the session's VRF; empty for the default VRF.
+    pub vrf: String,
 }
 
 /// One message or event in a trace. It contains no secrets.

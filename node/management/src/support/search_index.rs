@@ -360,7 +360,7 @@ mod tests {
             line in proptest::option::of(proptest::option::of(2..5usize)),
         ) {
             let [user, site, calling, circuit, remote, lac] = &texts;
-            let call = SearchableCallFields {
+            let call = SearchableCallFields {vrf: "",
                 user: user.as_bytes(),
                 site,
                 line: AccessLineIds {

@@ -37,6 +37,8 @@ pub struct SubscriberQuery {
     pub(super) line: Option<Vec<u8>>,
     /// The number of matches after which the search may stop. See [`Self::stopping_at`].
     enough: usize,
+    /// Only calls in this VRF match. It is empty for the default VRF.
+    vrf: Option<String>,
     /// If set, only the calls of these realms match.
     realms: Option<RealmFilter>,
 }
@@ -79,6 +81,8 @@ pub struct SearchableCallFields<'a> {
     pub lac: &'a [u8],
     /// The LAC's address, and the subscriber's address and prefixes.
     pub networks: [Option<IpNet>; 4],
+    /// Empty for the default VRF.
+    pub vrf: &'a str,
 }
 
 /// Identifies a subscriber, for grouping calls.
@@ -156,6 +160,20 @@ impl<'a> AccessLineIds<'a> {
     }
 }
 
+/// Splits `ADDRESS%VRF` or `PREFIX%VRF`. Any other text has no VRF.
+pub fn split_vrf(text: &str) -> (&str, Option<&str>) {
+    let is_network = |text: &str| text.parse::<IpAddr>().is_ok() || text.parse::<IpNet>().is_ok();
+    match text.split_once('%') {
+        Some((network, vrf)) if is_network(network) => (network, Some(vrf)),
+        _ => (text, None),
+    }
+}
+
+/// A VRF's name as reports and the history have it, which is empty for the default VRF.
+pub fn stored_vrf_name(name: &str) -> &str {
+    if name == "default" { "" } else { name }
+}
+
 impl str::FromStr for SubscriberQuery {
     type Err = String;
 
@@ -167,7 +185,7 @@ impl str::FromStr for SubscriberQuery {
                  address or a LAC (1 to {TEXT_BYTES_MAX} bytes)"
             ));
         }
-        let text = text.trim();
+        let (text, vrf) = split_vrf(text.trim());
         Ok(Self {
             folded: fold(name.trim_ascii()),
             number: phone_digits(&name),
@@ -177,6 +195,7 @@ impl str::FromStr for SubscriberQuery {
                 .or_else(|_| text.parse())
                 .ok(),
             name,
+            vrf: vrf.map(|vrf| stored_vrf_name(vrf).to_owned()),
             is_exact: false,
             line: None,
             enough: usize::MAX,
@@ -239,7 +258,9 @@ impl SubscriberQuery {
         if let Some(wanted) = &self.net {
             // Addresses are never matched as substrings: 10.0.0.1 must not find 10.0.0.15.
             let overlaps = |net: &IpNet| net.contains(wanted) || wanted.contains(net);
-            return (is_whole || call.networks.iter().flatten().any(overlaps)).then_some(MatchQuality::Whole);
+            let is_in_vrf = self.vrf.as_ref().is_none_or(|vrf| vrf == call.vrf);
+            return (is_whole || (is_in_vrf && call.networks.iter().flatten().any(overlaps)))
+                .then_some(MatchQuality::Whole);
         }
         match () {
             () if is_whole => Some(MatchQuality::Whole),

@@ -34,6 +34,8 @@ pub struct TraceSubject {
     pub address: Option<IpAddr>,
     /// The subscriber's link prefix and delegated prefix, once assigned.
     pub prefixes: [Option<Ipv6Net>; 2],
+    /// Name of the session's VRF; empty for the default VRF.
+    pub vrf: String,
 }
 
 impl TraceSubject {
@@ -56,6 +58,7 @@ impl TraceSubject {
                 remote_id: &self.remote_id,
             },
             lac: &self.lac,
+            vrf: &self.vrf,
             networks: [lac, own, link, delegated],
         };
         query.matches(&call).is_some()

@@ -71,6 +71,9 @@ pub struct CallRecord {
     /// The networks that were routed to the subscriber, each with its length as the last byte.
     #[prost(bytes = "vec", repeated, tag = "22")]
     pub routes: Vec<Vec<u8>>,
+    /// Empty for the default VRF.
+    #[prost(string, tag = "23")]
+    pub vrf: String,
 }
 
 impl CallRecord {
@@ -148,6 +151,7 @@ impl CallRecord {
             site: &self.site,
             line: self.line(),
             lac: &self.lac,
+            vrf: &self.vrf,
             networks: [lac, own, link, delegated],
         }
     }

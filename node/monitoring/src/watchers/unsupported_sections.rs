@@ -39,6 +39,9 @@ pub fn warn(common: &RuntimeHandles, config: &Config) {
              \"holdfast cluster finalize\""
         );
     }
+    if version < holdfast_cluster::limits::VRFS_FROM && !config.vrfs.is_empty() {
+        tracing::warn!(target: LOG_TARGET, "logins to a VRF are rejected until the upgrade is finalized; run \"holdfast cluster finalize\"");
+    }
     let (sections, until) = unsupported_sections(config, version);
     if common.members.is_some() && !sections.is_empty() {
         tracing::warn!(

@@ -40,15 +40,16 @@ impl NodeBackend {
 /// The IPv4 pools, the addresses in use outside them, and the IPv6 pools.
 pub(crate) fn pools(shared: &NodeHandles) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
     let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
-    let (pools, outside) = {
-        let pools = subscribers.pools.lock().unwrap_or_else(PoisonError::into_inner);
-        (pools.status(now), pools.outside())
-    };
-    let prefixes = subscribers
-        .prefixes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
-    (pools, outside, prefixes.status(now))
+    let outside = subscribers
+        .lock_pools()
+        .values()
+        .map(|pools| pools.outside())
+        .sum();
+    (
+        subscribers.pool_status(now),
+        outside,
+        subscribers.prefix_status(now),
+    )
 }
 
 /// Updates the current usage of each limit in the metrics.

@@ -7,6 +7,7 @@
 mod line_settings;
 mod resend_to_owner;
 mod session_count_and_kind;
+mod vrfs;
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -41,6 +42,7 @@ use holdfast_telemetry::throttled;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
+use vrfs::RequestedVrfs;
 
 use resend_to_owner::send_to_owners_and_wait;
 use session_count_and_kind::{SESSIONS_MAX, plan};
@@ -284,7 +286,7 @@ type RequestedChange<'r> = (
 fn parse_requested_change<'r>(
     shared: &NodeHandles,
     request: &'r Request,
-) -> Result<(RequestedChange<'r>, LineSettings), NakReason> {
+) -> Result<(RequestedChange<'r>, LineSettings, RequestedVrfs), NakReason> {
     let packet = request.packet();
     let (config, policies) = (shared.config.load(), shared.engine.subscribers.policies.load());
     let context = AttributeContext {
@@ -300,11 +302,12 @@ fn parse_requested_change<'r>(
     report_attribute_findings(shared, request, &reading.findings);
     let mut change = reading.change?;
     let line = policies.line_settings(&change);
+    let vrfs = RequestedVrfs::of(&reading.repeated, &change, &policies);
     policies.complete_change(&mut change).map_err(|unknown| {
         ignored_attribute_log::count_unknown_name(&shared.engine, &unknown.0);
         NakReason::new(ErrorCause::InvalidAttributeValue, unknown.to_string())
     })?;
-    Ok(((change, reading.replaced, reading.repeated), line))
+    Ok(((change, reading.replaced, reading.repeated), line, vrfs))
 }
 
 fn report_attribute_findings(shared: &NodeHandles, request: &Request, findings: &[AttributeResult<'_>]) {
@@ -318,13 +321,14 @@ async fn execute_request(
     addressed: IpAddr,
 ) -> Result<(), RequestError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
-    let (change, line) = parse_requested_change(shared, request)?;
+    let (change, line, vrfs) = parse_requested_change(shared, request)?;
     let nas = NasIdentity::of(&shared.config.load());
     let wanted = session_match::parse_selector(&request.packet(), &nas, addressed)?;
     // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
     wait_until(until, || has_quorum(shared)).await?;
-    let is_exact = wanted.is_exact();
-    let mut found = find_sessions(shared, wanted, request.is_disconnect()).await;
+    let (is_exact, has_network) = (wanted.is_exact(), wanted.has_network());
+    let mut found = find_sessions(shared, wanted, vrfs.clone(), request.is_disconnect()).await;
+    vrfs.check(shared.directory.vrfs(), &found, has_network)?;
     if !is_exact {
         drop_later_sessions(shared, request, &mut found, until).await?;
     }
@@ -386,7 +390,12 @@ fn age(shared: &NodeHandles, row: &SessionRow) -> Duration {
 
 /// Finds the matching sessions, up to one more than the limit. A session that is not open yet matches only a
 /// Disconnect-Request (`end`).
-async fn find_sessions(shared: &Arc<NodeHandles>, wanted: SessionSelector, end: bool) -> Vec<MatchedSession> {
+async fn find_sessions(
+    shared: &Arc<NodeHandles>,
+    wanted: SessionSelector,
+    vrfs: RequestedVrfs,
+    end: bool,
+) -> Vec<MatchedSession> {
     let directory = shared.directory.clone();
     let spellings = wanted.realm_variants(shared.engine.subscribers.users.load().same_user());
     let search = move || {
@@ -394,14 +403,18 @@ async fn find_sessions(shared: &Arc<NodeHandles>, wanted: SessionSelector, end: 
             .iter()
             .flat_map(|wanted| match (wanted.ids(), wanted.address()) {
                 (Some(ids), _) => vec![ids],
-                (None, Some(address)) => directory.holders(address).into_iter().collect(),
+                (None, Some(address)) => directory
+                    .holders(address)
+                    .into_iter()
+                    .chain(directory.vrfs().holders(address))
+                    .collect(),
                 (None, None) => directory.named(&wanted.names()),
             });
         let mut seen = HashSet::new();
         let found = candidates.filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;
             let fits = (end || row.is_open()) && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));
-            (fits && seen.insert(ids)).then_some((ids, row))
+            (fits && vrfs.fit(&directory.vrfs().name(ids)) && seen.insert(ids)).then_some((ids, row))
         });
         found.take(SESSIONS_MAX + 1).collect()
     };

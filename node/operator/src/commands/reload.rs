@@ -6,7 +6,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdfast_aaa::address_conflict::UserNameMatcher;
 use holdfast_aaa::filter_names::FilterScope;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
@@ -50,7 +49,7 @@ pub fn apply(
             return Err(why);
         }
     }
-    if let Some(why) = filter_in_use(shared, &config) {
+    if let Some(why) = filter_in_use(shared, &config).or_else(|| vrf_in_use(shared, &config)) {
         return Err(why);
     }
     let capacity = shared.dataplane.fast().map(|fast| fast.capacity());
@@ -105,7 +104,13 @@ pub fn apply(
     }
     unsupported_sections::warn(shared, &config);
     shared.ipsec.configure(&config);
-    shared.config.store(Arc::new(config));
+    let config = Arc::new(config);
+    shared.vrfs.configure(config.clone(), &shared.dataplane);
+    shared.config.store(config);
+    if !serve_corrected_vrfs(shared) {
+        needs_restart
+            .push("vrf: the session table is too busy to update the sessions; reload again".to_owned());
+    }
     shared.engine.subscribers.link_configs.clear();
     shared.engine.publish_limits();
     shared.metrics.count(Counter::Reloads);
@@ -141,13 +146,35 @@ pub(crate) fn event(report: &ReloadReport) -> TimelineEvent {
 
 fn configure_pools(shared: &NodeHandles, config: &Config) {
     let subscribers = &shared.engine.subscribers;
-    let mut pools = subscribers.pools.lock().expect("not poisoned");
-    pools.configure(&config.pools, &config.users);
-    pools.set_user_matcher(UserNameMatcher::from_config(config));
-    drop(pools);
-    let mut prefixes = subscribers.prefixes.lock().expect("not poisoned");
-    prefixes.configure(&config.pools, &config.users);
-    prefixes.set_user_matcher(UserNameMatcher::from_config(config));
+    holdfast_aaa::vrf::configure_pools(
+        config,
+        &mut subscribers.lock_pools(),
+        &mut subscribers.lock_prefixes(),
+    );
+}
+
+/// Returns an error if the reload would take its name or its ID from a VRF that has sessions.
+fn vrf_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
+    let running = shared.config.load();
+    shared.directory.vrfs().in_use().into_keys().find_map(|(id, name)| {
+let [before, after] = [&running, config].map(|config| config.space(id).map(|space| space.name()));
+(before != after && after != Some(&name) && (before == Some(&name) || after.is_some())).then(|| format!(
+"vrf: sessions still use the VRF \"{name}\" with id = {id}: keep its name and its id, or disconnect them first"))
+})
+}
+
+/// Serves the sessions whose VRF's ID had another name in the previous configuration. Returns `false` if the session
+/// table is too busy.
+fn serve_corrected_vrfs(shared: &NodeHandles) -> bool {
+    let directory = &shared.directory;
+    if directory.vrfs().in_use().is_empty() {
+        return true;
+    }
+    let unserved = directory.select(usize::MAX, |_, session| !session.is_served);
+    unserved.is_empty()
+        || shared
+            .table
+            .regroup(unserved.into_iter().map(|(ids, _)| ids).collect())
 }
 
 /// Loads the node's certificate again. Returns a message for the reload report if it has changed or cannot be

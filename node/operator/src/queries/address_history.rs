@@ -1,11 +1,13 @@
 //! `holdfast why ADDRESS --at TIME`: which subscriber had an address at a time.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_management::api::{HolderReport, Tenure};
 use holdfast_management::support::RealmFilter;
+use holdfast_management::support::stored_vrf_name;
 use holdfast_monitoring::history::{CallRecord, HistoryReader};
 use holdfast_telemetry::names;
 use ipnet::IpNet;
@@ -20,14 +22,14 @@ struct AddressHolderSearch {
     report: HolderReport,
     /// The longest matching prefix length among the holders found so far. Only the longest match receives the
     /// packets.
-    longest: u8,
+    longest: BTreeMap<String, u8>,
 }
 
 /// Searches the current sessions and the history, optionally of some realms only. Blocks.
 pub fn find(
     shared: &NodeHandles,
     history: &HistoryReader,
-    address: IpAddr,
+    (address, vrf): (IpAddr, Option<String>),
     at_unix_s: u64,
     realms: Option<RealmFilter>,
 ) -> std::io::Result<HolderReport> {
@@ -36,16 +38,18 @@ pub fn find(
             .as_ref()
             .is_none_or(|it| it.includes(&call.user, &call.site))
     };
+    let is_in_vrf = |call: &CallRecord| vrf.as_deref().is_none_or(|vrf| stored_vrf_name(vrf) == call.vrf);
     let (published, now) = (shared.table.published(), clock::unix());
     let mut search = AddressHolderSearch::new(address.to_canonical(), at_unix_s, now.as_secs());
-    for ((tunnel, _), row) in shared
+    for (ids @ (tunnel, _), row) in shared
         .directory
         .select(usize::MAX, |_, facts| facts.row.is_open())
     {
         let row = shared.directory.netmasks().effective(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
-        if search.network(&record).is_some() && is_visible(&record) {
+        record.vrf = shared.directory.vrfs().name(ids);
+        if search.network(&record).is_some() && is_visible(&record) && is_in_vrf(&record) {
             record.lac = shared
                 .directory
                 .tunnel(tunnel)
@@ -56,7 +60,9 @@ pub fn find(
     history.each(|record| {
         if is_visible(record) {
             search.report.since_unix_s = Some(record.over_ms / 1_000);
-            search.add(record, false);
+            if is_in_vrf(record) {
+                search.add(record, false);
+            }
         }
     })?;
     Ok(search.report)
@@ -72,7 +78,7 @@ impl AddressHolderSearch {
         Self {
             address,
             report,
-            longest: 0,
+            longest: BTreeMap::new(),
         }
     }
 
@@ -90,6 +96,8 @@ impl AddressHolderSearch {
             return;
         };
         let (period, report) = (holding_period(record, network, is_online), &mut self.report);
+        // A longer prefix hides a shorter one only in its own VRF.
+        let longest = self.longest.entry(record.vrf.clone()).or_default();
         if period.from_unix_s > report.at_unix_s {
             report.after = report
                 .after
@@ -104,9 +112,9 @@ impl AddressHolderSearch {
                 .into_iter()
                 .chain([period])
                 .max_by_key(|held| held.until_unix_s);
-        } else if network.prefix_len() >= self.longest {
-            if std::mem::replace(&mut self.longest, network.prefix_len()) < self.longest {
-                report.holders.clear();
+        } else if network.prefix_len() >= *longest {
+            if std::mem::replace(longest, network.prefix_len()) < *longest {
+                report.holders.retain(|held| held.vrf != record.vrf);
             }
             // A session that ends during the search is found twice.
             let is_new = report
@@ -124,6 +132,7 @@ fn holding_period(record: &CallRecord, network: IpNet, is_online: bool) -> Tenur
     Tenure {
         user: names::text(&record.user),
         site: record.site.clone(),
+        vrf: record.vrf.clone(),
         calling_number: names::text(&record.calling_number),
         circuit_id: names::text(&record.circuit_id),
         remote_id: names::text(&record.remote_id),

@@ -140,7 +140,11 @@ impl RealmView {
     }
 
     /// As [`ApiBackend::holder`].
-    pub async fn holder(&self, address: IpAddr, at_unix_s: u64) -> Result<HolderReport, ApiError> {
+    pub async fn holder(
+        &self,
+        address: (IpAddr, Option<String>),
+        at_unix_s: u64,
+    ) -> Result<HolderReport, ApiError> {
         let NodeBackend { shared, process, .. } = &*self.backend;
         why::holder(shared, process, address, at_unix_s, Some(self.realms.clone())).await
     }

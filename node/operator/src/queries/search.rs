@@ -66,7 +66,13 @@ pub(crate) fn matching(
     let tunnels = tunnels(shared, &query.clone().within(None), quality);
     shared.directory.select(query.enough(), |ids, facts| {
         let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
-        let is_match = || query.matches(&identity(ids, &facts.row, names)) == Some(quality);
+        let is_match = || {
+            let vrf = &shared.directory.vrfs().name(ids);
+            query.matches(&SearchableCallFields {
+                vrf,
+                ..identity(ids, &facts.row, names)
+            }) == Some(quality)
+        };
         let is_of_lac = tunnels.contains(&ids.0) && query.permits(&identity(ids, &facts.row, names));
         (is_of_lac || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
     })

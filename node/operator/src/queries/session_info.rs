@@ -82,6 +82,7 @@ pub fn build(
         dns_servers: dns_servers.map(|server| server.to_string()).collect(),
         routes: routes.map(|net| net.to_string()).collect(),
         site: SessionKind::of(row).site_name().to_owned(),
+        vrf: shared.directory.vrfs().name(ids),
         diagnosis: None,
         policy: service.policy,
         rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),

@@ -3,6 +3,7 @@
 
 mod lac_loss;
 mod pool_nearly_full;
+pub(crate) mod vrfs_down;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -146,6 +147,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     (!process.has_tun)
         .then(|| Code::NoTun.with(&process.tun_text))
         .into_iter()
+        .chain(vrfs_down::conditions(shared, |_| true))
         .chain(is_removed.then(|| Code::Removed.with(removed_members::removed_text(node))))
         .chain(is_full.then(|| Code::DiskFull.with(full)))
         .chain(when(Code::DiskLow, process.space.warning()))

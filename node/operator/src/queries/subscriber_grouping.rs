@@ -33,7 +33,13 @@ impl MatchedCall<'_> {
     }
 
     fn subscriber(&self) -> Subscriber {
-        let SearchableCallFields { user, site, line, .. } = self.identity();
+        let SearchableCallFields {
+            user,
+            site,
+            line,
+            vrf,
+            ..
+        } = self.identity();
         let (state, past) = match self {
             Self::Online(_) => ("online", None),
             Self::Connecting(_) => ("connecting", None),
@@ -42,6 +48,7 @@ impl MatchedCall<'_> {
         Subscriber {
             user: names::text(user),
             site: site.to_owned(),
+            vrf: vrf.to_owned(),
             calling_number: names::text(line.calling_number),
             circuit_id: names::text(line.circuit_id),
             remote_id: names::text(line.remote_id),

@@ -30,6 +30,7 @@ use holdfast_telemetry::names;
 
 use super::local_diagnosis::SESSIONS_MAX as SHOWN;
 use super::search::{self, ConnectingUserNames, FOUND_MAX as COUNTED, FoundSession};
+use super::status_warnings::vrfs_down;
 use super::subscriber_grouping::{self, MatchedCall};
 use super::{diagnosis, session_info, sites};
 use crate::backend::ProcessState;
@@ -88,7 +89,7 @@ pub(crate) async fn find_connecting_calls(
 pub async fn holder(
     shared: &Arc<NodeHandles>,
     process: &Arc<ProcessState>,
-    address: IpAddr,
+    address: (IpAddr, Option<String>),
     at_unix_s: u64,
     realms: Option<RealmFilter>,
 ) -> Result<HolderReport, ApiError> {
@@ -148,9 +149,17 @@ fn search_locally(
         (query, names),
         site.is_some() || pseudowire.is_some(),
     )?;
-    let current = found.iter().map(|(ids, row)| match is_connecting(row) {
-        true => MatchedCall::Connecting(search::identity(*ids, row, names)),
-        false => MatchedCall::Online(search::identity(*ids, row, names)),
+    let vrfs = Vec::from_iter(found.iter().map(|(ids, _)| shared.directory.vrfs().name(*ids)));
+    let current = found.iter().zip(&vrfs).map(|((ids, row), vrf)| {
+        let call = SearchableCallFields {
+            vrf,
+            ..search::identity(*ids, row, names)
+        };
+        if is_connecting(row) {
+            MatchedCall::Connecting(call)
+        } else {
+            MatchedCall::Online(call)
+        }
     });
     let calls = current.chain(past.subscribers.values().map(MatchedCall::Past));
     let (subscribers, subscribers_total) = subscriber_grouping::group_calls(calls.collect(), SHOWN);
@@ -262,8 +271,12 @@ fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[Sessi
     // Without a quorum, this node serves all sessions, whichever node owns them.
     let riding =
         holdfast_monitoring::watchers::ride_through_status::condition(shared).map(|condition| condition.text);
+    let vrfs = vrfs_down::conditions(shared, |vrf| {
+        vrf.relay.is_none() && sessions.iter().any(|session| session.vrf == vrf.name)
+    });
     riding
         .into_iter()
+        .chain(vrfs.map(|condition| condition.text))
         .chain(ours.map(|one| one.text()))
         .chain(reachability_warnings(shared, sessions))
         .chain(missing_resources(shared, sessions))
@@ -359,6 +372,7 @@ pub(crate) fn past_call(record: &CallRecord) -> PastCall {
     let why = record.why();
     let [link_prefix, delegated_prefix] = record.prefixes().map(|net| net.map(|net| net.to_string()));
     PastCall {
+        vrf: record.vrf.clone(),
         over_unix_s: record.over_ms / 1_000,
         lasted_seconds: record.lasted_ms / 1_000,
         online_seconds: record.was_online().then_some(record.online_ms / 1_000),

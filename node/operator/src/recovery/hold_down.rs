@@ -53,7 +53,9 @@ pub fn length(config: &Config) -> Duration {
 pub fn remaining(shared: &NodeHandles) -> Duration {
     // A poisoned lock belongs to a failed table, which assigns no addresses.
     let pools = shared.engine.subscribers.pools.lock();
-    let end = pools.map(|pools| pools.extended_hold_down()).unwrap_or_default();
+    let end = pools
+        .map(|pools| pools.default.extended_hold_down())
+        .unwrap_or_default();
     end.saturating_sub(clock::since_boot())
 }
 
@@ -110,12 +112,14 @@ async fn apply(shared: &Arc<NodeHandles>, end_ms: Option<u64>) -> u64 {
                 .pools
                 .lock()
                 .expect(locked)
-                .extend_hold_down(table, now, end);
+                .iter_mut()
+                .for_each(|(_, pools)| pools.extend_hold_down(table, now, end));
             subscribers
                 .prefixes
                 .lock()
                 .expect(locked)
-                .extend_hold_down(table, now, end);
+                .iter_mut()
+                .for_each(|(_, pools)| pools.extend_hold_down(table, now, end));
             end_ms
         });
         match applied.await {

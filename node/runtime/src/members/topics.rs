@@ -44,6 +44,8 @@ pub enum Topic {
     Outages,
     /// The events and samples of the timeline.
     Timeline,
+    /// The VRFs in which a member reaches a router.
+    Vrfs,
 }
 
 /// Receives the messages of a topic. It is called on the peers thread, and must not block.
@@ -56,7 +58,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::Quality,
         Self::LinesHeard,
         Self::BondDelays,
@@ -73,6 +75,7 @@ impl Topic {
         Self::Counters,
         Self::Outages,
         Self::Timeline,
+        Self::Vrfs,
     ];
 
     /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
@@ -98,6 +101,7 @@ impl Topic {
             Self::Counters => 0xe8,
             Self::Outages => 0xf7,
             Self::Timeline => 0xf8,
+            Self::Vrfs => 0xca,
         }; TAG_BYTES]
     }
 }

@@ -51,6 +51,8 @@ pub struct EndedCall {
     pub reason: Option<Arc<Reason>>,
     /// The time of the removal on the table's replicated clock, which pauses while there is no leader.
     pub table_ms: u64,
+    /// The name of the session's VRF, which is empty for the default VRF.
+    pub vrf: String,
     /// The same time on the replicated clock that also counts such outages.
     pub elapsed_ms: u64,
     /// The Unix time of the removal.

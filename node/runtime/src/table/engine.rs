@@ -439,7 +439,9 @@ impl TableEngine {
     fn record_ended_call(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
         let table = self.replica.table();
         let lac = self.forwarding.directory().tunnel(tunnel);
+        let vrf = row.id().and_then(|session| table.session_vrf(tunnel, session));
         let over = EndedCall {
+            vrf: vrf.map(|vrf| vrf.name).unwrap_or_default(),
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
             row: self.forwarding.directory().netmasks().effective(row),

@@ -32,6 +32,7 @@ use holdfast_dataplane::ledger::SharedMemoryCounters;
 use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::sequence::SendSequence;
 use holdfast_dataplane::table::NO_FILTERS;
+use holdfast_dataplane::vrf::PerVrf;
 use holdfast_dataplane::{
     Encapsulation, MagicNumbers, SessionEntry, SharedSessionState, TableUpdate, TunnelEntry,
 };
@@ -74,9 +75,9 @@ pub fn limits(row: &SessionRow) -> RateLimits {
 #[derive(Clone, Debug)]
 pub struct AddressPools {
     /// The IPv4 address pools.
-    pub pools: Arc<Mutex<Pools>>,
+    pub pools: Arc<Mutex<PerVrf<Pools>>>,
     /// The IPv6 prefix pools.
-    pub prefixes: Arc<Mutex<PrefixAllocator>>,
+    pub prefixes: Arc<Mutex<PerVrf<PrefixAllocator>>>,
 }
 
 /// Keeps the forwarding tables, pools, routes and indexes in sync with the session table. The table's thread
@@ -259,6 +260,7 @@ impl ForwardingUpdater {
 
     fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
         let ids = (tunnel, session);
+        let vrf = self.directory.vrfs().id(ids);
         self.sequenced.remove(&ids);
         self.pass_on_shared_addresses(ids);
         self.change_holders(|holders, applied| holders.remove(applied, ids));
@@ -279,9 +281,10 @@ impl ForwardingUpdater {
         let held = facts.and_then(|facts| facts.address);
         if let Some(address) = held {
             let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
-            pools.release(self.now, self.applied, address, ids);
+            pools.of(vrf).release(self.now, self.applied, address, ids);
         }
-        self.routes.set_row(ids, None);
+        self.routes.set_row(vrf, ids, None);
+        self.directory.vrfs().remove(ids);
         self.line_states.remove(&ids);
         self.directory.customer_lines().remove(ids);
         self.dataplane.update(TableUpdate::RemoveSession(tunnel, session));
@@ -355,7 +358,9 @@ impl ForwardingUpdater {
     fn put_session(&mut self, tunnel: TunnelId, session: SessionId, row: &Arc<SessionRow>) {
         let ids = (tunnel, session);
         self.update_outbound_leg(ids, row);
-        let is_served = self.directory.undecodable().serves(ids);
+        let vrf = self.directory.vrfs().id(ids);
+        let is_served =
+            self.directory.undecodable().serves(ids) && (vrf.is_default() || !self.has_other_vrf(ids));
         match is_served {
             true => self.put_circuit(ids, row),
             false => self.stop_forwarding(ids),
@@ -417,7 +422,7 @@ impl ForwardingUpdater {
         self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
         let (row, line) = (&self.directory.netmasks().effective(row), self.line_state(ids));
         self.pass_on_shared_addresses(ids);
-        self.directory.customer_lines().put(ids, row, &line);
+        self.directory.customer_lines().put(ids, vrf, row, &line);
         let old = before
             .as_ref()
             .map(|before| prefixes_of_row(&before.row))
@@ -431,7 +436,11 @@ impl ForwardingUpdater {
         }
         let filters = self.update_filters(before.as_ref().map(|before| &*before.row), Some(row));
         if before.is_some() || row.ppp.is_some() {
-            self.routes.set_row(ids, Some((row, line.preference())));
+            self.routes.set_row(
+                vrf,
+                ids,
+                Some((row, line.preference())).filter(|_| is_served || vrf.is_default()),
+            );
         }
         let before = before.and_then(|before| before.address);
         if is_renamed || before != now_held {
@@ -517,6 +526,7 @@ impl ForwardingUpdater {
         row: &SessionRow,
     ) {
         let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
+        let pools = pools.of(self.directory.vrfs().id(ids));
         table_panic::strike("derive", row.user());
         if let Some(address) = before.filter(|_| before != now) {
             self.directory.forget_address(ids, before);
@@ -534,7 +544,9 @@ impl ForwardingUpdater {
         }
         let mut prefixes = self.pools.prefixes.lock().expect("the lock is not poisoned");
         let user = names::text(user);
-        prefixes.settle(self.now, self.applied, ids, &user, before, now);
+        prefixes
+            .of(self.directory.vrfs().id(ids))
+            .settle(self.now, self.applied, ids, &user, before, now);
     }
 
     /// Creates the shared state of a session that is new to this process. Another process or node may have
@@ -579,6 +591,7 @@ impl ForwardingUpdater {
             session,
             encapsulation,
             open: row.is_open(),
+            vrf: self.directory.vrfs().id((tunnel, session)),
             ipv6: rows::is_ncp_open(row, Ncp::Ipv6cp),
             interface_id: ppp.map_or(0, ipv6::interface_id),
             address,

@@ -12,3 +12,4 @@ pub mod shared_network_detection;
 pub(super) mod tunnel_ids;
 pub mod undecodable;
 pub(super) mod users;
+pub mod vrfs;

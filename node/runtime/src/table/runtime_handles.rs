@@ -26,6 +26,8 @@ pub struct RuntimeHandles {
     pub dataplane: Arc<Dataplane>,
     /// The kernel's IPsec state.
     pub ipsec: Arc<ipsec::Monitor>,
+    /// The state of the VRFs on this host.
+    pub vrfs: Arc<crate::vrfs::VrfMonitor>,
     /// The other members of the cluster, or `None` on a standalone node.
     pub members: Option<Arc<Members>>,
     /// Counters and limits.

@@ -1,6 +1,9 @@
 //! `holdfast anycast`: generates BIRD's configuration, and runs the watch process, which withdraws the node's
 //! routes if the daemon and its parent process both stop responding.
 
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use holdfast_config::Config;
@@ -32,7 +35,22 @@ pub fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Re
     let Some(to) = output else {
         return output::print(text);
     };
-    std::fs::write(to, text)
+    let of_vrfs = config.vrfs.iter().map(|vrf| &vrf.password);
+    let has_password = config
+        .anycast
+        .iter()
+        .map(|anycast| &anycast.password)
+        .chain(of_vrfs)
+        .any(Option::is_some);
+    let mode = if has_password { 0o640 } else { 0o666 };
+    let created = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(mode)
+        .open(to);
+    created
+        .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(|error| CliError::Failure(format!("cannot write {}: {error}", to.display())))
 }
 

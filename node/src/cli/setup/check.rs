@@ -87,6 +87,10 @@ fn host_errors(config: &Config) -> Vec<(String, String)> {
         .and_then(|group| group_id(group).err());
     let mut missing: Vec<_> = radius_tls_errors(config).collect();
     missing.extend(group.map(|error| ("api.group".to_owned(), error.to_string())));
+    let vrfs = holdfast_io::vrf::host_faults(config)
+        .unwrap_or_else(|error| vec![vec![format!("cannot read this host's interfaces: {error}")]]);
+    let faulty = vrfs.iter().enumerate().filter(|(_, faults)| !faults.is_empty());
+    missing.extend(faulty.map(|(index, faults)| (format!("vrf[{index}]"), faults.join("\n  "))));
     let data = &config.node.data_dir;
     if data.exists() && !data.is_dir() {
         let text = format!("{} is a file, not a directory", data.display());

@@ -222,6 +222,8 @@ counters! {
         "Failed kernel queries for the routes to the LACs; the previous result stays in effect.";
     RenewalsHeld => "sessions_renegotiations_held_total",
         "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
+    VrfLoginsRejected => "vrf_logins_rejected_total",
+        "Logins that were rejected because their VRF is ambiguous, not allowed, or not usable before the finalization.";
     BondLoginsRejected => "bond_logins_rejected_total",
         "Logins of bonded lines that were rejected for lack of a shaped download rate, or for MPPE or sequence numbers.";
     BondModeChanges => "bond_mode_changes_total",

@@ -37,7 +37,7 @@ fn start() -> TwoLacFixture {
 
 impl TwoLacFixture {
     /// Like [`Self::until`], for a condition that runs a command.
-    fn poll_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
+    pub(super) fn poll_until(&mut self, what: &str, done: impl Fn(&Self) -> bool) {
         let last = std::cell::Cell::new(Instant::now());
         self.until(what, |bed| {
             last.get().elapsed() > Duration::from_millis(300) && (done(bed), last.set(Instant::now())).0
@@ -45,7 +45,7 @@ impl TwoLacFixture {
     }
 
     /// Runs a command on node 3, at which no LAC's packets arrive.
-    fn run(&self, command: &[&str]) -> String {
+    pub(super) fn run(&self, command: &[&str]) -> String {
         text(
             &self
                 .cluster
@@ -55,7 +55,7 @@ impl TwoLacFixture {
     }
 
     /// Waits until the lines of `user`'s customer have these roles, in the order of their metrics.
-    fn until_roles(&mut self, user: &str, roles: &[LineRole]) {
+    pub(super) fn until_roles(&mut self, user: &str, roles: &[LineRole]) {
         self.poll_until(&format!("{user} has {roles:?}"), |bed| {
             serde_json::from_str(&bed.run(&["session", user, "--json"])).is_ok_and(|mut info: SessionInfo| {
                 info.lines.sort_by_key(|line| line.metric);
@@ -66,9 +66,19 @@ impl TwoLacFixture {
 
     /// Returns the Error-Cause of the reply to a CoA-Request, or `None` for an ACK.
     fn change_policy(&mut self, (kind, value): (u8, &[u8]), policy: &str) -> Option<u32> {
+        self.send_coa(
+            Code::COA_REQUEST,
+            &[(kind, value), (attribute::FILTER_ID, policy.as_bytes())],
+        )
+    }
+
+    /// Like [`Self::change_policy`], for any request.
+    pub(super) fn send_coa(&mut self, code: Code, attributes: &[(u8, &[u8])]) -> Option<u32> {
         let (mut client, mut reply) = (CoaClient::new(&self.cluster), [0; 4096]);
-        let request = client.request(Code::COA_REQUEST, 0, SECRET, |builder| {
-            builder.octets(kind, value).text(attribute::FILTER_ID, policy);
+        let request = client.request(code, 0, SECRET, |builder| {
+            attributes
+                .iter()
+                .for_each(|(kind, value)| _ = builder.octets(*kind, value))
         });
         self.poll_until("a reply arrives", |bed| {
             client.send(&bed.cluster, 3, &request);

@@ -87,6 +87,8 @@ struct HolderQuery {
     /// An IPv4 or IPv6 address.
     #[param(value_type = String, example = "100.64.0.7")]
     address: IpAddr,
+    /// The name of a VRF, or `default`. Without it, all VRFs are searched.
+    vrf: Option<String>,
     /// The time, in seconds since 1970.
     at_unix_s: u64,
 }
@@ -100,9 +102,14 @@ async fn holder(
     Realms(realms): Realms,
     Query(query): Query<HolderQuery>,
 ) -> Result<Json<HolderReport>> {
-    let report = match realms {
-        Some(view) => view.holder(query.address, query.at_unix_s).await?,
-        None => web.backend().holder(query.address, query.at_unix_s).await?,
+    let report = match (realms, query.vrf) {
+        (Some(view), vrf) => view.holder((query.address, vrf), query.at_unix_s).await?,
+        (None, Some(vrf)) => {
+            web.backend()
+                .holder_in_vrf(query.address, vrf, query.at_unix_s)
+                .await?
+        }
+        (None, None) => web.backend().holder(query.address, query.at_unix_s).await?,
     };
     audit.accessed(&report);
     Ok(Json(report))

@@ -259,6 +259,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
         (ENCRYPTED, Some(Ipv4Addr::new(100, 64, 0, 3)), false),
     ] {
         table.apply(TableUpdate::Session(SessionEntry {
+            vrf: Default::default(),
             tunnel: id(0x2002),
             session: SessionId::new(session).expect("not zero"),
             encapsulation: encapsulation(sequencing),

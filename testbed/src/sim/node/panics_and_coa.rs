@@ -82,7 +82,7 @@ impl Process {
             .expect("not poisoned");
         (
             self.runtime.route(address.into()),
-            pools.claimant(address).is_some(),
+            pools.default.claimant(address).is_some(),
         )
     }
 

@@ -7,7 +7,7 @@ use holdfast_config::radius_attributes::AddressingAttribute as Kind;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
 use ipnet::{Ipv4Net, Ipv6Net};
 
-use super::routes::{OTHER_VRF, add_route, route4, route6};
+use super::routes::{add_route, route4, route6};
 use crate::radius::attribute_results::{AttributeResult, Outcome};
 use crate::radius::classification::ClassifiedAttribute;
 use crate::radius::{Attribute, AttributeValueError};
@@ -63,7 +63,6 @@ impl AddressAttributeReader {
                 // The named pool may be a walled garden, so falling back to the default pool could lift a
                 // restriction.
                 Kind::Pool { .. } => Outcome::rejected(wrong),
-                _ if wrong.expected == OTHER_VRF => Outcome::rejected(wrong),
                 _ => Outcome::invalid(wrong),
             })
     }

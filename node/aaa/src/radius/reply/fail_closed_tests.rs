@@ -371,7 +371,7 @@ fn ignored_attributes_are_reported() {
         ((0, 26, b"\0\0\x01\xad\0\0\0\x66x"), "Attr-26.429"),
         ((14988, 19, b"nowhere"), "Mikrotik-Address-List"),
         ((13644, 3, &[0; 4]), "pfSense-Max-Total-Octets"),
-        ((4874, 1, b"default"), "ERX-Virtual-Router-Name"),
+        ((4874, 25, b"default"), "ERX-Redirect-VR-Name"),
         ((311, 8, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Types"),
         (cisco_av_pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
         (

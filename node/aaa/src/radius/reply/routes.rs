@@ -6,11 +6,8 @@ use holdfast_lns::subscriber_profile::{Route, SubscriberProfile};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
 use crate::radius::attribute_results::Outcome;
-use crate::radius::unsupported::is_main_vrf;
 use crate::radius::{Attribute, AttributeValueError};
 
-/// The rejection reason for a route in another VRF.
-pub const OTHER_VRF: &str = "the route is for a VRF, and Holdfast has no VRFs";
 const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
 const UNUSED_WORDS: &str = "the route applies, but further words such as a tag or a second metric do not";
 
@@ -57,14 +54,14 @@ pub fn route6(a: &Attribute<'_>) -> Result<(Route, Outcome), AttributeValueError
 }
 
 /// Splits a route into words and removes `vrf NAME`, which Cisco writes before the prefix and before the
-/// gateway. Any VRF but the main one is an error.
+/// gateway. [`crate::radius::vrf_names`] checks the name.
 fn words<'a>(a: &Attribute<'a>) -> Result<Vec<&'a str>, AttributeValueError> {
     let (mut all, mut kept) = (a.text()?.split_ascii_whitespace(), Vec::new());
     while let Some(word) = all.next() {
         if !word.eq_ignore_ascii_case("vrf") {
             kept.push(word);
-        } else if !all.next().is_some_and(is_main_vrf) {
-            return Err(a.wrong(OTHER_VRF));
+        } else {
+            all.next();
         }
     }
     Ok(kept)

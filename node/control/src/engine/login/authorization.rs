@@ -57,25 +57,27 @@ pub fn grant(
     // The session table stores the name as the subscriber sent it, so the pools must use that spelling too.
     granted.user = names::text(name);
     apply_policies(shared, name, &mut granted, &span)?;
+    let config = shared.config.load();
+    let space = super::vrf::admit(shared, &config, ids, name, &mut granted)?;
     super::mppe::decide(shared, ids.0, &mut granted)?;
     super::shared_addresses::admit(shared, ids, name, &mut granted)?;
-    let duplicate = super::duplicate_logins::admit(shared, ids, name, &mut granted)?;
-    profile_and_network_checks::check(shared, ids, &mut granted)?;
+    let duplicate = super::duplicate_logins::admit(shared, space, ids, name, &mut granted)?;
+    profile_and_network_checks::check(shared, space, ids, &mut granted)?;
     let claim = FixedAddressClaim {
         user: &granted.user,
         session: ids,
-        conflict: shared.config.load().ppp.address_conflict,
+        conflict: config.ppp.address_conflict,
         horizon: horizon(shared),
     };
     let address = granted
         .ipv4
         .as_ref()
-        .map(|assignment| assign(shared, claim, assignment));
+        .map(|assignment| assign(shared, space.id(), claim, assignment));
     let (address, displaced) = address
         .transpose()
         .map_err(|error| no_address(shared, &error))?
         .unzip();
-    let assigned = ipv6_prefixes::assign(shared, claim, displaced.flatten(), &granted, &span);
+    let assigned = ipv6_prefixes::assign(shared, space, claim, displaced.flatten(), &granted, &span);
     let prefixes = assigned.pair;
     if let (None, [None, None], Some(conflict)) = (address, prefixes, assigned.conflict) {
         shared.metrics.count(Counter::AddressTaken);
@@ -88,24 +90,23 @@ pub fn grant(
     if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
         end_pending(shared, displaced.session);
     }
-    let inherits = reused_networks(shared, &granted.user, address, prefixes);
+    let inherits = reused_networks(shared, space.id(), &granted.user, address, prefixes);
     shared.metrics.count(Counter::AuthAccepted);
-    let config = shared.config.load();
     let dns = if granted.dns.is_empty() {
-        &config.ppp.dns
+        space.dns()
     } else {
         &granted.dns
     };
     let dns = [dns.first().copied(), dns.get(1).copied()];
     if granted.dns6.is_empty() {
-        granted.dns6.clone_from(&config.ppp.dns6);
+        granted.dns6 = space.dns6().to_vec();
     }
     Ok(AuthorizedLogin {
         address,
         link_prefix: prefixes[0],
         delegated_prefix: prefixes[1],
         local: address
-            .and_then(|address| config.gateway_for(address))
+            .and_then(|address| space.gateway_for(address))
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
         dns,
         replaces: assigned.displaced.map(DisplacedSession::key).or(duplicate),

@@ -4,7 +4,7 @@
 use holdfast_aaa::{Rejection, default_pools_and_families};
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::Why;
-use holdfast_config::Duplicate;
+use holdfast_config::{AddressSpace, Duplicate};
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_protocol::SessionIds;
@@ -19,18 +19,18 @@ use crate::engine::ControlPlaneState;
 /// The subscriber would have no address, or is online already and may not log in twice.
 pub fn admit(
     shared: &ControlPlaneState,
+    space: AddressSpace<'_>,
     ids: SessionIds,
     name: &[u8],
     profile: &mut SubscriberProfile,
 ) -> Result<Option<SessionKey>, LoginDenial> {
-    let config = shared.config.load();
     let tunnel = shared.directory.tunnel(ids.0);
     let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
-    default_pools_and_families::apply_defaults(&config, lac, profile).map_err(|error| {
+    default_pools_and_families::apply_defaults(space, lac, profile).map_err(|error| {
         shared.metrics.count(Counter::PoolExhausted);
         LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
     })?;
-    match config.login.duplicate_of(&profile.user) {
+    match space.config.login.duplicate_of(&profile.user) {
         _ if profile.line.granted.is_some() => Ok(None),
         Duplicate::Allow => Ok(None),
         Duplicate::Replace => {

@@ -1,10 +1,9 @@
 //! Assigns IPv6 prefixes to a subscriber, as [`super::authorization`] assigns the IPv4 address.
 
-use std::sync::PoisonError;
-
 use holdfast_aaa::address_conflict::{DisplacedSession, FixedAddressClaim};
 use holdfast_aaa::prefixes::{PrefixError, PrefixKind, SessionPrefixes};
-use holdfast_config::unfit_prefix;
+use holdfast_config::AddressSpace;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::ipv6;
 use holdfast_lns::rows::grant_row;
@@ -35,6 +34,7 @@ pub struct AssignedPrefixes {
 /// `displaced` is the session that the login replaces for its IPv4 address.
 pub fn assign(
     shared: &ControlPlaneState,
+    space: AddressSpace<'_>,
     claim: FixedAddressClaim<'_>,
     displaced: Option<DisplacedSession>,
     profile: &SubscriberProfile,
@@ -56,12 +56,12 @@ pub fn assign(
     ] {
         let Some(assignment) = assignment else { continue };
         if let PrefixAssignment::Fixed(prefix) = assignment
-            && let Some(why) = unfit_prefix(&shared.config.load(), *prefix, purpose == PrefixKind::Link)
+            && let Some(why) = space.prefix_error(*prefix, purpose == PrefixKind::Link)
         {
             without(&why);
             continue;
         }
-        match reserve(shared, claim, purpose, assignment, &mut assigned) {
+        match reserve(shared, space.id(), claim, purpose, assignment, &mut assigned) {
             Ok(prefix) => assigned.pair[purpose as usize] = prefix,
             Err(error) => {
                 without(&error.to_string());
@@ -76,17 +76,15 @@ pub fn assign(
 
 fn reserve(
     shared: &ControlPlaneState,
+    vrf: VrfId,
     claim: FixedAddressClaim<'_>,
     purpose: PrefixKind,
     assignment: &PrefixAssignment,
     assigned: &mut AssignedPrefixes,
 ) -> Result<Option<Ipv6Net>, PrefixError> {
     let now = shared.now().monotonic;
-    let mut prefixes = shared
-        .subscribers
-        .prefixes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut all = shared.subscribers.lock_prefixes();
+    let prefixes = all.of(vrf);
     match assignment {
         PrefixAssignment::Fixed(prefix) => {
             // Many ISPs take the link prefix from the delegated one, which is reserved already.
@@ -114,13 +112,15 @@ fn reserve(
 }
 
 /// The prefixes of a session that another user had until recently.
-pub fn reused_prefixes(shared: &ControlPlaneState, user: &str, pair: SessionPrefixes) -> Vec<ReusedPrefix> {
+pub fn reused_prefixes(
+    shared: &ControlPlaneState,
+    vrf: VrfId,
+    user: &str,
+    pair: SessionPrefixes,
+) -> Vec<ReusedPrefix> {
     let now = shared.now().monotonic;
-    let prefixes = shared
-        .subscribers
-        .prefixes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut all = shared.subscribers.lock_prefixes();
+    let prefixes = all.of(vrf);
     let from = |prefix: Ipv6Net| {
         let from = prefixes.inherited_from(now, prefix, user)?;
         Some(ReusedPrefix {
@@ -136,23 +136,19 @@ pub fn reused_prefixes(shared: &ControlPlaneState, user: &str, pair: SessionPref
 
 /// Records that the table has rejected the prefixes reserved for this session. The next attempt gets different ones.
 pub fn refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+    let vrf = shared.directory.vrfs().granted((tunnel, session));
     let now = shared.now().monotonic;
     let index = shared.table.published().applied();
-    let mut prefixes = shared
-        .subscribers
-        .prefixes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut all = shared.subscribers.lock_prefixes();
+    let prefixes = all.of(vrf);
     prefixes.refused(now, index, (tunnel, session));
 }
 
 /// Frees the prefixes that were reserved but never confirmed, when the session's actor stops.
 pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
-    let mut prefixes = shared
-        .subscribers
-        .prefixes
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let vrf = shared.directory.vrfs().granted((tunnel, session));
+    let mut all = shared.subscribers.lock_prefixes();
+    let prefixes = all.of(vrf);
     prefixes.abandon((tunnel, session));
 }
 

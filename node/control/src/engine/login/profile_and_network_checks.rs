@@ -6,7 +6,7 @@
 
 use holdfast_aaa::local_users;
 use holdfast_cluster::records::Why;
-use holdfast_config::Config;
+use holdfast_config::AddressSpace;
 use holdfast_config::values::reserved_networks::{
     self, AssignmentError, InfrastructureAddresses, NON_POOL_NETWORKS_MAX,
 };
@@ -29,6 +29,7 @@ const LOG_TARGET: &str = "holdfast::actors::claims";
 /// The session limit is reached, or a network cannot be assigned.
 pub fn check(
     shared: &ControlPlaneState,
+    space: AddressSpace<'_>,
     ids: SessionIds,
     profile: &mut SubscriberProfile,
 ) -> Result<(), LoginDenial> {
@@ -37,7 +38,7 @@ pub fn check(
         count_rejection(shared, &rejection);
         return Err(denial(&rejection));
     }
-    check_networks(shared, ids, profile).map_err(|error| {
+    check_networks(shared, space, ids, profile).map_err(|error| {
         shared.metrics.count(Counter::GrantMisfit);
         let why = match error {
             AssignmentError::Outside => {
@@ -53,27 +54,33 @@ pub fn check(
 
 fn check_networks(
     shared: &ControlPlaneState,
+    space: AddressSpace<'_>,
     ids: SessionIds,
     profile: &mut SubscriberProfile,
 ) -> Result<(), AssignmentError> {
-    let config = shared.config.load();
     if reserved_networks::fixed(profile).next().is_none() {
         return Ok(());
     }
-    let mut own = InfrastructureAddresses::of(&config);
-    let members = shared.cluster.as_ref().map(|members| members.addresses());
+    let mut own = InfrastructureAddresses::in_space(space);
+    // Members and LACs are in the default VRF.
+    let is_default = space.vrf.is_none();
+    let members = shared
+        .cluster
+        .as_ref()
+        .filter(|_| is_default)
+        .map(|members| members.addresses());
     for address in members.into_iter().flatten() {
         own = own.and(address, "the address of a member");
     }
-    if let Some(tunnel) = shared.directory.tunnel(ids.0) {
+    if let Some(tunnel) = shared.directory.tunnel(ids.0).filter(|_| is_default) {
         own = own.and(tunnel.peer.ip(), "the LAC's address");
         if let Some(local) = tunnel.local {
             own = own.and(local.ip(), "the local address of the tunnel");
         }
     }
-    route_netmask(shared, &config, &own, profile);
+    route_netmask(shared, space, &own, profile);
     reserved_networks::check(profile, &own)?;
-    if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(&config, profile) {
+    if shared.directory.outside() >= NON_POOL_NETWORKS_MAX && has_outside_network(space, profile) {
         return Err(AssignmentError::Outside);
     }
     Ok(())
@@ -83,28 +90,29 @@ fn check_networks(
 /// with the session, so that members of an older release do not route it either.
 fn route_netmask(
     shared: &ControlPlaneState,
-    config: &Config,
+    space: AddressSpace<'_>,
     own: &InfrastructureAddresses,
     profile: &mut SubscriberProfile,
 ) {
     let Some(network) = profile.network.take() else {
         return;
     };
-    let Some(route) = reserved_networks::route_of_netmask(config, own, network) else {
+    let Some(route) = reserved_networks::route_of_netmask(space, own, network) else {
         return;
     };
-    if config.login.netmask_routes.is_none() && netmask::is_wide(network) {
+    if space.config.login.netmask_routes.is_none() && netmask::is_wide(network) {
         if shared.directory.netmasks().is_withheld(network) {
             return;
         }
         throttled!(warn, target: LOG_TARGET, %network, "RADIUS sent a Framed-IP-Netmask wider than /28, which routes the whole network to one \
             subscriber until a second user is online in it; set [login] netmask_routes");
     }
-    profile.network = Some(network);
+    // In a VRF, the route is stored like a Framed-Route, which a shared network of the default VRF cannot withdraw.
+    profile.network = space.vrf.is_none().then_some(network);
     profile.routes.push(route);
 }
 
-fn has_outside_network(config: &Config, profile: &SubscriberProfile) -> bool {
-    let wholes = config.whole_networks();
+fn has_outside_network(space: AddressSpace<'_>, profile: &SubscriberProfile) -> bool {
+    let wholes = space.whole_networks();
     reserved_networks::fixed(profile).any(|net| !wholes.iter().any(|whole| whole.contains(&net)))
 }

@@ -38,7 +38,7 @@ pub fn admit(
             shared
                 .directory
                 .customer_lines()
-                .holders(net)
+                .holders(profile.vrf.id(), net)
                 .filter(|other| *other != ids),
         );
         let (lines, can_join) = (others.len(), joins(shared, ids, net, others.first().copied()));
@@ -63,11 +63,12 @@ pub fn admit(
 /// Whether the login `ids` shares `net` with the session that the pools know as its holder. It then needs no
 /// reservation, and replaces no session.
 pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Option<SessionIds>) -> bool {
+    let vrf = shared.directory.vrfs().granted(ids);
     let lines = shared.directory.customer_lines();
     // A line that authenticates again may be that holder itself.
     let Some(holder) = holder
         .into_iter()
-        .chain(lines.holders(net))
+        .chain(lines.holders(vrf, net))
         .find(|holder| *holder != ids)
     else {
         return false;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{Quota, Reason, Service, SessionRow, Why};
 use holdfast_lns::reason;
-use holdfast_lns::rows::expiry::ExpiryChange;
-use holdfast_lns::rows::quota::{self, QuotaChange};
+use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
+use holdfast_lns::rows::quota;
 use holdfast_lns::rows::terminating;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_lns::subscriber_profile::SubscriberProfile;
@@ -52,13 +52,13 @@ impl SessionEngine {
             [false, false] | [true, true] => {}
         }
         let quota = match after == before {
-            true => QuotaChange::Keep,
-            false => QuotaChange::Replace(after.map(Box::new)),
+            true => EntryChange::Keep,
+            false => EntryChange::Replace(after.map(Box::new)),
         };
-        let expiry = ExpiryChange::from_coa(change.expires_unix_s);
+        let extensions = ExtensionChanges::of_coa(change.expires_unix_s, quota);
         match self.switched {
-            Some(_) => self.change_switched(row, expiry, quota),
-            None => self.run(|core, _| core.propose_change(row, expiry, quota)),
+            Some(_) => self.change_switched(row, extensions),
+            None => self.run(|core, _| core.propose_change(row, extensions)),
         }
     }
 

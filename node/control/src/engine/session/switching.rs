@@ -12,8 +12,7 @@ use holdfast_cluster::records::{Caller, Onward, Quota, Reason, SessionRow, Why};
 use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::reason::{self, SessionEndCause};
-use holdfast_lns::rows::expiry::ExpiryChange;
-use holdfast_lns::rows::quota::QuotaChange;
+use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::SEQUENCE_BLOCK;
 use holdfast_lns::session_timeouts::Timeouts;
@@ -461,9 +460,9 @@ impl SessionEngine {
             lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
             &passed.row,
         );
-        let expiry = ExpiryChange::from_login(passed.subscriber.terms.expires_unix_s);
-        let quota = QuotaChange::Replace(passed.subscriber.terms.quota.clone());
-        self.put_row(expiry, quota);
+        let terms = &passed.subscriber.terms;
+        let extensions = ExtensionChanges::of_switched_login(terms.expires_unix_s, terms.quota.clone());
+        self.put_row(extensions);
         self.update_switched_timeouts();
     }
 
@@ -476,13 +475,13 @@ impl SessionEngine {
     }
 
     /// Applies new limits or accounting attributes from a CoA-Request or a Disconnect-Request.
-    pub(super) fn change_switched(&mut self, row: SessionRow, expiry: ExpiryChange, quota: QuotaChange) {
+    pub(super) fn change_switched(&mut self, row: SessionRow, extensions: ExtensionChanges) {
         let Some(passed) = &mut self.switched else { return };
         passed.row = row;
-        if let QuotaChange::Replace(new) = &quota {
+        if let EntryChange::Replace(new) = &extensions.quota {
             passed.subscriber.terms.quota.clone_from(new);
         }
-        self.put_row(expiry, quota);
+        self.put_row(extensions);
         self.update_switched_timeouts();
     }
 
@@ -490,20 +489,18 @@ impl SessionEngine {
     pub(super) fn reserve_switched_sequence(&mut self) {
         if let Some(passed) = &mut self.switched {
             passed.row.sequence_reserved += SEQUENCE_BLOCK;
-            self.put_row(ExpiryChange::Keep, QuotaChange::Keep);
+            self.put_row(ExtensionChanges::default());
         }
     }
 
-    fn put_row(&self, expiry: ExpiryChange, quota: QuotaChange) {
+    fn put_row(&self, extensions: ExtensionChanges) {
         let Some(passed) = &self.switched else { return };
         let put = SessionRequest::Put {
             serial: 0,
-            multi_line: Default::default(),
             row: Box::new(passed.row.clone()),
             replaces: None,
             inherits: Vec::new(),
-            expiry,
-            quota,
+            extensions,
         };
         self.request(put);
     }

@@ -264,6 +264,7 @@ fn cross_shard_datagrams_are_handled_before_the_socket() {
     lac.send_to(&longer, to).expect("send on loopback");
     let mut poller = Poller::default();
     let mut ready = PollSet {
+        vrfs: usize::MAX,
         trunks: 2 + worker.shard.sockets.len(),
         ring: poller.reserve(),
         wake: poller.add(&*worker.shard.mailbox.wake),

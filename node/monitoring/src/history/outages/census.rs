@@ -1,7 +1,6 @@
 //! Reads the state of the LACs, pools and limits for the detector.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{TunnelState, Why};
@@ -70,13 +69,7 @@ pub fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
 
 fn exhausted(shared: &NodeHandles) -> BTreeSet<Key> {
     let (config, directory) = (shared.config.load(), &shared.directory);
-    let pools = shared
-        .engine
-        .subscribers
-        .pools
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .status(clock::since_boot());
+    let pools = shared.engine.subscribers.pool_status(clock::since_boot());
     let has_full_pool = pools
         .iter()
         .any(|pool| !pool.draining && pool.size > 0 && pool.in_use >= pool.size);

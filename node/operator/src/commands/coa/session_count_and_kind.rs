@@ -94,8 +94,12 @@ fn check_unchangeable_attributes(
     found: &[MatchedSession],
 ) -> Result<(), NakReason> {
     let (packet, config) = (request.packet(), shared.config.load());
-    let check =
-        |(_, row): &MatchedSession| immutable_attributes::check(&packet, repeated, has_effect, row, &config);
+    let check = |(ids, row): &MatchedSession| {
+        let space = config
+            .space(shared.directory.vrfs().id(*ids))
+            .unwrap_or(config.default_space());
+        immutable_attributes::check(&packet, repeated, has_effect, row, space)
+    };
     let Some(finding) = found.iter().find_map(check) else {
         return Ok(());
     };

@@ -126,9 +126,11 @@ fn pool_text(pool: &PoolConfig) -> String {
         next: _,
         drain: _,
         skip_0_and_255: _,
+        vrf,
         ipv6,
     } = pool;
     let ipv4 = format!("PoolConfig {{ name: {name:?}, prefixes: {prefixes:?}, gateway: {gateway} }}");
+    let ipv4 = vrf.iter().fold(ipv4, |text, vrf| format!("{text} vrf {vrf:?}"));
     match ipv6.is_empty() {
         true => ipv4,
         false => format!("{ipv4} {ipv6:?}"),
@@ -138,10 +140,11 @@ fn pool_text(pool: &PoolConfig) -> String {
 /// Returns the text that is hashed for a policy. The keys from `line_percent_up` on are included only if they
 /// are set, to match releases without them.
 pub(super) fn policy_text(policy: &PolicyConfig) -> String {
+    let text = format!("{policy:?}").replace(", vrf: None", "");
     if policy.line_metric().is_some() {
-        return format!("{policy:?}");
+        return text;
     }
-    let text = format!("{policy:?}").replace(", multi_line: Off, metric: 0", "");
+    let text = text.replace(", multi_line: Off, metric: 0", "");
     match text.rsplit_once(", line_percent_up: ") {
         Some((earlier_keys, _)) if !policy.follows_line() && policy.weight == 1 && !policy.polices() => {
             format!("{earlier_keys} }}")
@@ -212,6 +215,7 @@ fn user_text(user: &UserConfig) -> String {
         pool,
         max_sessions,
         policy,
+        vrf,
         line_group,
         routes,
         mppe,
@@ -223,6 +227,9 @@ fn user_text(user: &UserConfig) -> String {
     );
     if let Some(policy) = policy {
         text += &format!(" policy {policy:?}");
+    }
+    if let Some(vrf) = vrf {
+        text += &format!(" vrf {vrf:?}");
     }
     if let Some(group) = line_group {
         text += &format!(" line_group {group:?}");

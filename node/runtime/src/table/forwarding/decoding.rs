@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_cluster::extensions::{Extensions, Undecodable};
-use holdfast_cluster::records::{Expiry, SessionRow, TunnelRow};
+use holdfast_cluster::records::{Expiry, SessionRow, TunnelRow, Vrf};
 use holdfast_cluster::table::Tunnel;
 use holdfast_cluster::{Effect, Table};
 use holdfast_dataplane::TableUpdate;
@@ -31,6 +31,10 @@ impl ForwardingUpdater {
                 let list = table
                     .tunnel(*tunnel)
                     .and_then(|found| found.session_extensions(*session));
+                // An empty list, which most sessions have, needs no second lookup.
+                if list.is_none_or(|list| !list.is_empty()) {
+                    self.read_vrf((*tunnel, *session), table.session_vrf(*tunnel, *session));
+                }
                 self.check_session((*tunnel, *session), row, list);
             }
             _ => {}
@@ -69,6 +73,24 @@ impl ForwardingUpdater {
         self.directory.set_expiry(ids, expiry.map(|expiry| expiry.unix_s));
         let has_new_state = list.is_some_and(|list| self.read_line_state(ids, list));
         self.record((ids.0, Some(ids.1)), row.check_encoding(), list) || has_new_state
+    }
+
+    pub(super) fn read_vrf(&self, ids: SessionIds, vrf: Option<Vrf>) {
+        if let Some(vrf) = vrf {
+            self.directory.vrfs().put(ids, vrf);
+        }
+    }
+
+    /// Whether this node's configuration uses the ID of a session's VRF for another VRF, into which the session's
+    /// packets would leak.
+    pub(super) fn has_other_vrf(&self, ids: SessionIds) -> bool {
+        self.directory.vrfs().of(ids).is_some_and(|stored| {
+            self.config
+                .load()
+                .vrfs
+                .iter()
+                .any(|vrf| u32::from(vrf.id) == stored.id && vrf.name != stored.name)
+        })
     }
 
     /// Stops forwarding a session's packets. An Ethernet pseudowire is also detached from its interface.

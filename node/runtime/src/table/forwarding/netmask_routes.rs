@@ -39,6 +39,9 @@ impl ForwardingUpdater {
         before: Option<&SessionRow>,
         after: Option<&SessionRow>,
     ) {
+        if !self.directory.vrfs().id(ids).is_default() {
+            return;
+        }
         let config = self.config.load();
         // The index still has the state that belongs to `before`.
         let known = self

@@ -114,13 +114,17 @@ impl ForwardingUpdater {
             rows::prefetch(batch.iter().map(|(_, row, _)| *row));
             for &(ids, row, list) in batch {
                 panics::note_rebuild(Some(ids.0));
+                self.read_vrf(ids, list.get());
                 let has_changed = self.check_session(ids, row, Some(list));
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
-                    SessionKind::Terminated if !has_changed && self.directory.share_row(ids, row) => {
+                    SessionKind::Terminated
+                        if !has_changed && !self.has_other_vrf(ids) && self.directory.share_row(ids, row) =>
+                    {
+                        let vrf = self.directory.vrfs().id(ids);
                         let (row, line) = (self.directory.netmasks().effective(row), self.line_state(ids));
-                        self.directory.customer_lines().put(ids, &row, &line);
-                        self.routes.set_row(ids, Some((&row, line.preference())));
+                        self.directory.customer_lines().put(ids, vrf, &row, &line);
+                        self.routes.set_row(vrf, ids, Some((&row, line.preference())));
                     }
                     _ => self.put_session(ids.0, ids.1, row),
                 }

@@ -14,8 +14,9 @@ use std::thread::JoinHandle;
 use crossbeam_channel::Sender;
 use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::records::{Prefix, SessionRow};
-use holdfast_config::Config;
+use holdfast_config::{AddressSpace, Config};
 use holdfast_dataplane::SessionRoute;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::KernelRoutes;
 use holdfast_io::anycast::AnycastService;
 use holdfast_lns::rows;
@@ -25,12 +26,16 @@ use holdfast_protocol::{Group, SessionIds};
 use ipnet::{IpNet, Ipv6Net};
 
 use crate::table::indexes::directory::TunnelSessionIndex;
+use crate::vrfs::VrfMonitor;
 
 /// The configured networks that are routed and announced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PoolNetworks {
+pub struct PoolNetworks(BTreeMap<VrfId, NetworksOfVrf>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct NetworksOfVrf {
     all: Vec<IpNet>,
-    /// `[login] fixed_blocks`.
+    /// `fixed_blocks`.
     blocks: Vec<IpNet>,
     /// The IPv6 pools, each with the length of the prefixes that subscribers get.
     units: Vec<(Ipv6Net, u8)>,
@@ -40,25 +45,40 @@ pub struct PoolNetworks {
 
 impl PoolNetworks {
     pub fn of(config: &Config) -> Self {
+        Self(
+            config
+                .spaces()
+                .map(|space| (space.id(), NetworksOfVrf::of(space)))
+                .collect(),
+        )
+    }
+}
+
+impl NetworksOfVrf {
+    fn of(space: AddressSpace<'_>) -> Self {
         Self {
-            all: config.networks(),
-            blocks: config.login.fixed_blocks.clone(),
-            units: config.prefix_units().collect(),
-            ipsec: config
+            all: space.networks(),
+            blocks: space.fixed_blocks().to_vec(),
+            units: space.prefix_units().collect(),
+            ipsec: space
+                .config
                 .ipsec
                 .addresses
                 .iter()
+                .filter(|_| space.vrf.is_none())
                 .map(|address| IpNet::from(*address))
                 .collect(),
         }
     }
 }
 
+type RankedRow = (Arc<SessionRow>, LinePreference);
+
 /// The changes that have not been sent to the routes thread yet.
 #[derive(Debug, Default)]
 struct PendingRouteChanges {
     /// The changed rows, with `None` for a removed session.
-    rows: BTreeMap<SessionIds, Option<(Arc<SessionRow>, LinePreference)>>,
+    rows: BTreeMap<(VrfId, SessionIds), Option<RankedRow>>,
     pools: Option<PoolNetworks>,
     owned: Option<BTreeSet<Group>>,
 }
@@ -81,9 +101,10 @@ impl RouteSync {
         kernel: Option<KernelRoutes>,
         presence: Option<Arc<AnycastService>>,
         directory: Arc<TunnelSessionIndex>,
+        vrfs: Arc<VrfMonitor>,
     ) -> std::io::Result<Self> {
         let (sender, changes) = crossbeam_channel::bounded(1);
-        let run = move || worker::run(&changes, kernel, presence.as_deref(), &directory);
+        let run = move || worker::run(&changes, kernel, presence.as_deref(), &directory, &vrfs);
         Ok(Self {
             changes: PendingRouteChanges {
                 pools: Some(pools),
@@ -102,11 +123,16 @@ impl RouteSync {
     }
 
     /// Records a session's new row or, with `None`, its removal.
-    pub(crate) fn set_row(&mut self, ids: SessionIds, row: Option<(&Arc<SessionRow>, LinePreference)>) {
+    pub(crate) fn set_row(
+        &mut self,
+        vrf: VrfId,
+        ids: SessionIds,
+        row: Option<(&Arc<SessionRow>, LinePreference)>,
+    ) {
         if self.thread.is_some() {
             self.changes
                 .rows
-                .insert(ids, row.map(|(row, line)| (row.clone(), line)));
+                .insert((vrf, ids), row.map(|(row, line)| (row.clone(), line)));
         }
     }
 

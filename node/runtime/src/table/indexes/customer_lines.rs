@@ -11,6 +11,7 @@ use std::sync::Arc;
 use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
 use holdfast_cluster::records::{MultiLine, SessionRow};
 use holdfast_dataplane::SessionRoute;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::multi_line::LineState;
 use holdfast_protocol::SessionIds;
 use ipnet::IpNet;
@@ -20,8 +21,8 @@ use crate::table::forwarding::route_sync;
 /// What lines compete for. An address always wins against a route for the same address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Network {
-    Address(Ipv4Addr),
-    Prefix(IpNet),
+    Address(VrfId, Ipv4Addr),
+    Prefix(VrfId, IpNet),
 }
 
 /// A session's position among those with the same network. The lowest wins.
@@ -38,6 +39,7 @@ pub struct Rank {
 pub struct Line {
     pub row: Arc<SessionRow>,
     pub state: LineState,
+    vrf: VrfId,
 }
 
 /// The lines of all customers.
@@ -51,7 +53,7 @@ pub struct CustomerLines {
     silent: BTreeSet<SessionIds>,
     /// The sessions with `multi_line` by their addresses and prefixes. Unlike `claims`, it has those whose NCP is
     /// closed.
-    holders: BTreeSet<(IpNet, Option<SessionIds>)>,
+    holders: BTreeSet<((VrfId, IpNet), Option<SessionIds>)>,
     /// The settings of the logins that this node has granted, which the table may not have yet.
     granted: BTreeMap<SessionIds, Box<MultiLine>>,
     /// Counts the changes to shared networks and silent lines.
@@ -69,16 +71,16 @@ impl Line {
             })
         };
         let address = route_sync::address_route(row, preference).filter(|_| self.state.multi_line.is_some());
-        let address = address.map(|(address, route)| (Network::Address(address), rank(route)));
+        let address = address.map(|(address, route)| (Network::Address(self.vrf, address), rank(route)));
         let routes = route_sync::forwarded_routes(row, preference).into_iter();
         routes
-            .map(|route| (Network::Prefix(route.net.trunc()), rank(route)))
+            .map(|route| (Network::Prefix(self.vrf, route.net.trunc()), rank(route)))
             .chain(address)
             .collect()
     }
 
     /// The fixed addresses and prefixes that the session holds in the table, and may share.
-    fn held(&self) -> impl Iterator<Item = IpNet> {
+    fn held(&self) -> impl Iterator<Item = (VrfId, IpNet)> {
         let shared = self
             .state
             .multi_line
@@ -86,13 +88,13 @@ impl Line {
             .map_or(&[][..], |line| &line.shared);
         let held = self.row.ppp.iter().flat_map(|ppp| &ppp.addresses);
         held.filter(|prefix| shared.contains(prefix))
-            .filter_map(route_sync::net)
+            .filter_map(|prefix| Some((self.vrf, route_sync::net(prefix)?)))
     }
 }
 
 impl CustomerLines {
     /// Adds or updates a session.
-    pub fn put(&mut self, ids: SessionIds, row: &Arc<SessionRow>, state: &LineState) {
+    pub fn put(&mut self, ids: SessionIds, vrf: VrfId, row: &Arc<SessionRow>, state: &LineState) {
         self.remove(ids);
         if *state == LineState::default() && row.ppp.as_ref().is_none_or(|ppp| ppp.routes.is_empty()) {
             return;
@@ -100,6 +102,7 @@ impl CustomerLines {
         let line = Line {
             row: row.clone(),
             state: state.clone(),
+            vrf,
         };
         for claim in line.claims(ids) {
             self.claims.insert(claim);
@@ -171,16 +174,16 @@ impl CustomerLines {
     }
 
     /// The sessions with `multi_line` that hold this address or prefix.
-    pub fn holders(&self, net: IpNet) -> impl Iterator<Item = SessionIds> {
+    pub fn holders(&self, vrf: VrfId, net: IpNet) -> impl Iterator<Item = SessionIds> {
         self.holders
-            .range((net, None)..)
-            .map_while(move |(found, ids)| ids.filter(|_| *found == net))
+            .range(((vrf, net), None)..)
+            .map_while(move |(found, ids)| ids.filter(|_| *found == (vrf, net)))
     }
 
     /// The other sessions that hold an address or a prefix of this session.
     pub fn other_holders(&self, ids: SessionIds) -> BTreeSet<SessionIds> {
         let held = self.get(ids).into_iter().flat_map(Line::held);
-        held.flat_map(|net| self.holders(net))
+        held.flat_map(|(vrf, net)| self.holders(vrf, net))
             .filter(|other| *other != ids)
             .collect()
     }
@@ -220,8 +223,8 @@ impl CustomerLines {
 impl std::fmt::Display for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Address(address) => address.fmt(f),
-            Self::Prefix(prefix) => prefix.fmt(f),
+            Self::Address(_, address) => address.fmt(f),
+            Self::Prefix(_, prefix) => prefix.fmt(f),
         }
     }
 }

@@ -19,12 +19,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelState};
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
 
 use self::outbound_tunnels::OutboundTunnels;
 pub use self::shard_placement::TunnelReservation;
 pub use self::walk::PrefetchedSession;
+use super::vrfs::VrfIndex;
 use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_dataplane::inner_mtu::UNLIMITED;
 use holdfast_dataplane::ipsec::Mode;
@@ -184,6 +186,7 @@ pub struct TunnelSessionIndex {
     customer_lines: Mutex<CustomerLines>,
     undecodable: UndecodableRows,
     quotas: QuotaIndex,
+    vrfs: VrfIndex,
     /// The expiry dates of the sessions that have one, in seconds since 1970.
     expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
@@ -236,6 +239,7 @@ impl TunnelSessionIndex {
             customer_lines: Mutex::default(),
             undecodable: UndecodableRows::default(),
             quotas: QuotaIndex::default(),
+            vrfs: VrfIndex::default(),
             expiries: DashMap::default(),
             missing_filters: Default::default(),
             unreported: DashMap::new(),
@@ -470,9 +474,22 @@ impl TunnelSessionIndex {
     pub fn holders(&self, address: Ipv4Addr) -> BTreeSet<SessionIds> {
         let latest = self.addresses.get(&address).map(|holder| *holder);
         self.customer_lines()
-            .holders(IpAddr::V4(address).into())
+            .holders(VrfId::DEFAULT, IpAddr::V4(address).into())
             .chain(latest)
             .collect()
+    }
+
+    /// Like [`Self::holders`], which knows only the default VRF, for any VRF.
+    pub fn holders_in(&self, vrf: VrfId, address: Ipv4Addr) -> BTreeSet<SessionIds> {
+        match vrf.is_default() {
+            true => self.holders(address),
+            false => self
+                .vrfs
+                .holders(address)
+                .into_iter()
+                .filter(|ids| self.vrfs.id(*ids) == vrf)
+                .collect(),
+        }
     }
 
     /// The address that a session has, reserved or confirmed.
@@ -547,6 +564,11 @@ impl TunnelSessionIndex {
     /// The quotas of the sessions that have one.
     pub fn quotas(&self) -> &QuotaIndex {
         &self.quotas
+    }
+
+    /// The VRFs of the sessions.
+    pub fn vrfs(&self) -> &VrfIndex {
+        &self.vrfs
     }
 
     /// The expiry date of a session, in seconds since 1970.

@@ -10,7 +10,7 @@ use ipnet::IpNet;
 
 use crate::table::forwarding::address;
 
-/// Returns a session's searchable fields, except the LAC, which is only in the tunnel's row.
+/// Returns a session's searchable fields, except the LAC and the VRF, which are not in its row.
 pub fn of_session(row: &SessionRow) -> SearchableCallFields<'_> {
     let address = address(row).map(|address| IpAddr::V4(address).into());
     let [link, delegated] = prefixes_of_row(row).map(|prefix| prefix.map(IpNet::V6));
@@ -19,6 +19,7 @@ pub fn of_session(row: &SessionRow) -> SearchableCallFields<'_> {
         site: SessionKind::of(row).site_name(),
         line: AccessLineIds::of(row),
         lac: &[],
+        vrf: "",
         networks: [None, address, link, delegated],
     }
 }

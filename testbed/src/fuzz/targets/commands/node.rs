@@ -10,6 +10,7 @@ use holdfast_cluster::{Replica, Table};
 use holdfast_config::{Config, test_config};
 use holdfast_control::engine::{Clock, ControlPlaneState, EngineHandles};
 use holdfast_dataplane::ipsec::InterfaceIndex;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_dataplane::xdp::{XdpSessionCapacity, XdpUpdateTranslator};
 use holdfast_dataplane::{ForwardingTable, TableUpdate};
 use holdfast_protocol::SessionIds;
@@ -111,16 +112,22 @@ impl Node {
                     .half_open()
             ),
             format!("shared {:?}", directory.customer_lines().shared()),
+            format!("VRFs {:?}", directory.vrfs().in_use()),
             format!("forwarded {:?}", packets.sizes()),
             format!("unserved {}", directory.undecodable().unserved()),
         ]);
-        for address in (0..rows::ADDRESSES).map(rows::address) {
+        for (vrf, address) in
+            (0..rows::ADDRESSES).flat_map(|number| [0, 1].map(|vrf| (VrfId(vrf), rows::address(number))))
+        {
             let routed = packets
-                .route(address.into())
+                .route_in(vrf, address.into())
                 .map(|index| packets.session(index).id);
             let pools = self.shared.subscribers.pools.lock().expect("not poisoned");
-            let (holders, is_used) = (directory.holders(address), pools.claimant(address).is_some());
-            lines.insert(format!("{address} {holders:?} {is_used} {routed:?}"));
+            let (holders, is_used) = (
+                directory.holders_in(vrf, address),
+                pools.get(vrf).and_then(|pools| pools.claimant(address)).is_some(),
+            );
+            lines.insert(format!("{vrf} {address} {holders:?} {is_used} {routed:?}"));
         }
         for (id, tunnel) in table.tunnels() {
             let facts = directory

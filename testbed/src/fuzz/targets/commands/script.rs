@@ -9,7 +9,7 @@ use holdfast_cluster::commands::{
     StopTime, Take, Tick, TunnelUpdate,
 };
 use holdfast_cluster::limits::{COMMAND_VERSION, TABLE_TIME_JUMP_MAX_MS};
-use holdfast_cluster::records::{MultiLine, SessionRow, TunnelRow, TunnelState};
+use holdfast_cluster::records::{MultiLine, SessionRow, TunnelRow, TunnelState, Vrf};
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::{ME, rows};
@@ -220,7 +220,8 @@ impl CommandSequenceBuilder {
         });
     }
 
-    /// Puts a session that may share all its addresses with the other lines of one of two customers.
+    /// Puts a session that may share all its addresses with the other lines of one of two customers, in
+    /// the default VRF or in another one.
     fn put_line(&mut self, mut change: ChangeTunnel, id: SessionId, row: SessionRow, bits: u8) {
         let mut line = MultiLine::default();
         (line.is_named, line.metric) = (bits >> 6 == 3, (bits >> 6).into());
@@ -232,9 +233,12 @@ impl CommandSequenceBuilder {
             }
             .into(),
         ];
-        self.push(
-            ExtendedCommand::from(change).with_extensions(vec![ExtensionChange::set(&line).of_session(id)]),
-        );
+        let vrf = (bits & 0x20 != 0).then(|| ExtensionChange::set(&Vrf::new(1, "red".to_owned())));
+        let entries = vrf
+            .into_iter()
+            .chain([ExtensionChange::set(&line)])
+            .map(|entry| entry.of_session(id));
+        self.push(ExtendedCommand::from(change).with_extensions(entries.collect()));
     }
 
     fn push(&mut self, command: impl Into<ExtendedCommand>) {

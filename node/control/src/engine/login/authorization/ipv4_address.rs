@@ -1,12 +1,12 @@
 //! Reserves and releases the IPv4 address of a subscriber.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::PoisonError;
 
 use holdfast_aaa::address_conflict::DisplacedSession;
 use holdfast_aaa::prefixes::SessionPrefixes;
 use holdfast_aaa::{AllocationError, AllocationRequest, FixedAddressClaim};
 use holdfast_cluster::records::Prefix;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::hold_down_transfer::ReusedPrefix;
 use holdfast_lns::subscriber_profile::AddressAssignment;
 use holdfast_planted_bugs::{Bug, is_planted};
@@ -21,16 +21,14 @@ use crate::engine::login::{ipv6_prefixes, shared_addresses};
 /// address if that is still valid for the user.
 pub(super) fn assign(
     shared: &ControlPlaneState,
+    vrf: VrfId,
     claim: FixedAddressClaim<'_>,
     assignment: &AddressAssignment,
 ) -> Result<(Ipv4Addr, Option<DisplacedSession>), AllocationError> {
     let (key, user) = (claim.session, claim.user);
     let now = shared.now().monotonic;
-    let mut pools = shared
-        .subscribers
-        .pools
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let mut all = shared.subscribers.lock_pools();
+    let pools = all.of(vrf);
     let joins =
         |address| shared_addresses::joins(shared, key, IpAddr::V4(address).into(), pools.claimant(address));
     let own = shared
@@ -40,7 +38,7 @@ pub(super) fn assign(
         .filter(|address| {
             shared
                 .directory
-                .holders(*address)
+                .holders_in(vrf, *address)
                 .iter()
                 .all(|holder| *holder == key)
         });
@@ -99,17 +97,15 @@ pub(super) fn horizon(shared: &ControlPlaneState) -> u64 {
 /// that user's name differs, even only in spelling.
 pub(super) fn reused_networks(
     shared: &ControlPlaneState,
+    vrf: VrfId,
     user: &str,
     address: Option<Ipv4Addr>,
     pair: SessionPrefixes,
 ) -> Vec<ReusedPrefix> {
     let now = shared.now().monotonic;
     let from = |address| {
-        let pools = shared
-            .subscribers
-            .pools
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut all = shared.subscribers.lock_pools();
+        let pools = all.of(vrf);
         let from = pools.inherited_from(now, address, user)?;
         Some(ReusedPrefix {
             network: Prefix::host(address.into()),
@@ -117,12 +113,13 @@ pub(super) fn reused_networks(
         })
     };
     let address = address.and_then(from);
-    let prefixes = ipv6_prefixes::reused_prefixes(shared, user, pair);
+    let prefixes = ipv6_prefixes::reused_prefixes(shared, vrf, user, pair);
     address.into_iter().chain(prefixes).collect()
 }
 
 /// Records that the table has rejected the address reserved for this session. The next attempt gets a different one.
 pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+    let vrf = shared.directory.vrfs().granted((tunnel, session));
     shared.metrics.count(Counter::AddressRefused);
     ipv6_prefixes::refused(shared, tunnel, session);
     let now = shared.now().monotonic;
@@ -130,26 +127,24 @@ pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: Se
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
         shared
             .subscribers
-            .pools
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+            .lock_pools()
+            .of(vrf)
             .refused(now, index, address);
     }
 }
 
 /// Frees the address and prefixes that were reserved but never confirmed, when the session's actor stops.
 pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
+    let vrf = shared.directory.vrfs().granted((tunnel, session));
     ipv6_prefixes::release(shared, tunnel, session);
+    shared.directory.vrfs().forget_grant((tunnel, session));
     shared
         .directory
         .customer_lines()
         .set_granted((tunnel, session), None);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
-        let mut pools = shared
-            .subscribers
-            .pools
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut all = shared.subscribers.lock_pools();
+        let pools = all.of(vrf);
         // The reservation of a shared address may belong to another line.
         if pools
             .claimant(address)

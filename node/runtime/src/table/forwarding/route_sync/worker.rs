@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use holdfast_cluster::records::SessionRow;
+use holdfast_dataplane::vrf::PerVrf;
 use holdfast_io::KernelRoutes;
 use holdfast_io::anycast::{AnycastService, NetworksToAnnounce, PoolSliceUsage, SubscriberRoutes};
+use holdfast_io::vrf::VrfRoutes;
 use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::IpNet;
 
-use super::{PendingRouteChanges, PoolNetworks};
+use super::{NetworksOfVrf, PendingRouteChanges, RankedRow};
 use crate::table::forwarding::address;
 use crate::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
 use crate::table::indexes::directory::TunnelSessionIndex;
+use crate::vrfs::VrfMonitor;
 
 const LOG_TARGET: &str = "holdfast::table::reach::routes";
 
@@ -32,16 +35,19 @@ pub(super) fn run(
     mut kernel: Option<KernelRoutes>,
     presence: Option<&AnycastService>,
     directory: &TunnelSessionIndex,
+    vrfs: &VrfMonitor,
 ) {
-    let (mut routes, mut has_warned) = (RouteSyncWorker::default(), false);
+    let (mut all, mut has_warned) = (PerVrf::default(), false);
+    let mut vrf_routes = kernel.as_ref().map(KernelRoutes::of_vrfs);
     // The first changes are the whole table. Until then, the routes of an earlier process stay.
     let mut next = changes.recv().map_err(RecvTimeoutError::from);
     while !matches!(next, Err(RecvTimeoutError::Disconnected)) {
-        routes.apply(next.unwrap_or_default());
+        apply(&mut all, next.unwrap_or_default());
+        directory.set_networks_outside_pools(all.values().map(|routes| routes.outside.networks()).sum());
+        let routes = &mut all.default;
         let changed = routes.outside.take_changed();
         let networks = presence.and_then(|_| routes.announcement(&changed));
         let outside = &routes.outside;
-        directory.set_networks_outside_pools(outside.networks());
         // Update the kernel first, so that the traffic that an announcement attracts finds its route.
         if let Some(kernel) = &mut kernel {
             kernel.update(changed, |net| {
@@ -58,10 +64,41 @@ pub(super) fn run(
                 );
             }
         }
+        pass_on_vrf_changes(&mut all, vrf_routes.as_mut());
+        if let Some((routes, host)) = vrf_routes.as_mut().zip(vrfs.host.load_full()) {
+            routes.sync(&host, presence);
+        }
         next = changes.recv_timeout(LINK_POLL_INTERVAL);
     }
 }
 
+fn apply(all: &mut PerVrf<RouteSyncWorker>, changes: PendingRouteChanges) {
+    if let Some(mut pools) = changes.pools.map(|pools| pools.0) {
+        pools.keys().for_each(|vrf| _ = all.of(*vrf));
+        all.iter_mut()
+            .for_each(|(vrf, routes)| routes.configure(pools.remove(&vrf).unwrap_or_default()));
+    }
+    for ((vrf, ids), row) in changes.rows {
+        all.of(vrf).set_row(ids, row);
+    }
+    let owned = changes.owned.map_or_else(|| all.default.owned.clone(), Arc::new);
+    for (_, routes) in all.iter_mut() {
+        routes.are_slices_changed |=
+            !Arc::ptr_eq(&std::mem::replace(&mut routes.owned, owned.clone()), &owned);
+        routes.outside.forget_unused();
+    }
+}
+
+fn pass_on_vrf_changes(all: &mut PerVrf<RouteSyncWorker>, mut kernel: Option<&mut VrfRoutes>) {
+    for (vrf, routes) in all.iter_mut().filter(|(vrf, _)| !vrf.is_default()) {
+        let changed = routes.outside.take_changed();
+        if let Some((kernel, networks)) = kernel.as_mut().zip(routes.announcement(&changed)) {
+            kernel.set_networks(vrf, networks);
+        }
+    }
+}
+
+/// The networks of one VRF.
 #[derive(Debug, Default)]
 struct RouteSyncWorker {
     rows: BTreeMap<SessionIds, Arc<SessionRow>>,
@@ -70,34 +107,25 @@ struct RouteSyncWorker {
     outside: SubscriberRoutes,
     slices: PoolSliceUsage,
     ipsec: Vec<IpNet>,
-    owned: BTreeSet<Group>,
+    owned: Arc<BTreeSet<Group>>,
     are_slices_changed: bool,
 }
 
 impl RouteSyncWorker {
-    fn apply(&mut self, changes: PendingRouteChanges) {
-        if let Some(pools) = changes.pools {
-            self.configure(pools);
+    fn set_row(&mut self, ids: SessionIds, row: Option<RankedRow>) {
+        if let Some(before) = self.rows.remove(&ids) {
+            self.update_networks(ids, &before, false);
+            self.lines.remove(&ids);
         }
-        if let Some(owned) = changes.owned {
-            (self.owned, self.are_slices_changed) = (owned, true);
+        if let Some((row, line)) = row.filter(|(row, _)| row.ppp.is_some()) {
+            self.lines
+                .extend((line != LinePreference::default()).then_some((ids, line)));
+            self.update_networks(ids, &row, true);
+            self.rows.insert(ids, row);
         }
-        for (ids, row) in changes.rows {
-            if let Some(before) = self.rows.remove(&ids) {
-                self.update_networks(ids, &before, false);
-                self.lines.remove(&ids);
-            }
-            if let Some((row, line)) = row.filter(|(row, _)| row.ppp.is_some()) {
-                self.lines
-                    .extend((line != LinePreference::default()).then_some((ids, line)));
-                self.update_networks(ids, &row, true);
-                self.rows.insert(ids, row);
-            }
-        }
-        self.outside.forget_unused();
     }
 
-    fn configure(&mut self, pools: PoolNetworks) {
+    fn configure(&mut self, pools: NetworksOfVrf) {
         self.outside.configure(&pools.all, &pools.blocks);
         // A pool is also announced in slices, such as a /24, by the node that owns their subscribers.
         // `fixed_blocks` have no slices, because their addresses are not allocated by tunnel group.
@@ -142,7 +170,7 @@ impl RouteSyncWorker {
         Some(NetworksToAnnounce {
             wholes: self.outside.wholes().clone(),
             slices,
-            owned: self.owned.clone(),
+            owned: BTreeSet::clone(&self.owned),
             outside: changed
                 .iter()
                 .map(|net| (*net, self.outside.group_of(*net)))

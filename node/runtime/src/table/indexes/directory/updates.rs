@@ -199,7 +199,10 @@ impl TunnelSessionIndex {
         facts: SessionIndexEntry,
     ) -> Option<SessionIndexEntry> {
         if let Some(address) = facts.address {
-            self.addresses.insert(address, session);
+            match self.vrfs.id(session).is_default() {
+                true => _ = self.addresses.insert(address, session),
+                false => self.vrfs.set_address(session, address, true),
+            }
             self.reserved
                 .remove_if(&session, |_, reserved| *reserved == address);
         }
@@ -293,6 +296,7 @@ impl TunnelSessionIndex {
     pub(in crate::table) fn forget_address(&self, session: SessionIds, address: Option<Ipv4Addr>) {
         if let Some(address) = address {
             self.addresses.remove_if(&address, |_, holder| *holder == session);
+            self.vrfs.set_address(session, address, false);
         }
     }
 }

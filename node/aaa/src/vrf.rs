@@ -1,0 +1,91 @@
+//! Selects the VRF of a login, and gives each VRF its own pools.
+
+use holdfast_cluster::records::Vrf;
+use holdfast_config::{AddressSpace, Config, DEFAULT_VRF};
+use holdfast_dataplane::vrf::PerVrf;
+use holdfast_lns::rows::vrf::VrfSettings;
+
+use crate::address_conflict::UserNameMatcher;
+use crate::{Pools, PrefixAllocator};
+
+/// Why a login gets no VRF. It never gets the default VRF instead.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum VrfError {
+    #[error("the configuration has no [[vrf]] {0:?}; add it and reload")]
+    Unknown(String),
+    #[error(
+        "the subscriber's attributes, policies or routes name the two VRFs {0:?} and {1:?}; correct one of them"
+    )]
+    Conflict(String, String),
+    #[error("the realm {realm:?} may not use the VRF {vrf:?}; correct the reply or [[realm]] allowed_vrfs")]
+    NotAllowed { realm: String, vrf: String },
+    #[error("VRFs cannot be used until the upgrade is finalized; run \"holdfast cluster finalize\"")]
+    NotFinalized,
+    #[error("this call has already logged in to another VRF; the subscriber must dial again")]
+    Changed,
+}
+
+/// Grants a VRF to the login of `user`, whose policies must have been applied.
+pub fn select<'c>(
+    config: &'c Config,
+    user: &[u8],
+    settings: &mut VrfSettings,
+) -> Result<AddressSpace<'c>, VrfError> {
+    let realm = config.realm_of(user);
+    let name = settings
+        .named
+        .first()
+        .or_else(|| realm?.vrf.as_ref())
+        .or(settings.of_default_policy.as_ref());
+    let name = name.map_or(DEFAULT_VRF, String::as_str);
+    if let Some(other) = settings
+        .named
+        .iter()
+        .chain(&settings.of_routes)
+        .find(|other| *other != name)
+    {
+        return Err(VrfError::Conflict(name.to_owned(), other.clone()));
+    }
+    if let Some(realm) = realm.filter(|realm| !realm.allows_vrf(name)) {
+        return Err(VrfError::NotAllowed {
+            realm: realm.name.clone(),
+            vrf: name.to_owned(),
+        });
+    }
+    let space = config.spaces().find(|space| space.name() == name);
+    let space = space.ok_or_else(|| VrfError::Unknown(name.to_owned()))?;
+    settings.granted = space.vrf.map(|vrf| Box::new(Vrf::new(vrf.id, vrf.name.clone())));
+    Ok(space)
+}
+
+/// Applies a configuration to the pools of all VRFs. A removed VRF keeps only its hold-downs.
+pub fn configure_pools(config: &Config, pools: &mut PerVrf<Pools>, prefixes: &mut PerVrf<PrefixAllocator>) {
+    let is_removed = |vrf| config.space(vrf).is_none();
+    pools
+        .iter_mut()
+        .filter(|(vrf, _)| is_removed(*vrf))
+        .for_each(|(_, pools)| pools.configure(&[], &[]));
+    prefixes
+        .iter_mut()
+        .filter(|(vrf, _)| is_removed(*vrf))
+        .for_each(|(_, pools)| pools.configure(&[], &[]));
+    let (matcher, wait) = (
+        UserNameMatcher::from_config(config),
+        pools.default.isolation_wait(),
+    );
+    for (space, users) in config.users_by_space() {
+        let own = Vec::from_iter(space.pools().cloned());
+        let users = Vec::from_iter(users.into_iter().map(|(_, user)| user.clone()));
+        let (pools, prefixes) = (pools.of(space.id()), prefixes.of(space.id()));
+        (pools.vrf, prefixes.vrf) = (space.id(), space.id());
+        pools.configure(&own, &users);
+        pools.set_user_matcher(matcher.clone());
+        pools.set_isolation_wait(wait);
+        prefixes.configure(&own, &users);
+        prefixes.set_user_matcher(matcher.clone());
+        prefixes.set_isolation_wait(wait);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,17 @@
+//! VRFs in the kernel: Holdfast's interface in each of them, their isolation, and their routes.
+//! See docs/design/vrfs.md.
+
+mod host;
+mod host_check;
+mod routes;
+mod tap;
+
+pub use host::{HostVrf, HostVrfs, VrfHost, VrfInterface};
+pub use host_check::host_faults;
+pub use routes::VrfRoutes;
+pub(crate) use tap::TapQueue;
+
+/// The name of the TAP interface that all VRFs share. The name of a VRF's macvlan interface adds the ID to it.
+fn tap_name(tun: &str) -> String {
+    format!("{tun}v")
+}

@@ -1,0 +1,229 @@
+//! Keeps Holdfast's interfaces and rules in step with the configured VRFs and the host's VRF devices.
+//!
+//! They all outlive the process. A dead daemon therefore drops packets instead of answering with ICMP errors, and no
+//! removal of an interface delays that of the TUN interface, which withdraws the routes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+use std::{fs, io};
+
+use holdfast_config::{Config, VrfConfig};
+use holdfast_dataplane::vrf::VrfId;
+use nix::net::if_::if_nametoindex;
+
+use super::host_check::HostState;
+use super::{TapQueue, tap_name};
+use crate::netlink::Netlink;
+use crate::{Dataplane, tun};
+
+/// The state of each configured VRF on this host.
+pub type HostVrfs = BTreeMap<VrfId, HostVrf>;
+
+/// The state of one VRF on this host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostVrf {
+    pub name: String,
+    /// The errors give the causes and remedies.
+    pub interface: Result<VrfInterface, Vec<String>>,
+    /// The VRF has interfaces to routers, and none of them has a carrier.
+    pub lacks_carrier: bool,
+    /// The host's addresses in the VRF.
+    pub addresses: BTreeSet<IpAddr>,
+}
+
+/// Holdfast's macvlan interface in an isolated VRF.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VrfInterface {
+    pub(super) index: u32,
+    pub(super) table: u32,
+    /// Changes when the interface has been down, which removes its routes.
+    resets: u64,
+}
+
+/// Sets up the VRFs of one node.
+#[derive(Debug)]
+pub struct VrfHost {
+    netlink: Netlink,
+    changes: Netlink,
+    tap: String,
+    /// The index of the TAP interface whose queues the packet threads have.
+    attached: Option<u32>,
+    resets: BTreeMap<VrfId, u64>,
+}
+
+impl VrfHost {
+    /// Whether there are VRFs to set up, or interfaces of earlier ones to remove.
+    pub fn is_needed(config: &Config) -> bool {
+        !config.vrfs.is_empty()
+            || fs::exists(format!("/proc/sys/net/ipv4/conf/{}", tap_name(&config.tun.name))).unwrap_or(false)
+    }
+
+    /// `timeout` limits [`Self::wait_for_change`].
+    ///
+    /// # Errors
+    /// A netlink socket cannot be opened.
+    pub fn open(config: &Config, timeout: Duration) -> io::Result<Self> {
+        Ok(Self {
+            netlink: Netlink::open()?,
+            changes: Netlink::watch_interfaces(timeout)?,
+            tap: tap_name(&config.tun.name),
+            attached: None,
+            resets: BTreeMap::new(),
+        })
+    }
+
+    /// Returns whether the host's network configuration may have changed.
+    pub fn wait_for_change(&self) -> bool {
+        self.changes.wait_for_change()
+    }
+
+    /// Adds and removes interfaces and rules as needed.
+    ///
+    /// # Errors
+    /// No VRF can be used, because a step that all of them need has failed.
+    pub fn sync(&mut self, config: &Config, dataplane: &Dataplane) -> io::Result<HostVrfs> {
+        if !config.vrfs.is_empty() {
+            self.attach(config, dataplane)?;
+        }
+        let mut host = HostState::read(&mut self.netlink, config)?;
+        self.remove_unused_interfaces(config, &mut host)?;
+        self.sync_rules(config, &host)?;
+        let (shared_faults, addresses) = (host.shared_faults(), self.netlink.all_addresses()?);
+        let state = |vrf: &VrfConfig| {
+            let faults = [host.faults_of(config, vrf), shared_faults.clone()].concat();
+            let failure = |error| vec![format!("cannot set up a macvlan interface in the VRF: {error}")];
+            let uplinks = Vec::from_iter(host.uplinks(vrf));
+            let is_inside = |index| {
+                uplinks
+                    .iter()
+                    .copied()
+                    .chain(host.links.get(&vrf.device))
+                    .any(|link| link.index == index)
+            };
+            let state = HostVrf {
+                name: vrf.name.clone(),
+                interface: if faults.is_empty() {
+                    self.connect(vrf, &host).map_err(failure)
+                } else {
+                    Err(faults)
+                },
+                lacks_carrier: !uplinks.is_empty() && uplinks.iter().all(|link| !link.has_carrier),
+                addresses: addresses
+                    .iter()
+                    .filter(|(index, _)| is_inside(*index))
+                    .map(|(_, net)| net.addr())
+                    .collect(),
+            };
+            (vrf.vrf_id(), state)
+        };
+        Ok(config.vrfs.iter().map(state).collect())
+    }
+
+    /// Creates the TAP interface or takes it over, and gives each packet thread a queue.
+    fn attach(&mut self, config: &Config, dataplane: &Dataplane) -> io::Result<()> {
+        if self.attached.is_none() || self.attached != if_nametoindex(self.tap.as_str()).ok() {
+            let queues = (0..dataplane.shards()).map(|_| tun::open_persistent_tap(&self.tap).map(TapQueue));
+            dataplane.set_vrf_queues(queues.collect::<io::Result<_>>()?);
+        }
+        let index = *self.attached.insert(if_nametoindex(self.tap.as_str())?);
+        self.netlink.set_mtu(index, config.tun.mtu)?;
+        self.netlink.set_link(index, true)
+    }
+
+    /// Removes each macvlan interface that is not in the device of its VRF, and without VRFs the TAP interface.
+    fn remove_unused_interfaces(&mut self, config: &Config, host: &mut HostState) -> io::Result<()> {
+        let Some(tap) = host
+            .links
+            .get(&self.tap)
+            .filter(|link| link.kind == "tun")
+            .cloned()
+        else {
+            return Ok(());
+        };
+        if config.vrfs.is_empty() {
+            return self.netlink.remove_link(tap.index);
+        }
+        let place =
+            |vrf: &VrfConfig| Some((self.interface_name(vrf), Some(host.links.get(&vrf.device)?.index)));
+        let wanted = BTreeSet::from_iter(config.vrfs.iter().filter_map(place));
+        let mut unused = host.links.extract_if(|name, link| {
+            link.below == Some(tap.index)
+                && !(link.mtu == tap.mtu && wanted.contains(&(name.clone(), link.master)))
+        });
+        unused.try_for_each(|(_, link)| self.netlink.remove_link(link.index))
+    }
+
+    /// Deleting a VRF device moves its interfaces to the default VRF. An interface therefore keeps its rule for as long
+    /// as it exists.
+    fn sync_rules(&mut self, config: &Config, host: &HostState) -> io::Result<()> {
+        let ours = host.rules.iter().filter(|rule| rule.is_ours);
+        let present = BTreeSet::from_iter(ours.filter_map(|rule| Some((rule.is_ipv6, rule.input.clone()?))));
+        let (mut wanted, families) = (present.clone(), host.families());
+        wanted.retain(|(_, name)| !config.vrfs.is_empty() && host.links.contains_key(name));
+        // Before the rule that selects the tables of the VRFs, these rules would drop all packets.
+        let has_valid_rules = host.shared_faults().is_empty();
+        for vrf in config.vrfs.iter().filter(|_| has_valid_rules) {
+            for name in host
+                .uplinks(vrf)
+                .map(|link| link.name.clone())
+                .chain([self.interface_name(vrf)])
+            {
+                wanted.extend(families.iter().map(|is_ipv6| (*is_ipv6, name.clone())));
+            }
+        }
+        let mut changes = wanted.symmetric_difference(&present);
+        changes.try_for_each(|rule| {
+            self.netlink
+                .set_isolation_rule(rule.0, &rule.1, wanted.contains(rule))
+        })
+    }
+
+    /// Completes the interface of a VRF without faults.
+    fn connect(&mut self, vrf: &VrfConfig, host: &HostState) -> io::Result<VrfInterface> {
+        let name = self.interface_name(vrf);
+        let tap = host.links.get(&self.tap).ok_or(io::ErrorKind::NotFound)?;
+        for is_ipv6 in host.families() {
+            self.netlink
+                .add_unreachable_default(is_ipv6, vrf.table)
+                .or_else(unless_ipv6_is_off(is_ipv6))?;
+        }
+        if host
+            .links
+            .get(&name)
+            .is_none_or(|link| link.below != Some(tap.index))
+        {
+            self.netlink
+                .add_macvlan(&name, vrf.vrf_id(), tap, &host.links[&vrf.device])?;
+            // The packet threads drop the kernel's redirects if this fails.
+            let _ = fs::write(format!("/proc/sys/net/ipv4/conf/{name}/send_redirects"), "0");
+        }
+        let index = if_nametoindex(name.as_str())?;
+        self.netlink.set_link(index, true)?;
+        let resets = self.resets.entry(vrf.vrf_id()).or_default();
+        for is_ipv6 in host.families() {
+            *resets += u64::from(
+                self.netlink
+                    .add_daemon_neighbour(is_ipv6, index)
+                    .or_else(unless_ipv6_is_off(is_ipv6))?,
+            );
+        }
+        Ok(VrfInterface {
+            index,
+            table: vrf.table,
+            resets: *resets,
+        })
+    }
+
+    fn interface_name(&self, vrf: &VrfConfig) -> String {
+        format!("{}{}", self.tap, vrf.id)
+    }
+}
+
+/// Ignores the errors that `disable_ipv6` and an MTU below 1280 cause.
+fn unless_ipv6_is_off<T: Default>(is_ipv6: bool) -> impl Fn(io::Error) -> io::Result<T> {
+    move |error| match error.raw_os_error() {
+        Some(libc::EACCES | libc::EINVAL) if is_ipv6 => Ok(T::default()),
+        _ => Err(error),
+    }
+}

@@ -1,0 +1,68 @@
+//! The changes to a session's extension list that are committed together with a new row.
+
+use holdfast_cluster::records::{Expiry, MultiLine, Quota, Vrf};
+
+use crate::subscriber_profile::SubscriberProfile;
+
+/// What a new row does to one entry of the session's extension list.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum EntryChange<E> {
+    #[default]
+    Keep,
+    /// The session has this entry, or none.
+    Replace(Option<Box<E>>),
+}
+
+impl<E> EntryChange<E> {
+    /// Sets an entry. Without a value, `clears` decides whether the current entry is removed.
+    fn new(value: Option<Box<E>>, clears: bool) -> Self {
+        if value.is_some() || clears {
+            Self::Replace(value)
+        } else {
+            Self::Keep
+        }
+    }
+}
+
+/// The changes that belong to one row. The default keeps all entries.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ExtensionChanges {
+    pub expiry: EntryChange<Expiry>,
+    pub quota: EntryChange<Quota>,
+    pub multi_line: EntryChange<MultiLine>,
+    pub vrf: EntryChange<Vrf>,
+}
+
+impl ExtensionChanges {
+    /// A login replaces all entries. Only a call that `had_login` before can have entries to remove.
+    pub fn of_login(profile: &SubscriberProfile, had_login: bool) -> Self {
+        Self {
+            expiry: EntryChange::new(expiry(profile.expires_unix_s), had_login),
+            quota: EntryChange::new(profile.quota.clone(), had_login),
+            multi_line: EntryChange::new(profile.line.granted.clone(), had_login),
+            vrf: EntryChange::new(profile.vrf.granted.clone(), had_login),
+        }
+    }
+
+    /// A switched session has no addresses here, so only these limits apply to it.
+    pub fn of_switched_login(expires_unix_s: Option<u64>, quota: Option<Box<Quota>>) -> Self {
+        Self {
+            expiry: EntryChange::Replace(expiry(expires_unix_s)),
+            quota: EntryChange::Replace(quota),
+            ..Self::default()
+        }
+    }
+
+    /// A CoA-Request without an expiry date keeps the current one.
+    pub fn of_coa(expires_unix_s: Option<u64>, quota: EntryChange<Quota>) -> Self {
+        Self {
+            expiry: EntryChange::new(expiry(expires_unix_s), false),
+            quota,
+            ..Self::default()
+        }
+    }
+}
+
+fn expiry(unix_s: Option<u64>) -> Option<Box<Expiry>> {
+    unix_s.map(|unix_s| Box::new(Expiry::new(unix_s)))
+}

@@ -1,0 +1,29 @@
+//! The VRF that a login asks for, and the one that it gets.
+
+use holdfast_cluster::records::Vrf;
+use holdfast_dataplane::vrf::VrfId;
+
+/// A subscriber's settings that name a VRF.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VrfSettings {
+    /// The names from RADIUS, the local user and the subscriber's policies. They must agree.
+    pub named: Vec<String>,
+    /// The name from `[aaa] default_policy`, which every other setting overrides.
+    pub of_default_policy: Option<String>,
+    /// The names inside the subscriber's routes. They select nothing, but must be the session's VRF.
+    pub of_routes: Vec<String>,
+    /// What the session table stores. It is derived from the other fields, and is `None` for the default VRF.
+    pub granted: Option<Box<Vrf>>,
+}
+
+impl VrfSettings {
+    /// The ID of the granted VRF.
+    pub fn id(&self) -> VrfId {
+        self.granted.as_deref().map_or(VrfId::DEFAULT, id)
+    }
+}
+
+/// The ID of a stored VRF, whose range the session table has checked.
+pub fn id(vrf: &Vrf) -> VrfId {
+    VrfId(u16::try_from(vrf.id).unwrap_or(u16::MAX))
+}
