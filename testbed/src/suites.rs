@@ -30,6 +30,7 @@ mod rates;
 pub mod realclient;
 pub mod scenarios;
 pub mod unit;
+pub mod vrf;
 
 mod context;
 mod outcome;
@@ -234,6 +235,13 @@ pub const ALL: &[Suite] = &[
         load: MachineUsage::Waits,
         after: None,
         run: nics::run,
+    },
+    Suite {
+        name: "vrf",
+        about: "VRFs with equal addresses stay apart, with BIRD in an emulated machine; with --long, through faults",
+        load: MachineUsage::Waits,
+        after: None,
+        run: vrf::run,
     },
     Suite {
         name: "demo",

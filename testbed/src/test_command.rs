@@ -59,7 +59,7 @@ pub struct Arguments {
     /// List the suites and exit
     #[arg(long)]
     list: bool,
-    /// Internal: the suite `nics` runs its scenario with this program inside an emulated machine
+    /// Internal: runs a scenario of `nics`, or with --only one of `vrf`, with this program inside an emulated machine
     #[arg(long, hide = true, value_name = "PROGRAM")]
     in_emulated_machine: Option<PathBuf>,
     /// Internal: run this suite in this process, and write its result to the scratch directory
@@ -74,7 +74,10 @@ pub struct Arguments {
 /// Runs the selected suites. The exit code is 1 if any test failed.
 pub fn run(arguments: &Arguments) -> ExitCode {
     if let Some(node) = &arguments.in_emulated_machine {
-        suites::nics::in_emulated_machine(node);
+        match arguments.only.is_empty() {
+            true => suites::nics::in_emulated_machine(node),
+            false => suites::vrf::in_emulated_machine(node, &arguments.filter),
+        }
         return ExitCode::SUCCESS;
     }
     if arguments.list {

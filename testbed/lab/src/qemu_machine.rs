@@ -94,6 +94,7 @@ pub struct BootFiles {
     programs: Vec<(&'static str, PathBuf)>,
     /// Loaded after [`MODULES`].
     more_modules: &'static [&'static str],
+    has_virtual_time: bool,
 }
 
 /// Emulated igb NICs.
@@ -164,6 +165,20 @@ impl BootFiles {
         Self { more_modules, ..self }
     }
 
+    /// Adds Debian packages to the machine.
+    pub fn with_packages(self, packages: &[&str]) -> Result<Self> {
+        let root = DebianRelease::host().root(&[PACKAGES, packages].concat())?;
+        Ok(Self { root, ..self })
+    }
+
+    /// Gives the machine one CPU, whose instructions are its clock. Timers then hold on a busy host.
+    pub fn with_virtual_time(self) -> Self {
+        Self {
+            has_virtual_time: true,
+            ..self
+        }
+    }
+
     /// As [`Self::command`], for a shell script.
     pub fn script(&self, text: &str, dir: &Path) -> Result<Command> {
         let own = dir.join("own");
@@ -189,6 +204,7 @@ impl BootFiles {
             igb: None,
             programs: Vec::new(),
             more_modules: &[],
+            has_virtual_time: false,
         })
     }
 
@@ -199,7 +215,17 @@ impl BootFiles {
         let mut plain = Command::new("qemu-system-x86_64");
         // Allow plenty of memory, because the kernel frees the BPF maps of a finished test only some time
         // later.
-        plain.args(["-smp", "2", "-m", "4G"]);
+        match self.has_virtual_time {
+            true => plain.args([
+                "-cpu",
+                "qemu64,+rdrand",
+                "-m",
+                "2G",
+                "-icount",
+                "shift=0,sleep=off",
+            ]),
+            false => plain.args(["-smp", "2", "-m", "4G"]),
+        };
         let mut command = self.igb.as_ref().map_or(plain, EmulatedIgbNics::emulator);
         command
             .args(["-accel", "tcg"])

@@ -4,9 +4,9 @@
 //! The scenarios run on veth pairs, which the nodes are configured to treat as NICs that reset. With `--long`
 //! they also run on emulated igb NICs, whose driver does reset the link, with LACP bonds and VLANs.
 
-mod member;
+pub(super) mod member;
 mod scenarios;
-mod topology;
+pub(super) mod topology;
 
 use std::path::Path;
 use std::time::Duration;

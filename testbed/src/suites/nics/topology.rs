@@ -123,7 +123,7 @@ impl NicTopology {
 }
 
 /// Creates the certificates. Returns the cluster's configuration for each node.
-fn cluster_sections(program: &Path, keys: &Path, nodes: u8) -> Result<impl Fn(u8) -> String + use<>> {
+pub fn cluster_sections(program: &Path, keys: &Path, nodes: u8) -> Result<impl Fn(u8) -> String + use<>> {
     let address = |id: u8| format!("10.1.{id}.2:1710");
     if nodes > 1 {
         let members = (1..=nodes).map(|id| format!("--member={id}={}", address(id)));

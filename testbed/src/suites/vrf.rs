@@ -1,0 +1,70 @@
+//! Tests that VRFs with the same addresses stay apart through faults. The scenarios run on Debian 12's kernel in an
+//! emulated machine, because the host's kernel may lack VRFs.
+
+mod scenarios;
+mod topology;
+mod traffic;
+
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_host::command::current_executable;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::qemu_machine::BootFiles;
+
+use super::cargo::run_captured;
+use super::{SuiteOutcome, TestRunContext};
+
+const TIMEOUT: Duration = Duration::from_secs(3600);
+const PASSED: &str = "the VRF scenario has passed";
+
+/// Runs the suite.
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
+    context.with_node(|node| {
+        let mut outcome = SuiteOutcome::default();
+        for scenario in &scenarios::ALL {
+            let name = scenario.name;
+            if name.contains(&context.filter) && (context.long || !scenario.is_long) {
+                outcome.add(name, emulate(node, name).map_err(|error| error.to_string()));
+            }
+        }
+        outcome
+    })
+}
+
+/// Runs one scenario inside the emulated machine.
+pub fn in_emulated_machine(node: &Path, name: &str) {
+    match scenarios::run(node, name) {
+        Ok(()) => println!("{PASSED}"),
+        Err(error) => println!("{error}"),
+    }
+}
+
+fn emulate(node: &Path, name: &str) -> Result<()> {
+    let dir = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
+    let machine = BootFiles::prepare()?
+        .with_packages(&["bird2"])?
+        .with_virtual_time()
+        .with_program("holdfast", node);
+    let machine = machine.with_modules(&["drivers/net/tun", "drivers/net/macvlan", "drivers/net/vrf"]);
+    let arguments = [
+        "test",
+        "--only",
+        "vrf",
+        "--filter",
+        name,
+        "--in-emulated-machine",
+        "/bin/holdfast",
+    ];
+    let (_, transcript) = run_captured(
+        &mut machine.command(&current_executable(), &arguments, dir.path())?,
+        TIMEOUT,
+    );
+    expect_that(transcript.contains(PASSED), || transcript.clone())?;
+    transcript
+        .lines()
+        .filter(|line| line.starts_with("    "))
+        .for_each(|line| println!("{line}"));
+    Ok(())
+}

@@ -1,0 +1,186 @@
+//! The faults through which labelled traffic must stay in its VRF.
+
+use std::path::Path;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
+use holdfast_lab::node_api;
+use holdfast_management::api::VrfStatus;
+
+use super::topology::{HOST, NETWORKS, VrfTopology, add_addresses, shell, vrf_sections};
+use super::traffic::{ALL_FLOWS, FAST_FLOWS, Traffic};
+use crate::suites::keeper::wait_for;
+use crate::suites::nics::member::Member;
+
+/// The number of VRFs in the cluster. Only node 1 has the devices of those after red and blue.
+const VRFS: u16 = 256;
+
+pub struct Scenario {
+    pub name: &'static str,
+    pub is_long: bool,
+    nodes: u8,
+    steps: fn(&mut VrfTopology, &Traffic) -> Result<()>,
+}
+
+#[rustfmt::skip]
+pub const ALL: [Scenario; 3] = [
+    Scenario { name: "isolation", is_long: false, nodes: 1, steps: isolation },
+    Scenario { name: "standalone", is_long: true, nodes: 1, steps: standalone },
+    Scenario { name: "cluster", is_long: true, nodes: 3, steps: cluster },
+];
+
+pub fn run(program: &Path, name: &str) -> Result<()> {
+    let scenario = ALL.iter().find(|scenario| scenario.name == name);
+    let scenario = scenario.ok_or_else(|| Error::unmet(format!("unknown scenario {name}")))?;
+    let mut bed = VrfTopology::build(program, scenario.nodes)?;
+    let result = start(&mut bed).and_then(|traffic| (scenario.steps)(&mut bed, &traffic));
+    result.map_err(|error| bed.explain(&error))
+}
+
+/// Starts the nodes without VRFs, adds these with a reload, and sets up the hosts as `holdfast check` says.
+fn start(bed: &mut VrfTopology) -> Result<Traffic> {
+    bed.members
+        .iter_mut()
+        .try_for_each(|member| member.node.spawn())?;
+    for member in &bed.members {
+        wait_for("the node", || member.is_announced())?;
+        member.node.reload(|config| config + &vrf_sections(member.id))?;
+        wait_for_red(member, "without a device", |red| {
+            red.faults.concat().contains("ip link add name red")
+        })?;
+        connect_vrfs(member, &NETWORKS[1..])?;
+        bed.start_bird(&member.namespace, &member.cli("anycast bird-config")?)?;
+    }
+    for member in &bed.members {
+        wait_for_red(member, "up", |red| red.faults.is_empty())?;
+    }
+    let traffic = Traffic::start(bed)?;
+    for member in &bed.members {
+        wait_for("the fast path", || {
+            Ok(member.fast_path().interfaces.len() == 2 && member.fast_path().linger_s > 0)
+        })?;
+    }
+    traffic.expect("start", &NETWORKS, ALL_FLOWS).map(|()| traffic)
+}
+
+fn isolation(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+    // With this offload at the other end of a veth, the XDP program sees no tag.
+    for stripping in ["on", "off"] {
+        bed.switch.offload("core1", &format!("txvlan {stripping}"))?;
+        traffic.expect(&format!("tag stripping {stripping}"), &NETWORKS, ALL_FLOWS)?;
+    }
+    bed.members[0]
+        .namespace
+        .ip(&format!("route add {} via 10.2.1.1 dev to-blue vrf red", HOST[0]))?;
+    wait_for("the planted leak", || {
+        Ok(traffic
+            .violations()
+            .contains(r#"("red", "upload", 4) reached Router of blue"#))
+    })
+}
+
+fn standalone(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+    let member = &mut bed.members[0];
+    member.node.kill()?;
+    traffic.expect("only the keeper", &["default"], FAST_FLOWS)?;
+    // Without the daemon, only the rules that it has left keep the interfaces out of the default VRF.
+    bed.routers[1].ip("route add 100.64.0.10 via 10.2.1.2")?;
+    member.namespace.ip("link del red")?;
+    traffic.expect("VRF device deleted", &["default"], FAST_FLOWS)?;
+    member.node.spawn()?;
+    traffic.expect("restart", &["default", "blue"], ALL_FLOWS)?;
+    connect_vrfs(member, &["red"])?;
+    traffic.expect("VRF device restored", &NETWORKS, ALL_FLOWS)?;
+    shell(
+        &member.namespace,
+        "ip link set holdfast0v1 down; ip link set holdfast0v2 nomaster",
+    )?;
+    traffic.expect("own interfaces changed", &NETWORKS, ALL_FLOWS)
+}
+
+fn cluster(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+    // The node keeps its carrier, so only BFD notices this.
+    bed.routers[1].ip("link set node1 down")?;
+    traffic.expect("VLAN cut", &NETWORKS, ALL_FLOWS)?;
+    wait_for_red(&bed.members[0], "relayed", |red| red.relay.is_some())?;
+    add_addresses(&bed.routers[1], "node1", 1, 1)?;
+    wait_for_red(&bed.members[0], "up", |red| red.faults.is_empty())?;
+    bed.members[0].namespace.ip("link del red")?;
+    traffic.expect("VRF device deleted", &NETWORKS, ALL_FLOWS)?;
+    add_idle_vrfs(bed)?;
+    for (id, next) in [(1, 2), (2, 1)] {
+        bed.members[id - 1].node.kill()?;
+        bed.route_to(next)?;
+        traffic.expect(&format!("node {id} killed"), &NETWORKS, ALL_FLOWS)?;
+        let member = &mut bed.members[id - 1];
+        wait_for("the end of the TUN interface", || {
+            Ok(member.namespace.ip("link show holdfast0").is_err())
+        })?;
+        member.namespace.ip("link show holdfast0v1")?;
+        expect_that(!member.is_announced()?, || {
+            format!("node {id} still announces routes")
+        })?;
+        member.node.spawn()?;
+        wait_for_red(member, "up", |red| red.faults.is_empty())?;
+        traffic.expect(&format!("node {id} restarted"), &NETWORKS, ALL_FLOWS)?;
+    }
+    Ok(())
+}
+
+/// Also restores the device of red on node 1.
+fn add_idle_vrfs(bed: &VrfTopology) -> Result<()> {
+    let sections = String::from_iter((3..=VRFS).map(|id| format!("[[vrf]]\nname = 'idle{id}'\nid = {id}\n")));
+    let devices = String::from_iter(
+        (3..=VRFS).map(|id| format!("link add idle{id} up type vrf table {}\n", 10_000 + id)),
+    );
+    let first = &bed.members[0];
+    shell(&first.namespace, &format!("echo '{devices}' | ip -batch -"))?;
+    bed.members
+        .iter()
+        .try_for_each(|member| member.node.reload(|config| config + &sections))?;
+    connect_vrfs(first, &["red"])?;
+    wait_for("all VRFs", || {
+        Ok(vrfs(first).iter().filter(|vrf| vrf.faults.is_empty()).count() == usize::from(VRFS))
+    })
+}
+
+/// Creates the missing VRF devices, and puts the VLANs into them.
+fn connect_vrfs(member: &Member, names: &[&str]) -> Result<()> {
+    follow_check(member)?;
+    for name in names {
+        member
+            .namespace
+            .ip(&format!("link set to-{name} master {name}"))?;
+    }
+    follow_check(member)?;
+    names
+        .iter()
+        .try_for_each(|name| add_addresses(&member.namespace, &format!("to-{name}"), member.id, 2))
+}
+
+/// Runs the commands that `holdfast check` prints.
+fn follow_check(member: &Member) -> Result<()> {
+    let mut check = member.namespace.command(&member.node.program);
+    let output = check
+        .args(["check", "--config"])
+        .arg(member.node.config_file())
+        .output();
+    let printed = output
+        .map_err(|source| Error::io("holdfast check", source))?
+        .stderr;
+    let printed = String::from_utf8_lossy(&printed);
+    let mut commands = printed.lines().filter_map(|line| line.split_once("run: "));
+    commands.try_for_each(|(_, command)| shell(&member.namespace, command).map(drop))
+}
+
+fn vrfs(member: &Member) -> Vec<VrfStatus> {
+    node_api::status(&member.node.socket())
+        .map(|status| status.vrfs)
+        .unwrap_or_default()
+}
+
+fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {
+    wait_for(&format!("red {state} on node {}", member.id), || {
+        Ok(vrfs(member).first().is_some_and(has_state))
+    })
+}

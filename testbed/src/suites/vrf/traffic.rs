@@ -1,0 +1,329 @@
+//! Sends packets in all networks, each labelled with its network and flow, and records where they arrive. An ICMP error
+//! quotes the label of the packet that has caused it.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::caller::ConnectedLac;
+use holdfast_lab::error::expect_that;
+use holdfast_ppp_client::Client;
+use holdfast_protocol::{SessionId, Settings};
+use nix::libc;
+use socket2::{Domain, Protocol, Socket, Type};
+
+use super::topology::{ANYCAST, HOST, LAC, NETWORKS, VrfTopology};
+
+const LABEL: &[u8] = b"label:";
+const PORT: u16 = 7000;
+const ROUND: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_secs(40);
+
+/// A sender or receiver. Each network has two subscribers, and the second is shaped and uses sequence numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum End {
+    Subscriber(usize),
+    Router,
+}
+
+/// A packet that is sent in every round, network and family.
+struct Flow {
+    name: &'static str,
+    from: End,
+    to: [&'static str; 2],
+    /// Where it must arrive. At its sender, it must arrive inside an ICMP error.
+    at: Option<End>,
+    size: usize,
+    ttl: u8,
+}
+
+const fn flow(name: &'static str, from: End, to: [&'static str; 2], at: Option<End>) -> Flow {
+    Flow {
+        name,
+        from,
+        to,
+        at,
+        size: 100,
+        ttl: 64,
+    }
+}
+
+const SUBSCRIBERS: [[&str; 2]; 2] = [["100.64.0.10", "fd64::1"], ["100.64.0.11", "fd64:0:0:1::1"]];
+const PLAIN: End = End::Subscriber(0);
+const SHAPED: End = End::Subscriber(1);
+
+/// The fast path forwards the first [`FAST_FLOWS`] of the default VRF without the daemon.
+#[rustfmt::skip]
+const FLOWS: [Flow; 14] = [
+    flow("upload", PLAIN, HOST, Some(End::Router)),
+    flow("download", End::Router, SUBSCRIBERS[0], Some(PLAIN)),
+    flow("route", End::Router, ["10.77.0.9", "fd77::9"], Some(PLAIN)),
+    Flow { size: 1_000, ..flow("queued upload", SHAPED, HOST, Some(End::Router)) },
+    flow("sequenced download", End::Router, SUBSCRIBERS[1], Some(SHAPED)),
+    flow("between subscribers", PLAIN, SUBSCRIBERS[1], Some(SHAPED)),
+    flow("unassigned", End::Router, ["100.64.0.99", "fd64:0:0:99::1"], Some(End::Router)),
+    Flow { size: 1_500, ..flow("too big", End::Router, SUBSCRIBERS[0], Some(End::Router)) },
+    Flow { ttl: 1, ..flow("traceroute", PLAIN, HOST, None) },
+    flow("internet", PLAIN, ["203.0.113.9", "2001:db8:9::9"], None),
+    flow("node in the VRF", PLAIN, ["10.2.1.2", "fd02:1::2"], None),
+    flow("other node in the VRF", PLAIN, ["10.2.2.2", "fd02:2::2"], None),
+    flow("node outside the VRF", PLAIN, ["10.1.1.2", "::1"], None),
+    flow("anycast address", PLAIN, [ANYCAST, "ff02::1"], None),
+];
+pub const FAST_FLOWS: usize = 3;
+pub const ALL_FLOWS: usize = FLOWS.len();
+
+/// The network, the flow and the IP version.
+type Label = (&'static str, &'static str, u8);
+
+#[derive(Debug, Default)]
+struct Arrivals {
+    /// The packets that have arrived where they belong.
+    correct: BTreeSet<Label>,
+    /// Misdelivered packets and lost sessions.
+    violations: BTreeSet<String>,
+    /// Packets of an earlier step do not count as correct.
+    step: u8,
+}
+
+/// The traffic, which runs until this is dropped.
+#[derive(Debug)]
+pub struct Traffic(Arc<Mutex<Arrivals>>);
+
+/// A socket that sees all packets of a router, and one for each family that sends complete packets.
+struct RouterSockets(Socket, [Socket; 2]);
+
+impl Traffic {
+    /// Connects the subscribers and starts sending.
+    pub fn start(bed: &VrfTopology) -> Result<Self> {
+        let (arrivals, failed) = (Arc::default(), |source| Error::io("socket", source));
+        let (mut lacs, mut routers, mut services) = (Vec::new(), Vec::new(), Vec::new());
+        for subscriber in 0..SUBSCRIBERS.len() {
+            lacs.push(
+                bed.switch
+                    .enter(|| dial(subscriber, Arc::downgrade(&arrivals)))?
+                    .map_err(failed)?,
+            );
+        }
+        for router in &bed.routers {
+            routers.push(router.enter(router_sockets)?.map_err(failed)?);
+        }
+        for member in &bed.members {
+            for device in [None, Some("red")] {
+                services.push(member.namespace.enter(|| service(device))?.map_err(failed)?);
+            }
+        }
+        let shared = Arc::downgrade(&arrivals);
+        std::thread::spawn(move || {
+            while let Some(traffic) = shared.upgrade().map(Self) {
+                traffic.round(&mut lacs, &routers, &services);
+            }
+        });
+        Ok(Self(arrivals))
+    }
+
+    /// Waits until the first `flows` work in these networks, and checks that nothing has been misdelivered so far.
+    pub fn expect(&self, step: &str, networks: &[&'static str], flows: usize) -> Result<()> {
+        let flows = FLOWS[..flows].iter().filter(|flow| flow.at.is_some());
+        let labels = |flow: &Flow| {
+            Vec::from_iter(
+                networks
+                    .iter()
+                    .flat_map(|net| [4, 6].map(|version| (*net, flow.name, version))),
+            )
+        };
+        let (mut missing, start) = (BTreeSet::from_iter(flows.flat_map(labels)), Instant::now());
+        self.lock().step += 1;
+        self.lock().correct.clear();
+        while !missing.is_empty() && start.elapsed() < TIMEOUT {
+            std::thread::sleep(ROUND);
+            missing.retain(|label| !self.lock().correct.contains(label));
+        }
+        println!("    {step}: {:.1} s", start.elapsed().as_secs_f32());
+        std::thread::sleep(3 * ROUND);
+        let violations = self.violations();
+        expect_that(missing.is_empty() && violations.is_empty(), || {
+            format!("{step}: missing {missing:?}; {violations:#?}")
+        })
+    }
+
+    pub fn violations(&self) -> BTreeSet<String> {
+        self.lock().violations.clone()
+    }
+
+    fn round(&self, lacs: &mut [ConnectedLac], routers: &[RouterSockets], services: &[Socket]) {
+        let (step, start, mut buffer) = (self.lock().step, Instant::now(), [0; 2048]);
+        for (network, RouterSockets(_, senders)) in routers.iter().enumerate() {
+            for (number, family) in (0..FLOWS.len()).flat_map(|number| [(number, 0), (number, 1)]) {
+                let (to, packet) = packet(&FLOWS[number], family, [network as u8, number as u8, step]);
+                match FLOWS[number].from {
+                    // This fails while the router has no route.
+                    End::Router => _ = senders[family].send_to(&packet, &SocketAddr::new(to, 0).into()),
+                    End::Subscriber(lac) => client(&mut lacs[lac], network)
+                        .out
+                        .push([&[0xff, 0x03, 0, [0x21, 0x57][family]], &packet[..]].concat()),
+                }
+            }
+        }
+        while start.elapsed() < ROUND {
+            // A step reads at most one datagram, and waits if there is none.
+            lacs.iter_mut().for_each(|lac| (0..20).for_each(|_| lac.step()));
+        }
+        for (network, RouterSockets(capture, _)) in routers.iter().enumerate() {
+            while let Ok(length) = (&*capture).read(&mut buffer) {
+                self.lock().record(network, End::Router, &buffer[..length]);
+            }
+        }
+        if services
+            .iter()
+            .any(|mut service| service.read(&mut buffer).is_ok())
+        {
+            self.lock()
+                .violations
+                .insert(format!("a node's service got {:?}", &buffer[LABEL.len()..][..3]));
+        }
+        if lacs
+            .iter()
+            .flat_map(|lac| lac.lac.line.calls.values())
+            .any(|call| call.over || call.client.downs > 0)
+        {
+            self.lock().violations.insert("a session was lost".to_owned());
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Arrivals> {
+        self.0.lock().expect("not poisoned")
+    }
+}
+
+impl Arrivals {
+    fn record(&mut self, network: usize, at: End, packet: &[u8]) {
+        let found = packet
+            .windows(LABEL.len() + 3)
+            .find_map(|part| part.strip_prefix(LABEL));
+        let Some(&[origin, number, step]) = found else {
+            return;
+        };
+        let (flow, version) = (&FLOWS[usize::from(number)], packet[0] >> 4);
+        let label = (NETWORKS[usize::from(origin)], flow.name, version);
+        let is_error = i32::from(packet[if version == 4 { 9 } else { 6 }]) != libc::IPPROTO_UDP;
+        if usize::from(origin) != network {
+            self.violations
+                .insert(format!("{label:?} reached {at:?} of {}", NETWORKS[network]));
+        } else if (step, Some(at), is_error) == (self.step, flow.at, flow.from == at) {
+            self.correct.insert(label);
+        }
+    }
+}
+
+/// Opens a tunnel with this subscriber of each network.
+fn dial(subscriber: usize, arrivals: Weak<Mutex<Arrivals>>) -> io::Result<ConnectedLac> {
+    let target = SocketAddr::new(ANYCAST.parse().expect("an address"), 1701);
+    let mut lac = ConnectedLac::open(
+        UdpSocket::bind((LAC, 0))?,
+        target,
+        1 + subscriber as u16,
+        Settings::default(),
+    )?;
+    lac.lac.line.sequencing = End::Subscriber(subscriber) == SHAPED;
+    lac.impair = Box::new(move |session, frame| {
+        if let Some(arrivals) = arrivals.upgrade() {
+            Traffic(arrivals).lock().record(
+                usize::from(session.get() - 1),
+                End::Subscriber(subscriber),
+                &frame[4..],
+            );
+        }
+        Some(Duration::ZERO)
+    });
+    lac.until("the tunnel", |lac| lac.lac.established);
+    for (network, name) in NETWORKS.iter().enumerate() {
+        let mut cpe = Client::full(&format!("{subscriber}@{name}"), "pw", 1);
+        cpe.wants_ipv6 = true;
+        lac.lac.line.place_call(lac.now(), session(network), 1, cpe);
+        lac.until("the login", |lac| {
+            client(lac, network).is_up() && client(lac, network).has_ipv6()
+        });
+    }
+    Ok(lac)
+}
+
+fn session(network: usize) -> SessionId {
+    SessionId::new(network as u16 + 1).expect("not zero")
+}
+
+fn client(lac: &mut ConnectedLac, network: usize) -> &mut Client {
+    &mut lac.lac.call(session(network)).client
+}
+
+fn router_sockets() -> io::Result<RouterSockets> {
+    let all = Protocol::from(i32::from((libc::ETH_P_ALL as u16).to_be()));
+    let sender = |domain| Socket::new(domain, Type::RAW.nonblocking(), Some(libc::IPPROTO_RAW.into()));
+    Ok(RouterSockets(
+        Socket::new(Domain::PACKET, Type::DGRAM.nonblocking(), Some(all))?,
+        [sender(Domain::IPV4)?, sender(Domain::IPV6)?],
+    ))
+}
+
+/// A service of a node for both families, in the default VRF or in that of `device`.
+fn service(device: Option<&str>) -> io::Result<Socket> {
+    let socket = Socket::new(Domain::IPV6, Type::DGRAM.nonblocking(), None)?;
+    socket.set_reuse_address(true)?;
+    socket.bind_device(device.map(str::as_bytes))?;
+    socket
+        .bind(&SocketAddr::from(([0_u8; 16], PORT)).into())
+        .map(|()| socket)
+}
+
+/// Builds a flow's UDP packet, and returns it with its destination.
+fn packet(flow: &Flow, family: usize, label: [u8; 3]) -> (IpAddr, Vec<u8>) {
+    let from = match flow.from {
+        End::Subscriber(number) => SUBSCRIBERS[number],
+        End::Router => HOST,
+    };
+    let ends = [from[family], flow.to[family]].map(|text| text.parse::<IpAddr>().expect("an address"));
+    let addresses = ends
+        .map(|address| holdfast_cluster::records::Prefix::host(address).address)
+        .concat();
+    let (protocol, length) = (libc::IPPROTO_UDP as u8, flow.size - [20, 40][family]);
+    let [length_field, size_field, port] = [length as u16, flow.size as u16, PORT].map(u16::to_be_bytes);
+    let mut udp = [&port[..], &port, &length_field, &[0; 2], LABEL, &label].concat();
+    udp.resize(length, 0);
+    let sum = checksum(&[&addresses[..], &[0, protocol], &length_field, &udp].concat());
+    udp[6..8].copy_from_slice(&sum);
+    let ipv4 = |sum: [u8; 2]| {
+        [
+            &[0x45, 0][..],
+            &size_field,
+            &[0, 0, 0x40, 0, flow.ttl, protocol],
+            &sum,
+            &addresses,
+        ]
+        .concat()
+    };
+    let header = match ends[0] {
+        IpAddr::V4(_) => ipv4(checksum(&ipv4([0; 2]))),
+        IpAddr::V6(_) => [
+            &[0x60, 0, 0, 0][..],
+            &length_field,
+            &[protocol, flow.ttl],
+            &addresses,
+        ]
+        .concat(),
+    };
+    (ends[1], [header, udp].concat())
+}
+
+/// The internet checksum (RFC 1071) of an even number of bytes.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    let sum: u32 = bytes
+        .as_chunks()
+        .0
+        .iter()
+        .map(|word| u32::from(u16::from_be_bytes(*word)))
+        .sum();
+    (!((sum % 0xffff) as u16)).to_be_bytes()
+}
