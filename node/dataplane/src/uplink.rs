@@ -449,7 +449,7 @@ fn classify_frame(
                     .ok_or(DropReason::SourceAddress);
             }
         }
-        if session.owns(view.destination) && !in_vrf::is_summarized(session, view.destination) {
+        if session.owns(view.destination) && !in_vrf::is_summarized(table, index, view.destination) {
             return Err(DropReason::LinkScope);
         }
     }

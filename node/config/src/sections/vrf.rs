@@ -156,6 +156,21 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     }
     check_references(config, reader);
     check_policies(config, reader);
+    check_unknown_policy(config, reader);
+}
+
+/// A misspelled policy name must not put a private network's subscriber into the default VRF by accident.
+fn check_unknown_policy(config: &Config, reader: &Reader) {
+    let vrfs = config.vrfs_of_policies();
+    if let Some(fallback) = config.aaa.unknown_policy.as_deref()
+        && !vrfs.is_empty()
+        && !vrfs.contains_key(fallback)
+    {
+        reader.mistake(
+            "aaa.unknown_policy",
+            "may replace a policy that selects a VRF; remove this key, or set vrf in the policy that it names",
+        );
+    }
 }
 
 fn check_references(config: &Config, reader: &Reader) {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use super::{UplinkAction, unless_broadcast};
 use crate::ip::IpHeaderView;
-use crate::table::{ForwardingTable, Session};
+use crate::table::ForwardingTable;
 use crate::{DropReason, icmp, mss};
 
 /// An IPv6 route up to this length may summarize a whole private network (RFC 4193 §3.1).
@@ -51,7 +51,14 @@ pub(super) fn classify(
 }
 
 /// Whether only summary routes of the session contain `destination`. A hub site must reach the other sites in them.
-pub(super) fn is_summarized(session: &Session, destination: IpAddr) -> bool {
+pub(super) fn is_summarized(table: &ForwardingTable, index: u32, destination: IpAddr) -> bool {
+    let session = table.session(index);
+    let is_at_other_site = || {
+        table
+            .route_in(session.vrf, destination)
+            .is_some_and(|other| other != index)
+    };
     let mut routes = session.routes.iter().filter(|route| route.contains(&destination));
-    !session.vrf.is_default() && routes.all(|route| route.prefix_len() <= SUMMARY_LENGTH_MAX)
+    !session.vrf.is_default()
+        && (routes.all(|route| route.prefix_len() <= SUMMARY_LENGTH_MAX) || is_at_other_site())
 }

@@ -117,13 +117,26 @@ impl HostState {
             && self.links.values().any(|link| link.vrf_table.is_some());
         let missing = lacks_vrf_rule
             .then(|| format!("no rule selects the tables of the VRFs; run: {ip} rule add pref 1000 l3mdev"));
-        let leaks = early.filter(|rule| !rule.is_vrf && !rule.needs_mark && rule.input.is_none());
+        let leaks = early
+            .filter(|rule| !rule.is_vrf && !rule.is_ours && !rule.needs_mark)
+            .filter(|rule| {
+                rule.input
+                    .as_deref()
+                    .is_none_or(|name| self.carries_vrf_packets(name))
+            });
         let leaks = leaks.map(|&RoutingRule { priority, is_local, .. }| match is_local {
             true => format!("this host's own addresses are reachable from every VRF; run: {ip} rule add pref {later} lookup local \
                  && {ip} rule del pref {priority} lookup local"),
             false => format!("rule {priority} of \"{ip} rule\" can route packets out of a VRF; give it a priority above {later}"),
         });
         leaks.chain(missing).collect()
+    }
+
+    /// Whether a rule for this input interface can match packets of a VRF. "lo" matches the kernel's ICMP errors.
+    fn carries_vrf_packets(&self, name: &str) -> bool {
+        let mut devices = self.links.values().filter(|link| link.vrf_table.is_some());
+        let master = self.links.get(name).and_then(|link| link.master);
+        name == "lo" || devices.any(|device| device.name == name || Some(device.index) == master)
     }
 
     /// The faults of one VRF's device and interfaces.
@@ -200,6 +213,15 @@ mod tests {
         [host.faults_of(&config, &config.vrfs[0]), host.shared_faults()]
             .concat()
             .concat()
+    }
+
+    #[test]
+    fn an_early_rule_is_a_fault_unless_its_interface_is_outside_the_vrfs() {
+        for (input, is_fault) in [("eth0", false), ("red", true), ("eth0.11", true), ("lo", true)] {
+            let faults =
+                faults_after(|_, rules| (rules[2].priority, rules[2].input) = (9, Some(input.into())));
+            assert_eq!(faults.contains("rule 9"), is_fault, "{input}");
+        }
     }
 
     #[test]

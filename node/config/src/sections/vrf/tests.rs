@@ -60,6 +60,10 @@ fn settings_that_cannot_be_applied_are_errors() {
         ),
         ("[login]\npool = 'red'", "login.pool"),
         ("[aaa]\nquota_policy = 'private'", "aaa.quota_policy"),
+        (
+            "[aaa]\nunknown_policy = 'x'\n[[policy]]\nname = 'x'",
+            "aaa.unknown_policy",
+        ),
         ("allowed_vrfs = ['default']", "realm[0].vrf"),
         (&user("ada", "vrf = 'green'"), "user[0].vrf"),
         (&user("ada", "pool = 'red'"), "user[0].pool"),
