@@ -275,7 +275,7 @@ impl ApiBackend for NodeBackend {
         let config = shared.config.load();
         let radius_attributes = shared.engine.subscribers.attribute_counts().report();
         Ok(StatusReport {
-            vrfs: self.shared.vrfs.status(self.shared.directory.vrfs()),
+            vrfs: self.shared.vrfs.status(self.shared.directory.vrfs().in_use()),
             version: env!("CARGO_PKG_VERSION").into(),
             node: config.node.name.clone(),
             node_id: config.node.id,

@@ -388,7 +388,7 @@ fn pools(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
 }
 
 fn vrfs(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
-    for vrf in shared.vrfs.status(shared.directory.vrfs()) {
+    for vrf in shared.vrfs.status(shared.directory.vrfs().in_use()) {
         let id = vrf.id.to_string();
         let labels = [("vrf", vrf.name.as_str()), ("id", &id)];
         out.gauge(

@@ -11,4 +11,5 @@ pub mod peers;
 pub mod radius_sockets;
 pub mod table;
 pub mod traffic;
+pub mod vrf_thread;
 pub mod vrfs;

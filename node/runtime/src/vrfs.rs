@@ -1,8 +1,7 @@
 //! Follows the VRFs on this host and on the other members, and tells the packet threads how to forward in each.
 
-mod forwarding;
-mod reports;
-mod thread;
+pub(crate) mod forwarding;
+pub(crate) mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,13 +15,10 @@ use holdfast_io::vrf::HostVrfs;
 use holdfast_management::api::VrfStatus;
 
 use forwarding::{Observations, VrfForwarding};
-pub use thread::VrfThread;
-
-use crate::table::indexes::vrfs::VrfIndex;
 
 const LOG_TARGET: &str = "holdfast::vrf";
 
-/// The state of the VRFs, which [`VrfThread`] keeps current.
+/// The state of the VRFs, which the thread `vrfs` keeps current.
 #[derive(Debug, Default)]
 pub struct VrfMonitor {
     /// `None` until the host has been set up, and on a node that has never had a VRF.
@@ -47,8 +43,8 @@ impl VrfMonitor {
     }
 
     /// Describes the configured VRFs, and any other in which the cluster has sessions.
-    pub fn status(&self, index: &VrfIndex) -> Vec<VrfStatus> {
-        let (mut in_use, state) = (index.in_use(), self.lock());
+    pub fn status(&self, mut in_use: BTreeMap<(VrfId, String), u64>) -> Vec<VrfStatus> {
+        let state = self.lock();
         let configured = state.sent.iter().filter(|(_, vrf)| vrf.is_configured);
         let mut all = Vec::from_iter(configured.map(|(id, vrf)| VrfStatus {
             name: vrf.name.clone(),
@@ -75,7 +71,7 @@ impl VrfMonitor {
         all
     }
 
-    fn observe(&self, seen: Observations, dataplane: &Dataplane) {
+    pub(crate) fn observe(&self, seen: Observations, dataplane: &Dataplane) {
         let mut state = self.lock();
         if state.seen != seen {
             state.seen = seen;

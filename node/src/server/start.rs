@@ -51,7 +51,7 @@ use holdfast_runtime::table::handle::{self, TableHandle};
 use holdfast_runtime::table::indexes::directory::TunnelSessionIndex;
 use holdfast_runtime::table::thread::TableThread;
 use holdfast_runtime::table::thread::failure_detector::stored_membership;
-use holdfast_runtime::vrfs::VrfThread;
+use holdfast_runtime::vrf_thread::VrfThread;
 use holdfast_telemetry::metrics::Metrics;
 use tokio::sync::mpsc;
 

@@ -93,7 +93,8 @@ fn check_exported_metrics(program: &Path, promtool: &Path, dir: &Path) -> Result
     let port = unused_port().map_err(|error| text(&error))?;
     let settings = Settings {
         sections: format!(
-            "[http]\nlisten = [\"127.0.0.1:{port}\"]\n[[aggregate]]\nname = 'all'\nrate_down = '1G'\n"
+            "[http]\nlisten = [\"127.0.0.1:{port}\"]\n[[aggregate]]\nname = 'all'\nrate_down = '1G'\n\
+             [[vrf]]\nname = 'red'\nid = 1\n"
         ),
         ..Settings::default()
     };

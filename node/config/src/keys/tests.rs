@@ -335,7 +335,9 @@ fn a_reload_applies_a_key_unless_it_is_declared_to_need_a_restart() {
             (!key.needs_restart, key.needs_restart),
             "{name}: {reload:?}"
         );
-        let expected = if key.needs_restart { &running } else { &changed };
-        assert_eq!(reload.config, *expected, "{name}");
+        let mut expected = if key.needs_restart { &running } else { &changed }.clone();
+        // This lists the files that the configuration names, even if their secrets wait for a restart.
+        expected.secret_files.clone_from(&changed.secret_files);
+        assert_eq!(reload.config, expected, "{name}");
     }
 }

@@ -1,5 +1,5 @@
 //! Maintains two routes for each network of a VRF: one in the VRF's table, which leads to the packet threads, and one
-//! in the table that BIRD announces. The latter points to the TUN interface, so it vanishes with the node's other routes.
+//! in the table that BIRD announces. The latter points to the TUN interface, so it vanishes with all other routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

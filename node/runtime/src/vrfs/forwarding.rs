@@ -19,7 +19,7 @@ use super::reports::MemberReports;
 
 /// What the kernel, BIRD and the other members say.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Observations {
+pub(crate) struct Observations {
     pub host: Arc<HostVrfs>,
     /// The VRFs with an established BGP session.
     pub connected: BTreeSet<VrfId>,
@@ -28,7 +28,7 @@ pub(super) struct Observations {
 
 /// How this node forwards in one VRF.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct VrfForwarding {
+pub(crate) struct VrfForwarding {
     pub name: String,
     pub is_configured: bool,
     /// Why this node does not reach the VRF's routers.
@@ -82,7 +82,7 @@ impl Observations {
     }
 }
 
-pub(super) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, VrfForwarding> {
+pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, VrfForwarding> {
     let mut all = BTreeMap::new();
     for (space, vrf) in config.spaces().filter_map(|space| Some((space, space.vrf?))) {
         let host = seen.on_host(vrf);

@@ -15,15 +15,15 @@ use prost::Message;
 use crate::members::topics::{Topic, TopicListener};
 
 /// A member repeats its reports this often, and sends a change at once.
-pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without a report, a live member no longer has the VRF.
 const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 const REPORTS_PER_MESSAGE: usize = 32;
 
-pub(super) type MemberReports = BTreeMap<(VrfId, NodeId), VrfReport>;
+pub(crate) type MemberReports = BTreeMap<(VrfId, NodeId), VrfReport>;
 
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct VrfReport {
+pub(crate) struct VrfReport {
     #[prost(uint32, tag = "1")]
     pub id: u32,
     #[prost(string, tag = "2")]
@@ -44,7 +44,7 @@ struct Reports {
 
 /// The latest reports of the other members, each with its time of arrival.
 #[derive(Debug, Default)]
-pub(super) struct Inbox(Mutex<BTreeMap<(VrfId, NodeId), (Duration, VrfReport)>>);
+pub(crate) struct Inbox(Mutex<BTreeMap<(VrfId, NodeId), (Duration, VrfReport)>>);
 
 impl VrfReport {
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -52,7 +52,7 @@ impl VrfReport {
     }
 }
 
-pub(super) fn encode(reports: &[VrfReport]) -> impl Iterator<Item = Vec<u8>> {
+pub(crate) fn encode(reports: &[VrfReport]) -> impl Iterator<Item = Vec<u8>> {
     reports
         .chunks(REPORTS_PER_MESSAGE)
         .map(|vrfs| Topic::Vrfs.encode(&Reports { vrfs: vrfs.to_vec() }.encode_to_vec()))

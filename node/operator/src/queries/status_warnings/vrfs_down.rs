@@ -7,7 +7,7 @@ pub(crate) fn conditions(
     shared: &NodeHandles,
     is_wanted: impl Fn(&VrfStatus) -> bool,
 ) -> impl Iterator<Item = Condition> {
-    let vrfs = shared.vrfs.status(shared.directory.vrfs()).into_iter();
+    let vrfs = shared.vrfs.status(shared.directory.vrfs().in_use()).into_iter();
     vrfs.filter(move |vrf| !vrf.faults.is_empty() && is_wanted(vrf))
         .map(
             |VrfStatus {

@@ -12,10 +12,10 @@ use holdfast_io::anycast::bird_client::BirdClient;
 use holdfast_io::clock;
 use holdfast_io::vrf::{HostVrf, VrfHost};
 
-use super::forwarding::Observations;
-use super::reports::{self, Inbox, REPORT_INTERVAL, VrfReport};
 use crate::members::topics::Topic;
 use crate::table::RuntimeHandles;
+use crate::vrfs::forwarding::Observations;
+use crate::vrfs::reports::{self, Inbox, REPORT_INTERVAL, VrfReport};
 
 /// The longest time until a change of the configuration, a BGP session or another member is noticed.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
