@@ -7,14 +7,6 @@
 #include "outer.h"
 #include "sum.h"
 
-#define VLAN_ID 0x0fff
-
-/* The start of a frame, if it has a tag. */
-struct tagged {
-	struct macs macs;
-	__be16 kind, control;
-};
-
 /* Whether a frame is from one host to one host. */
 static __always_inline int is_unicast(const struct tagged *frame)
 {
@@ -144,7 +136,7 @@ __noinline int finish_inner_sum(struct xdp_md *ctx, __u32 octets)
 static __always_inline int encapsulate_frame(struct xdp_md *ctx, const struct hop *hop, const struct flow_entry *entry, const struct macs *macs, __u32 encap,
 					    __u32 octets, struct cpu_cache *cache)
 {
-	struct ends6 *ends = entry->traits & OUTER6 ? bpf_map_lookup_elem(&ends6, &entry->session) : 0;
+	struct ends6 *ends = entry->traits & OUTER6 ? of_session(&ends6, entry) : 0;
 	void *ip = write_ethernet(ctx, hop, entry->traits & OUTER6), *end = (void *)(long)ctx->data_end;
 	__u32 upper = hop->ethernet + sizeof(struct ipv6hdr);
 	struct udphdr *udp;

@@ -13,6 +13,7 @@
 #include "policer.h"
 #include "rings.h"
 #include "sum.h"
+#include "vrfs.h"
 
 #define ARP_REPLY 2
 
@@ -24,8 +25,8 @@ __noinline int is_protected4(__be32 address)
 	return bpf_map_lookup_elem(&protected, &mapped) != 0;
 }
 
-/* Validates an upstream packet with this PPP protocol, including its source and destination. The caller has checked
- * the bounds of 20 bytes. `sender` is the slot of the source address if that is already known, or 0. */
+/* Validates an upstream packet with this PPP protocol, and in the default VRF also its addresses. The caller has
+ * checked the bounds of 20 bytes. `sender` is the slot of the source address if that is already known, or 0. */
 static __always_inline enum outcome check_upstream(__u8 protocol, const void *packet, const void *end, __u32 sender, struct packet_info *info)
 {
 	enum outcome why;
@@ -33,7 +34,7 @@ static __always_inline enum outcome check_upstream(__u8 protocol, const void *pa
 	if (protocol == PPP_IPV4) {
 		const struct iphdr *ip = packet;
 		why = check_ipv4(ip, end, info);
-		if (why != FAST)
+		if (why != FAST || info->entry->vrf)
 			return why;
 		if ((!ip->saddr || ip->saddr != info->entry->inner) && (sender ?: slot_of_ipv4(ip->saddr)) / 2 != info->entry->session)
 			return SOURCE;
@@ -49,6 +50,8 @@ static __always_inline enum outcome check_upstream(__u8 protocol, const void *pa
 			return why;
 		if (!(info->entry->traits & IPV6) || is_unroutable6(&ip->saddr) || is_unroutable6(&ip->daddr))
 			return SOURCE;
+		if (info->entry->vrf)
+			return FAST;
 		if ((sender ?: slot_of_ipv6(&ip->saddr)) / 2 != info->entry->session)
 			return SOURCE;
 		if (!any_ipv6_may_be_protected() && !may_be_protected((bpf_ntohl(ip->daddr.s6_addr32[0]) * HASH_MULTIPLIER) >> 16))
@@ -70,9 +73,11 @@ static __always_inline void fill_ports(struct bpf_fib_lookup *fib, const void *u
 	}
 }
 
-/* Looks up the route of an upstream packet as if it had arrived on the TUN interface. */
+/* Looks up the route of an upstream packet as if it had arrived on the TUN interface, or in its VRF. */
 static __always_inline enum outcome route_to_core(struct xdp_md *ctx, struct hop *hop, const void *packet, const void *end, const struct packet_info *info)
 {
+	__u32 vrf = info->entry->vrf;
+
 	hop->fib.tot_len = info->octets;
 	hop->fib.l4_protocol = info->protocol;
 	if (info->v6) {
@@ -91,7 +96,7 @@ static __always_inline enum outcome route_to_core(struct xdp_md *ctx, struct hop
 		if (!info->is_fragment)
 			fill_ports(&hop->fib, ip + 1, end);
 	}
-	return lookup_route(ctx, hop, tun);
+	return lookup_route(ctx, hop, vrf ? device_for_uploads(vrf) : tun, vrf ? BPF_FIB_LOOKUP_DIRECT : 0);
 }
 
 /* Tunnel switching: relays the PPP frame unchanged into the tunnel of the other leg. */
@@ -164,6 +169,8 @@ static __always_inline int forward_upstream(struct xdp_md *ctx, const struct fra
 	if (packet + sizeof(struct iphdr) > frame->end)
 		goto slow;
 	why = check_upstream(at[0], packet, frame->end, datagram.sender, &info);
+	if (why == FAST && info.entry->vrf)
+		why = check_addresses_in_vrf(ctx, frame->ethernet + encap, info.entry->session);
 	if (why != FAST)
 		goto slow;
 	/* Reject padding after the inner packet, because it would be forwarded too. */
@@ -196,13 +203,13 @@ slow:
 }
 
 /* Finds the session of a packet from the core, and validates the packet. */
-static __always_inline enum outcome check_downstream(const struct frame *frame, const void *packet, struct packet_info *info)
+static __always_inline enum outcome check_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, __u32 vrf, struct packet_info *info)
 {
 	if (frame->kind == bpf_htons(ETH_P_IP)) {
 		const struct iphdr *ip = packet;
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
-		info->entry = entry_in(slot_of_ipv4(ip->daddr));
+		info->entry = entry_in(vrf ? slot_in_vrf(ctx, vrf) : slot_of_ipv4(ip->daddr));
 		if (!info->entry)
 			return NO_SESSION;
 		/* The LNS's own datagrams would loop forever, so the slow path drops them. */
@@ -214,7 +221,7 @@ static __always_inline enum outcome check_downstream(const struct frame *frame, 
 		const struct ipv6hdr *ip = packet;
 		if ((const void *)(ip + 1) > frame->end)
 			return FORM;
-		info->entry = entry_in(slot_of_ipv6(&ip->daddr));
+		info->entry = entry_in(vrf ? slot_in_vrf(ctx, vrf) : slot_of_ipv6(&ip->daddr));
 		if (!info->entry)
 			return NO_SESSION;
 		return !(info->entry->traits & IPV6) || is_unroutable6(&ip->saddr) ? SOURCE : check_ipv6(ip, frame->end, info);
@@ -228,7 +235,7 @@ static __always_inline void *encapsulate(void *ip, const void *end, const struct
 {
 	const struct flow_entry *entry = info->entry;
 	__u32 octets = encap + info->octets;
-	struct ends6 *ends = entry->traits & OUTER6 ? bpf_map_lookup_elem(&ends6, &entry->session) : 0;
+	struct ends6 *ends = entry->traits & OUTER6 ? of_session(&ends6, entry) : 0;
 	__be16 protocol = info->v6 ? bpf_htons(PPP_IPV6) : bpf_htons(PPP_IPV4);
 	struct udphdr *udp;
 	void *packet;
@@ -262,11 +269,11 @@ static __always_inline void *encapsulate(void *ip, const void *end, const struct
 }
 
 /* Forwards a packet from the core to a subscriber. */
-static __always_inline int forward_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, struct cpu_cache *cache)
+static __always_inline int forward_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, __u32 vrf, struct cpu_cache *cache)
 {
 	struct packet_info info = {};
 	struct hop hop = {};
-	enum outcome why = check_downstream(frame, packet, &info);
+	enum outcome why = check_downstream(ctx, frame, packet, vrf, &info);
 	__u32 front, encap, unfinished;
 	enum treatment treatment;
 	int padding;
@@ -359,7 +366,7 @@ static __always_inline int is_l2tp(const struct frame *frame, const void *ip, co
 SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
 {
-	__u32 length = sizeof(struct iphdr);
+	__u32 length = sizeof(struct iphdr), vrf = 0;
 	struct cpu_cache *cache = current_cache();
 	struct frame frame;
 	const void *ip;
@@ -374,9 +381,12 @@ int fast(struct xdp_md *ctx)
 			return from_trunk(ctx, cache);
 		goto other;
 	}
-	/* A switch also floods frames that are for other hosts. */
-	if ((*(__u64 *)frame.data & 0xffffffffffffULL) != cache->mac)
-		goto other;
+	/* A VRF's VLAN has another address. A switch also floods frames that are for other hosts. */
+	if ((*(__u64 *)frame.data & 0xffffffffffffULL) != cache->mac) {
+		vrf = vrf_of_frame(ctx);
+		if (!vrf)
+			goto other;
+	}
 	ip = frame.data + frame.ethernet;
 	if (frame.kind == bpf_htons(ETH_P_IP)) {
 		const struct iphdr *ip4 = ip;
@@ -400,12 +410,13 @@ int fast(struct xdp_md *ctx)
 		count_outcome(SIZE);
 		return XDP_PASS;
 	}
-	if (protocol == IPPROTO_UDP || protocol == IPPROTO_L2TPV3) {
+	/* No LAC is in a VRF. */
+	if (!vrf && (protocol == IPPROTO_UDP || protocol == IPPROTO_L2TPV3)) {
 		const struct udphdr *udp = ip + length;
 		if ((void *)(udp + 1) <= frame.end && is_l2tp(&frame, ip, udp, protocol))
 			return forward_upstream(ctx, &frame, ip, udp, protocol != IPPROTO_UDP, cache);
 	}
-	return forward_downstream(ctx, &frame, ip, cache);
+	return forward_downstream(ctx, &frame, ip, vrf, cache);
 other:
 	count_outcome(NOT_OURS);
 	return XDP_PASS;

@@ -30,7 +30,8 @@ struct flow_entry {
 	__u16 mtu;		/* the largest unfragmented packet to the subscriber; if SWITCHED, the largest frame */
 	__u16 outer_sum;	/* partial checksum of the constant fields of the outer IPv4 header */
 	__u16 filters;		/* identifies the session's combination of filters; 0: none */
-	__u32 session;		/* index of the session's pair of slots, the same in both directions */
+	__u32 session:22;	/* index of the session's pair of slots, the same in both directions */
+	__u32 vrf:10;		/* 0: the default VRF */
 	__u8 traits;
 	__u8 shift:6;		/* see `price` */
 	__u8 words:2;		/* in L2TPv3: how many words of `extras` follow the Session ID */

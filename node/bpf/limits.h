@@ -117,8 +117,7 @@ static __always_inline int is_within_rate(struct flow_entry *entry, enum directi
  * packet threads. TCP stays below this limit even in slow start. */
 static __always_inline int is_flood(const struct flow_entry *entry, __u32 octets, __u64 now_ns)
 {
-	__u32 session = entry->session;
-	__u64 *clock = bpf_map_lookup_elem(&excess, &session);
+	__u64 *clock = of_session(&excess, entry);
 	__u64 burst = FLOOD_BURST + ((__u64)entry->burst << BURST_SHIFT) / FLOOD_FACTOR;
 
 	return clock && !advance(clock, cost_now(entry, UPSTREAM, octets) / FLOOD_FACTOR, octets <= SMALL_IP ? burst : burst - burst / 8, now_ns);

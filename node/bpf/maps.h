@@ -330,6 +330,14 @@ struct {
 	__type(value, struct cpu_cache);
 } recents SEC(".maps");
 
+/* Looks up a map whose key is `session`. */
+static __always_inline void *of_session(void *map, const struct flow_entry *entry)
+{
+	__u32 session = entry->session;
+
+	return bpf_map_lookup_elem(map, &session);
+}
+
 static __always_inline void add_outcomes(__u32 outcome, __u64 packets)
 {
 	__u64 *count = bpf_map_lookup_elem(&outcomes, &outcome);

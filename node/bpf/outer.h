@@ -12,6 +12,7 @@
 #define AF_INET 2
 #define AF_INET6 10
 #define VLAN_HEADER 4
+#define VLAN_ID 0x0fff
 /* The index of the loopback interface in every network namespace. */
 #define LOOPBACK 1
 #define L2TP_HEADER 6
@@ -35,6 +36,12 @@ struct l2tp {
 struct ppp {
 	__u8 all_stations, unnumbered;
 	__be16 protocol;
+};
+
+/* The start of a frame, if it has a tag. */
+struct tagged {
+	struct macs macs;
+	__be16 kind, control;
 };
 
 /* A received Ethernet frame. */
@@ -95,16 +102,16 @@ static __always_inline int use_last_known(struct bpf_fib_lookup *fib)
 }
 
 /* Finds the next hop. If there is no usable one (local, unreachable, too big, never resolved), the packet takes the
- * slow path. */
-static __always_inline enum outcome lookup_route(struct xdp_md *ctx, struct hop *hop, __u32 from)
+ * slow path. With BPF_FIB_LOOKUP_DIRECT, only the table of the VRF device `from` counts. */
+static __always_inline enum outcome lookup_route(struct xdp_md *ctx, struct hop *hop, __u32 from, __u32 flags)
 {
 	const struct exit *exit;
 	int result;
 
 	hop->fib.ifindex = from;
-	result = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
+	result = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), flags);
 	/* A cluster member's TUN disappears with its daemon, and traffic keeps arriving until the routers notice. */
-	if (result == -ENODEV && can_route_without_tun()) {
+	if (result == -ENODEV && !flags && can_route_without_tun()) {
 		hop->fib.ifindex = ctx->ingress_ifindex;
 		result = bpf_fib_lookup(ctx, &hop->fib, sizeof(hop->fib), 0);
 	}
@@ -178,7 +185,7 @@ static __always_inline int is_from_peer(const void *ip, const struct flow_entry 
 		return 0;
 	if (!v6)
 		return ip4->saddr == entry->lac && ip4->daddr == entry->lns;
-	ends = bpf_map_lookup_elem(&ends6, &entry->session);
+	ends = of_session(&ends6, entry);
 	return ends && from[0] == ends->lac[0] && from[1] == ends->lac[1] && from[2] == ends->lac[2] && from[3] == ends->lac[3] &&
 	       to[0] == ends->lns[0] && to[1] == ends->lns[1] && to[2] == ends->lns[2] && to[3] == ends->lns[3];
 }
@@ -191,7 +198,7 @@ static __always_inline int has_extras(const __be32 *words, const struct flow_ent
 
 	if (!entry->words)
 		return 1;
-	known = bpf_map_lookup_elem(&extras, &entry->session);
+	known = of_session(&extras, entry);
 	return known && words[0] == known->from[0] && (entry->words < 2 || words[1] == known->from[1]) &&
 	       (entry->words < 3 || words[2] == known->from[2]);
 }
@@ -339,14 +346,14 @@ static __always_inline enum outcome lookup_local_route(struct xdp_md *ctx, struc
 	int result;
 
 	if (hop->is_from_trunk)
-		return lookup_route(ctx, hop, LOOPBACK);
+		return lookup_route(ctx, hop, LOOPBACK, 0);
 	/* If the host blocks forwarding from that interface (disabled, `prohibit`, an isolated VRF), the kernel
 	 * decides. */
 	ingress.ifindex = ctx->ingress_ifindex;
 	result = bpf_fib_lookup(ctx, &ingress, sizeof(ingress), 0);
 	if (result != BPF_FIB_LKUP_RET_SUCCESS && result != BPF_FIB_LKUP_RET_NO_NEIGH && result != BPF_FIB_LKUP_RET_FRAG_NEEDED)
 		return ROUTE;
-	return lookup_route(ctx, hop, LOOPBACK);
+	return lookup_route(ctx, hop, LOOPBACK, 0);
 }
 
 /* A cached `lookup_local_route` for IPv4 peers. Thousands of sessions share a few peers, so a result is reused for
@@ -389,7 +396,7 @@ static __always_inline enum outcome route_to_peer(struct xdp_md *ctx, struct hop
 		hop->fib.ipv4_dst = entry->lac;
 		return lookup_cached_route(ctx, hop, cache);
 	}
-	ends = bpf_map_lookup_elem(&ends6, &entry->session);
+	ends = of_session(&ends6, entry);
 	if (!ends)
 		return ROUTE;
 	hop->fib.family = AF_INET6;
@@ -436,7 +443,7 @@ static __always_inline void *write_udp(struct udphdr *udp, const struct flow_ent
  * `octets` is the length from `at` on. The caller has checked the bounds of ENCAP_MAX bytes. */
 static __always_inline int write_v3(void *at, const struct flow_entry *entry, __u32 octets, __be16 protocol)
 {
-	const struct extras *known = entry->words ? bpf_map_lookup_elem(&extras, &entry->session) : 0;
+	const struct extras *known = entry->words ? of_session(&extras, entry) : 0;
 	__u32 sum = bpf_htons(3) + entry->ids[0] + entry->ids[1] + protocol, count = entry->words & 3;
 	struct udphdr *udp = at;
 	__be32 *words = at;

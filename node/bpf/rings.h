@@ -14,7 +14,7 @@
 #define POLLED_WITHIN (2000000ULL * STEPS)
 
 struct record {
-	__u32 length;
+	__u16 length, vrf;
 	__u8 packet[RECORD_PACKET];
 };
 
@@ -81,6 +81,7 @@ static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 o
 	record = bpf_ringbuf_reserve(ring, sizeof(*record), 0);
 	if (!record)
 		return NO_ROOM;
+	record->vrf = info->entry->vrf;
 	finish_packet(ctx, offset, info, unfinished);
 	packet = (void *)(long)ctx->data + (offset & 63);
 	if (packet + sizeof(struct iphdr) <= (void *)(long)ctx->data_end)

@@ -377,9 +377,13 @@ impl ForwardingTable {
 
     /// Returns the routes of a session's VRF.
     pub fn routes_of(&self, session: &Session) -> &Routes {
-        self.routes
-            .get(session.vrf)
+        self.routes_in(session.vrf)
             .expect("adding the session has created them")
+    }
+
+    /// Returns the routes of a VRF that has had a session.
+    pub fn routes_in(&self, vrf: VrfId) -> Option<&Routes> {
+        self.routes.get(vrf)
     }
 
     /// Returns the routes to the sessions of the default VRF.

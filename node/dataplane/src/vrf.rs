@@ -75,6 +75,25 @@ pub struct VrfEntry {
     /// The LNS's addresses inside the sessions. No interface has them, so the packet threads answer pings.
     pub gateways: Vec<Ipv4Addr>,
     pub protected: ProtectedAddresses,
+    /// Empty unless the VRF is local.
+    pub links: VrfLinks,
+}
+
+/// The interfaces through which the XDP program forwards in a VRF, by their indexes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VrfLinks {
+    pub device: u32,
+    pub macvlan: u32,
+    pub vlans: Vec<VrfVlan>,
+}
+
+/// Identifies the frames of one VLAN interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VrfVlan {
+    /// The NIC or the member of a bond on which the frames arrive.
+    pub nic: u32,
+    pub mac: [u8; 6],
+    pub id: u16,
 }
 
 /// One value for each VRF. The value of the default VRF needs no lookup.

@@ -26,6 +26,7 @@ use super::entry::TableUpdate;
 use super::protect::ProtectedAddresses;
 use super::split_map::PartitionedHashMap;
 use super::table::{ForwardingTable, Session};
+use super::vrf::{VrfEntry, VrfId};
 pub use address_index::{AddressIndex, RadixNode};
 use filter_lists::RuleListAllocator;
 pub use filter_lists::{RuleList, XdpRule};
@@ -92,6 +93,10 @@ pub enum MapUpdate {
     RetireList(u32),
     /// Replaces the set of addresses that subscribers must not reach.
     Protected(Arc<ProtectedAddresses>),
+    /// Maps a subscriber's address or prefix outside the default VRF to the downstream slot.
+    VrfPrefix(VrfId, IpNet, Option<u32>),
+    /// Replaces or removes the interfaces and protected addresses of a VRF.
+    Vrf(VrfId, Option<Arc<VrfEntry>>),
 }
 
 #[derive(Debug)]
@@ -132,7 +137,7 @@ pub struct XdpUpdateTranslator {
 struct AffectedKeys {
     sessions: BTreeSet<SessionIds>,
     addresses: BTreeMap<Ipv4Addr, Option<u32>>,
-    prefixes: BTreeMap<IpNet, Option<u32>>,
+    prefixes: BTreeMap<(VrfId, IpNet), Option<u32>>,
 }
 
 impl XdpUpdateTranslator {
@@ -202,11 +207,13 @@ impl XdpUpdateTranslator {
         match &update {
             TableUpdate::Session(entry) => self.record_current_slots(
                 &mut names,
+                entry.vrf,
                 entry.address,
                 entry.routes.iter().map(|route| route.net),
             ),
             TableUpdate::Protected(protected) => self.update_protected(protected, &mut names),
             TableUpdate::Filters(number, set) => self.lists.replace(*number, set, &mut self.changes),
+            TableUpdate::Vrf(vrf, entry) => self.changes.push(MapUpdate::Vrf(*vrf, entry.clone())),
             _ => {}
         }
         self.table.apply(update);
@@ -215,7 +222,7 @@ impl XdpUpdateTranslator {
             if let Some(line) = self.find(ids)
                 && names.sessions.insert(ids)
             {
-                self.record_current_slots(&mut names, line.address, line.routes.iter().copied());
+                self.record_current_slots(&mut names, line.vrf, line.address, line.routes.iter().copied());
             }
         }
         self.reconcile(names)
@@ -234,7 +241,8 @@ impl XdpUpdateTranslator {
     fn update_protected(&mut self, protected: &Arc<ProtectedAddresses>, names: &mut AffectedKeys) {
         self.changes.push(MapUpdate::Protected(protected.clone()));
         for net in self.ours.symmetric_difference(protected.nets()) {
-            names.prefixes.insert(*net, self.slot_of_prefix(*net));
+            let key = (VrfId::DEFAULT, *net);
+            names.prefixes.insert(key, self.slot_of_prefix(key));
             if let IpNet::V4(net) = net {
                 names
                     .addresses
@@ -257,9 +265,12 @@ impl XdpUpdateTranslator {
         let (mut held, mut removed): (Vec<_>, Vec<_>) = prefixes.partition(|(_, slot)| slot.is_some());
         // With this order, a packet that arrives between two updates matches the old or the new holder of its
         // address, and never a session with a shorter prefix.
-        held.sort_by_key(|(prefix, _)| Reverse(prefix.prefix_len()));
-        removed.sort_by_key(|(prefix, _)| prefix.prefix_len());
-        let change = |(prefix, slot)| MapUpdate::Prefix(prefix, slot);
+        held.sort_by_key(|((_, prefix), _)| Reverse(prefix.prefix_len()));
+        removed.sort_by_key(|((_, prefix), _)| prefix.prefix_len());
+        let change = |((vrf, prefix), slot)| match vrf {
+            VrfId::DEFAULT => MapUpdate::Prefix(prefix, slot),
+            _ => MapUpdate::VrfPrefix(vrf, prefix, slot),
+        };
         self.changes.extend(held.into_iter().map(change));
         for (address, before) in names.addresses {
             let slot = self.slot_of_address(address);
@@ -309,7 +320,12 @@ impl XdpUpdateTranslator {
     fn keys_of(&self, sessions: BTreeSet<SessionIds>) -> AffectedKeys {
         let mut names = AffectedKeys::default();
         for session in sessions.iter().filter_map(|ids| self.find(*ids)) {
-            self.record_current_slots(&mut names, session.address, session.routes.iter().copied());
+            self.record_current_slots(
+                &mut names,
+                session.vrf,
+                session.address,
+                session.routes.iter().copied(),
+            );
         }
         AffectedKeys { sessions, ..names }
     }
@@ -318,10 +334,11 @@ impl XdpUpdateTranslator {
     fn record_current_slots(
         &self,
         names: &mut AffectedKeys,
+        vrf: VrfId,
         address: Option<Ipv4Addr>,
         routes: impl Iterator<Item = IpNet>,
     ) {
-        if let Some(address) = address {
+        if let Some(address) = address.filter(|_| vrf.is_default()) {
             names
                 .addresses
                 .entry(address)
@@ -330,8 +347,8 @@ impl XdpUpdateTranslator {
         for prefix in routes.map(|net| net.trunc()).chain(address.map(host_prefix)) {
             names
                 .prefixes
-                .entry(prefix)
-                .or_insert_with(|| self.slot_of_prefix(prefix));
+                .entry((vrf, prefix))
+                .or_insert_with(|| self.slot_of_prefix((vrf, prefix)));
         }
     }
 
@@ -410,19 +427,19 @@ impl XdpUpdateTranslator {
     }
 
     /// Returns the prefix map's value for `prefix`. A subscriber's own address takes precedence over all
-    /// prefixes. It always has a [`SLOW_PATH`] entry in the prefix map, because the address lookup can miss while
-    /// the session is being updated.
-    fn slot_of_prefix(&self, prefix: IpNet) -> Option<u32> {
-        let routes = self.table.routes();
-        match prefix {
-            _ if self.ours.contains(&prefix) => Some(SLOW_PATH),
-            IpNet::V4(net) if net.prefix_len() == 32 && routes.owner(net.network()).is_some() => {
-                Some(SLOW_PATH)
-            }
-            _ => routes
-                .holder(prefix)
-                .map(|index| self.slot_of(index).unwrap_or(SLOW_PATH)),
+    /// prefixes. In the default VRF, it has a [`SLOW_PATH`] entry in the prefix map, because the address lookup can
+    /// miss while the session is being updated.
+    fn slot_of_prefix(&self, (vrf, prefix): (VrfId, IpNet)) -> Option<u32> {
+        let routes = self.table.routes_in(vrf)?;
+        let owner = match prefix {
+            IpNet::V4(net) if net.prefix_len() == 32 => routes.owner(net.network()),
+            _ => None,
+        };
+        if vrf.is_default() && (owner.is_some() || self.ours.contains(&prefix)) {
+            return Some(SLOW_PATH);
         }
+        let index = owner.or_else(|| routes.holder(prefix))?;
+        Some(self.slot_of(index).unwrap_or(SLOW_PATH))
     }
 }
 

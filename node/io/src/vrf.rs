@@ -12,6 +12,6 @@ pub use routes::VrfRoutes;
 pub(crate) use tap::TapQueue;
 
 /// The name of the TAP interface that all VRFs share. The name of a VRF's macvlan interface adds the ID to it.
-fn tap_name(tun: &str) -> String {
+pub(crate) fn tap_name(tun: &str) -> String {
     format!("{tun}v")
 }

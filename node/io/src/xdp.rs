@@ -69,6 +69,7 @@ mod tests;
 mod transmit_queues;
 mod trunks;
 mod update_queue;
+mod vrf_maps;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
 
@@ -540,7 +541,9 @@ impl FastPathInner {
     fn update(&self, update: TableUpdate) {
         let awaited = match &update {
             TableUpdate::Tunnel(_) => Some(&self.awaits_lac),
-            TableUpdate::Session(entry) if entry.address.is_some() => Some(&self.awaits_subscriber),
+            TableUpdate::Session(entry) if entry.address.is_some() && entry.vrf.is_default() => {
+                Some(&self.awaits_subscriber)
+            }
             _ => None,
         };
         if let Some(mut state) = self.state() {

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{Sender, TryRecvError};
+use crossbeam_channel::{RecvTimeoutError, Sender};
 use holdfast_cluster::records::Prefix;
 use holdfast_config::{Config, VrfConfig};
 use holdfast_io::anycast::bird_client::BirdClient;
@@ -64,11 +64,12 @@ impl VrfThread {
             reported: Vec::new(),
             report_due: Duration::ZERO,
         };
+        // The XDP program needs the VRFs before it replaces that of the previous process.
+        poller.poll();
         let (running, stop) = crossbeam_channel::bounded(0);
         std::thread::Builder::new().name("vrfs".into()).spawn(move || {
-            while stop.try_recv() == Err(TryRecvError::Empty) {
+            while stop.recv_timeout(poller.wait()) == Err(RecvTimeoutError::Timeout) {
                 poller.poll();
-                let _ = stop.recv_timeout(poller.wait());
             }
         })?;
         Ok(Self(running))
@@ -131,6 +132,7 @@ impl Poller {
                 interface: Err(vec![format!("cannot set up the VRFs: {error}")]),
                 lacks_carrier: false,
                 addresses: BTreeSet::new(),
+                vlans: Vec::new(),
             };
             config
                 .vrfs

@@ -34,6 +34,7 @@ const QUICK_TESTS: &[&str] = &[
     "reaches_the_ring",
     "part_of_a_rate_applies",
     "::debian_kernel::",
+    "xdp::tests::vrfs::",
 ];
 /// The tests take a few minutes, and several times as long on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(900);
@@ -85,6 +86,7 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
         .file;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = BootFiles::prepare().map_err(|error| error.to_string())?;
+    let machine = machine.with_modules(&["drivers/net/vrf"]);
     let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
     let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), dir.path());
     let mut command = command.map_err(|error| error.to_string())?;

@@ -37,6 +37,8 @@ const IS_MEMBER: u32 = 1 << 31;
 /// Flag in [`FlowEntry::burst`]: the session is policed, not shaped. See [`crate::rate::RateLimits::policing`].
 const IS_POLICED: u32 = 1 << 30;
 
+const PAIR_BITS: u32 = 22;
+
 /// One direction of a session, upstream or downstream. Mirrors `struct flow_entry` of `node/bpf/fast.h`.
 /// Addresses, ports and IDs are in network byte order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -59,7 +61,8 @@ pub struct FlowEntry {
     pub outer_sum: u16,
     /// The ID of the session's filter set.
     pub filters: u16,
-    /// Index of the session's pair of slots, the two array elements that hold its flow entries.
+    /// Index of the session's pair of slots, the two array elements that hold its flow entries. The VRF's
+    /// ID is above the lower [`PAIR_BITS`].
     pub session: u32,
     /// Flags such as [`IPV6`].
     pub traits: u8,
@@ -119,7 +122,6 @@ impl FlowEntryPair {
         // The XDP program would send every flow of a bond on the first line.
         let is_plain = session.open
             && is_subscriber
-            && session.vrf.is_default()
             && session.bond != Some(BondMode::Flows)
             && session.filters < FILTERS_MAX;
         if session.is_anchored() || !(is_plain || switched.is_some()) || !table.is_active(session) {
@@ -195,6 +197,7 @@ impl FlowEntryPair {
             inner: session.address.map_or([0; 4], |address| address.octets()),
             mtu: session.mtu,
             filters: session.filters,
+            session: u32::from(session.vrf.0) << PAIR_BITS,
             traits: special.fold(entry.traits, |all, (_, one)| all | one),
             ..entry
         };
@@ -211,14 +214,14 @@ impl FlowEntryPair {
     /// Assigns the entries to the slot pair `pair`.
     pub(super) fn with_pair(mut self, pair: u32) -> Self {
         for entry in &mut self.both {
-            entry.session = pair;
+            entry.session |= pair;
         }
         self
     }
 
     /// Returns the index of the entries' slot pair.
     pub fn pair(&self) -> u32 {
-        self.both[0].session
+        self.both[0].session % (1 << PAIR_BITS)
     }
 }
 

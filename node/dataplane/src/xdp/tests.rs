@@ -13,6 +13,7 @@ struct MockXdpMaps {
     ids: HashMap<[u8; 4], u32>,
     addresses: HashMap<Ipv4Addr, u32>,
     prefixes: HashMap<IpNet, u32>,
+    vrf_prefixes: HashMap<(VrfId, IpNet), u32>,
 }
 
 fn set<K: std::hash::Hash + Eq>(map: &mut HashMap<K, u32>, key: K, slot: Option<u32>) {
@@ -39,12 +40,14 @@ impl MockXdpMaps {
             MapUpdate::Ids(ids, slot) => set(&mut self.ids, ids, slot),
             MapUpdate::Address(address, slot) => set(&mut self.addresses, address, slot),
             MapUpdate::Prefix(prefix, slot) => set(&mut self.prefixes, prefix, slot),
+            MapUpdate::VrfPrefix(vrf, prefix, slot) => set(&mut self.vrf_prefixes, (vrf, prefix), slot),
             MapUpdate::Retire(pair, _) => {
                 assert!(!self.is_referenced(pair), "a slot is retired while referenced");
                 return Some(pair);
             }
             MapUpdate::Circuit(..)
             | MapUpdate::Protected(_)
+            | MapUpdate::Vrf(..)
             | MapUpdate::List(..)
             | MapUpdate::Filters(..)
             | MapUpdate::RetireList(_) => {}
@@ -57,7 +60,10 @@ impl MockXdpMaps {
 
     fn slots(&self) -> impl Iterator<Item = u32> {
         let names = self.ids.values().chain(self.addresses.values());
-        names.chain(self.prefixes.values()).copied()
+        names
+            .chain(self.prefixes.values())
+            .chain(self.vrf_prefixes.values())
+            .copied()
     }
 
     fn is_referenced(&self, pair: u32) -> bool {
@@ -91,10 +97,10 @@ impl MockXdpMaps {
 /// Generates updates for a few sessions that compete for a few addresses.
 fn update() -> impl Strategy<Value = TableUpdate> {
     let ids = || (4_u16..6, 10_u16..13);
-    let entry = (ids(), 1_u8..4, 0_u16..3, 0_u8..6, any::<bool>());
-    let put = entry.prop_map(|((tunnel, id), last, net, kind, ipv6)| {
+    let entry = (ids(), 1_u8..4, 0_u16..3, 0_u8..6, any::<bool>(), 0_u16..5);
+    let put = entry.prop_map(|((tunnel, id), last, net, kind, ipv6, vrf)| {
         let mut entry = session(tunnel, id, [10, 0, 0, last]);
-        entry.ipv6 = ipv6;
+        (entry.ipv6, entry.vrf) = (ipv6, VrfId(vrf.saturating_sub(2)));
         let routes = [
             format!("2001:db8:{net}::/48"),
             format!("10.0.0.{}/{}", net & 2, 30 + net),
@@ -174,6 +180,15 @@ fn check(plan: &XdpUpdateTranslator, maps: &MockXdpMaps) -> Result<(), TestCaseE
     for address in addresses() {
         let expected = holder(plan, address).and_then(|index| plan.slot_of(index));
         prop_assert_eq!(maps.find(address).filter(|slot| *slot != SLOW_PATH), expected);
+        for vrf in [1, 2].map(VrfId) {
+            let holder = plan.table.route_in(vrf, address.into());
+            let mut nets = std::iter::successors(Some(host_prefix(address)), IpNet::supernet);
+            let found = nets.find_map(|net| maps.vrf_prefixes.get(&(vrf, net)).copied());
+            prop_assert_eq!(
+                found,
+                holder.map(|index| plan.slot_of(index).unwrap_or(SLOW_PATH))
+            );
+        }
     }
     for session in (4..6).flat_map(|tunnel| plan.table.sessions_of(tunnel)) {
         let ids = (plan.table.tunnel_of(session).id, session.id);

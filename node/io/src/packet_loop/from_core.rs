@@ -62,27 +62,27 @@ impl Worker {
         }
     }
 
-    /// Handles the packets in the ring as if they came from the TUN interface.
+    /// Handles the packets in the ring as if the kernel had routed them here.
     pub(super) fn read_ring(&mut self) {
         let Some(mut ring) = self.fast_ring.take() else {
             return;
         };
-        ring.read(self.now, RING_PACKETS_PER_ROUND, |packet| {
-            self.handle_ring_packet(packet)
+        ring.read(self.now, RING_PACKETS_PER_ROUND, |vrf, packet| {
+            self.handle_ring_packet(vrf, packet)
         });
         self.fast_ring = Some(ring);
     }
 
     /// Most of these packets must wait, so they are copied straight to their queue.
-    pub(super) fn handle_ring_packet(&mut self, packet: &[u8]) {
-        let ordinary = downlink::route(&self.table, packet)
+    pub(super) fn handle_ring_packet(&mut self, vrf: VrfId, packet: &[u8]) {
+        let ordinary = downlink::route_in(&self.table, vrf, packet)
             .ok()
             .filter(|(session, view)| {
                 self.forwards && !self.tracer.is_on() && self.can_send_directly(*session, view.length)
             });
         let Some((session, view)) = ordinary else {
             self.copy_to_read_buffer(packet);
-            return self.handle_downstream_packet(VrfId::DEFAULT, &VnetHeader::default(), packet.len());
+            return self.handle_downstream_packet(vrf, &VnetHeader::default(), packet.len());
         };
         if let Err(reason) = downlink::apply_filters(&self.table, session, &view, packet, 1) {
             self.count_drops_of(session, reason, 1);

@@ -325,6 +325,8 @@ mod tests {
     use holdfast_dataplane::TableUpdate;
     use holdfast_dataplane::rate::RateLimits;
 
+    use holdfast_dataplane::vrf::VrfId;
+
     use super::*;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{peer, session, tunnel};
@@ -417,7 +419,7 @@ mod tests {
     #[test]
     fn busy_thread_pauses_its_queues_but_not_voice_and_loses_no_rate() {
         let (mut worker, _lac) = worker_at_limit();
-        (0..100).for_each(|_| worker.handle_ring_packet(&downstream_packet(1, 1_000)));
+        (0..100).for_each(|_| worker.handle_ring_packet(VrfId::DEFAULT, &downstream_packet(1, 1_000)));
         let sent_after = |worker: &mut Worker, ms| {
             worker.now += Duration::from_millis(ms);
             worker.send_shaped();
@@ -427,7 +429,7 @@ mod tests {
         assert_eq!(sent_after(&mut worker, 6), 60);
         assert_eq!(worker.shapers.wait(worker.now), Duration::from_millis(2));
         assert_eq!(sent_after(&mut worker, 1), 60, "the pause");
-        worker.handle_ring_packet(&downstream_packet(2, 200));
+        worker.handle_ring_packet(VrfId::DEFAULT, &downstream_packet(2, 200));
         assert_eq!(sent_after(&mut worker, 0), 61, "voice");
         assert_eq!(sent_after(&mut worker, 1), 81);
         assert_eq!(sent_after(&mut worker, 1), 91, "a light load needs no pause");
@@ -438,7 +440,7 @@ mod tests {
         let (mut worker, lac) = worker_at_limit();
         let (bulk, voice) = (downstream_packet(1, 1_000), downstream_packet(2, 200));
         for packet in [&bulk, &bulk, &voice] {
-            worker.handle_ring_packet(packet);
+            worker.handle_ring_packet(VrfId::DEFAULT, packet);
         }
         worker.now += Duration::from_millis(1);
         worker.send_shaped();
@@ -454,7 +456,7 @@ mod tests {
             assert_eq!(buffer[V2_DATA_HEADERS_LEN..length], packet[..]);
         }
         worker.forwards = false;
-        worker.handle_ring_packet(&voice);
+        worker.handle_ring_packet(VrfId::DEFAULT, &voice);
         assert_eq!(worker.shard.counters.totals().dropped(DropReason::Isolated), 1);
     }
 

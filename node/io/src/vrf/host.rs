@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use holdfast_config::{Config, VrfConfig};
-use holdfast_dataplane::vrf::VrfId;
+use holdfast_dataplane::vrf::{VrfId, VrfLinks, VrfVlan};
 use nix::net::if_::if_nametoindex;
 
 use super::host_check::HostState;
@@ -30,6 +30,19 @@ pub struct HostVrf {
     pub lacks_carrier: bool,
     /// The host's addresses in the VRF.
     pub addresses: BTreeSet<IpAddr>,
+    pub vlans: Vec<VrfVlan>,
+}
+
+impl HostVrf {
+    /// `None` unless the host isolates the VRF.
+    pub fn links(&self) -> Option<VrfLinks> {
+        let own = self.interface.as_ref().ok()?;
+        Some(VrfLinks {
+            device: own.device,
+            macvlan: own.index,
+            vlans: self.vlans.clone(),
+        })
+    }
 }
 
 /// Holdfast's macvlan interface in an isolated VRF.
@@ -37,6 +50,7 @@ pub struct HostVrf {
 pub struct VrfInterface {
     pub(super) index: u32,
     pub(super) table: u32,
+    device: u32,
     /// Changes when the interface has been down, which removes its routes.
     resets: u64,
 }
@@ -109,6 +123,11 @@ impl VrfHost {
                     Err(faults)
                 },
                 lacks_carrier: !uplinks.is_empty() && uplinks.iter().all(|link| !link.has_carrier),
+                vlans: uplinks
+                    .iter()
+                    .filter_map(|link| host.fast_path_vlans(link))
+                    .flatten()
+                    .collect(),
                 addresses: addresses
                     .iter()
                     .filter(|(index, _)| is_inside(*index))
@@ -211,6 +230,7 @@ impl VrfHost {
         Ok(VrfInterface {
             index,
             table: vrf.table,
+            device: host.links[&vrf.device].index,
             resets: *resets,
         })
     }

@@ -1,9 +1,10 @@
 //! Checks that the host has a VRF and isolates it, and words the commands that are missing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::{fs, io};
 
 use holdfast_config::{Config, VrfConfig};
+use holdfast_dataplane::vrf::VrfVlan;
 
 use crate::netlink::{ISOLATION_PRIORITY, Link, Netlink, RoutingRule};
 
@@ -16,6 +17,8 @@ pub(super) struct HostState {
     members: HashMap<u32, Vec<String>>,
     /// The interfaces on which the fast path could run, by their MAC address.
     nics: HashMap<[u8; 6], String>,
+    /// The MAC address and inner tag of each stacked VLAN (QinQ).
+    inner_tags: HashSet<([u8; 6], u16)>,
     /// The protocols whose sockets in the default VRF also accept packets from other VRFs.
     shared_protocols: Vec<&'static str>,
 }
@@ -50,7 +53,16 @@ impl HostState {
     }
 
     fn new(links: Vec<Link>, rules: Vec<RoutingRule>) -> Self {
+        let vlans: HashSet<_> = links
+            .iter()
+            .filter(|link| link.vlan.is_some())
+            .map(|link| Some(link.index))
+            .collect();
+        let stacked = links.iter().filter(|link| vlans.contains(&link.below));
         let mut host = Self {
+            inner_tags: stacked
+                .filter_map(|link| Some((link.address?, link.vlan?.id)))
+                .collect(),
             rules,
             ..Self::default()
         };
@@ -90,6 +102,21 @@ impl HostState {
         names
             .filter_map(|name| self.links.get(name))
             .filter(|link| link.address != Some(vrf.vrf_id().mac()))
+    }
+
+    /// How the XDP program recognizes the frames of a VLAN interface. It cannot if a stacked VLAN's frames look the
+    /// same after the NIC has stripped their outer tag.
+    pub fn fast_path_vlans(&self, link: &Link) -> Option<Vec<VrfVlan>> {
+        let (parent, mac, id) = (
+            link.below?,
+            link.address?,
+            link.vlan.filter(|vlan| vlan.is_plain)?.id,
+        );
+        let members = self.members.get(&parent).into_iter().flatten();
+        let nics = members
+            .filter_map(|name| Some(self.links.get(name)?.index))
+            .chain([parent]);
+        (!self.inner_tags.contains(&(mac, id))).then(|| nics.map(|nic| VrfVlan { nic, mac, id }).collect())
     }
 
     /// The faults that affect all VRFs.

@@ -19,7 +19,7 @@ const SESSIONS_SAMPLED: usize = 4;
 pub struct ActiveAddresses {
     /// The local address and the LAC's address of each tunnel.
     pub lacs: BTreeSet<(Option<IpAddr>, IpAddr)>,
-    /// One subscriber address for each address family in use.
+    /// One subscriber address for each address family in use in the default VRF.
     pub subscribers: Vec<IpAddr>,
 }
 
@@ -44,7 +44,8 @@ impl ActiveAddresses {
             if of_ipv4.is_some() && of_ipv6.is_some() {
                 continue;
             }
-            for session in table.sessions_of(id).take(SESSIONS_SAMPLED) {
+            let sampled = table.sessions_of(id).take(SESSIONS_SAMPLED);
+            for session in sampled.filter(|session| session.vrf.is_default()) {
                 of_ipv4 = of_ipv4.or(session.address.map(IpAddr::V4));
                 let mut nets = session.routes.iter().filter(|net| net.addr().is_ipv6());
                 of_ipv6 = of_ipv6.or_else(|| nets.find_map(|net| net.hosts().nth(1)));

@@ -21,6 +21,8 @@ pub struct ConfiguredAddresses {
     pub subscribers: Vec<IpAddr>,
     /// The names of the local interfaces that Ethernet pseudowires attach to.
     pub trunks: Vec<String>,
+    /// The names of the VRF devices.
+    pub vrf_devices: Vec<String>,
 }
 
 impl ConfiguredAddresses {
@@ -49,6 +51,7 @@ impl ConfiguredAddresses {
         let trunks: BTreeSet<_> = config.pseudowires.iter().map(|wire| &wire.trunk).collect();
         Self {
             trunks: trunks.into_iter().cloned().collect(),
+            vrf_devices: config.vrfs.iter().map(|vrf| vrf.device.clone()).collect(),
             routers: routers.copied().collect(),
             lac_side: lac_side.filter(|address| !address.is_unspecified()).collect(),
             subscribers: of_ipv4

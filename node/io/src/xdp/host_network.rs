@@ -24,10 +24,10 @@ pub struct HostNetwork {
     pub neighbours: Vec<Neighbour>,
     /// The routes to the LACs that have tunnels, and to the internet.
     pub sides: [LacOrInternetRoutes; 2],
-    /// The interfaces of the routes to the configured LACs and routers.
+    /// The interfaces of the routes to the configured LACs and routers, and the VLANs of the VRFs.
     pub expected: BTreeSet<u32>,
-    /// The gateways of all these routes, and the directly connected LACs with tunnels. Next hops in use come
-    /// first.
+    /// The gateways of all these routes, the directly connected LACs with tunnels, and the neighbours in VRFs. Next
+    /// hops in use come first.
     pub next_hops: Vec<NextHop>,
     /// Whether a route may depend on the interface on which a packet arrived.
     pub routes_by_interface: bool,
@@ -76,6 +76,12 @@ impl HostNetwork {
             mut netlink,
             mut next_hops,
         } = routes;
+        let (links, neighbours) = (netlink.links()?, netlink.neighbours()?);
+        let vlans = vrf_vlans(&links, &expected.vrf_devices);
+        let in_vrfs = neighbours
+            .iter()
+            .filter(|one| one.mac.is_some() && vlans.contains(&one.interface));
+        next_hops.extend(in_vrfs.map(NextHop::of));
         let mut seen = BTreeSet::new();
         next_hops.retain(|next_hop| seen.insert(*next_hop));
         let side = |name, hops, is_in_use| LacOrInternetRoutes {
@@ -84,8 +90,8 @@ impl HostNetwork {
             is_in_use,
         };
         Ok(Self {
-            links: netlink.links()?,
-            neighbours: netlink.neighbours()?,
+            links,
+            neighbours,
             sides: [
                 side("a LAC", lacs, !callers.lacs.is_empty()),
                 side(
@@ -94,7 +100,7 @@ impl HostNetwork {
                     !callers.subscribers.is_empty(),
                 ),
             ],
-            expected: configured.iter().map(|hop| hop.interface).collect(),
+            expected: configured.iter().map(|hop| hop.interface).chain(vlans).collect(),
             next_hops,
             routes_by_interface: netlink.routes_by_interface()?,
             addresses: netlink.ipv4_addresses()?,
@@ -176,6 +182,21 @@ impl RouteResolver {
         }));
         Ok(hops)
     }
+}
+
+fn vrf_vlans(links: &[Link], devices: &[String]) -> BTreeSet<u32> {
+    let names = BTreeSet::from_iter(devices);
+    let masters = BTreeSet::from_iter(
+        links
+            .iter()
+            .filter(|link| names.contains(&link.name))
+            .map(|link| Some(link.index)),
+    );
+    links
+        .iter()
+        .filter(|link| link.vlan.is_some() && masters.contains(&link.master))
+        .map(|link| link.index)
+        .collect()
 }
 
 fn internet(subscriber: IpAddr) -> &'static [IpAddr] {

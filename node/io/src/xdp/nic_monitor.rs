@@ -228,10 +228,13 @@ impl NicMonitor {
     /// Describes a host setting that the fast path would bypass, if any. An operator who lists the interfaces
     /// accepts the bypass.
     fn bypassed_setting(&self, links: &[Link]) -> io::Result<Option<String>> {
+        let tap = crate::vrf::tap_name(&self.tun);
+        let mut own = links
+            .iter()
+            .filter(|link| link.index == self.tun_index || link.name.starts_with(&tap));
+        let shaping = || own.find_map(|link| nic_selection::shaping(link.index, links));
         match self.listed.is_empty() {
-            true => {
-                Ok(bypass_checks::find(&self.tun)?.or_else(|| nic_selection::shaping(self.tun_index, links)))
-            }
+            true => Ok(bypass_checks::find(&self.tun)?.or_else(shaping)),
             false => Ok(None),
         }
     }

@@ -28,6 +28,7 @@ use ipnet::IpNet;
 use super::FastPathConfig;
 use super::nic_attachment::index_of;
 use super::rings::RingBufferMaps;
+use super::vrf_maps::VrfMaps;
 use crate::shared_memory::SharedMapping;
 
 const LOG_TARGET: &str = "holdfast::io::fast";
@@ -197,6 +198,7 @@ pub struct XdpProgram {
     protected: LpmTrie<MapData, [u8; 16], u32>,
     /// The keys of `protected`.
     protected_now: BTreeSet<(u128, u8)>,
+    vrfs: VrfMaps,
     lease: Array<MapData, u64>,
     outcomes: PerCpuArray<MapData, u64>,
     has_tracepoints: bool,
@@ -230,15 +232,24 @@ impl XdpProgram {
         let (by_vlan, by_peer) = (take("by_vlan"), take("by_peer"));
         let (by_prefix4, by_prefix6, regions) = (take("by_prefix4"), take("by_prefix6"), take("regions"));
         let (lease, outcomes, extras) = (take("lease"), take("outcomes"), take("extras"));
-        let protected = take("protected");
+        let (protected, vrf_prefixes) = (take("protected"), take("vrf_prefixes"));
         let maps = SharedBpfMaps {
             lease: descriptor(&lease)?,
             slots: descriptor(&flows)?,
-            lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6, &ends6, &extras]
-                .into_iter()
-                .map(descriptor)
-                .collect::<Result<_, _>>()?,
+            lookups: [
+                &by_id,
+                &by_address,
+                &by_prefix4,
+                &by_prefix6,
+                &ends6,
+                &extras,
+                &vrf_prefixes,
+            ]
+            .into_iter()
+            .map(descriptor)
+            .collect::<Result<_, _>>()?,
         };
+        let vrfs = VrfMaps::new(vrf_prefixes, &mut take).map_err(load_error)?;
         let slots = map_slots(&maps.slots, pairs)?;
         // The program refers to the map by this descriptor, which must stay open until the program is loaded.
         let policed_map = take("policed");
@@ -258,6 +269,7 @@ impl XdpProgram {
         Ok(Self {
             maps,
             slots,
+            vrfs,
             policed,
             aggregates,
             rate_samples: (!config.is_standalone).then_some(RateSamples(mapped(&division, sample_lines)?)),
@@ -364,6 +376,8 @@ impl XdpProgram {
             MapUpdate::List(at, list) => self.lists.set(*at, RawMapValue(**list), 0),
             MapUpdate::Filters(filters, list) => self.list_of.set(*filters, list, 0),
             MapUpdate::Protected(protected) => self.protect(protected),
+            MapUpdate::VrfPrefix(vrf, prefix, slot) => self.vrfs.set_prefix(*vrf, *prefix, *slot),
+            MapUpdate::Vrf(vrf, entry) => self.vrfs.set_vrf(*vrf, entry.as_deref()),
             MapUpdate::Retire(..) | MapUpdate::RetireList(_) => Ok(()),
         }
     }
@@ -475,7 +489,7 @@ fn sized_loader(capacity: XdpSessionCapacity) -> EbpfLoader<'static> {
             &["excess", "memberships", "by_id", "by_address", "ends6", "extras"],
             pairs,
         ),
-        (&["by_prefix4", "by_prefix6"], prefixes),
+        (&["by_prefix4", "by_prefix6", "vrf_prefixes"], prefixes),
     ];
     let mut loader = EbpfLoader::new();
     for (names, entries) in sizes {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use aya::maps::{ArrayOfMaps, Map, MapData, RingBuf};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
 use holdfast_dataplane::ledger::CacheLine;
+use holdfast_dataplane::vrf::VrfId;
 
 use super::program::{FastPathError, load_error, mapped};
 
@@ -103,13 +104,14 @@ impl RingBufferReader {
     }
 
     /// Passes at most `limit` packets to `take`, and returns their number. `now` is the time since boot.
-    pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(&[u8])) -> usize {
+    pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(VrfId, &[u8])) -> usize {
         let mut count = 0;
         while count < limit
             && let Some(record) = self.records.next()
         {
-            let (length, payload) = record.split_first_chunk().expect("a record has its length");
-            take(&payload[..u32::from_ne_bytes(*length) as usize]);
+            let (&[a, b, c, d], payload) = record.split_first_chunk().expect("a record has its header");
+            let [length, vrf] = [[a, b], [c, d]].map(u16::from_ne_bytes);
+            take(VrfId(vrf), &payload[..length.into()]);
             count += 1;
         }
         let is_busy = count > 0 && now < self.last_packet + BUSY;

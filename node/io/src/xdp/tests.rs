@@ -37,6 +37,7 @@ mod routes;
 mod slow_path_parity;
 mod tunnel_switching;
 mod v3;
+mod vrfs;
 
 const DROP: u32 = 1;
 const PASS: u32 = 2;
@@ -60,6 +61,7 @@ static NOTHING_EXPECTED: ConfiguredAddresses = ConfiguredAddresses {
     lac_side: Vec::new(),
     subscribers: Vec::new(),
     trunks: Vec::new(),
+    vrf_devices: Vec::new(),
 };
 
 /// A script that places the LNS of [`tunnel`] between its LAC (192.0.2.1 or 2001:db8:1::1) and the core.
@@ -254,6 +256,7 @@ fn bpf_object_was_compiled_from_the_current_source() {
         include_str!("../../../bpf/redirects.h"),
         include_str!("../../../bpf/rings.h"),
         include_str!("../../../bpf/sum.h"),
+        include_str!("../../../bpf/vrfs.h"),
         include_str!("../../../bpf/fast.bpf.c")
     );
     let mark: String = Md5::digest(source)

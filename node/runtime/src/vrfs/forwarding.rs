@@ -11,7 +11,7 @@ use holdfast_config::values::reserved_networks::reserved_ranges;
 use holdfast_config::{Config, VrfConfig};
 use holdfast_dataplane::ProtectedAddresses;
 use holdfast_dataplane::filter::Rule;
-use holdfast_dataplane::vrf::{VrfEntry, VrfId};
+use holdfast_dataplane::vrf::{VrfEntry, VrfId, VrfLinks};
 use holdfast_io::vrf::{HostVrf, HostVrfs};
 use ipnet::IpNet;
 
@@ -34,7 +34,7 @@ pub(crate) struct VrfForwarding {
     /// Why this node does not reach the VRF's routers.
     pub faults: Vec<String>,
     pub relay: Option<NodeId>,
-    is_local: bool,
+    links: Option<VrfLinks>,
     gateways: Vec<Ipv4Addr>,
     protected: BTreeSet<IpNet>,
     open: Vec<Rule>,
@@ -43,8 +43,9 @@ pub(crate) struct VrfForwarding {
 impl VrfForwarding {
     /// `None` if the packets must be dropped.
     pub fn entry(&self) -> Option<VrfEntry> {
-        (self.is_local || self.relay.is_some()).then(|| VrfEntry {
-            is_local: self.is_local,
+        (self.links.is_some() || self.relay.is_some()).then(|| VrfEntry {
+            is_local: self.links.is_some(),
+            links: self.links.clone().unwrap_or_default(),
             relay: self.relay.map(NodeId::get),
             gateways: self.gateways.clone(),
             protected: ProtectedAddresses::new(
@@ -95,7 +96,7 @@ pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, Vr
             is_configured: true,
             faults: seen.faults(vrf),
             relay: None,
-            is_local: host.is_some_and(|host| host.interface.is_ok()),
+            links: host.and_then(HostVrf::links),
             gateways: space.gateways().collect(),
             protected: hosts
                 .map(|address| IpNet::from(*address))

@@ -25,7 +25,7 @@ fn at_limit(mtu: u16) -> (XdpFixture, RingBufferReader) {
 
 fn read(ring: &mut RingBufferReader, now: Duration) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
-    ring.read(now, usize::MAX, |packet| packets.push(packet.to_vec()));
+    ring.read(now, usize::MAX, |_, packet| packets.push(packet.to_vec()));
     packets
 }
 
