@@ -203,7 +203,7 @@ slow:
 }
 
 /* Finds the session of a packet from the core, and validates the packet. */
-static __always_inline enum outcome check_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, __u32 vrf, struct packet_info *info)
+static __always_inline enum outcome check_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, vrf_ingress vrf, struct packet_info *info)
 {
 	if (frame->kind == bpf_htons(ETH_P_IP)) {
 		const struct iphdr *ip = packet;
@@ -269,7 +269,7 @@ static __always_inline void *encapsulate(void *ip, const void *end, const struct
 }
 
 /* Forwards a packet from the core to a subscriber. */
-static __always_inline int forward_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, __u32 vrf, struct cpu_cache *cache)
+static __always_inline int forward_downstream(struct xdp_md *ctx, const struct frame *frame, const void *packet, vrf_ingress vrf, struct cpu_cache *cache)
 {
 	struct packet_info info = {};
 	struct hop hop = {};
@@ -366,7 +366,8 @@ static __always_inline int is_l2tp(const struct frame *frame, const void *ip, co
 SEC("xdp.frags")
 int fast(struct xdp_md *ctx)
 {
-	__u32 length = sizeof(struct iphdr), vrf = 0;
+	__u32 length = sizeof(struct iphdr);
+	vrf_ingress vrf = 0;
 	struct cpu_cache *cache = current_cache();
 	struct frame frame;
 	const void *ip;

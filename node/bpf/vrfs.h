@@ -11,9 +11,8 @@
 
 /* The interface indexes of a VRF. With 0, its packets take the slow path. */
 struct vrf {
-	__u32 device;
 	__u32 macvlan;		/* the kernel's routes to subscribers use it */
-	__u32 for_uploads;	/* the device, unless the packet threads relay uploads to another member */
+	__u32 for_uploads;	/* the VRF device, unless the packet threads relay uploads to another member */
 };
 
 struct {
@@ -29,13 +28,16 @@ struct vrf_vlan {
 	__be16 id;
 };
 
-/* Maps a VLAN to its VRF. */
+/* The index of a VLAN interface in the upper half, and the ID of its VRF in the lower. 0: the default VRF. */
+typedef __u64 vrf_ingress;
+
+/* Has only the VLANs of NICs that strip no tags. */
 struct {
 	__uint(type, BPF_MAP_TYPE_LPM_TRIE);
 	__uint(max_entries, PREFIXES_MAX);
 	__uint(map_flags, BPF_F_NO_PREALLOC);
 	__type(key, struct vrf_vlan);
-	__type(value, __u32);
+	__type(value, vrf_ingress);
 } vrf_vlans SEC(".maps");
 
 struct vrf_prefix {
@@ -76,12 +78,12 @@ static __always_inline int read_address(struct xdp_md *ctx, __u32 offset, enum p
 	return 1;
 }
 
-/* The VRF of a frame, or 0. A frame whose tag the NIC has stripped has none, because VLANs can share a MAC address. */
-__noinline __u32 vrf_of_frame(struct xdp_md *ctx)
+/* Returns 0 for a frame that is not for a known VLAN. */
+__noinline vrf_ingress vrf_of_frame(struct xdp_md *ctx)
 {
 	const struct tagged *frame = (void *)(long)ctx->data;
 	struct vrf_vlan key = { .length = KEY_BITS(key), .nic = ctx->ingress_ifindex };
-	const __u32 *vrf;
+	const vrf_ingress *vrf;
 
 	if ((void *)(frame + 1) > (void *)(long)ctx->data_end || frame->kind != bpf_htons(ETH_P_8021Q))
 		return 0;
@@ -91,10 +93,11 @@ __noinline __u32 vrf_of_frame(struct xdp_md *ctx)
 	return vrf ? *vrf : 0;
 }
 
-/* The downstream slot for the packet in a tagged frame. The VRF's table must route the packet to the packet threads,
- * because a hub site's default route also covers this host and the routers' networks. */
-__noinline __u32 slot_in_vrf(struct xdp_md *ctx, __u32 id)
+/* The downstream slot for the packet in a tagged frame. The kernel must route the packet from its VLAN to the VRF's
+ * macvlan: a hub site's default route also covers this host, and the VLAN may have just moved to another VRF. */
+__noinline __u32 slot_in_vrf(struct xdp_md *ctx, vrf_ingress ingress)
 {
+	__u32 id = ingress;
 	const struct vrf *vrf = bpf_map_lookup_elem(&vrfs, &id);
 	struct vrf_prefix key = { .vrf = id };
 	struct bpf_fib_lookup fib = {};
@@ -102,7 +105,7 @@ __noinline __u32 slot_in_vrf(struct xdp_md *ctx, __u32 id)
 
 	if (!vrf || !read_address(ctx, ETH_HLEN + VLAN_HEADER, TO, &key) || (!key.v6 && is_martian(key.address[0])))
 		return NO_SLOT;
-	fib.ifindex = vrf->device;
+	fib.ifindex = ingress >> 32;
 	fib.family = key.v6 ? AF_INET6 : AF_INET;
 	__builtin_memcpy(fib.ipv6_dst, key.address, sizeof(key.address));
 	result = bpf_fib_lookup(ctx, &fib, sizeof(fib), BPF_FIB_LOOKUP_DIRECT);

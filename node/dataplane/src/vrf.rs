@@ -84,7 +84,8 @@ pub struct VrfEntry {
 pub struct VrfLinks {
     pub device: u32,
     pub macvlan: u32,
-    pub vlans: Vec<VrfVlan>,
+    /// Each with the index of its interface.
+    pub vlans: BTreeMap<VrfVlan, u32>,
 }
 
 /// Identifies the frames of one VLAN interface.

@@ -1,6 +1,6 @@
 //! The thread that sets up the VRFs in the kernel, asks BIRD for their sessions, and reports them to the other members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,8 @@ struct Poller {
 }
 
 impl VrfThread {
+    /// Blocks until the VRFs are set up, because the XDP program needs them before it replaces its predecessor.
+    ///
     /// # Errors
     /// The thread cannot be started.
     pub fn start(common: RuntimeHandles, has_tun: bool) -> io::Result<Self> {
@@ -64,7 +66,6 @@ impl VrfThread {
             reported: Vec::new(),
             report_due: Duration::ZERO,
         };
-        // The XDP program needs the VRFs before it replaces that of the previous process.
         poller.poll();
         let (running, stop) = crossbeam_channel::bounded(0);
         std::thread::Builder::new().name("vrfs".into()).spawn(move || {
@@ -132,7 +133,7 @@ impl Poller {
                 interface: Err(vec![format!("cannot set up the VRFs: {error}")]),
                 lacks_carrier: false,
                 addresses: BTreeSet::new(),
-                vlans: Vec::new(),
+                vlans: BTreeMap::new(),
             };
             config
                 .vrfs

@@ -226,7 +226,7 @@ impl RunningNode {
         let mut stop_recorder = timeline.stop_recorder();
         let mut record_failure = |_: &StartError| stop_recorder.record(StopCause::Failure);
         front.waits.set_timeline(timeline.clone());
-        let vrfs = VrfThread::start(common.clone(), has_tun)?;
+        let vrfs = front.serve_during(start_vrfs(common.clone(), has_tun)).await?;
         let aggregates = crate::aggregates::start(common.clone());
         let rate_division = crate::rate_division::start(common.clone());
         let (inputs, inboxes): (Vec<_>, Vec<_>) = receivers.into_iter().map(inbox).unzip();
@@ -403,6 +403,10 @@ fn attach_later(
             .for_each(|presence| presence.hold_withdrawn(is_held))
     };
     tokio::spawn(xdp_attach_timing::schedule(shared, withdraw))
+}
+
+async fn start_vrfs(common: RuntimeHandles, has_tun: bool) -> std::io::Result<VrfThread> {
+    tokio::task::spawn_blocking(move || VrfThread::start(common, has_tun)).await?
 }
 
 async fn take_over_fast_path(fd_sync: Option<Arc<KeeperDescriptorSync>>) -> Result<(), StartError> {

@@ -14,7 +14,8 @@ use nix::net::if_::if_nametoindex;
 
 use super::host_check::HostState;
 use super::{TapQueue, tap_name};
-use crate::netlink::Netlink;
+use crate::netlink::{Link, Netlink};
+use crate::xdp::driver_features::strips_tags;
 use crate::{Dataplane, tun};
 
 /// The state of each configured VRF on this host.
@@ -30,7 +31,7 @@ pub struct HostVrf {
     pub lacks_carrier: bool,
     /// The host's addresses in the VRF.
     pub addresses: BTreeSet<IpAddr>,
-    pub vlans: Vec<VrfVlan>,
+    pub vlans: BTreeMap<VrfVlan, u32>,
 }
 
 impl HostVrf {
@@ -104,6 +105,7 @@ impl VrfHost {
         self.remove_unused_interfaces(config, &mut host)?;
         self.sync_rules(config, &host)?;
         let (shared_faults, addresses) = (host.shared_faults(), self.netlink.all_addresses()?);
+        let mut shows_tags = BTreeMap::new();
         let state = |vrf: &VrfConfig| {
             let faults = [host.faults_of(config, vrf), shared_faults.clone()].concat();
             let failure = |error| vec![format!("cannot set up a macvlan interface in the VRF: {error}")];
@@ -123,11 +125,7 @@ impl VrfHost {
                     Err(faults)
                 },
                 lacks_carrier: !uplinks.is_empty() && uplinks.iter().all(|link| !link.has_carrier),
-                vlans: uplinks
-                    .iter()
-                    .filter_map(|link| host.fast_path_vlans(link))
-                    .flatten()
-                    .collect(),
+                vlans: fast_path_vlans(&host, &uplinks, &mut shows_tags),
                 addresses: addresses
                     .iter()
                     .filter(|(index, _)| is_inside(*index))
@@ -238,6 +236,34 @@ impl VrfHost {
     fn interface_name(&self, vrf: &VrfConfig) -> String {
         format!("{}{}", self.tap, vrf.id)
     }
+}
+
+/// The VLANs whose frames the XDP program can recognize. Behind a NIC that strips tags, it would take the inner tag of
+/// a double-tagged frame for the VLAN. `shows_tags` caches the drivers' answers.
+fn fast_path_vlans(
+    host: &HostState,
+    uplinks: &[&Link],
+    shows_tags: &mut BTreeMap<u32, bool>,
+) -> BTreeMap<VrfVlan, u32> {
+    let of_link = |link: &&Link| {
+        let (mac, id, index) = (
+            link.address?,
+            link.vlan.filter(|vlan| vlan.is_plain && link.is_up)?.id,
+            link.index,
+        );
+        Some(
+            host.with_members(link.below?)
+                .into_iter()
+                .map(move |nic| (VrfVlan { nic, mac, id }, index)),
+        )
+    };
+    let all = uplinks.iter().filter_map(of_link).flatten();
+    all.filter(|(vlan, _)| {
+        *shows_tags
+            .entry(vlan.nic)
+            .or_insert_with(|| strips_tags(vlan.nic) == Some(false))
+    })
+    .collect()
 }
 
 /// Ignores the errors that `disable_ipv6` and an MTU below 1280 cause.

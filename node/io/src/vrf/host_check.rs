@@ -1,10 +1,9 @@
 //! Checks that the host has a VRF and isolates it, and words the commands that are missing.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::{fs, io};
 
 use holdfast_config::{Config, VrfConfig};
-use holdfast_dataplane::vrf::VrfVlan;
 
 use crate::netlink::{ISOLATION_PRIORITY, Link, Netlink, RoutingRule};
 
@@ -17,8 +16,6 @@ pub(super) struct HostState {
     members: HashMap<u32, Vec<String>>,
     /// The interfaces on which the fast path could run, by their MAC address.
     nics: HashMap<[u8; 6], String>,
-    /// The MAC address and inner tag of each stacked VLAN (QinQ).
-    inner_tags: HashSet<([u8; 6], u16)>,
     /// The protocols whose sockets in the default VRF also accept packets from other VRFs.
     shared_protocols: Vec<&'static str>,
 }
@@ -53,16 +50,7 @@ impl HostState {
     }
 
     fn new(links: Vec<Link>, rules: Vec<RoutingRule>) -> Self {
-        let vlans: HashSet<_> = links
-            .iter()
-            .filter(|link| link.vlan.is_some())
-            .map(|link| Some(link.index))
-            .collect();
-        let stacked = links.iter().filter(|link| vlans.contains(&link.below));
         let mut host = Self {
-            inner_tags: stacked
-                .filter_map(|link| Some((link.address?, link.vlan?.id)))
-                .collect(),
             rules,
             ..Self::default()
         };
@@ -104,19 +92,13 @@ impl HostState {
             .filter(|link| link.address != Some(vrf.vrf_id().mac()))
     }
 
-    /// How the XDP program recognizes the frames of a VLAN interface. It cannot if a stacked VLAN's frames look the
-    /// same after the NIC has stripped their outer tag.
-    pub fn fast_path_vlans(&self, link: &Link) -> Option<Vec<VrfVlan>> {
-        let (parent, mac, id) = (
-            link.below?,
-            link.address?,
-            link.vlan.filter(|vlan| vlan.is_plain)?.id,
-        );
-        let members = self.members.get(&parent).into_iter().flatten();
-        let nics = members
+    /// The index of a NIC, and for a bond also those of its members.
+    pub fn with_members(&self, nic: u32) -> Vec<u32> {
+        let members = self.members.get(&nic).into_iter().flatten();
+        members
             .filter_map(|name| Some(self.links.get(name)?.index))
-            .chain([parent]);
-        (!self.inner_tags.contains(&(mac, id))).then(|| nics.map(|nic| VrfVlan { nic, mac, id }).collect())
+            .chain([nic])
+            .collect()
     }
 
     /// The faults that affect all VRFs.

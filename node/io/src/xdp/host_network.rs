@@ -1,15 +1,16 @@
 //! A snapshot of the host's network: its links, addresses and neighbours, and the routes to the LACs, the routers and
 //! the internet.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
 use super::active_addresses::ActiveAddresses;
 use super::arp_probe::ArpRequest;
 use super::configured_addresses::ConfiguredAddresses;
+use super::driver_features::strips_tags;
 use super::neighbours::NextHop;
-use super::nic_selection::{EgressInterface, LacOrInternetRoutes};
+use super::nic_selection::{EgressInterface, LacOrInternetRoutes, ingress_interfaces};
 use crate::netlink::{Hop, INTERNET, INTERNET6, InterfaceAddress, Link, Neighbour, Netlink};
 
 /// Maximum number of next hops to probe in one test of a NIC.
@@ -24,13 +25,15 @@ pub struct HostNetwork {
     pub neighbours: Vec<Neighbour>,
     /// The routes to the LACs that have tunnels, and to the internet.
     pub sides: [LacOrInternetRoutes; 2],
-    /// The interfaces of the routes to the configured LACs and routers, and the VLANs of the VRFs.
+    /// The interfaces of the routes to the configured LACs and routers, and a VLAN of each NIC with VRFs.
     pub expected: BTreeSet<u32>,
-    /// The gateways of all these routes, the directly connected LACs with tunnels, and the neighbours in VRFs. Next
-    /// hops in use come first.
+    /// The gateways of all these routes, and the directly connected LACs with tunnels. Next hops in use come
+    /// first.
     pub next_hops: Vec<NextHop>,
     /// Whether a route may depend on the interface on which a packet arrived.
     pub routes_by_interface: bool,
+    /// The VLAN interfaces in VRFs, each with its parent.
+    vrf_vlans: BTreeMap<u32, u32>,
     addresses: Vec<InterfaceAddress>,
 }
 
@@ -76,12 +79,9 @@ impl HostNetwork {
             mut netlink,
             mut next_hops,
         } = routes;
-        let (links, neighbours) = (netlink.links()?, netlink.neighbours()?);
-        let vlans = vrf_vlans(&links, &expected.vrf_devices);
-        let in_vrfs = neighbours
-            .iter()
-            .filter(|one| one.mac.is_some() && vlans.contains(&one.interface));
-        next_hops.extend(in_vrfs.map(NextHop::of));
+        let links = netlink.links()?;
+        let vrf_vlans = vrf_vlans(&links, &expected.vrf_devices);
+        let one_per_nic = BTreeMap::from_iter(vrf_vlans.iter().map(|(vlan, nic)| (*nic, *vlan)));
         let mut seen = BTreeSet::new();
         next_hops.retain(|next_hop| seen.insert(*next_hop));
         let side = |name, hops, is_in_use| LacOrInternetRoutes {
@@ -91,7 +91,8 @@ impl HostNetwork {
         };
         Ok(Self {
             links,
-            neighbours,
+            neighbours: netlink.neighbours()?,
+            vrf_vlans,
             sides: [
                 side("a LAC", lacs, !callers.lacs.is_empty()),
                 side(
@@ -100,7 +101,11 @@ impl HostNetwork {
                     !callers.subscribers.is_empty(),
                 ),
             ],
-            expected: configured.iter().map(|hop| hop.interface).chain(vlans).collect(),
+            expected: configured
+                .iter()
+                .map(|hop| hop.interface)
+                .chain(one_per_nic.into_values())
+                .collect(),
             next_hops,
             routes_by_interface: netlink.routes_by_interface()?,
             addresses: netlink.ipv4_addresses()?,
@@ -121,9 +126,24 @@ impl HostNetwork {
         side.map(|side| format!("there is no route to {}", side.name))
     }
 
+    /// Describes a NIC that hides the VLANs of VRFs from the XDP program.
+    pub fn hidden_vrf_tags(&self) -> Option<String> {
+        let parents = BTreeSet::from_iter(self.vrf_vlans.values())
+            .into_iter()
+            .filter_map(|index| self.link(*index));
+        let mut nics = parents.flat_map(|nic| ingress_interfaces(nic, &self.links));
+        let name = &self
+            .link(nics.find(|nic| strips_tags(*nic) != Some(false))?)?
+            .name;
+        Some(format!(
+            "{name} strips VLAN tags, so downloads in VRFs take the slow path; \
+             run: ethtool -K {name} rxvlan off rx-vlan-stag-hw-parse off"
+        ))
+    }
+
     /// Builds the ARP requests that test these egress interfaces.
     pub fn probes(&self, exits: &[EgressInterface]) -> Vec<ArpRequest> {
-        let request = |next_hop: &NextHop| {
+        let request = |next_hop: NextHop| {
             let exit = exits.iter().find(|exit| exit.interface == next_hop.interface)?;
             let IpAddr::V4(address) = next_hop.address else {
                 return None;
@@ -131,7 +151,7 @@ impl HostNetwork {
             let known = self
                 .neighbours
                 .iter()
-                .find(|known| NextHop::of(known) == *next_hop);
+                .find(|known| NextHop::of(known) == next_hop);
             Some(ArpRequest {
                 vlan: exit.vlan,
                 own_mac: self.link(exit.interface)?.address?,
@@ -140,8 +160,15 @@ impl HostNetwork {
                 next_hop: address,
             })
         };
+        // A NIC may carry only VRFs.
+        let in_vrfs = self
+            .neighbours
+            .iter()
+            .filter(|one| one.mac.is_some() && self.vrf_vlans.contains_key(&one.interface));
         self.next_hops
             .iter()
+            .copied()
+            .chain(in_vrfs.map(NextHop::of))
             .filter_map(request)
             .take(PROBED_MAX)
             .collect()
@@ -184,7 +211,7 @@ impl RouteResolver {
     }
 }
 
-fn vrf_vlans(links: &[Link], devices: &[String]) -> BTreeSet<u32> {
+fn vrf_vlans(links: &[Link], devices: &[String]) -> BTreeMap<u32, u32> {
     let names = BTreeSet::from_iter(devices);
     let masters = BTreeSet::from_iter(
         links
@@ -195,7 +222,7 @@ fn vrf_vlans(links: &[Link], devices: &[String]) -> BTreeSet<u32> {
     links
         .iter()
         .filter(|link| link.vlan.is_some() && masters.contains(&link.master))
-        .map(|link| link.index)
+        .filter_map(|link| Some((link.index, link.below?)))
         .collect()
 }
 

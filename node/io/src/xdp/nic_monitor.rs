@@ -429,7 +429,7 @@ impl NicMonitor {
         FastPathStatus {
             cards: nics,
             pending,
-            why,
+            why: why.or_else(|| around.hidden_vrf_tags()),
         }
     }
 

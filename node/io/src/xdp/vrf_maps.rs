@@ -14,8 +14,8 @@ type VlanKey = [u8; 12];
 
 pub(super) struct VrfMaps {
     /// `struct vrf`, by ID.
-    interfaces: Array<MapData, [u32; 3]>,
-    vlans: LpmTrie<MapData, VlanKey, u32>,
+    interfaces: Array<MapData, [u32; 2]>,
+    vlans: LpmTrie<MapData, VlanKey, u64>,
     prefixes: LpmTrie<MapData, PrefixKey, u32>,
     protected: LpmTrie<MapData, PrefixKey, u32>,
     vlans_now: BTreeMap<VrfVlan, VrfId>,
@@ -45,8 +45,8 @@ impl VrfMaps {
     /// packet may still be in the program.
     pub fn set_vrf(&mut self, vrf: VrfId, entry: Option<&VrfEntry>) -> Result<(), MapError> {
         let Some(entry @ VrfEntry { links, .. }) = entry else {
-            self.interfaces.set(vrf.0.into(), [0; 3], 0)?;
-            return self.set_vlans(vrf, &[]);
+            self.interfaces.set(vrf.0.into(), [0; 2], 0)?;
+            return self.set_vlans(vrf, &BTreeMap::new());
         };
         let gateways = entry.gateways.iter().map(|gateway| IpAddr::V4(*gateway).into());
         self.protect(
@@ -55,7 +55,7 @@ impl VrfMaps {
         )?;
         let for_uploads = if entry.relay.is_none() { links.device } else { 0 };
         self.interfaces
-            .set(vrf.0.into(), [links.device, links.macvlan, for_uploads], 0)?;
+            .set(vrf.0.into(), [links.macvlan, for_uploads], 0)?;
         self.set_vlans(vrf, &links.vlans)
     }
 
@@ -71,16 +71,17 @@ impl VrfMaps {
     }
 
     /// A VLAN that another VRF has taken in the meantime stays there.
-    fn set_vlans(&mut self, vrf: VrfId, vlans: &[VrfVlan]) -> Result<(), MapError> {
+    fn set_vlans(&mut self, vrf: VrfId, vlans: &BTreeMap<VrfVlan, u32>) -> Result<(), MapError> {
         for (vlan, _) in self
             .vlans_now
-            .extract_if(.., |vlan, of| *of == vrf && !vlans.contains(vlan))
+            .extract_if(.., |vlan, of| *of == vrf && !vlans.contains_key(vlan))
         {
             self.vlans.remove(&vlan_key(vlan))?;
         }
-        for vlan in vlans {
+        for (vlan, index) in vlans {
             self.vlans_now.insert(*vlan, vrf);
-            self.vlans.insert(&vlan_key(*vlan), u32::from(vrf.0), 0)?;
+            self.vlans
+                .insert(&vlan_key(*vlan), u64::from(*index) << 32 | u64::from(vrf.0), 0)?;
         }
         Ok(())
     }

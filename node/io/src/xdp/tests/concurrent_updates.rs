@@ -36,8 +36,8 @@ fn the_lookup_maps_of_an_earlier_process_are_emptied() {
             .collect::<Vec<_>>()
     };
     // The IPv4 prefixes are the three addresses and a route. The address index needs no cleanup.
-    assert_eq!(deleted(), [3, 0, 4, 1, 3, 0]);
-    assert_eq!(deleted(), [0; 6]);
+    assert_eq!(deleted(), [3, 0, 4, 1, 3, 0, 0]);
+    assert_eq!(deleted(), [0; 7]);
 }
 
 /// Sends packets from the core to the first session while `change` runs repeatedly. Every packet that leaves must be in

@@ -45,8 +45,13 @@ fn subscriber(id: u16, vrf: u16, last: u8, routes: &[&str]) -> SessionEntry {
 }
 
 fn vrf(id: u16, relay: Option<u64>) -> TableUpdate {
-    let [device, macvlan, nic] =
-        [&format!("vrf{id}"), &format!("own{id}"), "core"].map(|name| index_of(name).expect("exists"));
+    let [device, macvlan, vlan, nic] = [
+        &format!("vrf{id}"),
+        &format!("own{id}"),
+        &format!("vlan{id}"),
+        "core",
+    ]
+    .map(|name| index_of(name).expect("exists"));
     let protected = PROTECTED.map(|host| host.parse::<IpAddr>().expect("an address").into());
     let entry = VrfEntry {
         relay,
@@ -54,11 +59,15 @@ fn vrf(id: u16, relay: Option<u64>) -> TableUpdate {
         links: VrfLinks {
             device,
             macvlan,
-            vlans: vec![VrfVlan {
-                nic,
-                mac: VLAN_MAC,
-                id,
-            }],
+            vlans: [(
+                VrfVlan {
+                    nic,
+                    mac: VLAN_MAC,
+                    id,
+                },
+                vlan,
+            )]
+            .into(),
         },
         ..VrfEntry::default()
     };
@@ -136,6 +145,8 @@ fn packets_stay_in_their_vrf() {
     assert_eq!(both(bed), [[None; 2]; 2], "removed");
     bed.apply(vrf(1, None));
     assert_eq!(both(bed), [[Some(1); 2], [Some(11); 2]], "restored");
+    shell("ip link set vlan1 master vrf1023");
+    assert_eq!(both(bed), [[None; 2]; 2], "the VLAN moves while no daemon runs");
     shell("ip link del vrf1");
     assert_eq!(
         both(bed),
