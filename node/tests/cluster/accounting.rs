@@ -167,19 +167,21 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
         let output = cluster.holdfast(&["shutdown", "--disconnect", "--config", &file]);
         assert!(output.status.success(), "{output:?}");
     };
-    let mut until_ended = |mut daemon: Process| {
+    let until_ended = |line: &mut PingingLac, mut daemon: Process| {
         cluster.until("it ends", || {
             line.poll();
             daemon.status().is_some()
         });
     };
     disconnect(3);
-    until_ended(three);
+    until_ended(&mut line, three);
     assert!(server.records(OFF).is_empty() && server.records(STOP).is_empty());
     disconnect(1);
+    // Node 1 has nothing left to do when the operator reaches node 2.
+    wait_for_records(&cluster, &mut line, &server, STOP, 1);
     disconnect(2);
-    until_ended(one);
-    until_ended(two);
+    until_ended(&mut line, one);
+    until_ended(&mut line, two);
     let stops = server.records(STOP);
     assert_eq!(
         single_record(&stops).number(TERMINATE_CAUSE),

@@ -235,6 +235,16 @@ impl PingingLac {
     /// Pings through all these nodes, and waits until every ping is answered. Returns the total number of
     /// pings so far.
     pub fn ping_evenly(&mut self, cluster: &TestCluster, nodes: &[u8]) -> u32 {
+        // A member drops the pings until it has applied the login, which may be after the owner's reply.
+        cluster.until("all nodes have the session", || {
+            self.poll();
+            nodes.iter().all(|node| {
+                matches!(
+                    crate::switching::sessions(cluster, *node)[0]["state"].as_str(),
+                    Some("open" | "forwarded")
+                )
+            })
+        });
         self.ping_all(cluster, nodes);
         cluster.until("all pings are answered", || {
             self.poll();

@@ -22,6 +22,9 @@ const LOG_TARGET: &str = "holdfast::accounting::last_records";
 /// How long a node waits for its last records to be confirmed.
 const STOPS_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// How long a member waits to learn whether the others stop too. They would need it for their quorum.
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(5);
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The sessions and pending accounting records that remain in the table.
@@ -42,6 +45,9 @@ struct RemainingAccountingWork {
 pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Duration) {
     let started = Instant::now();
     let (own_end, whole_end) = (started + STOPS_TIMEOUT, started + STOPS_TIMEOUT + others);
+    while !is_cluster_stopping(common) && started.elapsed() < NOTICE_TIMEOUT {
+        sleep(POLL_INTERVAL).await;
+    }
     loop {
         let Some(left) = count_remaining(common).await else {
             return;
