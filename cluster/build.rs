@@ -28,6 +28,7 @@ const EXTENSIBLE: &[&str] = &[
     "records.LineRatesRow",
     "records.MultiLine",
     "records.Vrf",
+    "records.RouteTags",
     "records.PseudowireRow",
     "records.Quota",
     "records.Silence",

@@ -16,7 +16,9 @@ use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
-use crate::records::{AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, Silence, UnequalDelays, Vrf};
+use crate::records::{
+    AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, RouteTags, Silence, UnequalDelays, Vrf,
+};
 use crate::table::Refusal;
 
 /// The value of an entry.
@@ -74,6 +76,7 @@ known! {
     5 => Silence, mandatory: false;
     6 => UnequalDelays, mandatory: false;
     7 => Vrf, mandatory: true;
+    8 => RouteTags, mandatory: false;
 }
 
 impl AuditDue {
@@ -121,6 +124,13 @@ impl Vrf {
     /// Creates the entry for a session in the VRF with this ID and name.
     pub fn new(id: u16, name: String) -> Self {
         Self { id: id.into(), name }
+    }
+}
+
+impl RouteTags {
+    /// Creates the entry with one tag for each route of the session's row.
+    pub fn new(tags: Vec<u32>) -> Self {
+        Self { tags }
     }
 }
 

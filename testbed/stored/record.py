@@ -68,7 +68,7 @@ def recorded_node():
         user("line-rate", policy="dsl"),
         user("mppe", mppe="required"),
         section("[[vrf]]", name="red", id=7, gateway="10.0.0.1"),
-        user("vrf", vrf="red", address="203.0.113.77", routes=["0.0.0.0/0"]),
+        user("vrf", vrf="red", address="203.0.113.77", routes=["0.0.0.0/0"], route_tag=5),
         *(user(name, policy=name, address="203.0.113.77", line_group="acme") for name in ["bond", "backup"]),
         *map(user, ["ipv4", "ipv6", "v3", "outgoing", "ipsec-routed", "ending"]),
         site("site-other-port", "127.0.0.10", user="site"),

@@ -20,10 +20,11 @@
 /// * Version 13 stores the networks that subscribers share, and expiry dates.
 /// * Version 14 stores quotas and the state of backup lines, and lets a customer's lines share addresses.
 /// * Version 15 gives each VRF its own addresses.
+/// * Version 16 stores the tags of routes.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 16 } else { 15 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 17 } else { 16 };
 
 /// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table
 /// to this version automatically, and beyond it only when the upgrade is finalized.
@@ -109,6 +110,9 @@ pub const MULTI_LINE_FROM: u32 = 14;
 
 /// First table version in which a session may be in a [VRF](crate::records::Vrf).
 pub const VRFS_FROM: u32 = 15;
+
+/// First table version in which a session may have [`RouteTags`](crate::records::RouteTags).
+pub const ROUTE_TAGS_FROM: u32 = 16;
 
 /// The oldest table version that this binary can apply. Nodes without a common version cannot form a cluster.
 pub const OLDEST_COMMAND_VERSION: u32 = 1;

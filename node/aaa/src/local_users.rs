@@ -43,6 +43,7 @@ struct LocalUser {
     line_group: Option<String>,
     vrf: Option<String>,
     routes: Vec<Route>,
+    route_tag: Option<u32>,
     mppe: Option<Mode>,
     ipv4: bool,
     pool: Option<String>,
@@ -90,6 +91,7 @@ impl LocalUsers {
             policy: user.policy.clone(),
             line_group: user.line_group.clone(),
             vrf: user.vrf.clone(),
+            route_tag: user.route_tag,
             routes: user.routes.clone(),
             mppe: user.mppe.map(Mppe::mode),
             ipv4: user.ipv4,
@@ -165,6 +167,11 @@ impl LocalUsers {
                 ..ServiceSettings::default()
             },
             routes: user.routes.clone(),
+            route_tags: user
+                .routes
+                .iter()
+                .filter_map(|route| Some((*route, user.route_tag?)))
+                .collect(),
             line: LineSettings {
                 group: user.line_group.clone(),
                 ..LineSettings::default()
@@ -240,6 +247,7 @@ mod tests {
             max_sessions: None,
             policy: None,
             routes: Vec::new(),
+            route_tag: None,
             mppe: None,
             ipv4: true,
             ipv6: UserPrefixes::default(),
@@ -307,6 +315,7 @@ mod tests {
             mppe: None,
             policy: None,
             routes: Vec::new(),
+            route_tag: None,
             name: "ada".to_owned(),
             password: holdfast_config::Secret::new("secret"),
             address: None,

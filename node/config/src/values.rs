@@ -3,6 +3,7 @@
 //! Each error says what the value must be. No error contains a secret.
 
 pub(super) mod addresses;
+pub mod community;
 pub mod duration;
 pub(super) mod member_address;
 pub mod pattern;

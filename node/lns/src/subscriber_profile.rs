@@ -28,6 +28,8 @@ pub struct SubscriberProfile {
     pub interface_id: Option<[u8; 8]>,
     /// Networks behind the subscriber.
     pub routes: Vec<Route>,
+    /// The `routes` that have a tag, which selects BGP communities.
+    pub route_tags: Vec<(Route, u32)>,
     /// The network of a Framed-IP-Netmask. Once the login is granted, it is either the last of `routes` or `None`.
     pub network: Option<Ipv4Net>,
     /// Whether the session shares its fixed addresses with the customer's other lines.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{
-    Expiry, MultiLine, PppRow, Prefix, Quota, SessionRow, Silence, TunnelRow, Vrf,
+    Expiry, MultiLine, PppRow, Prefix, Quota, RouteTags, SessionRow, Silence, TunnelRow, Vrf,
 };
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
@@ -49,6 +49,7 @@ pub fn table(table: &Table) -> String {
             if let Some(list) = found.session_extensions(session_id) {
                 show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>(), "vrf": list.get::<Vrf>());
                 show!(text, "multi-line": list.get::<MultiLine>(), "silence": list.get::<Silence>());
+                show!(text, "route tags": list.get::<RouteTags>());
             }
             row.ppp.iter().for_each(|row| ppp(&mut text, row));
         }

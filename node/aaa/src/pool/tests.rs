@@ -38,6 +38,7 @@ fn fixed(name: &str, at: &str) -> UserConfig {
         max_sessions: None,
         policy: None,
         routes: Vec::new(),
+        route_tag: None,
         mppe: None,
         ipv4: true,
         ipv6: UserPrefixes::default(),

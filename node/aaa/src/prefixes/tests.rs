@@ -38,6 +38,7 @@ fn user(name: &str, delegated: &str) -> UserConfig {
         line_group: None,
         policy: None,
         routes: Vec::new(),
+        route_tag: None,
         name: name.to_owned(),
         password: Secret::new("x"),
         address: None,

@@ -8,7 +8,7 @@
 pub(crate) mod addresses_dns_and_mtu;
 pub(crate) mod mppe;
 mod ms_chap;
-mod routes;
+pub mod routes;
 mod switching;
 mod timeouts;
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::keys::{duration, list, number, secret, section, value};
 use crate::load::read::Reader;
+use crate::values::community::TagCommunity;
 use crate::values::duration::SECOND;
 use crate::{Config, Secret, TunMode};
 
@@ -40,6 +41,8 @@ section! {
         /// The TCP MD5 password of the BGP sessions with `neighbours`.
         password: Option<Secret> = secret("password_file", "bgp", "BGP password").example("shared").optional("none")
             .restart().since(15),
+        /// The [BGP communities](routers.md#communities) of subscribers' routes, as entries `TAG=COMMUNITY`.
+        communities: Vec<TagCommunity> = list().example("5=65001:100").default("").restart().since(16),
         /// Interval between BFD packets. `"0s"` disables BFD.
         bfd_interval: Duration = duration(Duration::ZERO..=10 * SECOND).default("50ms").restart(),
         /// Number of lost BFD packets after which a router is declared down.
@@ -66,6 +69,14 @@ impl AnycastConfig {
     pub fn speaker(&self) -> Option<&Path> {
         let standard = || (!self.neighbours.is_empty()).then_some(Path::new(BIRD_SOCKET));
         self.bird_socket.as_deref().or_else(standard)
+    }
+
+    /// The number that is added to the metric of an announced route with this tag, if the tag has a community.
+    pub fn metric_offset(&self, tag: u32) -> Option<u32> {
+        self.communities
+            .iter()
+            .find(|entry| entry.tag == tag)
+            .map(TagCommunity::metric_offset)
     }
 }
 

@@ -35,6 +35,8 @@ section! {
         /// (default 1). If two sessions have the same network, the session with the lower metric gets the
         /// traffic.
         routes: Vec<Route> = list().example("203.0.113.16/28 1").default(""),
+        /// The tag of all `routes`, which selects their [BGP communities](routers.md#communities).
+        route_tag: Option<u32> = number(1..=u32::MAX).optional("none").since(16),
         /// Whether this user's sessions are encrypted with [MPPE](mppe.md). Overrides `[[lac]] mppe`.
         mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
         /// Whether the user gets IPv4.

@@ -7,6 +7,7 @@ pub mod ignored_attribute_log;
 pub mod ipv6_prefixes;
 pub(super) mod mppe;
 pub mod profile_and_network_checks;
+mod route_tags;
 pub mod sessions_per_user;
 pub(super) mod shared_addresses;
 pub mod stale_session_and_stop_wait;

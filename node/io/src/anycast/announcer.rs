@@ -69,6 +69,9 @@ pub struct Announcement {
 /// its session, or to `None` if it is gone.
 pub type SubscriberRouteChanges = BTreeMap<IpNet, Option<Group>>;
 
+/// Changes to the offsets that tell BIRD the tags of networks. The offset of a network without communities is 0.
+pub type MetricOffsets = BTreeMap<IpNet, u32>;
+
 /// A backend that announces routes to the routers.
 pub trait Announcer: Send {
     /// Applies a bounded batch of route changes, and returns whether all are done. Must be called again until
@@ -81,6 +84,9 @@ pub trait Announcer: Send {
         wanted: &Announcement,
         outside: SubscriberRouteChanges,
     ) -> Result<bool, AnnounceError>;
+
+    /// Takes effect with the next [`Self::announce`]. A backend without communities ignores it.
+    fn set_offsets(&mut self, _offsets: MetricOffsets) {}
 }
 
 /// A failure to update the announced routes.
@@ -187,6 +193,10 @@ impl BirdTableAnnouncer {
 }
 
 impl Announcer for BirdTableAnnouncer {
+    fn set_offsets(&mut self, offsets: MetricOffsets) {
+        self.wanted.set_offsets(offsets);
+    }
+
     fn announce(
         &mut self,
         wanted: &Announcement,

@@ -10,6 +10,7 @@ mod vrfs;
 use std::fmt::{self, Write};
 use std::net::IpAddr;
 
+use holdfast_config::values::community::{Community, METRICS_PER_TAG};
 use holdfast_config::{AnycastConfig, Config, Secret};
 use ipnet::IpNet;
 
@@ -238,22 +239,46 @@ fn write_filter(
         )
         .collect::<Vec<_>>()
         .join(" || ");
+    // The thousands of a metric are the route's tag, and BIRD has no operator for the remainder.
+    let metric = match anycast.communities.is_empty() {
+        true => "krt_metric".to_owned(),
+        false => format!("(krt_metric - (krt_metric / {METRICS_PER_TAG}) * {METRICS_PER_TAG})"),
+    };
     writeln!(
         to,
         "# A node without a quorum, or without a route to the LACs or the core, is the last resort:\n\
          # it announces a longer AS path than the other nodes.\n\
          # Routes outside the pools whose session another node owns are prepended once.\n\
-         filter holdfast_export {{\n\tif !({ours}) then reject;\n\tif krt_metric >= {METRIC_LAST_RESORT} then {{"
+         filter holdfast_export {{\n\tif !({ours}) then reject;\n\tif {metric} >= {METRIC_LAST_RESORT} then {{"
     )?;
     for _ in 0..PREPENDED {
         writeln!(to, "\t\tbgp_path.prepend({});", anycast.local_as)?;
     }
     write!(
         to,
-        "\t}} else if krt_metric >= {METRIC_FALLBACK} then {{\n\t\tbgp_path.prepend({});\n",
+        "\t}} else if {metric} >= {METRIC_FALLBACK} then {{\n\t\tbgp_path.prepend({});\n",
         anycast.local_as
     )?;
-    writeln!(to, "\t}}\n\taccept;\n}}\n")
+    writeln!(to, "\t}}")?;
+    write_communities(to, anycast)?;
+    writeln!(to, "\taccept;\n}}\n")
+}
+
+fn write_communities(to: &mut String, anycast: &AnycastConfig) -> fmt::Result {
+    for entry in &anycast.communities {
+        let add = match entry.community {
+            Community::Standard(asn, value) => format!("bgp_community.add(({asn}, {value}))"),
+            Community::Large(asn, first, second) => {
+                format!("bgp_large_community.add(({asn}, {first}, {second}))")
+            }
+        };
+        writeln!(
+            to,
+            "\tif krt_metric / {METRICS_PER_TAG} = {} then {add};",
+            entry.tag
+        )?;
+    }
+    Ok(())
 }
 
 fn write_template(to: &mut String, anycast: &AnycastConfig, bfd: bool) -> fmt::Result {

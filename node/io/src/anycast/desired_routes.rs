@@ -10,7 +10,7 @@ use holdfast_protocol::Group;
 use ipnet::IpNet;
 
 use super::announcer::{
-    Announcement, AnnouncementLevel, METRIC_FALLBACK, METRIC_LAST_RESORT, METRIC_READY,
+    Announcement, AnnouncementLevel, METRIC_FALLBACK, METRIC_LAST_RESORT, METRIC_READY, MetricOffsets,
     SubscriberRouteChanges,
 };
 
@@ -24,6 +24,7 @@ pub(crate) struct DesiredRoutes {
     always: Vec<IpNet>,
     announcement: Announcement,
     outside: BTreeMap<IpNet, Group>,
+    offsets: MetricOffsets,
     /// Anycast addresses, pools and slices (more specific prefixes of a pool) whose kernel routes may be out
     /// of date. They are updated before `others`, which holds all other outdated networks.
     urgent: BTreeSet<IpNet>,
@@ -75,6 +76,16 @@ impl DesiredRoutes {
         }
     }
 
+    pub(crate) fn set_offsets(&mut self, offsets: MetricOffsets) {
+        for (net, offset) in offsets {
+            match offset {
+                0 => self.offsets.remove(&net),
+                _ => self.offsets.insert(net, offset),
+            };
+            self.others.insert(net);
+        }
+    }
+
     /// Queues networks whose kernel routes may be out of date.
     pub(crate) fn mark_dirty(&mut self, nets: impl Iterator<Item = IpNet>) {
         for net in nets {
@@ -119,7 +130,7 @@ impl DesiredRoutes {
         } = &self.announcement;
         let group = self.outside.get(&net);
         let is_own = slices.contains(&net) || group.is_some_and(|group| owned.contains(group));
-        match standing {
+        let of_level = match standing {
             AnnouncementLevel::Withdrawn => None,
             // No slices without a quorum: another node may own them by now.
             AnnouncementLevel::LastResort => {
@@ -127,7 +138,8 @@ impl DesiredRoutes {
             }
             AnnouncementLevel::Ready if self.is_aggregate(net) || is_own => Some(METRIC_READY),
             AnnouncementLevel::Ready => group.map(|_| METRIC_FALLBACK),
-        }
+        };
+        Some(of_level? + self.offsets.get(&net).unwrap_or(&0))
     }
 
     fn is_aggregate(&self, net: IpNet) -> bool {

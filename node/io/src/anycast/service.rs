@@ -12,7 +12,7 @@ use holdfast_protocol::Group;
 use ipnet::IpNet;
 
 use super::announcer::{
-    Announcement, AnnouncementLevel, Announcer, BirdTableAnnouncer, SubscriberRouteChanges,
+    Announcement, AnnouncementLevel, Announcer, BirdTableAnnouncer, MetricOffsets, SubscriberRouteChanges,
 };
 use super::bird_config;
 use super::heartbeat::Heartbeat;
@@ -58,6 +58,7 @@ pub struct NetworksToAnnounce {
 struct DesiredState {
     announcement: Announcement,
     outside: SubscriberRouteChanges,
+    offsets: MetricOffsets,
     /// Nothing is announced before the first [`AnycastService::set_networks`], because the kernel lacks the
     /// subscribers' routes.
     awaits_networks: bool,
@@ -146,6 +147,11 @@ impl AnycastService {
 
     /// Sets the networks that `holdfast_runtime::table::forwarding::route_sync` derives from the session table.
     pub fn set_networks(&self, networks: NetworksToAnnounce) {
+        self.set_tagged_networks(networks, MetricOffsets::new());
+    }
+
+    /// Like [`Self::set_networks`]. A network is never announced before its offset applies.
+    pub fn set_tagged_networks(&self, networks: NetworksToAnnounce, offsets: MetricOffsets) {
         let mut desired = self.shared.lock();
         let announcement = Announcement {
             standing: desired.announcement.standing,
@@ -158,6 +164,7 @@ impl AnycastService {
             true => desired.outside = networks.outside,
             false => desired.outside.extend(networks.outside),
         }
+        desired.offsets.extend(offsets);
         desired.awaits_networks = false;
         desired.revision += 1;
         self.shared.changed.notify_all();
@@ -233,7 +240,9 @@ fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &
         }
         desired.level = announcement.standing;
         let (revision, outside) = (desired.revision, std::mem::take(&mut desired.outside));
+        let offsets = std::mem::take(&mut desired.offsets);
         drop(desired);
+        announcer.set_offsets(offsets);
         let outcome = announcer.announce(&announcement, outside);
         desired = shared.lock();
         match &outcome {

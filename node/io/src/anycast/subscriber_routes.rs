@@ -110,9 +110,13 @@ impl SubscriberRoutes {
 
     /// The tunnel group of the session that has this network, if the network has a route of its own.
     pub fn group_of(&self, net: IpNet) -> Option<Group> {
+        self.session_of(net).map(|(tunnel, _)| tunnel.group())
+    }
+
+    /// That session itself.
+    pub fn session_of(&self, net: IpNet) -> Option<SessionIds> {
         let (found, rank) = self.claims.range((net, None)..).next()?;
-        rank.filter(|_| *found == net)
-            .map(|(_, _, (tunnel, _))| tunnel.group())
+        rank.filter(|_| *found == net).map(|(_, _, ids)| ids)
     }
 
     fn is_covered(&self, net: IpNet) -> bool {

@@ -12,7 +12,7 @@ use holdfast_telemetry::throttled;
 use ipnet::IpNet;
 
 use super::{HostVrfs, VrfInterface};
-use crate::anycast::announcer::{Announcement, AnnouncementLevel};
+use crate::anycast::announcer::{Announcement, AnnouncementLevel, MetricOffsets};
 use crate::anycast::desired_routes::DesiredRoutes;
 use crate::anycast::{AnycastService, NetworksToAnnounce};
 use crate::clock;
@@ -67,7 +67,7 @@ impl VrfRoutes {
     }
 
     /// Sets the networks of a VRF for the next [`Self::sync`].
-    pub fn set_networks(&mut self, vrf: VrfId, networks: NetworksToAnnounce) {
+    pub fn set_networks(&mut self, vrf: VrfId, networks: NetworksToAnnounce, offsets: MetricOffsets) {
         let NetworksToAnnounce {
             wholes,
             slices,
@@ -82,6 +82,7 @@ impl VrfRoutes {
             owned,
         };
         routes.desired.set(&routes.announcement, outside);
+        routes.desired.set_offsets(offsets);
     }
 
     /// Writes a batch of changes for each VRF. A VRF that this host cannot serve is not announced.

@@ -1,6 +1,6 @@
 //! The changes to a session's extension list that are committed together with a new row.
 
-use holdfast_cluster::records::{Expiry, MultiLine, Quota, Vrf};
+use holdfast_cluster::records::{Expiry, MultiLine, Quota, RouteTags, Vrf};
 
 use crate::subscriber_profile::SubscriberProfile;
 
@@ -31,6 +31,7 @@ pub struct ExtensionChanges {
     pub quota: EntryChange<Quota>,
     pub multi_line: EntryChange<MultiLine>,
     pub vrf: EntryChange<Vrf>,
+    pub route_tags: EntryChange<RouteTags>,
 }
 
 impl ExtensionChanges {
@@ -41,6 +42,7 @@ impl ExtensionChanges {
             quota: EntryChange::new(profile.quota.clone(), had_login),
             multi_line: EntryChange::new(profile.line.granted.clone(), had_login),
             vrf: EntryChange::new(profile.vrf.granted.clone(), had_login),
+            route_tags: EntryChange::new(route_tags(profile), had_login),
         }
     }
 
@@ -61,6 +63,24 @@ impl ExtensionChanges {
             ..Self::default()
         }
     }
+}
+
+fn route_tags(profile: &SubscriberProfile) -> Option<Box<RouteTags>> {
+    // If a network is listed twice, the route with the lower metric decides.
+    let tag_of = |net| {
+        let preferred = profile
+            .routes
+            .iter()
+            .filter(|route| route.net == net)
+            .min_by_key(|route| route.metric);
+        profile
+            .route_tags
+            .iter()
+            .find(|(tagged, _)| Some(tagged) == preferred)
+            .map_or(0, |(_, tag)| *tag)
+    };
+    let tags = profile.routes.iter().map(|route| tag_of(route.net));
+    (!profile.route_tags.is_empty()).then(|| Box::new(RouteTags::new(tags.collect())))
 }
 
 fn expiry(unix_s: Option<u64>) -> Option<Box<Expiry>> {

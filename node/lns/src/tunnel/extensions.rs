@@ -63,6 +63,7 @@ impl Tunnel {
         self.change_entry(session, changes.quota);
         self.change_entry(session, changes.multi_line);
         self.change_entry(session, changes.vrf);
+        self.change_entry(session, changes.route_tags);
     }
 
     fn change_entry<E: Extension>(&mut self, session: SessionId, change: EntryChange<E>) {

@@ -6,6 +6,7 @@
 
 mod line_settings;
 mod resend_to_owner;
+mod route_tags;
 mod session_count_and_kind;
 mod vrfs;
 
@@ -334,6 +335,9 @@ async fn execute_request(
     }
     if let [(ids, _)] = found[..] {
         line_settings::check(shared, ids, &line, &change.2)?;
+        if !request.is_disconnect() {
+            route_tags::check(shared, ids, &change.2).await?;
+        }
     }
     let (found, change) = plan(shared, request, found, change)?;
     send_to_owners_and_wait(shared, request, &found, &change, until).await

@@ -283,6 +283,7 @@ impl ForwardingUpdater {
             let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
             pools.of(vrf).release(self.now, self.applied, address, ids);
         }
+        self.routes.set_offsets(ids, None);
         self.routes.set_row(vrf, ids, None);
         self.directory.vrfs().remove(ids);
         self.line_states.remove(&ids);

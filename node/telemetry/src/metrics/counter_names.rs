@@ -224,6 +224,8 @@ counters! {
         "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
     VrfLoginsRejected => "vrf_logins_rejected_total",
         "Logins that were rejected because their VRF is ambiguous, not allowed, or not usable before the finalization.";
+    RouteTagsIgnored => "route_tags_ignored_total",
+        "Tagged routes in logins that got no BGP community. The log gives the reason.";
     BondLoginsRejected => "bond_logins_rejected_total",
         "Logins of bonded lines that were rejected for lack of a shaped download rate, or for MPPE or sequence numbers.";
     BondModeChanges => "bond_mode_changes_total",

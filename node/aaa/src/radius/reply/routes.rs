@@ -9,7 +9,7 @@ use crate::radius::attribute_results::Outcome;
 use crate::radius::{Attribute, AttributeValueError};
 
 const FORMAT: &str = "must be \"PREFIX/LENGTH GATEWAY METRIC\"";
-const UNUSED_WORDS: &str = "the route applies, but further words such as a tag or a second metric do not";
+const UNUSED_WORDS: &str = "the route applies, but further words such as a name or a second metric do not";
 
 /// Maximum routes per subscriber. Further routes are reported as invalid.
 pub const ROUTES_MAX: usize = 64;
@@ -69,7 +69,8 @@ fn words<'a>(a: &Attribute<'a>) -> Result<Vec<&'a str>, AttributeValueError> {
 
 /// The metric is the number after the gateway, or else Juniper's `distance N` or Nokia's `pref N`, or else 0.
 fn with_metric<'t>(net: IpNet, words: impl Iterator<Item = &'t str>) -> (Route, Outcome) {
-    let words: Vec<&str> = words.skip_while(|word| word.parse::<IpAddr>().is_ok()).collect();
+    let mut words: Vec<&str> = words.skip_while(|word| word.parse::<IpAddr>().is_ok()).collect();
+    take_tag(&mut words);
     let named = |pair: &[&str]| match pair[0].to_ascii_lowercase().as_str() {
         "distance" | "pref" | "preference" => Some((pair[1].parse().ok()?, pair.len())),
         _ => None,
@@ -84,6 +85,19 @@ fn with_metric<'t>(net: IpNet, words: impl Iterator<Item = &'t str>) -> (Route, 
     };
     let net = net.trunc();
     (Route { net, metric }, outcome)
+}
+
+/// The tag of a route of either family.
+pub fn tag(a: &Attribute<'_>) -> Option<u32> {
+    take_tag(&mut words(a).ok()?)
+}
+
+/// Removes `tag N` from the words, and returns N. As on routers, 0 means no tag.
+fn take_tag(words: &mut Vec<&str>) -> Option<u32> {
+    let at = words.iter().position(|word| word.eq_ignore_ascii_case("tag"))?;
+    let tag = words.get(at + 1)?.parse().ok()?;
+    words.drain(at..at + 2);
+    (tag != 0).then_some(tag)
 }
 
 /// Returns the classful prefix length, which applies if a route has none (RFC 2865 §5.22).
@@ -104,5 +118,6 @@ pub(super) fn add_route(
         return Err(a.wrong("a subscriber may have at most 64 routes"));
     }
     profile.routes.push(route);
+    profile.route_tags.extend(tag(a).map(|tag| (route, tag)));
     Ok(outcome)
 }

@@ -218,6 +218,7 @@ fn user_text(user: &UserConfig) -> String {
         vrf,
         line_group,
         routes,
+        route_tag,
         mppe,
         ipv4,
         ipv6,
@@ -225,6 +226,9 @@ fn user_text(user: &UserConfig) -> String {
     let mut text = format!(
         "UserConfig {{ name: {name:?}, password: {password:?}, address: {address:?}, pool: {pool:?}, max_sessions: {max_sessions:?} }}"
     );
+    if let Some(tag) = route_tag {
+        text += &format!(" route_tag {tag}");
+    }
     if let Some(policy) = policy {
         text += &format!(" policy {policy:?}");
     }

@@ -12,6 +12,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_telemetry::throttled;
 
 use super::ForwardingUpdater;
+use super::route_sync::tags::metric_offsets;
 use crate::table::indexes::undecodable::RowId;
 
 const LOG_TARGET: &str = "holdfast::table::forwarding::decoding";
@@ -55,8 +56,8 @@ impl ForwardingUpdater {
         }
     }
 
-    /// Checks that a session's row can be decoded, and publishes its quota and expiry date. Returns whether the result
-    /// of the check, or the state of the session's line, has changed.
+    /// Checks that a session's row can be decoded, and publishes its quota, route tags and expiry date. Returns whether
+    /// the result of the check, or the state of the session's line, has changed.
     pub(super) fn check_session(
         &mut self,
         ids: SessionIds,
@@ -65,6 +66,8 @@ impl ForwardingUpdater {
     ) -> bool {
         if let Some(list) = list {
             self.directory.quotas().set(ids, list.get());
+            let offsets = |tags| Some(metric_offsets(self.config.load().anycast.as_ref()?, row, &tags));
+            self.routes.set_offsets(ids, list.get().and_then(offsets));
         }
         if terminating::cause(row).is_some() {
             self.directory.quotas().begin_end(ids, row.user());

@@ -4,6 +4,7 @@
 //! The table's thread only collects the changed rows. Another thread derives the routes, because netlink
 //! requests block and a reload visits every session.
 
+pub(crate) mod tags;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use holdfast_dataplane::SessionRoute;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::KernelRoutes;
 use holdfast_io::anycast::AnycastService;
+use holdfast_io::anycast::announcer::MetricOffsets;
 use holdfast_lns::rows;
 use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_ppp::Ncp;
@@ -79,6 +81,8 @@ type RankedRow = (Arc<SessionRow>, LinePreference);
 struct PendingRouteChanges {
     /// The changed rows, with `None` for a removed session.
     rows: BTreeMap<(VrfId, SessionIds), Option<RankedRow>>,
+    /// Empty for a session that no longer has any.
+    offsets: tags::SessionOffsets,
     pools: Option<PoolNetworks>,
     owned: Option<BTreeSet<Group>>,
 }
@@ -88,6 +92,8 @@ struct PendingRouteChanges {
 #[derive(Debug, Default)]
 pub struct RouteSync {
     changes: PendingRouteChanges,
+    /// The sessions with metric offsets.
+    tagged: BTreeSet<SessionIds>,
     thread: Option<(Sender<PendingRouteChanges>, JoinHandle<()>)>,
 }
 
@@ -110,6 +116,7 @@ impl RouteSync {
                 pools: Some(pools),
                 ..PendingRouteChanges::default()
             },
+            tagged: BTreeSet::new(),
             thread: Some((
                 sender,
                 std::thread::Builder::new().name("routes".into()).spawn(run)?,
@@ -120,6 +127,14 @@ impl RouteSync {
     /// Replaces the configured pools and `[login] fixed_blocks`.
     pub(crate) fn set_pools(&mut self, pools: PoolNetworks) {
         self.changes.pools = Some(pools);
+    }
+
+    /// Sets the metric offsets of a session's routes. [`Self::set_row`] must follow.
+    pub(crate) fn set_offsets(&mut self, ids: SessionIds, offsets: Option<MetricOffsets>) {
+        if self.thread.is_some() && (self.tagged.remove(&ids) || offsets.is_some()) {
+            self.tagged.extend(offsets.is_some().then_some(ids));
+            self.changes.offsets.insert(ids, offsets.unwrap_or_default());
+        }
     }
 
     /// Records a session's new row or, with `None`, its removal.

@@ -98,10 +98,28 @@ fn named_pool_overrides_an_all_zero_framed_ip_address() {
 }
 
 #[test]
+fn route_tags_are_read_from_every_kind_of_route() {
+    for (vendor, kind, route, tags) in [
+        (0, 22, "203.0.113.8/29 0.0.0.0 10 tag 7", &[7][..]),
+        (0, 22, "203.0.113.8/29 0.0.0.0 tag 0", &[]),
+        (0, 99, "2001:db8:5::/48 :: TAG 4294967295", &[u32::MAX]),
+        (9, 1, "ip:route=203.0.113.8 255.255.255.248 0.0.0.0 tag 8", &[8]),
+    ] {
+        let login = login("", &[(vendor, kind, route.as_bytes())]);
+        assert_eq!(
+            Vec::from_iter(login.accepted().route_tags.iter().map(|(_, tag)| *tag)),
+            tags,
+            "{route}"
+        );
+    }
+}
+
+#[test]
 fn route_distance_becomes_the_metric_and_unused_options_are_reported() {
     for (kind, route, metric, reported) in [
         (22, "203.0.113.8/29 0.0.0.0 distance 240", 240, 0),
-        (22, "203.0.113.8/29 tag 7 distance 12", 12, 1),
+        (22, "203.0.113.8/29 tag 7 distance 12", 12, 0),
+        (22, "203.0.113.8/29 0.0.0.0 tag red", 0, 1),
         (22, "203.0.113.8/29 0.0.0.0 10 pref 100", 10, 1),
         (22, "203.0.113.8/29 0.0.0.0 distance far", 0, 1),
         (22, "vrf default 203.0.113.8 255.255.255.248 0.0.0.0 5", 5, 0),

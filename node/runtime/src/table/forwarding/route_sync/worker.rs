@@ -16,6 +16,7 @@ use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_protocol::{Group, SessionIds};
 use ipnet::IpNet;
 
+use super::tags::{AnnouncedOffsets, SessionOffsets};
 use super::{NetworksOfVrf, PendingRouteChanges, RankedRow};
 use crate::table::forwarding::address;
 use crate::table::forwarding::ipsec_transport_node::HOLDER_GROUP;
@@ -37,17 +38,18 @@ pub(super) fn run(
     directory: &TunnelSessionIndex,
     vrfs: &VrfMonitor,
 ) {
-    let (mut all, mut has_warned) = (PerVrf::default(), false);
+    let (mut all, mut offsets, mut has_warned) = (PerVrf::default(), SessionOffsets::new(), false);
     let mut vrf_routes = kernel.as_ref().map(KernelRoutes::of_vrfs);
     // The first changes are the whole table. Until then, the routes of an earlier process stay.
     let mut next = changes.recv().map_err(RecvTimeoutError::from);
     while !matches!(next, Err(RecvTimeoutError::Disconnected)) {
-        apply(&mut all, next.unwrap_or_default());
+        apply(&mut all, &mut offsets, next.unwrap_or_default());
         directory.set_networks_outside_pools(all.values().map(|routes| routes.outside.networks()).sum());
         let routes = &mut all.default;
         let changed = routes.outside.take_changed();
         let networks = presence.and_then(|_| routes.announcement(&changed));
         let outside = &routes.outside;
+        let new_offsets = routes.offsets.update(&changed, outside, &offsets);
         // Update the kernel first, so that the traffic that an announcement attracts finds its route.
         if let Some(kernel) = &mut kernel {
             kernel.update(changed, |net| {
@@ -55,7 +57,7 @@ pub(super) fn run(
             });
         }
         if let Some((presence, networks)) = presence.zip(networks) {
-            presence.set_networks(networks);
+            presence.set_tagged_networks(networks, new_offsets);
             if outside.networks() > RECOMMENDED_ROUTES_MAX && !std::mem::replace(&mut has_warned, true) {
                 tracing::warn!(
                     target: LOG_TARGET,
@@ -64,7 +66,7 @@ pub(super) fn run(
                 );
             }
         }
-        pass_on_vrf_changes(&mut all, vrf_routes.as_mut());
+        pass_on_vrf_changes(&mut all, &offsets, vrf_routes.as_mut());
         if let Some((routes, host)) = vrf_routes.as_mut().zip(vrfs.host.load_full()) {
             routes.sync(&host, presence);
         }
@@ -72,7 +74,13 @@ pub(super) fn run(
     }
 }
 
-fn apply(all: &mut PerVrf<RouteSyncWorker>, changes: PendingRouteChanges) {
+fn apply(all: &mut PerVrf<RouteSyncWorker>, offsets: &mut SessionOffsets, changes: PendingRouteChanges) {
+    for (ids, of_session) in changes.offsets {
+        match of_session.is_empty() {
+            true => offsets.remove(&ids),
+            false => offsets.insert(ids, of_session),
+        };
+    }
     if let Some(mut pools) = changes.pools.map(|pools| pools.0) {
         pools.keys().for_each(|vrf| _ = all.of(*vrf));
         all.iter_mut()
@@ -89,11 +97,19 @@ fn apply(all: &mut PerVrf<RouteSyncWorker>, changes: PendingRouteChanges) {
     }
 }
 
-fn pass_on_vrf_changes(all: &mut PerVrf<RouteSyncWorker>, mut kernel: Option<&mut VrfRoutes>) {
+fn pass_on_vrf_changes(
+    all: &mut PerVrf<RouteSyncWorker>,
+    offsets: &SessionOffsets,
+    mut kernel: Option<&mut VrfRoutes>,
+) {
     for (vrf, routes) in all.iter_mut().filter(|(vrf, _)| !vrf.is_default()) {
         let changed = routes.outside.take_changed();
         if let Some((kernel, networks)) = kernel.as_mut().zip(routes.announcement(&changed)) {
-            kernel.set_networks(vrf, networks);
+            kernel.set_networks(
+                vrf,
+                networks,
+                routes.offsets.update(&changed, &routes.outside, offsets),
+            );
         }
     }
 }
@@ -105,6 +121,7 @@ struct RouteSyncWorker {
     /// The preferences that differ from the default, which few sessions have.
     lines: BTreeMap<SessionIds, LinePreference>,
     outside: SubscriberRoutes,
+    offsets: AnnouncedOffsets,
     slices: PoolSliceUsage,
     ipsec: Vec<IpNet>,
     owned: Arc<BTreeSet<Group>>,

@@ -1,0 +1,81 @@
+//! Follows which announced networks have BGP communities. If several sessions have a network, the tag of the preferred
+//! session applies.
+
+use std::collections::BTreeMap;
+
+use holdfast_cluster::records::{RouteTags, SessionRow};
+use holdfast_config::AnycastConfig;
+use holdfast_io::anycast::SubscriberRoutes;
+use holdfast_io::anycast::announcer::MetricOffsets;
+use holdfast_protocol::SessionIds;
+use ipnet::IpNet;
+
+/// The offsets of all sessions that have any.
+pub(super) type SessionOffsets = BTreeMap<SessionIds, MetricOffsets>;
+
+/// The offsets of one session's routes.
+pub(crate) fn metric_offsets(anycast: &AnycastConfig, row: &SessionRow, tags: &RouteTags) -> MetricOffsets {
+    let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).zip(&tags.tags);
+    routes
+        .filter_map(|(prefix, tag)| Some((super::net(prefix)?, anycast.metric_offset(*tag)?)))
+        .collect()
+}
+
+/// The offsets that the announcer of one VRF has.
+#[derive(Debug, Default)]
+pub(super) struct AnnouncedOffsets(MetricOffsets);
+
+impl AnnouncedOffsets {
+    /// Returns the changes among these networks.
+    pub fn update(
+        &mut self,
+        nets: &[IpNet],
+        routes: &SubscriberRoutes,
+        sessions: &SessionOffsets,
+    ) -> MetricOffsets {
+        let has_tags = !sessions.is_empty() || !self.0.is_empty();
+        let change = |net: &IpNet| {
+            let offset = routes
+                .session_of(*net)
+                .and_then(|ids| sessions.get(&ids)?.get(net).copied());
+            let before = match offset {
+                Some(offset) => self.0.insert(*net, offset),
+                None => self.0.remove(net),
+            };
+            (before != offset).then_some((*net, offset.unwrap_or(0)))
+        };
+        nets.iter().take_while(|_| has_tags).filter_map(change).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cmp::Reverse;
+
+    use holdfast_protocol::{SessionId, TunnelId};
+
+    use super::*;
+
+    #[test]
+    fn offset_follows_the_preferred_session() {
+        let net: IpNet = "192.0.2.0/28".parse().expect("a prefix");
+        let ids = |number| TunnelId::new(1).zip(SessionId::new(number)).expect("not zero");
+        let sessions = SessionOffsets::from([(ids(2), [(net, 7)].into())]);
+        let (mut routes, mut announced) = (SubscriberRoutes::default(), AnnouncedOffsets::default());
+        let changes = [
+            (3, true),
+            (2, true),
+            (1, true),
+            (1, false),
+            (3, false),
+            (2, false),
+        ]
+        .map(|(metric, is_gained)| {
+            routes.set(net, Some((u32::from(metric), Reverse(0), ids(metric))), is_gained);
+            announced
+                .update(&routes.take_changed(), &routes, &sessions)
+                .remove(&net)
+        });
+        assert_eq!(changes, [None, Some(7), Some(0), Some(7), None, Some(0)]);
+    }
+}
