@@ -34,7 +34,6 @@ const QUICK_TESTS: &[&str] = &[
     "reaches_the_ring",
     "part_of_a_rate_applies",
     "::debian_kernel::",
-    "xdp::tests::vrfs::",
 ];
 /// The tests take a few minutes, and several times as long on a busy host.
 const TIMEOUT: Duration = Duration::from_secs(900);

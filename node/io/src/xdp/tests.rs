@@ -37,7 +37,6 @@ mod routes;
 mod slow_path_parity;
 mod tunnel_switching;
 mod v3;
-mod vrfs;
 
 const DROP: u32 = 1;
 const PASS: u32 = 2;

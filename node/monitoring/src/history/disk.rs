@@ -244,6 +244,15 @@ mod tests {
     }
 
     #[test]
+    fn file_of_release_05707f7_is_read_and_continued() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        std::fs::write(path(dir.path(), 1), include_bytes!("disk/stored-1")).expect("written");
+        let mut files = HistoryFiles::open(dir.path()).expect("the history opens");
+        files.append(&[record(1, "new")]).expect("written");
+        assert_eq!(users(dir.path()), ["new", "pseudowire:dialled", ""]);
+    }
+
+    #[test]
     fn records_are_read_newest_first_after_a_restart_with_a_torn_record() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let dir = dir.path().join("history");

@@ -1,5 +1,7 @@
-//! Tests that need the bonding and 8021q modules. A host kernel may lack them, so only the suite `kernel` runs
+//! Tests that need the bonding, 8021q and vrf modules. A host kernel may lack them, so only the suite `kernel` runs
 //! these tests, in its emulated machine.
+
+mod vrfs;
 
 use std::collections::BTreeSet;
 

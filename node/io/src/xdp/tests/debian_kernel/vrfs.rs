@@ -1,4 +1,4 @@
-//! Tests of sessions in VRFs. A host kernel may lack VRFs, so only the suite `kernel` runs them.
+//! Tests of sessions in VRFs.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -7,7 +7,6 @@ use holdfast_dataplane::ProtectedAddresses;
 use holdfast_dataplane::rate::RateLimits;
 use holdfast_dataplane::vrf::{VrfEntry, VrfId, VrfLinks, VrfVlan};
 
-use super::nic_detection::shell;
 use super::*;
 use crate::samples::entries::session;
 use crate::xdp::nic_attachment::index_of;
