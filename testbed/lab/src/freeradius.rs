@@ -30,7 +30,7 @@ pub use certificates::{SERVER_NAME, TlsFiles};
 pub const SECRET: &str = "lab-s3cret";
 
 /// The server, its configuration and its test tools.
-const PACKAGES: &[&str] = &[
+pub const PACKAGES: &[&str] = &[
     "freeradius",
     "freeradius-config",
     "freeradius-common",
@@ -282,7 +282,11 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
     command
 }
 
-/// Returns the directory of the unpacked packages, downloading them if needed.
+/// Returns the directory of the unpacked packages, downloading them if needed. An emulated machine has no network, so it
+/// must contain them.
 fn unpacked() -> Result<PathBuf> {
-    DebianRelease::host().unpacked(PACKAGES)
+    match std::env::var_os(crate::qemu_machine::IN_MACHINE) {
+        Some(_) => Ok("/".into()),
+        None => DebianRelease::host().unpacked(PACKAGES),
+    }
 }

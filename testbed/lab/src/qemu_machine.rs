@@ -66,10 +66,12 @@ const MODULES: &[&str] = &[
     "net/netfilter/x_tables",
     "net/ipv4/netfilter/ip_tables",
 ];
+/// The environment variable that tells the program that it runs in the machine.
+pub(crate) const IN_MACHINE: &str = "IN_EMULATED_MACHINE";
 /// The init script. The program gets its own serial line, because closing a line flushes its output and
 /// powering off does not.
 const INIT: &str = r#"#!/bin/sh
-export PATH=/sbin:/bin
+export PATH=/sbin:/bin IN_EMULATED_MACHINE=1
 busybox mkdir -p /proc /sys /tmp /run /var/run
 busybox ln -s busybox /bin/cat
 busybox mount -t proc proc /proc

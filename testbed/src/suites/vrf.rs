@@ -1,6 +1,8 @@
 //! Tests that VRFs with the same addresses stay apart through faults. The scenarios run on Debian 12's kernel in an
 //! emulated machine, because the host's kernel may lack VRFs.
 
+mod bonded_customer;
+mod business;
 mod scenarios;
 mod topology;
 mod traffic;
@@ -12,7 +14,9 @@ use holdfast_host::command::current_executable;
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::qemu_machine::BootFiles;
+use holdfast_lab::{freeradius, node_program};
 
+use self::scenarios::{Extra, Scenario};
 use super::cargo::run_captured;
 use super::{SuiteOutcome, TestRunContext};
 
@@ -26,7 +30,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         for scenario in &scenarios::ALL {
             let name = scenario.name;
             if name.contains(&context.filter) && (context.long || !scenario.is_long) {
-                outcome.add(name, emulate(node, name).map_err(|error| error.to_string()));
+                outcome.add(name, emulate(node, scenario).map_err(|error| error.to_string()));
             }
         }
         outcome
@@ -41,19 +45,30 @@ pub fn in_emulated_machine(node: &Path, name: &str) {
     }
 }
 
-fn emulate(node: &Path, name: &str) -> Result<()> {
+fn emulate(node: &Path, scenario: &Scenario) -> Result<()> {
     let dir = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
-    let machine = BootFiles::prepare()?
-        .with_packages(&["bird2"])?
+    let server = if scenario.extra == Some(Extra::FreeRadius) {
+        freeradius::PACKAGES
+    } else {
+        &[]
+    };
+    let mut machine = BootFiles::prepare()?
+        .with_packages(&[&["bird2"], server].concat())?
         .with_virtual_time()
         .with_program("holdfast", node);
+    if scenario.extra == Some(Extra::NextRelease) {
+        machine = machine.with_program(
+            "holdfast-next",
+            &node_program::build_next().map_err(Error::unmet)?,
+        );
+    }
     let machine = machine.with_modules(&["drivers/net/tun", "drivers/net/macvlan", "drivers/net/vrf"]);
     let arguments = [
         "test",
         "--only",
         "vrf",
         "--filter",
-        name,
+        scenario.name,
         "--in-emulated-machine",
         "/bin/holdfast",
     ];

@@ -10,14 +10,14 @@
 //! [`recorder`], [`canaries`] (background subscribers that no scenario touches) and this file collect the
 //! data. The other modules do no I/O.
 
-mod billing;
+pub mod billing;
 mod canaries;
-mod meter;
+pub mod meter;
 mod recorder;
 mod service_checks;
 #[cfg(test)]
 mod tests;
-mod timeline;
+pub mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

@@ -8,7 +8,7 @@ use holdfast_lab::node_api;
 use holdfast_management::api::VrfStatus;
 
 use super::topology::{HOST, NETWORKS, VrfTopology, add_addresses, shell, vrf_sections};
-use super::traffic::{ALL_FLOWS, FAST_FLOWS, Traffic};
+use super::traffic::{ALL_FLOWS, FAST_FLOWS, LOSSLESS_FLOWS, Traffic};
 use crate::suites::keeper::wait_for;
 use crate::suites::nics::member::Member;
 
@@ -18,15 +18,25 @@ const VRFS: u16 = 256;
 pub struct Scenario {
     pub name: &'static str,
     pub is_long: bool,
+    pub extra: Option<Extra>,
     nodes: u8,
     steps: fn(&mut VrfTopology, &Traffic) -> Result<()>,
 }
 
+/// A further program that a scenario needs in the emulated machine.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Extra {
+    NextRelease,
+    FreeRadius,
+}
+
 #[rustfmt::skip]
-pub const ALL: [Scenario; 3] = [
-    Scenario { name: "isolation", is_long: false, nodes: 1, steps: isolation },
-    Scenario { name: "standalone", is_long: true, nodes: 1, steps: standalone },
-    Scenario { name: "cluster", is_long: true, nodes: 3, steps: cluster },
+pub const ALL: [Scenario; 5] = [
+    Scenario { name: "isolation", is_long: false, extra: None, nodes: 1, steps: isolation },
+    Scenario { name: "standalone", is_long: true, extra: None, nodes: 1, steps: standalone },
+    Scenario { name: "cluster", is_long: true, extra: None, nodes: 3, steps: cluster },
+    Scenario { name: "upgrade", is_long: true, extra: Some(Extra::NextRelease), nodes: 3, steps: upgrade },
+    Scenario { name: "business", is_long: true, extra: Some(Extra::FreeRadius), nodes: 3, steps: super::business::run },
 ];
 
 pub fn run(program: &Path, name: &str) -> Result<()> {
@@ -64,11 +74,12 @@ fn start(bed: &mut VrfTopology) -> Result<Traffic> {
 }
 
 fn isolation(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
-    // With this offload at the other end of a veth, the XDP program sees no tag.
     for stripping in ["on", "off"] {
-        bed.switch.offload("core1", &format!("txvlan {stripping}"))?;
+        bed.set_tag_stripping(1, stripping)?;
         traffic.expect(&format!("tag stripping {stripping}"), &NETWORKS, ALL_FLOWS)?;
     }
+    expect_fast_path(&bed.members[0], traffic)?;
+    expect_communities(bed)?;
     bed.members[0]
         .namespace
         .ip(&format!("route add {} via 10.2.1.1 dev to-blue vrf red", HOST[0]))?;
@@ -79,14 +90,56 @@ fn isolation(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     })
 }
 
+/// Waits until the XDP program counts more packets than it could without the downloads of the VRFs.
+fn expect_fast_path(member: &Member, traffic: &Traffic) -> Result<()> {
+    const ROUNDS: u16 = 5;
+    wait_for("the VRFs on the fast path", || {
+        let (first, before) = (traffic.rounds(), member.fast_path().packets);
+        wait_for("traffic", || Ok(traffic.rounds() >= first + ROUNDS))?;
+        let per_round = (member.fast_path().packets - before) / u64::from(traffic.rounds() - first);
+        Ok(per_round as usize >= 2 * FAST_FLOWS * NETWORKS.len())
+    })
+}
+
+/// Only the tagged routes have communities, and they have them from every node.
+fn expect_communities(bed: &VrfTopology) -> Result<()> {
+    const HAS_BOTH: &str =
+        "((65001, 5) ~ bgp_community && bgp_community.len = 1 && (65001, 1, 2) ~ bgp_large_community)";
+    for router in &bed.routers {
+        let (with, without) = (
+            bed.announced(router, HAS_BOTH)?,
+            bed.announced(router, &format!("!{HAS_BOTH}"))?,
+        );
+        expect_that(
+            with.iter().eq(["10.77.0.0/24", "fd77::/48"]) && with.is_disjoint(&without),
+            || format!("with the communities: {with:?}; without: {without:?}"),
+        )?;
+        let preferred = bed.announced(router, "bgp_path.len < 3")?;
+        expect_that(with.is_subset(&preferred), || {
+            format!("a tag has made a route the last resort: {preferred:?}")
+        })?;
+    }
+    Ok(())
+}
+
 fn standalone(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
-    let member = &mut bed.members[0];
+    expect_fast_path(&bed.members[0], traffic)?;
+    let (member, first) = (&mut bed.members[0], traffic.rounds());
     member.node.kill()?;
-    traffic.expect("only the keeper", &["default"], FAST_FLOWS)?;
+    traffic.expect("only the keeper", &NETWORKS, FAST_FLOWS)?;
+    member.node.spawn()?;
+    traffic.expect("restart", &NETWORKS, ALL_FLOWS)?;
+    wait_for("the keeper", || Ok(member.fast_path().linger_s > 0))?;
+    traffic.expect_no_loss("kill and restart", first, &NETWORKS, FAST_FLOWS)?;
+    member.node.kill()?;
+    bed.switch.offload("core1", "txvlan on")?;
+    traffic.expect("only the keeper, with tag stripping", &["default"], FAST_FLOWS)?;
     // Without the daemon, only the rules that it has left keep the interfaces out of the default VRF.
     bed.routers[1].ip("route add 100.64.0.10 via 10.2.1.2")?;
     member.namespace.ip("link del red")?;
     traffic.expect("VRF device deleted", &["default"], FAST_FLOWS)?;
+    bed.switch.offload("core1", "txvlan off")?;
+    traffic.expect("without tag stripping", &["default", "blue"], FAST_FLOWS)?;
     member.node.spawn()?;
     traffic.expect("restart", &["default", "blue"], ALL_FLOWS)?;
     connect_vrfs(member, &["red"])?;
@@ -99,6 +152,8 @@ fn standalone(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
 }
 
 fn cluster(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+    bed.set_tag_stripping(2, "on")?;
+    let first = traffic.rounds();
     // The node keeps its carrier, so only BFD notices this.
     bed.routers[1].ip("link set node1 down")?;
     traffic.expect("VLAN cut", &NETWORKS, ALL_FLOWS)?;
@@ -107,6 +162,13 @@ fn cluster(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     wait_for_red(&bed.members[0], "up", |red| red.faults.is_empty())?;
     bed.members[0].namespace.ip("link del red")?;
     traffic.expect("VRF device deleted", &NETWORKS, ALL_FLOWS)?;
+    traffic.expect_no_loss("the other VRFs", first, &["default", "blue"], LOSSLESS_FLOWS)?;
+    wait_for("the advice on tag stripping", || {
+        Ok(bed.members[1]
+            .fast_path()
+            .text
+            .contains("ethtool -K core rxvlan off"))
+    })?;
     add_idle_vrfs(bed)?;
     for (id, next) in [(1, 2), (2, 1)] {
         bed.members[id - 1].node.kill()?;
@@ -120,11 +182,37 @@ fn cluster(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
         expect_that(!member.is_announced()?, || {
             format!("node {id} still announces routes")
         })?;
-        member.node.spawn()?;
-        wait_for_red(member, "up", |red| red.faults.is_empty())?;
+        restart(member)?;
         traffic.expect(&format!("node {id} restarted"), &NETWORKS, ALL_FLOWS)?;
     }
-    Ok(())
+    expect_communities(bed)
+}
+
+/// Upgrades node by node to a simulated later release. Node 2 strips tags.
+fn upgrade(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
+    bed.set_tag_stripping(2, "on")?;
+    for (id, next) in [(1, 2), (2, 3), (3, 1)] {
+        bed.route_to(next)?;
+        let member = &mut bed.members[id - 1];
+        member.node.terminate()?;
+        member.node.daemon.set_program(Path::new("/bin/holdfast-next"));
+        restart(member)?;
+        traffic.expect(&format!("node {id} upgraded"), &NETWORKS, ALL_FLOWS)?;
+    }
+    bed.members[0].cli("cluster finalize")?;
+    traffic.expect("finalized", &NETWORKS, ALL_FLOWS)?;
+    expect_communities(bed)
+}
+
+/// Starts a stopped member, and waits until it serves.
+pub fn restart(member: &mut Member) -> Result<()> {
+    member.node.spawn()?;
+    wait_until_serving(member)
+}
+
+pub fn wait_until_serving(member: &Member) -> Result<()> {
+    wait_for_red(member, "up", |red| red.faults.is_empty())?;
+    wait_for("the node's routes", || member.is_announced())
 }
 
 /// Also restores the device of red on node 1.

@@ -7,7 +7,8 @@
 //!                                                  +- VLAN 12 (10.2.N.0/24) -- router of blue
 //! ```
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
@@ -52,12 +53,13 @@ impl VrfTopology {
             dir: cleanup::temporary_dir("holdfast-vrf-").map_err(|source| Error::io("directory", source))?,
         };
         bed.switch.ip(&format!("addr add {LAC} dev lo"))?;
-        let cluster = cluster_sections(program, &bed.dir.path().join("keys"), nodes)?;
+        let cluster = cluster_sections(program, &bed.keys(), nodes)?;
         for id in 1..=nodes {
             let namespace = Namespace::create_router(&format!("n{id}"))?;
             bed.wire(&namespace, id)?;
             let anycast = format!(
                 "[anycast]\naddresses = ['{ANYCAST}']\n{}bird_socket = '{}'\n\
+                 communities = ['4=no-export', '5=65001:5', '5=65001:1:2']\n\
                  [[policy]]\nname = 'shaped'\nrate_up = '100k'\nrate_down = '1M'\nburst_up = 1600\n",
                 neighbours(id, "default"),
                 bed.bird_file(&namespace, "ctl")
@@ -81,6 +83,7 @@ impl VrfTopology {
                 .try_for_each(|address| router.ip(&format!("addr add {address} dev lo")).map(drop))?;
             bed.start_bird(router, &router_config(name, nodes))?;
         }
+        (1..=nodes).try_for_each(|id| bed.set_tag_stripping(id, "off"))?;
         bed.route_to(1).map(|()| bed)
     }
 
@@ -107,6 +110,15 @@ impl VrfTopology {
         add_addresses(node, "to-default", id, 2)
     }
 
+    /// `state` is "on" or "off". On a veth, the offload of the other end decides whether XDP sees a tag.
+    pub fn set_tag_stripping(&self, id: u8, state: &str) -> Result<()> {
+        self.switch
+            .offload(&format!("core{id}"), &format!("txvlan {state}"))?;
+        self.members[usize::from(id) - 1]
+            .namespace
+            .offload("core", &format!("rxvlan {state} rx-vlan-stag-hw-parse {state}"))
+    }
+
     /// Sends the LAC's packets to this node.
     pub fn route_to(&self, id: u8) -> Result<()> {
         self.switch
@@ -119,6 +131,24 @@ impl VrfTopology {
         let [file, socket] = ["conf", "ctl"].map(|extension| self.bird_file(namespace, extension));
         std::fs::write(&file, config).map_err(|source| Error::io(&file, source))?;
         run(namespace.command("bird").args(["-c", &file, "-s", &socket])).map(drop)
+    }
+
+    /// The networks for which a router has a BGP route that meets a condition in BIRD's syntax.
+    pub fn announced(&self, router: &Namespace, condition: &str) -> Result<BTreeSet<String>> {
+        let query = format!("show route where source = RTS_BGP && {condition}");
+        let routes = run(router
+            .command("birdcl")
+            .args(["-s", &self.bird_file(router, "ctl"), &query]))?;
+        Ok(routes
+            .split_whitespace()
+            .filter(|word| word.parse::<ipnet::IpNet>().is_ok())
+            .map(str::to_owned)
+            .collect())
+    }
+
+    /// The directory with the cluster's certificates.
+    pub fn keys(&self) -> PathBuf {
+        self.dir.path().join("keys")
     }
 
     fn bird_file(&self, namespace: &Namespace, extension: &str) -> String {
@@ -185,7 +215,7 @@ fn users(network: &str) -> String {
          link_prefix = 'fd64:0:0:{number}::/64'\n{more}\n"
         )
     };
-    user(0, "routes = ['10.77.0.0/24', 'fd77::/48']") + &user(1, "policy = 'shaped'")
+    user(0, "routes = ['10.77.0.0/24', 'fd77::/48']\nroute_tag = 5") + &user(1, "policy = 'shaped'")
 }
 
 /// Only the router of the default VRF announces default routes, which the other VRFs must not use.

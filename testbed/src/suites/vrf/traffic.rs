@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
@@ -55,15 +56,15 @@ const SUBSCRIBERS: [[&str; 2]; 2] = [["100.64.0.10", "fd64::1"], ["100.64.0.11",
 const PLAIN: End = End::Subscriber(0);
 const SHAPED: End = End::Subscriber(1);
 
-/// The fast path forwards the first [`FAST_FLOWS`] of the default VRF without the daemon.
+/// The fast path forwards the first [`FAST_FLOWS`] without the daemon.
 #[rustfmt::skip]
 const FLOWS: [Flow; 14] = [
     flow("upload", PLAIN, HOST, Some(End::Router)),
     flow("download", End::Router, SUBSCRIBERS[0], Some(PLAIN)),
     flow("route", End::Router, ["10.77.0.9", "fd77::9"], Some(PLAIN)),
-    Flow { size: 1_000, ..flow("queued upload", SHAPED, HOST, Some(End::Router)) },
     flow("sequenced download", End::Router, SUBSCRIBERS[1], Some(SHAPED)),
     flow("between subscribers", PLAIN, SUBSCRIBERS[1], Some(SHAPED)),
+    Flow { size: 1_000, ..flow("queued upload", SHAPED, HOST, Some(End::Router)) },
     flow("unassigned", End::Router, ["100.64.0.99", "fd64:0:0:99::1"], Some(End::Router)),
     Flow { size: 1_500, ..flow("too big", End::Router, SUBSCRIBERS[0], Some(End::Router)) },
     Flow { ttl: 1, ..flow("traceroute", PLAIN, HOST, None) },
@@ -74,6 +75,8 @@ const FLOWS: [Flow; 14] = [
     flow("anycast address", PLAIN, [ANYCAST, "ff02::1"], None),
 ];
 pub const FAST_FLOWS: usize = 3;
+/// The later flows exceed rate limits.
+pub const LOSSLESS_FLOWS: usize = 5;
 pub const ALL_FLOWS: usize = FLOWS.len();
 
 /// The network, the flow and the IP version.
@@ -81,12 +84,11 @@ type Label = (&'static str, &'static str, u8);
 
 #[derive(Debug, Default)]
 struct Arrivals {
-    /// The packets that have arrived where they belong.
-    correct: BTreeSet<Label>,
+    /// The packets that have arrived where they belong, with their rounds.
+    correct: BTreeSet<(Label, u16)>,
     /// Misdelivered packets and lost sessions.
     violations: BTreeSet<String>,
-    /// Packets of an earlier step do not count as correct.
-    step: u8,
+    rounds: u16,
 }
 
 /// The traffic, which runs until this is dropped.
@@ -127,20 +129,10 @@ impl Traffic {
 
     /// Waits until the first `flows` work in these networks, and checks that nothing has been misdelivered so far.
     pub fn expect(&self, step: &str, networks: &[&'static str], flows: usize) -> Result<()> {
-        let flows = FLOWS[..flows].iter().filter(|flow| flow.at.is_some());
-        let labels = |flow: &Flow| {
-            Vec::from_iter(
-                networks
-                    .iter()
-                    .flat_map(|net| [4, 6].map(|version| (*net, flow.name, version))),
-            )
-        };
-        let (mut missing, start) = (BTreeSet::from_iter(flows.flat_map(labels)), Instant::now());
-        self.lock().step += 1;
-        self.lock().correct.clear();
+        let (mut missing, start, first) = (labels(networks, flows), Instant::now(), self.rounds());
         while !missing.is_empty() && start.elapsed() < TIMEOUT {
             std::thread::sleep(ROUND);
-            missing.retain(|label| !self.lock().correct.contains(label));
+            missing.retain(|label| self.arrivals(*label, first..u16::MAX) == 0);
         }
         println!("    {step}: {:.1} s", start.elapsed().as_secs_f32());
         std::thread::sleep(3 * ROUND);
@@ -150,15 +142,53 @@ impl Traffic {
         })
     }
 
+    /// Checks that the first `flows` have lost no packet in these networks from round `first` on.
+    pub fn expect_no_loss(
+        &self,
+        step: &str,
+        first: u16,
+        networks: &[&'static str],
+        flows: usize,
+    ) -> Result<()> {
+        let (rounds, labels) = (first..self.rounds(), labels(networks, flows));
+        // Each flow keeps its order, so no earlier packet arrives after this.
+        self.expect(step, networks, flows)?;
+        let losses = labels
+            .iter()
+            .map(|label| (label, rounds.len() - self.arrivals(*label, rounds.clone())));
+        let losses = Vec::from_iter(losses.filter(|(_, lost)| *lost > 0));
+        expect_that(losses.is_empty(), || {
+            format!("{step}: lost in {} rounds: {losses:?}", rounds.len())
+        })?;
+        println!(
+            "    {step}: all {} packets have arrived",
+            rounds.len() * labels.len()
+        );
+        Ok(())
+    }
+
+    /// The number of rounds that have begun.
+    pub fn rounds(&self) -> u16 {
+        self.lock().rounds
+    }
+
+    fn arrivals(&self, label: Label, rounds: Range<u16>) -> usize {
+        self.lock()
+            .correct
+            .range((label, rounds.start)..(label, rounds.end))
+            .count()
+    }
+
     pub fn violations(&self) -> BTreeSet<String> {
         self.lock().violations.clone()
     }
 
     fn round(&self, lacs: &mut [ConnectedLac], routers: &[RouterSockets], services: &[Socket]) {
-        let (step, start, mut buffer) = (self.lock().step, Instant::now(), [0; 2048]);
+        let ([high, low], start, mut buffer) = (self.rounds().to_be_bytes(), Instant::now(), [0; 2048]);
+        self.lock().rounds += 1;
         for (network, RouterSockets(_, senders)) in routers.iter().enumerate() {
             for (number, family) in (0..FLOWS.len()).flat_map(|number| [(number, 0), (number, 1)]) {
-                let (to, packet) = packet(&FLOWS[number], family, [network as u8, number as u8, step]);
+                let (to, packet) = packet(&FLOWS[number], family, [network as u8, number as u8, high, low]);
                 match FLOWS[number].from {
                     // This fails while the router has no route.
                     End::Router => _ = senders[family].send_to(&packet, &SocketAddr::new(to, 0).into()),
@@ -202,9 +232,9 @@ impl Traffic {
 impl Arrivals {
     fn record(&mut self, network: usize, at: End, packet: &[u8]) {
         let found = packet
-            .windows(LABEL.len() + 3)
+            .windows(LABEL.len() + 4)
             .find_map(|part| part.strip_prefix(LABEL));
-        let Some(&[origin, number, step]) = found else {
+        let Some(&[origin, number, high, low]) = found else {
             return;
         };
         let (flow, version) = (&FLOWS[usize::from(number)], packet[0] >> 4);
@@ -213,10 +243,19 @@ impl Arrivals {
         if usize::from(origin) != network {
             self.violations
                 .insert(format!("{label:?} reached {at:?} of {}", NETWORKS[network]));
-        } else if (step, Some(at), is_error) == (self.step, flow.at, flow.from == at) {
-            self.correct.insert(label);
+        } else if (Some(at), is_error) == (flow.at, flow.from == at) {
+            self.correct.insert((label, u16::from_be_bytes([high, low])));
         }
     }
+}
+
+/// The labels of the first `flows` that must arrive.
+fn labels(networks: &[&'static str], flows: usize) -> BTreeSet<Label> {
+    let flows = FLOWS[..flows].iter().filter(|flow| flow.at.is_some());
+    let pairs = flows.flat_map(|flow| networks.iter().map(|network| (*network, flow.name)));
+    pairs
+        .flat_map(|(network, flow)| [4, 6].map(|version| (network, flow, version)))
+        .collect()
 }
 
 /// Opens a tunnel with this subscriber of each network.
@@ -279,18 +318,29 @@ fn service(device: Option<&str>) -> io::Result<Socket> {
 }
 
 /// Builds a flow's UDP packet, and returns it with its destination.
-fn packet(flow: &Flow, family: usize, label: [u8; 3]) -> (IpAddr, Vec<u8>) {
+fn packet(flow: &Flow, family: usize, label: [u8; 4]) -> (IpAddr, Vec<u8>) {
     let from = match flow.from {
         End::Subscriber(number) => SUBSCRIBERS[number],
         End::Router => HOST,
     };
     let ends = [from[family], flow.to[family]].map(|text| text.parse::<IpAddr>().expect("an address"));
+    (
+        ends[1],
+        udp_packet(ends, PORT, (flow.size, flow.ttl), &[LABEL, &label].concat()),
+    )
+}
+
+/// Builds an IP packet of `size` bytes whose UDP payload begins with `payload`.
+pub fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payload: &[u8]) -> Vec<u8> {
     let addresses = ends
         .map(|address| holdfast_cluster::records::Prefix::host(address).address)
         .concat();
-    let (protocol, length) = (libc::IPPROTO_UDP as u8, flow.size - [20, 40][family]);
-    let [length_field, size_field, port] = [length as u16, flow.size as u16, PORT].map(u16::to_be_bytes);
-    let mut udp = [&port[..], &port, &length_field, &[0; 2], LABEL, &label].concat();
+    let (protocol, length) = (
+        libc::IPPROTO_UDP as u8,
+        size - if ends[0].is_ipv4() { 20 } else { 40 },
+    );
+    let [length_field, size_field, port] = [length as u16, size as u16, port].map(u16::to_be_bytes);
+    let mut udp = [&port[..], &port, &length_field, &[0; 2], payload].concat();
     udp.resize(length, 0);
     let sum = checksum(&[&addresses[..], &[0, protocol], &length_field, &udp].concat());
     udp[6..8].copy_from_slice(&sum);
@@ -298,7 +348,7 @@ fn packet(flow: &Flow, family: usize, label: [u8; 3]) -> (IpAddr, Vec<u8>) {
         [
             &[0x45, 0][..],
             &size_field,
-            &[0, 0, 0x40, 0, flow.ttl, protocol],
+            &[0, 0, 0x40, 0, ttl, protocol],
             &sum,
             &addresses,
         ]
@@ -306,15 +356,9 @@ fn packet(flow: &Flow, family: usize, label: [u8; 3]) -> (IpAddr, Vec<u8>) {
     };
     let header = match ends[0] {
         IpAddr::V4(_) => ipv4(checksum(&ipv4([0; 2]))),
-        IpAddr::V6(_) => [
-            &[0x60, 0, 0, 0][..],
-            &length_field,
-            &[protocol, flow.ttl],
-            &addresses,
-        ]
-        .concat(),
+        IpAddr::V6(_) => [&[0x60, 0, 0, 0][..], &length_field, &[protocol, ttl], &addresses].concat(),
     };
-    (ends[1], [header, udp].concat())
+    [header, udp].concat()
 }
 
 /// The internet checksum (RFC 1071) of an even number of bytes.
