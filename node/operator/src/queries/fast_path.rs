@@ -36,7 +36,8 @@ pub fn build_status(
     let slow: u64 = shards.iter().map(|shard| shard.uplink + shard.downlink).sum();
     let percent = percent(counted.up + counted.down, slow);
     let on = !status.cards.is_empty();
-    let mut share = format!("{percent}% of packets, {sessions} sessions{}", reasons(&counted));
+    let noun = if sessions == 1 { "session" } else { "sessions" };
+    let mut share = format!("{percent}% of packets, {sessions} {noun}{}", reasons(&counted));
     if let Some(frames @ 1..) = fast.failed_redirects() {
         share += &format!("; dropped on transmit: {frames}");
     }
