@@ -282,8 +282,8 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
     command
 }
 
-/// Returns the directory of the unpacked packages, downloading them if needed. An emulated machine has no network, so it
-/// must contain them.
+/// Returns the directory of the unpacked packages, downloading them if needed. An emulated machine has no network,
+/// so it must contain them.
 fn unpacked() -> Result<PathBuf> {
     match std::env::var_os(crate::qemu_machine::IN_MACHINE) {
         Some(_) => Ok("/".into()),
