@@ -355,7 +355,23 @@ impl Tunnel {
 
     /// Returns the next command.
     pub fn poll_output(&mut self) -> Option<Command> {
-        self.commands.pop_front()
+        let command = self.commands.pop_front();
+        if command.is_none() {
+            self.free_empty_queues();
+        }
+        command
+    }
+
+    /// A burst of calls or a restore fills these with large entries, and they would keep that capacity for as long as
+    /// the tunnel exists.
+    fn free_empty_queues(&mut self) {
+        self.commands = VecDeque::new();
+        if self.changes.is_empty() {
+            self.changes = VecDeque::new();
+        }
+        if self.waiting.is_empty() {
+            self.waiting = BTreeMap::new();
+        }
     }
 
     /// Finishes an input: handles the connection's events, proposes the resulting changes, and queues the
