@@ -7,6 +7,7 @@ use holdfast_lns::subscriber_profile::Route;
 use super::ipv6_prefixes;
 use crate::keys::{combined, list, name, number, secret, section, value};
 use crate::load::read::Section;
+use crate::values::community::TAG_MAX;
 use crate::{Mppe, Secret, UserPrefixes};
 
 section! {
@@ -36,7 +37,7 @@ section! {
         /// traffic.
         routes: Vec<Route> = list().example("203.0.113.16/28 1").default(""),
         /// The tag of all `routes`, which selects their [BGP communities](routers.md#communities).
-        route_tag: Option<u32> = number(1..=u32::MAX).optional("none").since(16),
+        route_tag: Option<u32> = number(1..=TAG_MAX).optional("none").since(16),
         /// Whether this user's sessions are encrypted with [MPPE](mppe.md). Overrides `[[lac]] mppe`.
         mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
         /// Whether the user gets IPv4.
