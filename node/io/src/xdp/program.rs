@@ -513,7 +513,7 @@ fn set_key<const BYTES: usize>(
     }
 }
 
-fn set_prefix_key<K: Pod>(
+pub(super) fn set_prefix_key<K: Pod>(
     names: &mut LpmTrie<MapData, K, u32>,
     key: &Key<K>,
     slot: Option<u32>,

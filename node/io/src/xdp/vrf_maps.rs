@@ -8,6 +8,8 @@ use aya::maps::{Array, Map, MapData, MapError};
 use holdfast_dataplane::vrf::{VrfEntry, VrfId, VrfVlan};
 use ipnet::IpNet;
 
+use super::program::set_prefix_key;
+
 /// `struct vrf_prefix` and `struct vrf_vlan`, without their lengths.
 type PrefixKey = [u8; 20];
 type VlanKey = [u8; 12];
@@ -35,10 +37,7 @@ impl VrfMaps {
     }
 
     pub fn set_prefix(&mut self, vrf: VrfId, net: IpNet, slot: Option<u32>) -> Result<(), MapError> {
-        match slot {
-            Some(slot) => self.prefixes.insert(&prefix_key(vrf, net), slot, 0),
-            None => self.prefixes.remove(&prefix_key(vrf, net)),
-        }
+        set_prefix_key(&mut self.prefixes, &prefix_key(vrf, net), slot)
     }
 
     /// Protects a VRF's networks before it allows uploads. They stay protected after the VRF's removal, because a

@@ -1,5 +1,7 @@
 //! Reports the route tags of a login that select no BGP community.
 
+use std::cell::LazyCell;
+
 use holdfast_cluster::limits::ROUTE_TAGS_FROM;
 use holdfast_config::AddressSpace;
 use holdfast_lns::subscriber_profile::{Route, SubscriberProfile};
@@ -13,6 +15,7 @@ const LOG_TARGET: &str = "holdfast::engine::route_tags";
 /// Also removes the tags while the session table cannot store them. Earlier releases accept such logins too.
 pub fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile: &mut SubscriberProfile) {
     let can_store = shared.table.published().version() >= ROUTE_TAGS_FROM;
+    let pools = LazyCell::new(|| space.networks());
     for (Route { net, .. }, tag) in &profile.route_tags {
         let why = if space
             .config
@@ -24,8 +27,7 @@ pub fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile: &mut 
             "[anycast] communities does not list the tag"
         } else if !can_store {
             "the upgrade is not finalized"
-        } else if space
-            .networks()
+        } else if pools
             .iter()
             .chain(space.fixed_blocks())
             .any(|whole| whole.contains(net))
