@@ -233,6 +233,15 @@ impl ReadinessInputs {
         self.is_loading && self.healthy_others.is_some()
     }
 
+    /// A fault of BIRD or BGP comes first, because the operator may have to act on it.
+    fn why_not_announced(&self) -> Option<NotAnnouncedReason> {
+        match &self.silence {
+            fault @ Some(NotAnnouncedReason::Dead(_) | NotAnnouncedReason::Unheard) => fault.clone(),
+            _ if self.awaits_fast_path() => Some(NotAnnouncedReason::Loading),
+            other => other.clone(),
+        }
+    }
+
     /// Returns the node's problems, the worst first. Returns none for a stopping or removed node, because
     /// other code reports those states.
     pub fn hindrances(&self) -> Vec<ServiceProblem> {
@@ -248,10 +257,7 @@ impl ReadinessInputs {
             (self.health == Health::Stalling).then_some(ServiceProblem::Stalling),
             (!reach.lacs.is_sure()).then_some(ServiceProblem::NoWayToLacs),
             (!reach.core.is_sure()).then_some(ServiceProblem::NoWayToCore),
-            self.awaits_fast_path()
-                .then_some(NotAnnouncedReason::Loading)
-                .or(self.silence.clone())
-                .map(ServiceProblem::NotAnnounced),
+            self.why_not_announced().map(ServiceProblem::NotAnnounced),
         ];
         let unfit = self.unfit.iter().cloned().map(ServiceProblem::Unfit);
         all.into_iter().flatten().chain(unfit).collect()
@@ -402,6 +408,20 @@ mod tests {
             }),
             others: Some(Extent::Whole),
             ..ReadinessInputs::default()
+        }
+    }
+
+    #[test]
+    fn loading_explains_missing_routes_but_does_not_hide_a_bgp_fault() {
+        use NotAnnouncedReason::{Loading, Unconfigured, Unheard};
+        for (from_bird, shown) in [(Unconfigured, Loading), (Unheard, Unheard)] {
+            let inputs = ReadinessInputs {
+                is_loading: true,
+                healthy_others: Some(Extent::Whole),
+                silence: Some(from_bird),
+                ..healthy()
+            };
+            assert_eq!(inputs.hindrances(), [ServiceProblem::NotAnnounced(shown)]);
         }
     }
 
