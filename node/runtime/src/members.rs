@@ -204,6 +204,11 @@ impl Members {
             .any(|node| self.is_alive(*node))
     }
 
+    /// Whether the member's last process has announced an orderly stop. It may have exited since.
+    pub fn has_announced_stop(&self, node: NodeId) -> bool {
+        self.peer_state.stopping.load().contains(&node)
+    }
+
     /// Whether this node can forward, and every other node is sick, down or has worse routes.
     pub fn is_indispensable(&self) -> bool {
         !self.is_isolated() && self.best_stand_in() < Some(self.own_reach.load().now())
@@ -418,7 +423,7 @@ impl Members {
     }
 
     fn may_own(&self, node: NodeId) -> bool {
-        !self.peer_state.stopping.load().contains(&node) && self.serving_voters().contains(&node)
+        !self.has_announced_stop(node) && self.serving_voters().contains(&node)
     }
 
     /// Notifies the other members that this node is stopping.

@@ -52,7 +52,11 @@ pub(super) fn member_conditions(
     membership_mismatches(config, group)
         .chain(table_version_warning(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
         .chain(each(Code::MemberNoRoute, &no_route_warning))
-        .chain(unresponsive_warnings(nodes, members.is_lonely() || is_frozen))
+        .chain(unresponsive_warnings(
+            nodes,
+            members.is_lonely() || is_frozen,
+            |node| members.has_announced_stop(node),
+        ))
         .chain(each(Code::MemberDiskFull, &|node| {
             members.is_full(node.id).then(|| disk_full_warning(node))
         }))
@@ -211,7 +215,11 @@ fn no_route_warning(node: &NodeStatus) -> Option<String> {
 
 /// Returns a warning for each unresponsive member, with the number of further failures that the cluster
 /// tolerates. A node without a quorum (`is_isolated`) reports that problem instead.
-fn unresponsive_warnings(nodes: &[NodeStatus], is_isolated: bool) -> Vec<Condition> {
+fn unresponsive_warnings(
+    nodes: &[NodeStatus],
+    is_isolated: bool,
+    was_stopped: impl Fn(NodeId) -> bool,
+) -> Vec<Condition> {
     let voters = || nodes.iter().filter(|node| node.membership == "voter");
     let alive = voters().filter(|node| node.state == ALIVE).count();
     let spare = alive.saturating_sub(voters().count() / 2 + 1);
@@ -225,10 +233,20 @@ fn unresponsive_warnings(nodes: &[NodeStatus], is_isolated: bool) -> Vec<Conditi
     silent
         .map(|node| {
             let id = node.id;
+            let (cause, remedy) = match was_stopped(id) {
+                true => (
+                    " after an orderly stop",
+                    "Start it again, unless it is restarting",
+                ),
+                false => (
+                    "",
+                    "Check that its host and process are running and not frozen, and that TCP and UDP \
+                     traffic passes between the members",
+                ),
+            };
             let text = format!(
-                "node {id} is unresponsive, so other nodes own its tunnels; until it returns, {more}. Check \
-                 that its host and process are running and not frozen, and that TCP and UDP traffic passes \
-                 between the members"
+                "node {id} is unresponsive{cause}, so other nodes own its tunnels; until it returns, {more}. \
+                 {remedy}"
             );
             Code::MemberUnresponsive.about(id, text)
         })
@@ -257,17 +275,19 @@ mod tests {
             ..NodeStatus::default()
         };
         let mut nodes: Vec<NodeStatus> = (1..=3).map(|id| node(id, ALIVE)).collect();
-        assert!(unresponsive_warnings(&nodes, false).is_empty());
+        assert!(unresponsive_warnings(&nodes, false, |_| false).is_empty());
         nodes[1].state = "silent".into();
-        let texts = unresponsive_warnings(&nodes, false);
+        let texts = unresponsive_warnings(&nodes, false, |_| false);
         assert!(
             texts[0].text.starts_with("node 2 is unresponsive")
                 && texts[0].text.contains("cannot tolerate another failure")
         );
-        assert!(unresponsive_warnings(&nodes, true).is_empty());
+        assert!(unresponsive_warnings(&nodes, true, |_| false).is_empty());
+        let stopped = unresponsive_warnings(&nodes, false, |node| node == NodeId::new(2));
+        assert!(stopped[0].text.contains("orderly stop") && !texts[0].text.contains("orderly stop"));
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
         assert!(
-            unresponsive_warnings(&nodes, false)[0]
+            unresponsive_warnings(&nodes, false, |_| false)[0]
                 .text
                 .contains("1 more of its members")
         );

@@ -58,7 +58,7 @@ impl Members {
             node,
             boot: self.peer_state.boot_id(node),
             is_witness,
-            is_stopping: self.peer_state.stopping.load().contains(&node),
+            is_stopping: self.has_announced_stop(node),
             lacks: problem,
         }
     }
