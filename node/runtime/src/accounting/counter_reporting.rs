@@ -26,6 +26,7 @@ use holdfast_telemetry::throttled;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use self::throughput_average::RateWindow;
 use crate::table::RuntimeHandles;
 use crate::traffic::counter_files::{CounterFileContents, FILE, KEEPER_FILE};
 use crate::traffic::round::{CheckpointRoundState, REPORT_INTERVAL, open_stops};
@@ -64,7 +65,7 @@ const REFRESH_SESSIONS_MAX: usize = 5_000;
 const OTHERS_FILE: &str = "counters-of-others";
 
 /// The totals of all sessions, with the time since boot at which they were taken.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct TotalsSnapshot {
     at: Duration,
     sums: Arc<TotalsBySession>,
@@ -95,8 +96,7 @@ pub struct CounterCheckpoint {
     refreshed: Mutex<Duration>,
     /// The published totals by Acct-Session-Id, including the other members' reports.
     shown: Mutex<TotalsSnapshot>,
-    /// An earlier snapshot, from which rates are computed.
-    earlier: Mutex<TotalsSnapshot>,
+    rates: Mutex<RateWindow>,
 }
 
 impl CounterCheckpoint {
@@ -130,7 +130,7 @@ impl CounterCheckpoint {
             written: AtomicU32::new(0),
             refreshed: Mutex::default(),
             shown: Mutex::default(),
-            earlier: Mutex::default(),
+            rates: Mutex::default(),
         }
     }
 
@@ -350,6 +350,7 @@ impl CounterCheckpoint {
         loop {
             let next = clock::since_boot() + self.interval();
             self.write_within(self.disk_timeout()).await;
+            self.sample_rates();
             let pause = EARLY_REPORT_PAUSE.max(self.shortest_interval() / 2);
             sleep(pause).await;
             while clock::since_boot() + pause < next {

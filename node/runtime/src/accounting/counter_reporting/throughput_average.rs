@@ -12,13 +12,20 @@ use crate::traffic::TotalsBySession;
 const RATE_PERIOD: Duration = Duration::from_secs(10);
 const RATE_PERIOD_MIN: Duration = Duration::from_secs(4);
 
+/// The snapshots between which rates are averaged.
+#[derive(Debug, Default)]
+pub(super) struct RateWindow {
+    first: TotalsSnapshot,
+    last: TotalsSnapshot,
+}
+
 impl CounterCheckpoint {
     /// Returns a session's upstream and downstream rates in bit/s, averaged over the last 4 to 20 seconds.
     /// Returns `None` until there are two snapshots.
     pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
-        let (now, earlier) = (lock(&self.shown), lock(&self.earlier));
-        let time = now.at.checked_sub(earlier.at).filter(|_| !earlier.at.is_zero())?;
-        let [last, first] = [&now, &earlier].map(|reading| reading.of(id));
+        let RateWindow { first, last } = &*lock(&self.rates);
+        let time = last.at.checked_sub(first.at).filter(|_| !first.at.is_zero())?;
+        let [last, first] = [last, first].map(|reading| reading.of(id));
         let rate = |last: u64, first: u64| {
             let bits = last.saturating_sub(first).saturating_mul(8_000);
             bits / (time.as_millis() as u64).max(1)
@@ -31,12 +38,23 @@ impl CounterCheckpoint {
 
     pub(super) fn publish(&self, sums: Arc<TotalsBySession>) {
         let at = clock::since_boot();
-        let before = std::mem::replace(&mut *lock(&self.shown), TotalsSnapshot { at, sums });
-        let mut earlier = lock(&self.earlier);
+        *lock(&self.shown) = TotalsSnapshot { at, sums };
+        // Other members report once per interval, so a member samples only its periodic rounds. A query in between
+        // would divide the traffic of two intervals by the time of one and a half.
+        if self.common.members.is_none() {
+            self.sample_rates();
+        }
+    }
+
+    /// Moves the end of the window to the published totals.
+    pub(super) fn sample_rates(&self) {
+        let mut window = lock(&self.rates);
+        let before = std::mem::replace(&mut window.last, lock(&self.shown).clone());
+        let at = window.last.at;
         // Queries can trigger rounds in quick succession, and a rate over so short a time would be
         // meaningless.
-        if at >= earlier.at + RATE_PERIOD && at >= before.at + RATE_PERIOD_MIN {
-            *earlier = before;
+        if at >= window.first.at + RATE_PERIOD && at >= before.at + RATE_PERIOD_MIN {
+            window.first = before;
         }
     }
 }
