@@ -4,10 +4,14 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_host::Result;
+use holdfast_host::command::current_executable;
 use holdfast_host::port::unused_port;
+use holdfast_host::{Error, Result};
+use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
-use holdfast_lab::load_generator::AllowedAuthMethods;
+use holdfast_lab::load_generator::{AllowedAuthMethods, LoadGeneratorConfig, Simulator};
+use holdfast_lab::namespace::Namespace;
+use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_lab::radclient;
 
 use super::Test;
@@ -22,6 +26,10 @@ pub(super) const TESTS: &[Test] = &[
         name: "freeradius: originate-coa",
         run: freeradius_originate_coa,
     },
+    Test {
+        name: "radclient: a CoA may repeat a route's tag, but not change it",
+        run: route_tags,
+    },
 ];
 
 /// The `pre-proxy` setting that Holdfast's log recommends for FreeRADIUS's `originate-coa` site.
@@ -34,7 +42,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn radclient_requests(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
+    let port = unused_port().map_err(|error| Error::io("port", error))?;
     let target = SocketAddr::from(([127, 0, 0, 1], port));
     let coa = format!(
         "[coa]\nlisten = [\"127.0.0.1:{port}\"]\n[[coa_client]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n"
@@ -91,11 +99,52 @@ fn radclient_requests(program: &Path) -> Result<()> {
     )
 }
 
+/// The node runs in a namespace, because `[anycast]` adds an interface and routes.
+fn route_tags(program: &Path) -> Result<()> {
+    let host = Namespace::create("tags")?;
+    let [l2tp, coa] = [1701, 3799].map(|port| SocketAddr::from(([192, 0, 2, 1], port)));
+    let settings = Settings {
+        tun: "always",
+        max_sessions: 100,
+        listen: Some(l2tp),
+        launcher: host.launcher(),
+        sections: format!(
+            "[anycast]\naddresses = ['192.0.2.1']\ncommunities = ['5=65001:5', '7=65001:7']\n\
+             [coa]\nlisten = ['{coa}']\n[[coa_client]]\naddress = '192.0.2.1'\nsecret = '{SECRET}'\n\
+             [[user]]\nname = 'ada'\npassword = 'demo'\nroutes = ['203.0.113.16/28']\nroute_tag = 5\n"
+        ),
+        ..Settings::default()
+    };
+    let _node = NodeUnderTest::start(program, &settings)?;
+    let plan = LoadGeneratorConfig {
+        target: l2tp,
+        user: "ada".into(),
+        ..LoadGeneratorConfig::default()
+    };
+    let mut ada = Simulator::spawn_by(host.command(current_executable()), &plan).map_err(Error::unmet)?;
+    ada.dial(1, None).map_err(Error::unmet)?;
+    ada.wait_until("ada is online", TIMEOUT, |report| report.sessions_open == 1)
+        .map_err(Error::unmet)?;
+    for (tag, expected) in [
+        ("", "Received CoA-ACK"),
+        (" tag 5", "Received CoA-ACK"),
+        (" tag 7", "Unsupported-Attribute"),
+    ] {
+        let attributes =
+            format!("User-Name=ada,Session-Timeout=3600,Framed-Route=\"203.0.113.16/28 0.0.0.0{tag}\"");
+        let reply = radclient::send_request(Some(&host), coa, "coa", &attributes, SECRET)?;
+        expect_that(reply.contains(expected), || {
+            format!("{attributes}: no \"{expected}\" in\n{reply}")
+        })?;
+    }
+    Ok(())
+}
+
 /// Checks that the log names the setting that `originate-coa` lacks, and that requests succeed with that
 /// setting.
 fn freeradius_originate_coa(program: &Path) -> Result<()> {
     for lines in ["", ADD_EVENT_TIMESTAMP] {
-        let port = unused_port().map_err(|error| holdfast_host::Error::io("port", error))?;
+        let port = unused_port().map_err(|error| Error::io("port", error))?;
         let lines = lines.replace("{ ", "{\n").replace(" }", "\n}");
         let radius = FreeRadius::start_with_disconnect(USERS, port, &lines)?;
         let coa = format!(
