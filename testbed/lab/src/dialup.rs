@@ -10,7 +10,8 @@ use super::error::expect_that;
 use super::guest::Guest;
 
 /// How long a client may take until its interface is up.
-pub const INTERFACE_UP_TIMEOUT: Duration = Duration::from_secs(20);
+/// On a busy host, the user-mode kernel has needed 20 seconds to start pppd and log in.
+pub const INTERFACE_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const HANG_UP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The settings of xl2tpd and pppd.
