@@ -98,7 +98,7 @@ pub struct Options {
     /// Path of the `holdfast` binary [default: build it from this workspace]
     #[arg(long)]
     program: Option<PathBuf>,
-    /// Path of the previous release's binary, for `upgrade` [default: build it from the Git history]
+    /// Path of the binary from which a scenario upgrades [default: build it from the Git history]
     #[arg(long)]
     previous: Option<PathBuf>,
 }
@@ -129,6 +129,7 @@ impl Options {
             seed,
             sabotage: self.sabotage,
             sequencing: self.sequencing,
+            outgoing_calls: !self.sequencing,
         };
         let mut verdicts = Vec::new();
         let kinds = chosen.iter().map(|scenario| LabKind::of(scenario.needs));
@@ -140,6 +141,10 @@ impl Options {
                 .collect();
             let setting = match kind {
                 LabKind::WithRadius | LabKind::RolledBack => setting.small(),
+                LabKind::OlderRelease(_) => ScenarioParams {
+                    outgoing_calls: false,
+                    ..setting.small()
+                },
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;
@@ -175,13 +180,14 @@ impl Options {
     fn programs(&self, kind: LabKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
-            (LabKind::RolledBack | LabKind::PreviousPair, Some(previous)) => {
+            (LabKind::RolledBack | LabKind::PreviousPair | LabKind::OlderRelease(_), Some(previous)) => {
                 (previous.canonicalize()?, Some(current))
             }
             (LabKind::RolledBack | LabKind::PreviousPair, None) => (
                 node_program::build_release(node_program::PREVIOUS_RELEASE)?,
                 Some(current),
             ),
+            (LabKind::OlderRelease(commit), None) => (node_program::build_release(commit)?, Some(current)),
             (LabKind::Upgraded, _) => {
                 println!(
                     "building a simulated later release, with one more field and a higher session table version"
@@ -210,7 +216,10 @@ impl Options {
             },
             witness,
             bfd_ms: self.bfd_ms,
-            radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack),
+            radius: matches!(
+                kind,
+                LabKind::WithRadius | LabKind::RolledBack | LabKind::OlderRelease(_)
+            ),
             switched: kind == LabKind::WithNextLns,
             ipsec: kind == LabKind::WithIpsec,
             mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standard),
@@ -220,7 +229,7 @@ impl Options {
                     .l2tpv3
                     .filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
             },
-            sites: true,
+            sites: kind != LabKind::OlderRelease(node_program::FIRST_RELEASE),
             seed,
             ..ChaosLabSettings::default()
         }
@@ -271,6 +280,7 @@ enum LabKind {
     Standard,
     Upgraded,
     RolledBack,
+    OlderRelease(&'static str),
     SplitRouters,
     WithWitness,
     Pair,
@@ -289,6 +299,7 @@ impl LabKind {
             LabRequirement::Anything | LabRequirement::Cluster => Self::Standard,
             LabRequirement::Upgrade => Self::Upgraded,
             LabRequirement::PreviousRelease => Self::RolledBack,
+            LabRequirement::OlderRelease(commit) => Self::OlderRelease(commit),
             LabRequirement::SplitRouters => Self::SplitRouters,
             LabRequirement::Pair => Self::Pair,
             LabRequirement::PreviousPair => Self::PreviousPair,

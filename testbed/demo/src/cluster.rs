@@ -84,6 +84,7 @@ impl ClusterDemo {
             seed: rand::random(),
             sabotage: false,
             sequencing: false,
+            outgoing_calls: true,
         };
         let bed = ChaosLab::build(&cluster::ChaosLabSettings {
             program: program.to_owned(),

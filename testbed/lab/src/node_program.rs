@@ -10,6 +10,8 @@ use holdfast_host::toolchain::{current_profile, target_dir, workspace};
 
 /// The commit to which an upgrade can be rolled back.
 pub const PREVIOUS_RELEASE: &str = "05707f7";
+/// The oldest commit from which a cluster can be upgraded. It has no site-to-site tunnels.
+pub const FIRST_RELEASE: &str = "8cfcd63";
 
 /// Returns `given`, or else builds the daemon from this workspace with the running executable's profile.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {

@@ -27,6 +27,7 @@ mod upgrade;
 
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
+use holdfast_lab::node_program::FIRST_RELEASE;
 
 /// A scenario's name, description, requirements and entry point.
 #[derive(Clone, Copy, Debug)]
@@ -48,6 +49,8 @@ pub enum LabRequirement {
     Upgrade,
     /// Several nodes that start with the previous release, with FreeRADIUS, IPv6 and L2TPv3.
     PreviousRelease,
+    /// Several nodes that start with this commit, to which no rollback leads, with FreeRADIUS and IPv6.
+    OlderRelease(&'static str),
     /// Several serving nodes, between routers without a direct link.
     SplitRouters,
     /// Two serving nodes and a witness, which only votes in Raft.
@@ -331,6 +334,18 @@ pub const ALL: &[Scenario] = &[
         about: "upgrade from the previous release, roll back, upgrade again and finalize, with calls of every kind",
         needs: LabRequirement::PreviousRelease,
         play: rollback::upgrade_and_roll_back,
+    },
+    Scenario {
+        name: "upgrade-8cfcd63",
+        about: "upgrade from release 8cfcd63 and finalize while calls arrive; checks the bills",
+        needs: LabRequirement::OlderRelease(FIRST_RELEASE),
+        play: upgrade::from_older_release,
+    },
+    Scenario {
+        name: "upgrade-e42d45e",
+        about: "upgrade from release e42d45e and finalize while calls arrive; checks the bills",
+        needs: LabRequirement::OlderRelease("e42d45e"),
+        play: upgrade::from_older_release,
     },
     Scenario {
         name: "upgrade-next",

@@ -68,6 +68,17 @@ impl BgpSpeaker {
         Ok(speaker)
     }
 
+    /// Replaces the configuration without a restart.
+    pub fn reconfigure(&self, configuration: &str) -> Result<()> {
+        fs::write(self.control.with_extension("conf"), configuration)?;
+        match self.birdc(&["configure"])? {
+            answer if answer.contains("Reconfigur") => Ok(()),
+            answer => Err(Error::Unmet(format!(
+                "BIRD rejects its new configuration: {answer}"
+            ))),
+        }
+    }
+
     pub fn signal(&self, signal: Signal) -> Result<()> {
         Ok(self.process.signal(signal)?)
     }

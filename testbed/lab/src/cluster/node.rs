@@ -347,6 +347,14 @@ impl Node {
         Ok(())
     }
 
+    /// Gives the running BIRD the configuration that the node's binary generates, and restarts the watch process.
+    pub fn reconfigure_speaker(&mut self) -> Result<()> {
+        if let Some(speaker) = &self.speaker {
+            speaker.reconfigure(&self.speaker_configuration()?)?;
+        }
+        self.set_watch(true)
+    }
+
     fn start_watch(&self) -> Result<ProcessGroup> {
         let log = self.template.dir.join(format!("n{}.watch.log", self.id));
         let log = File::options().create(true).append(true).open(log)?;

@@ -1,12 +1,9 @@
-//! Scenario: a rolling upgrade to a simulated later release whose session table rows have one more field.
-//!
-//! While any old binary runs, the table keeps the old format version and no row has the field, because an old
-//! binary would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must
-//! refuse to start and log the reason.
+//! Scenarios: rolling upgrades from older releases, and to a simulated later one.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -14,6 +11,7 @@ use holdfast_lab::cluster::node::ParsedClusterStatus;
 use holdfast_lab::cluster::topology::ChaosLab;
 use holdfast_lab::error::expect_that;
 
+use super::radius::check_accounting;
 use super::restart::CALL_RATE;
 
 /// The leader checks the version once per second, and its last message from a member may be older than that.
@@ -24,6 +22,35 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Follows the manual's checklist for clusters without the package, and then kills a node.
+pub fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
+    let [_, new] = fixture.bed.programs()?;
+    let version = wait_table_version(&fixture.bed, |version| version > 1)?;
+    for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
+        let seen = views(&fixture.bed)?;
+        expect_old_version(fixture, version, &seen);
+        fixture.measure_event_under_load(CALL_RATE, |bed| {
+            let node = bed.node(id)?;
+            node.terminate()?;
+            node.set_program(&new);
+            node.reconfigure_speaker()?;
+            node.start()
+        })?;
+        fixture.restore()?;
+    }
+    wait_table_version(&fixture.bed, |version| version == ROLLBACK_VERSION)?;
+    check_accounting(fixture, "after the upgrade")?;
+    finalize(fixture)?;
+    wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
+    super::kill::owner(fixture)?;
+    check_accounting(fixture, "after the finalization and a failover")
+}
+
+/// The later release's session table rows have one more field.
+///
+/// While any old binary runs, the table keeps the old format version and no row has the field, because an old
+/// binary would drop it. Finalizing the upgrade raises the version. A node that is downgraded after that must
+/// refuse to start and log the reason.
 pub fn to_next_release(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     let (&first, &last) = nodes.first().zip(nodes.last()).expect("a cluster has nodes");
