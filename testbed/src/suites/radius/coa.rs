@@ -131,7 +131,7 @@ fn route_tags(program: &Path) -> Result<()> {
         (" tag 7", "Unsupported-Attribute"),
     ] {
         let attributes =
-            format!("User-Name=ada,Session-Timeout=3600,Framed-Route=\"203.0.113.16/28 0.0.0.0{tag}\"");
+            format!("User-Name=ada,Session-Timeout=3600,Framed-Route=\"203.0.113.16/28 0.0.0.0 1{tag}\"");
         let reply = radclient::send_request(Some(&host), coa, "coa", &attributes, SECRET)?;
         expect_that(reply.contains(expected), || {
             format!("{attributes}: no \"{expected}\" in\n{reply}")
