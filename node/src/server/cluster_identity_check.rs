@@ -292,4 +292,21 @@ mod tests {
             None
         );
     }
+
+    #[test]
+    fn file_of_release_8cfcd63_is_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        fs::write(dir.path().join("cluster"), "b8d335c822be2cb0\n").expect("written");
+        let check = |id: &str| {
+            let mut config = holdfast_config::test_config::with(&format!(
+                "[node]\nid = 1\n[[member]]\nid = 1\naddress = \"192.0.2.1:1710\"\n[cluster]\nid = \"{id}\"\n\
+                 listen = \"192.0.2.1:1710\"\nca = \"/ca\"\ncertificate = \"/pem\"\nkey = \"/key\"\n"
+            ));
+            config.node.data_dir = dir.path().to_owned();
+            check_against_config(&config, &history(&[1], &[1]))
+        };
+        let text = check("other").expect_err("another cluster");
+        assert!(text.contains("the cluster \"b8d335c822be2cb0\""), "{text}");
+        assert_eq!(check("b8d335c822be2cb0"), Ok(()));
+    }
 }

@@ -62,6 +62,19 @@ fn stored_tables_decode_as_they_did_in_the_release_that_wrote_them() {
     }
 }
 
+#[test]
+fn snapshot_of_a_recovered_cluster_is_read() {
+    let table = read("recovered-5", "snapshot");
+    // The upper half of the generation counts the recoveries.
+    assert_eq!((table.version(), table.generation() >> 32), (5, 1));
+    assert_eq!((table.tunnel_count(), table.session_count()), (6, 60));
+    for (_, tunnel) in table.tunnels() {
+        for (_, row) in tunnel.sessions() {
+            assert_eq!(row.user().unwrap_or_default(), b"demo");
+        }
+    }
+}
+
 /// For a rollback, the previous release must be able to read what this release writes.
 #[test]
 fn stored_records_are_valid_and_re_encode_identically() {

@@ -269,4 +269,30 @@ mod tests {
         disk.append(&[record(2 * DAY_MS + 1, "dan")]).expect("room");
         assert_eq!(users(&dir), ["dan", "cyd", "ben", "ada"]);
     }
+
+    #[test]
+    fn file_of_release_e42d45e_is_read() {
+        let stored = include_bytes!("disk/stored-e42d45e");
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        fs::write(dir.path().join("0000000001"), stored).expect("written");
+        let mut calls = Vec::new();
+        newest_first(dir.path(), |call| calls.push(call.clone())).expect("the history is readable");
+        let oldest = CallRecord {
+            lasted_ms: 1_000,
+            online_ms: 1_000,
+            calling_number: b"cli0".to_vec(),
+            lac: b"lacblast0".to_vec(),
+            lac_address: vec![127, 0, 0, 2],
+            address: vec![100, 64, 13, 224],
+            link_prefix: b"\x20\x01\x0d\xb8\x01\x00\xde\0\0\0\0\0\0\0\0\0\x40".to_vec(),
+            delegated_prefix: b"\x20\x01\x0d\xb8\x02\xde\0\0\0\0\0\0\0\0\0\0\x38".to_vec(),
+            why: 20,
+            detail: b"result 3".to_vec(),
+            session: "000000013ae428d77ac9671f".into(),
+            mru: 1_500,
+            policy: "fibre-100".into(),
+            ..record(1_798_236_684_175, "demo")
+        };
+        assert_eq!((calls.len(), calls.last()), (7, Some(&oldest)));
+    }
 }

@@ -298,4 +298,12 @@ mod tests {
             (CompactionPhase::Done, vec![0, 33_000])
         );
     }
+
+    #[test]
+    fn file_of_release_05707f7_is_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        fs::write(dir.path().join("compaction-due"), "1798641405\n").expect("written");
+        let due = CompactionScheduler::load(dir.path(), NOW).state().due;
+        assert_eq!(due, Duration::from_secs(1_798_641_405));
+    }
 }

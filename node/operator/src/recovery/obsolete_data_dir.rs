@@ -114,3 +114,16 @@ impl<E: PeerEventHandler> PeerEventHandler for SupersededMarkerWriter<E> {
         self.events.on_superseded(node);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marker_of_commit_d6ebc3d_is_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        assert!(!is_marked(dir.path()));
+        fs::write(dir.path().join("obsolete"), "").expect("written");
+        assert!(is_marked(dir.path()));
+    }
+}

@@ -288,4 +288,15 @@ mod tests {
         assert!(!marker.is_current("a", checked / 2));
         assert!(!marker.is_current("b", checked));
     }
+
+    #[test]
+    fn marker_of_commit_d6ebc3d_is_read() {
+        let text = r#"{"boot":"a1b94802-9e57-4926-a016-501048a13334\n",
+            "checked":{"secs":14369,"nanos":49226297},"process_name":"holdfast"}"#;
+        let marker: PromotionMarker = serde_json::from_str(text).expect("a valid marker");
+        assert_eq!(MARKER, "promote");
+        assert_eq!(marker.boot, "a1b94802-9e57-4926-a016-501048a13334\n");
+        assert_eq!(marker.checked, Duration::new(14_369, 49_226_297));
+        assert_eq!(marker.process_name, "holdfast");
+    }
 }

@@ -426,6 +426,8 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_cluster::NodeId;
+
     use super::*;
 
     #[test]
@@ -436,5 +438,33 @@ mod tests {
         replace_file(&path, "two").expect("the directory is writable");
         assert_eq!(fs::read_to_string(&path).expect("just written"), "two");
         assert_eq!(fs::read_dir(dir.path()).expect("it is there").count(), 1);
+    }
+
+    #[test]
+    fn files_of_releases_8cfcd63_and_e42d45e_are_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        for (name, text) in [
+            ("counters", "holdfast counters 1\na 1 2 3 4\n"),
+            ("counters-kept", "holdfast counters 1\nb 5 6 7 8\n"),
+            (
+                "counters-of-others",
+                "holdfast counters of others 1\na 2 10 20 30 40\n",
+            ),
+        ] {
+            fs::write(dir.path().join(name), text).expect("written");
+        }
+        let store = CounterStore::default();
+        let identity = (NodeId::new(1), ProcessIncarnation::default());
+        for name in [FILE, KEEPER_FILE] {
+            read(&dir.path().join(name), |text| store.restore_own(identity, text));
+        }
+        read(&dir.path().join(OTHERS_FILE), |text| store.restore(text));
+        let totals = |id: &str, node: u64| {
+            let sum = store.tally(id).only(NodeId::new(node)).sum();
+            [sum.rx_packets, sum.rx_octets, sum.tx_packets, sum.tx_octets]
+        };
+        assert_eq!(totals("a", 1), [1, 2, 3, 4]);
+        assert_eq!(totals("b", 1), [5, 6, 7, 8]);
+        assert_eq!(totals("a", 2), [10, 20, 30, 40]);
     }
 }

@@ -97,4 +97,17 @@ mod tests {
         assert!(conflicts(&[tun]) && conflicts(&[port]) && conflicts(&[tun, ("192.0.2.1", "0.0.0.0")]));
         assert!(!conflicts(&[tun, port]) && !conflicts(&[tun, ("192.0.2.1", "192.0.2.2")]));
     }
+
+    #[test]
+    fn settings_of_release_e42d45e_are_read() {
+        let expected = NetworkSetup {
+            listen: vec![SocketAddr::from(([192, 0, 2, 1], 1701))],
+            tun: "lns0".into(),
+            address: Ipv4Addr::new(100, 64, 0, 1),
+            offload: true,
+            anycast: Some((vec![IpAddr::from([192, 0, 2, 9])], 200)),
+            routes: vec!["100.64.0.0/16".parse().expect("a prefix")],
+        };
+        assert_eq!(setup_with(&[]), expected);
+    }
 }

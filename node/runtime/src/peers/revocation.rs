@@ -285,4 +285,15 @@ mod tests {
             assert!(wrong.parse::<Fingerprint>().is_err(), "{wrong}");
         }
     }
+
+    #[test]
+    fn file_of_release_e42d45e_is_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("revoked");
+        let text = "0102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f20 3 1766000000\n\
+                    0708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f20212223242526 3 1766000000\n";
+        fs::write(&file, text).expect("written");
+        let revoked = RevocationList::open(file).expect("a valid file");
+        assert_eq!(revoked.all(), [revocation(1), revocation(7)]);
+    }
 }

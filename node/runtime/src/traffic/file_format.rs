@@ -99,3 +99,21 @@ fn append_totals(text: &mut String, totals: TrafficTotals) {
 fn append(text: &mut String, words: impl Display) {
     write!(text, "{words}").expect("writing to a String cannot fail");
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_of_commit_ce21c11_is_read() {
+        let line = "11 22 33 44 0 7 0 0 0 0 1 2 3 4 5 6 1 2 3 4";
+        let parts = read_parts(NodeId::new(1), line.split(' ')).expect("a valid line");
+        let numbers = |of: TrafficTotals| [of.rx_packets, of.rx_octets, of.tx_packets, of.tx_octets];
+        let values = |part: &ProcessTraffic| {
+            let ProcessIncarnation { generation, number } = part.incarnation;
+            (generation, number, numbers(part.base), numbers(part.counted))
+        };
+        assert_eq!(values(&parts[0]), (0, 7, [0; 4], [1, 2, 3, 4]));
+        assert_eq!(values(&parts[1]), (5, 6, [1, 2, 3, 4], [10, 20, 30, 40]));
+    }
+}

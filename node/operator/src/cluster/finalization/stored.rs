@@ -66,6 +66,8 @@ impl StoredCountdown {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -87,5 +89,19 @@ mod tests {
         assert!(!read(4).is_founder);
         fs::write(directory.path().join(FILE), b"{\xff").expect("written");
         assert!(!read(4).is_founder);
+    }
+
+    #[test]
+    fn file_of_commit_e2275a6_is_read() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let text = r#"{"target_version":16,"incarnation":2,"is_founder":false,
+            "countdown":{"delay":{"secs":604800,"nanos":0},"counted":{"secs":10,"nanos":442230874}}}"#;
+        // A countdown to another table version is ignored.
+        let text = text.replace(":16,", &format!(":{COMMAND_VERSION},"));
+        fs::write(dir.path().join("finalization"), text).expect("written");
+        let stored = StoredCountdown::read(dir.path(), 1);
+        assert_eq!((stored.incarnation, stored.is_founder), (2, false));
+        let (week, counted) = (Duration::from_secs(604_800), Duration::new(10, 442_230_874));
+        assert_eq!(stored.countdown.remaining(Some(week)), Some(week - counted));
     }
 }

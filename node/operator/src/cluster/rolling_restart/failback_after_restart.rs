@@ -113,3 +113,17 @@ async fn take_share_as(shared: &NodeHandles, members: &Members, is_new: bool) {
         let _ = fs::remove_file(dir.join(done));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The files are empty, so their names are the whole format.
+    #[test]
+    fn markers_have_the_names_of_release_e42d45e() {
+        assert_eq!(
+            [TAKE_SHARE_MARKER, WAITING_MARKER, DRAINED_MARKER],
+            ["stopped-in-turn", "waits-for-share", "stopped-empty"]
+        );
+    }
+}

@@ -194,6 +194,19 @@ fn node_of_a_pair_may_restart_only_when_the_other_is_back() {
     line.until_answered();
 }
 
+#[test]
+fn hold_down_file_of_commit_d6ebc3d_is_read() {
+    let cluster = TestCluster::new();
+    cluster.configure(1, &[1], POOL, "");
+    std::fs::create_dir_all(cluster.path("1")).expect("a data directory");
+    // 25 hours and 16 minutes after the start of the new table's clock.
+    std::fs::write(cluster.path("1/hold-down"), "91000000\n").expect("written");
+    let _daemon = cluster.start(1);
+    cluster.until("the node reports the stored hold-down", || {
+        text(&status(&cluster, 1).stdout).contains("last user for another 1d 01h")
+    });
+}
+
 mod long {
     use super::*;
 
