@@ -209,6 +209,7 @@ impl Options {
         ChaosLabSettings {
             program: program.to_owned(),
             next_program: next_program.map(Path::to_owned),
+            starts_with_0_1: matches!(kind, LabKind::OlderRelease(_)),
             nodes: match kind {
                 LabKind::WithWitness => NODES_WITH_WITNESS,
                 LabKind::Pair | LabKind::PreviousPair => 2,

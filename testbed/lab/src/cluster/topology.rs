@@ -62,6 +62,8 @@ pub struct ChaosLabSettings {
     pub program: PathBuf,
     /// The binary to upgrade to, if a scenario needs one.
     pub next_program: Option<PathBuf>,
+    /// Whether `program` is version 0.1.0, which lacks some settings and does not balance a new cluster.
+    pub starts_with_0_1: bool,
     pub nodes: u8,
     /// Whether the last node is a witness, which votes in Raft but serves no tunnels.
     pub witness: bool,
@@ -197,6 +199,7 @@ impl ChaosLab {
             template: NodeTemplate {
                 faults,
                 program: settings.program.clone(),
+                starts_with_0_1: settings.starts_with_0_1,
                 dir: dir.clone(),
                 bfd_ms: settings.bfd_ms,
                 fault_library: process_faults::compile(&dir)?,
@@ -254,7 +257,10 @@ impl ChaosLab {
             node.wait_ready()?;
         }
         self.wait_routes()?;
-        self.wait_balanced()
+        match settings.starts_with_0_1 {
+            true => Ok(()),
+            false => self.wait_balanced(),
+        }
     }
 
     /// Waits until the nodes of a new cluster own equally many tunnel groups, so that no rebalancing happens

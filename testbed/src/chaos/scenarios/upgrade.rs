@@ -39,6 +39,7 @@ pub fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
         fixture.restore()?;
     }
     wait_table_version(&fixture.bed, |version| version == ROLLBACK_VERSION)?;
+    fixture.measure_event(|bed| bed.node(1)?.run_cli(&["cluster", "rebalance"]).map(drop))?;
     check_accounting(fixture, "after the upgrade")?;
     finalize(fixture)?;
     wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
