@@ -1,7 +1,9 @@
 //! Scenarios in which a node is killed or hangs.
 
+use std::process::Command;
 use std::time::Duration;
 
+use holdfast_host::command::run;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::firewall::{self, BlockedTraffic};
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -17,9 +19,22 @@ pub fn owner(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Gives the nodes the threads of a large host for one failover.
 pub fn owner_with_many_threads(fixture: &mut ChaosFixture) -> Result<()> {
+    // The simulated LACs are one thread among hundreds. With an equal share of a busy host, they would read their
+    // acknowledgements so late that they give up their tunnels.
+    renice_simulator(fixture, "-10")?;
     change_shards(fixture, 1, 64)?;
     owner(fixture)?;
-    change_shards(fixture, 64, 1)
+    change_shards(fixture, 64, 1)?;
+    renice_simulator(fixture, "0")
+}
+
+fn renice_simulator(fixture: &ChaosFixture, niceness: &str) -> Result<()> {
+    let pid = fixture
+        .simulator
+        .pid()
+        .expect("the fixture's simulator is a process");
+    run(Command::new("renice").args(["-n", niceness, "-p", &pid.to_string()]))?;
+    Ok(())
 }
 
 /// Restarts the nodes one at a time with another number of packet threads.
