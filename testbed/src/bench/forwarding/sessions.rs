@@ -14,6 +14,8 @@ use super::topology::{BenchTopology, CORE, SERVER, lac_address};
 
 /// How long the sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Added to the timeout for each call, so that 100,000 calls also fit on a busy host.
+const TIMEOUT_PER_CALL: Duration = Duration::from_millis(3);
 /// Maximum dial attempts per session.
 const ATTEMPTS: u32 = 5;
 /// Calls in progress at the same time.
@@ -117,9 +119,10 @@ impl EstablishedSessions {
             self.simulator
                 .dial(missing, Some(concurrency))
                 .map_err(Error::unmet)?;
+            let timeout = DIAL_TIMEOUT + TIMEOUT_PER_CALL * missing;
             let settled = self
                 .simulator
-                .wait_until("call setup to finish", DIAL_TIMEOUT, |report| {
+                .wait_until("call setup to finish", timeout, |report| {
                     report.sessions_asked == requested && report.sessions_pending == 0
                 });
             report = settled.map_err(Error::unmet)?;
