@@ -22,10 +22,10 @@ pub fn owner_with_many_threads(fixture: &mut ChaosFixture) -> Result<()> {
     // The simulated LACs are one thread among hundreds. With an equal share of a busy host, they would read their
     // acknowledgements so late that they give up their tunnels.
     renice_simulator(fixture, "-10")?;
-    change_shards(fixture, 1, 64)?;
-    owner(fixture)?;
-    change_shards(fixture, 64, 1)?;
-    renice_simulator(fixture, "0")
+    let result = change_shards(fixture, 1, 64)
+        .and_then(|()| owner(fixture))
+        .and_then(|()| change_shards(fixture, 64, 1));
+    result.and(renice_simulator(fixture, "0"))
 }
 
 fn renice_simulator(fixture: &ChaosFixture, niceness: &str) -> Result<()> {
