@@ -129,7 +129,6 @@ impl Options {
             seed,
             sabotage: self.sabotage,
             sequencing: self.sequencing,
-            outgoing_calls: !self.sequencing,
         };
         let mut verdicts = Vec::new();
         let kinds = chosen.iter().map(|scenario| LabKind::of(scenario.needs));
@@ -140,11 +139,7 @@ impl Options {
                 .copied()
                 .collect();
             let setting = match kind {
-                LabKind::WithRadius | LabKind::RolledBack => setting.small(),
-                LabKind::OlderRelease(_) => ScenarioParams {
-                    outgoing_calls: false,
-                    ..setting.small()
-                },
+                LabKind::WithRadius | LabKind::RolledBack | LabKind::OlderRelease(_) => setting.small(),
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;

@@ -84,7 +84,6 @@ impl ClusterDemo {
             seed: rand::random(),
             sabotage: false,
             sequencing: false,
-            outgoing_calls: true,
         };
         let bed = ChaosLab::build(&cluster::ChaosLabSettings {
             program: program.to_owned(),

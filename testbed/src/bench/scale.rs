@@ -143,7 +143,6 @@ impl ScaleFixture {
             seed: 1,
             sabotage: false,
             sequencing: false,
-            outgoing_calls: true,
         };
         // Real LACs and CPEs have their own CPUs. One thread simulates them all, so it gets priority over the
         // nodes' threads.

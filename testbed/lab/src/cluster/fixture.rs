@@ -74,8 +74,6 @@ pub struct ScenarioParams {
     pub sabotage: bool,
     /// Whether the simulated LACs require sequenced data messages.
     pub sequencing: bool,
-    /// Whether the simulated LACs also request outgoing calls.
-    pub outgoing_calls: bool,
 }
 
 impl ScenarioParams {
@@ -131,7 +129,7 @@ impl ChaosFixture {
             tunnels: params.tunnels,
             sessions: params.sessions + SPARE_SUBSCRIBERS.max(params.tunnels),
             sequencing: params.sequencing,
-            outgoing: params.outgoing_calls,
+            outgoing: !params.sequencing && bed.accepts_outgoing_calls(),
             seed: params.seed,
             ..bed.plan()
         };

@@ -317,6 +317,11 @@ impl ChaosLab {
         }
     }
 
+    /// Whether the nodes are configured for outgoing calls, which they are not if they start as version 0.1.0.
+    pub fn accepts_outgoing_calls(&self) -> bool {
+        !self.template.starts_with_0_1
+    }
+
     /// Switches the simulated LACs to L2TPv3, if the nodes expect that.
     pub fn with_version(&self, plan: LoadGeneratorConfig) -> LoadGeneratorConfig {
         match self.template.l2tpv3 {
