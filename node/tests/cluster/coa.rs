@@ -125,12 +125,26 @@ fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
     (server, daemons)
 }
 
+/// Connects the subscriber, and waits until every node lists it. A node that lags would answer with Error-Cause 503.
+fn dial_and_replicate(cluster: &TestCluster, owner: u8) -> PingingLac {
+    let mut line = PingingLac::dial(cluster, owner, false);
+    for config in ["1.toml", "2.toml", "3.toml"] {
+        cluster.until("every node has the session", || {
+            line.poll();
+            let output = cluster.holdfast(&["sessions", "--json", "--config", config]);
+            let sessions: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+            sessions[0]["user"] == USER
+        });
+    }
+    line
+}
+
 // This test is long because the effect of each request depends on the earlier ones.
 #[test]
 fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     let cluster = TestCluster::new();
     let (server, _daemons) = start(&cluster);
-    let mut line = PingingLac::dial(&cluster, 1, false);
+    let mut line = dial_and_replicate(&cluster, 1);
     let mut client = CoaClient::new(&cluster);
     let change = |class: &'static str| {
         move |b: &mut Builder| {
@@ -233,7 +247,7 @@ fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
     let (server, mut daemons) = start(&cluster);
     let commands: [(u8, DisconnectFn); 2] = [(1, end_by_server), (2, end_by_operator)];
     for (owner, order) in commands {
-        let mut line = PingingLac::dial(&cluster, owner, false);
+        let mut line = dial_and_replicate(&cluster, owner);
         line.drops_ppp = true;
         order(&cluster, &mut line);
         daemons.remove(0).stop(Signal::SIGKILL);
@@ -301,7 +315,7 @@ fn the_next_owner_ends_a_session_at_its_expiry_date() {
     const SESSION_TIMEOUT: u32 = 5;
     let cluster = TestCluster::new();
     let (server, mut daemons) = start(&cluster);
-    let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
+    let (mut line, mut client) = (dial_and_replicate(&cluster, 1), CoaClient::new(&cluster));
     let end = time::OffsetDateTime::now_utc() + Duration::from_secs(5);
     let date = format!("{}T{}Z", end.date(), end.time());
     let reply = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, |b| {
