@@ -35,8 +35,8 @@ const QUICK_TESTS: &[&str] = &[
     "part_of_a_rate_applies",
     "::debian_kernel::",
 ];
-/// The tests take a few minutes, and several times as long on a busy host.
-const TIMEOUT: Duration = Duration::from_secs(900);
+/// All tests take about twelve minutes of CPU time.
+const TIMEOUT: Duration = Duration::from_secs(1800);
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let run = run_tests(context);
@@ -86,7 +86,12 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = BootFiles::prepare().map_err(|error| error.to_string())?;
     let machine = machine.with_modules(&["drivers/net/vrf"]);
-    let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
+    let chosen: Vec<_> = context.filter.split_whitespace().collect();
+    let names = match (context.long, chosen.is_empty()) {
+        (false, _) => QUICK_TESTS,
+        (true, true) => ALL_TESTS,
+        (true, false) => &chosen,
+    };
     let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), dir.path());
     let mut command = command.map_err(|error| error.to_string())?;
     Ok(parse_test_output(run_captured(&mut command, TIMEOUT), names))
