@@ -418,15 +418,24 @@ impl ChaosLab {
 
     /// Sums the counters with matching names over all nodes.
     pub fn sum_counters(&self, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
+        self.sum_status("counters", "value", is_wanted)
+    }
+
+    /// Returns how often the nodes have hit a limit.
+    pub fn sum_hits(&self, limit: &str) -> Result<u64> {
+        self.sum_status("limits", "hits", |name| name == limit)
+    }
+
+    fn sum_status(&self, table: &str, column: &str, is_wanted: impl Fn(&str) -> bool) -> Result<u64> {
         let mut sum = 0;
         for node in self.nodes.values() {
             let status = node.run_cli(&["status", "--counters"])?;
-            let counters = status["counters"].as_array();
-            let counters = counters.ok_or_else(|| Error::Unmet("status shows no counters".into()))?;
-            let wanted = counters
+            let rows = status[table].as_array();
+            let rows = rows.ok_or_else(|| Error::Unmet(format!("status shows no {table}")))?;
+            let wanted = rows
                 .iter()
                 .filter(|row| row["name"].as_str().is_some_and(&is_wanted));
-            sum += wanted.filter_map(|row| row["value"].as_u64()).sum::<u64>();
+            sum += wanted.filter_map(|row| row[column].as_u64()).sum::<u64>();
         }
         Ok(sum)
     }

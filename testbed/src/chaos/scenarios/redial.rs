@@ -25,12 +25,23 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// undisturbed.
 pub fn waves(fixture: &mut ChaosFixture) -> Result<()> {
     for number in 1..=WAVES {
-        // A node without a free ID does not answer.
-        if let redialled @ 1.. = wave(fixture, number, TUNNELS)? {
-            fixture.violation(format!("in wave {number}, {redialled} tunnels got no answer"));
+        let before = dropped_without_id(fixture)?;
+        let redialled = wave(fixture, number, TUNNELS)?;
+        let dropped = dropped_without_id(fixture)? - before;
+        // LACs also give up on a host that is merely slow, and a retransmission makes up for a single drop.
+        if redialled > 0 && dropped > 0 {
+            fixture.violation(format!(
+                "in wave {number}, {redialled} tunnels got no answer, and {dropped} SCCRQs found no free ID"
+            ));
         }
     }
     recover(fixture)
+}
+
+/// Counts the SCCRQs that a node had no tunnel ID for, and the messages that it could not relay to another node.
+fn dropped_without_id(fixture: &ChaosFixture) -> Result<u64> {
+    let not_relayed = fixture.bed.sum_counters(|name| name == "relays_dropped_total")?;
+    Ok(fixture.bed.sum_hits("tunnel_ids")? + not_relayed)
 }
 
 /// Dials one larger wave. The nodes must keep announcing their routes, and keep answering the HELLOs of the
