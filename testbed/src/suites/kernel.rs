@@ -86,12 +86,7 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = BootFiles::prepare().map_err(|error| error.to_string())?;
     let machine = machine.with_modules(&["drivers/net/vrf"]);
-    let chosen: Vec<_> = context.filter.split_whitespace().collect();
-    let names = match (context.long, chosen.is_empty()) {
-        (false, _) => QUICK_TESTS,
-        (true, true) => ALL_TESTS,
-        (true, false) => &chosen,
-    };
+    let names = if context.long { ALL_TESTS } else { QUICK_TESTS };
     let command = machine.command(tests, &[names, &["--include-ignored"]].concat(), dir.path());
     let mut command = command.map_err(|error| error.to_string())?;
     Ok(parse_test_output(run_captured(&mut command, TIMEOUT), names))
