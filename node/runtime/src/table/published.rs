@@ -115,7 +115,11 @@ impl PublishedTableState {
     /// Publishes the table's clocks.
     pub(crate) fn set_time(&self, table: &Table) {
         self.table_ms.store(table.now_ms(), Relaxed);
-        if self.elapsed_ms.swap(table.elapsed_ms(), Relaxed) != table.elapsed_ms() {
+        let has_advanced = self.elapsed_ms.swap(table.elapsed_ms(), Relaxed) != table.elapsed_ms();
+        // The first tick starts the clocks at zero, and an outage may follow at once. An empty table is no baseline,
+        // because a new member would take all earlier outages for a recent one.
+        let has_just_started = table.elapsed_ms() == 0 && table.unix_s() != 0;
+        if has_advanced || has_just_started {
             self.ride_through.detect_outage(table);
         }
     }
@@ -280,5 +284,61 @@ impl PublishedTableState {
     /// Enables restores: from now on, the tunnels of each group that this node receives are restored at once.
     pub fn bear(&self) {
         self.restores_enabled.store(true, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_cluster::commands::{Command, CommandBatch, Raise, Tick};
+    use holdfast_cluster::limits::RIDE_THROUGH_FROM;
+    use holdfast_cluster::records::AuditDue;
+    use holdfast_lns::ride_through::decision::RideThroughDecision;
+
+    use super::*;
+
+    const OUTAGE_MS: u64 = 30_000;
+
+    /// Returns the table after the first ticks of these leaders, each with the preceding time without a leader.
+    fn table_after(leaderless_ms: &[u64]) -> Table {
+        let version = RIDE_THROUGH_FROM;
+        let mut commands = vec![Command::from(Raise { version })];
+        commands.extend(leaderless_ms.iter().map(|&missed_ms| {
+            Command::from(Tick {
+                now_ms: 0,
+                unix_s: 1_000 + missed_ms / 1_000,
+                missed_ms,
+            })
+        }));
+        let batch = CommandBatch {
+            commands,
+            ..CommandBatch::default()
+        };
+        let mut table = Table::new();
+        table.apply(1, batch, &mut Vec::new());
+        table
+    }
+
+    fn outage_seen_from(initial: &Table) -> Option<AuditDue> {
+        let published = PublishedTableState::new(NodeId::new(1));
+        published.ride_through.decide(RideThroughDecision {
+            is_enabled: true,
+            ..RideThroughDecision::default()
+        });
+        published.init_from(initial);
+        published.set_time(&table_after(&[0, OUTAGE_MS]));
+        published.ride_through.recent_outage(OUTAGE_MS)
+    }
+
+    #[test]
+    fn outage_right_after_the_first_tick_is_detected() {
+        assert_eq!(
+            outage_seen_from(&table_after(&[0])),
+            Some(AuditDue::new(0, OUTAGE_MS))
+        );
+    }
+
+    #[test]
+    fn new_member_does_not_take_earlier_outages_for_a_recent_one() {
+        assert_eq!(outage_seen_from(&Table::new()), None);
     }
 }

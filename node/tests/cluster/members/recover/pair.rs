@@ -244,7 +244,11 @@ mod long {
         let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
         let billed = u64::from(stop.number(SESSION_TIME).expect("a session time"));
         let expected = PERIOD.as_secs() - ROUNDING_S..=longest.as_secs() + ROUNDING_S;
-        assert!(expected.contains(&billed), "{billed} s is not in {expected:?}");
+        assert!(
+            expected.contains(&billed),
+            "{billed} s is not in {expected:?}\n{}",
+            cluster.logs()
+        );
     }
 
     /// The address that a call of a new tunnel gets, if any.
