@@ -357,6 +357,14 @@ mod long {
         assert!(run.failure.is_none(), "{:?}", run.failure);
     }
 
+    /// Regression seed: after a disk stall, one log entry opened and removed a customer's second line.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn shared_address_stays_in_use_after_a_short_lived_line() {
+        let run = run_seed(866_365_599_017, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
     /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
     #[test]
     #[ignore = "slow: run by test --long"]

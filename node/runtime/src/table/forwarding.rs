@@ -262,10 +262,10 @@ impl ForwardingUpdater {
         let ids = (tunnel, session);
         let vrf = self.directory.vrfs().id(ids);
         self.sequenced.remove(&ids);
-        self.pass_on_shared_addresses(ids);
         self.change_holders(|holders, applied| holders.remove(applied, ids));
         let facts = self.directory.remove_session(ids);
         if let Some(facts) = &facts {
+            self.pass_on_shared_addresses(ids, vrf, &facts.row);
             self.track_netmask(ids, Some(&facts.row), None);
             self.directory.retain_ended_counters(facts, self.applied);
             if let Some(lac) = self.directory.tunnel(tunnel) {
@@ -422,7 +422,9 @@ impl ForwardingUpdater {
         }
         self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
         let (row, line) = (&self.directory.netmasks().effective(row), self.line_state(ids));
-        self.pass_on_shared_addresses(ids);
+        if let Some(before) = &before {
+            self.pass_on_shared_addresses(ids, vrf, &before.row);
+        }
         self.directory.customer_lines().put(ids, vrf, row, &line);
         let old = before
             .as_ref()

@@ -2,6 +2,8 @@
 
 use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::extensions::Extensions;
+use holdfast_cluster::records::SessionRow;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::multi_line::LineState;
 use holdfast_protocol::SessionIds;
 
@@ -23,8 +25,8 @@ impl ForwardingUpdater {
 
     /// Must be called before a session changes or ends. The pools know only one holder of each address and prefix, and
     /// free it when that session releases it. This makes another line the holder.
-    pub(super) fn pass_on_shared_addresses(&self, ids: SessionIds) {
-        let others = self.directory.customer_lines().other_holders(ids);
+    pub(super) fn pass_on_shared_addresses(&self, ids: SessionIds, vrf: VrfId, old_row: &SessionRow) {
+        let others = self.directory.customer_lines().other_holders(ids, vrf, old_row);
         for other in others {
             if let Some(facts) = self.directory.session(other.0, other.1) {
                 let prefixes = prefixes_of_row(&facts.row);

@@ -180,10 +180,12 @@ impl CustomerLines {
             .map_while(move |(found, ids)| ids.filter(|_| *found == (vrf, net)))
     }
 
-    /// The other sessions that hold an address or a prefix of this session.
-    pub fn other_holders(&self, ids: SessionIds) -> BTreeSet<SessionIds> {
-        let held = self.get(ids).into_iter().flat_map(Line::held);
-        held.flat_map(|(vrf, net)| self.holders(vrf, net))
+    /// The other sessions that hold an address or a prefix of this row. The session itself may be missing from this
+    /// index: if one log entry opens and removes it, its `multi_line` is never seen.
+    pub fn other_holders(&self, ids: SessionIds, vrf: VrfId, row: &SessionRow) -> BTreeSet<SessionIds> {
+        let held = row.ppp.iter().flat_map(|ppp| &ppp.addresses);
+        held.filter_map(route_sync::net)
+            .flat_map(|net| self.holders(vrf, net))
             .filter(|other| *other != ids)
             .collect()
     }
