@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{HttpClient, LacThread, configure};
 use crate::fixture::{TestCluster, stop_all};
 
-fn until_offline(cluster: &TestCluster, node: u8, expected: Option<u64>) {
+pub fn until_offline(cluster: &TestCluster, node: u8, expected: Option<u64>) {
     cluster.until(
         &format!("node {node} reports {expected:?} lost subscribers"),
         || {

@@ -5,6 +5,7 @@ use std::fs;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
+use super::outages::until_offline;
 use super::{HttpClient, LacThread, configure, ids};
 use crate::fixture::{TestCluster, text};
 
@@ -58,6 +59,8 @@ fn outage_is_one_event_that_why_links_to_and_forget_reaches_every_copy() {
     assert_eq!(api.send("DELETE", &session, "").status, 200);
     lac.with(|caller| (1..=6).for_each(|call| caller.hang_up(call)));
     for node in 1..=3 {
+        // A node can get the event from another member a second before it has a problem of its own to dismiss.
+        until_offline(&cluster, node, Some(6));
         until_once(&cluster, node, ("problem", "lac_outage", 0));
         let action = until_once(&cluster, node, ("operator_action", "disconnect_session", 0));
         assert_eq!([&action["operator"], &action["user"]], ["operate", "263"]);
