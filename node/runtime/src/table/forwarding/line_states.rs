@@ -23,8 +23,8 @@ impl ForwardingUpdater {
         self.line_states.get(&ids).cloned().unwrap_or_default()
     }
 
-    /// Must be called before a session changes or ends. The pools know only one holder of each address and prefix, and
-    /// free it when that session releases it. This makes another line the holder.
+    /// Must be called before a session's addresses are released. The pools know only one holder of each address and
+    /// prefix, and free it when that session releases it. This makes another line the holder.
     pub(super) fn pass_on_shared_addresses(&self, ids: SessionIds, vrf: VrfId, old_row: &SessionRow) {
         let others = self.directory.customer_lines().other_holders(ids, vrf, old_row);
         for other in others {
