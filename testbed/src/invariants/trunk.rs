@@ -56,7 +56,10 @@ impl TrunkOwnershipInvariant {
             return Err(format!("the nodes {one} and {other} both use {vlan:?}"));
         }
         let served = self.0.entry(vlan).or_default();
-        if user.is_some_and(|node| !world.trunk_schedule().is_unplugged(node, now)) || now < RECOVERY {
+        let is_served = user.is_some_and(|node| !world.trunk_schedule().is_unplugged(node, now));
+        // Retransmission timeouts can make the leader step down and split the next vote. No node has a lease meanwhile.
+        let is_electing = || world.is_lossy_between_nodes() && world.leader().is_none();
+        if is_served || now < RECOVERY || is_electing() {
             *served = now;
         }
         match now - *served > GAP_MAX && world.longest_calm(RECOVERY) >= RECOVERY {

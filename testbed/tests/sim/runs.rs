@@ -365,6 +365,14 @@ mod long {
         assert!(run.failure.is_none(), "{:?}", run.failure);
     }
 
+    /// Regression seed: packet loss between the nodes caused an election with a split vote.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn pseudowires_resume_after_an_election_on_a_lossy_network() {
+        let run = run_seed(866_365_599_007, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
     /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
     #[test]
     #[ignore = "slow: run by test --long"]
