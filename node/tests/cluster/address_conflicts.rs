@@ -133,9 +133,8 @@ fn prefix_conflict_keeps_the_session_up_and_logs_the_user() {
     for (first, second) in pairs {
         let lines = [bed.dial(0, first), bed.dial(0, second)];
         assert!(lines.iter().all(|line| bed.is_up(*line)), "{second}");
-        let log = bed.cluster.log(1);
         let is_match = |line: &str| line.contains("no IPv6 prefix") && line.contains(second);
-        assert!(log.lines().any(is_match), "{second}: {log}");
+        bed.until(second, |bed| bed.cluster.log(1).lines().any(is_match));
     }
     bed.assert_no_login_was_repeated();
 }

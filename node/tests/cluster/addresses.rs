@@ -101,6 +101,9 @@ fn s_153_address_conflict_is_resolved_by_the_configured_policy() {
     let mut of_257 = connected_caller(&cluster, 3);
     assert_eq!(dial(&mut of_257, 1), address);
     until_cleared(&mut of_258, old_call);
+    of_257.until("every node has applied the replacement", |_| {
+        counter_sum(&cluster, "sessions_replaced_total") >= 3
+    });
     assert_eq!(
         counter_sum(&cluster, "sessions_replaced_total"),
         3,

@@ -9,6 +9,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_host::process::{Process, WAIT_TIMEOUT};
 use holdfast_management::api::{Client, ClientError, InjectedFault, Request};
 use nix::sys::signal::Signal;
@@ -201,6 +202,10 @@ impl TestCluster {
         (1..=3).for_each(|node| self.until_all_groups_owned(node, &[1, 2, 3]));
         if is_new {
             (1..=3).for_each(|node| self.until_balanced(node, &[1, 2, 3]));
+            // If a member connects after the first election, the version rises up to a second after the rebalance.
+            self.until("the table has its newest version", || {
+                (1..=3).all(|node| self.status(node)["table_version"] == COMMAND_VERSION)
+            });
         }
         daemons
     }

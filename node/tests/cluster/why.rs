@@ -207,6 +207,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     );
     let last = online(&mut caller, LINES + 1);
     let last_user = (1 << 8 | (LINES + 1)).to_string();
+    fixture.until_why_contains(2, &last_user, &["has been online"]);
     assert!(query(&["disconnect", "--user", &last_user]).contains("disconnected 1 session of"));
     caller.until("it is over", |caller| caller.lac.call(last).over);
     fixture.until_why_contains(3, &last_user, &["has been offline since", "ended by an operator"]);

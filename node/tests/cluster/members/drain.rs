@@ -85,8 +85,10 @@ fn ppp_negotiation_in_progress_finishes_on_the_draining_node() {
         until_idle_groups_have_moved(&cluster, &mut caller, 1);
         caller.silent = None;
         until_up(&mut caller, call);
-        expect_success(&cluster, drain);
-        assert_eq!(member(&cluster.status(1), 1, "groups"), 0);
+        assert_eq!(member(&expect_success(&cluster, drain), 1, "groups"), 0);
+        cluster.until("node 1 has applied the drain", || {
+            member(&cluster.status(1), 1, "groups") == 0
+        });
         if cluster.counter(1, "groups_cut_total") > 0 {
             // The handover's three-second limit expired before PPP could finish.
             continue;

@@ -218,6 +218,9 @@ fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
     cluster.retry_on_leader(alive[0], &["remove", &lost.to_string()]);
     let members = [alive[0], alive[1], 4];
     for node in &alive {
+        cluster.until("the node sees the removal", || {
+            member(&cluster.status(*node), lost, "membership") == "none"
+        });
         cluster.configure(*node, &members, POOL, "");
         let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
         assert!(reload.status.success(), "{}", text(&reload.stderr));
@@ -230,5 +233,7 @@ fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
         member(&cluster.status(alive[0]), 4, "groups").as_u64() > Some(0)
     });
     cluster.until_all_groups_owned(alive[1], &members);
-    assert_eq!(cluster.status(alive[1])["warnings"], serde_json::json!([]));
+    cluster.until("no warning is left", || {
+        cluster.status(alive[1])["warnings"] == serde_json::json!([])
+    });
 }

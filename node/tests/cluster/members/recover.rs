@@ -85,7 +85,9 @@ fn recovered_node_serves_all_sessions_and_lost_nodes_can_rejoin() {
     cluster.retry_on_leader(survivor, &["rebalance"]);
     cluster.until_all_groups_owned(lost[0], &members);
     for node in members {
-        assert!(member(&cluster.status(lost[1]), node, "groups").as_u64() > Some(0));
+        cluster.until("the last member has applied the rebalance", || {
+            member(&cluster.status(lost[1]), node, "groups").as_u64() > Some(0)
+        });
     }
     own.until_answered();
     theirs.until_answered();

@@ -443,7 +443,10 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
             .text
             .starts_with("from_unix_s,seconds,probes,lost,")
     );
-    assert!(cluster.log(2).contains("GET signed link") && !cluster.log(2).contains("/api/v1/links/"));
+    cluster.until("the link's use is logged", || {
+        cluster.log(2).contains("GET signed link")
+    });
+    assert!(!cluster.log(2).contains("/api/v1/links/"));
 
     let at = |node| HttpClient {
         origin: HttpClient::anonymous(&cluster, node).origin,
