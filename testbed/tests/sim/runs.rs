@@ -373,6 +373,14 @@ mod long {
         assert!(run.failure.is_none(), "{:?}", run.failure);
     }
 
+    /// Regression seed: a shard restored its tunnels before it had read the node's ride-through state.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn shard_that_starts_during_a_ride_through_sends_nothing() {
+        let run = run_seed(811_410_795_824, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
     /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
     #[test]
     #[ignore = "slow: run by test --long"]

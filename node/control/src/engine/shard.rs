@@ -53,12 +53,14 @@ impl ShardEngine {
         }
     }
 
-    /// Must be called before the first packet, with the number of queued packets. A starting process queues
+    /// Must be called before the first input, with the number of queued packets. A starting process queues
     /// packets until the cluster confirms which tunnels it owns, which takes long without a quorum.
     pub fn note_start(&mut self, waiting: usize) {
         let shared = &self.context.shared;
         self.stale
             .note_start(shared.clock.since_boot(), shared.started, waiting);
+        // Tunnels can be restored before the first turn, and must not send if the node rides through.
+        ride_through::refresh_state(&self.context);
     }
 
     /// Handles a packet from the packet thread or from another node. `waiting` is the number of packets
