@@ -19,6 +19,8 @@ const NEW_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET_PERIOD: Duration = Duration::from_secs(120);
 /// A closed tunnel stays in the table for 31 s, to acknowledge retransmissions.
 const CLEANUP: Duration = Duration::from_secs(40);
+/// Accounting records that are pending at the end of a run must be delivered within this time.
+const ACCOUNTING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of recent injected faults in a failure report.
 const REPORTED_FAULTS: usize = 12;
 
@@ -131,5 +133,15 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
         until(world, world.now() + CLEANUP)?;
         crate::invariants::leftovers::check(world, &setup.pool)?;
     }
+    // The audit can end a session just before the run ends. Its Stop needs time to reach the server.
+    let deadline = world.now() + ACCOUNTING_TIMEOUT;
+    while has_pending_records(world) && world.now() < deadline {
+        until(world, world.now() + Duration::from_secs(1))?;
+    }
     invariants.finish(world)
+}
+
+fn has_pending_records(world: &World) -> bool {
+    let mut processes = world.machines().filter_map(|machine| machine.process());
+    processes.any(|process| process.replica().table().outbox().next().is_some())
 }
