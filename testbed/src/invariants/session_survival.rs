@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
+use holdfast_io::inbound::SETUP_MESSAGE_MAX_AGE;
 use holdfast_protocol::TunnelId;
 
 use super::Invariant;
@@ -36,6 +37,35 @@ pub(super) struct SessionSurvivalInvariant {
     /// The tunnels that need a skip of discarded messages, and when a panic last made their actor forget the
     /// copies that it had counted.
     skip_interrupted_at: BTreeMap<TunnelId, Duration>,
+    delayed_requests: DelayedRequests,
+}
+
+/// After a short pause, a node still delivers its queued PPP setup frames. If the call has opened through another
+/// node meanwhile, such an LCP Configure-Request starts a renegotiation (RFC 1661 §4.1).
+#[derive(Debug, Default)]
+struct DelayedRequests {
+    opened_at: BTreeMap<CallNumber, Duration>,
+    /// The calls that opened during a short pause, and when that pause ended.
+    released_at: BTreeMap<CallNumber, Duration>,
+}
+
+impl DelayedRequests {
+    fn track(&mut self, now: Duration, event: &ObservedEvent) {
+        match event {
+            ObservedEvent::ClientUp { serial, .. } => _ = self.opened_at.insert(*serial, now),
+            ObservedEvent::Resumed { paused_at } if now < *paused_at + SETUP_MESSAGE_MAX_AGE => {
+                let opened = self.opened_at.iter().filter(|(_, at)| *at >= paused_at);
+                self.released_at.extend(opened.map(|(call, _)| (*call, now)));
+            }
+            _ => {}
+        }
+    }
+
+    fn may_reach(&self, now: Duration, call: CallNumber) -> bool {
+        self.released_at
+            .get(&call)
+            .is_some_and(|at| now < *at + ROUND_TRIP)
+    }
 }
 
 impl SessionSurvivalInvariant {
@@ -70,6 +100,7 @@ impl Invariant for SessionSurvivalInvariant {
     const NAME: &'static str = "session-survival";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        self.delayed_requests.track(world.now(), event);
         let is_excused = |lac: &usize| {
             let given_up = self.given_up.get(lac);
             given_up.is_some_and(|at| may_be_unnoticed(*at, world))
@@ -139,6 +170,7 @@ impl Invariant for SessionSurvivalInvariant {
                     Ok(())
                 }
                 LossReason::Intended => Ok(()),
+                LossReason::Renegotiated if self.delayed_requests.may_reach(world.now(), *serial) => Ok(()),
                 LossReason::TimedOut if self.may_give_up(world) || is_excused(lac) => Ok(()),
                 // A switched session ends when its call to the next LNS is lost.
                 LossReason::Cleared(_)

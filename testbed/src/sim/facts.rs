@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
@@ -111,6 +112,8 @@ pub enum ObservedEvent {
     Skipped { tunnel: TunnelId },
     /// An injected panic restarts the actor of this tunnel.
     TunnelPanicked { tunnel: TunnelId },
+    /// A node resumes after a pause that began at this time.
+    Resumed { paused_at: Duration },
     /// A node sends a PPP frame.
     Frame {
         node: u64,

@@ -320,11 +320,6 @@ impl World {
         self.setup.outside.loss > 0
     }
 
-    /// Returns whether the network between the nodes has random packet loss.
-    pub fn is_lossy_between_nodes(&self) -> bool {
-        self.setup.inside.loss > 0
-    }
-
     /// Adds a LAC whose subscribers start dialling at once. Returns its index.
     pub fn add_lac(&mut self) -> usize {
         let number = self.lacs.len();

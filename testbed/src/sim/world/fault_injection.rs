@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{ScheduledEvent, TICK, World};
+use crate::sim::ObservedEvent;
 use crate::sim::faults::Fault;
 use crate::sim::network::NetworkHost;
 use crate::sim::node::CrashKind;
@@ -11,6 +12,11 @@ use crate::sim::node::CrashKind;
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
 impl World {
+    /// Returns whether the network between the nodes has random packet loss.
+    pub fn is_lossy_between_nodes(&self) -> bool {
+        self.setup.inside.loss > 0
+    }
+
     pub(super) fn start(&mut self, node: u64) {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_dead() && !machine.is_retired() {
@@ -29,7 +35,9 @@ impl World {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_stopped() {
             let out = machine.resume(self.now);
-            self.down_since.remove(&node);
+            if let Some(paused_at) = self.down_since.remove(&node) {
+                self.events.push(ObservedEvent::Resumed { paused_at });
+            }
             self.send_all(node, out);
             self.note(&format!("node {node} resumes"));
             self.network.shuffle();
