@@ -114,21 +114,7 @@ impl Process {
             let ids: Vec<_> = self.session_ids();
             let at = self.rng.index(ids.len());
             if let Some(id) = ids.into_iter().nth(at) {
-                // Leave `rx_packets` at zero. This traffic is invented even for a call that the LAC has
-                // cleared, and a received packet would make that session look alive.
-                let packet = TrafficTotals {
-                    tx_packets: 1,
-                    rx_octets: 40 + self.rng.below(1400),
-                    ..TrafficTotals::default()
-                };
-                if self.counters.is_billing {
-                    self.billing(BillingEvent::Forwarded {
-                        id: id.clone(),
-                        octets: packet.rx_octets,
-                    });
-                }
-                let counted = self.counters.counted.entry(id).or_default();
-                *counted = counted.plus(packet);
+                self.count_packet(id);
             }
         }
         if self.ticks.is_multiple_of(WRITE_TICKS) {
@@ -138,6 +124,28 @@ impl Process {
             let last = counter_store::encode_closing(self.unix, std::iter::empty(), closed_before);
             self.send_reports(&last);
         }
+    }
+
+    fn count_packet(&mut self, id: String) {
+        // Leave `rx_packets` at zero. This traffic is invented even for a call that the LAC has
+        // cleared, and a received packet would make that session look alive.
+        let packet = TrafficTotals {
+            tx_packets: 1,
+            rx_octets: 40 + self.rng.below(1400),
+            ..TrafficTotals::default()
+        };
+        // A replaced session forwards nothing, but keeps its row until its owner has cleared the call.
+        if open_stops(self.replica().table()).any(|stop| stop.session.acct_session_id == id) {
+            return;
+        }
+        if self.counters.is_billing {
+            self.billing(BillingEvent::Forwarded {
+                id: id.clone(),
+                octets: packet.rx_octets,
+            });
+        }
+        let counted = self.counters.counted.entry(id).or_default();
+        *counted = counted.plus(packet);
     }
 
     /// Copies the frame counts of tunnel-switched sessions into the counters. Only through these does a
