@@ -346,8 +346,19 @@ impl Consensus for RaftGroup {
     }
 
     fn advance(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
+        let first = committed.len();
         while self.node.has_ready() {
             self.handle_ready(committed)?;
+        }
+        // A new commit index is written only with the next append. Without it, a restarted node would have the former
+        // membership, and could wait forever for the vote of a removed member.
+        if committed[first..]
+            .iter()
+            .any(|it| matches!(it, Committed::Members(_)))
+        {
+            let log = self.log_mut();
+            log.append(&[])?;
+            log.sync()?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_protocol::Group;
 use tempfile::TempDir;
 
-use super::{Output, Replica, ReplicaConfig};
+use super::{MemberChange, Output, Replica, ReplicaConfig};
 use crate::ids::{Epoch, NodeId};
 use crate::log::{DiskLog, DiskLogOptions, LogStore, MemoryLog};
 use crate::table::{Effect, Verdict};
@@ -103,6 +103,21 @@ fn replicated_clock_follows_the_leaders_clock() {
         (2_000, 5_000)
     );
     assert!(drain(&mut replica).is_empty(), "ticks produce no output");
+}
+
+#[test]
+fn applied_membership_change_is_still_committed_after_a_crash() {
+    let dir = TempDir::new().expect("a temporary directory");
+    let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
+    replica
+        .propose_members(&[MemberChange::Voter(NodeId::new(2))])
+        .expect("leads");
+    replica.advance().expect("advances");
+    assert_eq!(replica.members().voters, NodeId::each([1, 2]));
+    let committed = replica.commit_index();
+    drop(replica);
+    let log = DiskLog::open(dir.path()).expect("opens");
+    assert_eq!(log.hard_state().commit, committed);
 }
 
 #[test]

@@ -381,6 +381,14 @@ mod long {
         assert!(run.failure.is_none(), "{:?}", run.failure);
     }
 
+    /// Regression seed: a node lost power right after the removal of a member, and another node then lost its disk.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn node_remembers_the_removal_of_a_member_after_a_power_loss() {
+        let run = run_seed(700_970, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
     /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
     #[test]
     #[ignore = "slow: run by test --long"]
