@@ -113,7 +113,7 @@ fn applied_membership_change_is_still_committed_after_a_crash() {
         .propose_members(&[MemberChange::Voter(NodeId::new(2))])
         .expect("leads");
     replica.advance().expect("advances");
-    assert_eq!(replica.members().voters, NodeId::each([1, 2]));
+    assert_eq!(replica.members().voters, [1, 2].map(NodeId::new));
     let committed = replica.commit_index();
     drop(replica);
     let log = DiskLog::open(dir.path()).expect("opens");
