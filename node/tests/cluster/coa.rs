@@ -7,7 +7,6 @@ use std::net::UdpSocket;
 use std::time::{Duration, SystemTime};
 
 use holdfast_aaa::radius::{Builder, Packet};
-use holdfast_cluster::limits::EXPIRY_FROM;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute, vendor};
 use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
@@ -116,12 +115,6 @@ fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
         cluster.configure(node, &[1, 2, 3], POOL, &format!("{radius}{coa}"));
     }
     let daemons = cluster.start_three().into();
-    // A new cluster enables the newest session table format a second after it starts. Only then can a
-    // session's record store applied CoA requests and an expiry date.
-    cluster.until("the table records CoA requests", || {
-        let version = |node| cluster.status(node)["table_version"].as_u64();
-        (1..=3).all(|node| version(node) >= Some(EXPIRY_FROM.into()))
-    });
     (server, daemons)
 }
 

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Packet;
-use holdfast_cluster::limits::MULTI_LINE_FROM;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_management::api::{LineRole, SessionInfo};
 use nix::sys::signal::Signal;
@@ -28,11 +27,7 @@ fn start() -> TwoLacFixture {
          [coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
         cluster.address(0)
     );
-    let mut bed = TwoLacFixture::with_sections(cluster, "replace-same-user", &sections);
-    bed.poll_until("the table can store lines", |bed| {
-        (1..=3).all(|node| bed.cluster.status(node)["table_version"].as_u64() >= Some(MULTI_LINE_FROM.into()))
-    });
-    bed
+    TwoLacFixture::with_sections(cluster, "replace-same-user", &sections)
 }
 
 impl TwoLacFixture {

@@ -1,6 +1,5 @@
 //! Tests of logins, lookups and CoA with the same addresses in several VRFs. The suite `vrf` tests their packets.
 
-use holdfast_cluster::limits::VRFS_FROM;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_management::api::{HolderReport, LineRole, WhyReport};
 
@@ -22,11 +21,7 @@ fn start() -> TwoLacFixture {
         String::from_iter((1..).zip(["red", "blue"]).map(vrf)),
         cluster.address(0)
     );
-    let mut bed = TwoLacFixture::with_sections(cluster, "replace-same-user", &sections);
-    bed.poll_until("the table can store VRFs", |bed| {
-        (1..=3).all(|node| bed.cluster.status(node)["table_version"].as_u64() >= Some(VRFS_FROM.into()))
-    });
-    bed
+    TwoLacFixture::with_sections(cluster, "replace-same-user", &sections)
 }
 
 /// The VRFs of the sessions and of the past calls that `why` finds.

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use holdfast_cluster::limits::QUOTAS_FROM;
 use holdfast_lns::terminate_cause;
 
 use super::*;
@@ -26,9 +25,6 @@ impl Subscriber {
     fn online() -> Self {
         let cluster = TestCluster::new();
         let (server, daemons) = start(&cluster);
-        cluster.until("the table stores quotas", || {
-            (1..=3).all(|node| cluster.status(node)["table_version"].as_u64() >= Some(QUOTAS_FROM.into()))
-        });
         let mut subscriber = Self {
             daemons,
             server,
