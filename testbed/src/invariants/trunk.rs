@@ -14,12 +14,20 @@ use crate::sim::{ObservedEvent, World};
 
 const GAP_MAX: Duration = Duration::from_secs(1);
 
+/// The longest time without a leader that packet loss explains. Retransmission timeouts can make the leader step down
+/// and split the next votes. No node has a lease meanwhile.
+const ELECTION_MAX: Duration = Duration::from_secs(5);
+
 /// The cluster has recovered from its last fault after this long.
 const RECOVERY: Duration = Duration::from_secs(30);
 
-/// When a node with a working trunk has last served each VLAN.
 #[derive(Debug, Default)]
-pub(super) struct TrunkOwnershipInvariant(BTreeMap<Vlan, Duration>);
+pub(super) struct TrunkOwnershipInvariant {
+    /// When a node with a working trunk has last served each VLAN.
+    served_at: BTreeMap<Vlan, Duration>,
+    /// Until when the lack of a leader excuses a pause.
+    election_deadline: Duration,
+}
 
 impl Invariant for TrunkOwnershipInvariant {
     const NAME: &'static str = "trunk";
@@ -55,11 +63,14 @@ impl TrunkOwnershipInvariant {
         if let Some((one, other)) = user.zip(users.next()) {
             return Err(format!("the nodes {one} and {other} both use {vlan:?}"));
         }
-        let served = self.0.entry(vlan).or_default();
+        let served = self.served_at.entry(vlan).or_default();
         let is_served = user.is_some_and(|node| !world.trunk_schedule().is_unplugged(node, now));
-        // Retransmission timeouts can make the leader step down and split the next vote. No node has a lease meanwhile.
-        let is_electing = || world.is_lossy_between_nodes() && world.leader().is_none();
-        if is_served || now < RECOVERY || is_electing() {
+        let has_leader = world.leader().is_some();
+        if has_leader && world.is_lossy_between_nodes() {
+            self.election_deadline = now + ELECTION_MAX;
+        }
+        let is_electing = !has_leader && now < self.election_deadline;
+        if is_served || now < RECOVERY || is_electing {
             *served = now;
         }
         match now - *served > GAP_MAX && world.longest_calm(RECOVERY) >= RECOVERY {

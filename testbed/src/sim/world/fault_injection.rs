@@ -14,7 +14,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(3);
 impl World {
     /// Returns whether the network between the nodes has random packet loss.
     pub fn is_lossy_between_nodes(&self) -> bool {
-        self.setup.inside.loss > 0
+        self.faults_active && self.setup.inside.loss > 0
     }
 
     pub(super) fn start(&mut self, node: u64) {
