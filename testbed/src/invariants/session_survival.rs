@@ -34,9 +34,9 @@ pub(super) struct SessionSurvivalInvariant {
     disconnected: BTreeSet<CallNumber>,
     /// When a node without a quorum last acknowledged and discarded a control message.
     discarded_at: Option<Duration>,
-    /// The tunnels that need a skip of discarded messages, and when a panic last made their actor forget the
+    /// The peers that wait for a skip of discarded messages, and when a panic last made the tunnel's actor forget the
     /// copies that it had counted.
-    skip_interrupted_at: BTreeMap<TunnelId, Duration>,
+    skip_interrupted_at: BTreeMap<usize, Duration>,
     delayed_requests: DelayedRequests,
 }
 
@@ -83,10 +83,9 @@ impl SessionSurvivalInvariant {
         world.longest_calm(RETRANSMIT_CYCLE) < enough
     }
 
-    /// A skip needs three of the LAC's six copies of a message, and a restarted actor may get fewer.
-    fn was_skip_interrupted(&self, world: &World, lac: usize) -> bool {
-        let tunnel = world.lacs()[lac].tunnel();
-        let interrupted_at = tunnel.and_then(|tunnel| self.skip_interrupted_at.get(&tunnel));
+    /// A skip needs three of the peer's six copies of a message, and a restarted actor may get fewer.
+    fn was_skip_interrupted(&self, world: &World, peer: usize) -> bool {
+        let interrupted_at = self.skip_interrupted_at.get(&peer);
         interrupted_at.is_some_and(|at| world.now() < *at + RETRANSMIT_CYCLE)
     }
 
@@ -106,8 +105,10 @@ impl Invariant for SessionSurvivalInvariant {
             given_up.is_some_and(|at| may_be_unnoticed(*at, world))
         };
         match event {
-            ObservedEvent::TunnelPanicked { tunnel } if awaits_skip(world, *tunnel) => {
-                self.skip_interrupted_at.insert(*tunnel, world.now());
+            ObservedEvent::TunnelPanicked { tunnel } => {
+                let peer = peer_awaiting_skip(world, *tunnel);
+                self.skip_interrupted_at
+                    .extend(peer.map(|peer| (peer, world.now())));
                 Ok(())
             }
             ObservedEvent::TunnelLost { lac, loss, .. } | ObservedEvent::ClientDown { lac, loss, .. }
@@ -130,7 +131,9 @@ impl Invariant for SessionSurvivalInvariant {
             }
             // The remote LNS keeps acknowledging for a while, so the cluster detects the loss that much
             // later.
-            ObservedEvent::RemoteTimedOut { line } if self.may_give_up(world) => {
+            ObservedEvent::RemoteTimedOut { line }
+                if self.may_give_up(world) || self.was_skip_interrupted(world, remote_lns_index(*line)) =>
+            {
                 self.note_given_up(
                     remote_lns_index(*line),
                     world.now() + remote_lns::CLOSED_TUNNEL_LINGER,
@@ -200,13 +203,17 @@ impl Invariant for SessionSurvivalInvariant {
     }
 }
 
-/// Whether the LAC is retransmitting into a tunnel that has had messages discarded, while the cluster is working.
-fn awaits_skip(world: &World, tunnel: TunnelId) -> bool {
-    let lac = world.lacs().iter().find(|lac| lac.tunnel() == Some(tunnel));
-    let since = lac.and_then(|lac| lac.waiting_since());
-    world.discarded().contains(&tunnel)
-        && world.is_calm()
-        && since.is_some_and(|since| since + ROUND_TRIP < world.now())
+/// Returns the peer that is retransmitting into a tunnel that has had messages discarded, while the cluster is working.
+fn peer_awaiting_skip(world: &World, tunnel: TunnelId) -> Option<usize> {
+    if !world.discarded().contains(&tunnel) || !world.is_calm() {
+        return None;
+    }
+    let is_overdue = |since| since + ROUND_TRIP < world.now();
+    let mut lacs = world.lacs().iter();
+    let lac =
+        lacs.position(|lac| lac.tunnel() == Some(tunnel) && lac.waiting_since().is_some_and(is_overdue));
+    let remote = world.remote_lnss().iter().find(|lns| lns.is_waiting_in(tunnel));
+    lac.or(remote.map(|lns| remote_lns_index(lns.line)))
 }
 
 /// An idle peer notices that its tunnel was given up only when its next HELLO gets no answer.

@@ -91,6 +91,12 @@ impl RemoteLns {
         !self.is_next_lns
     }
 
+    /// Returns whether a message is unacknowledged in the tunnel that the cluster knows by this ID.
+    pub fn is_waiting_in(&self, tunnel: TunnelId) -> bool {
+        let mut connections = self.tunnels.iter().map(|it| &it.connection);
+        connections.any(|it| it.peer().tunnel == Some(tunnel) && !it.snapshot().unacknowledged.is_empty())
+    }
+
     /// Processes a datagram from the cluster.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
         match header::decode(datagram) {

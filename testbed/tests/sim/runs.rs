@@ -381,6 +381,14 @@ mod long {
         assert!(run.failure.is_none(), "{:?}", run.failure);
     }
 
+    /// Regression seed: after a ride-through, two panics left each actor only two copies of a remote LNS's HELLO.
+    #[test]
+    #[ignore = "slow: run by test --long"]
+    fn site_reconnects_after_panics_have_interrupted_a_skip() {
+        let run = run_seed(937_411_823_391, None);
+        assert!(run.failure.is_none(), "{:?}", run.failure);
+    }
+
     /// Regression seed: a node lost power right after the removal of a member, and another node then lost its disk.
     #[test]
     #[ignore = "slow: run by test --long"]
