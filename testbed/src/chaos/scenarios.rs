@@ -137,7 +137,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "table-panic",
-        about: "the session table panics on all nodes; after 75 s they get a fixed binary one by one",
+        about: "the session table panics on all nodes, which then get a fixed binary; needs a test build",
         needs: LabRequirement::Cluster,
         play: table_failure::panic,
     },
