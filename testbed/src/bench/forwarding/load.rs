@@ -262,7 +262,8 @@ mod tests {
             };
             let core = cores::allowed().unwrap()[0];
             let sent = load.run(&[core], 1000.0, Duration::from_millis(50)).unwrap();
-            assert!(sent.datagrams >= 5);
+            // On a busy machine, the time may be over after the first message.
+            assert!(sent.datagrams >= u64::from(datagrams));
             assert_eq!(sent.payload, sent.datagrams * 100);
             let mut buffer = [0; 2000];
             let received = std::iter::from_fn(|| sink.recv(&mut buffer).ok());
