@@ -1,6 +1,6 @@
 //! Checks that each session is billed the bytes that were forwarded, and that its counters never decrease.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::meter::{CallTraffic, ForwardedBytes, OneWayTraffic};
@@ -17,7 +17,7 @@ const REJOIN: Duration = Duration::from_secs(10);
 /// The most that PPP adds to the pings of a switched session, averaged over all its frames.
 const SWITCHED_OVERHEAD_BYTES: u64 = 20;
 
-/// The records of one session, in the order of their arrival.
+/// The records of one session, in the order in which the server wrote them.
 #[derive(Debug, Default)]
 pub struct SessionAccountingRecords<'a>(Vec<&'a AccountingRecord>);
 
@@ -57,16 +57,24 @@ impl SessionAccountingRecords<'_> {
     pub fn inconsistencies(&self) -> Vec<String> {
         let mut found = Vec::from_iter(self.record("Start").is_none().then(|| "no Start".to_owned()));
         for name in ["Input-Octets", "Output-Octets", "Input-Packets", "Output-Packets"] {
-            let counting = self
-                .0
-                .iter()
-                .filter(|record| record["Acct-Status-Type"] != "Start");
-            let values: Vec<u64> = counting.map(|record| counter(record, name)).collect();
+            let values = self.counter_values(name);
             if !values.is_sorted() {
                 found.push(format!("Acct-{name} decreases: {values:?}"));
             }
         }
         found
+    }
+
+    /// Lists a counter once per record, without retransmissions. After a stall, the server's threads work off the
+    /// queued copies in parallel, and can write one of them after the next record.
+    fn counter_values(&self, name: &str) -> Vec<u64> {
+        let mut seen = BTreeSet::new();
+        let values = self.0.iter().filter_map(|record| {
+            let (status, value) = (&record["Acct-Status-Type"], counter(record, name));
+            let is_new = seen.insert((status, record.get("Acct-Session-Time"), value));
+            (status != "Start" && is_new).then_some(value)
+        });
+        values.collect()
     }
 }
 

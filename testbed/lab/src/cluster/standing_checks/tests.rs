@@ -109,6 +109,18 @@ fn decreasing_counters_or_accounting_stop_without_start_are_reported() {
 }
 
 #[test]
+fn late_copy_of_an_update_is_no_decrease_but_a_new_record_with_its_counters_is() {
+    let found = |records: &[AccountingRecord]| billing::by_session(records)["1"].inconsistencies();
+    let update = record("Interim-Update", 7);
+    let mut records = [record("Start", 0), update.clone(), record("Stop", 9), update];
+    assert!(found(&records).is_empty());
+    records[3].insert("Acct-Session-Time".into(), "60".into());
+    assert_eq!(found(&records), ["Acct-Input-Octets decreases: [7, 9, 7]"]);
+    records[3] = record("Stop", 7);
+    assert_eq!(found(&records), ["Acct-Input-Octets decreases: [7, 9, 7]"]);
+}
+
+#[test]
 fn meter_counts_pings_entering_and_leaving_the_lns_separately() {
     let (label, mut meter) = (
         CallAccountingKey {
