@@ -139,7 +139,7 @@ impl Options {
                 .copied()
                 .collect();
             let setting = match kind {
-                LabKind::WithRadius | LabKind::RolledBack | LabKind::OlderRelease(_) => setting.small(),
+                LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_) => setting.small(),
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;
@@ -175,14 +175,16 @@ impl Options {
     fn programs(&self, kind: LabKind, current: &Path) -> std::io::Result<(PathBuf, Option<PathBuf>)> {
         let current = current.to_owned();
         Ok(match (kind, &self.previous) {
-            (LabKind::RolledBack | LabKind::PreviousPair | LabKind::OlderRelease(_), Some(previous)) => {
+            (LabKind::RolledBack(_) | LabKind::PreviousPair | LabKind::OlderRelease(_), Some(previous)) => {
                 (previous.canonicalize()?, Some(current))
             }
-            (LabKind::RolledBack | LabKind::PreviousPair, None) => (
+            (LabKind::PreviousPair, None) => (
                 node_program::build_release(node_program::PREVIOUS_RELEASE)?,
                 Some(current),
             ),
-            (LabKind::OlderRelease(commit), None) => (node_program::build_release(commit)?, Some(current)),
+            (LabKind::RolledBack(commit) | LabKind::OlderRelease(commit), None) => {
+                (node_program::build_release(commit)?, Some(current))
+            }
             (LabKind::Upgraded, _) => {
                 println!(
                     "building a simulated later release, with one more field and a higher session table version"
@@ -214,13 +216,13 @@ impl Options {
             bfd_ms: self.bfd_ms,
             radius: matches!(
                 kind,
-                LabKind::WithRadius | LabKind::RolledBack | LabKind::OlderRelease(_)
+                LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_)
             ),
             switched: kind == LabKind::WithNextLns,
             ipsec: kind == LabKind::WithIpsec,
             mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standard),
             l2tpv3: match kind {
-                LabKind::WithL2tpv3 | LabKind::RolledBack => self.l2tpv3.or(Some(Transport::Ip)),
+                LabKind::WithL2tpv3 | LabKind::RolledBack(_) => self.l2tpv3.or(Some(Transport::Ip)),
                 _ => self
                     .l2tpv3
                     .filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
@@ -275,7 +277,7 @@ pub fn prepare() -> std::result::Result<(), Box<dyn std::error::Error>> {
 enum LabKind {
     Standard,
     Upgraded,
-    RolledBack,
+    RolledBack(&'static str),
     OlderRelease(&'static str),
     SplitRouters,
     WithWitness,
@@ -294,7 +296,7 @@ impl LabKind {
         match needs {
             LabRequirement::Anything | LabRequirement::Cluster => Self::Standard,
             LabRequirement::Upgrade => Self::Upgraded,
-            LabRequirement::PreviousRelease => Self::RolledBack,
+            LabRequirement::RollbackTo(commit) => Self::RolledBack(commit),
             LabRequirement::OlderRelease(commit) => Self::OlderRelease(commit),
             LabRequirement::SplitRouters => Self::SplitRouters,
             LabRequirement::Pair => Self::Pair,

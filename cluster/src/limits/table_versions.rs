@@ -21,14 +21,19 @@
 /// * Version 14 stores quotas and the state of backup lines, and lets a customer's lines share addresses.
 /// * Version 15 gives each VRF its own addresses.
 /// * Version 16 stores the tags of routes.
+/// * Version 17 stores the NAS attributes of sessions, and gives pending accounting records an extension list.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
-pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 17 } else { 16 };
+pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 18 } else { 17 };
 
-/// The table version of the oldest release to which an upgrade can be rolled back. The daemon raises a table
-/// to this version automatically, and beyond it only when the upgrade is finalized.
-pub const ROLLBACK_VERSION: u32 = 11;
+/// The newest table version of the previous release, to which an upgrade can be rolled back.
+pub const ROLLBACK_VERSION: u32 = 16;
+
+/// The daemon raises an existing table to this version automatically, and beyond it only when the upgrade is
+/// finalized. It does not follow [`ROLLBACK_VERSION`], because installing a release would then finalize the
+/// upgrade before it.
+pub const AUTOMATIC_VERSION_MAX: u32 = 11;
 
 /// First table version in which only the owner node may change a tunnel. The check needs a version because an
 /// older binary would accept changes that this one refuses.

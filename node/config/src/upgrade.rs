@@ -72,18 +72,7 @@ pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
                     true => format!("{}[{index}]", section.name),
                     false => section.name.to_owned(),
                 };
-                let advice = match section.name {
-                    // Without the key, the account would have more rights.
-                    "account" => {
-                        "remove this whole account before a rollback; the previous release cannot limit it"
-                    }
-                    "vrf" if key.name != "name" => continue,
-                    "vrf" => "remove this whole section before a rollback; the previous release has no VRFs",
-                    _ if key.name.contains("vrf") => {
-                        "the previous release has no VRFs; before a rollback, remove this key, and block the subscribers that must not be in the default VRF"
-                    }
-                    _ => "remove this key before a rollback; the previous release rejects it",
-                };
+                let advice = "remove this key before a rollback; the previous release rejects it";
                 reader.mistake(&join(&path, key.name), advice);
             }
         }

@@ -25,9 +25,10 @@ mod table_failure;
 mod timed_kills;
 mod upgrade;
 
+use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
-use holdfast_lab::node_program::FIRST_RELEASE;
+use holdfast_lab::node_program::{FIRST_RELEASE, PREVIOUS_RELEASE, RELEASE_0_2};
 
 /// A scenario's name, description, requirements and entry point.
 #[derive(Clone, Copy, Debug)]
@@ -47,8 +48,8 @@ pub enum LabRequirement {
     Cluster,
     /// Several serving nodes that are upgraded irreversibly, so other scenarios cannot share them.
     Upgrade,
-    /// Several nodes that start with the previous release, with FreeRADIUS, IPv6 and L2TPv3.
-    PreviousRelease,
+    /// Several nodes that start with this release and can return to it, with FreeRADIUS, IPv6 and L2TPv3.
+    RollbackTo(&'static str),
     /// Several nodes that start with this commit, to which no rollback leads, with FreeRADIUS and IPv6.
     OlderRelease(&'static str),
     /// Several serving nodes, between routers without a direct link.
@@ -320,20 +321,26 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "counters-mixed",
         about: "upgrade two nodes, one with damaged counter files, and roll them back; checks the bills",
-        needs: LabRequirement::PreviousRelease,
+        needs: LabRequirement::RollbackTo(RELEASE_0_2),
         play: radius::counters::mixed,
     },
     Scenario {
         name: "upgrade-unfit",
         about: "the only upgraded member lacks a filter, and then [[radius]]",
-        needs: LabRequirement::PreviousRelease,
-        play: radius::unfit::among_previous_release,
+        needs: LabRequirement::RollbackTo(RELEASE_0_2),
+        play: radius::unfit::among_older_release,
     },
     Scenario {
         name: "upgrade",
         about: "upgrade from the previous release, roll back, upgrade again and finalize, with calls of every kind",
-        needs: LabRequirement::PreviousRelease,
-        play: rollback::upgrade_and_roll_back,
+        needs: LabRequirement::RollbackTo(PREVIOUS_RELEASE),
+        play: |fixture| rollback::upgrade_and_roll_back(fixture, ROLLBACK_VERSION),
+    },
+    Scenario {
+        name: "upgrade-05707f7",
+        about: "the same from release 05707f7, whose table version must stay until the finalization",
+        needs: LabRequirement::RollbackTo(RELEASE_0_2),
+        play: |fixture| rollback::upgrade_and_roll_back(fixture, 11),
     },
     Scenario {
         name: "upgrade-8cfcd63",

@@ -1,6 +1,6 @@
 //! Runs the cases of `bench --one-rate`, and requires that each average is in its accepted range.
 
-use holdfast_lab::node_program::{PREVIOUS_RELEASE, build_release};
+use holdfast_lab::node_program::{RELEASE_0_2, build_release};
 
 use super::{SuiteOutcome, TestRunContext};
 use crate::bench::forwarding::{MIXED_RELEASES, one_rate};
@@ -10,7 +10,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         let mut outcome = SuiteOutcome::default();
         let previous = MIXED_RELEASES
             .contains(&context.filter)
-            .then(|| build_release(PREVIOUS_RELEASE));
+            .then(|| build_release(RELEASE_0_2));
         let previous = previous.transpose().unwrap_or_else(|error| {
             outcome.add(MIXED_RELEASES, Err(error.to_string()));
             None

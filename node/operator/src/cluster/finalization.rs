@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::Raise;
 use holdfast_cluster::limits::{
-    COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, QUOTAS_FROM, RIDE_THROUGH_FROM, ROLLBACK_VERSION,
+    AUTOMATIC_VERSION_MAX, COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, QUOTAS_FROM, RIDE_THROUGH_FROM,
     ROUTE_TAGS_FROM, SHARED_NETWORKS_FROM, VRFS_FROM,
 };
 use holdfast_cluster::replica::{Replica, VersionCeiling};
@@ -84,8 +84,8 @@ impl UpgradeFinalizer {
             stored.is_founder = true;
         }
         replica.set_version_ceiling(match stored.is_founder {
-            true => VersionCeiling::AfterFirstRaise(ROLLBACK_VERSION),
-            false => VersionCeiling::At(ROLLBACK_VERSION),
+            true => VersionCeiling::AfterFirstRaise(AUTOMATIC_VERSION_MAX),
+            false => VersionCeiling::At(AUTOMATIC_VERSION_MAX),
         });
         Self {
             state: Mutex::new(FinalizerState {

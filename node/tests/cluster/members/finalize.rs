@@ -19,11 +19,20 @@ use crate::fixture::{POOL, TestCluster, text};
 
 const WEEK_S: u64 = 7 * 86_400;
 
-/// Changes the data directory of node 1 as a start of the previous release would. Returns the table version.
+/// The table version of release 05707f7.
+const UNFINALIZED_VERSION: u32 = 11;
+
+/// Changes the data directory of node 1 as a start of the previous release would, if its own upgrade from 05707f7
+/// was never finalized. Returns the table version.
 pub fn run_previous_release(cluster: &TestCluster) -> u32 {
+    raise_table_to(cluster, UNFINALIZED_VERSION)
+}
+
+/// Starts and stops the table of node 1 as a release with this table version would. Returns the resulting version.
+pub fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
     let (node, log) = (NodeId::new(1), DiskLog::open(&cluster.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
-    replica.set_version_ceiling(VersionCeiling::At(ROLLBACK_VERSION));
+    replica.set_version_ceiling(VersionCeiling::At(version));
     replica
         .propose(0, take_command(replica.table(), node, false).into())
         .unwrap();
@@ -109,7 +118,7 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     };
     assert!(counted_after_start() >= WEEK_S / 2);
     assert!(counted_after_start() >= WEEK_S / 2);
-    assert_eq!(run_previous_release(&cluster), ROLLBACK_VERSION);
+    assert_eq!(run_previous_release(&cluster), UNFINALIZED_VERSION);
     assert!(counted_after_start() < WEEK_S / 2);
 
     let daemon = cluster.start(1);
@@ -119,6 +128,22 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     cluster.until("the file is removed", || !file.exists());
     daemon.stop(Signal::SIGKILL);
     assert_eq!(run_previous_release(&cluster), COMMAND_VERSION);
+}
+
+#[test]
+fn table_keeps_the_version_of_any_earlier_release_until_it_is_finalized() {
+    for version in [UNFINALIZED_VERSION, ROLLBACK_VERSION] {
+        let cluster = standalone();
+        assert_eq!(raise_table_to(&cluster, version), version);
+        let _daemon = cluster.start(1);
+        // The leader considers a higher version once a second.
+        let pending = until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(2));
+        assert_eq!(pending["table_version"], version);
+        let report = format!("rose from {version} to {COMMAND_VERSION}");
+        cluster.until(&report, || {
+            text(&cluster.cluster(1, &["finalize"]).stdout).contains(&report)
+        });
+    }
 }
 
 #[test]
@@ -177,7 +202,7 @@ fn finalization_needs_all_members_and_is_not_triggered_by_new_nodes() {
         until_reason(&cluster, node, "node 1 does not answer");
         let refusal = text(&cluster.cluster(node, &["finalize"]).stderr);
         assert!(refusal.contains("node 1 does not answer"), "{refusal}");
-        assert_eq!(cluster.status(node)["table_version"], ROLLBACK_VERSION);
+        assert_eq!(cluster.status(node)["table_version"], UNFINALIZED_VERSION);
     }
 
     let _first = cluster.start(1);

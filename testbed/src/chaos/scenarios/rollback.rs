@@ -8,7 +8,7 @@ mod session_kinds;
 
 use std::path::Path;
 
-use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
@@ -25,16 +25,17 @@ use super::{ethernet, radius};
 /// too slow on a busy machine.
 const HELLO_INTERVAL_MS: u64 = 200;
 
-pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture) -> Result<()> {
+/// `old_version` is the table version of the release with which the nodes start.
+pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32) -> Result<()> {
     let [previous, new] = fixture.bed.programs()?;
     fixture.simulator.request(&Command::Probe {
         interval_ms: HELLO_INTERVAL_MS,
         repeat_ms: HELLO_INTERVAL_MS,
     })?;
-    wait_table_version(&fixture.bed, |version| version == ROLLBACK_VERSION)?;
+    wait_table_version(&fixture.bed, |version| version == old_version)?;
     let mut callers = LacsAndNextLns::start(&fixture.bed)?;
     callers.place_and_check(&fixture.bed)?;
-    replace_all(fixture, &new)?;
+    replace_all(fixture, &new, old_version)?;
     ethernet::with_pseudowires(fixture, |fixture, check_pseudowires| {
         let mut place_and_check = |fixture: &mut ChaosFixture, when| {
             callers.place_and_check(&fixture.bed)?;
@@ -46,10 +47,10 @@ pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture) -> Result<()> {
         // The previous release must read these calls from the log, and the earlier ones from the snapshot.
         place_and_check(fixture, "after the snapshots")?;
 
-        replace_all(fixture, &previous)?;
+        replace_all(fixture, &previous, old_version)?;
         place_and_check(fixture, "after the rollback")?;
 
-        replace_all(fixture, &new)?;
+        replace_all(fixture, &new, old_version)?;
         finalize(fixture)?;
         wait_table_version(&fixture.bed, |version| version == COMMAND_VERSION)?;
         expect_downgrade_refused(fixture, 1, COMMAND_VERSION)?;
@@ -59,13 +60,13 @@ pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 /// A rolling restart. While the releases are mixed, the finalization must be refused.
-fn replace_all(fixture: &mut ChaosFixture, program: &Path) -> Result<()> {
+fn replace_all(fixture: &mut ChaosFixture, program: &Path, old_version: u32) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for (position, id) in nodes.into_iter().enumerate() {
         if position > 0 {
             expect_refusal(&fixture.bed)?;
         }
-        replace_binary(fixture, id, program, ROLLBACK_VERSION)?;
+        replace_binary(fixture, id, program, old_version)?;
     }
     Ok(())
 }

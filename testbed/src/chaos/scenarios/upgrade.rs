@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_cluster::limits::{COMMAND_VERSION, ROLLBACK_VERSION};
+use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -38,7 +38,7 @@ pub fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
         })?;
         fixture.restore()?;
     }
-    wait_table_version(&fixture.bed, |version| version == ROLLBACK_VERSION)?;
+    wait_table_version(&fixture.bed, |version| version == AUTOMATIC_VERSION_MAX)?;
     fixture.measure_event(|bed| bed.node(1)?.run_cli(&["cluster", "rebalance"]).map(drop))?;
     check_accounting(fixture, "after the upgrade")?;
     finalize(fixture)?;

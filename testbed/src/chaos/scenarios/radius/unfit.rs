@@ -112,9 +112,9 @@ pub fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
     })
 }
 
-/// The first upgraded member lacks a filter, and then `[[radius]]`. The others, including the leader, run the
-/// previous release.
-pub fn among_previous_release(fixture: &mut ChaosFixture) -> Result<()> {
+/// The first upgraded member lacks a filter, and then `[[radius]]`. The others, including the leader, run
+/// release 0.2.0.
+pub fn among_older_release(fixture: &mut ChaosFixture) -> Result<()> {
     let leader = fixture.leader()?;
     let ([previous, new], victim, servers) = (
         fixture.bed.programs()?,
