@@ -1,4 +1,5 @@
-//! Imports every `holdfast::` path of release 05707f7, so this test fails to compile if one of them is lost.
+//! Imports every `holdfast::` path of release 05707f7, so this test fails to compile if one of them is lost. Also
+//! checks that the explicit lists, which hold the paths of e967d1e, stay as they are.
 //!
 //! When you move or rename one of these items, keep its old path in `node/src/aliases.rs`. Never remove a path here.
 
@@ -10,6 +11,30 @@ macro_rules! exports {
             use holdfast::$($module)::+::{self as _, $($name),*};
         };
     )*};
+}
+
+#[test]
+fn the_list_of_exports_is_frozen() {
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/aliases");
+    let files = directory.read_dir().unwrap().map(|entry| entry.unwrap().path());
+    let mut names = 0;
+    for file in files.chain([directory.with_extension("rs")]) {
+        for statement in std::fs::read_to_string(&file).unwrap().split("pub use ").skip(1) {
+            let (list, _) = statement.split_once(';').unwrap();
+            assert!(
+                !list.contains('*'),
+                "{file:?}: {list} would also export future items; list the names"
+            );
+            names += list
+                .split(',')
+                .filter(|name| name.contains(char::is_alphabetic))
+                .count();
+        }
+    }
+    assert_eq!(
+        names, 3_417,
+        "the exports of e967d1e must stay, and the daemon exports no new items"
+    );
 }
 
 #[test]
