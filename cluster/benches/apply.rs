@@ -15,11 +15,7 @@ const BATCH: u32 = 64;
 const SESSIONS_PER_TUNNEL: u32 = 100;
 
 fn entry(commands: Vec<Command>) -> CommandBatch {
-    CommandBatch {
-        origin: 1,
-        commands,
-        ..CommandBatch::default()
-    }
+    CommandBatch { origin: 1, commands, ..CommandBatch::default() }
 }
 
 /// Applies the commands and asserts that all were accepted.
@@ -27,18 +23,12 @@ fn apply(table: &mut Table, commands: Vec<Command>) {
     let index = table.applied() + 1;
     let mut effects = Vec::new();
     let verdicts = table.apply(index, entry(commands), &mut effects);
-    assert!(
-        verdicts.iter().all(|verdict| verdict.is_accepted()),
-        "{verdicts:?}"
-    );
+    assert!(verdicts.iter().all(|verdict| verdict.is_accepted()), "{verdicts:?}");
 }
 
 fn tunnel(id: u32) -> CreateTunnel {
-    let address = |text: &str| {
-        Some(SocketAddress::from(
-            text.parse::<std::net::SocketAddr>().expect("valid address"),
-        ))
-    };
+    let address =
+        |text: &str| Some(SocketAddress::from(text.parse::<std::net::SocketAddr>().expect("valid address")));
     CreateTunnel {
         life: holdfast_cluster::Life::first_of(holdfast_cluster::Epoch::new(1)).get(),
         row: Some(TunnelRow {
@@ -89,11 +79,7 @@ fn next_revision(table: &Table, tunnel: u32) -> u64 {
 /// same for all tunnels.
 fn table(sessions: u32, each: u32) -> (Table, u64) {
     let mut table = Table::new();
-    let take = Take {
-        groups: (0..256).collect(),
-        node: 1,
-        incarnation: 1,
-    };
+    let take = Take { groups: (0..256).collect(), node: 1, incarnation: 1 };
     apply(&mut table, vec![take.into()]);
     for id in 1..=sessions / each {
         apply(&mut table, vec![tunnel(id).into()]);
@@ -102,9 +88,7 @@ fn table(sessions: u32, each: u32) -> (Table, u64) {
                 state: Some(TunnelState::Established as i32),
                 ..TunnelUpdate::default()
             }),
-            sessions: (1..=each)
-                .map(|session_id| session(id, session_id).into())
-                .collect(),
+            sessions: (1..=each).map(|session_id| session(id, session_id).into()).collect(),
             ..change(id, next_revision(&table, id))
         };
         apply(&mut table, vec![up.into()]);
@@ -120,38 +104,32 @@ fn raft_apply(criterion: &mut Criterion) {
         let each = SESSIONS_PER_TUNNEL.min(sessions / BATCH);
         let (mut table, mut revision) = table(sessions, each);
         // Only the revision changes, as when a HELLO is acknowledged.
-        group.bench_function(
-            BenchmarkId::new("one HELLO in each of 64 tunnels", sessions),
-            |b| {
-                b.iter_batched(
-                    || {
-                        let now = revision;
-                        revision += 1;
-                        (1..=BATCH).map(|id| change(id, now).into()).collect()
-                    },
-                    |commands: Vec<Command>| apply(&mut table, black_box(commands)),
-                    BatchSize::PerIteration,
-                );
-            },
-        );
-        group.bench_function(
-            BenchmarkId::new("one session row in each of 64 tunnels", sessions),
-            |b| {
-                b.iter_batched(
-                    || {
-                        let now = revision;
-                        revision += 1;
-                        let put = |id: u32| ChangeTunnel {
-                            sessions: vec![session(id, 1 + now as u32 % each).into()],
-                            ..change(id, now)
-                        };
-                        (1..=BATCH).map(|id| put(id).into()).collect()
-                    },
-                    |commands: Vec<Command>| apply(&mut table, black_box(commands)),
-                    BatchSize::PerIteration,
-                );
-            },
-        );
+        group.bench_function(BenchmarkId::new("one HELLO in each of 64 tunnels", sessions), |b| {
+            b.iter_batched(
+                || {
+                    let now = revision;
+                    revision += 1;
+                    (1..=BATCH).map(|id| change(id, now).into()).collect()
+                },
+                |commands: Vec<Command>| apply(&mut table, black_box(commands)),
+                BatchSize::PerIteration,
+            );
+        });
+        group.bench_function(BenchmarkId::new("one session row in each of 64 tunnels", sessions), |b| {
+            b.iter_batched(
+                || {
+                    let now = revision;
+                    revision += 1;
+                    let put = |id: u32| ChangeTunnel {
+                        sessions: vec![session(id, 1 + now as u32 % each).into()],
+                        ..change(id, now)
+                    };
+                    (1..=BATCH).map(|id| put(id).into()).collect()
+                },
+                |commands: Vec<Command>| apply(&mut table, black_box(commands)),
+                BatchSize::PerIteration,
+            );
+        });
     }
     group.finish();
 }

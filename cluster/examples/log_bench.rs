@@ -26,9 +26,7 @@ const MEASUREMENT_DURATION: Duration = Duration::from_secs(3);
 
 fn main() -> Result<(), Box<dyn Error>> {
     measure_table()?;
-    let dir = std::env::args()
-        .nth(1)
-        .map_or_else(std::env::temp_dir, PathBuf::from);
+    let dir = std::env::args().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
     for outstanding in [1, 64, 1_024] {
         let dir = dir.join(format!("holdfast-log-bench-{}-{outstanding}", std::process::id()));
         let measured = measure_log(&dir, outstanding);
@@ -89,10 +87,7 @@ fn measure_table() -> Result<(), Box<dyn Error>> {
     let table = filled.table;
     let octets = resident_bytes()? - before;
     let sessions = table.session_count();
-    println!(
-        "{sessions} sessions in {TUNNELS} tunnels: {} octets each, all told",
-        octets / sessions
-    );
+    println!("{sessions} sessions in {TUNNELS} tunnels: {} octets each, all told", octets / sessions);
 
     let begin = Instant::now();
     let image = table.image();
@@ -102,10 +97,7 @@ fn measure_table() -> Result<(), Box<dyn Error>> {
         encoded += part.len();
         Ok::<(), std::convert::Infallible>(())
     })?;
-    println!(
-        "image taken in {imaged:?}; encoded to {encoded} octets in {:?}",
-        begin.elapsed() - imaged
-    );
+    println!("image taken in {imaged:?}; encoded to {encoded} octets in {:?}", begin.elapsed() - imaged);
     Ok(())
 }
 
@@ -123,66 +115,30 @@ impl TableFiller {
     /// session.
     fn apply(&mut self, command: Command) {
         self.index += 1;
-        let delivered = Acknowledge {
-            sequences: vec![self.accounting],
-        }
-        .into();
-        let batch = CommandBatch {
-            commands: vec![command, delivered],
-            ..CommandBatch::default()
-        };
+        let delivered = Acknowledge { sequences: vec![self.accounting] }.into();
+        let batch = CommandBatch { commands: vec![command, delivered], ..CommandBatch::default() };
         let batch = CommandBatch::decode(batch.encode_to_vec().as_slice()).expect("encoded above");
         let verdicts = self.table.apply(self.index, batch, &mut Vec::new());
-        assert!(
-            verdicts.iter().all(Verdict::is_accepted),
-            "the bench's own commands are accepted"
-        );
-        self.accounting = self
-            .table
-            .outbox()
-            .last()
-            .map_or(self.accounting, |record| record.sequence);
+        assert!(verdicts.iter().all(Verdict::is_accepted), "the bench's own commands are accepted");
+        self.accounting = self.table.outbox().last().map_or(self.accounting, |record| record.sequence);
     }
 
     fn fill_tunnel(&mut self, tunnel: u16) {
         self.apply(create(tunnel_id(tunnel)).into());
         let state = Some(TunnelState::Established as i32);
-        let update = Some(TunnelUpdate {
-            state,
-            ..TunnelUpdate::default()
-        });
-        self.apply(
-            ChangeTunnel {
-                revision: 2,
-                update,
-                ..change(tunnel)
-            }
-            .into(),
-        );
+        let update = Some(TunnelUpdate { state, ..TunnelUpdate::default() });
+        self.apply(ChangeTunnel { revision: 2, update, ..change(tunnel) }.into());
         for session in 0..SESSIONS_PER_TUNNEL {
-            let put = PutSession {
-                row: Some(session_row(tunnel, session)),
-                replaces: None,
-            };
+            let put = PutSession { row: Some(session_row(tunnel, session)), replaces: None };
             let (revision, sessions) = (u64::from(session) + 3, vec![put.into()]);
-            self.apply(
-                ChangeTunnel {
-                    revision,
-                    sessions,
-                    ..change(tunnel)
-                }
-                .into(),
-            );
+            self.apply(ChangeTunnel { revision, sessions, ..change(tunnel) }.into());
         }
     }
 }
 
 fn resident_bytes() -> Result<usize, Box<dyn Error>> {
     let status = std::fs::read_to_string("/proc/self/status")?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
-        .ok_or("no VmRSS")?;
+    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).ok_or("no VmRSS")?;
     let kib: usize = line.trim().trim_end_matches(" kB").parse()?;
     Ok(kib * 1024)
 }
@@ -192,11 +148,7 @@ fn tunnel_id(index: u16) -> u32 {
 }
 
 fn take_all_groups() -> Take {
-    Take {
-        groups: (0..256).collect(),
-        node: 1,
-        incarnation: 1,
-    }
+    Take { groups: (0..256).collect(), node: 1, incarnation: 1 }
 }
 
 fn change(tunnel: u16) -> ChangeTunnel {
@@ -208,12 +160,7 @@ fn change(tunnel: u16) -> ChangeTunnel {
 }
 
 fn create(tunnel_id: u32) -> CreateTunnel {
-    let address = |octets: [u8; 4]| {
-        Some(SocketAddress {
-            ip: octets.to_vec(),
-            port: 1701,
-        })
-    };
+    let address = |octets: [u8; 4]| Some(SocketAddress { ip: octets.to_vec(), port: 1701 });
     let row = TunnelRow {
         tunnel_id,
         local: address([192, 0, 2, 1]),
@@ -224,10 +171,7 @@ fn create(tunnel_id: u32) -> CreateTunnel {
         sccrq_hash: vec![0; 16],
         ns: 1,
         nr: 1,
-        unacknowledged: vec![QueuedMessage {
-            ns: 0,
-            octets: vec![0; 120],
-        }],
+        unacknowledged: vec![QueuedMessage { ns: 0, octets: vec![0; 120] }],
         ..TunnelRow::default()
     };
     CreateTunnel {
@@ -259,10 +203,7 @@ fn session_row(tunnel: u16, session: u16) -> SessionRow {
         ncps: vec![ncp],
         addresses: vec![Prefix::host(address.into())],
         classes: vec![vec![0; 16]],
-        service: Some(Service {
-            policy: "residential".to_owned(),
-            ..Service::default()
-        }),
+        service: Some(Service { policy: "residential".to_owned(), ..Service::default() }),
         ..PppRow::default()
     };
     SessionRow {

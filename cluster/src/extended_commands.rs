@@ -77,10 +77,7 @@ impl commands::Finalize {
         if times.is_empty() {
             return self.into();
         }
-        let backdated = commands::FinalizeBackdated {
-            finalize: Some(self),
-            times,
-        };
+        let backdated = commands::FinalizeBackdated { finalize: Some(self), times };
         ExtendedCommand {
             kind: Some(extended_command::Kind::FinalizeBackdated(backdated)),
             ..ExtendedCommand::default()
@@ -109,13 +106,7 @@ mod tests {
 
     #[test]
     fn plain_and_extended_batches_encode_commands_identically() {
-        let batch = CommandBatch {
-            version: 1,
-            origin: 2,
-            boot: 3,
-            sequence: 4,
-            commands: one_of_each(),
-        };
+        let batch = CommandBatch { version: 1, origin: 2, boot: 3, sequence: 4, commands: one_of_each() };
         let extended = ExtendedBatch::from(batch.clone());
         assert_eq!(extended.encode_to_vec(), batch.encode_to_vec());
         let back = extended.commands.into_iter().map(ExtendedCommand::into_command);

@@ -84,10 +84,7 @@ impl AuditDue {
     /// loss of the quorum. The arguments are the start times of that outage and of the audit, on the clock of
     /// [`crate::Table::elapsed_ms`].
     pub fn new(since_ms: u64, started_ms: u64) -> Self {
-        Self {
-            since_ms,
-            begun_ms: started_ms,
-        }
+        Self { since_ms, begun_ms: started_ms }
     }
 }
 
@@ -211,30 +208,17 @@ impl ExtensionChange {
 
     /// Like [`Self::set`], for a value that is already encoded.
     pub fn set_encoded(tag: u32, mandatory: bool, value: Vec<u8>) -> Self {
-        Self {
-            session_id: 0,
-            action: Some(Action::Set(ExtensionEntry {
-                tag,
-                mandatory,
-                value,
-            })),
-        }
+        Self { session_id: 0, action: Some(Action::Set(ExtensionEntry { tag, mandatory, value })) }
     }
 
     /// Removes the entry with this tag from the command's tunnel, if there is one.
     pub fn clear(tag: u32) -> Self {
-        Self {
-            session_id: 0,
-            action: Some(Action::Clear(tag)),
-        }
+        Self { session_id: 0, action: Some(Action::Clear(tag)) }
     }
 
     /// Makes the change apply to a session of the tunnel, instead of the tunnel itself.
     pub fn of_session(self, session: SessionId) -> Self {
-        Self {
-            session_id: session.get().into(),
-            ..self
-        }
+        Self { session_id: session.get().into(), ..self }
     }
 
     pub(crate) fn tag(&self) -> Option<u32> {

@@ -42,11 +42,7 @@ pub struct Timers {
 
 impl Default for Timers {
     fn default() -> Self {
-        Self {
-            revision: 0,
-            timeout_ms: SILENCE_MS,
-            lease_ms: LEASE_MS,
-        }
+        Self { revision: 0, timeout_ms: SILENCE_MS, lease_ms: LEASE_MS }
     }
 }
 
@@ -57,11 +53,8 @@ impl Timers {
     pub const TIMEOUT_MAX: Duration = Duration::from_millis(SILENCE_MAX_MS);
 
     /// The timers with the longest timeout and lease.
-    pub(crate) const LONGEST: Self = Self {
-        revision: 0,
-        timeout_ms: SILENCE_MAX_MS,
-        lease_ms: lease_of(SILENCE_MAX_MS),
-    };
+    pub(crate) const LONGEST: Self =
+        Self { revision: 0, timeout_ms: SILENCE_MAX_MS, lease_ms: lease_of(SILENCE_MAX_MS) };
 
     /// Returns the failure timeout that members with this round-trip time need. It can exceed
     /// [`Self::TIMEOUT_MAX`].
@@ -110,10 +103,7 @@ impl Timers {
     pub(crate) fn step_towards(self, timeout: Duration) -> Option<Self> {
         let timeout_ms = milliseconds(timeout).clamp(SILENCE_MS, SILENCE_MAX_MS);
         let lease_ms = lease_of(timeout_ms);
-        let next = Self {
-            revision: self.revision + 1,
-            ..self
-        };
+        let next = Self { revision: self.revision + 1, ..self };
         match () {
             () if timeout_ms > self.timeout_ms => Some(Self { timeout_ms, ..next }),
             () if lease_ms != self.lease_ms => Some(Self { lease_ms, ..next }),
@@ -126,14 +116,10 @@ impl Timers {
     pub(crate) fn after(self, step: &TimersRow) -> Result<Self, Refusal> {
         let next = Self::of_row(step).ok_or(Refusal::Malformed("the timers are out of range"))?;
         if next.revision != self.revision + 1 {
-            return Err(Refusal::Malformed(
-                "the timers have changed since this step was proposed",
-            ));
+            return Err(Refusal::Malformed("the timers have changed since this step was proposed"));
         }
         if self.lease_ms.max(next.lease_ms) > lease_of(self.timeout_ms.min(next.timeout_ms)) {
-            return Err(Refusal::Malformed(
-                "the lease and the timeout must change in separate steps",
-            ));
+            return Err(Refusal::Malformed("the lease and the timeout must change in separate steps"));
         }
         Ok(next)
     }
@@ -143,11 +129,7 @@ impl Timers {
         let (timeout_ms, lease_ms) = (u64::from(row.timeout_ms), u64::from(row.lease_ms));
         let is_valid = (SILENCE_MS..=SILENCE_MAX_MS).contains(&timeout_ms)
             && (LEASE_MS..=lease_of(timeout_ms)).contains(&lease_ms);
-        is_valid.then_some(Self {
-            revision: row.revision,
-            timeout_ms,
-            lease_ms,
-        })
+        is_valid.then_some(Self { revision: row.revision, timeout_ms, lease_ms })
     }
 
     pub(crate) const fn to_row(self) -> TimersRow {
@@ -166,10 +148,7 @@ impl Timers {
 
 impl From<Timers> for ExtendedCommand {
     fn from(timers: Timers) -> Self {
-        Self {
-            kind: Some(Kind::SetTimers(timers.to_row())),
-            extensions: Vec::new(),
-        }
+        Self { kind: Some(Kind::SetTimers(timers.to_row())), extensions: Vec::new() }
     }
 }
 
@@ -215,11 +194,7 @@ mod tests {
         let mut timers = Timers::default();
         steps(&mut timers, 900);
         let is_accepted = |revision, timeout_ms, lease_ms| {
-            let row = TimersRow {
-                revision,
-                timeout_ms,
-                lease_ms,
-            };
+            let row = TimersRow { revision, timeout_ms, lease_ms };
             timers.after(&row).is_ok()
         };
         assert!(is_accepted(3, 900, 200) && is_accepted(3, 1_200, 600));

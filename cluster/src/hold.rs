@@ -48,11 +48,7 @@ struct HeldItem<T> {
 
 impl<T> Default for HoldQueue<T> {
     fn default() -> Self {
-        Self {
-            items: BTreeMap::new(),
-            deadlines: BTreeMap::new(),
-            arrivals: 0,
-        }
+        Self { items: BTreeMap::new(), deadlines: BTreeMap::new(), arrivals: 0 }
     }
 }
 
@@ -75,10 +71,7 @@ impl<T> HoldQueue<T> {
         }
         let arrival = self.arrivals;
         self.arrivals += 1;
-        let key = HoldQueueKey {
-            tunnel: tunnel.get(),
-            arrival,
-        };
+        let key = HoldQueueKey { tunnel: tunnel.get(), arrival };
         self.items.insert(key, HeldItem { tunnel, epoch, item });
         let deadline = now + Duration::from_millis(HELD_MS);
         self.deadlines.insert(arrival, (deadline, tunnel));
@@ -104,10 +97,7 @@ impl<T> HoldQueue<T> {
             .deadlines
             .iter()
             .take_while(|(_, (deadline, _))| *deadline <= now)
-            .map(|(arrival, (_, tunnel))| HoldQueueKey {
-                tunnel: tunnel.get(),
-                arrival: *arrival,
-            })
+            .map(|(arrival, (_, tunnel))| HoldQueueKey { tunnel: tunnel.get(), arrival: *arrival })
             .collect();
         due.into_iter().filter_map(|key| self.take(key)).collect()
     }
@@ -135,13 +125,7 @@ impl<T> HoldQueue<T> {
 
 /// Returns the key range that covers all items of the tunnels `first..=last`.
 fn key_range(first: u16, last: u16) -> RangeInclusive<HoldQueueKey> {
-    let from = HoldQueueKey {
-        tunnel: first,
-        arrival: 0,
-    };
-    let to = HoldQueueKey {
-        tunnel: last,
-        arrival: u64::MAX,
-    };
+    let from = HoldQueueKey { tunnel: first, arrival: 0 };
+    let to = HoldQueueKey { tunnel: last, arrival: u64::MAX };
     from..=to
 }

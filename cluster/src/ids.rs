@@ -206,10 +206,7 @@ impl SessionRow {
 
     /// Returns the authenticated user name, or `None` if there was no authentication.
     pub fn user(&self) -> Option<&[u8]> {
-        self.ppp
-            .as_ref()
-            .map(|ppp| ppp.user.as_slice())
-            .filter(|user| !user.is_empty())
+        self.ppp.as_ref().map(|ppp| ppp.user.as_slice()).filter(|user| !user.is_empty())
     }
 }
 
@@ -241,10 +238,7 @@ impl Prefix {
 
 impl From<SocketAddr> for SocketAddress {
     fn from(address: SocketAddr) -> Self {
-        Self {
-            ip: Prefix::host(address.ip()).address,
-            port: u32::from(address.port()),
-        }
+        Self { ip: Prefix::host(address.ip()).address, port: u32::from(address.port()) }
     }
 }
 
@@ -266,11 +260,7 @@ fn ip(octets: &[u8]) -> Option<IpAddr> {
 impl SessionKey {
     /// Creates the key of a session.
     pub fn new(tunnel: TunnelId, session: SessionId) -> Self {
-        Self {
-            tunnel_id: u32::from(tunnel.get()),
-            session_id: u32::from(session.get()),
-            any_user: false,
-        }
+        Self { tunnel_id: u32::from(tunnel.get()), session_id: u32::from(session.get()), any_user: false }
     }
 }
 
@@ -291,16 +281,12 @@ impl SessionChange {
 
 impl From<PutSession> for SessionChange {
     fn from(put: PutSession) -> Self {
-        Self {
-            change: Some(session_change::Change::Put(put)),
-        }
+        Self { change: Some(session_change::Change::Put(put)) }
     }
 }
 
 impl From<RemoveSession> for SessionChange {
     fn from(remove: RemoveSession) -> Self {
-        Self {
-            change: Some(session_change::Change::Remove(remove)),
-        }
+        Self { change: Some(session_change::Change::Remove(remove)) }
     }
 }

@@ -64,20 +64,14 @@ impl Liveness {
 
     /// Returns the live members that have lost their routes to the LACs. Replaced by [`Self::ways`].
     pub fn wayless(&self) -> BTreeSet<u64> {
-        let lost = self
-            .ways()
-            .into_iter()
-            .filter(|(_, reachability)| reachability.lacs == Way::Lost);
+        let lost = self.ways().into_iter().filter(|(_, reachability)| reachability.lacs == Way::Lost);
         lost.map(|(node, _)| node.get()).collect()
     }
 
     /// Returns the live members that have a full disk or may not reach the LACs. Replaced by
     /// [`Self::services`].
     pub fn unfit(&self) -> BTreeSet<u64> {
-        let uncertain = self
-            .ways()
-            .into_iter()
-            .filter(|(_, reachability)| !reachability.lacs.is_sure());
+        let uncertain = self.ways().into_iter().filter(|(_, reachability)| !reachability.lacs.is_sure());
         let ineligible = uncertain.map(|(node, _)| node).chain(self.full());
         ineligible.map(|node| node.get()).collect()
     }
@@ -154,10 +148,7 @@ mod tests {
         let me = NodeId::new(1);
         let mut liveness = Liveness::new(me, 1, Members::voting([me]), Duration::ZERO);
         for (lost, uncertain) in [(false, false), (false, true), (true, true)] {
-            liveness.set_way(WayToLacs {
-                lost,
-                in_doubt: uncertain,
-            });
+            liveness.set_way(WayToLacs { lost, in_doubt: uncertain });
             assert_eq!(liveness.wayless().contains(&1), lost);
             assert_eq!(liveness.unfit().contains(&1), uncertain);
         }

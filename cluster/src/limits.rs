@@ -61,11 +61,7 @@ pub const OUTBOX_MAX: usize = 262_144;
 /// Returns the maximum number of pending accounting records for a table version. From version 11 on, the
 /// Stops of all sessions fit.
 pub const fn outbox_max(version: u32) -> usize {
-    if version >= MASS_REDIAL_FROM {
-        SESSIONS_MAX.next_power_of_two()
-    } else {
-        OUTBOX_MAX
-    }
+    if version >= MASS_REDIAL_FROM { SESSIONS_MAX.next_power_of_two() } else { OUTBOX_MAX }
 }
 
 /// Maximum number of cluster members, including learners. More are refused.

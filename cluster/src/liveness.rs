@@ -235,8 +235,7 @@ impl Liveness {
         self.compensate_for_local_stall(now);
         let mut all = members.all();
         all.remove(&self.me);
-        self.removed
-            .retain(|node, over| *over > now && !all.contains(node));
+        self.removed.retain(|node, over| *over > now && !all.contains(node));
         for (node, peer) in self.peers.extract_if(.., |node, _| !all.contains(node)) {
             self.isolation.record_removed_member(now, node, peer.applied());
             self.removed.insert(node, peer.lease_expiry(self.timers));
@@ -262,9 +261,7 @@ impl Liveness {
             self.isolation.change_view(now);
             self.inherited = view.last;
             self.replacing_self = 0;
-            self.peers
-                .values_mut()
-                .for_each(|peer| peer.change_view(view.last));
+            self.peers.values_mut().for_each(|peer| peer.change_view(view.last));
         }
         self.view = view;
         self.isolation.record_applied(view.applied);
@@ -310,11 +307,7 @@ impl Liveness {
     pub fn handle_closed(&mut self, now: Duration, node: NodeId) {
         self.compensate_for_local_stall(now);
         let floor = self.next_sequence;
-        if self
-            .peers
-            .get_mut(&node)
-            .is_some_and(|peer| peer.record_process_exit(floor))
-        {
+        if self.peers.get_mut(&node).is_some_and(|peer| peer.record_process_exit(floor)) {
             self.outputs.push_back(Output::Down(node));
         }
     }
@@ -366,11 +359,7 @@ impl Liveness {
 
     /// Returns whether this node considers the member alive. Always true for this node itself.
     pub fn is_alive(&self, node: NodeId) -> bool {
-        node == self.me
-            || self
-                .peers
-                .get(&node)
-                .is_some_and(|peer| peer.state == State::Alive)
+        node == self.me || self.peers.get(&node).is_some_and(|peer| peer.state == State::Alive)
     }
 
     /// Returns the members that this node considers alive, with their incarnations (0 if unknown).
@@ -385,9 +374,7 @@ impl Liveness {
     pub fn ways(&self) -> BTreeMap<NodeId, Ways> {
         let alive = self.peers.iter().filter(|(_, peer)| peer.state == State::Alive);
         let others = alive.map(|(node, peer)| (*node, peer.reachability));
-        let mut all = others
-            .chain(std::iter::once((self.me, self.reachability)))
-            .collect();
+        let mut all = others.chain(std::iter::once((self.me, self.reachability))).collect();
         ways::mark_unchecked_as_uncertain(&mut all);
         all
     }
@@ -419,10 +406,7 @@ impl Liveness {
             alive: self.alive(),
             services: self.services(),
             down: down.map(|(node, peer)| (*node, peer.incarnation)).collect(),
-            undecided: unseen
-                .map(|(node, _)| *node)
-                .chain(leaving.map(|(node, _)| *node))
-                .collect(),
+            undecided: unseen.map(|(node, _)| *node).chain(leaving.map(|(node, _)| *node)).collect(),
         })
     }
 
@@ -443,11 +427,7 @@ impl Liveness {
         let Some(assessment) = self.judgement(now) else {
             return Vec::new();
         };
-        let context = FailoverContext {
-            witnesses,
-            health: &self.health(),
-            timers: self.timers,
-        };
+        let context = FailoverContext { witnesses, health: &self.health(), timers: self.timers };
         let due = self.failover.due_reassignments(now, &assessment, groups, context);
         for reassign in &due {
             self.replacing_self += u32::from(reassign.from == self.me);

@@ -74,11 +74,7 @@ pub struct Cut {
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "snapshot at index {}, {} entries after it",
-            self.snapshot, self.entries
-        )?;
+        write!(f, "snapshot at index {}, {} entries after it", self.snapshot, self.entries)?;
         if let Some(Cut { path, offset, octets }) = &self.cut {
             let path = path.display();
             write!(

@@ -69,10 +69,7 @@ pub fn catch<R>(work: impl FnOnce() -> R) -> Result<R, Panic> {
         let text = payload.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
         let line = text.and_then(|text| text.lines().next()).unwrap_or("no message");
-        Panic {
-            position: TRAIL.take().position,
-            message: line.chars().take(MESSAGE_CHARS_MAX).collect(),
-        }
+        Panic { position: TRAIL.take().position, message: line.chars().take(MESSAGE_CHARS_MAX).collect() }
     })
 }
 
@@ -88,30 +85,17 @@ pub fn note_effect(effect: &Effect) {
         Effect::GroupTaken { .. } | Effect::AccountingOwed { .. } | Effect::AccountingLost { .. } => None,
     };
     TRAIL.with_borrow_mut(|trail| {
-        let started = trail
-            .commands
-            .partition_point(|(first, _)| *first <= trail.next_effect);
-        let cause = trail.commands[..started]
-            .last()
-            .map(|(_, cause)| *cause)
-            .unwrap_or_default();
+        let started = trail.commands.partition_point(|(first, _)| *first <= trail.next_effect);
+        let cause = trail.commands[..started].last().map(|(_, cause)| *cause).unwrap_or_default();
         trail.next_effect += 1;
-        trail.position = Position {
-            stage: Stage::Derive,
-            tunnel: tunnel.or(cause.tunnel),
-            ..cause
-        };
+        trail.position = Position { stage: Stage::Derive, tunnel: tunnel.or(cause.tunnel), ..cause };
     });
 }
 
 /// Records that derived state is about to be rebuilt from this tunnel's rows or, with `None`, from other
 /// parts of the table.
 pub fn note_rebuild(tunnel: Option<TunnelId>) {
-    let position = Position {
-        stage: Stage::Rebuild,
-        tunnel,
-        ..Position::default()
-    };
+    let position = Position { stage: Stage::Rebuild, tunnel, ..Position::default() };
     TRAIL.with_borrow_mut(|trail| trail.position = position);
 }
 
@@ -151,12 +135,9 @@ impl fmt::Display for Position {
             Stage::Rebuild => "while building the forwarding state",
             Stage::Other => "outside any log entry",
         })?;
-        self.index
-            .map_or(Ok(()), |index| write!(f, " log entry {index}"))?;
-        self.command
-            .map_or(Ok(()), |command| write!(f, ", command {command}"))?;
-        self.tunnel
-            .map_or(Ok(()), |tunnel| write!(f, ", tunnel {}", tunnel.get()))
+        self.index.map_or(Ok(()), |index| write!(f, " log entry {index}"))?;
+        self.command.map_or(Ok(()), |command| write!(f, ", command {command}"))?;
+        self.tunnel.map_or(Ok(()), |tunnel| write!(f, ", tunnel {}", tunnel.get()))
     }
 }
 
@@ -199,18 +180,8 @@ mod tests {
 
     /// Returns the report of a panic that occurs after the first `effect_count` effects of an entry.
     fn report(effect_count: usize) -> String {
-        let take = |node, groups| {
-            Take {
-                groups,
-                node,
-                incarnation: 1,
-            }
-            .into()
-        };
-        let moved = Move {
-            groups: vec![1],
-            to: 2,
-        };
+        let take = |node, groups| Take { groups, node, incarnation: 1 }.into();
+        let moved = Move { groups: vec![1], to: 2 };
         let batch = CommandBatch {
             commands: vec![
                 take(1, vec![1, 2]),

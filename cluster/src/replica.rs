@@ -89,11 +89,7 @@ pub struct ReplicaConfig {
 impl ReplicaConfig {
     /// Returns the configuration of a standalone node.
     pub fn single(node_id: NodeId, boot: u64) -> Self {
-        Self {
-            node_id,
-            members: vec![node_id],
-            boot,
-        }
+        Self { node_id, members: vec![node_id], boot }
     }
 }
 
@@ -534,20 +530,12 @@ impl Replica {
             }
             _ => None,
         };
-        let assigns: Vec<_> = batch
-            .commands
-            .iter()
-            .enumerate()
-            .filter_map(declared_down)
-            .collect();
+        let assigns: Vec<_> = batch.commands.iter().enumerate().filter_map(declared_down).collect();
         let verdicts = self.table.apply_extended(index, batch, &mut effects);
         let accepted = assigns.into_iter().filter(|(at, _)| verdicts[*at].is_accepted());
         self.fenced = accepted.map(|(_, node)| node).collect();
         self.outputs.extend(effects.into_iter().map(Output::Effect));
-        let completed = self
-            .in_flight
-            .iter()
-            .position(|batch| ours && batch.sequence == sequence);
+        let completed = self.in_flight.iter().position(|batch| ours && batch.sequence == sequence);
         if let Some(batch) = completed.and_then(|position| self.in_flight.remove(position)) {
             let answers = batch.tokens.into_iter().zip(verdicts);
             self.outputs.extend(
@@ -591,11 +579,8 @@ impl Replica {
     }
 
     fn propose_tick(&mut self, now: Duration, unix: Duration, passed_ms: u64, missed_ms: u64) {
-        let tick = Tick {
-            now_ms: self.table.now_ms().saturating_add(passed_ms),
-            unix_s: unix.as_secs(),
-            missed_ms,
-        };
+        let tick =
+            Tick { now_ms: self.table.now_ms().saturating_add(passed_ms), unix_s: unix.as_secs(), missed_ms };
         // If the queue is full, the next tick retries.
         if self.batcher.push(None, tick.into()).is_ok() {
             self.ticked = Some(now);

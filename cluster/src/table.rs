@@ -196,9 +196,7 @@ impl Table {
     /// Returns the incarnation (process start count) with which the next process of `node` must register, in
     /// its `Take` command.
     pub fn next_incarnation(&self, node: NodeId) -> u64 {
-        self.incarnations
-            .get(&node)
-            .map_or(1, |incarnation| incarnation.saturating_add(1))
+        self.incarnations.get(&node).map_or(1, |incarnation| incarnation.saturating_add(1))
     }
 
     /// Returns the newest registered incarnation (process start count) of `node`, or `None` if it has never
@@ -215,9 +213,7 @@ impl Table {
     /// Returns the groups that `node` owns, in ascending order. Node 0 gives the unowned groups.
     pub fn groups_of(&self, node: NodeId) -> impl Iterator<Item = Group> + '_ {
         let groups = Group::all().zip(&self.groups);
-        groups
-            .filter(move |(_, group)| group.owner == node)
-            .map(|(number, _)| number)
+        groups.filter(move |(_, group)| group.owner == node).map(|(number, _)| number)
     }
 
     /// A tunnel with its sessions.
@@ -241,13 +237,9 @@ impl Table {
 
     /// Returns the tunnels of a group, sorted by ID.
     pub fn tunnels_of(&self, group: Group) -> impl Iterator<Item = (TunnelId, &Tunnel)> {
-        let first = TunnelId::new(u16::from(group.get()) << 8)
-            .or(TunnelId::new(1))
-            .expect("1 is not zero");
+        let first = TunnelId::new(u16::from(group.get()) << 8).or(TunnelId::new(1)).expect("1 is not zero");
         let last = TunnelId::new(u16::from(group.get()) << 8 | 0xff).expect("0xff is not zero");
-        self.tunnels
-            .range(first..=last)
-            .map(|(id, tunnel)| (*id, &**tunnel))
+        self.tunnels.range(first..=last).map(|(id, tunnel)| (*id, &**tunnel))
     }
 
     /// A session row.
@@ -258,9 +250,7 @@ impl Table {
     /// Returns the tunnel IDs in hold-down, each with the table time in milliseconds from which it may be
     /// reused.
     pub fn resting_tunnels(&self) -> impl Iterator<Item = (TunnelId, u64)> + '_ {
-        self.hold_down
-            .iter()
-            .map(|(id, since_ms)| (*id, apply::id_hold_down_end(*since_ms)))
+        self.hold_down.iter().map(|(id, since_ms)| (*id, apply::id_hold_down_end(*since_ms)))
     }
 
     /// Returns the number of tunnels, including closed ones (tombstones).
@@ -276,9 +266,7 @@ impl Table {
     /// Returns the generation (fencing token) that a command needs to change the tunnel. It is the one in the
     /// row, or the first of the current owner if the tunnel's group has changed owner since.
     pub fn current_life(&self, row: &TunnelRow) -> Life {
-        let epoch = row
-            .id()
-            .map_or_else(Epoch::default, |id| self.ownership(id.group()).epoch);
+        let epoch = row.id().map_or_else(Epoch::default, |id| self.ownership(id.group()).epoch);
         Life::new(row.life).max(Life::first_of(epoch))
     }
 
@@ -290,10 +278,7 @@ impl Table {
     /// Returns the session that is assigned this address of the default VRF, or a prefix that contains it. Of several
     /// lines that share it, that is the one with the lowest IDs.
     pub fn holder(&self, address: IpAddr) -> Option<(TunnelId, SessionId)> {
-        self.addresses
-            .of(DEFAULT_VRF)?
-            .holder(address)
-            .map(|holder| (holder.tunnel, holder.session))
+        self.addresses.of(DEFAULT_VRF)?.holder(address).map(|holder| (holder.tunnel, holder.session))
     }
 
     /// Returns the released single addresses that have not been reassigned, oldest first. Each item has the
@@ -306,15 +291,12 @@ impl Table {
 
     /// Like [`Self::released`], but for IPv6 prefixes.
     pub fn released_prefixes(&self) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
-        self.released_in_vrf(DEFAULT_VRF)
-            .filter(|(prefix, ..)| single_address(prefix).is_none())
+        self.released_in_vrf(DEFAULT_VRF).filter(|(prefix, ..)| single_address(prefix).is_none())
     }
 
     /// Erases the names of the last users of released addresses; see [`crate::replica::Replica::compact`].
     pub(crate) fn erase_last_users(&mut self, erases: impl Fn(&[u8], Duration) -> bool) {
-        self.addresses.erase_users(self.now_ms, |user, age_ms| {
-            erases(user, Duration::from_millis(age_ms))
-        });
+        self.addresses.erase_users(self.now_ms, |user, age_ms| erases(user, Duration::from_millis(age_ms)));
     }
 
     /// Returns the pending accounting records, oldest first.
@@ -371,9 +353,7 @@ impl Tunnel {
 
     /// All session rows with their extension lists, by ID.
     pub fn extended_sessions(&self) -> impl Iterator<Item = (SessionId, &Arc<SessionRow>, &Extensions)> {
-        self.sessions
-            .iter()
-            .map(|(id, session)| (*id, &session.row, &session.extensions))
+        self.sessions.iter().map(|(id, session)| (*id, &session.row, &session.extensions))
     }
 
     /// Returns all session rows, sorted by ID.
@@ -399,14 +379,10 @@ impl Tunnel {
 
     /// Returns whether a newer session has replaced this one, which can then only be removed.
     pub fn is_replaced(&self, session: SessionId) -> bool {
-        self.sessions
-            .get(&session)
-            .is_some_and(|session| session.replaced)
+        self.sessions.get(&session).is_some_and(|session| session.replaced)
     }
 }
 
 fn single_address(prefix: &Prefix) -> Option<IpAddr> {
-    prefix
-        .ip()
-        .filter(|_| prefix.length as usize == 8 * prefix.address.len())
+    prefix.ip().filter(|_| prefix.length as usize == 8 * prefix.address.len())
 }

@@ -38,11 +38,7 @@ pub(crate) fn by_node<const N: usize>(pairs: [(u64, u64); N]) -> BTreeMap<NodeId
 impl TableFixture {
     /// Creates a table in which node 1 owns all groups.
     pub(crate) fn new() -> Self {
-        let mut bench = Self {
-            table: Table::new(),
-            effects: Vec::new(),
-            index: 0,
-        };
+        let mut bench = Self { table: Table::new(), effects: Vec::new(), index: 0 };
         assert!(bench.run(take(0..256, 1, 1)).is_accepted());
         bench
     }
@@ -73,11 +69,7 @@ impl TableFixture {
     pub(crate) fn run_from(&mut self, origin: u64, command: impl Into<ExtendedCommand>) -> Verdict {
         self.index += 1;
         self.effects.clear();
-        let batch = ExtendedBatch {
-            origin,
-            commands: vec![command.into()],
-            ..ExtendedBatch::default()
-        };
+        let batch = ExtendedBatch { origin, commands: vec![command.into()], ..ExtendedBatch::default() };
         let verdicts = self.table.apply_extended(self.index, batch, &mut self.effects);
         verdicts.into_iter().next().expect("one result per command")
     }
@@ -110,28 +102,15 @@ impl TableFixture {
             any_user: false,
         });
         let change = ChangeTunnel {
-            sessions: vec![
-                PutSession {
-                    row: Some(row),
-                    replaces,
-                }
-                .into(),
-            ],
+            sessions: vec![PutSession { row: Some(row), replaces }.into()],
             ..self.next_change(tunnel)
         };
         self.run(change)
     }
 
     pub(crate) fn remove(&mut self, tunnel: u16, session: u16) -> Verdict {
-        let remove = RemoveSession {
-            session_id: u32::from(session),
-            terminate_cause: 1,
-            reason: None,
-        };
-        let change = ChangeTunnel {
-            sessions: vec![remove.into()],
-            ..self.next_change(tunnel)
-        };
+        let remove = RemoveSession { session_id: u32::from(session), terminate_cause: 1, reason: None };
+        let change = ChangeTunnel { sessions: vec![remove.into()], ..self.next_change(tunnel) };
         self.run(change)
     }
 
@@ -139,44 +118,28 @@ impl TableFixture {
     pub(crate) fn advance_seconds(&mut self, seconds: u64) {
         for _ in 0..seconds {
             let now_ms = self.table.now_ms() + 1_000;
-            self.run(Tick {
-                now_ms,
-                unix_s: now_ms / 1_000,
-                ..Tick::default()
-            });
+            self.run(Tick { now_ms, unix_s: now_ms / 1_000, ..Tick::default() });
         }
     }
 
     pub(crate) fn session(&self, tunnel: u16, session: u16) -> Option<&SessionRow> {
-        self.table
-            .session(TunnelId::new(tunnel)?, SessionId::new(session)?)
-            .map(|row| &**row)
+        self.table.session(TunnelId::new(tunnel)?, SessionId::new(session)?).map(|row| &**row)
     }
 }
 
 pub(crate) fn take(groups: impl IntoIterator<Item = u32>, node: u64, incarnation: u64) -> Take {
-    Take {
-        groups: groups.into_iter().collect(),
-        node,
-        incarnation,
-    }
+    Take { groups: groups.into_iter().collect(), node, incarnation }
 }
 
 /// Returns a command by which the group's first owner (epoch 1) creates a half-open tunnel, with the same ID
 /// on both sides.
 pub(crate) fn create(id: u16) -> CreateTunnel {
-    CreateTunnel {
-        life: first_life(1),
-        row: Some(tunnel_row(id)),
-    }
+    CreateTunnel { life: first_life(1), row: Some(tunnel_row(id)) }
 }
 
 pub(crate) fn tunnel_row(id: u16) -> TunnelRow {
-    let address = |text: &str| {
-        Some(SocketAddress::from(
-            text.parse::<std::net::SocketAddr>().expect("valid address"),
-        ))
-    };
+    let address =
+        |text: &str| Some(SocketAddress::from(text.parse::<std::net::SocketAddr>().expect("valid address")));
     TunnelRow {
         tunnel_id: u32::from(id),
         state: TunnelState::HalfOpen as i32,
@@ -189,10 +152,7 @@ pub(crate) fn tunnel_row(id: u16) -> TunnelRow {
         sccrq_hash: vec![7; 16],
         ns: 1,
         nr: 1,
-        unacknowledged: vec![QueuedMessage {
-            ns: 0,
-            octets: b"SCCRP".to_vec(),
-        }],
+        unacknowledged: vec![QueuedMessage { ns: 0, octets: b"SCCRP".to_vec() }],
         ..TunnelRow::default()
     }
 }
@@ -233,10 +193,7 @@ pub(crate) fn open(id: u16, user: &str, address: Ipv4Addr) -> SessionRow {
         addresses: vec![Prefix::host(address.into())],
         ..PppRow::default()
     };
-    SessionRow {
-        ppp: Some(ppp),
-        ..connected(id)
-    }
+    SessionRow { ppp: Some(ppp), ..connected(id) }
 }
 
 pub(crate) fn address(last: u8) -> Ipv4Addr {

@@ -107,10 +107,7 @@ pub struct Ways {
 
 impl Ways {
     /// The state of a node that needs neither route.
-    pub const UNSAID: Self = Self {
-        lacs: Way::Unsaid,
-        core: Way::Unsaid,
-    };
+    pub const UNSAID: Self = Self { lacs: Way::Unsaid, core: Way::Unsaid };
 
     /// Returns the service level according to the last poll.
     pub fn now(self) -> Extent {
@@ -153,10 +150,8 @@ impl Ways {
 /// Marks a node's reachability as uncertain if it has no destinations to check while other nodes do. Such a
 /// node has not polled its routes yet, for example because it is new and has just received the table.
 pub(crate) fn mark_unchecked_as_uncertain(all: &mut BTreeMap<NodeId, Ways>) {
-    let sides: [fn(&mut Ways) -> &mut Way; 2] = [
-        |reachability| &mut reachability.lacs,
-        |reachability| &mut reachability.core,
-    ];
+    let sides: [fn(&mut Ways) -> &mut Way; 2] =
+        [|reachability| &mut reachability.lacs, |reachability| &mut reachability.core];
     for side in sides {
         if all.values_mut().any(|reachability| side(reachability).is_known()) {
             let unknown = all.values_mut().map(side).filter(|route| **route == Way::Unknown);
@@ -187,11 +182,7 @@ mod tests {
         };
         let mut all = by_node([of(Way::Lost, Way::Unknown), Ways::default(), Ways::UNSAID]);
         mark_unchecked_as_uncertain(&mut all);
-        let expected = [
-            of(Way::Lost, Way::Unknown),
-            of(Way::InDoubt, Way::Unknown),
-            Ways::UNSAID,
-        ];
+        let expected = [of(Way::Lost, Way::Unknown), of(Way::InDoubt, Way::Unknown), Ways::UNSAID];
         assert_eq!(all, by_node(expected));
     }
 
@@ -211,17 +202,10 @@ mod tests {
     #[test]
     fn older_release_reports_only_lac_reachability() {
         let decode = |no_route, uncertain| {
-            let old = Standing {
-                wayless: no_route,
-                way_in_doubt: uncertain,
-                ..Standing::default()
-            };
+            let old = Standing { wayless: no_route, way_in_doubt: uncertain, ..Standing::default() };
             Ways::from_status(&old)
         };
-        let lacs = |lacs| Ways {
-            lacs,
-            core: Way::Unsaid,
-        };
+        let lacs = |lacs| Ways { lacs, core: Way::Unsaid };
         assert_eq!(decode(true, true), lacs(Way::Lost));
         assert_eq!(decode(false, true), lacs(Way::InDoubt));
         assert_eq!(decode(false, false), Ways::UNSAID);

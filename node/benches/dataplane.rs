@@ -20,12 +20,8 @@ use holdfast_protocol::{SessionId, TunnelId};
 const SESSIONS_PER_TUNNEL: u32 = 100;
 /// A prime that divides no table size, so that stepping by it visits every session once.
 const STRIDE: u32 = 104_729;
-const POLICY: ShardSettings = ShardSettings {
-    shard: 0,
-    shards: 1,
-    own_address: Ipv4Addr::new(10, 255, 255, 254),
-    has_tun: true,
-};
+const POLICY: ShardSettings =
+    ShardSettings { shard: 0, shards: 1, own_address: Ipv4Addr::new(10, 255, 255, 254), has_tun: true };
 
 fn lac() -> SocketAddr {
     "192.0.2.1:1701".parse().expect("valid address")

@@ -51,9 +51,7 @@ async fn regroup(common: &RuntimeHandles, config: Arc<Config>) -> Option<()> {
     // Barrier: after this request, the table's thread no longer uses an older configuration.
     common.table.ask(|_| ()).await?;
     let directory = common.directory.clone();
-    let moved = tokio::task::spawn_blocking(move || sessions_to_regroup(&directory, &config))
-        .await
-        .ok()?;
+    let moved = tokio::task::spawn_blocking(move || sessions_to_regroup(&directory, &config)).await.ok()?;
     for batch in moved.chunks(REGROUP_BATCH_SIZE) {
         common.table.regroup(batch.to_vec()).then_some(())?;
         common.table.ask(|_| ()).await?;
@@ -73,20 +71,13 @@ fn sessions_to_regroup(directory: &TunnelSessionIndex, config: &Config) -> Vec<S
     let is_probed = config.probes_any_line();
     directory.for_each_session(|ids, facts| {
         if is_configured || !facts.membership.is_empty() || facts.is_policed || facts.is_probed != is_probed {
-            sessions.push((
-                ids,
-                facts.row.clone(),
-                (facts.membership, facts.is_policed, facts.is_probed),
-            ));
+            sessions.push((ids, facts.row.clone(), (facts.membership, facts.is_policed, facts.is_probed)));
         }
     });
     sessions.retain(|((tunnel, _), row, known)| {
         lacs.get(tunnel).is_some_and(|lac| {
-            (
-                directory.aggregates().membership(config, lac, row),
-                is_policed(config, row),
-                is_probed,
-            ) != *known
+            (directory.aggregates().membership(config, lac, row), is_policed(config, row), is_probed)
+                != *known
         })
     });
     sessions.into_iter().map(|(ids, ..)| ids).collect()

@@ -95,10 +95,7 @@ pub enum StepOutcome {
     /// The login succeeded. `None` if the LNS did not require authentication.
     Authentication(Option<AuthMethod>),
     /// The subscriber's address, and the LNS's address if the LNS sent one.
-    Address {
-        own: Ipv4Addr,
-        gateway: Option<Ipv4Addr>,
-    },
+    Address { own: Ipv4Addr, gateway: Option<Ipv4Addr> },
     /// IPv6 is up too, with this link-local address on our side.
     Ipv6(Ipv6Addr),
     /// Pinging one target has finished. `answered` can be less than [`ECHOES_PER_TARGET`].

@@ -469,11 +469,7 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Run(args)) => return run::run(args),
         Some(Command::Init { file }) => setup::init::init(&file),
         Some(Command::Import(command)) => setup::import::run(command),
-        Some(Command::Check {
-            config,
-            elsewhere,
-            json,
-        }) => setup::check::check(&config, elsewhere, json),
+        Some(Command::Check { config, elsewhere, json }) => setup::check::check(&config, elsewhere, json),
         Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, output })) => {
             setup::anycast::bird_config(&config, log, output.as_deref())
         }
@@ -489,30 +485,17 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Sites { node, format }) => sites::sites(&node, format),
         Some(Command::Pools { node, format }) => pools::pools(&node, format),
         Some(Command::Sessions { which, node, format }) => sessions::sessions(&node, which, format),
-        Some(Command::Session {
-            who,
-            period,
-            node,
-            json,
-        }) => sessions::show(&node, &who, period, json),
+        Some(Command::Session { who, period, node, json }) => sessions::show(&node, &who, period, json),
         Some(Command::Lacs { node, format }) => lacs::list(&node, format),
-        Some(Command::Lac {
-            name,
-            period,
-            node,
-            json,
-        }) => lacs::show(&node, name, period, json),
+        Some(Command::Lac { name, period, node, json }) => lacs::show(&node, name, period, json),
         Some(Command::Why { who, at, node, json }) => match at {
             Some(at) => address_history::show(&node, &who, at, json),
             None => why::why(&node, who, json),
         },
         Some(Command::Problems { node, format }) => problems::list(&node, format),
-        Some(Command::Dismiss {
-            subject,
-            code,
-            node,
-            format,
-        }) => problems::dismiss(&node, subject, code, format),
+        Some(Command::Dismiss { subject, code, node, format }) => {
+            problems::dismiss(&node, subject, code, format)
+        }
         Some(Command::Events(args)) => events::list(args),
         Some(Command::Trace(args)) => trace::trace(args),
         Some(Command::SupportBundle(args)) => support_bundle::run(args),
@@ -520,37 +503,17 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::ClearSharedNetwork { network, node, json }) => {
             shared_networks::clear(&node, network.trunc(), json)
         }
-        Some(Command::Forget {
-            user,
-            yes,
-            node,
-            json,
-        }) => export_and_forget::forget(&node, user, yes, json),
-        Some(Command::Disconnect {
-            lac: Some(name),
-            rate,
-            node,
-            json,
-            ..
-        }) => disconnect::lac(&node, &name, rate, json),
-        Some(Command::Disconnect {
-            user: Some(user),
-            node,
-            json,
-            ..
-        }) => disconnect::user(&node, user, json),
+        Some(Command::Forget { user, yes, node, json }) => export_and_forget::forget(&node, user, yes, json),
+        Some(Command::Disconnect { lac: Some(name), rate, node, json, .. }) => {
+            disconnect::lac(&node, &name, rate, json)
+        }
+        Some(Command::Disconnect { user: Some(user), node, json, .. }) => disconnect::user(&node, user, json),
         Some(Command::Disconnect { id, node, json, .. }) => {
             disconnect::disconnect(&node, id.expect("clap requires an ID or a LAC"), json)
         }
         Some(Command::Cluster(command)) => cluster::run(command),
         Some(Command::Reload { node, json }) => reload::reload(&node, json),
-        Some(Command::Shutdown {
-            disconnect,
-            in_turn,
-            patience,
-            node,
-            json,
-        }) => {
+        Some(Command::Shutdown { disconnect, in_turn, patience, node, json }) => {
             let lock = match in_turn {
                 true => cluster::wait_for_turn::wait(&node, patience),
                 false => Ok(()),
@@ -566,10 +529,8 @@ pub fn main(commit: &str) -> ExitCode {
 
 /// Returns the parser for arguments that name a subscriber or a LAC. Such names need not be UTF-8.
 fn name_argument() -> impl TypedValueParser<Value = String> {
-    OsStringValueParser::new().map(|name| {
-        name.into_string()
-            .unwrap_or_else(|name| names::text(name.as_bytes()))
-    })
+    OsStringValueParser::new()
+        .map(|name| name.into_string().unwrap_or_else(|name| names::text(name.as_bytes())))
 }
 
 /// Loads a configuration file and the files that it refers to.

@@ -31,26 +31,15 @@ pub struct DivisionThread {
 pub fn start(common: RuntimeHandles) -> Option<DivisionThread> {
     common.metrics.set_limit(Limit::BusyRates, MEASURED_MAX as u64);
     let members = common.members.clone()?;
-    let reports = Arc::new(PeerReports {
-        by_member: Mutex::default(),
-        metrics: common.metrics.clone(),
-    });
+    let reports = Arc::new(PeerReports { by_member: Mutex::default(), metrics: common.metrics.clone() });
     members.topics().listen(Topic::RateUsage, reports.clone());
-    let mut division = Division {
-        common,
-        members,
-        reports,
-        xdp: None,
-        divider: RateDivider::default(),
-    };
+    let mut division = Division { common, members, reports, xdp: None, divider: RateDivider::default() };
     let (keep, kept) = mpsc::channel();
-    let spawned = std::thread::Builder::new()
-        .name("rates".to_owned())
-        .spawn(move || {
-            while kept.recv_timeout(STEP_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                division.step();
-            }
-        });
+    let spawned = std::thread::Builder::new().name("rates".to_owned()).spawn(move || {
+        while kept.recv_timeout(STEP_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            division.step();
+        }
+    });
     spawned.expect("a starting node can create threads");
     Some(DivisionThread { _keep: keep })
 }
@@ -64,11 +53,7 @@ struct PeerReports {
 impl TopicListener for PeerReports {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let mut reports = self.by_member.lock().expect("the lock is not poisoned");
-        if !reports
-            .entry(from)
-            .or_default()
-            .handle_input(clock::since_boot(), message)
-        {
+        if !reports.entry(from).or_default().handle_input(clock::since_boot(), message) {
             self.metrics.count(Counter::RateReportsDropped);
         }
     }
@@ -86,9 +71,7 @@ impl Division {
     fn step(&mut self) {
         let (samples, now) = (self.take_samples(), clock::since_boot());
         let (peers, members) = (self.current_reports(now), self.members.alive().len());
-        let RuntimeHandles {
-            directory, metrics, ..
-        } = &self.common;
+        let RuntimeHandles { directory, metrics, .. } = &self.common;
         let find = |(tunnel, session)| Some(directory.session(tunnel, session)?.shared);
         let step = self.divider.step(now, samples, members, &peers, find);
         if let Some(xdp) = self.xdp {
@@ -97,9 +80,7 @@ impl Division {
         for message in step.report.iter().flat_map(UsageReport::encode) {
             for to in self.members.peers().connected() {
                 if !self.members.is_witness(to) {
-                    self.members
-                        .peers()
-                        .send(to, Frame::Order(Topic::RateUsage.encode(&message)));
+                    self.members.peers().send(to, Frame::Order(Topic::RateUsage.encode(&message)));
                 }
             }
         }
@@ -113,9 +94,7 @@ impl Division {
     fn take_samples(&mut self) -> Vec<RateSample> {
         let (dataplane, mut samples) = (&self.common.dataplane, Vec::new());
         self.xdp = self.xdp.or_else(|| dataplane.fast()?.rate_samples());
-        let dropped = dataplane
-            .rate_samples()
-            .map_or(0, |slow| slow.drain(&mut samples))
+        let dropped = dataplane.rate_samples().map_or(0, |slow| slow.drain(&mut samples))
             + self.xdp.map_or(0, |fast| fast.drain(&mut samples));
         self.common.metrics.add(Counter::RateSamplesDropped, dropped);
         samples

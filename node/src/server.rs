@@ -174,13 +174,7 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(trace::serve(shared.clone())),
         tokio::spawn(trace::serve_packets(shared.clone())),
         tokio::spawn(process.history.outages().clone().run(shared.clone())),
-        tokio::spawn(
-            process
-                .history
-                .timeline()
-                .clone()
-                .keep_sampling(process.quality.clone()),
-        ),
+        tokio::spawn(process.history.timeline().clone().keep_sampling(process.quality.clone())),
         tokio::spawn(history::prune_periodically(common())),
         tokio::spawn(auto_membership::reconcile_membership(shared.clone())),
         tokio::spawn(removed_members::run(common())),
@@ -192,25 +186,14 @@ fn spawn_background_tasks(node: &RunningNode) -> Vec<JoinHandle<()>> {
         tokio::spawn(handover::hand_over_while_unfit(shared.clone())),
         tokio::spawn(reachability::run(common(), process.outlook.clone(), device)),
         tokio::spawn(readiness::log_problems(process.sources(shared))),
-        tokio::spawn(handover::failback_driver::run(
-            shared.clone(),
-            process.pulses.clone(),
-        )),
+        tokio::spawn(handover::failback_driver::run(shared.clone(), process.pulses.clone())),
         tokio::spawn(path_mtu_poll_and_warning::run(common())),
         tokio::spawn(crate::aggregates::regroup_after_reloads(common())),
         tokio::spawn(holdfast_monitoring::watchers::trunks::run(common())),
-        tokio::spawn(holdfast_operator::cluster::pseudowire_failover::report(
-            shared.clone(),
-        )),
-        tokio::spawn(holdfast_operator::cluster::pseudowire_failover::hand_over(
-            shared.clone(),
-        )),
+        tokio::spawn(holdfast_operator::cluster::pseudowire_failover::report(shared.clone())),
+        tokio::spawn(holdfast_operator::cluster::pseudowire_failover::hand_over(shared.clone())),
         tokio::spawn(ipsec_channels::run(shared.clone())),
-        tokio::spawn(disk_space::run(
-            process.space.clone(),
-            dir,
-            shared.metrics.clone(),
-        )),
+        tokio::spawn(disk_space::run(process.space.clone(), dir, shared.metrics.clone())),
         tokio::spawn(unsupported_sections::check_after_startup(common())),
     ]
 }
@@ -283,8 +266,5 @@ async fn wait_for_stop(
 /// none if `file` is `None`.
 fn files_to_watch(file: Option<&Path>, config: &Config) -> Vec<PathBuf> {
     let with_named = |file| std::iter::once(file).chain(config.files());
-    file.into_iter()
-        .flat_map(with_named)
-        .map(Path::to_owned)
-        .collect()
+    file.into_iter().flat_map(with_named).map(Path::to_owned).collect()
 }

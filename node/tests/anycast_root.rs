@@ -28,11 +28,7 @@ struct Namespace(String);
 impl Namespace {
     fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
-        let name = format!(
-            "hfa-{}-{}",
-            std::process::id(),
-            NEXT.fetch_add(1, Ordering::Relaxed)
-        );
+        let name = format!("hfa-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         run(Command::new("ip").args(["netns", "add", &name]));
         let namespace = Self(name);
         namespace.ip("link set lo up");
@@ -51,11 +47,7 @@ impl Namespace {
 
     /// Whether `ip ARGUMENTS` prints `text`; a missing device prints nothing.
     fn shows(&self, arguments: &str, text: &str) -> bool {
-        let output = self
-            .command("ip")
-            .args(arguments.split(' '))
-            .output()
-            .expect("iproute2 is installed");
+        let output = self.command("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
         String::from_utf8_lossy(&output.stdout).contains(text)
     }
 
@@ -81,11 +73,7 @@ fn run(command: &mut Command) -> String {
 }
 
 fn text(output: &Output) -> String {
-    format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    )
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 #[track_caller]
@@ -171,9 +159,7 @@ fn tun_link_goes_down_on_sigstop_and_comes_back_on_sigcont() {
         wait_until("the link is down", || !namespace.link_is_up());
         assert!(namespace.has_device() && !announced(&namespace));
         kill(child, Signal::SIGCONT).expect("the child is running");
-        wait_until("the link is up and announced", || {
-            namespace.link_is_up() && announced(&namespace)
-        });
+        wait_until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
         let addresses = namespace.ip(&format!("addr show dev {TUN}"));
         for address in ["100.64.0.1/32", "192.0.2.1/32", "2001:db8::1/128"] {
             assert!(addresses.contains(address), "{address} in {addresses}");
@@ -232,9 +218,7 @@ fn heartbeats_continue_while_either_of_their_threads_is_stalled() {
         let packets = StoppedThread::new(node.child(), "packets-0");
         wait_until("the link is down", || !namespace.link_is_up());
         drop(packets);
-        wait_until("the link is up and announced", || {
-            namespace.link_is_up() && announced(&namespace)
-        });
+        wait_until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
     }
 }
 
@@ -251,9 +235,7 @@ fn tun_link_goes_down_for_a_hung_packet_thread_but_not_an_idle_one() {
     let held = StoppedThread::new(node.child(), "packets-0");
     wait_until("the link is down", || !namespace.link_is_up());
     drop(held);
-    wait_until("the link is up and announced", || {
-        namespace.link_is_up() && announced(&namespace)
-    });
+    wait_until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
 }
 
 #[test]
@@ -270,9 +252,7 @@ fn hung_control_thread_demotes_the_nodes_routes_to_last_resort() {
     wait_until("the routes are those of last resort", is_last_resort);
     assert!(namespace.link_is_up() && announced(&namespace));
     drop(held);
-    wait_until("the routes are preferred again", || {
-        !is_last_resort() && announced(&namespace)
-    });
+    wait_until("the routes are preferred again", || !is_last_resort() && announced(&namespace));
 }
 
 #[test]
@@ -298,20 +278,13 @@ fn link_goes_down_before_a_killed_daemon_has_closed_its_descriptors() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let (config, log) = (configure(directory.path(), ""), directory.path().join("log"));
         let start = |arguments: &[&str]| {
-            let log = fs::File::options()
-                .create(true)
-                .append(true)
-                .open(&log)
-                .expect("a log");
+            let log = fs::File::options().create(true).append(true).open(&log).expect("a log");
             let mut command = namespace.command(env!("CARGO_BIN_EXE_holdfast"));
             Process::start(command.args(arguments).arg("--config").arg(&config).stderr(log))
         };
         let logged = |text: &str| fs::read_to_string(&log).expect("a log").matches(text).count();
         let watch = kills_parent.then(|| start(&["anycast", "watch"]));
-        let mut node = Node {
-            parent: start(&["run"]),
-            dir: directory,
-        };
+        let mut node = Node { parent: start(&["run"]), dir: directory };
         wait_until("announced and watched", || {
             announced(&namespace) && (!kills_parent || logged("receiving heartbeats") > 0)
         });
@@ -319,11 +292,8 @@ fn link_goes_down_before_a_killed_daemon_has_closed_its_descriptors() {
         let exiting = StoppedThread::new(node.child(), "aggregates");
         ptrace::setoptions(exiting.0, ptrace::Options::PTRACE_O_TRACEEXIT).expect("it is stopped");
         let timeouts = logged("has been silent");
-        kill(
-            if kills_parent { node.parent() } else { node.child() },
-            Signal::SIGKILL,
-        )
-        .expect("the process is running");
+        kill(if kills_parent { node.parent() } else { node.child() }, Signal::SIGKILL)
+            .expect("the process is running");
         waitpid(exiting.0, Some(WaitPidFlag::__WALL)).expect("it stops");
         wait_until("the link is down", || !namespace.link_is_up());
         assert!(namespace.has_device() && !announced(&namespace));
@@ -395,9 +365,7 @@ impl Bird {
         command.args(["-f", "-c"]).arg(&file).arg("-s").arg(&socket);
         let _process = Process::spawn(&mut command).expect("bird2 is installed");
         let bird = Self { _process, socket };
-        wait_until("BIRD answers", || {
-            bird.birdc("show status").contains("up and running")
-        });
+        wait_until("BIRD answers", || bird.birdc("show status").contains("up and running"));
         bird
     }
 
@@ -454,56 +422,34 @@ fn router_has_the_nodes_routes_only_while_it_is_ready() {
     let far = Bird::start(&router, dir, "router", ROUTER_BIRD_CONFIG);
     let has_route = |net: &str| far.birdc(&format!("show route {net}")).contains(net);
     wait_until("the router learns all routes", || {
-        ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"]
-            .into_iter()
-            .all(has_route)
+        ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"].into_iter().all(has_route)
     });
     assert!(!has_route("10.1.1.0/24"), "foreign routes are not announced");
 
     // Add a route for one /24 of the pool, then a last-resort route (metric 200), as the daemon would.
-    namespace.ip(&format!(
-        "route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"
-    ));
+    namespace.ip(&format!("route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"));
     wait_until("the slice", || has_route("100.64.3.0/24"));
     namespace.ip("route del 100.64.3.0/24 table 1701 metric 100");
     wait_until("the slice is withdrawn", || !has_route("100.64.3.0/24"));
     let path = || far.birdc("show route all 100.64.4.0/24");
-    namespace.ip(&format!(
-        "route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 200"
-    ));
+    namespace.ip(&format!("route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 200"));
     wait_until("the long path", || path().contains("65001 65001 65001 65001"));
-    namespace.ip(&format!(
-        "route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 100"
-    ));
-    wait_until("the short path", || {
-        path().contains("65001") && !path().contains("65001 65001")
-    });
+    namespace.ip(&format!("route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 100"));
+    wait_until("the short path", || path().contains("65001") && !path().contains("65001 65001"));
     namespace.ip("route del 100.64.4.0/24 table 1701 metric 100");
-    wait_until("the long path again", || {
-        path().contains("65001 65001 65001 65001")
-    });
+    wait_until("the long path again", || path().contains("65001 65001 65001 65001"));
 
     // Suspend, resume and kill the server.
     let child = node.child();
     kill(child, Signal::SIGSTOP).expect("the child is running");
-    let all_withdrawn = || {
-        ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"]
-            .into_iter()
-            .all(|net| !has_route(net))
-    };
+    let all_withdrawn =
+        || ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"].into_iter().all(|net| !has_route(net));
     wait_until("withdrawn by the parent", all_withdrawn);
     kill(child, Signal::SIGCONT).expect("the child is running");
-    wait_until("heard again", || {
-        has_route("192.0.2.1/32") && has_route("2001:db8::1/128")
-    });
+    wait_until("heard again", || has_route("192.0.2.1/32") && has_route("2001:db8::1/128"));
     kill(child, Signal::SIGKILL).expect("the child is running");
     node.wait();
     wait_until("withdrawn by the kernel", all_withdrawn);
-    assert!(
-        local_bird.birdc("show protocols").contains("holdfast_router1"),
-        "BIRD keeps running"
-    );
-    wait_until("late packets go nowhere", || {
-        namespace.shows("route show", "blackhole 192.0.2.1")
-    });
+    assert!(local_bird.birdc("show protocols").contains("holdfast_router1"), "BIRD keeps running");
+    wait_until("late packets go nowhere", || namespace.shows("route show", "blackhole 192.0.2.1"));
 }

@@ -38,11 +38,7 @@ impl Lns {
     /// Starts the daemon with `args`, which must put the control socket at `socket`.
     fn start(dir: tempfile::TempDir, port: u16, args: &[&str]) -> Self {
         let daemon = Process::start(command(&dir, args).stdout(Stdio::null()).stderr(Stdio::null()));
-        let lns = Self {
-            _daemon: daemon,
-            dir,
-            port,
-        };
+        let lns = Self { _daemon: daemon, dir, port };
         lns.wait_until("it answers", |lns| lns.query_json("status").is_some());
         lns
     }
@@ -56,10 +52,8 @@ impl Lns {
 
     /// Starts a daemon that requires a tunnel secret.
     fn with_secret() -> Self {
-        let (dir, port) = (
-            tempfile::tempdir().expect("a temporary directory"),
-            unused_port().expect("a free port"),
-        );
+        let (dir, port) =
+            (tempfile::tempdir().expect("a temporary directory"), unused_port().expect("a free port"));
         let path = dir.path().display();
         let text = format!(
             "[node]\ndata_dir = \"{path}/data\"\nlisten = [\"127.0.0.1:{port}\"]\n[api]\nsocket = \"{path}/socket\"\n\
@@ -76,10 +70,7 @@ impl Lns {
     fn query_json(&self, subcommand: &str) -> Option<Value> {
         let output = command(&self.dir, &[subcommand, "--json", "--socket", "socket"]).output();
         let output = output.expect("the program runs");
-        output
-            .status
-            .success()
-            .then(|| serde_json::from_slice(&output.stdout).expect("JSON"))
+        output.status.success().then(|| serde_json::from_slice(&output.stdout).expect("JSON"))
     }
 
     fn has_no_sessions(&self) -> bool {
@@ -99,9 +90,7 @@ impl Lns {
         // The timeout is long because the machine may be busy.
         let args = ["call", &lns, "--user", "demo", "--timeout", "2m"];
         let mut command = command(&self.dir, &[&args[..], more].concat());
-        command
-            .env("HOLDFAST_CALL_PASSWORD", password)
-            .env("HOLDFAST_CALL_SECRET", secret);
+        command.env("HOLDFAST_CALL_PASSWORD", password).env("HOLDFAST_CALL_SECRET", secret);
         command
     }
 }
@@ -153,26 +142,17 @@ fn successful_call_reports_each_step_and_closes_its_tunnel() {
     let value: Value = serde_json::from_str(&output).expect("one object");
     assert_eq!((code, &value["ok"]), (Some(0), &Value::Bool(true)), "{output}");
     let mut steps = value["steps"].as_array().expect("steps").iter();
-    assert!(
-        steps.any(|step| step["step"] == "ping" && step["answered"] == 3),
-        "{output}"
-    );
+    assert!(steps.any(|step| step["step"] == "ping" && step["answered"] == 3), "{output}");
 }
 
 #[test]
 fn wrong_password_is_diagnosed_and_never_printed() {
     let lns = Lns::dev();
-    let expected = [
-        "authentication failed: the LNS rejected the login",
-        "check the user name and password",
-    ];
+    let expected = ["authentication failed: the LNS rejected the login", "check the user name and password"];
     assert_fails(lns.call("hunter2", "", &[]), &expected);
     let (code, output, stderr) = run(lns.call("hunter2", "", &["--json"]));
     let value: Value = serde_json::from_str(&output).expect("one object");
-    assert_eq!(
-        (code, &value["failure"]["step"]),
-        (Some(1), &"authentication".into())
-    );
+    assert_eq!((code, &value["failure"]["step"]), (Some(1), &"authentication".into()));
     assert!(!output.contains("hunter2") && !stderr.contains("hunter2"));
 }
 

@@ -23,11 +23,7 @@ struct CommandOutput {
 fn holdfast<S: AsRef<OsStr>>(dir: &Path, args: impl IntoIterator<Item = S>) -> CommandOutput {
     let output = command(dir).args(args).output().expect("the program runs");
     let text = |octets: Vec<u8>| String::from_utf8(octets).expect("text");
-    CommandOutput {
-        code: output.status.code(),
-        out: text(output.stdout),
-        err: text(output.stderr),
-    }
+    CommandOutput { code: output.status.code(), out: text(output.stdout), err: text(output.stderr) }
 }
 
 /// Returns the warnings of `check`, except the one about the test machine's MTU.
@@ -52,9 +48,7 @@ fn mock_daemon(path: &Path, lines: Vec<String>) -> thread::JoinHandle<String> {
     thread::spawn(move || {
         let (mut stream, _) = listener.accept().expect("a connection");
         let mut request = String::new();
-        BufReader::new(&stream)
-            .read_line(&mut request)
-            .expect("a request");
+        BufReader::new(&stream).read_line(&mut request).expect("a request");
         for line in lines {
             // The client may close the connection early.
             if writeln!(stream, "{line}").is_err() {
@@ -105,11 +99,7 @@ fn init_writes_a_valid_file_and_never_overwrites() {
     assert_eq!(fs::read_to_string(&file).unwrap(), text);
 
     holdfast(dir.path(), ["init", "other.toml"]);
-    assert_ne!(
-        fs::read_to_string(dir.path().join("other.toml")).unwrap(),
-        text,
-        "secrets differ"
-    );
+    assert_ne!(fs::read_to_string(dir.path().join("other.toml")).unwrap(), text, "secrets differ");
 }
 
 // This test is long because each step uses the files of the previous step.
@@ -120,19 +110,14 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
     let install = directory.path().join("c").display().to_string();
     let args = |more: &[&'static str]| {
         let members = ["--member", "1=10.0.0.1:1710", "--member", "2=10.0.0.2:1710"];
-        let mut args: Vec<String> = ["cluster", "init", "c", "--install", &install]
-            .map(str::to_owned)
-            .into();
+        let mut args: Vec<String> = ["cluster", "init", "c", "--install", &install].map(str::to_owned).into();
         args.extend(members.iter().chain(more).map(|arg| (*arg).to_owned()));
         args
     };
     for (more, message) in [
         (&["--witness", "3"][..], "needs a matching --member 3="),
         (&["--member", "1=10.0.0.3:1710"], "--member 1 is given twice"),
-        (
-            &["--member", "3=10.0.0.1:1710"],
-            "two members have the same address",
-        ),
+        (&["--member", "3=10.0.0.1:1710"], "two members have the same address"),
         (&["--id", "a/b"], "--id must consist of"),
         (&["--member", "3"], "must be ID=ADDRESS:PORT"),
     ] {
@@ -145,9 +130,7 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
     let outcome = holdfast(directory.path(), args(&third));
     assert_eq!(outcome.code, Some(0), "{}", outcome.err);
     assert!(
-        outcome
-            .out
-            .contains("node 3 ([2001:db8::3]:1710): ca.pem node-3.pem node-3.key"),
+        outcome.out.contains("node 3 ([2001:db8::3]:1710): ca.pem node-3.pem node-3.key"),
         "{}",
         outcome.out
     );
@@ -157,13 +140,7 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
     }
     let again = holdfast(directory.path(), args(&third));
     assert_eq!(again.code, Some(1));
-    assert!(
-        again
-            .err
-            .contains("ca.pem already exists, so nothing was written"),
-        "{}",
-        again.err
-    );
+    assert!(again.err.contains("ca.pem already exists, so nothing was written"), "{}", again.err);
     let config = |node: u8, sections: u8| {
         let base = "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n[[lac]]\nname = \"any\"\nhost_name = \"*\"\n\
                     secret = \"s\"\n[[user]]\nname = \"u\"\npassword = \"p\"\n";
@@ -190,11 +167,7 @@ fn cluster_init_writes_valid_files_and_never_overwrites() {
     );
     fs::remove_file(dir.join("node-1.key")).expect("removed");
     let outcome = config(1, 1);
-    assert!(
-        outcome.err.contains("h.toml:19: cluster.key: cannot read"),
-        "{}",
-        outcome.err
-    );
+    assert!(outcome.err.contains("h.toml:19: cluster.key: cannot read"), "{}", outcome.err);
 }
 
 #[test]
@@ -213,11 +186,7 @@ fn check_reports_every_configuration_error() {
     let json = holdfast(dir.path(), ["check", "--json", "--config", "h.toml"]);
     let value: serde_json::Value = serde_json::from_str(&json.out).expect("JSON");
     let errors = value["mistakes"].as_array().expect("a list");
-    assert!(
-        errors
-            .iter()
-            .any(|mistake| mistake["line"] == 2 && mistake["key"] == "ppp.mru")
-    );
+    assert!(errors.iter().any(|mistake| mistake["line"] == 2 && mistake["key"] == "ppp.mru"));
 
     let run = holdfast(dir.path(), ["run", "--config", "h.toml"]);
     assert_eq!(run.code, Some(2));
@@ -233,11 +202,8 @@ fn error_in_an_environment_variable_names_the_variable() {
     let dir = temp_dir();
     holdfast(dir.path(), ["init", "h.toml"]);
     let args = ["check", "--config", "h.toml"];
-    let output = command(dir.path())
-        .args(args)
-        .env("HOLDFAST_PPP__MRU", "9")
-        .output()
-        .expect("the program runs");
+    let output =
+        command(dir.path()).args(args).env("HOLDFAST_PPP__MRU", "9").output().expect("the program runs");
     assert_eq!(output.status.code(), Some(2));
     assert!(
         String::from_utf8_lossy(&output.stderr).contains("HOLDFAST_PPP__MRU: ppp.mru: 9 is out of range")
@@ -260,10 +226,7 @@ fn usage_errors_exit_with_code_2() {
     let cases: [(&[&str], &str); 7] = [
         (&["run", "--data", "/tmp"], "--dev"),
         (&["run", "--dev", "--config", "h.toml"], "cannot be used with"),
-        (
-            &["run", "--config", "h.toml", "--data", "/tmp"],
-            "cannot be used with",
-        ),
+        (&["run", "--config", "h.toml", "--data", "/tmp"], "cannot be used with"),
         (&["run", "--dev", "--listen", "nowhere"], "must be an IP address"),
         (&["run", "--dev", "--port", "0"], "0 is not in"),
         (&["disconnect", "0/7"], "neither TUNNEL nor TUNNEL/SESSION"),
@@ -282,20 +245,11 @@ fn import_converts_an_l2tpns_configuration() {
     let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("import/src/samples/l2tpns/startup-config");
     let import = |output: &str| {
         let words = [OsStr::new("import"), OsStr::new("l2tpns"), old.as_os_str()];
-        holdfast(
-            dir.path(),
-            words
-                .into_iter()
-                .chain([OsStr::new("--output"), OsStr::new(output)]),
-        )
+        holdfast(dir.path(), words.into_iter().chain([OsStr::new("--output"), OsStr::new(output)]))
     };
     let outcome = import("new/holdfast.toml");
     assert_eq!(outcome.code, Some(0), "{}", outcome.err);
-    assert!(
-        outcome.err.contains("startup-config:32: set sheduler_fifo"),
-        "{}",
-        outcome.err
-    );
+    assert!(outcome.err.contains("startup-config:32: set sheduler_fifo"), "{}", outcome.err);
     let new = dir.path().join("new/holdfast.toml");
     let mode = fs::metadata(&new).expect("written").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -304,11 +258,7 @@ fn import_converts_an_l2tpns_configuration() {
 
     let again = import("new/holdfast.toml");
     assert_eq!(again.code, Some(1));
-    assert!(
-        again.err.contains("already exists and was not changed"),
-        "{}",
-        again.err
-    );
+    assert!(again.err.contains("already exists and was not changed"), "{}", again.err);
     let other = holdfast(dir.path(), ["import", "accel-ppp", "new/holdfast.toml"]);
     assert_eq!(other.code, Some(2), "{}", other.err);
     assert!(other.out.is_empty());
@@ -317,18 +267,10 @@ fn import_converts_an_l2tpns_configuration() {
 #[test]
 fn commands_fail_with_a_hint_if_no_daemon_runs() {
     let dir = temp_dir();
-    for args in [
-        &["status", "--dev"][..],
-        &["sessions", "--dev"],
-        &["shutdown", "--socket", "none.sock"],
-    ] {
+    for args in [&["status", "--dev"][..], &["sessions", "--dev"], &["shutdown", "--socket", "none.sock"]] {
         let outcome = holdfast(dir.path(), args);
         assert_eq!(outcome.code, Some(1), "{args:?}");
-        assert!(
-            outcome.err.contains(".sock") && outcome.err.contains("holdfast run"),
-            "{}",
-            outcome.err
-        );
+        assert!(outcome.err.contains(".sock") && outcome.err.contains("holdfast run"), "{}", outcome.err);
     }
 }
 
@@ -337,12 +279,8 @@ fn control_socket_is_found_from_flags_or_the_environment() {
     let dir = temp_dir();
     let data = dir.path().join(".local/share/holdfast-dev");
     fs::create_dir_all(&data).unwrap();
-    let reply = || {
-        vec![
-            "{\"disconnected\":{\"sessions\":2}}".to_owned(),
-            "{\"end\":{\"count\":1}}".to_owned(),
-        ]
-    };
+    let reply =
+        || vec!["{\"disconnected\":{\"sessions\":2}}".to_owned(), "{\"end\":{\"count\":1}}".to_owned()];
     let query = |args: &[&str], variable: Option<&str>| {
         let mut command = command(dir.path());
         command.args(["disconnect", "256"]).args(args);
@@ -350,29 +288,19 @@ fn control_socket_is_found_from_flags_or_the_environment() {
             command.env("HOLDFAST_API__SOCKET", socket);
         }
         let output = command.output().expect("the program runs");
-        (
-            output.status.code(),
-            String::from_utf8_lossy(&output.stdout).into_owned(),
-        )
+        (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     let cases: [(&str, &[&str], Option<&str>); 4] = [
         ("a.sock", &["--socket", "a.sock"], Some("b.sock")),
         ("b.sock", &[], Some("b.sock")),
-        (
-            ".local/share/holdfast-dev/holdfast.sock",
-            &["--dev"],
-            Some("b.sock"),
-        ),
+        (".local/share/holdfast-dev/holdfast.sock", &["--dev"], Some("b.sock")),
         ("holdfast.sock", &["--data", "."], None),
     ];
     for (socket, args, variable) in cases {
         let path = dir.path().join(socket);
         let _ = fs::remove_file(&path);
         let server = mock_daemon(&path, reply());
-        let expected = (
-            Some(0),
-            "closing tunnel 256 and disconnecting 2 sessions\n".to_owned(),
-        );
+        let expected = (Some(0), "closing tunnel 256 and disconnecting 2 sessions\n".to_owned());
         assert_eq!(query(args, variable), expected, "{socket}");
         server.join().unwrap();
     }
@@ -385,17 +313,10 @@ fn sessions_command_prints_a_table_or_json() {
     let path = dir.path().join("h.sock");
     let server = mock_daemon(&path, lines());
     let table = holdfast(dir.path(), ["sessions", "--user", "ada", "--socket", "h.sock"]);
-    assert_eq!(
-        server.join().unwrap(),
-        "{\"version\":1,\"request\":\"sessions\",\"user\":\"ada\"}\n"
-    );
+    assert_eq!(server.join().unwrap(), "{\"version\":1,\"request\":\"sessions\",\"user\":\"ada\"}\n");
     assert_eq!(table.code, Some(0), "{}", table.err);
     let row = table.out.lines().nth(1).expect("a row");
-    assert!(
-        row.starts_with("256/1    user1  100.64.0.9  open") && row.contains("2h 05m"),
-        "{}",
-        table.out
-    );
+    assert!(row.starts_with("256/1    user1  100.64.0.9  open") && row.contains("2h 05m"), "{}", table.out);
     assert!(table.out.ends_with("2 sessions\n"), "{}", table.out);
 
     fs::remove_file(&path).unwrap();
@@ -403,10 +324,7 @@ fn sessions_command_prints_a_table_or_json() {
     let json = holdfast(dir.path(), ["sessions", "--json", "--socket", "h.sock"]);
     server.join().unwrap();
     let value: serde_json::Value = serde_json::from_str(&json.out).expect("JSON");
-    assert_eq!(
-        (value[1]["user"].as_str(), value[1]["rx_octets"].as_u64()),
-        (Some("user2"), Some(1536))
-    );
+    assert_eq!((value[1]["user"].as_str(), value[1]["rx_octets"].as_u64()), (Some("user2"), Some(1536)));
 }
 
 #[test]
@@ -422,17 +340,10 @@ fn closed_stdout_pipe_is_not_an_error() {
         .spawn()
         .expect("the program runs");
     let mut first = String::new();
-    BufReader::new(child.stdout.take().expect("piped"))
-        .read_line(&mut first)
-        .expect("a line");
+    BufReader::new(child.stdout.take().expect("piped")).read_line(&mut first).expect("a line");
     assert!(first.starts_with("SESSION"));
     let mut err = String::new();
-    child
-        .stderr
-        .take()
-        .expect("piped")
-        .read_to_string(&mut err)
-        .expect("text");
+    child.stderr.take().expect("piped").read_to_string(&mut err).expect("text");
     assert_eq!((child.wait().expect("ended").code(), err.as_str()), (Some(0), ""));
     server.join().unwrap();
 }
@@ -444,19 +355,13 @@ fn daemon_error_is_printed_and_exits_with_code_1() {
     let server = mock_daemon(&dir.path().join("h.sock"), vec![error.to_owned()]);
     let outcome = holdfast(dir.path(), ["disconnect", "256/9", "--socket", "h.sock"]);
     server.join().unwrap();
-    assert_eq!(
-        (outcome.code, outcome.err.as_str()),
-        (Some(1), "holdfast: there is no session 256/9\n")
-    );
+    assert_eq!((outcome.code, outcome.err.as_str()), (Some(1), "holdfast: there is no session 256/9\n"));
 }
 
 #[test]
 fn shutdown_waits_until_the_daemon_has_stopped() {
     let dir = temp_dir();
-    let lines = vec![
-        "{\"shutting_down\":{\"sessions\":3}}".to_owned(),
-        "{\"end\":{\"count\":1}}".to_owned(),
-    ];
+    let lines = vec!["{\"shutting_down\":{\"sessions\":3}}".to_owned(), "{\"end\":{\"count\":1}}".to_owned()];
     let server = mock_daemon(&dir.path().join("h.sock"), lines);
     let outcome = holdfast(dir.path(), ["shutdown", "--socket", "h.sock"]);
     server.join().unwrap();
@@ -468,13 +373,10 @@ fn shutdown_waits_until_the_daemon_has_stopped() {
 
 #[test]
 fn version_names_the_release_and_the_commit() {
-    let git = Command::new("git")
-        .args(["rev-parse", "--short=10", "HEAD"])
-        .output();
+    let git = Command::new("git").args(["rev-parse", "--short=10", "HEAD"]).output();
     let head = git.ok().filter(|git| git.status.success());
-    let commit = head.map_or("unknown".to_owned(), |git| {
-        String::from_utf8_lossy(&git.stdout).trim().to_owned()
-    });
+    let commit =
+        head.map_or("unknown".to_owned(), |git| String::from_utf8_lossy(&git.stdout).trim().to_owned());
 
     let outcome = holdfast(temp_dir().path(), ["--version"]);
 

@@ -26,10 +26,7 @@ struct TestNode {
 impl TestNode {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let node = Self {
-            dir,
-            port: unused_port().expect("a free port"),
-        };
+        let node = Self { dir, port: unused_port().expect("a free port") };
         node.configure("h", "");
         node
     }
@@ -53,11 +50,7 @@ impl TestNode {
 
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-        command
-            .current_dir(self.dir.path())
-            .env_clear()
-            .env("HOME", self.dir.path())
-            .args(args);
+        command.current_dir(self.dir.path()).env_clear().env("HOME", self.dir.path()).args(args);
         command
     }
 
@@ -69,9 +62,7 @@ impl TestNode {
         let mut command = self.command(&["run", "--config", "h.toml"]);
         let log = fs::File::create(self.path("log")).expect("a log");
         let daemon = Process::start(command.stdout(Stdio::null()).stderr(log));
-        until("it answers", || {
-            self.holdfast(&["status", "--config", "h.toml"]).status.success()
-        });
+        until("it answers", || self.holdfast(&["status", "--config", "h.toml"]).status.success());
         daemon
     }
 
@@ -105,9 +96,7 @@ impl TestNode {
     fn counter_where(&self, name: &str, wanted: impl Fn(&Value) -> bool) -> u64 {
         let status = self.status();
         let mut rows = status["counters"].as_array().expect("counters").iter();
-        let row = rows
-            .find(|row| row["name"] == name && wanted(row))
-            .expect("the counter");
+        let row = rows.find(|row| row["name"] == name && wanted(row)).expect("the counter");
         row["value"].as_u64().expect("a number")
     }
 }
@@ -134,17 +123,10 @@ fn daemon_reports_its_status_and_shuts_down_on_command() {
     assert!(status["table"]["log_octets"].as_u64() > Some(0), "{status}");
     assert_eq!(status["pools"][0]["size"], 253);
     let limits = status["limits"].as_array().expect("limits");
-    assert!(
-        limits
-            .iter()
-            .any(|limit| limit["name"] == "max_sessions" && limit["value"] == 200_000)
-    );
+    assert!(limits.iter().any(|limit| limit["name"] == "max_sessions" && limit["value"] == 200_000));
     assert_eq!(node.counter("tunnels_opened_total"), 0);
     let stopped = node.holdfast(&["shutdown", "--config", "h.toml"]);
-    assert_eq!(
-        (stopped.status.code(), text(&stopped.stderr).as_str()),
-        (Some(0), "")
-    );
+    assert_eq!((stopped.status.code(), text(&stopped.stderr).as_str()), (Some(0), ""));
     assert_eq!(daemon.end(), Some(0));
     assert!(!node.path("h.sock").exists(), "the socket is removed on exit");
 }
@@ -153,14 +135,10 @@ fn daemon_reports_its_status_and_shuts_down_on_command() {
 fn large_node_raises_its_descriptor_limit_and_needs_little_memory() {
     let node = TestNode::new();
     let daemon = node.start_large("128:1024");
-    until("it is ready", || {
-        fs::read_to_string(node.path("log")).is_ok_and(|log| log.contains("shards=64"))
-    });
+    until("it is ready", || fs::read_to_string(node.path("log")).is_ok_and(|log| log.contains("shards=64")));
     let process = PathBuf::from(format!("/proc/{}", daemon.pid()));
     let tasks = fs::read_dir(process.join("task")).expect("it runs").flatten();
-    let names: String = tasks
-        .flat_map(|task| fs::read_to_string(task.path().join("comm")))
-        .collect();
+    let names: String = tasks.flat_map(|task| fs::read_to_string(task.path().join("comm"))).collect();
     assert_eq!(names.matches("actix-rt").count(), 64, "{names}");
     let status = fs::read_to_string(process.join("status")).expect("it runs");
     let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
@@ -186,12 +164,7 @@ fn reload_reports_changes_and_survives_an_invalid_file() {
     );
     let reload = node.holdfast(&["reload", "--config", "h.toml"]);
     let output = text(&reload.stdout);
-    for expected in [
-        "log.level: info -> debug",
-        "user ada: added",
-        "needs a restart:",
-        "log.format: text",
-    ] {
+    for expected in ["log.level: info -> debug", "user ada: added", "needs a restart:", "log.format: text"] {
         assert!(output.contains(expected), "{output}");
     }
     assert!(!output.contains("hunter2"), "{output}");
@@ -199,11 +172,7 @@ fn reload_reports_changes_and_survives_an_invalid_file() {
     node.configure("h", "[[user]]\nname = \"ada\"\n");
     let reload = node.holdfast(&["reload", "--socket", "h.sock"]);
     assert_eq!(reload.status.code(), Some(1));
-    assert!(
-        text(&reload.stderr).contains("user[0].password: is missing"),
-        "{}",
-        text(&reload.stderr)
-    );
+    assert!(text(&reload.stderr).contains("user[0].password: is missing"), "{}", text(&reload.stderr));
 
     node.configure("h", "");
     let before = node.counter("reloads_total");
@@ -215,19 +184,14 @@ fn reload_reports_changes_and_survives_an_invalid_file() {
 #[test]
 fn log_target_names_stay_compatible_with_earlier_releases() {
     let node = TestNode::new();
-    node.configure(
-        "h",
-        "[log]\nlevel = \"off,holdfast::api=info\"\nformat = \"json\"\n",
-    );
+    node.configure("h", "[log]\nlevel = \"off,holdfast::api=info\"\nformat = \"json\"\n");
     let daemon = node.start();
     node.holdfast(&["why", "ada", "--config", "h.toml"]);
     let read = || fs::read_to_string(node.path("log")).expect("the log");
     until("the request is logged", || read().contains("an operator asked"));
     assert_eq!(daemon.stop(Signal::SIGTERM), Some(0));
     let log = read();
-    let lines = log
-        .lines()
-        .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut targets: Vec<Value> = lines.map(|line| line["target"].clone()).collect();
     targets.dedup();
     assert_eq!(targets, ["holdfast::api::audit"], "{log}");
@@ -247,10 +211,7 @@ fn a_pool_is_drained_grown_and_shrunk_by_reload_and_overlaps_are_refused() {
     let size = || node.status()["pools"][0]["size"].as_u64();
     let grown = "prefixes = [\"100.64.0.0/24\", \"100.65.0.0/24\"]\ndrain = true";
     let output = reload("prefixes = [\"100.64.0.0/24\"]", grown);
-    assert!(
-        text(&output.stdout).contains("pool p: prefixes, drain changed"),
-        "{output:?}"
-    );
+    assert!(text(&output.stdout).contains("pool p: prefixes, drain changed"), "{output:?}");
     assert_eq!(size(), Some(253 + 254));
     assert_eq!(node.status()["pools"][0]["draining"], true);
     let shown = text(&node.holdfast(&["status", "--config", "h.toml"]).stdout);
@@ -260,14 +221,9 @@ fn a_pool_is_drained_grown_and_shrunk_by_reload_and_overlaps_are_refused() {
     let output = reload("[[lac]]", overlapping);
     assert_eq!(output.status.code(), Some(1));
     let output = text(&output.stderr);
-    assert!(
-        output.contains("100.65.0.128/25 overlaps 100.65.0.0/24 of the pool \"p\""),
-        "{output}"
-    );
+    assert!(output.contains("100.65.0.128/25 overlaps 100.65.0.0/24 of the pool \"p\""), "{output}");
     let file = node.path("h.toml");
-    let good = fs::read_to_string(&file)
-        .expect("written")
-        .replace(overlapping, "[[lac]]");
+    let good = fs::read_to_string(&file).expect("written").replace(overlapping, "[[lac]]");
     fs::write(&file, good).expect("written");
     assert_eq!(size(), Some(253 + 254), "nothing has changed");
     reload(grown, "prefixes = [\"100.64.0.0/24\"]");
@@ -282,10 +238,7 @@ fn second_daemon_reports_that_the_data_dir_or_port_is_in_use() {
     assert_eq!(same_data.status.code(), Some(1));
     let dir = node.path("h").display().to_string();
     let output = text(&same_data.stderr);
-    assert!(
-        output.contains(&dir) || output.contains(&format!(":{}", node.port)),
-        "{output}"
-    );
+    assert!(output.contains(&dir) || output.contains(&format!(":{}", node.port)), "{output}");
 
     node.configure("other", "");
     let same_port = node.holdfast(&["run", "--config", "other.toml"]);
@@ -329,9 +282,7 @@ fn packets_queued_during_a_stall_are_dropped_and_counted() {
     (0..DATAGRAMS).for_each(|_| send());
     std::thread::sleep(STALL);
     daemon.signal(Signal::SIGCONT).unwrap();
-    until("the backlog is gone", || {
-        node.drops("backlog") == before + DATAGRAMS
-    });
+    until("the backlog is gone", || node.drops("backlog") == before + DATAGRAMS);
     assert_eq!(node.drops("unknown_tunnel"), 0, "the backlog was not processed");
     assert!(node.counter("shard_stalls_total") > 0);
     until("new packets are processed", || {

@@ -47,30 +47,21 @@ fn with_tunnels(listen: &str) -> (Lns, Lac) {
 }
 
 fn tunnels_of(shard: usize) -> u64 {
-    TUNNELS
-        .iter()
-        .filter(|tunnel| tunnel_id(**tunnel).shard(SHARDS) == shard)
-        .count() as u64
+    TUNNELS.iter().filter(|tunnel| tunnel_id(**tunnel).shard(SHARDS) == shard).count() as u64
 }
 
 fn pings_are_answered_on_their_own_shard(listen: &str) {
     let (lns, lac) = with_tunnels(listen);
     for sequence in 0..5 {
         for tunnel in TUNNELS {
-            lac.send(
-                &ip_data(tunnel, 1, &ping(subscriber(tunnel), OWN, sequence, 32, 0)),
-                lns.address(),
-            );
+            lac.send(&ip_data(tunnel, 1, &ping(subscriber(tunnel), OWN, sequence, 32, 0)), lns.address());
         }
     }
     let mut answered = BTreeSet::new();
     for _ in 0..5 * TUNNELS.len() {
         let (datagram, from) = lac.receive();
         assert_eq!(from, lns.address());
-        assert_eq!(
-            (&datagram[..2], datagram[4..10].to_vec()),
-            (&[0, 2][..], vec![0, 1, 0xff, 3, 0, 0x21])
-        );
+        assert_eq!((&datagram[..2], datagram[4..10].to_vec()), (&[0, 2][..], vec![0, 1, 0xff, 3, 0, 0x21]));
         let tunnel = u16::from_be_bytes([datagram[2], datagram[3]]);
         assert_eq!(datagram[10..][16..20], subscriber(tunnel), "to the subscriber");
         assert_eq!(datagram[10..][20], 0, "an Echo-Reply");
@@ -128,15 +119,7 @@ fn control_messages_are_sharded_by_tunnel_and_sccrqs_by_source_port() {
         lac.send(&datagram, lns.address());
         let message = lns.next(tunnel_id(tunnel).shard(SHARDS));
         let (from, to) = (lac.address(), lns.address());
-        assert_eq!(
-            message,
-            InboundMessage::Control {
-                from,
-                to,
-                tunnel,
-                datagram: zlb(tunnel)
-            }
-        );
+        assert_eq!(message, InboundMessage::Control { from, to, tunnel, datagram: zlb(tunnel) });
     }
     for _ in 0..4 {
         let foreign = Lac::new("127.0.0.1:0");
@@ -156,11 +139,7 @@ fn ppp_control_goes_to_the_tunnels_shard() {
     let (tunnel, session) = (tunnel_id(0x0102), session_id(1));
     assert_eq!(
         lns.next(tunnel.shard(SHARDS)),
-        InboundMessage::Ppp {
-            tunnel,
-            session,
-            frame: frame.to_vec()
-        }
+        InboundMessage::Ppp { tunnel, session, frame: frame.to_vec() }
     );
 }
 
@@ -176,28 +155,21 @@ fn s_7_s_8_s_90_unknown_and_spoofed_packets_are_counted_and_not_answered() {
     lns.wait_for_drops(DropReason::UnknownTunnel, 2);
     lns.wait_for_drops(DropReason::UnknownSession, 1);
     lns.wait_for_drops(DropReason::Spoof, 2);
-    assert_eq!(
-        lns.dataplane.totals().iter().map(|shard| shard.sent).sum::<u64>(),
-        0
-    );
+    assert_eq!(lns.dataplane.totals().iter().map(|shard| shard.sent).sum::<u64>(), 0);
 }
 
 #[test]
 fn replies_are_sent_from_the_requests_destination_address() {
     let mut lns = Lns::start("0.0.0.0:0", SHARDS, None);
     let lac = Lac::new("127.0.0.1:0");
-    let target = format!("127.0.0.7:{}", lns.address().port())
-        .parse()
-        .expect("an address");
+    let target = format!("127.0.0.7:{}", lns.address().port()).parse().expect("an address");
     lac.send(&zlb(0), target);
     let shard = usize::from(lac.address().port()) % SHARDS;
     let InboundMessage::Control { from, to, .. } = lns.next(shard) else {
         panic!("expected a control message")
     };
     assert_eq!((from, to), (lac.address(), target));
-    lns.dataplane
-        .send_control(shard, Some(to), from, zlb(9))
-        .expect("the queue has capacity");
+    lns.dataplane.send_control(shard, Some(to), from, zlb(9)).expect("the queue has capacity");
     assert_eq!(lac.receive(), (zlb(9), target));
     lns.add_tunnel(0x0101, from, to);
     lns.add_session(0x0101, 1, [10, 0, 0, 1]);
@@ -216,9 +188,7 @@ fn ipv6_wildcard_socket_reports_the_destination_address() {
         panic!("expected a control message")
     };
     assert_eq!((from, to), (lac.address(), target));
-    lns.dataplane
-        .send_control(shard, Some(to), from, zlb(9))
-        .expect("the queue has capacity");
+    lns.dataplane.send_control(shard, Some(to), from, zlb(9)).expect("the queue has capacity");
     assert_eq!(lac.receive(), (zlb(9), target));
 }
 
@@ -232,10 +202,7 @@ fn dscp_is_copied_to_the_outer_header_but_ecn_is_not() {
             setsockopt(&lac.socket, IpRecvTos, &true).expect("an option");
         }
         for tos in [0xb8, 0x2b, 0] {
-            lac.send(
-                &ip_data(0x0101, 1, &ping(subscriber(0x0101), OWN, 1, 8, tos)),
-                lns.address(),
-            );
+            lac.send(&ip_data(0x0101, 1, &ping(subscriber(0x0101), OWN, 1, 8, tos)), lns.address());
             let (datagram, outer) = lac.receive_with_tos();
             assert_eq!((datagram[11], outer), (tos, tos & 0xfc));
         }
@@ -245,10 +212,7 @@ fn dscp_is_copied_to_the_outer_header_but_ecn_is_not() {
 #[test]
 fn s_101_an_answer_larger_than_the_mtu_comes_in_fragments() {
     let (lns, lac) = with_tunnels("127.0.0.1:0");
-    lac.send(
-        &ip_data(0x0101, 1, &ping(subscriber(0x0101), OWN, 1, 1472, 0)),
-        lns.address(),
-    );
+    lac.send(&ip_data(0x0101, 1, &ping(subscriber(0x0101), OWN, 1, 1472, 0)), lns.address());
     let lengths = [lac.receive().0.len(), lac.receive().0.len()];
     assert_eq!(lengths, [10 + 1396, 10 + 124]);
 }
@@ -286,10 +250,7 @@ fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
     let mut entry = lns.session(0x0101, 2, [10, 0, 0, 2]);
     entry.sequencing = true;
-    entry.shared = Arc::new(SharedSessionState::new(
-        SHARDS,
-        SendSequence::new(BLOCK, BLOCK + 3),
-    ));
+    entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 3)));
     let shared = Arc::clone(&entry.shared);
     lns.update(TableUpdate::Session(entry));
     let route = route(&lns, &lac, true, Arc::clone(&shared));
@@ -314,18 +275,10 @@ fn ppp_control_and_data_draw_from_one_block_of_sequence_numbers() {
     lns.wait_for_drops(DropReason::SequenceExhausted, 2);
     let (tunnel, session, reserved) = (tunnel_id(0x0101), session_id(2), BLOCK + 3);
     let shard = tunnel.shard(SHARDS);
-    assert_eq!(
-        lns.next(shard),
-        InboundMessage::SequenceLow {
-            tunnel,
-            session,
-            reserved
-        }
-    );
+    assert_eq!(lns.next(shard), InboundMessage::SequenceLow { tunnel, session, reserved });
     assert!(lns.inbound[shard].try_recv().is_err(), "only one request");
     shared.sequence.grant(2 * BLOCK);
-    lns.send_ppp(route, vec![0xff, 3, 0xc0, 0x21, 1, 1, 0, 4], None)
-        .expect("the queue has capacity");
+    lns.send_ppp(route, vec![0xff, 3, 0xc0, 0x21, 1, 1, 0, 4], None).expect("the queue has capacity");
     assert_eq!(ns(&lac), BLOCK + 3);
 }
 
@@ -361,10 +314,7 @@ fn mppe_session_drops_clear_text_and_holds_packets_until_it_has_keys() {
     assert_eq!(answer[6..12], [0xff, 3, 0, 0xfd, 0x90, 0]);
     // RC4 decrypts by encrypting again.
     KeyChain::new(&down).encrypt(&mut answer[10..]);
-    assert_eq!(
-        (&answer[12..15], &answer[30..34]),
-        (&[0, 0x21, 0x45][..], &[10, 0, 0, 2][..])
-    );
+    assert_eq!((&answer[12..15], &answer[30..34]), (&[0, 0x21, 0x45][..], &[10, 0, 0, 2][..]));
 }
 
 /// The control plane sends an SCCRP right after its update, so the LAC's reply must find the tunnel.
@@ -376,9 +326,8 @@ fn table_update_applies_before_the_next_datagram() {
         lns.add_tunnel(tunnel, lac.address(), lns.address());
         lac.send(&zlb(tunnel), lns.address());
     }
-    let totals = lns.wait("2000 messages", |totals| {
-        totals.iter().map(|shard| shard.received).sum::<u64>() == 2000
-    });
+    let totals =
+        lns.wait("2000 messages", |totals| totals.iter().map(|shard| shard.received).sum::<u64>() == 2000);
     assert_eq!(dropped(&totals, DropReason::UnknownTunnel), 0);
 }
 
@@ -388,9 +337,7 @@ fn flood(lns: &Lns, lac: &Lac, datagram: &[u8], count: u64) {
     for sent in 1..=count {
         lac.send(datagram, lns.address());
         if sent % 64 == 0 || sent == count {
-            lns.wait("the thread to keep up", |totals| {
-                totals[0].received == before + sent
-            });
+            lns.wait("the thread to keep up", |totals| totals[0].received == before + sent);
         }
     }
 }
@@ -413,20 +360,14 @@ fn shutdown_flushes_queued_messages_and_frees_the_address() {
     let lns = Lns::start("127.0.0.1:0", SHARDS, None);
     let lac = Lac::new("127.0.0.1:0");
     for shard in 0..SHARDS {
-        lns.dataplane
-            .send_control(shard, None, lac.address(), zlb(9))
-            .expect("the queue has capacity");
+        lns.dataplane.send_control(shard, None, lac.address(), zlb(9)).expect("the queue has capacity");
     }
     lns.dataplane.shutdown();
     for _ in 0..SHARDS {
         assert_eq!(lac.receive(), (zlb(9), lns.address()));
     }
     SocketGroup::open(&[lns.address()], 1).expect("the address is free again");
-    assert!(
-        lns.dataplane
-            .send_control(0, None, lac.address(), zlb(9))
-            .is_err()
-    );
+    assert!(lns.dataplane.send_control(0, None, lac.address(), zlb(9)).is_err());
 }
 
 /// A mock of the other node that owns the sessions with data sequence numbers, and must therefore send their
@@ -442,11 +383,7 @@ impl Default for MockSessionOwner {
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
         nix::sys::socket::setsockopt(&socket, nix::sys::socket::sockopt::ReusePort, &true)
             .expect("an option");
-        Self {
-            passed: Mutex::default(),
-            refuses: Mutex::default(),
-            socket,
-        }
+        Self { passed: Mutex::default(), refuses: Mutex::default(), socket }
     }
 }
 
@@ -511,10 +448,7 @@ fn packets_of_a_sequenced_session_are_forwarded_unchanged_to_its_owner() {
     lac.send(&sequenced_ping(0), lns.address());
     lns.wait("it is passed", |totals| sum(totals, |shard| shard.passed_on) == 1);
     let passed = owner.passed.lock().expect("not poisoned").pop().expect("one");
-    assert_eq!(
-        (passed.0, &passed.1[16..20], passed.1[20]),
-        (tunnel_id(0x0101), &[10, 0, 0, 2][..], 0)
-    );
+    assert_eq!((passed.0, &passed.1[16..20], passed.1[20]), (tunnel_id(0x0101), &[10, 0, 0, 2][..], 0));
     *owner.refuses.lock().expect("not poisoned") = Some(InterNodeError::NoOwner);
     lac.send(&sequenced_ping(1), lns.address());
     lns.wait_for_drops(DropReason::NoOwner, 1);
@@ -529,10 +463,7 @@ fn packets_of_a_sequenced_session_are_forwarded_unchanged_to_its_owner() {
     shared.sequence.grant(3 * BLOCK);
     lac.send(&sequenced_ping(4), lns.address());
     let datagram = lac.receive().0;
-    assert_eq!(
-        (&datagram[..2], &datagram[6..8]),
-        (&[0x08, 2][..], &(2 * BLOCK as u16).to_be_bytes()[..])
-    );
+    assert_eq!((&datagram[..2], &datagram[6..8]), (&[0x08, 2][..], &(2 * BLOCK as u16).to_be_bytes()[..]));
     let totals = lns.wait("one is sent", |totals| sum(totals, |shard| shard.sent) == 1);
     assert_eq!(sum(&totals, |shard| shard.downlink), 1);
 }
@@ -550,20 +481,13 @@ fn packets_from_other_nodes_are_sent_or_dropped_but_never_relayed_again() {
     let (lns, lac, shared) = with_sequenced(Some(owner.clone()));
     let sink = lns.dataplane.entrance();
     let packet = ping([10, 1, 1, 1], [10, 0, 0, 2].into(), 1, 8, 0);
-    let (tunnel, other) = (
-        tunnel_id(0x0101),
-        ping([10, 1, 1, 1], [10, 0, 0, 9].into(), 1, 8, 0),
-    );
+    let (tunnel, other) = (tunnel_id(0x0101), ping([10, 1, 1, 1], [10, 0, 0, 9].into(), 1, 8, 0));
     assert!(sink.take(tunnel, &packet));
     lns.wait_for_drops(DropReason::PassAstray, 1);
     shared.sequence.begin_here();
     shared.sequence.grant(2 * BLOCK);
     assert!(sink.take(tunnel, &packet));
-    let expected = [
-        &[0x08, 2, 1, 1, 0, 2, 0x10, 0, 0, 0, 0xff, 3, 0, 0x21],
-        &packet[..],
-    ]
-    .concat();
+    let expected = [&[0x08, 2, 1, 1, 0, 2, 0x10, 0, 0, 0, 0xff, 3, 0, 0x21], &packet[..]].concat();
     assert_eq!(lac.receive().0, expected);
     for (packet, reason) in [
         (other, DropReason::NoRoute),
@@ -581,19 +505,9 @@ fn packets_from_other_nodes_are_sent_or_dropped_but_never_relayed_again() {
 #[test]
 fn lcp_echo_is_answered_by_the_packet_thread() {
     let (mut lns, lac) = with_tunnels("127.0.0.1:0");
-    let request = [
-        &[0xff, 3, 0xc0, 0x21, 9, 77, 0, 12][..],
-        &MAGICS.peer.to_be_bytes(),
-        b"data",
-    ]
-    .concat();
+    let request = [&[0xff, 3, 0xc0, 0x21, 9, 77, 0, 12][..], &MAGICS.peer.to_be_bytes(), b"data"].concat();
     lac.send(&data(0x0101, 1, &request), lns.address());
-    let reply = [
-        &[0xff, 3, 0xc0, 0x21, 10, 77, 0, 12][..],
-        &MAGICS.local.to_be_bytes(),
-        b"data",
-    ]
-    .concat();
+    let reply = [&[0xff, 3, 0xc0, 0x21, 10, 77, 0, 12][..], &MAGICS.local.to_be_bytes(), b"data"].concat();
     let mut expected = data(0x0101, 1, &reply);
     expected[0] |= PRIORITY;
     assert_eq!(lac.receive(), (expected, lns.address()));

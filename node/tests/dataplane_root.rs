@@ -33,10 +33,7 @@ fn config() -> TunConfig {
         name: "hf0".into(),
         address: OWN,
         mtu: 1500,
-        routes: vec![
-            "10.77.0.0/16".parse().expect("a prefix"),
-            "10.99.0.1/32".parse().expect("a prefix"),
-        ],
+        routes: vec!["10.77.0.0/16".parse().expect("a prefix"), "10.99.0.1/32".parse().expect("a prefix")],
         routes6: Vec::new(),
         anycast: Vec::new(),
         offload: true,
@@ -44,15 +41,8 @@ fn config() -> TunConfig {
 }
 
 fn ip(arguments: &str) -> String {
-    let output = Command::new("ip")
-        .args(arguments.split(' '))
-        .output()
-        .expect("iproute2 is installed");
-    assert!(
-        output.status.success(),
-        "ip {arguments}: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let output = Command::new("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
+    assert!(output.status.success(), "ip {arguments}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }
 
@@ -103,15 +93,9 @@ fn tun_device_is_configured_and_removed_on_shutdown() {
     }
     assert!(ip("address show dev hf0").contains("inet 10.255.0.1/32"));
     let routes = ip("route show dev hf0");
-    assert!(
-        routes.contains("10.77.0.0/16") && routes.contains("10.99.0.1"),
-        "{routes}"
-    );
+    assert!(routes.contains("10.77.0.0/16") && routes.contains("10.99.0.1"), "{routes}");
     let busy = Tun::open(&config(), SHARDS).expect_err("the name is taken");
-    assert!(
-        matches!(&busy, TunError::Busy { name } if name == "hf0"),
-        "{busy}"
-    );
+    assert!(matches!(&busy, TunError::Busy { name } if name == "hf0"), "{busy}");
     lns.dataplane.shutdown();
     drop(lns);
     assert!(!ip("link show").contains("hf0"));
@@ -123,10 +107,7 @@ fn existing_tun_device_is_reported_as_busy() {
     let _guard = enter_new_namespace();
     ip("tuntap add dev hf0 mode tun");
     let busy = Tun::open(&config(), SHARDS).expect_err("the device already exists");
-    assert!(
-        matches!(&busy, TunError::Busy { name } if name == "hf0"),
-        "{busy}"
-    );
+    assert!(matches!(&busy, TunError::Busy { name } if name == "hf0"), "{busy}");
 }
 
 #[test]
@@ -136,10 +117,7 @@ fn duplicate_route_is_named_in_the_error() {
     let mut config = config();
     config.routes.push(config.routes[0]);
     let error = Tun::open(&config, 1).expect_err("twice the same route");
-    assert!(
-        matches!(&error, TunError::Route { route, .. } if *route == config.routes[0].into()),
-        "{error}"
-    );
+    assert!(matches!(&error, TunError::Route { route, .. } if *route == config.routes[0].into()), "{error}");
     assert!(!ip("link show").contains("hf0"), "nothing is left behind");
 }
 
@@ -162,15 +140,9 @@ fn missing_cap_net_admin_gives_a_permission_error() {
 fn a_subscriber_pings_the_node_and_talks_to_the_core() {
     let _guard = enter_new_namespace();
     let (lns, lac) = lns();
-    lac.send(
-        &ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0)),
-        lns.address(),
-    );
+    lac.send(&ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0)), lns.address());
     let reply = next_packet(&lac);
-    assert_eq!(
-        (&reply[12..16], &reply[16..20], reply[20]),
-        (&OWN.octets()[..], &SUBSCRIBER[..], 0)
-    );
+    assert_eq!((&reply[12..16], &reply[16..20], reply[20]), (&OWN.octets()[..], &SUBSCRIBER[..], 0));
 
     let host = core_host();
     let port = host.local_addr().expect("it is bound").port();
@@ -182,10 +154,7 @@ fn a_subscriber_pings_the_node_and_talks_to_the_core() {
     lac.send(&ip_data(TUNNEL, 1, &packet), lns.address());
     let mut buffer = [0; 16];
     let (length, from) = host.recv_from(&mut buffer).expect("it comes through the TUN");
-    assert_eq!(
-        (&buffer[..length], from),
-        (&b"up"[..], SocketAddr::from((SUBSCRIBER, 4000)))
-    );
+    assert_eq!((&buffer[..length], from), (&b"up"[..], SocketAddr::from((SUBSCRIBER, 4000))));
     host.send_to(b"down", from).expect("there is a route");
     let down = next_packet(&lac);
     assert_eq!((&down[16..20], &down[28..]), (&SUBSCRIBER[..], &b"down"[..]));
@@ -201,32 +170,23 @@ fn downstream_packets_of_one_session_may_use_every_shard() {
     let (lns, lac) = lns();
     let hosts: Vec<UdpSocket> = (0..32).map(|_| core_host()).collect();
     for host in &hosts {
-        host.send_to(b"x", SocketAddr::from((SUBSCRIBER, 9)))
-            .expect("there is a route");
+        host.send_to(b"x", SocketAddr::from((SUBSCRIBER, 9))).expect("there is a route");
     }
     hosts.iter().for_each(|_| drop(next_packet(&lac)));
-    let totals = lns.wait("32 packets", |totals| {
-        totals.iter().map(|shard| shard.downlink).sum::<u64>() == 32
-    });
-    assert!(
-        totals.iter().filter(|shard| shard.downlink > 0).count() > 1,
-        "{totals:?}"
-    );
+    let totals =
+        lns.wait("32 packets", |totals| totals.iter().map(|shard| shard.downlink).sum::<u64>() == 32);
+    assert!(totals.iter().filter(|shard| shard.downlink > 0).count() > 1, "{totals:?}");
 }
 
 #[test]
 #[ignore = "needs root: run by the test command"]
 fn tun_queue_depends_only_on_the_subscriber() {
     let _alone = enter_new_namespace();
-    let config = TunConfig {
-        routes6: vec!["2001:db8::/32".parse().expect("a prefix")],
-        offload: false,
-        ..config()
-    };
+    let config =
+        TunConfig { routes6: vec!["2001:db8::/32".parse().expect("a prefix")], offload: false, ..config() };
     let tun = Tun::open(&config, 8).expect("root may make a TUN device");
     let delegated = ("2001:db8:8000::/40".parse().expect("a prefix"), 56);
-    tun.spread_by_subscriber(&[delegated])
-        .expect("root may load a program");
+    tun.spread_by_subscriber(&[delegated]).expect("root may load a program");
     ip("addr add fd00::1/128 dev lo nodad");
     let queues = tun.into_descriptors();
     let queue_of = |address: String| {
@@ -249,10 +209,7 @@ fn tun_queue_depends_only_on_the_subscriber() {
             assert_eq!(used, [used[0]; 4], "{address}");
             subscribers[used[0]] += 1;
         }
-        assert!(
-            subscribers.iter().all(|count| *count <= 2),
-            "{pattern}: {subscribers:?}"
-        );
+        assert!(subscribers.iter().all(|count| *count <= 2), "{pattern}: {subscribers:?}");
     }
 }
 
@@ -264,8 +221,7 @@ fn downstream_dscp_is_copied_to_the_outer_header() {
     setsockopt(&lac.socket, IpRecvTos, &true).expect("an option");
     let host = core_host();
     setsockopt(&host, Ipv4Tos, &0xb8).expect("an option");
-    host.send_to(b"voice", SocketAddr::from((SUBSCRIBER, 9)))
-        .expect("there is a route");
+    host.send_to(b"voice", SocketAddr::from((SUBSCRIBER, 9))).expect("there is a route");
     let (datagram, outer) = lac.receive_with_tos();
     assert_eq!((datagram[11], outer), (0xb8, 0xb8));
 }
@@ -284,15 +240,11 @@ fn s_101_oversized_downstream_packets_are_fragmented_or_rejected() {
     send_raw(&packet, SUBSCRIBER);
     let fragments = [next_packet(&lac), next_packet(&lac)];
     assert_eq!(fragments.each_ref().map(Vec::len), [1396, 124]);
-    assert_eq!(
-        fragments.each_ref().map(|fragment| fragment[6..8].to_vec()),
-        [vec![0x20, 0], vec![0, 172]]
-    );
+    assert_eq!(fragments.each_ref().map(|fragment| fragment[6..8].to_vec()), [vec![0x20, 0], vec![0, 172]]);
 
     // A UDP socket sets DF until the kernel has learnt the path MTU.
     let host = core_host();
-    host.send_to(&[7; 1472], SocketAddr::from((SUBSCRIBER, 9)))
-        .expect("the path MTU is not known yet");
+    host.send_to(&[7; 1472], SocketAddr::from((SUBSCRIBER, 9))).expect("the path MTU is not known yet");
     lns.wait_for_drops(DropReason::TooBig, 1);
     let learned = (0..500).any(|_| {
         std::thread::sleep(Duration::from_millis(2));
@@ -325,24 +277,14 @@ fn s_99_s_100_spoofed_and_looping_packets_never_reach_the_kernel() {
     let (lns, lac) = lns();
     let packet = |source: [u8; 4], to: [u8; 4], port: u16| {
         let mut packet = Vec::new();
-        PacketBuilder::ipv4(source, to, 64)
-            .udp(1, port)
-            .write(&mut packet, &[1])
-            .expect("writing to a Vec");
+        PacketBuilder::ipv4(source, to, 64).udp(1, port).write(&mut packet, &[1]).expect("writing to a Vec");
         ip_data(TUNNEL, 1, &packet)
     };
     lac.send(&packet([10, 77, 0, 6], OWN.octets(), 9), lns.address());
     lac.send(&packet(SUBSCRIBER, [127, 0, 0, 1], 1701), lns.address());
     lns.wait_for_drops(DropReason::SourceAddress, 1);
     lns.wait_for_drops(DropReason::Recursion, 1);
-    assert_eq!(
-        lns.dataplane
-            .totals()
-            .iter()
-            .map(|shard| shard.uplink)
-            .sum::<u64>(),
-        0
-    );
+    assert_eq!(lns.dataplane.totals().iter().map(|shard| shard.uplink).sum::<u64>(), 0);
 }
 
 #[test]
@@ -351,16 +293,12 @@ fn packets_to_addresses_without_a_session_are_counted() {
     let _guard = enter_new_namespace();
     let (lns, lac) = lns();
     let host = core_host();
-    host.send_to(b"x", SocketAddr::from(([10, 77, 0, 6], 9)))
-        .expect("there is a route");
+    host.send_to(b"x", SocketAddr::from(([10, 77, 0, 6], 9))).expect("there is a route");
     lns.wait("no route", |totals| dropped(totals, DropReason::NoRoute) >= 1);
     lns.update(TableUpdate::RemoveSession(tunnel_id(TUNNEL), session_id(1)));
-    host.send_to(b"x", SocketAddr::from((SUBSCRIBER, 9)))
-        .expect("there is a route");
+    host.send_to(b"x", SocketAddr::from((SUBSCRIBER, 9))).expect("there is a route");
     lns.wait("no route", |totals| dropped(totals, DropReason::NoRoute) >= 2);
-    lac.socket
-        .set_read_timeout(Some(Duration::from_millis(50)))
-        .expect("a timeout");
+    lac.socket.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout");
     assert!(lac.socket.recv(&mut [0; 64]).is_err());
 }
 
@@ -389,17 +327,11 @@ fn control_messages_still_arrive_after_the_tun_device_is_deleted() {
     let _guard = enter_new_namespace();
     let (mut lns, lac) = lns();
     ip("link delete hf0");
-    lac.send(
-        &ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0)),
-        lns.address(),
-    );
+    lac.send(&ip_data(TUNNEL, 1, &ping(SUBSCRIBER, OWN, 3, 56, 0)), lns.address());
     lns.wait_for_drops(DropReason::TunRefused, 1);
     lac.send(&zlb(TUNNEL), lns.address());
     let message = lns.next(tunnel_id(TUNNEL).shard(SHARDS));
-    assert!(matches!(
-        message,
-        holdfast_io::InboundMessage::Control { tunnel: TUNNEL, .. }
-    ));
+    assert!(matches!(message, holdfast_io::InboundMessage::Control { tunnel: TUNNEL, .. }));
 }
 
 /// Outer packets are never fragmented, because several nodes share one source address. The sender gets an
@@ -411,15 +343,12 @@ fn packet_over_the_outer_mtu_gets_an_icmp_error_and_is_not_fragmented() {
     let (lns, lac) = lns();
     ip("link set lo mtu 1300");
     let host = core_host();
-    host.send_to(&[7; 1372], SocketAddr::from((SUBSCRIBER, 9)))
-        .expect("the TUN carries it");
+    host.send_to(&[7; 1372], SocketAddr::from((SUBSCRIBER, 9))).expect("the TUN carries it");
     lns.wait_for_drops(DropReason::TooBig, 1);
-    let totals = lns.wait("the sender gets an ICMP error", |totals| {
-        totals.iter().any(|shard| shard.icmp_errors == 1)
-    });
+    let totals =
+        lns.wait("the sender gets an ICMP error", |totals| totals.iter().any(|shard| shard.icmp_errors == 1));
     assert_eq!(dropped(&totals, DropReason::OuterTooBig), 0);
-    host.send_to(&[7; 1000], SocketAddr::from((SUBSCRIBER, 9)))
-        .expect("the TUN carries it");
+    host.send_to(&[7; 1000], SocketAddr::from((SUBSCRIBER, 9))).expect("the TUN carries it");
     assert_eq!(next_packet(&lac).len(), 1028);
 }
 
@@ -450,11 +379,7 @@ fn s_102_kernel_reassembles_outer_fragments() {
     send_raw(&fragment(2, 48..end, false), [127, 0, 0, 1]);
     send_raw(&fragment(3, 0..48, true), [127, 0, 0, 1]);
     send_raw(&fragment(3, 48..end, false), [127, 0, 0, 1]);
-    assert_eq!(
-        next_packet(&lac)[20],
-        0,
-        "the Echo-Reply to the fully reassembled request"
-    );
+    assert_eq!(next_packet(&lac)[20], 0, "the Echo-Reply to the fully reassembled request");
     lns.wait_for(|shard| shard.received, 1);
 }
 
@@ -464,11 +389,6 @@ fn send_raw(packet: &[u8], to: [u8; 4]) {
     let socket = nix::sys::socket::socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Raw)
         .expect("root may have a raw socket");
     let [a, b, c, d] = to;
-    let sent = sendto(
-        socket.as_raw_fd(),
-        packet,
-        &SockaddrIn::new(a, b, c, d, 0),
-        MsgFlags::empty(),
-    );
+    let sent = sendto(socket.as_raw_fd(), packet, &SockaddrIn::new(a, b, c, d, 0), MsgFlags::empty());
     assert_eq!(sent, Ok::<usize, Errno>(packet.len()));
 }

@@ -152,27 +152,18 @@ fn parse_packet(datagram: &[u8], tunnel: u16, session: u16) -> Option<ReceivedPa
         (TransportSlice::Udp(udp), NetSlice::Ipv4(ip)) => {
             let header = ip.header().to_header();
             found.payload = udp.payload().to_vec();
-            (
-                udp.checksum(),
-                udp.to_header().calc_checksum_ipv4(&header, udp.payload()),
-            )
+            (udp.checksum(), udp.to_header().calc_checksum_ipv4(&header, udp.payload()))
         }
         (TransportSlice::Udp(udp), NetSlice::Ipv6(ip)) => {
             let header = ip.header().to_header();
             found.payload = udp.payload().to_vec();
-            (
-                udp.checksum(),
-                udp.to_header().calc_checksum_ipv6(&header, udp.payload()),
-            )
+            (udp.checksum(), udp.to_header().calc_checksum_ipv6(&header, udp.payload()))
         }
         (TransportSlice::Tcp(tcp), net) => {
             found.payload = tcp.payload().to_vec();
             (found.sequence, found.acknowledgement) = (tcp.sequence_number(), tcp.acknowledgment_number());
             found.source_port = tcp.source_port();
-            found.flags = TcpFlags {
-                syn: tcp.syn(),
-                fin: tcp.fin(),
-            };
+            found.flags = TcpFlags { syn: tcp.syn(), fin: tcp.fin() };
             let header = tcp.to_header();
             let complete = match net {
                 NetSlice::Ipv4(ip) => header.calc_checksum_ipv4(&ip.header().to_header(), tcp.payload()),
@@ -204,21 +195,10 @@ fn udp_gso_burst_arrives_as_separate_datagrams() {
         let _guard = enter_new_namespace();
         let (lns, lac) = lns(offload);
         let host = core_host(ipv6);
-        let to: SocketAddr = if ipv6 {
-            (SUBSCRIBER6, 9).into()
-        } else {
-            (SUBSCRIBER, 9).into()
-        };
+        let to: SocketAddr = if ipv6 { (SUBSCRIBER6, 9).into() } else { (SUBSCRIBER, 9).into() };
         let before = tun_tx_packets();
         let mut datagrams = 0;
-        for (length, size) in [
-            (10_300, 1000),
-            (1, 1),
-            (63, 1),
-            (40_000, 1352),
-            (1200, 1200),
-            (2001, 1000),
-        ] {
+        for (length, size) in [(10_300, 1000), (1, 1), (63, 1), (40_000, 1352), (1200, 1200), (2001, 1000)] {
             let payload = test_payload(length);
             send_burst(&host, &payload, size, to);
             let mut identification = None;
@@ -232,10 +212,7 @@ fn udp_gso_burst_arrives_as_separate_datagrams() {
             }
         }
         let reads = tun_tx_packets() - before;
-        assert!(
-            (reads < datagrams / 4) == offload,
-            "{reads} packets on the TUN, offload {offload}"
-        );
+        assert!((reads < datagrams / 4) == offload, "{reads} packets on the TUN, offload {offload}");
         lns.wait("all were sent", |totals| {
             totals[0].downlink >= datagrams as u64 && totals[0].sent >= datagrams as u64
         });
@@ -315,11 +292,7 @@ fn tcp_stream_arrives_intact_with_and_without_offload() {
         let before = tun_tx_packets();
         let payload = test_payload(1 << 20);
         // Open the socket on this thread, so that it is in the test's namespace.
-        let to: SocketAddr = if ipv6 {
-            (SUBSCRIBER6, 80).into()
-        } else {
-            (SUBSCRIBER, 80).into()
-        };
+        let to: SocketAddr = if ipv6 { (SUBSCRIBER6, 80).into() } else { (SUBSCRIBER, 80).into() };
         let socket = socket2::Socket::new(socket2::Domain::for_address(to), socket2::Type::STREAM, None);
         let socket = socket.expect("a socket");
         let sent = payload.clone();
@@ -331,13 +304,7 @@ fn tcp_stream_arrives_intact_with_and_without_offload() {
             let _ = stream.set_read_timeout(Some(Duration::from_millis(100)));
             let _ = stream.read(&mut [0; 16]);
         });
-        let mut peer = SubscriberTcpEndpoint {
-            lns: &lns,
-            lac: &lac,
-            ipv6,
-            host_port: 0,
-            expected: 0,
-        };
+        let mut peer = SubscriberTcpEndpoint { lns: &lns, lac: &lac, ipv6, host_port: 0, expected: 0 };
         let (received, segments) = peer.receive();
         assert!(received == payload, "{offload} {ipv6}: the payload differs");
         let reads = tun_tx_packets() - before;
@@ -374,13 +341,7 @@ fn mixed_bursts_reach_several_lacs_in_order() {
         let lacs = [first, Lac::new("127.0.0.1:0"), Lac::new("127.0.0.1:0")];
         // The LAC index, tunnel ID and session ID of each session. The first LAC has two tunnels, and the
         // last tunnel has two sessions.
-        let sessions = [
-            (0, TUNNEL, 1),
-            (1, 0x0204, 1),
-            (0, 0x0305, 7),
-            (2, 0x0406, 1),
-            (2, 0x0406, 2),
-        ];
+        let sessions = [(0, TUNNEL, 1), (1, 0x0204, 1), (0, 0x0305, 7), (2, 0x0406, 1), (2, 0x0406, 2)];
         for (lac, tunnel) in [(1, 0x0204), (0, 0x0305), (2, 0x0406)] {
             lns.add_tunnel(tunnel, lacs[lac].address(), lns.address());
         }
@@ -415,9 +376,7 @@ fn expected_packets(
     expected: [Vec<(usize, Vec<u8>)>; 3],
 ) -> impl Iterator<Item = (usize, Vec<u8>, &Lac)> {
     let of = |(lac, expected): (_, Vec<_>)| {
-        expected
-            .into_iter()
-            .map(move |(session, payload)| (session, payload, lac))
+        expected.into_iter().map(move |(session, payload)| (session, payload, lac))
     };
     lacs.iter().zip(expected).flat_map(of)
 }
@@ -510,11 +469,7 @@ fn reassembled(lac: &Lac, octets: usize) -> Vec<Vec<u8>> {
     let mut left = octets;
     while left > 0 {
         let (datagram, _) = lac.receive();
-        assert!(
-            datagram.len() + 28 <= 1400,
-            "the outer packet is too large: {} bytes",
-            datagram.len() + 28
-        );
+        assert!(datagram.len() + 28 <= 1400, "the outer packet is too large: {} bytes", datagram.len() + 28);
         let (header, payload) = datagram[10..].split_at(20);
         let word = |at: usize| u16::from_be_bytes([header[at], header[at + 1]]);
         let offset = word(6) & 0x1fff;
@@ -554,14 +509,8 @@ fn ipv6_sender_gets_packet_too_big_with_the_tunnels_mtu() {
             std::thread::sleep(Duration::from_millis(5));
             route().contains(&format!("mtu {fits}"))
         });
-        assert!(
-            learned,
-            "{mtu}, numbered {numbered}: {}{:?}",
-            route(),
-            lns.dataplane.totals()
-        );
-        host.send_to(&test_payload(fits - 48), to)
-            .expect("sending to the TUN");
+        assert!(learned, "{mtu}, numbered {numbered}: {}{:?}", route(), lns.dataplane.totals());
+        host.send_to(&test_payload(fits - 48), to).expect("sending to the TUN");
         let head = if numbered { 14 } else { 10 };
         assert_eq!(next_of(&lac, 0x57).len(), head + fits);
     }

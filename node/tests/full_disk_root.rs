@@ -56,21 +56,13 @@ fn node_with_a_full_disk_owns_no_groups_and_does_not_lead() {
         cluster.until("another node leads", || [2, 3].contains(&cluster.leader(2)));
         assert_eq!(owned_groups(&cluster, 2, 1), Some(0));
         let warnings = cluster.status(3)["warnings"].to_string();
-        assert!(
-            warnings.contains("the disk of the data directory of node 1 is full"),
-            "{warnings}"
-        );
+        assert!(warnings.contains("the disk of the data directory of node 1 is full"), "{warnings}");
         let refused = cluster.cluster(2, &["undrain", "1"]);
-        assert!(
-            text(&refused.stderr).contains("the disk of node 1 is full"),
-            "{refused:?}"
-        );
+        assert!(text(&refused.stderr).contains("the disk of node 1 is full"), "{refused:?}");
         assert!(cluster.log(1).contains("free some space"), "{}", cluster.log(1));
 
         fs::remove_file(dir.join("filler")).expect("removed");
-        cluster.until("it has space", || {
-            cluster.status(2)["warnings"] == serde_json::json!([])
-        });
+        cluster.until("it has space", || cluster.status(2)["warnings"] == serde_json::json!([]));
         cluster.retry_on_leader(2, &["undrain", "1"]);
         cluster.until_all_groups_owned(2, &[1, 2, 3]);
         assert!(owned_groups(&cluster, 2, 1) > Some(0));

@@ -42,9 +42,7 @@ fn start(
 ) -> (PeersHandle, PeerDownEvents) {
     let path = |name: &str| dir.join(format!("{node}-{name}"));
     let validity = Validity::starting_at(time::OffsetDateTime::now_utc());
-    let issued = authority
-        .issue(NodeId::new(node), validity)
-        .expect("a certificate");
+    let issued = authority.issue(NodeId::new(node), validity).expect("a certificate");
     let cluster = ClusterConfig {
         id: CLUSTER.to_owned(),
         listen: SocketAddr::from(([127, 0, 0, node as u8], 1710)),
@@ -79,17 +77,11 @@ fn start(
         metrics: Arc::new(Metrics::default()),
         revoked: path("revoked"),
     };
-    (
-        PeerTransport::start(config, downs.clone()).expect("started"),
-        downs,
-    )
+    (PeerTransport::start(config, downs.clone()).expect("started"), downs)
 }
 
 fn ip(args: &str) {
-    let status = Command::new("ip")
-        .args(args.split(' '))
-        .status()
-        .expect("ip runs");
+    let status = Command::new("ip").args(args.split(' ')).status().expect("ip runs");
     assert!(status.success(), "ip {args}");
 }
 
@@ -123,17 +115,8 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
         wait("up", up);
         downs.0.lock().expect("the lock is not poisoned").clear();
         ip("link set lo down");
-        wait("noticed", || {
-            first.connected().is_empty() && second.connected().is_empty()
-        });
-        assert!(
-            downs
-                .0
-                .lock()
-                .expect("the lock is not poisoned")
-                .iter()
-                .all(|refused| !refused)
-        );
+        wait("noticed", || first.connected().is_empty() && second.connected().is_empty());
+        assert!(downs.0.lock().expect("the lock is not poisoned").iter().all(|refused| !refused));
         ip("link set lo up");
         wait("up again", up);
         first.stop();

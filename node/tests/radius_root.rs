@@ -19,10 +19,7 @@ const SECRET: &[u8] = b"s3cret";
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn ip(arguments: &str) {
-    let output = Command::new("ip")
-        .args(arguments.split(' '))
-        .output()
-        .expect("iproute2 is installed");
+    let output = Command::new("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
     assert!(output.status.success(), "ip {arguments}: {output:?}");
 }
 
@@ -35,11 +32,7 @@ fn source_address_of_requests_follows_the_current_route() {
         ip(&format!("addr add {uplink}/32 dev lo"));
     }
     // The server is on this host, and the route's `src` selects the client's source address.
-    let route = |from: &str| {
-        ip(&format!(
-            "route replace local {SERVER} dev lo table local src {from}"
-        ))
-    };
+    let route = |from: &str| ip(&format!("route replace local {SERVER} dev lo table local src {from}"));
     route("10.1.1.2");
     let server = UdpSocket::bind((SERVER, 0)).expect("a socket");
     let endpoint = EndpointSettings {
@@ -55,10 +48,7 @@ fn source_address_of_requests_follows_the_current_route() {
         dead_time: LONG_TIMEOUT,
         transport: Transport::Udp,
     };
-    let settings = Settings {
-        endpoints: vec![endpoint],
-        ..Settings::default()
-    };
+    let settings = Settings { endpoints: vec![endpoint], ..Settings::default() };
     let radius = RadiusHandle::start(settings, Arc::default()).expect("started");
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     packet.u32(40, 1).text(44, "session");
@@ -72,10 +62,7 @@ fn source_address_of_requests_follows_the_current_route() {
         wanted: None,
         lac: None,
     };
-    radius.ask(
-        radius_request,
-        Box::new(move |answer| sender.send(answer).expect("the receiver exists")),
-    );
+    radius.ask(radius_request, Box::new(move |answer| sender.send(answer).expect("the receiver exists")));
 
     let mut buffer = [0; 4096];
     let (_, from) = server.recv_from(&mut buffer).expect("a request");
@@ -93,8 +80,5 @@ fn source_address_of_requests_follows_the_current_route() {
         .finish_reply(SECRET, &request.authenticator())
         .expect("it fits");
     server.send_to(&response, from).expect("sent");
-    assert!(matches!(
-        answer.recv_timeout(LONG_TIMEOUT),
-        Ok(RadiusOutcome::Reply { .. })
-    ));
+    assert!(matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. })));
 }

@@ -21,20 +21,11 @@ fn the_list_of_exports_is_frozen() {
     for file in files.chain([directory.with_extension("rs")]) {
         for statement in std::fs::read_to_string(&file).unwrap().split("pub use ").skip(1) {
             let (list, _) = statement.split_once(';').unwrap();
-            assert!(
-                !list.contains('*'),
-                "{file:?}: {list} would also export future items; list the names"
-            );
-            names += list
-                .split(',')
-                .filter(|name| name.contains(char::is_alphabetic))
-                .count();
+            assert!(!list.contains('*'), "{file:?}: {list} would also export future items; list the names");
+            names += list.split(',').filter(|name| name.contains(char::is_alphabetic)).count();
         }
     }
-    assert_eq!(
-        names, 3_417,
-        "the exports of e967d1e must stay, and the daemon exports no new items"
-    );
+    assert_eq!(names, 3_417, "the exports of e967d1e must stay, and the daemon exports no new items");
 }
 
 #[test]
@@ -42,10 +33,7 @@ fn the_log_macro_needs_no_target() {
     for _ in 0..1_000 {
         holdfast_telemetry::throttled!(debug, "a line");
     }
-    assert!(
-        holdfast_telemetry::logging::counters()[0].value > 0,
-        "lines were suppressed"
-    );
+    assert!(holdfast_telemetry::logging::counters()[0].value > 0, "lines were suppressed");
 }
 
 exports! {

@@ -13,10 +13,7 @@ const OTHER: &str = "10.1.1.2";
 const LAC: &str = "10.10.1.1";
 
 fn ip(arguments: &str) {
-    let output = Command::new("ip")
-        .args(arguments.split(' '))
-        .output()
-        .expect("iproute2 is installed");
+    let output = Command::new("ip").args(arguments.split(' ')).output().expect("iproute2 is installed");
     assert!(output.status.success(), "ip {arguments}: {output:?}");
 }
 
@@ -45,11 +42,7 @@ impl RouteLookup {
         let address = |text: &str| text.parse::<IpAddr>().expect("an address");
         let found = self.0.find_route(Some(address(from)), address(to));
         let found = found.expect("the kernel answers");
-        found.map(
-            |MatchedRoute {
-                 prefix, interface, ..
-             }| (prefix, interface),
-        )
+        found.map(|MatchedRoute { prefix, interface, .. }| (prefix, interface))
     }
 }
 
@@ -87,11 +80,7 @@ fn route_lookup_respects_prefixes_rules_route_types_and_carrier() {
         assert_eq!(lookup.route_to_lac(OWN), None, "{kind}");
     }
     ip("route del 10.10.0.0/16");
-    assert_eq!(
-        lookup.route_to_lac(OWN),
-        Some((0, r2)),
-        "the default route remains"
-    );
+    assert_eq!(lookup.route_to_lac(OWN), Some((0, r2)), "the default route remains");
 
     // The relevant route is that of our replies, whose source is the address that LACs connect to.
     ip("rule add from 192.0.2.1 lookup 100");
@@ -99,11 +88,7 @@ fn route_lookup_respects_prefixes_rules_route_types_and_carrier() {
     assert_eq!(lookup.route_to_lac(OWN), None, "the policy rule applies");
     assert_eq!(lookup.route_to_lac(OTHER), Some((0, r2)));
     ip("route replace 10.10.1.0/24 via 10.1.1.1 table 100");
-    assert_eq!(
-        lookup.route_to_lac(OWN),
-        Some((24, r1)),
-        "the policy rule applies"
-    );
+    assert_eq!(lookup.route_to_lac(OWN), Some((24, r1)), "the policy rule applies");
 
     ip("addr add 2001:db8::1/128 dev lo");
     let (own, lac) = ("2001:db8::1", "2001:db8:10::1");

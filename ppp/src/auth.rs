@@ -54,11 +54,7 @@ impl AuthMethod {
             Self::ChapMd5 => Some(chap_algorithm::MD5),
             Self::MsChapV2 => Some(chap_algorithm::MS_CHAP_V2),
         };
-        self.protocol()
-            .to_be_bytes()
-            .into_iter()
-            .chain(algorithm)
-            .collect()
+        self.protocol().to_be_bytes().into_iter().chain(algorithm).collect()
     }
 }
 

@@ -370,9 +370,8 @@ fn echo(state: State) -> ActionsAndNextState {
 mod tests {
     use super::*;
 
-    const STATES: [State; 10] = [
-        Initial, Starting, Closed, Stopped, Closing, Stopping, ReqSent, AckRcvd, AckSent, Opened,
-    ];
+    const STATES: [State; 10] =
+        [Initial, Starting, Closed, Stopped, Closing, Stopping, ReqSent, AckRcvd, AckSent, Opened];
 
     /// A text copy of the RFC's table, independent of the code above. Each row has an event and one cell for
     /// each of the ten states.
@@ -380,39 +379,18 @@ mod tests {
         (Event::Up, "2 irc,scr/6 - - - - - - - -"),
         (Event::Down, "- - 0 tls/1 0 1 1 1 1 tld/1"),
         (Event::Open, "tls/1 1 irc,scr/6 3 5 5 6 7 8 9"),
-        (
-            Event::Close,
-            "0 tlf/0 2 2 4 4 irc,str/4 irc,str/4 irc,str/4 tld,irc,str/4",
-        ),
+        (Event::Close, "0 tlf/0 2 2 4 4 irc,str/4 irc,str/4 irc,str/4 tld,irc,str/4"),
         (Event::Timeout, "- - - - str/4 str/5 scr/6 scr/6 scr/8 -"),
         (Event::Expired, "- - - - tlf/2 tlf/3 tlf/3 tlf/3 tlf/3 -"),
-        (
-            Event::GoodRequest,
-            "- - sta/2 irc,scr,sca/8 4 5 sca/8 sca,tlu/9 sca/8 tld,scr,sca/8",
-        ),
-        (
-            Event::BadRequest,
-            "- - sta/2 irc,scr,scn/6 4 5 scn/6 scn/7 scn/6 tld,scr,scn/6",
-        ),
+        (Event::GoodRequest, "- - sta/2 irc,scr,sca/8 4 5 sca/8 sca,tlu/9 sca/8 tld,scr,sca/8"),
+        (Event::BadRequest, "- - sta/2 irc,scr,scn/6 4 5 scn/6 scn/7 scn/6 tld,scr,scn/6"),
         (Event::Ack, "- - sta/2 sta/3 4 5 irc/7 scr/6 irc,tlu/9 tld,scr/6"),
-        (
-            Event::NakOrReject,
-            "- - sta/2 sta/3 4 5 irc,scr/6 scr/6 irc,scr/8 tld,scr/6",
-        ),
-        (
-            Event::TerminateRequest,
-            "- - sta/2 sta/3 sta/4 sta/5 sta/6 sta/6 sta/6 tld,zrc,sta/5",
-        ),
+        (Event::NakOrReject, "- - sta/2 sta/3 4 5 irc,scr/6 scr/6 irc,scr/8 tld,scr/6"),
+        (Event::TerminateRequest, "- - sta/2 sta/3 sta/4 sta/5 sta/6 sta/6 sta/6 tld,zrc,sta/5"),
         (Event::TerminateAck, "- - 2 3 tlf/2 tlf/3 6 6 8 tld,scr/6"),
-        (
-            Event::UnknownCode,
-            "- - scj/2 scj/3 scj/4 scj/5 scj/6 scj/7 scj/8 scj/9",
-        ),
+        (Event::UnknownCode, "- - scj/2 scj/3 scj/4 scj/5 scj/6 scj/7 scj/8 scj/9"),
         (Event::TolerableReject, "- - 2 3 4 5 6 6 8 9"),
-        (
-            Event::FatalReject,
-            "- - tlf/2 tlf/3 tlf/2 tlf/3 tlf/3 tlf/3 tlf/3 tld,irc,str/5",
-        ),
+        (Event::FatalReject, "- - tlf/2 tlf/3 tlf/2 tlf/3 tlf/3 tlf/3 tlf/3 tld,irc,str/5"),
         (Event::Echo, "- - 2 3 4 5 6 7 8 ser/9"),
     ];
 
@@ -440,11 +418,7 @@ mod tests {
             return None;
         }
         let (actions, next) = text.split_once('/').unwrap_or(("", text));
-        let actions = actions
-            .split(',')
-            .filter(|name| !name.is_empty())
-            .map(action)
-            .collect();
+        let actions = actions.split(',').filter(|name| !name.is_empty()).map(action).collect();
         Some((actions, STATES[next.parse::<usize>().unwrap()]))
     }
 

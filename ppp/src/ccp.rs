@@ -41,11 +41,7 @@ impl OptionHandling for MppeOptions {
     /// Ignores the suggested options and repeats the request until there have been too many Naks. A peer that
     /// prefers another MPPE mode may still accept ours when it is requested again.
     fn apply_nak(&mut self, _: &[ConfigOption], exhausted: bool) -> Result<(), Cause> {
-        if exhausted {
-            Err(MPPE_FAILURE_CAUSE)
-        } else {
-            Ok(())
-        }
+        if exhausted { Err(MPPE_FAILURE_CAUSE) } else { Ok(()) }
     }
 
     fn apply_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {

@@ -30,11 +30,8 @@ use crate::random::{Random, Seed};
 use crate::secret::Secret;
 
 /// The initial IPCP configuration, with no addresses.
-const NO_ADDRESS: IpcpConfig = IpcpConfig {
-    local: Ipv4Addr::UNSPECIFIED,
-    peer: Ipv4Addr::UNSPECIFIED,
-    dns: [None; 2],
-};
+const NO_ADDRESS: IpcpConfig =
+    IpcpConfig { local: Ipv4Addr::UNSPECIFIED, peer: Ipv4Addr::UNSPECIFIED, dns: [None; 2] };
 
 /// An event that a [`Client`] reports to the application. Drain the events after every input.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,25 +82,15 @@ impl<O: OptionHandling> ControlProtocolState<O> {
         config: &LinkConfig,
         act: impl FnOnce(&mut Negotiator, &mut O, &mut NegotiationContext<'_>) -> R,
     ) -> (R, Vec<NegotiatorOutput>) {
-        let mut run = NegotiationContext {
-            now,
-            config,
-            peer_mru: DEFAULT_MRU,
-            effects: Vec::new(),
-        };
+        let mut run = NegotiationContext { now, config, peer_mru: DEFAULT_MRU, effects: Vec::new() };
         let result = act(&mut self.negotiator, &mut self.options, &mut run);
         (result, run.effects)
     }
 
     /// Creates a layer and starts its negotiation.
     fn start(id: u8, options: O, now: Duration, config: &LinkConfig) -> (Self, Vec<NegotiatorOutput>) {
-        let mut layer = Self {
-            negotiator: Negotiator::new(id),
-            options,
-        };
-        let ((), effects) = layer.run(now, config, |negotiator, options, run| {
-            negotiator.start(options, run)
-        });
+        let mut layer = Self { negotiator: Negotiator::new(id), options };
+        let ((), effects) = layer.run(now, config, |negotiator, options, run| negotiator.start(options, run));
         (layer, effects)
     }
 
@@ -113,9 +100,8 @@ impl<O: OptionHandling> ControlProtocolState<O> {
         config: &LinkConfig,
         packet: &Packet<'_>,
     ) -> (Option<Cause>, Vec<NegotiatorOutput>) {
-        let (result, effects) = self.run(now, config, |negotiator, options, run| {
-            negotiator.handle_packet(packet, options, run)
-        });
+        let (result, effects) =
+            self.run(now, config, |negotiator, options, run| negotiator.handle_packet(packet, options, run));
         let fatal = match result {
             Err(NegotiationError::Fatal(cause)) => Some(cause),
             Err(NegotiationError::Discard) | Ok(()) => None,
@@ -156,11 +142,7 @@ impl Client {
     pub fn dial(now: Duration, login: Login, seed: impl Into<Seed>) -> Self {
         let config = LinkConfig {
             auth: Vec::new(),
-            calling: Some(Calling {
-                login: login.clone(),
-                address: None,
-                peer: Vec::new(),
-            }),
+            calling: Some(Calling { login: login.clone(), address: None, peer: Vec::new() }),
             ..LinkConfig::default()
         };
         let mut random = Random::new(seed);
@@ -192,9 +174,7 @@ impl Client {
 
     /// The keys, once MPPE is negotiated.
     pub fn mppe_keys(&self) -> Option<Keys> {
-        self.ccp
-            .as_ref()
-            .filter(|layer| layer.negotiator.state() == State::Opened)?;
+        self.ccp.as_ref().filter(|layer| layer.negotiator.state() == State::Opened)?;
         self.supplicant.as_ref()?.mppe_keys()
     }
 
@@ -245,9 +225,9 @@ impl Client {
         // Suppress failure events from now on.
         self.failed = true;
         if !self.closed {
-            let ((), effects) = self.lcp.run(now, &self.config, |lcp, options, run| {
-                lcp.handle_event(Event::Close, options, run)
-            });
+            let ((), effects) = self
+                .lcp
+                .run(now, &self.config, |lcp, options, run| lcp.handle_event(Event::Close, options, run));
             self.apply_effects(now, protocol::LCP, effects);
         }
     }
@@ -263,12 +243,7 @@ impl Client {
         if frame.protocol == protocol::LCP {
             return self.handle_lcp(now, &packet);
         }
-        match (
-            frame.protocol,
-            &mut self.supplicant,
-            &mut self.ipcp,
-            &mut self.ipv6cp,
-        ) {
+        match (frame.protocol, &mut self.supplicant, &mut self.ipcp, &mut self.ipv6cp) {
             (number, Some(supplicant), ..) if number == supplicant.method().protocol() => {
                 let progress = supplicant.handle_packet(&packet, self.random.block());
                 self.handle_auth_outcome(now, progress);
@@ -314,15 +289,7 @@ impl Client {
         let mut data = [&frame.protocol.to_be_bytes(), frame.information].concat();
         data.truncate(usize::from(DEFAULT_MRU) - HEADER);
         let id = self.lcp.negotiator.take_id();
-        self.send(
-            protocol::LCP,
-            &Packet {
-                code: code::PROTOCOL_REJECT,
-                id,
-                data: &data,
-            }
-            .encode(),
-        );
+        self.send(protocol::LCP, &Packet { code: code::PROTOCOL_REJECT, id, data: &data }.encode());
     }
 
     fn handle_lcp(&mut self, now: Duration, packet: &Packet<'_>) {
@@ -351,20 +318,13 @@ impl Client {
         if self.lcp.negotiator.answers_echoes() {
             let magic = self.lcp.options.ours().magic.to_be_bytes();
             let data = [&magic, packet.data.get(4..).unwrap_or_default()].concat();
-            let reply = Packet {
-                code: code::ECHO_REPLY,
-                id: packet.id,
-                data: &data,
-            };
+            let reply = Packet { code: code::ECHO_REPLY, id: packet.id, data: &data };
             self.send(protocol::LCP, &reply.encode());
         }
     }
 
     fn handle_protocol_reject(&mut self, packet: &Packet<'_>) {
-        let rejected = packet
-            .data
-            .first_chunk()
-            .map(|number| u16::from_be_bytes(*number));
+        let rejected = packet.data.first_chunk().map(|number| u16::from_be_bytes(*number));
         match rejected {
             Some(protocol::IPCP) => self.fail(ClientFailure::Link(Cause::NoNcp(Some(Ncp::Ipcp)))),
             Some(protocol::IPV6CP) => self.ipv6cp = None,
@@ -381,11 +341,7 @@ impl Client {
                     (self.supplicant, self.ccp, self.ipcp, self.ipv6cp) = (None, None, None, None);
                 }
                 (protocol::LCP, NegotiatorOutput::Finished { .. }) => {
-                    let cause = if self.lcp_received {
-                        Cause::LcpTimeout
-                    } else {
-                        Cause::NoLcp
-                    };
+                    let cause = if self.lcp_received { Cause::LcpTimeout } else { Cause::NoLcp };
                     self.fail(ClientFailure::Link(cause));
                     self.close();
                 }

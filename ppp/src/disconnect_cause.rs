@@ -146,24 +146,13 @@ mod tests {
             (Cause::AuthTimeout(Some(AuthMethod::Pap)), 13, 0xc023, Global, 3),
             (Cause::AuthUnacceptable(AuthMethod::MsChapV2), 15, 0xc223, Peer, 3),
             (Cause::AuthFailed(None), 16, 0, Peer, 3),
-            (
-                Cause::AuthUnavailable(Some(AuthMethod::ChapMd5)),
-                13,
-                0xc223,
-                Global,
-                4,
-            ),
+            (Cause::AuthUnavailable(Some(AuthMethod::ChapMd5)), 13, 0xc223, Global, 4),
             (Cause::NcpTimeout(Ncp::Ipcp), 17, 0x8021, Global, 3),
             (Cause::NoNcp(None), 18, 0, Global, 3),
             (Cause::NoAgreement(Ncp::Ipcp, Local), 19, 0x8021, Local, 3),
             (Cause::AddressRefused(Ncp::Ipcp), 20, 0x8021, Local, 3),
         ] {
-            let got = (
-                cause.code(),
-                cause.protocol(),
-                cause.direction(),
-                cause.cdn_result(),
-            );
+            let got = (cause.code(), cause.protocol(), cause.direction(), cause.cdn_result());
             assert_eq!(got, (code, protocol, direction, result), "{cause:?}");
         }
     }

@@ -47,10 +47,7 @@ impl<'a> Frame<'a> {
         if information.is_empty() {
             return Err(cut);
         }
-        Ok(Self {
-            protocol,
-            information,
-        })
+        Ok(Self { protocol, information })
     }
 }
 
@@ -91,11 +88,7 @@ mod tests {
             (&[0x00, 0x21, 9], 0x0021),
         ] {
             let frame = Frame::parse(octets).unwrap();
-            assert_eq!(
-                (frame.protocol, frame.information),
-                (protocol, &[9][..]),
-                "{octets:02x?}"
-            );
+            assert_eq!((frame.protocol, frame.information), (protocol, &[9][..]), "{octets:02x?}");
         }
     }
 
@@ -111,12 +104,6 @@ mod tests {
     fn frame_round_trips_with_an_uncompressed_header() {
         let octets = encode(0x8021, &[1, 2, 0, 4]);
         assert_eq!(octets, [0xff, 0x03, 0x80, 0x21, 1, 2, 0, 4]);
-        assert_eq!(
-            Frame::parse(&octets),
-            Ok(Frame {
-                protocol: 0x8021,
-                information: &[1, 2, 0, 4]
-            })
-        );
+        assert_eq!(Frame::parse(&octets), Ok(Frame { protocol: 0x8021, information: &[1, 2, 0, 4] }));
     }
 }

@@ -41,12 +41,7 @@ pub(crate) struct IpcpOptions {
 
 impl IpcpOptions {
     pub(crate) fn new(config: IpcpConfig) -> Self {
-        Self {
-            config,
-            announce: true,
-            hints: 0,
-            rejects: 0,
-        }
+        Self { config, announce: true, hints: 0, rejects: 0 }
     }
 
     pub(crate) fn config(&self) -> IpcpConfig {
@@ -71,42 +66,27 @@ impl OptionHandling for IpcpOptions {
     }
 
     fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
-        let rejected: Vec<_> = options
-            .iter()
-            .filter(|option| self.required_value(option.kind).is_none())
-            .cloned()
-            .collect();
+        let rejected: Vec<_> =
+            options.iter().filter(|option| self.required_value(option.kind).is_none()).cloned().collect();
         if !rejected.is_empty() {
             return Ok(ConfigureReply::Reject(rejected));
         }
         let mut wanted = Vec::new();
         for option in options {
-            let value = self
-                .required_value(option.kind)
-                .expect("unwanted kinds were rejected above")
-                .octets();
+            let value =
+                self.required_value(option.kind).expect("unwanted kinds were rejected above").octets();
             if option.value != value {
                 wanted.push(ConfigOption::new(option.kind, value));
             }
         }
-        if !options
-            .iter()
-            .any(|option| option.kind == ipcp_option::IP_ADDRESS)
-        {
+        if !options.iter().any(|option| option.kind == ipcp_option::IP_ADDRESS) {
             if self.hints == MAX_MISSING_ADDRESS_NAKS {
                 return Err(self.disagreement());
             }
             self.hints += 1;
-            wanted.push(ConfigOption::new(
-                ipcp_option::IP_ADDRESS,
-                self.config.peer.octets(),
-            ));
+            wanted.push(ConfigOption::new(ipcp_option::IP_ADDRESS, self.config.peer.octets()));
         }
-        Ok(if wanted.is_empty() {
-            ConfigureReply::Ack
-        } else {
-            ConfigureReply::Nak(wanted)
-        })
+        Ok(if wanted.is_empty() { ConfigureReply::Ack } else { ConfigureReply::Nak(wanted) })
     }
 
     /// The peer cannot choose the local address. The same address is requested again until Max-Failure is
@@ -125,10 +105,7 @@ impl OptionHandling for IpcpOptions {
     }
 
     fn nak_becomes_reject(&mut self, refused: &[ConfigOption]) -> Result<(), Cause> {
-        if refused
-            .iter()
-            .any(|option| option.kind == ipcp_option::IP_ADDRESS)
-        {
+        if refused.iter().any(|option| option.kind == ipcp_option::IP_ADDRESS) {
             if self.rejects == MAX_ADDRESS_REJECTS {
                 return Err(Cause::AddressRefused(Ncp::Ipcp));
             }
@@ -168,19 +145,13 @@ impl ClientIpcpOptions {
     }
 
     pub(crate) fn agreed(&self) -> IpcpConfig {
-        IpcpConfig {
-            local: self.own,
-            peer: self.server.unwrap_or(Ipv4Addr::UNSPECIFIED),
-            dns: [None; 2],
-        }
+        IpcpConfig { local: self.own, peer: self.server.unwrap_or(Ipv4Addr::UNSPECIFIED), dns: [None; 2] }
     }
 }
 
 /// Returns the address of an IP-Address option, unless it is 0.0.0.0.
 fn address_in_option(option: &ConfigOption) -> Option<Ipv4Addr> {
-    let octets = option
-        .array::<4>()
-        .filter(|_| option.kind == ipcp_option::IP_ADDRESS)?;
+    let octets = option.array::<4>().filter(|_| option.kind == ipcp_option::IP_ADDRESS)?;
     Some(Ipv4Addr::from(octets)).filter(|address| !address.is_unspecified())
 }
 
@@ -191,9 +162,7 @@ impl OptionHandling for ClientIpcpOptions {
     }
 
     fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
-        let unnamed = options
-            .iter()
-            .filter(|option| address_in_option(option).is_none());
+        let unnamed = options.iter().filter(|option| address_in_option(option).is_none());
         let refused: Vec<_> = unnamed.cloned().collect();
         if !refused.is_empty() {
             return Ok(ConfigureReply::Reject(refused));

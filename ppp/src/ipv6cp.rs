@@ -55,12 +55,7 @@ pub(crate) struct Ipv6cpOptions {
 
 impl Ipv6cpOptions {
     pub(crate) fn new(config: Ipv6cpConfig) -> Self {
-        let mut options = Self {
-            config,
-            announce: true,
-            hints: 0,
-            rejects: 0,
-        };
+        let mut options = Self { config, announce: true, hints: 0, rejects: 0 };
         if options.config.fixed && options.config.local == options.config.peer {
             options.config.local = derive_different_id(options.config.peer);
         }
@@ -111,22 +106,16 @@ impl OptionHandling for Ipv6cpOptions {
     }
 
     fn evaluate_request(&mut self, options: &[ConfigOption]) -> Result<ConfigureReply, Cause> {
-        let first = options
-            .iter()
-            .position(|option| option.kind == INTERFACE_IDENTIFIER);
+        let first = options.iter().position(|option| option.kind == INTERFACE_IDENTIFIER);
         // Reject all other options: compression was removed from the RFC, and an interface has only one
         // identifier.
-        let rejected: Vec<_> = (0..options.len())
-            .filter(|at| Some(*at) != first)
-            .map(|at| options[at].clone())
-            .collect();
+        let rejected: Vec<_> =
+            (0..options.len()).filter(|at| Some(*at) != first).map(|at| options[at].clone()).collect();
         if !rejected.is_empty() {
             return Ok(ConfigureReply::Reject(rejected));
         }
         match first {
-            Some(at) => Ok(self
-                .check_peer_identifier(&options[at])
-                .unwrap_or(ConfigureReply::Ack)),
+            Some(at) => Ok(self.check_peer_identifier(&options[at]).unwrap_or(ConfigureReply::Ack)),
             None if self.hints == MAX_MISSING_IDENTIFIER_NAKS => Err(self.disagreement()),
             None => {
                 self.hints += 1;
@@ -141,10 +130,8 @@ impl OptionHandling for Ipv6cpOptions {
         if exhausted {
             return Err(Cause::NoAgreement(Ncp::Ipv6cp, Direction::Peer));
         }
-        let wanted = options
-            .iter()
-            .find(|option| option.kind == INTERFACE_IDENTIFIER)
-            .and_then(ConfigOption::array);
+        let wanted =
+            options.iter().find(|option| option.kind == INTERFACE_IDENTIFIER).and_then(ConfigOption::array);
         self.config.local = match wanted {
             Some(id) if id != ZERO_ID && id != self.config.peer => id,
             Some(_) | None => derive_different_id(self.config.local),
@@ -191,16 +178,9 @@ mod tests {
     #[test]
     fn local_identifier_changes_if_it_equals_the_fixed_peer_identifier() {
         let id = [0, 0, 0, 0, 0, 0, 0, 1];
-        let config = Ipv6cpConfig {
-            local: id,
-            peer: id,
-            fixed: true,
-        };
+        let config = Ipv6cpConfig { local: id, peer: id, fixed: true };
         let options = Ipv6cpOptions::new(config);
-        assert_eq!(
-            options.suggested_identifier(),
-            ConfigOption::new(INTERFACE_IDENTIFIER, id)
-        );
+        assert_eq!(options.suggested_identifier(), ConfigOption::new(INTERFACE_IDENTIFIER, id));
         assert_ne!(options.config().local, id);
     }
 }

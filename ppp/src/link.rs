@@ -110,10 +110,7 @@ impl Link {
     ) -> Self {
         let mut shared = BaseLinkState::new(config, None, seed.into());
         let machine = Box::new(PhaseStateMachine::start(now, proxy, &mut shared));
-        Self {
-            shared,
-            machine: Some(machine),
-        }
+        Self { shared, machine: Some(machine) }
     }
 
     /// Restores an open link from its stored state, for example after a restart or failover. [`Output::Up`]
@@ -121,10 +118,7 @@ impl Link {
     pub fn resume(now: Duration, config: Arc<LinkConfig>, row: &OpenLink, seed: impl Into<Seed>) -> Self {
         let mut shared = BaseLinkState::new(config, Some(Box::new(row.clone())), seed.into());
         shared.keepalive.start(now, &shared.config, &mut shared.random);
-        Self {
-            shared,
-            machine: None,
-        }
+        Self { shared, machine: None }
     }
 
     /// Lets whichever of IPCP and IPV6CP is agreed first wait up to `timeout` for the other, so that one
@@ -147,10 +141,7 @@ impl Link {
         };
         if frame.protocol == protocol::LCP
             && let Ok(packet) = Packet::parse(frame.information)
-            && matches!(
-                packet.code,
-                code::ECHO_REQUEST | code::ECHO_REPLY | code::DISCARD_REQUEST
-            )
+            && matches!(packet.code, code::ECHO_REQUEST | code::ECHO_REPLY | code::DISCARD_REQUEST)
         {
             return self.handle_echo(now, &packet);
         }
@@ -166,17 +157,13 @@ impl Link {
     /// in progress.
     pub fn verdict(&mut self, now: Duration, serial: u32, verdict: Verdict) {
         if self.machine.is_some() {
-            self.with_machine(now, |machine, shared| {
-                machine.handle_verdict(now, serial, &verdict, shared)
-            });
+            self.with_machine(now, |machine, shared| machine.handle_verdict(now, serial, &verdict, shared));
         }
     }
 
     /// Whether the link still waits for the [`Self::verdict`] with this serial.
     pub fn awaits_verdict(&self, serial: u32) -> bool {
-        self.machine
-            .as_ref()
-            .is_some_and(|machine| machine.awaits_verdict(serial))
+        self.machine.as_ref().is_some_and(|machine| machine.awaits_verdict(serial))
     }
 
     /// Reports that the session table has committed an [`Output::Commit`].
@@ -235,9 +222,7 @@ impl Link {
     /// Returns the peer's MRU, or the default if none has been negotiated yet.
     pub fn peer_mru(&self) -> u16 {
         let open = || self.row().map_or(DEFAULT_MRU, |row| row.peer_mru);
-        self.machine
-            .as_ref()
-            .map_or_else(open, |machine| machine.options.peer().mru)
+        self.machine.as_ref().map_or_else(open, |machine| machine.options.peer().mru)
     }
 
     /// Returns the state that another server needs to continue this link. It is available only while the
@@ -319,8 +304,7 @@ impl BaseLinkState {
     fn send_lcp(&mut self, code: u8, data: &[u8]) {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);
-        self.outputs
-            .send(protocol::LCP, &Packet { code, id, data }.encode());
+        self.outputs.send(protocol::LCP, &Packet { code, id, data }.encode());
     }
 
     /// Sends a packet from an automaton, unless it is a Code-Reject that exceeds the rate limit.

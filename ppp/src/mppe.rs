@@ -89,14 +89,8 @@ impl Keys {
 
     /// GetMasterKey and GetAsymmetricStartKey (RFC 3079 §3.4).
     fn derive(response: &[u8; 49], password: &Secret, directions: [&[u8]; 2]) -> Option<Self> {
-        let hash_hash = Zeroizing::new(<[u8; 16]>::from(Md4::digest(*nt_password_hash(
-            password.expose(),
-        )?)));
-        let master = Zeroizing::new(digest(&[
-            &*hash_hash,
-            Response::new(response).nt_response,
-            MASTER,
-        ]));
+        let hash_hash = Zeroizing::new(<[u8; 16]>::from(Md4::digest(*nt_password_hash(password.expose())?)));
+        let master = Zeroizing::new(digest(&[&*hash_hash, Response::new(response).nt_response, MASTER]));
         let [send, receive] = directions.map(|text| digest(&[&*master, &[0; 40], text, &[0xf2; 40]]));
         Some(Self { send, receive })
     }
@@ -132,18 +126,11 @@ mod tests {
         let response = ms_chap::response(&challenge, &peer_challenge, b"User", b"clientPass").expect("UTF-8");
         let request = AuthRequest {
             name: b"User".to_vec(),
-            credential: Credential::MsChapV2 {
-                id: 1,
-                challenge,
-                response,
-            },
+            credential: Credential::MsChapV2 { id: 1, challenge, response },
         };
         let password = Secret::new("clientPass");
         let server = Keys::of_server(&request, &password).expect("it is MS-CHAPv2");
-        assert_eq!(
-            u128::from_be_bytes(server.send),
-            0x8b7c_dc14_9b99_3a1b_a118_cb15_3f56_dccb
-        );
+        assert_eq!(u128::from_be_bytes(server.send), 0x8b7c_dc14_9b99_3a1b_a118_cb15_3f56_dccb);
         let client = Keys::of_client(&response, &password).expect("UTF-8");
         assert_eq!((client.send, client.receive), (server.receive, server.send));
         assert_ne!(server.send, server.receive);

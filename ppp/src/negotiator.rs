@@ -125,10 +125,7 @@ impl Negotiator {
 
     /// Creates a negotiator in the Stopped state, which waits for the peer to begin.
     pub(crate) fn stopped(first_id: u8) -> Self {
-        Self {
-            state: State::Stopped,
-            ..Self::new(first_id)
-        }
+        Self { state: State::Stopped, ..Self::new(first_id) }
     }
 
     pub(crate) fn state(&self) -> State {
@@ -190,11 +187,7 @@ impl Negotiator {
         if self.deadline.is_none_or(|deadline| run.now < deadline) {
             return;
         }
-        let event = if self.restarts_left > 0 {
-            Event::Timeout
-        } else {
-            Event::Expired
-        };
+        let event = if self.restarts_left > 0 { Event::Timeout } else { Event::Expired };
         self.handle_event(event, options, run);
     }
 
@@ -237,9 +230,7 @@ impl Negotiator {
         if !self.is_negotiating() {
             return Ok(ConfigureReply::Ack);
         }
-        let answer = options
-            .evaluate_request(&requested)
-            .map_err(NegotiationError::Fatal)?;
+        let answer = options.evaluate_request(&requested).map_err(NegotiationError::Fatal)?;
         let ConfigureReply::Nak(wanted) = &answer else {
             return Ok(answer);
         };
@@ -253,9 +244,7 @@ impl Negotiator {
         if refused.is_empty() {
             return Err(NegotiationError::Fatal(options.disagreement()));
         }
-        options
-            .nak_becomes_reject(&refused)
-            .map_err(NegotiationError::Fatal)?;
+        options.nak_becomes_reject(&refused).map_err(NegotiationError::Fatal)?;
         Ok(ConfigureReply::Reject(refused))
     }
 
@@ -311,9 +300,7 @@ impl Negotiator {
         self.outstanding_request(packet)?.answered = true;
         self.naks_received = self.naks_received.saturating_add(1);
         let exhausted = self.naks_received > config.max_failure;
-        options
-            .apply_nak(&wanted, exhausted)
-            .map_err(NegotiationError::Fatal)?;
+        options.apply_nak(&wanted, exhausted).map_err(NegotiationError::Fatal)?;
         Ok(Event::NakOrReject)
     }
 
@@ -354,11 +341,8 @@ impl Negotiator {
             match action {
                 Action::InitRestartCount => {
                     let closing = actions.contains(&Action::SendTerminateRequest);
-                    self.restarts_left = if closing {
-                        run.config.max_terminate
-                    } else {
-                        run.config.max_configure
-                    };
+                    self.restarts_left =
+                        if closing { run.config.max_terminate } else { run.config.max_configure };
                     self.period = run.config.restart;
                 }
                 Action::ZeroRestartCount => {
@@ -368,22 +352,14 @@ impl Negotiator {
                 Action::SendRequest => self.send_request(options, run),
                 Action::SendTerminateRequest => {
                     let id = self.take_id();
-                    run.send(Packet {
-                        code: code::TERMINATE_REQUEST,
-                        id,
-                        data: &[],
-                    });
+                    run.send(Packet { code: code::TERMINATE_REQUEST, id, data: &[] });
                     self.start_timer(run.now);
                 }
                 Action::SendCodeReject => self.send_code_reject(trigger, run),
                 Action::SendAck | Action::SendNakOrReject => self.send_answer(trigger, run),
                 Action::SendTerminateAck => {
                     let (packet, _) = trigger.expect("only a packet triggers a Terminate-Ack");
-                    run.send(Packet {
-                        code: code::TERMINATE_ACK,
-                        id: packet.id,
-                        data: &[],
-                    });
+                    run.send(Packet { code: code::TERMINATE_ACK, id: packet.id, data: &[] });
                 }
                 Action::ThisLayerUp => {
                     (self.naks_sent, self.naks_received) = (0, 0);
@@ -425,16 +401,8 @@ impl Negotiator {
             Some(request) if !request.answered && request.options == octets => request.id,
             Some(_) | None => self.take_id(),
         };
-        run.send(Packet {
-            code: code::CONFIGURE_REQUEST,
-            id,
-            data: &octets,
-        });
-        self.request = Some(SentRequest {
-            id,
-            options: octets,
-            answered: false,
-        });
+        run.send(Packet { code: code::CONFIGURE_REQUEST, id, data: &octets });
+        self.request = Some(SentRequest { id, options: octets, answered: false });
         self.start_timer(run.now);
     }
 
@@ -448,26 +416,14 @@ impl Negotiator {
         match answer {
             ConfigureReply::Ack => {
                 self.naks_sent = 0;
-                run.send(Packet {
-                    code: code::CONFIGURE_ACK,
-                    id,
-                    data: packet.data,
-                });
+                run.send(Packet { code: code::CONFIGURE_ACK, id, data: packet.data });
             }
             ConfigureReply::Nak(options) => {
                 self.naks_sent += 1;
-                run.send(Packet {
-                    code: code::CONFIGURE_NAK,
-                    id,
-                    data: &encode_options(options),
-                });
+                run.send(Packet { code: code::CONFIGURE_NAK, id, data: &encode_options(options) });
             }
             ConfigureReply::Reject(options) => {
-                run.send(Packet {
-                    code: code::CONFIGURE_REJECT,
-                    id,
-                    data: &encode_options(options),
-                });
+                run.send(Packet { code: code::CONFIGURE_REJECT, id, data: &encode_options(options) });
             }
         }
     }
@@ -481,11 +437,7 @@ impl Negotiator {
         let mut rejected = packet.encode();
         rejected.truncate(usize::from(run.peer_mru).saturating_sub(HEADER));
         let id = self.take_id();
-        run.send(Packet {
-            code: code::CODE_REJECT,
-            id,
-            data: &rejected,
-        });
+        run.send(Packet { code: code::CODE_REJECT, id, data: &rejected });
     }
 }
 
@@ -497,8 +449,5 @@ impl NegotiationContext<'_> {
 
 /// Returns whether a Code-Reject refers to a code that every implementation must support (RFC 1661 §5.6).
 fn rejects_basic_code(packet: &Packet<'_>) -> bool {
-    packet
-        .data
-        .first()
-        .is_some_and(|code| (code::CONFIGURE_REQUEST..=code::CODE_REJECT).contains(code))
+    packet.data.first().is_some_and(|code| (code::CONFIGURE_REQUEST..=code::CODE_REJECT).contains(code))
 }

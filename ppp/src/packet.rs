@@ -54,9 +54,7 @@ impl<'a> Packet<'a> {
     pub fn parse_control(octets: &'a [u8]) -> Result<Self, PacketError> {
         let packet = Self::parse(octets)?;
         if packet.data.len() > MAX_CONTROL - HEADER {
-            return Err(PacketError::Long {
-                octets: HEADER + packet.data.len(),
-            });
+            return Err(PacketError::Long { octets: HEADER + packet.data.len() });
         }
         Ok(packet)
     }
@@ -68,15 +66,8 @@ impl<'a> Packet<'a> {
         };
         let length = usize::from(u16::from_be_bytes([*high, *low]));
         match length.checked_sub(HEADER).and_then(|data| rest.get(..data)) {
-            Some(data) => Ok(Self {
-                code: *code,
-                id: *id,
-                data,
-            }),
-            None => Err(PacketError::Length {
-                length,
-                octets: octets.len(),
-            }),
+            Some(data) => Ok(Self { code: *code, id: *id, data }),
+            None => Err(PacketError::Length { length, octets: octets.len() }),
         }
     }
 
@@ -103,10 +94,7 @@ pub struct ConfigOption {
 impl ConfigOption {
     /// An option with this value.
     pub fn new(kind: u8, value: impl Into<Vec<u8>>) -> Self {
-        Self {
-            kind,
-            value: value.into(),
-        }
+        Self { kind, value: value.into() }
     }
 
     /// The value as an array, if it has that length.
@@ -128,11 +116,7 @@ pub fn parse_options(mut octets: &[u8]) -> Result<Vec<ConfigOption>, PacketError
             return Err(PacketError::TooManyOptions);
         }
         let Some(value) = octets.get(2..length) else {
-            return Err(PacketError::Option {
-                kind,
-                length,
-                left: octets.len(),
-            });
+            return Err(PacketError::Option { kind, length, left: octets.len() });
         };
         options.push(ConfigOption::new(kind, value));
         octets = &octets[length..];
@@ -161,10 +145,7 @@ mod tests {
         for length in [0, 3, 6] {
             assert_eq!(
                 Packet::parse(&[1, 7, 0, length, 0xaa]),
-                Err(PacketError::Length {
-                    length: usize::from(length),
-                    octets: 5
-                })
+                Err(PacketError::Length { length: usize::from(length), octets: 5 })
             );
         }
     }
@@ -175,31 +156,17 @@ mod tests {
         octets.resize(1501, 0);
         assert!(Packet::parse_control(&octets).is_ok());
         octets[3] += 1;
-        assert_eq!(
-            Packet::parse_control(&octets),
-            Err(PacketError::Long { octets: 1501 })
-        );
+        assert_eq!(Packet::parse_control(&octets), Err(PacketError::Long { octets: 1501 }));
     }
 
     #[test]
     fn octets_beyond_the_length_are_padding() {
-        assert_eq!(
-            Packet::parse(&[9, 7, 0, 5, 0xaa, 0, 0]),
-            Ok(Packet {
-                code: 9,
-                id: 7,
-                data: &[0xaa]
-            })
-        );
+        assert_eq!(Packet::parse(&[9, 7, 0, 5, 0xaa, 0, 0]), Ok(Packet { code: 9, id: 7, data: &[0xaa] }));
     }
 
     #[test]
     fn a_packet_is_written_and_read_back() {
-        let packet = Packet {
-            code: 5,
-            id: 200,
-            data: b"bye",
-        };
+        let packet = Packet { code: 5, id: 200, data: b"bye" };
         let octets = [5, 200, 0, 7, b'b', b'y', b'e'];
         assert_eq!(packet.encode(), octets);
         assert_eq!(Packet::parse(&octets), Ok(packet));
@@ -208,30 +175,9 @@ mod tests {
     #[test]
     fn s_111_option_with_invalid_length_invalidates_the_packet() {
         for (octets, want) in [
-            (
-                &[1, 0, 5, 6][..],
-                PacketError::Option {
-                    kind: 1,
-                    length: 0,
-                    left: 4,
-                },
-            ),
-            (
-                &[1, 1, 5, 6],
-                PacketError::Option {
-                    kind: 1,
-                    length: 1,
-                    left: 4,
-                },
-            ),
-            (
-                &[1, 4, 5, 0xdc, 5, 6, 1, 2],
-                PacketError::Option {
-                    kind: 5,
-                    length: 6,
-                    left: 4,
-                },
-            ),
+            (&[1, 0, 5, 6][..], PacketError::Option { kind: 1, length: 0, left: 4 }),
+            (&[1, 1, 5, 6], PacketError::Option { kind: 1, length: 1, left: 4 }),
+            (&[1, 4, 5, 0xdc, 5, 6, 1, 2], PacketError::Option { kind: 5, length: 6, left: 4 }),
             (&[7, 2, 8], PacketError::Tail { octet: 8 }),
         ] {
             assert_eq!(parse_options(octets), Err(want), "{octets:02x?}");
@@ -240,14 +186,8 @@ mod tests {
 
     #[test]
     fn too_many_options_invalidate_the_packet() {
-        assert_eq!(
-            parse_options(&[7, 2].repeat(MAX_OPTIONS)).map(|all| all.len()),
-            Ok(MAX_OPTIONS)
-        );
-        assert_eq!(
-            parse_options(&[7, 2].repeat(MAX_OPTIONS + 1)),
-            Err(PacketError::TooManyOptions)
-        );
+        assert_eq!(parse_options(&[7, 2].repeat(MAX_OPTIONS)).map(|all| all.len()), Ok(MAX_OPTIONS));
+        assert_eq!(parse_options(&[7, 2].repeat(MAX_OPTIONS + 1)), Err(PacketError::TooManyOptions));
     }
 
     #[test]

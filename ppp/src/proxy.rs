@@ -56,15 +56,10 @@ impl Proxy {
         let name = self.authen_name.clone().filter(|name| name.len() <= MAX_NAME)?;
         let response = self.authen_response.as_ref()?;
         let credential = match (self.authen_type?, method) {
-            (proxy_authen_type::PAP, AuthMethod::Pap) => Credential::Pap {
-                password: response.clone(),
-            },
+            (proxy_authen_type::PAP, AuthMethod::Pap) => Credential::Pap { password: response.clone() },
             (proxy_authen_type::CHAP, AuthMethod::ChapMd5) => Credential::ChapMd5 {
                 id,
-                challenge: self
-                    .authen_challenge
-                    .clone()
-                    .filter(|challenge| !challenge.is_empty())?,
+                challenge: self.authen_challenge.clone().filter(|challenge| !challenge.is_empty())?,
                 response: response.expose().try_into().ok()?,
             },
             _ => return None,
@@ -84,11 +79,7 @@ fn validate_sent_options(octets: &[u8], config: &LinkConfig) -> Option<(LcpParam
             }
             lcp_option::ACCM | lcp_option::PFC | lcp_option::ACFC => {}
             lcp_option::AUTHENTICATION_PROTOCOL => {
-                auth = config
-                    .auth
-                    .iter()
-                    .copied()
-                    .find(|method| method.lcp_value() == option.value);
+                auth = config.auth.iter().copied().find(|method| method.lcp_value() == option.value);
                 auth?;
             }
             lcp_option::MAGIC_NUMBER => ours.magic = u32::from_be_bytes(option.array()?),

@@ -49,10 +49,7 @@ pub struct Random {
 impl Random {
     /// The same seed gives the same sequence.
     pub fn new(seed: impl Into<Seed>) -> Self {
-        Self {
-            seed: seed.into(),
-            drawn: 0,
-        }
+        Self { seed: seed.into(), drawn: 0 }
     }
 
     /// The next block of 16 octets.

@@ -21,12 +21,7 @@ fn session() -> SessionId {
 
 /// An ICRQ as a LAC sends it.
 fn icrq() -> (ControlHeader, Message) {
-    let header = ControlHeader {
-        tunnel: Some(tunnel()),
-        session: None,
-        ns: 3,
-        nr: 2,
-    };
+    let header = ControlHeader { tunnel: Some(tunnel()), session: None, ns: 3, nr: 2 };
     let message = Message::Icrq(Icrq {
         assigned_session_id: session(),
         call_serial: 4711,
@@ -52,20 +47,13 @@ fn codec(criterion: &mut Criterion) {
     });
     let (header, message) = icrq();
     let datagram = message.encode(header, None);
-    let context = Context {
-        secret: None,
-        permissive: false,
-    };
+    let context = Context { secret: None, permissive: false };
     let body = &datagram[CONTROL_HEADER_LEN..];
     group.bench_function("ICRQ, read", |b| {
         b.iter(|| Message::decode(black_box(body), &context));
     });
     group.bench_function("ICRQ, write", |b| {
-        b.iter_batched(
-            || message.clone(),
-            |message| message.encode(header, None),
-            BatchSize::SmallInput,
-        );
+        b.iter_batched(|| message.clone(), |message| message.encode(header, None), BatchSize::SmallInput);
     });
     group.finish();
 }

@@ -34,31 +34,19 @@ pub struct Acknowledger<'a> {
 impl<'a> Acknowledger<'a> {
     /// Creates an acknowledger for an L2TPv2 tunnel with these tunnel IDs.
     pub const fn v2(local: TunnelId, peer: TunnelId) -> Self {
-        Self {
-            local,
-            peer: Some(peer),
-            v3: None,
-        }
+        Self { local, peer: Some(peer), v3: None }
     }
 
     /// Creates an acknowledger for an L2TPv3 tunnel.
     pub const fn v3(local: TunnelId, control: &'a Control, secrets: &'a Secrets) -> Self {
-        Self {
-            local,
-            peer: None,
-            v3: Some((control, secrets)),
-        }
+        Self { local, peer: None, v3: Some((control, secrets)) }
     }
 
     /// Checks the version, the tunnel ID and the digest of a datagram. The caller checks its source.
     pub fn read(&self, datagram: &[u8]) -> Option<Sequenced> {
         let header = self.validated_header(datagram)?;
         let kind = header.message_type().filter(|kind| *kind != ACK)?;
-        Some(Sequenced {
-            ns: header.ns,
-            nr: header.nr,
-            kind: MessageType::from_wire(kind),
-        })
+        Some(Sequenced { ns: header.ns, nr: header.nr, kind: MessageType::from_wire(kind) })
     }
 
     /// Returns the header if the datagram is a valid control message of this tunnel, including a ZLB or an
@@ -79,14 +67,7 @@ impl<'a> Acknowledger<'a> {
     /// Builds a ZLB with these sequence numbers, or a signed ACK if the tunnel uses digests.
     pub fn acknowledgement(&self, ns: u16, nr: u16) -> Vec<u8> {
         let (tunnel, session) = (self.peer, None);
-        let zlb = ControlHeader {
-            tunnel,
-            session,
-            ns,
-            nr,
-        }
-        .encode(0)
-        .to_vec();
+        let zlb = ControlHeader { tunnel, session, ns, nr }.encode(0).to_vec();
         match self.v3 {
             Some((control, secrets)) => control.seal(zlb, secrets),
             None => zlb,

@@ -177,10 +177,7 @@ impl Call {
             role: snapshot.role,
             state,
             deadline: snapshot.deadline,
-            request: snapshot
-                .dial
-                .clone()
-                .map(|dial| Box::new(CallRequest::Incoming(dial))),
+            request: snapshot.dial.clone().map(|dial| Box::new(CallRequest::Incoming(dial))),
         }
     }
 }

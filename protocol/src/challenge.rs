@@ -45,11 +45,6 @@ mod tests {
         let secret = Secret::new("tunnel-secret");
         assert!(verify(MessageType::Scccn, &secret, &CHALLENGE, &IN_SCCCN));
         assert!(!verify(MessageType::Scccn, &secret, &CHALLENGE, &IN_SCCRP));
-        assert!(!verify(
-            MessageType::Scccn,
-            &Secret::new("other"),
-            &CHALLENGE,
-            &IN_SCCCN
-        ));
+        assert!(!verify(MessageType::Scccn, &Secret::new("other"), &CHALLENGE, &IN_SCCCN));
     }
 }

@@ -86,11 +86,7 @@ pub(crate) struct Channel {
 impl Channel {
     /// Creates a channel whose sequence numbers start at 0.
     pub(crate) fn new(timing: RetransmitTiming, own_window: u16, peer_window: u16) -> Self {
-        Self {
-            sender: Sender::new(peer_window),
-            receiver: Receiver::new(own_window, 0),
-            timing,
-        }
+        Self { sender: Sender::new(peer_window), receiver: Receiver::new(own_window, 0), timing }
     }
 
     /// Restores a stored channel. The last acknowledgement may never have been sent, so it is repeated
@@ -105,11 +101,7 @@ impl Channel {
         let mut receiver = Receiver::new(own_window, progress.received);
         receiver.repeat_acknowledgement();
         let sender = Sender::restore(peer_window, progress.acknowledged, unacknowledged);
-        Self {
-            sender,
-            receiver,
-            timing,
-        }
+        Self { sender, receiver, timing }
     }
 
     pub(crate) fn set_peer_window(&mut self, messages: u16) {
@@ -200,12 +192,7 @@ impl Channel {
             return None;
         }
         self.receiver.acknowledgement_sent();
-        let header = ControlHeader {
-            tunnel: peer,
-            session: None,
-            ns: self.sender.highest(),
-            nr,
-        };
+        let header = ControlHeader { tunnel: peer, session: None, ns: self.sender.highest(), nr };
         Some(header.encode(0).to_vec())
     }
 

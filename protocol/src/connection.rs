@@ -188,12 +188,7 @@ impl Connection {
     /// Handles a control datagram. The caller must have checked that it is for this tunnel and comes from the
     /// tunnel's peer.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8]) -> Result<(), DropReason> {
-        let v3::ValidatedMessage {
-            ns,
-            nr,
-            session,
-            body,
-        } = match self.admit_v3(datagram)? {
+        let v3::ValidatedMessage { ns, nr, session, body } = match self.admit_v3(datagram)? {
             Some(admitted) => admitted,
             None => admit_v2(datagram)?,
         };
@@ -325,10 +320,7 @@ impl Connection {
     /// Computes the response to the peer's challenge, if it sent one.
     fn take_response(&mut self, carrier: MessageType) -> Option<crate::challenge::Response> {
         let challenge = self.peer_challenge.take()?;
-        self.settings
-            .secret
-            .as_ref()
-            .map(|secret| response(carrier, secret, &challenge))
+        self.settings.secret.as_ref().map(|secret| response(carrier, secret, &challenge))
     }
 
     /// Reports the tunnel as established, and sends the requests of calls that waited for it.
@@ -347,10 +339,7 @@ impl Connection {
                 ResultCode::new(stop_result::GENERAL_REQUEST)
             }
         };
-        let stop = StopCcn {
-            assigned_tunnel_id: Some(self.local),
-            result,
-        };
+        let stop = StopCcn { assigned_tunnel_id: Some(self.local), result };
         let encoded = self.encode(None, &Message::StopCcn(stop), None);
         self.channel.queue_last(|_| encoded);
     }
@@ -394,17 +383,7 @@ impl Connection {
     /// Encodes a message with the next Ns.
     fn encode(&self, session: Option<SessionId>, message: &Message, hiding: Option<&Hiding>) -> Vec<u8> {
         let (tunnel, ns) = (self.peer.tunnel, self.channel.progress().queued);
-        let in_v2 = || {
-            message.encode(
-                ControlHeader {
-                    tunnel,
-                    session,
-                    ns,
-                    nr: 0,
-                },
-                hiding,
-            )
-        };
+        let in_v2 = || message.encode(ControlHeader { tunnel, session, ns, nr: 0 }, hiding);
         self.encode_v3(ns, session, message).unwrap_or_else(in_v2)
     }
 
@@ -437,20 +416,11 @@ fn admit_v2(datagram: &[u8]) -> Result<v3::ValidatedMessage<'_>, DropReason> {
         return Err(DropReason::NotControl);
     };
     let ControlHeader { session, ns, nr, .. } = packet.header;
-    Ok(v3::ValidatedMessage {
-        ns,
-        nr,
-        session,
-        body: packet.body,
-    })
+    Ok(v3::ValidatedMessage { ns, nr, session, body: packet.body })
 }
 
 /// Returns the result code for a challenge when no secret is configured. Continuing without a response would
 /// only make the peer refuse the tunnel.
 fn no_secret() -> ResultCode {
-    ResultCode::with_error(
-        stop_result::NOT_AUTHORIZED,
-        error_code::NONE,
-        "no shared secret is configured",
-    )
+    ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, "no shared secret is configured")
 }

@@ -153,14 +153,7 @@ pub struct DataHeader {
 impl DataHeader {
     /// Creates the minimal header, with only the IDs.
     pub fn short(tunnel: TunnelId, session: SessionId) -> Self {
-        Self {
-            tunnel,
-            session,
-            with_length: false,
-            ns: None,
-            offset: None,
-            priority: false,
-        }
+        Self { tunnel, session, with_length: false, ns: None, offset: None, priority: false }
     }
 
     /// Returns the header's length in octets, including offset padding.
@@ -245,9 +238,7 @@ pub(crate) fn decode_version(datagram: &[u8], version: u16) -> Result<Packet<'_>
     let mut message = datagram;
     if flags & FLAG_LENGTH != 0 {
         let length = usize::from(word(datagram, 2).ok_or(short)?);
-        message = datagram
-            .get(..length)
-            .ok_or(HeaderError::Length { length, available })?;
+        message = datagram.get(..length).ok_or(HeaderError::Length { length, available })?;
     }
     if flags & FLAG_CONTROL != 0 {
         return decode_control(flags, message, available).map(Packet::Control);
@@ -294,13 +285,7 @@ fn decode_data(flags: u16, message: &[u8], available: usize) -> Result<DataPacke
         }
     }
     let payload = message.get(at..).ok_or(short)?;
-    Ok(DataPacket {
-        tunnel,
-        session,
-        ns,
-        priority: flags & FLAG_PRIORITY != 0,
-        payload,
-    })
+    Ok(DataPacket { tunnel, session, ns, priority: flags & FLAG_PRIORITY != 0, payload })
 }
 
 fn too_short(flags: u16, length: usize, available: usize) -> HeaderError {
@@ -320,9 +305,7 @@ fn word(octets: &[u8], at: usize) -> Option<u16> {
 mod tests {
     use super::*;
 
-    const ZLB: [u8; 12] = [
-        0xc8, 0x02, 0x00, 0x0c, 0x10, 0x01, 0x00, 0x00, 0x00, 0x01, 0x00, 0x02,
-    ];
+    const ZLB: [u8; 12] = [0xc8, 0x02, 0x00, 0x0c, 0x10, 0x01, 0x00, 0x00, 0x00, 0x01, 0x00, 0x02];
 
     fn control(datagram: &[u8]) -> ControlPacket<'_> {
         match decode(datagram).expect("a valid header") {
@@ -340,12 +323,7 @@ mod tests {
 
     #[test]
     fn zlb_round_trips() {
-        let header = ControlHeader {
-            tunnel: TunnelId::new(0x1001),
-            session: None,
-            ns: 1,
-            nr: 2,
-        };
+        let header = ControlHeader { tunnel: TunnelId::new(0x1001), session: None, ns: 1, nr: 2 };
         assert_eq!(header.encode(0), ZLB);
         let packet = control(&ZLB);
         assert_eq!(packet.header, header);
@@ -359,14 +337,8 @@ mod tests {
         let header = DataHeader::short(tunnel, session);
         let octets = [0x00, 0x02, 0x20, 0x02, 0x40, 0x04, 0xff, 0x03];
         assert_eq!(header.message(&[0xff, 0x03]), Some(octets.to_vec()));
-        let with_length = DataHeader {
-            with_length: true,
-            ..header
-        };
-        assert_eq!(
-            with_length.message(&[0; 65_527]).map(|octets| octets.len()),
-            Some(65_535)
-        );
+        let with_length = DataHeader { with_length: true, ..header };
+        assert_eq!(with_length.message(&[0; 65_527]).map(|octets| octets.len()), Some(65_535));
         assert_eq!(with_length.message(&[0; 65_528]), None);
     }
 
@@ -406,24 +378,12 @@ mod tests {
     fn s_4_length_field_is_validated() {
         let mut datagram = ZLB.to_vec();
         datagram[3] = 13;
-        assert_eq!(
-            decode(&datagram),
-            Err(HeaderError::Length {
-                length: 13,
-                available: 12
-            })
-        );
+        assert_eq!(decode(&datagram), Err(HeaderError::Length { length: 13, available: 12 }));
         datagram[3] = 12;
         datagram.extend_from_slice(&[1, 2, 3]);
         assert!(control(&datagram).is_zlb());
         datagram[3] = 11;
-        assert_eq!(
-            decode(&datagram),
-            Err(HeaderError::Length {
-                length: 11,
-                available: 15
-            })
-        );
+        assert_eq!(decode(&datagram), Err(HeaderError::Length { length: 11, available: 15 }));
         for length in 0..8 {
             let datagram = [0x40, 0x02, 0x00, length, 0x00, 0x01, 0x00, 0x02, 0xff];
             assert!(decode(&datagram).is_err(), "{length}");
@@ -456,9 +416,7 @@ mod tests {
 
     #[test]
     fn s_98_nr_of_a_data_message_is_ignored() {
-        let mut datagram = vec![
-            0x08, 0x02, 0x20, 0x02, 0x40, 0x04, 0x00, 0x07, 0x00, 0x00, 0xff, 0x03,
-        ];
+        let mut datagram = vec![0x08, 0x02, 0x20, 0x02, 0x40, 0x04, 0x00, 0x07, 0x00, 0x00, 0xff, 0x03];
         let zero = data(&datagram.clone()).ns;
         datagram[8..10].copy_from_slice(&[0xbe, 0xef]);
         assert_eq!(data(&datagram).ns, zero);

@@ -163,10 +163,5 @@ fn unknown(wire: u16, mandatory: bool) -> Result<Message, Fault> {
         return Ok(Message::Unknown(wire));
     }
     let kind = FaultKind::UnknownMessage(wire);
-    Err(Fault {
-        message: None,
-        kind,
-        assigned_tunnel: None,
-        assigned_session: None,
-    })
+    Err(Fault { message: None, kind, assigned_tunnel: None, assigned_session: None })
 }

@@ -14,11 +14,9 @@ const SERIAL: (bool, u16, u16, &[u8]) = (true, 0, 15, &[0, 0, 0, 1]);
 
 fn local_close_result(events: &[Event], local: u16) -> ResultCode {
     let found = events.iter().find_map(|event| match event {
-        Event::CallClosed {
-            local: Some(id),
-            reason: CallEnd::Local(result),
-            ..
-        } if id.get() == local => Some(result.clone()),
+        Event::CallClosed { local: Some(id), reason: CallEnd::Local(result), .. } if id.get() == local => {
+            Some(result.clone())
+        }
         _ => None,
     });
     found.unwrap_or_else(|| panic!("no matching close event: {events:?}"))
@@ -43,10 +41,7 @@ fn s_70_icrq_before_scccn_is_an_error_unless_reordered() {
     let early = body(10, &[(true, 0, 14, &[0x30, 0x03]), SERIAL]);
     assert_eq!(lns.send_with_ns(2, None, &early), []);
     lns.send(None, &Message::Scccn(Scccn { response: None }));
-    assert!(matches!(
-        lns.events()[..],
-        [Event::Established, Event::CallRequested { .. }]
-    ));
+    assert!(matches!(lns.events()[..], [Event::Established, Event::CallRequested { .. }]));
     // An in-order ICRQ before the SCCCN is an error.
     let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
@@ -70,28 +65,15 @@ fn s_72_reused_peer_session_id_ends_the_old_call() {
     // The header's session ID is 0, so the peer looks up the old call by our ID. The peer's own ID would
     // match the new call.
     assert_eq!(expect_cdn(&sent), (0, 2, Some(5)));
-    let Some(Message::Cdn(cdn)) = &sent[0].message else {
-        panic!()
-    };
+    let Some(Message::Cdn(cdn)) = &sent[0].message else { panic!() };
     assert_eq!(cdn.assigned_session_id, Some(session(0x4004)));
     let events = lns.events();
     assert!(matches!(
         &events[..],
-        [
-            Event::CallClosed {
-                reason: CallEnd::Replaced,
-                ..
-            },
-            Event::CallRequested { .. }
-        ]
+        [Event::CallClosed { reason: CallEnd::Replaced, .. }, Event::CallRequested { .. }]
     ));
-    lns.connection
-        .accept_call(lns.now, session(0x3003), session(0x4005))
-        .expect("offered");
-    assert_eq!(
-        lns.connection.call_of_peer(session(0x3003)),
-        Some(session(0x4005))
-    );
+    lns.connection.accept_call(lns.now, session(0x3003), session(0x4005)).expect("offered");
+    assert_eq!(lns.connection.call_of_peer(session(0x3003)), Some(session(0x4005)));
 }
 
 #[test]
@@ -115,19 +97,13 @@ fn s_74_iccn_for_unknown_session_is_acknowledged_and_ignored() {
 fn s_75_an_iccn_without_speed_or_framing_clears_the_call() {
     let speed = (true, 0, 24, &[0, 0, 1, 0][..]);
     let framing = (true, 0, 19, &[0, 0, 0, 1][..]);
-    for (avps, missing) in [
-        ([speed], "AVP 0/19 is missing"),
-        ([framing], "AVP 0/24 is missing"),
-    ] {
+    for (avps, missing) in [([speed], "AVP 0/19 is missing"), ([framing], "AVP 0/24 is missing")] {
         let mut lns = ScriptedPeer::with_call(false);
         let sent = lns.send_body(Some(0x4004), &body(12, &avps));
         assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(6)));
         assert_eq!(local_close_result(&lns.events(), 0x4004).text, missing.as_bytes());
     }
-    let mut lns = ScriptedPeer::open_with(Settings {
-        permissive: true,
-        ..settings_without_secret()
-    });
+    let mut lns = ScriptedPeer::open_with(Settings { permissive: true, ..settings_without_secret() });
     lns.request_call(0x3003, 0x4004);
     lns.send_body(Some(0x4004), &body(12, &[]));
     assert!(matches!(lns.events()[..], [Event::CallConnected { .. }]));
@@ -137,10 +113,7 @@ fn s_75_an_iccn_without_speed_or_framing_clears_the_call() {
 fn s_76_a_second_iccn_clears_the_call() {
     let mut lns = ScriptedPeer::with_call(true);
     assert_eq!(expect_cdn(&lns.send(Some(0x4004), &iccn())), (0x3003, 2, Some(0)));
-    assert_eq!(
-        local_close_result(&lns.events(), 0x4004).text,
-        b"unexpected ICCN in state established"
-    );
+    assert_eq!(local_close_result(&lns.events(), 0x4004).text, b"unexpected ICCN in state established");
     assert_eq!(lns.connection.call_count(), 0);
 }
 
@@ -152,10 +125,7 @@ fn s_77_call_times_out_without_iccn() {
     assert_eq!(lns.ns, ns + 1);
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     let sent = lns.wait(Duration::from_secs(1));
-    let cdn: Vec<_> = sent
-        .into_iter()
-        .filter(|sent| matches!(sent.message, Some(Message::Cdn(_))))
-        .collect();
+    let cdn: Vec<_> = sent.into_iter().filter(|sent| matches!(sent.message, Some(Message::Cdn(_)))).collect();
     assert_eq!(expect_cdn(&cdn), (0x3003, 10, None));
     assert_eq!(local_close_result(&lns.events(), 0x4004), ResultCode::new(10));
 }
@@ -168,11 +138,7 @@ fn s_78_cdn_with_header_session_0_is_matched_by_peer_session_id() {
         assert!(only_acknowledged(&lns.send(None, &cdn(Some(0x3003))), ns + 1));
         assert!(matches!(
             lns.events()[..],
-            [Event::CallClosed {
-                local: Some(_),
-                reason: CallEnd::Peer(Some(_)),
-                ..
-            }]
+            [Event::CallClosed { local: Some(_), reason: CallEnd::Peer(Some(_)), .. }]
         ));
     }
 }
@@ -182,13 +148,8 @@ fn call_cancelled_before_the_icrp_cannot_be_accepted() {
     let mut lns = ScriptedPeer::open();
     lns.send(None, &icrq(0x3003));
     lns.send(None, &cdn(Some(0x3003)));
-    assert!(matches!(
-        lns.events()[..],
-        [Event::CallRequested { .. }, Event::CallClosed { local: None, .. }]
-    ));
-    let late = lns
-        .connection
-        .accept_call(lns.now, session(0x3003), session(0x4004));
+    assert!(matches!(lns.events()[..], [Event::CallRequested { .. }, Event::CallClosed { local: None, .. }]));
+    let late = lns.connection.accept_call(lns.now, session(0x3003), session(0x4004));
     assert_eq!(late, Err(CallError::Unknown));
 }
 
@@ -208,10 +169,7 @@ fn s_80_cdn_header_session_id_takes_precedence_over_the_avp() {
     lns.request_call(0x3004, 0x4005);
     lns.send(Some(0x4004), &cdn(Some(0x3004)));
     assert_eq!(lns.connection.call(session(0x4004)), None);
-    assert_eq!(
-        lns.connection.call(session(0x4005)),
-        Some((CallState::WaitConnect, Some(session(0x3004))))
-    );
+    assert_eq!(lns.connection.call(session(0x4005)), Some((CallState::WaitConnect, Some(session(0x3004)))));
 }
 
 #[test]
@@ -227,33 +185,18 @@ fn s_81_outgoing_calls_are_refused_by_default() {
         called_number: b"1".to_vec(),
         sub_address: None,
     };
-    assert_eq!(
-        expect_cdn(&lns.send(None, &Message::Ocrq(ocrq))),
-        (0x3003, 2, Some(6))
-    );
+    assert_eq!(expect_cdn(&lns.send(None, &Message::Ocrq(ocrq))), (0x3003, 2, Some(6)));
     assert_eq!(lns.events(), []);
 }
 
 #[test]
 fn s_84_lns_reports_wen_and_ignores_sli() {
     let mut lns = ScriptedPeer::with_call(true);
-    let errors = CallErrors {
-        crc: 7,
-        ..CallErrors::default()
-    };
+    let errors = CallErrors { crc: 7, ..CallErrors::default() };
     for _ in 0..3 {
         let ns = lns.ns;
-        assert!(only_acknowledged(
-            &lns.send(Some(0x4004), &Message::Wen(Wen { errors })),
-            ns + 1
-        ));
-        assert_eq!(
-            lns.events(),
-            [Event::WanErrors {
-                local: session(0x4004),
-                errors
-            }]
-        );
+        assert!(only_acknowledged(&lns.send(Some(0x4004), &Message::Wen(Wen { errors })), ns + 1));
+        assert_eq!(lns.events(), [Event::WanErrors { local: session(0x4004), errors }]);
     }
     let accm = Accm { send: 0, receive: 0 };
     lns.send(Some(0x4004), &Message::Sli(Sli { accm }));
@@ -266,14 +209,10 @@ fn rejecting_a_call_sends_a_cdn_with_the_result_code() {
     let mut lns = ScriptedPeer::open();
     lns.send(None, &icrq(0x3003));
     let cdn = Cdn::new(ResultCode::with_error(2, 7, "draining"));
-    lns.connection
-        .reject_call(lns.now, session(0x3003), cdn)
-        .expect("offered");
+    lns.connection.reject_call(lns.now, session(0x3003), cdn).expect("offered");
     let sent = lns.drain();
     assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(7)));
-    let Some(Message::Cdn(cdn)) = &sent[0].message else {
-        panic!()
-    };
+    let Some(Message::Cdn(cdn)) = &sent[0].message else { panic!() };
     assert!(cdn.assigned_session_id.is_some());
 }
 
@@ -283,51 +222,24 @@ fn call_methods_fail_for_unknown_call_used_id_or_closed_tunnel() {
     let (now, cdn) = (lns.now, Cdn::new(ResultCode::new(3)));
     lns.send(None, &icrq(0x3004));
     let connection = &mut lns.connection;
-    assert_eq!(
-        connection.accept_call(now, session(0x3004), session(0x4004)),
-        Err(CallError::InUse)
-    );
-    assert_eq!(
-        connection.accept_call(now, session(1), session(2)),
-        Err(CallError::Unknown)
-    );
-    assert_eq!(
-        connection.reject_call(now, session(1), cdn.clone()),
-        Err(CallError::Unknown)
-    );
-    assert_eq!(
-        connection.close_call(now, session(1), cdn),
-        Err(CallError::Unknown)
-    );
-    assert_eq!(
-        connection.send_errors(session(0x4004), CallErrors::default()),
-        Err(CallError::Unknown)
-    );
+    assert_eq!(connection.accept_call(now, session(0x3004), session(0x4004)), Err(CallError::InUse));
+    assert_eq!(connection.accept_call(now, session(1), session(2)), Err(CallError::Unknown));
+    assert_eq!(connection.reject_call(now, session(1), cdn.clone()), Err(CallError::Unknown));
+    assert_eq!(connection.close_call(now, session(1), cdn), Err(CallError::Unknown));
+    assert_eq!(connection.send_errors(session(0x4004), CallErrors::default()), Err(CallError::Unknown));
     connection.close(now, ResultCode::new(1));
-    assert_eq!(
-        connection.place_call(now, session(9), dial(1)),
-        Err(CallError::NotOpen)
-    );
+    assert_eq!(connection.place_call(now, session(9), dial(1)), Err(CallError::NotOpen));
 }
 
 #[test]
 fn unexpected_icrp_or_occn_clears_the_call() {
-    let icrp = Message::Icrp(Icrp {
-        assigned_session_id: session(0x3003),
-    });
-    let occn = Message::Occn(Occn {
-        tx_speed: 1,
-        framing_type: 1,
-        rx_speed: None,
-        sequencing_required: false,
-    });
+    let icrp = Message::Icrp(Icrp { assigned_session_id: session(0x3003) });
+    let occn =
+        Message::Occn(Occn { tx_speed: 1, framing_type: 1, rx_speed: None, sequencing_required: false });
     for message in [icrp, occn] {
         for connected in [false, true] {
             let mut lns = ScriptedPeer::with_call(connected);
-            assert_eq!(
-                expect_cdn(&lns.send(Some(0x4004), &message)),
-                (0x3003, 2, Some(0))
-            );
+            assert_eq!(expect_cdn(&lns.send(Some(0x4004), &message)), (0x3003, 2, Some(0)));
         }
     }
 }
@@ -335,20 +247,13 @@ fn unexpected_icrp_or_occn_clears_the_call() {
 #[test]
 fn lac_call_times_out_without_icrp() {
     let mut lac = ScriptedPeer::open_lac();
-    lac.connection
-        .place_call(lac.now, session(0x3003), dial(7))
-        .expect("free");
+    lac.connection.place_call(lac.now, session(0x3003), dial(7)).expect("free");
     let sent = lac.drain();
-    assert!(
-        matches!(&sent[..], [SentMessage { message: Some(Message::Icrq(icrq)), .. }]
-        if icrq.assigned_session_id == session(0x3003))
-    );
+    assert!(matches!(&sent[..], [SentMessage { message: Some(Message::Icrq(icrq)), .. }]
+        if icrq.assigned_session_id == session(0x3003)));
     lac.send(None, &Message::Hello);
     let sent = lac.wait(Duration::from_secs(60));
-    let cdn: Vec<_> = sent
-        .into_iter()
-        .filter(|sent| matches!(sent.message, Some(Message::Cdn(_))))
-        .collect();
+    let cdn: Vec<_> = sent.into_iter().filter(|sent| matches!(sent.message, Some(Message::Cdn(_)))).collect();
     assert_eq!(expect_cdn(&cdn), (0, 10, None));
 }
 
@@ -358,26 +263,9 @@ fn link_info_reaches_the_lac() {
     pair.lac.place_call(pair.now, session(5), dial(5)).expect("free");
     pair.run_for(Duration::from_secs(2));
     let accm = Accm { send: 1, receive: 2 };
-    pair.lns()
-        .send_link_info(lns_session_id(session(5)), accm)
-        .expect("connected");
-    pair.lac
-        .send_errors(
-            session(5),
-            CallErrors {
-                timeouts: 3,
-                ..CallErrors::default()
-            },
-        )
-        .expect("connected");
+    pair.lns().send_link_info(lns_session_id(session(5)), accm).expect("connected");
+    pair.lac.send_errors(session(5), CallErrors { timeouts: 3, ..CallErrors::default() }).expect("connected");
     pair.run_for(Duration::from_secs(1));
-    assert_eq!(
-        pair.count(|event| *event
-            == Event::SetLinkInfo {
-                local: session(5),
-                accm
-            }),
-        1
-    );
+    assert_eq!(pair.count(|event| *event == Event::SetLinkInfo { local: session(5), accm }), 1);
     assert_eq!(pair.count(|event| matches!(event, Event::WanErrors { .. })), 1);
 }

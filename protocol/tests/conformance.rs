@@ -56,20 +56,10 @@ impl ScenarioRunner {
                     .expect("offered");
             }
             "disconnect" => {
-                let cause = DisconnectCause {
-                    code: 1,
-                    protocol: 0,
-                    direction: 0,
-                    text: Vec::new(),
-                };
-                let cdn = Cdn {
-                    disconnect: vec![cause],
-                    ..Cdn::new(ResultCode::new(3))
-                };
+                let cause = DisconnectCause { code: 1, protocol: 0, direction: 0, text: Vec::new() };
+                let cdn = Cdn { disconnect: vec![cause], ..Cdn::new(ResultCode::new(3)) };
                 let now = self.now;
-                self.lns()
-                    .close_call(now, parse_session_id(argument), cdn)
-                    .expect("a call");
+                self.lns().close_call(now, parse_session_id(argument), cdn).expect("a call");
             }
             "stop" => {
                 let (result, text) = argument.split_once(' ').expect("result and text");
@@ -113,18 +103,14 @@ impl ScenarioRunner {
         let lns = self.lns();
         lns.accept(now, lns.progress());
         while let Some(octets) = self.lns().poll_transmit(now) {
-            self.left
-                .push_back(octets.iter().map(|octet| format!("{octet:02x}")).collect());
+            self.left.push_back(octets.iter().map(|octet| format!("{octet:02x}")).collect());
         }
         while self.lns().poll_event().is_some() {}
     }
 }
 
 fn decode_hex(hex: &str) -> Vec<u8> {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex"))
-        .collect()
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex")).collect()
 }
 
 fn parse_session_id(hex: &str) -> SessionId {
@@ -132,14 +118,8 @@ fn parse_session_id(hex: &str) -> SessionId {
 }
 
 fn run(scenario: &str) {
-    let mut run = ScenarioRunner {
-        now: Duration::from_secs(1000),
-        connection: None,
-        left: VecDeque::new(),
-    };
-    let steps = scenario
-        .lines()
-        .filter(|line| line.starts_with(|first: char| first.is_ascii_digit()));
+    let mut run = ScenarioRunner { now: Duration::from_secs(1000), connection: None, left: VecDeque::new() };
+    let steps = scenario.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_digit()));
     let mut turn = "1";
     for step in steps {
         println!("{step}");

@@ -31,9 +31,7 @@ fn settings(challenge: u8) -> Settings {
 fn run_tunnel(seed: u64) -> usize {
     let mut pair = ConnectionPair::new(settings(1), settings(2), LOSSY, seed);
     for call in 1..=CALLS {
-        pair.lac
-            .place_call(pair.now, session(call), dial(u32::from(call)))
-            .expect("the id is free");
+        pair.lac.place_call(pair.now, session(call), dial(u32::from(call))).expect("the id is free");
     }
     pair.run_for(Duration::from_secs(300));
     if tunnel_timed_out(&pair) {
@@ -53,11 +51,7 @@ fn run_tunnel(seed: u64) -> usize {
     if tunnel_timed_out(&pair) {
         return usize::from(CALLS);
     }
-    assert_eq!(
-        (pair.lac.call_count(), pair.lns().call_count()),
-        (0, 0),
-        "seed {seed}"
-    );
+    assert_eq!((pair.lac.call_count(), pair.lns().call_count()), (0, 0), "seed {seed}");
     let closed = pair.count(|event| matches!(event, Event::CallClosed { .. }));
     assert_eq!(closed, usize::from(CALLS), "seed {seed}: each CDN is seen once");
     pair.lac.close(pair.now, ResultCode::new(1));
@@ -100,19 +94,14 @@ fn tunnel_timed_out(pair: &ConnectionPair) -> bool {
 fn ten_thousand_calls_in_a_hundred_tunnels_connect_despite_loss() {
     let up: usize = (0..TUNNELS).map(run_tunnel).sum();
     // Six transmissions in a row, or their acknowledgements, fail about once in a million messages.
-    assert!(
-        up >= usize::from(CALLS) * (TUNNELS as usize - 1),
-        "{up} calls came up"
-    );
+    assert!(up >= usize::from(CALLS) * (TUNNELS as usize - 1), "{up} calls came up");
 }
 
 #[test]
 fn same_seed_produces_the_same_events() {
     let run = |seed| {
         let mut pair = ConnectionPair::new(settings(1), settings(2), LOSSY, seed);
-        pair.lac
-            .place_call(pair.now, session(1), dial(1))
-            .expect("the id is free");
+        pair.lac.place_call(pair.now, session(1), dial(1)).expect("the id is free");
         pair.run_for(Duration::from_secs(60));
         pair.events
     };

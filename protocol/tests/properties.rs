@@ -101,27 +101,19 @@ prop_compose! {
 
 fn proxy() -> impl Strategy<Value = Proxy> {
     let lcp = (of(octets()), of(octets()), of(octets()));
-    let authen = (
-        of(any::<u16>()),
-        of(octets()),
-        of(nonempty_octets()),
-        of(any::<u16>()),
-        of(octets()),
-    );
-    (lcp, authen).prop_map(
-        |((initial, sent, received), (kind, name, challenge, id, response))| {
-            let mut proxy = Proxy::default();
-            proxy.initial_received_confreq = initial;
-            proxy.last_sent_confreq = sent;
-            proxy.last_received_confreq = received;
-            proxy.authen_type = kind;
-            proxy.authen_name = name;
-            proxy.authen_challenge = challenge;
-            proxy.authen_id = id;
-            proxy.authen_response = response;
-            proxy
-        },
-    )
+    let authen = (of(any::<u16>()), of(octets()), of(nonempty_octets()), of(any::<u16>()), of(octets()));
+    (lcp, authen).prop_map(|((initial, sent, received), (kind, name, challenge, id, response))| {
+        let mut proxy = Proxy::default();
+        proxy.initial_received_confreq = initial;
+        proxy.last_sent_confreq = sent;
+        proxy.last_received_confreq = received;
+        proxy.authen_type = kind;
+        proxy.authen_name = name;
+        proxy.authen_challenge = challenge;
+        proxy.authen_id = id;
+        proxy.authen_response = response;
+        proxy
+    })
 }
 
 prop_compose! {
@@ -157,49 +149,21 @@ prop_compose! {
 }
 
 fn wen() -> impl Strategy<Value = Message> {
-    any::<[u32; 6]>().prop_map(
-        |[
-            crc,
-            framing,
-            hardware_overruns,
-            buffer_overruns,
-            timeouts,
-            alignment,
-        ]| {
-            let errors = CallErrors {
-                crc,
-                framing,
-                hardware_overruns,
-                buffer_overruns,
-                timeouts,
-                alignment,
-            };
-            Message::Wen(Wen { errors })
-        },
-    )
+    any::<[u32; 6]>().prop_map(|[crc, framing, hardware_overruns, buffer_overruns, timeouts, alignment]| {
+        let errors = CallErrors { crc, framing, hardware_overruns, buffer_overruns, timeouts, alignment };
+        Message::Wen(Wen { errors })
+    })
 }
 
 fn message() -> impl Strategy<Value = Message> {
-    let stop = (of(tunnel_id()), result_code()).prop_map(|(assigned_tunnel_id, result)| {
-        Message::StopCcn(StopCcn {
-            assigned_tunnel_id,
-            result,
-        })
-    });
+    let stop = (of(tunnel_id()), result_code())
+        .prop_map(|(assigned_tunnel_id, result)| Message::StopCcn(StopCcn { assigned_tunnel_id, result }));
     let ocrp = (session_id(), of(any::<u32>())).prop_map(|(assigned_session_id, physical_channel)| {
-        Message::Ocrp(Ocrp {
-            assigned_session_id,
-            physical_channel,
-        })
+        Message::Ocrp(Ocrp { assigned_session_id, physical_channel })
     });
     let occn = (any::<u32>(), any::<u32>(), of(any::<u32>()), any::<bool>()).prop_map(
         |(tx_speed, framing_type, rx_speed, sequencing_required)| {
-            Message::Occn(Occn {
-                tx_speed,
-                framing_type,
-                rx_speed,
-                sequencing_required,
-            })
+            Message::Occn(Occn { tx_speed, framing_type, rx_speed, sequencing_required })
         },
     );
     prop_oneof![
@@ -216,9 +180,7 @@ fn message() -> impl Strategy<Value = Message> {
         iccn(),
         cdn(),
         wen(),
-        any::<(u32, u32)>().prop_map(|(send, receive)| Message::Sli(Sli {
-            accm: Accm { send, receive }
-        })),
+        any::<(u32, u32)>().prop_map(|(send, receive)| Message::Sli(Sli { accm: Accm { send, receive } })),
     ]
 }
 
@@ -297,13 +259,10 @@ proptest! {
 
 /// Returns the serial numbers of the ICRQs that the LNS reported, in order.
 fn requested_call_serials(pair: &ConnectionPair) -> Vec<u32> {
-    let serials = pair
-        .events
-        .iter()
-        .filter_map(|(_, side, event)| match (side, event) {
-            (Side::Lns, Event::CallRequested { icrq, .. }) => Some(icrq.call_serial),
-            _ => None,
-        });
+    let serials = pair.events.iter().filter_map(|(_, side, event)| match (side, event) {
+        (Side::Lns, Event::CallRequested { icrq, .. }) => Some(icrq.call_serial),
+        _ => None,
+    });
     serials.collect()
 }
 

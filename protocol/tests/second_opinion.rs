@@ -11,12 +11,7 @@ use holdfast_protocol::message::*;
 use holdfast_protocol::{SessionId, TunnelId};
 use rl2tp::common::{SliceReader, VecWriter};
 
-const HEADER: ControlHeader = ControlHeader {
-    tunnel: TunnelId::new(7),
-    session: None,
-    ns: 3,
-    nr: 4,
-};
+const HEADER: ControlHeader = ControlHeader { tunnel: TunnelId::new(7), session: None, ns: 3, nr: 4 };
 
 fn tunnel() -> TunnelId {
     TunnelId::new(0x1001).expect("not zero")
@@ -48,18 +43,13 @@ fn round_trip_through_rl2tp(message: &Message) -> (rl2tp::ControlMessage, Messag
     let mut octets = message.encode(HEADER, None);
     convert_flag_bit_order(&mut octets, false);
     let read = rl2tp::Message::<&[u8]>::try_read(&mut SliceReader::from(&octets));
-    let Ok(rl2tp::Message::Control(theirs)) = read else {
-        panic!("{message:?}: {read:?}")
-    };
+    let Ok(rl2tp::Message::Control(theirs)) = read else { panic!("{message:?}: {read:?}") };
     let mut writer = VecWriter::new();
     rl2tp::Message::<Vec<u8>>::Control(theirs.clone()).write(&mut writer);
     let mut octets = writer.data;
     convert_flag_bit_order(&mut octets, true);
     let body = &octets[12..];
-    (
-        theirs,
-        Message::decode(body, &Context::default()).expect("their encoding is valid"),
-    )
+    (theirs, Message::decode(body, &Context::default()).expect("their encoding is valid"))
 }
 
 /// Returns one message of each type, with its optional AVPs, which is why the function is long.
@@ -96,10 +86,8 @@ fn samples() -> Vec<Message> {
         sub_address: Some(b"7".to_vec()),
         vendor_avps: Vec::new(),
     };
-    let stop = StopCcn {
-        assigned_tunnel_id: Some(tunnel()),
-        result: ResultCode::with_error(2, 8, "AVP 0/999"),
-    };
+    let stop =
+        StopCcn { assigned_tunnel_id: Some(tunnel()), result: ResultCode::with_error(2, 8, "AVP 0/999") };
     let errors = CallErrors {
         crc: 1,
         framing: 2,
@@ -111,33 +99,20 @@ fn samples() -> Vec<Message> {
     let mut messages = vec![
         Message::Sccrq(sccrq),
         Message::Sccrp(sccrp),
-        Message::Scccn(Scccn {
-            response: Some([7; 16]),
-        }),
+        Message::Scccn(Scccn { response: Some([7; 16]) }),
         Message::StopCcn(stop),
         Message::Hello,
         Message::Icrq(icrq),
-        Message::Icrp(Icrp {
-            assigned_session_id: session(),
-        }),
+        Message::Icrp(Icrp { assigned_session_id: session() }),
         Message::Iccn(Box::new(iccn())),
         Message::Wen(Wen { errors }),
-        Message::Sli(Sli {
-            accm: Accm {
-                send: 0x000a_0000,
-                receive: u32::MAX,
-            },
-        }),
+        Message::Sli(Sli { accm: Accm { send: 0x000a_0000, receive: u32::MAX } }),
     ];
     messages.extend(outgoing());
     messages.push(Message::Cdn(Cdn {
         result: ResultCode::new(3),
         assigned_session_id: Some(session()),
-        q931: Some(Q931Cause {
-            cause: 16,
-            message: 69,
-            text: b"bye".to_vec(),
-        }),
+        q931: Some(Q931Cause { cause: 16, message: 69, text: b"bye".to_vec() }),
         disconnect: Vec::new(),
     }));
     messages
@@ -176,16 +151,8 @@ fn outgoing() -> [Message; 3] {
     };
     [
         Message::Ocrq(ocrq),
-        Message::Ocrp(Ocrp {
-            assigned_session_id: session(),
-            physical_channel: Some(1),
-        }),
-        Message::Occn(Occn {
-            tx_speed: 1,
-            framing_type: 2,
-            rx_speed: Some(2),
-            sequencing_required: true,
-        }),
+        Message::Ocrp(Ocrp { assigned_session_id: session(), physical_channel: Some(1) }),
+        Message::Occn(Occn { tx_speed: 1, framing_type: 2, rx_speed: Some(2), sequencing_required: true }),
     ]
 }
 
@@ -193,10 +160,7 @@ fn outgoing() -> [Message; 3] {
 fn our_codec_and_rl2tp_decode_each_others_messages() {
     for message in samples() {
         let (theirs, back) = round_trip_through_rl2tp(&message);
-        assert_eq!(
-            (theirs.tunnel_id, theirs.session_id, theirs.ns, theirs.nr),
-            (7, 0, 3, 4)
-        );
+        assert_eq!((theirs.tunnel_id, theirs.session_id, theirs.ns, theirs.nr), (7, 0, 3, 4));
         assert_eq!(back, message);
     }
 }

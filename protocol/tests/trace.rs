@@ -27,10 +27,7 @@ const CDN: &str =
 const STOPCCN: &str = "c8020029100100000004000480080000000000048008000000092002800d0000000100060000627965";
 
 fn decode_hex(hex: &str) -> Vec<u8> {
-    (0..hex.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex"))
-        .collect()
+    (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex")).collect()
 }
 
 fn tunnel(id: u16) -> TunnelId {
@@ -47,17 +44,11 @@ fn assert_encodes_and_decodes(
     (ns, nr): (u16, u16),
     message: Message,
 ) {
-    let header = ControlHeader {
-        tunnel: TunnelId::new(to_tunnel),
-        session: SessionId::new(to_session),
-        ns,
-        nr,
-    };
+    let header =
+        ControlHeader { tunnel: TunnelId::new(to_tunnel), session: SessionId::new(to_session), ns, nr };
     assert_eq!(message.encode(header, None), decode_hex(hex), "{message:?}");
     let datagram = decode_hex(hex);
-    let Ok(Packet::Control(packet)) = header::decode(&datagram) else {
-        panic!("expected a control message")
-    };
+    let Ok(Packet::Control(packet)) = header::decode(&datagram) else { panic!("expected a control message") };
     assert_eq!(packet.header, header);
     assert_eq!(Message::decode(packet.body, &Context::default()), Ok(message));
 }
@@ -78,10 +69,7 @@ fn tunnel_setup_messages_match_the_reference_bytes() {
         receive_window: 8,
         challenge: Some(ours.clone()),
     };
-    assert_eq!(
-        Sccrq::peek_host_name(&decode_hex(SCCRQ)[12..]),
-        Some(&b"lac1"[..])
-    );
+    assert_eq!(Sccrq::peek_host_name(&decode_hex(SCCRQ)[12..]), Some(&b"lac1"[..]));
     assert_encodes_and_decodes(SCCRQ, (0, 0), (0, 0), Message::Sccrq(sccrq));
     let sccrp = Sccrp {
         framing: 3,
@@ -95,9 +83,7 @@ fn tunnel_setup_messages_match_the_reference_bytes() {
         challenge: Some(theirs.clone()),
     };
     assert_encodes_and_decodes(SCCRP, (0x1001, 0), (0, 1), Message::Sccrp(sccrp));
-    let scccn = Scccn {
-        response: Some(challenge::response(MessageType::Scccn, &secret, &theirs)),
-    };
+    let scccn = Scccn { response: Some(challenge::response(MessageType::Scccn, &secret, &theirs)) };
     assert_encodes_and_decodes(SCCCN, (0x2002, 0), (1, 1), Message::Scccn(scccn));
 }
 
@@ -114,31 +100,16 @@ fn call_setup_messages_match_the_reference_bytes() {
         vendor_avps: Vec::new(),
     };
     assert_encodes_and_decodes(ICRQ, (0x2002, 0), (2, 1), Message::Icrq(icrq));
-    let icrp = Icrp {
-        assigned_session_id: session(0x4004),
-    };
+    let icrp = Icrp { assigned_session_id: session(0x4004) };
     assert_encodes_and_decodes(ICRP, (0x1001, 0x3003), (1, 3), Message::Icrp(icrp));
-    let iccn = Iccn {
-        tx_speed: 100_000_000,
-        framing_type: 1,
-        rx_speed: Some(40_000_000),
-        ..Iccn::default()
-    };
+    let iccn = Iccn { tx_speed: 100_000_000, framing_type: 1, rx_speed: Some(40_000_000), ..Iccn::default() };
     assert_encodes_and_decodes(ICCN, (0x2002, 0x4004), (3, 2), Message::Iccn(Box::new(iccn)));
 }
 
 #[test]
 fn zlb_and_hello_match_the_reference_bytes() {
-    for (hex, ns, nr) in [
-        ("c802000c1001000000010002", 1, 2),
-        ("c802000c1001000000020004", 2, 4),
-    ] {
-        let header = ControlHeader {
-            tunnel: TunnelId::new(0x1001),
-            session: None,
-            ns,
-            nr,
-        };
+    for (hex, ns, nr) in [("c802000c1001000000010002", 1, 2), ("c802000c1001000000020004", 2, 4)] {
+        let header = ControlHeader { tunnel: TunnelId::new(0x1001), session: None, ns, nr };
         assert_eq!(header.encode(0).to_vec(), decode_hex(hex));
     }
     assert_encodes_and_decodes(HELLO, (0x1001, 0), (2, 4), Message::Hello);
@@ -150,18 +121,11 @@ fn teardown_messages_match_the_reference_bytes() {
         result: ResultCode::new(3),
         assigned_session_id: Some(session(0x4004)),
         q931: None,
-        disconnect: vec![DisconnectCause {
-            code: 1,
-            protocol: 0,
-            direction: 0,
-            text: Vec::new(),
-        }],
+        disconnect: vec![DisconnectCause { code: 1, protocol: 0, direction: 0, text: Vec::new() }],
     };
     assert_encodes_and_decodes(CDN, (0x1001, 0x3003), (3, 4), Message::Cdn(cdn));
-    let stop = StopCcn {
-        assigned_tunnel_id: Some(tunnel(0x2002)),
-        result: ResultCode::with_error(6, 0, "bye"),
-    };
+    let stop =
+        StopCcn { assigned_tunnel_id: Some(tunnel(0x2002)), result: ResultCode::with_error(6, 0, "bye") };
     assert_encodes_and_decodes(STOPCCN, (0x1001, 0), (4, 4), Message::StopCcn(stop));
 }
 
@@ -169,30 +133,18 @@ fn teardown_messages_match_the_reference_bytes() {
 fn data_messages_match_the_reference_bytes() {
     let frame = decode_hex("ff03c0210101000e010405d40506deadbeef");
     let bare = DataHeader::short(tunnel(0x2002), session(0x4004));
-    let numbered = DataHeader {
-        with_length: true,
-        ns: Some(0),
-        ..bare
-    };
+    let numbered = DataHeader { with_length: true, ns: Some(0), ..bare };
     let cases = [
         (bare, "000220024004ff03c0210101000e010405d40506deadbeef"),
-        (
-            numbered,
-            "4802001e2002400400000000ff03c0210101000e010405d40506deadbeef",
-        ),
+        (numbered, "4802001e2002400400000000ff03c0210101000e010405d40506deadbeef"),
     ];
     for (header, hex) in cases {
         let mut datagram = vec![0; header.len()];
         header.write(frame.len(), &mut datagram).expect("it fits");
         datagram.extend_from_slice(&frame);
         assert_eq!(datagram, decode_hex(hex));
-        let Ok(Packet::Data(packet)) = header::decode(&datagram) else {
-            panic!("expected a data message")
-        };
-        assert_eq!(
-            (packet.tunnel, packet.session),
-            (Some(header.tunnel), Some(header.session))
-        );
+        let Ok(Packet::Data(packet)) = header::decode(&datagram) else { panic!("expected a data message") };
+        assert_eq!((packet.tunnel, packet.session), (Some(header.tunnel), Some(header.session)));
         assert_eq!((packet.ns, packet.payload), (header.ns, &frame[..]));
     }
 }

@@ -48,10 +48,7 @@ fn s_15_refusal_names_the_missing_avp() {
         assert_eq!(decode_refusal(&refusal), (tunnel(0x1001), 2, Some(6)));
         assert_eq!(refusal.result.text, text.as_bytes());
     }
-    let permissive = Context {
-        permissive: true,
-        ..Context::default()
-    };
+    let permissive = Context { permissive: true, ..Context::default() };
     assert!(Message::decode(&body(1, &[VERSION, HOST, TUNNEL]), &permissive).is_ok());
 }
 
@@ -71,9 +68,7 @@ fn s_17_host_name_may_be_any_bytes_but_not_empty() {
     for name in [&long[..], b"\0\x1b\xfe"] {
         let octets = body(1, &[VERSION, FRAMING, (true, 0, 7, name), TUNNEL]);
         assert_eq!(Sccrq::peek_host_name(&octets), Some(name));
-        let Ok(Message::Sccrq(sccrq)) = Message::decode(&octets, &Context::default()) else {
-            panic!()
-        };
+        let Ok(Message::Sccrq(sccrq)) = Message::decode(&octets, &Context::default()) else { panic!() };
         assert_eq!(sccrq.host_name, name);
     }
     let unknown = Refusal::new(tunnel(5), tunnel(0x1001), ResultCode::new(4));
@@ -88,24 +83,13 @@ fn s_18_a_window_of_zero_is_refused() {
 
 #[test]
 fn s_19_a_challenge_without_a_secret_is_refused() {
-    let sccrq = Sccrq {
-        challenge: Some(vec![1; 16]),
-        ..sccrq()
-    };
-    let refusal = ScriptedPeer::lns(settings_without_secret(), &sccrq)
-        .err()
-        .expect("refused");
+    let sccrq = Sccrq { challenge: Some(vec![1; 16]), ..sccrq() };
+    let refusal = ScriptedPeer::lns(settings_without_secret(), &sccrq).err().expect("refused");
     assert_eq!(decode_refusal(&refusal), (tunnel(0x1001), 4, Some(0)));
     let mut lac = ScriptedPeer::lac(settings_without_secret());
     lac.drain();
-    let sccrp = Sccrp {
-        challenge: Some(vec![1; 16]),
-        ..sccrp()
-    };
-    assert_eq!(
-        expect_stopccn(&lac.send(None, &Message::Sccrp(sccrp))),
-        (4, Some(0))
-    );
+    let sccrp = Sccrp { challenge: Some(vec![1; 16]), ..sccrp() };
+    assert_eq!(expect_stopccn(&lac.send(None, &Message::Sccrp(sccrp))), (4, Some(0)));
 }
 
 #[test]
@@ -113,18 +97,12 @@ fn s_20_missing_or_wrong_challenge_response_stops_the_tunnel() {
     for response in [None, Some([0; 16])] {
         let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
         lns.drain();
-        assert_eq!(
-            expect_stopccn(&lns.send(None, &Message::Scccn(Scccn { response }))),
-            (4, Some(0))
-        );
+        assert_eq!(expect_stopccn(&lns.send(None, &Message::Scccn(Scccn { response }))), (4, Some(0)));
         assert!(matches!(lns.events()[..], [Event::Closed(CloseReason::Local(_))]));
     }
     let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     lns.drain();
-    assert_eq!(
-        expect_stopccn(&lns.send_body(None, &body(3, &[(true, 0, 13, &[0; 15])]))),
-        (2, Some(2))
-    );
+    assert_eq!(expect_stopccn(&lns.send_body(None, &body(3, &[(true, 0, 13, &[0; 15])]))), (2, Some(2)));
     let mut lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     let scccn = response_to(&lns.drain(), &secret());
     lns.send(None, &Message::Scccn(scccn));
@@ -135,57 +113,26 @@ fn s_20_missing_or_wrong_challenge_response_stops_the_tunnel() {
 fn s_20_lac_refuses_an_lns_with_a_wrong_challenge_response() {
     let mut lac = ScriptedPeer::lac(settings_with_challenge());
     lac.drain();
-    let sccrp = Sccrp {
-        response: Some([0; 16]),
-        ..sccrp()
-    };
-    assert_eq!(
-        expect_stopccn(&lac.send(None, &Message::Sccrp(sccrp))),
-        (4, Some(0))
-    );
+    let sccrp = Sccrp { response: Some([0; 16]), ..sccrp() };
+    assert_eq!(expect_stopccn(&lac.send(None, &Message::Sccrp(sccrp))), (4, Some(0)));
 }
 
 #[test]
 fn s_21_reflected_challenge_response_is_rejected() {
     // Reflection attack: the peer sends the LNS's own challenge, and then returns the LNS's response.
-    let mirrored = Sccrq {
-        challenge: Some(vec![0x5a; 16]),
-        ..sccrq()
-    };
+    let mirrored = Sccrq { challenge: Some(vec![0x5a; 16]), ..sccrq() };
     let mut lns = ScriptedPeer::lns(settings_with_challenge(), &mirrored).expect("acceptable");
     let sent = lns.drain();
-    let [
-        SentMessage {
-            message: Some(Message::Sccrp(sccrp)),
-            ..
-        },
-    ] = &sent[..]
-    else {
-        panic!("{sent:?}")
-    };
-    assert_eq!(
-        sccrp.response,
-        Some(challenge::response(MessageType::Sccrp, &secret(), &[0x5a; 16]))
-    );
-    let scccn = Scccn {
-        response: sccrp.response,
-    };
-    assert_eq!(
-        expect_stopccn(&lns.send(None, &Message::Scccn(scccn))),
-        (4, Some(0))
-    );
+    let [SentMessage { message: Some(Message::Sccrp(sccrp)), .. }] = &sent[..] else { panic!("{sent:?}") };
+    assert_eq!(sccrp.response, Some(challenge::response(MessageType::Sccrp, &secret(), &[0x5a; 16])));
+    let scccn = Scccn { response: sccrp.response };
+    assert_eq!(expect_stopccn(&lns.send(None, &Message::Scccn(scccn))), (4, Some(0)));
 }
 
 #[test]
 fn s_22_the_higher_tie_breaker_loses() {
-    let with = |tie_breaker| Settings {
-        tie_breaker,
-        ..settings_without_secret()
-    };
-    let peer = |tie_breaker| Sccrq {
-        tie_breaker,
-        ..sccrq()
-    };
+    let with = |tie_breaker| Settings { tie_breaker, ..settings_without_secret() };
+    let peer = |tie_breaker| Sccrq { tie_breaker, ..sccrq() };
     let cases = [
         (Some(9), Some(3), Tie::Lost, true),
         (Some(3), Some(9), Tie::Won, false),
@@ -208,10 +155,7 @@ fn s_22_the_higher_tie_breaker_loses() {
 fn s_23_sccrp_to_the_answering_side_is_a_state_error() {
     let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
-    assert_eq!(
-        expect_stopccn(&lns.send(None, &Message::Sccrp(sccrp()))),
-        (7, Some(0))
-    );
+    assert_eq!(expect_stopccn(&lns.send(None, &Message::Sccrp(sccrp()))), (7, Some(0)));
 }
 
 #[test]
@@ -228,13 +172,7 @@ fn s_25_tunnel_times_out_without_scccn() {
     let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
     // The SCCRP is acknowledged, but the SCCCN never comes.
-    let zlb = header::ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: 1,
-        nr: 1,
-    }
-    .encode(0);
+    let zlb = header::ControlHeader { tunnel: None, session: None, ns: 1, nr: 1 }.encode(0);
     lns.connection.handle_input(lns.now, &zlb).expect("valid");
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     assert_eq!(expect_stopccn(&lns.wait(Duration::from_secs(1))), (1, Some(0)));
@@ -245,22 +183,11 @@ fn s_25_tunnel_times_out_without_scccn() {
 fn s_26_stopccn_with_tunnel_id_zero_ends_a_half_open_tunnel() {
     let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
-    let stop = StopCcn {
-        assigned_tunnel_id: Some(tunnel(0x1001)),
-        result: ResultCode::new(6),
-    };
-    let header = header::ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: 1,
-        nr: 0,
-    };
+    let stop = StopCcn { assigned_tunnel_id: Some(tunnel(0x1001)), result: ResultCode::new(6) };
+    let header = header::ControlHeader { tunnel: None, session: None, ns: 1, nr: 0 };
     let datagram = Message::StopCcn(stop).encode(header, None);
     lns.connection.handle_input(lns.now, &datagram).expect("valid");
-    assert_eq!(
-        lns.events(),
-        [Event::Closed(CloseReason::Peer(Some(ResultCode::new(6))))]
-    );
+    assert_eq!(lns.events(), [Event::Closed(CloseReason::Peer(Some(ResultCode::new(6))))]);
     assert!(only_acknowledged(&lns.drain(), 2));
 }
 
@@ -277,28 +204,16 @@ fn s_27_a_closed_tunnel_acknowledges_for_31_seconds() {
     lns.wait(Duration::from_secs(1));
     assert_eq!(lns.events(), [Event::Finished]);
     assert!(lns.connection.is_finished());
-    let zlb = header::ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: 1,
-        nr: 1,
-    }
-    .encode(0);
+    let zlb = header::ControlHeader { tunnel: None, session: None, ns: 1, nr: 1 }.encode(0);
     assert_eq!(lns.connection.handle_input(lns.now, &zlb), Err(DropReason::Gone));
 }
 
 #[test]
 fn s_28_stopccn_with_wrong_assigned_id_still_closes_the_tunnel() {
     let mut lns = ScriptedPeer::open();
-    let stop = StopCcn {
-        assigned_tunnel_id: Some(tunnel(0x7777)),
-        result: ResultCode::new(1),
-    };
+    let stop = StopCcn { assigned_tunnel_id: Some(tunnel(0x7777)), result: ResultCode::new(1) };
     lns.send(None, &Message::StopCcn(stop));
-    assert_eq!(
-        lns.events(),
-        [Event::Closed(CloseReason::Peer(Some(ResultCode::new(1))))]
-    );
+    assert_eq!(lns.events(), [Event::Closed(CloseReason::Peer(Some(ResultCode::new(1))))]);
 }
 
 #[test]
@@ -310,13 +225,7 @@ fn unacknowledged_stopccn_is_retransmitted_until_the_timeout() {
     let again = lns.wait(Duration::from_secs(31));
     assert_eq!(again.len(), 5);
     let events = lns.events();
-    assert_eq!(
-        events,
-        [
-            Event::Closed(CloseReason::Local(ResultCode::new(6))),
-            Event::Finished
-        ]
-    );
+    assert_eq!(events, [Event::Closed(CloseReason::Local(ResultCode::new(6))), Event::Finished]);
 }
 
 #[test]
@@ -326,20 +235,11 @@ fn idle_tunnel_sends_hello_and_closes_if_it_is_unanswered() {
     lns.connection.note_received(lns.now);
     assert_eq!(lns.wait(Duration::from_secs(59)), []);
     let hello = lns.wait(Duration::from_secs(1));
-    assert!(matches!(
-        hello[..],
-        [SentMessage {
-            message: Some(Message::Hello),
-            ..
-        }]
-    ));
+    assert!(matches!(hello[..], [SentMessage { message: Some(Message::Hello), .. }]));
     assert_eq!(lns.wait(Duration::from_secs(30)).len(), 5);
     assert_eq!(lns.events(), []);
     lns.wait(Duration::from_secs(1));
-    assert_eq!(
-        lns.events(),
-        [Event::Closed(CloseReason::NoAnswer), Event::Finished]
-    );
+    assert_eq!(lns.events(), [Event::Closed(CloseReason::NoAnswer), Event::Finished]);
 }
 
 #[test]
@@ -349,13 +249,7 @@ fn s_40_unresponsive_peer_times_out_after_31_seconds() {
     pair.run_for(Duration::from_secs(5));
     pair.path.loss = 100;
     let at = pair.now;
-    pair.lns()
-        .close_call(
-            at,
-            support::lns_session_id(session(1)),
-            Cdn::new(ResultCode::new(3)),
-        )
-        .expect("up");
+    pair.lns().close_call(at, support::lns_session_id(session(1)), Cdn::new(ResultCode::new(3))).expect("up");
     pair.run_for(Duration::from_secs(32));
     let closed = pair
         .events
@@ -382,13 +276,7 @@ fn s_36_s_37_a_zlb_changes_nothing_and_is_never_acknowledged() {
     lns.drain();
     let before = lns.connection.progress();
     for ns in [lns.ns + 5, 0, lns.ns] {
-        let zlb = header::ControlHeader {
-            tunnel: None,
-            session: None,
-            ns,
-            nr: 0,
-        }
-        .encode(0);
+        let zlb = header::ControlHeader { tunnel: None, session: None, ns, nr: 0 }.encode(0);
         lns.connection.handle_input(lns.now, &zlb).expect("valid");
         assert_eq!(lns.drain(), []);
         assert_eq!(lns.connection.progress(), before);
@@ -397,10 +285,7 @@ fn s_36_s_37_a_zlb_changes_nothing_and_is_never_acknowledged() {
 
 #[test]
 fn mutual_authentication_establishes_the_tunnel() {
-    let lac = Settings {
-        challenge: Some([1; 16]),
-        ..settings_with_challenge()
-    };
+    let lac = Settings { challenge: Some([1; 16]), ..settings_with_challenge() };
     let mut pair = ConnectionPair::new(lac, settings_with_challenge(), CLEAN, 1);
     pair.run_for(Duration::from_secs(1));
     assert_eq!(pair.count(|event| *event == Event::Established), 2);
@@ -412,12 +297,7 @@ fn mutual_authentication_establishes_the_tunnel() {
 fn retransmitted_sccrq_is_only_acknowledged() {
     let mut lns = ScriptedPeer::lns(settings_without_secret(), &sccrq()).expect("acceptable");
     lns.drain();
-    let header = header::ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: 0,
-        nr: 0,
-    };
+    let header = header::ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 };
     let repeated = Message::Sccrq(sccrq()).encode(header, None);
     lns.connection.handle_input(lns.now, &repeated).expect("valid");
     assert!(only_acknowledged(&lns.drain(), 1));
@@ -430,30 +310,18 @@ fn s_20_removing_the_secret_during_setup_fails_authentication() {
     let connection = Connection::restore(settings_without_secret(), lns.now, &lns.connection.snapshot());
     let mut lns = ScriptedPeer { connection, ..lns };
     let scccn = response_to(&lns.drain(), &secret());
-    assert_eq!(
-        expect_stopccn(&lns.send(None, &Message::Scccn(scccn))),
-        (4, Some(0))
-    );
+    assert_eq!(expect_stopccn(&lns.send(None, &Message::Scccn(scccn))), (4, Some(0)));
 }
 
 #[test]
 fn s_27_closed_tunnel_is_kept_31_seconds_despite_unacked_messages() {
     let mut lns = ScriptedPeer::with_call(true);
-    lns.connection
-        .close_call(lns.now, session(0x4004), Cdn::new(ResultCode::new(3)))
-        .expect("up");
+    lns.connection.close_call(lns.now, session(0x4004), Cdn::new(ResultCode::new(3))).expect("up");
     lns.drain();
     lns.wait(Duration::from_secs(20));
-    let stop = StopCcn {
-        assigned_tunnel_id: None,
-        result: ResultCode::new(1),
-    };
-    let header = header::ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: lns.ns,
-        nr: lns.nr.wrapping_sub(1),
-    };
+    let stop = StopCcn { assigned_tunnel_id: None, result: ResultCode::new(1) };
+    let header =
+        header::ControlHeader { tunnel: None, session: None, ns: lns.ns, nr: lns.nr.wrapping_sub(1) };
     let datagram = Message::StopCcn(stop).encode(header, None);
     lns.connection.handle_input(lns.now, &datagram).expect("valid");
     lns.wait(Duration::from_secs(30));
@@ -464,11 +332,7 @@ fn s_27_closed_tunnel_is_kept_31_seconds_despite_unacked_messages() {
 
 #[test]
 fn connection_fits_in_1_kib_and_debug_output_hides_the_secret() {
-    assert!(
-        size_of::<Connection>() <= 1024,
-        "{} octets",
-        size_of::<Connection>()
-    );
+    assert!(size_of::<Connection>() <= 1024, "{} octets", size_of::<Connection>());
     let lns = ScriptedPeer::lns(settings_with_challenge(), &sccrq()).expect("acceptable");
     assert!(!format!("{:?} {:?}", lns.connection, settings_with_challenge()).contains("tunnel-secret"));
 }

@@ -156,19 +156,10 @@ impl Options {
             || self.one_rate.is_some()
             || self.aggregate;
         if !self.setup && !has_own_bed && counts == [None; 5] {
-            return Ok(self
-                .path
-                .run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
+            return Ok(self.path.run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
         }
         // The cluster benchmark installs its own namespace cleanup.
-        if self.setup
-            || self
-                .hold
-                .or(self.outage)
-                .or(self.probes)
-                .or(self.console)
-                .is_some()
-        {
+        if self.setup || self.hold.or(self.outage).or(self.probes).or(self.console).is_some() {
             cleanup::install()?;
         }
         let setting = BenchParams {
@@ -264,11 +255,7 @@ impl Options {
             holdfast_host::apt::install_missing(&[("iperf3", "iperf3"), ("ethtool", "ethtool")])?;
             self.print(&forwarding::shaping(&setting.program, patterns).map_err(|error| error.to_string())?)?;
         }
-        Ok(if passed {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
     fn print(&self, result: &(impl serde::Serialize + std::fmt::Display)) -> serde_json::Result<()> {
@@ -319,11 +306,7 @@ fn open_tunnels(simulator: &mut Simulator, tunnels: u32) -> Result<(), Error> {
 
 /// Ends every call and waits until the node has acknowledged each CDN.
 fn hang_up_all(simulator: &mut Simulator) -> Result<(), Error> {
-    simulator.request(&Command::HangUp {
-        from: 0,
-        sessions: None,
-        by: Default::default(),
-    })?;
+    simulator.request(&Command::HangUp { from: 0, sessions: None, by: Default::default() })?;
     // The check sends a HELLO after the last CDN, so its acknowledgement covers all CDNs.
     simulator.check(RELEASE_TIMEOUT)?;
     Ok(())

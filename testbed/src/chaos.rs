@@ -133,26 +133,17 @@ impl Options {
         let mut verdicts = Vec::new();
         let kinds = chosen.iter().map(|scenario| LabKind::of(scenario.needs));
         for kind in std::collections::BTreeSet::from_iter(kinds) {
-            let fit: Vec<_> = chosen
-                .iter()
-                .filter(|scenario| LabKind::of(scenario.needs) == kind)
-                .copied()
-                .collect();
+            let fit: Vec<_> =
+                chosen.iter().filter(|scenario| LabKind::of(scenario.needs) == kind).copied().collect();
             let setting = match kind {
                 LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_) => setting.small(),
                 _ => setting,
             };
             let (first, next) = self.programs(kind, &program)?;
             let bed = self.lab_settings(kind, seed, &first, next.as_deref());
-            let routers = RouterSetup {
-                program: self.routers,
-                unlinked: kind == LabKind::SplitRouters,
-            };
-            let mut fixture = ChaosFixture::open(
-                ChaosLab::build_with_routers(&bed, routers)?,
-                setting,
-                image.clone(),
-            )?;
+            let routers = RouterSetup { program: self.routers, unlinked: kind == LabKind::SplitRouters };
+            let mut fixture =
+                ChaosFixture::open(ChaosLab::build_with_routers(&bed, routers)?, setting, image.clone())?;
             fixture.rounds = self.rounds;
             fixture.duration = Duration::from_secs(self.duration);
             verdicts.extend(run_scenarios(&mut fixture, &fit)?);
@@ -164,11 +155,7 @@ impl Options {
             println!("{}", json(&verdicts)?);
         }
         let passed = verdicts.iter().all(ScenarioResult::passed);
-        Ok(if passed {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
     /// Returns the binary with which the nodes start, and the one to which they are upgraded.
@@ -178,10 +165,9 @@ impl Options {
             (LabKind::RolledBack(_) | LabKind::PreviousPair | LabKind::OlderRelease(_), Some(previous)) => {
                 (previous.canonicalize()?, Some(current))
             }
-            (LabKind::PreviousPair, None) => (
-                node_program::build_release(node_program::PREVIOUS_RELEASE)?,
-                Some(current),
-            ),
+            (LabKind::PreviousPair, None) => {
+                (node_program::build_release(node_program::PREVIOUS_RELEASE)?, Some(current))
+            }
             (LabKind::RolledBack(commit) | LabKind::OlderRelease(commit), None) => {
                 (node_program::build_release(commit)?, Some(current))
             }
@@ -214,18 +200,13 @@ impl Options {
             },
             witness,
             bfd_ms: self.bfd_ms,
-            radius: matches!(
-                kind,
-                LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_)
-            ),
+            radius: matches!(kind, LabKind::WithRadius | LabKind::RolledBack(_) | LabKind::OlderRelease(_)),
             switched: kind == LabKind::WithNextLns,
             ipsec: kind == LabKind::WithIpsec,
             mppe: kind == LabKind::WithMppe || (self.mppe && kind == LabKind::Standard),
             l2tpv3: match kind {
                 LabKind::WithL2tpv3 | LabKind::RolledBack(_) => self.l2tpv3.or(Some(Transport::Ip)),
-                _ => self
-                    .l2tpv3
-                    .filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
+                _ => self.l2tpv3.filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
             },
             sites: kind != LabKind::OlderRelease(node_program::FIRST_RELEASE),
             seed,
@@ -249,9 +230,7 @@ impl Options {
 }
 
 fn all_but_soak() -> impl Iterator<Item = &'static Scenario> {
-    scenarios::ALL
-        .iter()
-        .filter(|scenario| scenario.name != soak::NAME)
+    scenarios::ALL.iter().filter(|scenario| scenario.name != soak::NAME)
 }
 
 /// The names of all scenarios except the long-running soak test.
@@ -323,9 +302,7 @@ pub fn run_scenarios(fixture: &mut ChaosFixture, chosen: &[Scenario]) -> Result<
         // After an error, try to restore the lab for the next scenario.
         let restore_error = broken.then(|| fixture.restore().err()).flatten();
         if let Some(error) = &restore_error {
-            verdict
-                .broken
-                .push(format!("cannot restore the lab, so the run stops: {error}"));
+            verdict.broken.push(format!("cannot restore the lab, so the run stops: {error}"));
         }
         println!("{verdict}");
         verdicts.push(verdict);

@@ -32,11 +32,7 @@ use error::ScenarioOutcome;
 pub use error::Error;
 
 /// A scenario's name, description and entry point.
-type Scenario = (
-    &'static str,
-    &'static str,
-    fn(&ScenarioRunOptions) -> Result<ScenarioOutcome, Error>,
-);
+type Scenario = (&'static str, &'static str, fn(&ScenarioRunOptions) -> Result<ScenarioOutcome, Error>);
 
 const SCENARIOS: &[Scenario] = &[
     (
@@ -44,21 +40,13 @@ const SCENARIOS: &[Scenario] = &[
         "20 panics each in a session, a tunnel and a shard do not affect any subscriber",
         panics::twenty_each,
     ),
-    (
-        "panic-loop",
-        "a session and a tunnel that keep panicking are closed and counted",
-        panics::panic_loop,
-    ),
+    ("panic-loop", "a session and a tunnel that keep panicking are closed and counted", panics::panic_loop),
     (
         "shards",
         "each tunnel's upstream traffic stays on one shard; 100 tunnels spread evenly over 4 shards",
         shards::spread,
     ),
-    (
-        "sigterm",
-        "repeated SIGTERM while calls arrive loses no session",
-        shutdown::sigterm_storm,
-    ),
+    ("sigterm", "repeated SIGTERM while calls arrive loses no session", shutdown::sigterm_storm),
     (
         "disconnect",
         "disconnect and shutdown --disconnect notify every subscriber and leave no session behind",
@@ -76,81 +64,37 @@ const SCENARIOS: &[Scenario] = &[
     ),
     ("secret", "a wrong tunnel secret", peers::wrong_secret),
     ("lac", "a LAC that no profile allows", peers::unknown_lac),
-    (
-        "garbage",
-        "malformed packets from the address of a connected LAC",
-        peers::garbage,
-    ),
+    ("garbage", "malformed packets from the address of a connected LAC", peers::garbage),
     ("pool", "an exhausted address pool", peers::full_pool),
     (
         "address",
         "the pools hand out addresses that are in use; the session table rejects them",
         peers::address_in_use,
     ),
-    (
-        "flood-one",
-        "half-open tunnels from one source; other LACs can still connect",
-        flood::one_source,
-    ),
-    (
-        "flood-many",
-        "half-open tunnels from 100 sources; new calls still succeed",
-        flood::many_sources,
-    ),
+    ("flood-one", "half-open tunnels from one source; other LACs can still connect", flood::one_source),
+    ("flood-many", "half-open tunnels from 100 sources; new calls still succeed", flood::many_sources),
     (
         "flood-forged",
         "half-open tunnels with a LAC's spoofed address; the real LAC can still connect",
         flood::forged_lac,
     ),
-    (
-        "redial",
-        "thousands of tunnels close and reconnect at once, repeatedly",
-        redial::waves,
-    ),
+    ("redial", "thousands of tunnels close and reconnect at once, repeatedly", redial::waves),
     (
         "redial-endless",
         "a CPE with a wrong user name redials endlessly; other subscribers can still log in",
         redial::endless,
     ),
-    (
-        "disk-full",
-        "a full disk under load, with a restart in between",
-        disk::full,
-    ),
+    ("disk-full", "a full disk under load, with a restart in between", disk::full),
     ("disk-read-only", "a read-only data directory", disk::read_only),
     ("core", "core dumps are disabled", startup::without_core_dumps),
     ("port", "a port in use", startup::port_in_use),
-    (
-        "second",
-        "a second daemon on the same data directory",
-        startup::second_daemon,
-    ),
-    (
-        "tun-denied",
-        "no permission to create the TUN device",
-        startup::tun_denied,
-    ),
+    ("second", "a second daemon on the same data directory", startup::second_daemon),
+    ("tun-denied", "no permission to create the TUN device", startup::tun_denied),
     ("tun-missing", "no /dev/net/tun", startup::tun_missing),
-    (
-        "log-damaged",
-        "a corrupt byte in the Raft log",
-        log_corruption::damaged,
-    ),
-    (
-        "log-torn",
-        "a torn write at the end of the Raft log",
-        log_corruption::torn,
-    ),
-    (
-        "stored",
-        "data directories of earlier releases load completely",
-        old_data_dirs::earlier_releases,
-    ),
-    (
-        "log-newer",
-        "a Raft log written by a newer version",
-        log_corruption::newer,
-    ),
+    ("log-damaged", "a corrupt byte in the Raft log", log_corruption::damaged),
+    ("log-torn", "a torn write at the end of the Raft log", log_corruption::torn),
+    ("stored", "data directories of earlier releases load completely", old_data_dirs::earlier_releases),
+    ("log-newer", "a Raft log written by a newer version", log_corruption::newer),
 ];
 
 /// Options of `faults`.
@@ -209,11 +153,7 @@ impl Options {
                 passed &= run_scenario(scenario, &setting);
             }
         }
-        Ok(if passed {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
 

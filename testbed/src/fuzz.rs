@@ -74,14 +74,8 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 
 /// `holdfast-testbed fuzz`.
 pub fn command(arguments: &Arguments) -> ExitCode {
-    let extent = arguments
-        .runs
-        .map_or(FuzzBudget::Seconds(arguments.seconds), FuzzBudget::Runs);
-    let targets = if arguments.only.is_empty() {
-        targets::ALL
-    } else {
-        &arguments.only
-    };
+    let extent = arguments.runs.map_or(FuzzBudget::Seconds(arguments.seconds), FuzzBudget::Runs);
+    let targets = if arguments.only.is_empty() { targets::ALL } else { &arguments.only };
     let outcome = match arguments.seed {
         Some(seed) => targets
             .iter()
@@ -115,9 +109,7 @@ fn mutate(target: Target, seed: u64, extent: FuzzBudget) -> Result<(), String> {
 
 fn with_libfuzzer(targets: &[Target], extent: FuzzBudget) -> SuiteOutcome {
     match guided::build() {
-        Ok(program) => run_all(targets, extent, |target| {
-            guided::command(&program, target, extent)
-        }),
+        Ok(program) => run_all(targets, extent, |target| guided::command(&program, target, extent)),
         Err(output) => SuiteOutcome::single("build of the libFuzzer program", Err(output)),
     }
 }
@@ -147,10 +139,6 @@ fn run_one(target: Target, extent: FuzzBudget, mut command: Command) -> Result<(
     let (success, transcript) = run_captured(command.env("TMPDIR", temporary.path()), limit);
     let runs = transcript.lines().find_map(|line| line.strip_prefix(RUNS));
     let verdict = if success { "ok" } else { "FAILED" };
-    println!(
-        "    {verdict:6} {:<12} {} executions",
-        target.name,
-        runs.unwrap_or("?").trim()
-    );
+    println!("    {verdict:6} {:<12} {} executions", target.name, runs.unwrap_or("?").trim());
     if success { Ok(()) } else { Err(transcript) }
 }

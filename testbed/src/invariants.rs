@@ -120,8 +120,5 @@ impl Invariants {
 }
 
 fn check_one<I: Invariant>(invariant: &mut I, world: &World, event: &ObservedEvent) -> Result<(), Violation> {
-    invariant.check(world, event).map_err(|what| Violation {
-        invariant: I::NAME,
-        what,
-    })
+    invariant.check(world, event).map_err(|what| Violation { invariant: I::NAME, what })
 }

@@ -38,12 +38,7 @@ pub struct KubernetesAccessOptions {
     #[arg(long, value_name = "COMMAND", default_value = "", requires = "context")]
     pub router: String,
     /// Command that loads an image archive on all nodes; the file name is appended
-    #[arg(
-        long,
-        value_name = "COMMAND",
-        default_value = "kind load image-archive",
-        requires = "context"
-    )]
+    #[arg(long, value_name = "COMMAND", default_value = "kind load image-archive", requires = "context")]
     pub load: String,
     /// Storage class of the members' volumes; empty for the default storage class
     #[arg(long, value_name = "NAME", default_value = "", requires = "context")]
@@ -88,13 +83,8 @@ impl Options {
         }
         cleanup::install_for_namespaces()?;
         let program = node_program::find_or_build(self.program.as_deref())?;
-        let seen = run_scenarios(
-            &self.place,
-            &program,
-            self.previous.as_deref(),
-            self.sessions,
-            &self.scenario,
-        )?;
+        let seen =
+            run_scenarios(&self.place, &program, self.previous.as_deref(), self.sessions, &self.scenario)?;
         print!("{}", table(&seen));
         Ok(match seen.iter().all(OperationResult::is_undisturbed) {
             true => ExitCode::SUCCESS,

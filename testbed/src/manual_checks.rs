@@ -49,10 +49,8 @@ impl Page {
             let Some(language) = line.trim_start().strip_prefix("```") else {
                 continue;
             };
-            let inside: Vec<&str> = lines
-                .by_ref()
-                .take_while(|line| !line.trim_start().starts_with("```"))
-                .collect();
+            let inside: Vec<&str> =
+                lines.by_ref().take_while(|line| !line.trim_start().starts_with("```")).collect();
             let text = inside.join("\n");
             fragments.push(CodeBlock { language, text });
         }
@@ -82,9 +80,7 @@ impl Page {
         let heads = self.text.lines().filter(|line| line.starts_with('#'));
         let anchor = |head: &str| {
             let head = head.trim_start_matches('#').trim().to_lowercase();
-            let kept = head
-                .chars()
-                .filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+            let kept = head.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
             kept.collect::<String>().replace(' ', "-")
         };
         heads.map(anchor).collect()
@@ -95,12 +91,7 @@ impl Page {
 fn parse_invocation(line: &str) -> Option<(clap::Command, Vec<&str>)> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let rest = |from: usize| words[from..].to_vec();
-    let dist = |name| {
-        holdfast_dist::Cli::command()
-            .find_subcommand(name)
-            .cloned()
-            .expect("a subcommand")
-    };
+    let dist = |name| holdfast_dist::Cli::command().find_subcommand(name).cloned().expect("a subcommand");
     match words[..] {
         ["holdfast" | "target/release/holdfast", ..] => Some((holdfast::cli::command(), rest(1))),
         ["cargo", "testbed", ..] => Some((Cli::command(), rest(2))),
@@ -116,11 +107,7 @@ fn parse_invocation(line: &str) -> Option<(clap::Command, Vec<&str>)> {
 fn shell_examples_parse() {
     let mut seen = 0;
     for page in pages() {
-        for fragment in page
-            .code_blocks()
-            .iter()
-            .filter(|fragment| fragment.language == "sh")
-        {
+        for fragment in page.code_blocks().iter().filter(|fragment| fragment.language == "sh") {
             let checked = Command::new("bash").args(["-n", "-c", &fragment.text]).output();
             let checked = checked.expect("bash runs");
             assert!(checked.status.success(), "{}: {checked:?}", page.path.display());
@@ -146,9 +133,7 @@ fn inline_commands_use_existing_subcommands_and_flags() {
     let mut seen = 0;
     for page in pages() {
         for span in page.spans() {
-            let words: Vec<&str> = span
-                .split(|c: char| c.is_whitespace() || "[]|".contains(c))
-                .collect();
+            let words: Vec<&str> = span.split(|c: char| c.is_whitespace() || "[]|".contains(c)).collect();
             let (mut command, words) = match words.split_first() {
                 Some((&"holdfast", words)) if !words.is_empty() => (holdfast::cli::command(), words),
                 Some((&("bench" | "chaos" | "restart" | "sim" | "demo"), _)) => (Cli::command(), &words[..]),
@@ -160,9 +145,7 @@ fn inline_commands_use_existing_subcommands_and_flags() {
                     let flag = flag.trim_end_matches([',', '.']);
                     // Building adds `--help` and `--version`.
                     command.build();
-                    let has_flag = command
-                        .get_arguments()
-                        .any(|argument| argument.get_long() == Some(flag));
+                    let has_flag = command.get_arguments().any(|argument| argument.get_long() == Some(flag));
                     assert!(has_flag, "{location} is not a flag");
                 } else if command.has_subcommands() {
                     let found = command.find_subcommand(word).cloned();
@@ -179,11 +162,7 @@ fn inline_commands_use_existing_subcommands_and_flags() {
 fn configuration_examples_parse() {
     let mut seen = 0;
     for page in pages() {
-        for fragment in page
-            .code_blocks()
-            .iter()
-            .filter(|fragment| fragment.language == "toml")
-        {
+        for fragment in page.code_blocks().iter().filter(|fragment| fragment.language == "toml") {
             let mut text = fragment.text.clone();
             for (head, missing) in [("[[pool]]", POOL), ("[[lac]]", LAC)] {
                 if !text.contains(head) {
@@ -227,10 +206,9 @@ fn code_blocks_have_a_known_language_and_plausible_syntax() {
                 // The suite `chart` renders these.
                 "yaml" if page.path.ends_with("kubernetes.md") => {}
                 // The suite `monitoring` validates these with Prometheus.
-                "yaml" => assert!(
-                    text.contains("scrape_configs:"),
-                    "{location}: no configuration of Prometheus"
-                ),
+                "yaml" => {
+                    assert!(text.contains("scrape_configs:"), "{location}: no configuration of Prometheus")
+                }
                 "mermaid" => assert!(
                     text.starts_with("sequenceDiagram") || text.starts_with("flowchart"),
                     "{location}: unknown kind of diagram"
@@ -276,20 +254,13 @@ fn links_and_anchors_resolve() {
     let mut seen = 0;
     for page in &pages {
         let prose = page.prose();
-        let targets = prose
-            .split("](")
-            .skip(1)
-            .filter_map(|rest| rest.split(')').next());
+        let targets = prose.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         for target in targets.filter(|target| !target.contains("://")) {
             let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
             let location = format!("{}: {target}", page.path.display());
             let path = match file {
                 "" => page.path.clone(),
-                file => page
-                    .path
-                    .parent()
-                    .expect("a file has a parent directory")
-                    .join(file),
+                file => page.path.parent().expect("a file has a parent directory").join(file),
             };
             assert!(workspace().join(&path).exists(), "{location} does not exist");
             if !anchor.is_empty() {
@@ -297,10 +268,7 @@ fn links_and_anchors_resolve() {
                 let matches = |page: &&Page| {
                     fs::canonicalize(workspace().join(&page.path)).is_ok_and(|path| path == plain)
                 };
-                let found = pages
-                    .iter()
-                    .find(matches)
-                    .expect("links with anchors lead to pages");
+                let found = pages.iter().find(matches).expect("links with anchors lead to pages");
                 assert!(found.anchors().contains(anchor), "{location} is not a heading");
             }
             seen += 1;
@@ -313,24 +281,17 @@ fn links_and_anchors_resolve() {
 fn path_exists(path: &str) -> bool {
     let node = workspace().join("node");
     let (first, rest) = path.split_once('/').expect("a path");
-    let crates = fs::read_dir(&node)
-        .expect("the directory of the daemon")
-        .flatten();
-    let mut candidates = vec![
-        workspace().join(path),
-        node.join("src").join(path),
-        node.join(first).join("src").join(rest),
-    ];
+    let crates = fs::read_dir(&node).expect("the directory of the daemon").flatten();
+    let mut candidates =
+        vec![workspace().join(path), node.join("src").join(path), node.join(first).join("src").join(rest)];
     candidates.extend(crates.map(|entry| entry.path().join("src").join(path)));
     candidates.iter().any(|location| location.exists())
 }
 
 #[test]
 fn paths_and_counters_in_the_manual_exist() {
-    let node: String = crate_sources(workspace(), "node")
-        .iter()
-        .filter_map(|path| fs::read_to_string(path).ok())
-        .collect();
+    let node: String =
+        crate_sources(workspace(), "node").iter().filter_map(|path| fs::read_to_string(path).ok()).collect();
     let is_path = |span: &str| {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-./".contains(c);
         let is_rate = matches!(span.split_once('/'), Some((number, "s" | "min" | "h")) if number.parse::<u32>().is_ok());

@@ -82,19 +82,11 @@ impl Options {
                 println!("{verdict}");
             }
         }
-        Ok(if passed {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
     fn setting(&self, scenario: Scenario, program: PathBuf, seed: u64) -> std::io::Result<RestartParams> {
-        let (sessions, rounds) = if scenario == Scenario::Storm {
-            (1000, 20)
-        } else {
-            (200, 10)
-        };
+        let (sessions, rounds) = if scenario == Scenario::Storm { (1000, 20) } else { (200, 10) };
         Ok(RestartParams {
             program,
             testbed: Some(std::env::current_exe()?),
@@ -111,14 +103,7 @@ impl Scenario {
     fn expand(self) -> Vec<Self> {
         match self {
             Self::All => {
-                vec![
-                    Self::Storm,
-                    Self::Unacknowledged,
-                    Self::Hello,
-                    Self::Burst,
-                    Self::Held,
-                    Self::Opened,
-                ]
+                vec![Self::Storm, Self::Unacknowledged, Self::Hello, Self::Burst, Self::Held, Self::Opened]
             }
             one => vec![one],
         }

@@ -81,28 +81,19 @@ pub fn run(arguments: &Arguments) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if arguments.list {
-        suites::ALL
-            .iter()
-            .for_each(|suite| println!("{:<12} {}", suite.name, suite.about));
+        suites::ALL.iter().for_each(|suite| println!("{:<12} {}", suite.name, suite.about));
         return ExitCode::SUCCESS;
     }
-    if let Some(unknown) = arguments
-        .only
-        .iter()
-        .find(|name| suites::ALL.iter().all(|suite| suite.name != **name))
+    if let Some(unknown) =
+        arguments.only.iter().find(|name| suites::ALL.iter().all(|suite| suite.name != **name))
     {
         eprintln!("unknown suite {unknown:?}; --list shows all suites");
         return ExitCode::from(2);
     }
     let result = prepare().and_then(|()| match (&arguments.worker, &arguments.scratch) {
         (Some(name), Some(scratch)) => {
-            let suite = suites::ALL
-                .iter()
-                .find(|suite| suite.name == name)
-                .ok_or("unknown suite")?;
-            let progress = PassedSteps {
-                directory: arguments.progress.clone(),
-            };
+            let suite = suites::ALL.iter().find(|suite| suite.name == name).ok_or("unknown suite")?;
+            let progress = PassedSteps { directory: arguments.progress.clone() };
             Ok(worker::run_here(suite, &arguments.context(scratch, progress)))
         }
         _ => run_suites(arguments),
@@ -128,18 +119,11 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
     let context = arguments.context(scratch.path(), arguments.progress()?);
     // Build the daemon first, because a suite may later hold cargo's lock for minutes.
     context.node()?;
-    let suites: Vec<_> = suites::ALL
-        .iter()
-        .filter(|suite| arguments.wants(suite))
-        .collect();
+    let suites: Vec<_> = suites::ALL.iter().filter(|suite| arguments.wants(suite)).collect();
     // Run serially with --long, because those suites replace the built binary and load the machine to its
     // limit.
     let is_serial = arguments.long || suites.len() == 1;
-    let jobs = if is_serial {
-        1
-    } else {
-        arguments.jobs.map_or(JOBS, NonZero::get)
-    };
+    let jobs = if is_serial { 1 } else { arguments.jobs.map_or(JOBS, NonZero::get) };
     let results = worker::run_all(suites, jobs, &context);
     if arguments.only.is_empty() && !arguments.long {
         println!("\nOnly one scenario of each kind was run. Use `--long` to run all scenarios.");

@@ -28,10 +28,7 @@ const NON_STANDARD: &[(&[&str], &str)] = &[
     (&["mistake", "mistakes"], "error"),
     (&["folder", "folders"], "directory"),
     (&["vouch", "vouches", "vouched", "vouching"], "grant a lease"),
-    (
-        &["judge", "judges", "judged", "judgement"],
-        "authenticate, validate",
-    ),
+    (&["judge", "judges", "judged", "judgement"], "authenticate, validate"),
     (&["owe", "owes", "owed"], "pending"),
     (&["name server", "name servers"], "DNS server"),
     (&["network card", "network cards"], "NIC"),
@@ -100,9 +97,7 @@ fn findings(text: &str) -> Vec<String> {
 
     let mut found = Vec::new();
     for (phrases, instead) in NON_STANDARD {
-        let used = phrases
-            .iter()
-            .filter(|phrase| lower_case.contains(&format!(" {phrase} ")));
+        let used = phrases.iter().filter(|phrase| lower_case.contains(&format!(" {phrase} ")));
         found.extend(used.map(|phrase| format!("\"{phrase}\" (write: {instead})")));
     }
     if spaced.contains(" Who ") {
@@ -116,9 +111,7 @@ fn assert_plain(texts: &[(String, String)], at_least: usize) {
     assert!(texts.len() >= at_least, "only {} texts were found", texts.len());
     let of_text = |(place, text): &(String, String)| {
         let found = findings(text).into_iter();
-        found
-            .map(|finding| format!("{place}: {finding}"))
-            .collect::<Vec<_>>()
+        found.map(|finding| format!("{place}: {finding}")).collect::<Vec<_>>()
     };
     let found: Vec<String> = texts.iter().flat_map(of_text).collect();
     assert!(found.is_empty(), "non-standard words:\n{}", found.join("\n"));
@@ -157,20 +150,14 @@ fn files(path: &Path) -> Vec<PathBuf> {
 #[test]
 fn manual_has_no_banned_words() {
     let pages = pages().into_iter();
-    let texts: Vec<_> = pages
-        .map(|page| (page.path.display().to_string(), page.text))
-        .collect();
+    let texts: Vec<_> = pages.map(|page| (page.path.display().to_string(), page.text)).collect();
     assert_plain(&texts, 30);
 }
 
 #[test]
 fn help_text_has_no_banned_words() {
     let mut texts = Vec::new();
-    for mut program in [
-        holdfast::cli::command(),
-        Cli::command(),
-        holdfast_dist::Cli::command(),
-    ] {
+    for mut program in [holdfast::cli::command(), Cli::command(), holdfast_dist::Cli::command()] {
         help_texts(program.get_name().to_owned(), &mut program, &mut texts);
     }
     assert_plain(&texts, 80);
@@ -197,14 +184,9 @@ fn source_lines() -> Vec<(String, String)> {
 /// Splits the name that a line defines into words. `pub` items are skipped, because released names must stay.
 fn defined_name(line: &str) -> Option<String> {
     let is_keyword = |word: &&str| {
-        [
-            "async", "const", "enum", "fn", "mod", "static", "struct", "trait", "type",
-        ]
-        .contains(word)
+        ["async", "const", "enum", "fn", "mod", "static", "struct", "trait", "type"].contains(word)
     };
-    let mut words = line
-        .split_whitespace()
-        .skip_while(|word| word.starts_with("pub("));
+    let mut words = line.split_whitespace().skip_while(|word| word.starts_with("pub("));
     words.next().filter(is_keyword)?;
     let name = words.find(|word| !is_keyword(word))?;
     let mut spaced = String::new();
@@ -229,36 +211,18 @@ fn comments_have_no_banned_words_and_fit_120_columns() {
 
 #[test]
 fn private_identifiers_have_no_banned_words() {
-    assert_eq!(
-        defined_name("pub(super) struct DataFolder;").as_deref(),
-        Some("data folder")
-    );
+    assert_eq!(defined_name("pub(super) struct DataFolder;").as_deref(), Some("data folder"));
     let lines = source_lines().into_iter();
     let names = lines.filter_map(|(place, line)| Some((place, defined_name(&line)?)));
     // `Disk::sync_folder` is a released trait method.
-    assert_plain(
-        &names
-            .filter(|(_, name)| name != "sync folder")
-            .collect::<Vec<_>>(),
-        5_000,
-    );
+    assert_plain(&names.filter(|(_, name)| name != "sync folder").collect::<Vec<_>>(), 5_000);
 }
 
 #[test]
 fn installed_files_have_no_banned_words() {
-    let places = [
-        "helm",
-        "node/package",
-        "node/config/src/init_template.toml",
-        "node/config/src/dev.toml",
-    ];
+    let places = ["helm", "node/package", "node/config/src/init_template.toml", "node/config/src/dev.toml"];
     let paths = places.iter().flat_map(|place| files(&workspace().join(place)));
-    let read = |path: PathBuf| {
-        (
-            path.display().to_string(),
-            fs::read_to_string(&path).expect("a text file"),
-        )
-    };
+    let read = |path: PathBuf| (path.display().to_string(), fs::read_to_string(&path).expect("a text file"));
     assert_plain(&paths.map(read).collect::<Vec<_>>(), 30);
 }
 

@@ -96,10 +96,7 @@ pub enum Bug {
 impl Bug {
     /// Returns whether the bug shows only during a long loss of the quorum (ride-through).
     pub fn affects_ride_through(self) -> bool {
-        matches!(
-            self,
-            Self::NsOnlyFromRow | Self::TunnelsNotPaused | Self::SkipOnFirstCopy | Self::NoAudit
-        )
+        matches!(self, Self::NsOnlyFromRow | Self::TunnelsNotPaused | Self::SkipOnFirstCopy | Self::NoAudit)
     }
 
     /// Returns whether only the checks of billing and of leaked state can find the bug.
@@ -112,10 +109,7 @@ impl Bug {
 
     /// Returns whether the bug shows only when a node loses its routes to the LACs or the core.
     pub fn affects_reachability(self) -> bool {
-        matches!(
-            self,
-            Self::LostWayUnsaid | Self::DoubtUnsaid | Self::AnnouncedRegardless
-        )
+        matches!(self, Self::LostWayUnsaid | Self::DoubtUnsaid | Self::AnnouncedRegardless)
     }
 }
 
@@ -134,12 +128,7 @@ pub fn plant(bugs: impl IntoIterator<Item = Bug>) {
 
 /// Returns the first value that this thread has passed for `key`. Used by bugs that wrongly cache a value.
 pub fn first_value(key: &[u8], value: &[u8]) -> Vec<u8> {
-    REMEMBERED.with_borrow_mut(|known| {
-        known
-            .entry(key.to_vec())
-            .or_insert_with(|| value.to_vec())
-            .clone()
-    })
+    REMEMBERED.with_borrow_mut(|known| known.entry(key.to_vec()).or_insert_with(|| value.to_vec()).clone())
 }
 
 std::thread_local! {

@@ -6,10 +6,7 @@ use crate::eraftpb::{ConfChange, ConfChangeSingle, ConfChangeTransition, ConfCha
 
 /// Creates a membership change for one node.
 pub fn new_conf_change_single(node_id: u64, change_type: ConfChangeType) -> ConfChangeSingle {
-    ConfChangeSingle {
-        node_id,
-        change_type: change_type as i32,
-    }
+    ConfChangeSingle { node_id, change_type: change_type as i32 }
 }
 
 /// Parses changes such as `v1 l2 r3`: make node 1 a voter, make node 2 a learner, remove node 3.
@@ -60,11 +57,7 @@ pub trait ConfChangeI {
 impl ConfChangeI for ConfChange {
     fn into_v2(self) -> ConfChangeV2 {
         let change = new_conf_change_single(self.node_id, self.get_change_type());
-        ConfChangeV2 {
-            changes: vec![change],
-            context: self.context,
-            ..ConfChangeV2::default()
-        }
+        ConfChangeV2 { changes: vec![change], context: self.context, ..ConfChangeV2::default() }
     }
 
     fn as_v2(&self) -> Cow<'_, ConfChangeV2> {

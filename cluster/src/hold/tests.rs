@@ -22,11 +22,7 @@ fn items_beyond_the_per_tunnel_limit_are_rejected() {
         assert_eq!(queue.hold(T0, tunnel(7), Epoch::new(1), item), Ok(()));
     }
     assert_eq!(queue.hold(T0, tunnel(7), Epoch::new(1), 99), Err(Overflow(99)));
-    assert_eq!(
-        queue.hold(T0, tunnel(8), Epoch::new(1), 99),
-        Ok(()),
-        "another tunnel has capacity"
-    );
+    assert_eq!(queue.hold(T0, tunnel(8), Epoch::new(1), 99), Ok(()), "another tunnel has capacity");
 }
 
 #[test]
@@ -38,10 +34,7 @@ fn the_whole_queue_is_bounded() {
             assert_eq!(queue.hold(T0, tunnel(id), Epoch::new(1), ()), Ok(()));
         }
     }
-    assert_eq!(
-        queue.hold(T0, tunnel(u16::MAX), Epoch::new(1), ()),
-        Err(Overflow(()))
-    );
+    assert_eq!(queue.hold(T0, tunnel(u16::MAX), Epoch::new(1), ()), Err(Overflow(())));
     assert_eq!(queue.expire(T0 + Duration::from_millis(HELD_MS)).len(), HELD_MAX);
     assert_eq!(queue.hold(T0, tunnel(u16::MAX), Epoch::new(1), ()), Ok(()));
 }
@@ -49,13 +42,7 @@ fn the_whole_queue_is_bounded() {
 #[test]
 fn releasing_a_group_returns_only_its_items_in_order() {
     let mut queue = HoldQueue::default();
-    for (id, item) in [
-        (0x0102, 'a'),
-        (0x0101, 'b'),
-        (0x0102, 'c'),
-        (0x0201, 'd'),
-        (0x00ff, 'e'),
-    ] {
+    for (id, item) in [(0x0102, 'a'), (0x0101, 'b'), (0x0102, 'c'), (0x0201, 'd'), (0x00ff, 'e')] {
         queue.hold(T0, tunnel(id), Epoch::new(4), item).expect("room");
     }
     let released = queue.release(Group::new(1), Epoch::new(4));
@@ -68,21 +55,11 @@ fn releasing_a_group_returns_only_its_items_in_order() {
 #[test]
 fn items_for_a_later_epoch_stay_queued() {
     let mut queue = HoldQueue::default();
-    queue
-        .hold(T0, tunnel(0x0101), Epoch::new(5), "later")
-        .expect("room");
-    queue
-        .hold(T0, tunnel(0x0101), Epoch::new(4), "now")
-        .expect("room");
-    assert_eq!(
-        queue.release(Group::new(1), Epoch::new(4)),
-        [(tunnel(0x0101), "now")]
-    );
+    queue.hold(T0, tunnel(0x0101), Epoch::new(5), "later").expect("room");
+    queue.hold(T0, tunnel(0x0101), Epoch::new(4), "now").expect("room");
+    assert_eq!(queue.release(Group::new(1), Epoch::new(4)), [(tunnel(0x0101), "now")]);
     assert_eq!(queue.release(Group::new(1), Epoch::new(4)), []);
-    assert_eq!(
-        queue.release(Group::new(1), Epoch::new(6)),
-        [(tunnel(0x0101), "later")]
-    );
+    assert_eq!(queue.release(Group::new(1), Epoch::new(6)), [(tunnel(0x0101), "later")]);
     assert_eq!(queue.poll_timeout(), None);
 }
 
@@ -92,9 +69,7 @@ fn items_expire_after_one_second() {
     let second = Duration::from_millis(HELD_MS);
     let later = Duration::from_millis(10);
     queue.hold(T0, tunnel(9), Epoch::new(1), 'a').expect("room");
-    queue
-        .hold(T0 + later, tunnel(3), Epoch::new(1), 'b')
-        .expect("room");
+    queue.hold(T0 + later, tunnel(3), Epoch::new(1), 'b').expect("room");
     assert_eq!(queue.poll_timeout(), Some(T0 + second));
     assert_eq!(queue.expire(T0 + second - Duration::from_nanos(1)), []);
     assert_eq!(queue.expire(T0 + second), [(tunnel(9), 'a')]);

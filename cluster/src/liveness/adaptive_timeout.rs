@@ -73,22 +73,14 @@ impl Liveness {
 
     /// Returns the round-trip times to the members that have sent a message recently.
     pub fn round_trips(&self, now: Duration) -> BTreeMap<NodeId, Duration> {
-        let seen = self
-            .peers
-            .iter()
-            .filter(|(_, peer)| now < peer.reported_at + REPORT_MAX_AGE);
-        seen.filter_map(|(node, peer)| Some((*node, peer.round_trip.get()?)))
-            .collect()
+        let seen = self.peers.iter().filter(|(_, peer)| now < peer.reported_at + REPORT_MAX_AGE);
+        seen.filter_map(|(node, peer)| Some((*node, peer.round_trip.get()?))).collect()
     }
 
     /// The longest failure timeout that any member needs. It can exceed [`Timers::TIMEOUT_MAX`].
     pub fn needed_timeout(&self, now: Duration) -> Duration {
-        let seen = self
-            .peers
-            .values()
-            .filter(|peer| now < peer.reported_at + REPORT_MAX_AGE);
-        seen.map(|peer| peer.wanted_timeout)
-            .fold(self.wanted_timeout(now), Duration::max)
+        let seen = self.peers.values().filter(|peer| now < peer.reported_at + REPORT_MAX_AGE);
+        seen.map(|peer| peer.wanted_timeout).fold(self.wanted_timeout(now), Duration::max)
     }
 
     /// Returns the timer change that this node, as leader, must propose now. Call this on each tick, once the
@@ -126,20 +118,14 @@ impl Liveness {
     pub(super) fn wanted_timeout(&self, now: Duration) -> Duration {
         let least = self.tuning.configured.max(Timers::TIMEOUT_MIN);
         if self.health != Health::Stalling || self.members.is_sole_voter(self.me) {
-            let seen = self
-                .peers
-                .values()
-                .filter(|peer| now < peer.reported_at + REPORT_MAX_AGE);
+            let seen = self.peers.values().filter(|peer| now < peer.reported_at + REPORT_MAX_AGE);
             let round_trips = seen.filter_map(|peer| peer.round_trip.get());
             return round_trips.map(Timers::timeout_for).fold(least, Duration::max);
         }
         // A stalling node often wrongly considers the others down, so use their last reports instead of their
         // state.
         let is_healthy = |peer: &Peer| peer.health == Health::Well && now < peer.reported_at + REPORT_MAX_AGE;
-        match self
-            .members
-            .is_quorum(|node| self.peers.get(&node).is_some_and(is_healthy))
-        {
+        match self.members.is_quorum(|node| self.peers.get(&node).is_some_and(is_healthy)) {
             // This node's stalls distort its measurements, and the other members measure the same paths.
             true => least,
             // The quorum depends on stalling members, and failovers between them would only add to the

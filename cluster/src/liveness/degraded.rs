@@ -28,19 +28,13 @@ pub struct Service {
 
 impl Service {
     /// The service level of a member with a hung thread.
-    const NONE: Self = Self {
-        surely: Extent::Nothing,
-        perhaps: Extent::Nothing,
-    };
+    const NONE: Self = Self { surely: Extent::Nothing, perhaps: Extent::Nothing };
 
     /// Derives the service level from a member's reachability and disk state. A member with a full disk can
     /// maintain its tunnels, but accepts no new calls.
     pub fn of(reachability: Ways, full: bool) -> Self {
         let most = if full { Extent::Part } else { Extent::Whole };
-        Self {
-            surely: reachability.surely().min(most),
-            perhaps: reachability.perhaps().min(most),
-        }
+        Self { surely: reachability.surely().min(most), perhaps: reachability.perhaps().min(most) }
     }
 }
 
@@ -90,9 +84,7 @@ impl Liveness {
     /// Returns the health of each live member, including this node.
     pub fn health(&self) -> BTreeMap<NodeId, Health> {
         let nodes = self.peers.keys().chain([&self.me]);
-        nodes
-            .filter_map(|node| Some((*node, self.health_of(*node)?)))
-            .collect()
+        nodes.filter_map(|node| Some((*node, self.health_of(*node)?))).collect()
     }
 
     /// Returns a member's health, or `None` if it is not alive.
@@ -158,22 +150,12 @@ mod tests {
         for (extents, expected) in cases {
             let services = nodes().into_iter().zip(extents).map(|(node, worst_case)| {
                 let best_case = Extent::Whole;
-                (
-                    node,
-                    Service {
-                        surely: worst_case,
-                        perhaps: best_case,
-                    },
-                )
+                (node, Service { surely: worst_case, perhaps: best_case })
             });
             let found = most_able(nodes(), &services.collect());
             assert_eq!(found, NodeId::each::<Vec<_>>(expected.iter().copied()));
         }
         assert!(most_able(Vec::new(), &BTreeMap::new()).is_empty());
-        assert_eq!(
-            most_able(nodes(), &BTreeMap::new()),
-            nodes(),
-            "no node has reported a status"
-        );
+        assert_eq!(most_able(nodes(), &BTreeMap::new()), nodes(), "no node has reported a status");
     }
 }

@@ -39,15 +39,11 @@ pub struct Judgement {
 
 impl Judgement {
     fn guaranteed_service(&self, node: NodeId) -> Extent {
-        self.services
-            .get(&node)
-            .map_or(Extent::Whole, |service| service.surely)
+        self.services.get(&node).map_or(Extent::Whole, |service| service.surely)
     }
 
     fn best_case_service(&self, node: NodeId) -> Extent {
-        self.services
-            .get(&node)
-            .map_or(Extent::Whole, |service| service.perhaps)
+        self.services.get(&node).map_or(Extent::Whole, |service| service.perhaps)
     }
 }
 
@@ -97,11 +93,7 @@ struct FailoverAttempt {
 
 impl FailoverAttempt {
     fn retry_at(self) -> Duration {
-        let wait = if self.answered {
-            REASSIGN_RETRY_MS
-        } else {
-            REASSIGN_PATIENCE_MS
-        };
+        let wait = if self.answered { REASSIGN_RETRY_MS } else { REASSIGN_PATIENCE_MS };
         self.proposed + Duration::from_millis(wait)
     }
 }
@@ -132,28 +124,14 @@ impl FailoverPlanner {
             if from == NodeId::NONE && starting && !complete {
                 continue;
             }
-            let reported = assessment
-                .down
-                .get(&from)
-                .or(assessment.alive.get(&from))
-                .copied();
+            let reported = assessment.down.get(&from).or(assessment.alive.get(&from)).copied();
             let Some(incarnation) = self.incarnation_to_replace(now, from, reported, in_table) else {
                 continue;
             };
-            if self
-                .attempts
-                .get(&from)
-                .is_some_and(|attempt| now < attempt.retry_at())
-            {
+            if self.attempts.get(&from).is_some_and(|attempt| now < attempt.retry_at()) {
                 continue;
             }
-            self.attempts.insert(
-                from,
-                FailoverAttempt {
-                    proposed: now,
-                    answered: false,
-                },
-            );
+            self.attempts.insert(from, FailoverAttempt { proposed: now, answered: false });
             due.push(Reassign {
                 from,
                 incarnation,
@@ -184,10 +162,7 @@ impl FailoverPlanner {
         candidates: &[NodeId],
         FailoverContext { health, timers, .. }: FailoverContext<'_>,
     ) -> BTreeMap<NodeId, u64> {
-        let best = candidates
-            .iter()
-            .map(|node| assessment.guaranteed_service(*node))
-            .max();
+        let best = candidates.iter().map(|node| assessment.guaranteed_service(*node)).max();
         let health = |node: &NodeId| health.get(node).copied().unwrap_or_default();
         let has_healthy_peer = candidates.iter().any(|node| health(node) == Health::Well);
         let leave = |owner: &NodeId| {
@@ -235,10 +210,7 @@ impl FailoverPlanner {
 /// Returns the nodes that may get groups: those with the highest guaranteed service level. Also returns
 /// whether the list is final, meaning that no member is undecided or has yet to register.
 fn failover_candidates(assessment: &Judgement, witnesses: &BTreeSet<NodeId>) -> (Vec<NodeId>, bool) {
-    let candidates = assessment
-        .alive
-        .iter()
-        .filter(|(node, _)| !witnesses.contains(node));
+    let candidates = assessment.alive.iter().filter(|(node, _)| !witnesses.contains(node));
     let (registered, unregistered): (Vec<_>, Vec<_>) =
         candidates.partition(|(_, incarnation)| **incarnation != 0);
     let complete = assessment.undecided.is_empty() && unregistered.is_empty();
@@ -252,9 +224,7 @@ fn owners_not_alive(assessment: &Judgement, groups: &[Ownership]) -> BTreeMap<No
     let kept = |owner| assessment.alive.contains_key(owner) || assessment.undecided.contains(owner);
     let mut owners = incarnations(groups.iter().filter(|group| !kept(&group.owner)));
     // Unowned groups have no process, and so no incarnation.
-    owners
-        .entry(NodeId::NONE)
-        .and_modify(|incarnation| *incarnation = 0);
+    owners.entry(NodeId::NONE).and_modify(|incarnation| *incarnation = 0);
     owners
 }
 

@@ -18,11 +18,7 @@ impl FollowerLease {
     /// Creates the initial state. It assumes that an earlier process of this node supported another leader
     /// until `now`.
     pub(super) fn new(now: Duration) -> Self {
-        Self {
-            of_leader: None,
-            of_others: now,
-            lease_until: Duration::ZERO,
-        }
+        Self { of_leader: None, of_others: now, lease_until: Duration::ZERO }
     }
 
     /// Records that this node acknowledged a probe from the leader.

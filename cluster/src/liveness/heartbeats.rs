@@ -22,9 +22,7 @@ impl Liveness {
         let Some(lateness) = now.checked_sub(self.next_round) else {
             return;
         };
-        self.peers
-            .values_mut()
-            .for_each(|peer| peer.extend_deadlines(lateness));
+        self.peers.values_mut().for_each(|peer| peer.extend_deadlines(lateness));
         // A clock that has jumped looks like a stall, but no time has passed for the other members' leases.
         self.failover.extend_lease_waits(lateness);
         self.removed.values_mut().for_each(|expiry| *expiry += lateness);
@@ -49,11 +47,7 @@ impl Liveness {
         self.next_round = now + Duration::from_millis(PROBE_INTERVAL_MS);
         self.rounds.retain(|(_, sent)| *sent + Timers::TIMEOUT_MAX > now);
         self.rounds.push_back((sequence, now));
-        let probe = Body::Probe(Probe {
-            sequence,
-            boot: self.boot,
-            standing: Some(self.own_status(now)),
-        });
+        let probe = Body::Probe(Probe { sequence, boot: self.boot, standing: Some(self.own_status(now)) });
         for node in self.peers.keys() {
             self.outputs.push_back(send(*node, probe));
         }
@@ -67,9 +61,7 @@ impl Liveness {
     ) -> Result<(), ProbeError> {
         let status = probe.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
         let left = if self.is_leader() {
-            self.leader_lease_expiry()
-                .saturating_sub(now)
-                .min(self.timers.lease())
+            self.leader_lease_expiry().saturating_sub(now).min(self.timers.lease())
         } else {
             Duration::ZERO
         };
@@ -108,10 +100,7 @@ impl Liveness {
         let status = ack.standing.as_ref().ok_or(ProbeError::UnknownKind)?;
         self.isolation.raise_horizon(status.horizon);
         let peer = self.peers.get_mut(&from).ok_or(ProbeError::Stranger(from))?;
-        let round = self
-            .rounds
-            .iter()
-            .rfind(|(sequence, _)| *sequence == ack.sequence);
+        let round = self.rounds.iter().rfind(|(sequence, _)| *sequence == ack.sequence);
         let Some((sequence, sent)) = round.copied().filter(|_| ack.boot == self.boot) else {
             return Ok(());
         };
@@ -170,8 +159,7 @@ impl Liveness {
         if self.view.applied < self.inherited {
             return Duration::ZERO;
         }
-        self.quorum_acked_probe_time()
-            .map_or(Duration::ZERO, |sent| sent.saturating_add(self.timers.lease()))
+        self.quorum_acked_probe_time().map_or(Duration::ZERO, |sent| sent.saturating_add(self.timers.lease()))
     }
 
     fn own_status(&self, now: Duration) -> Standing {
@@ -193,10 +181,7 @@ impl Liveness {
 
 fn send(to: NodeId, body: Body) -> Output {
     let datagram = Datagram { body: Some(body) };
-    Output::Send {
-        to,
-        octets: datagram.encode_to_vec(),
-    }
+    Output::Send { to, octets: datagram.encode_to_vec() }
 }
 
 fn milliseconds(duration: Duration) -> u64 {

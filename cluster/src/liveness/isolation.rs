@@ -146,24 +146,18 @@ impl Liveness {
     pub(super) fn mark_leader_in_sync(&mut self, now: Duration) {
         let lease = self.leader_lease_expiry();
         if self.is_leader() && now < lease {
-            self.isolation
-                .mark_in_sync(lease.saturating_sub(self.timers.lease()).min(now));
+            self.isolation.mark_in_sync(lease.saturating_sub(self.timers.lease()).min(now));
         }
     }
 
     /// Recomputes the horizon from the applied indexes of all nodes that may still forward.
     pub(super) fn update_horizon(&mut self, now: Duration) {
         let wait = wait(self.isolation.limit);
-        self.isolation
-            .departed
-            .retain(|_, (_, since)| now < *since + wait);
+        self.isolation.departed.retain(|_, (_, since)| now < *since + wait);
         let leads = self.is_leader() && now < self.leader_lease_expiry();
         let since = self.isolation.view_since;
         let counts = |granted: Duration| !leads || now < granted.max(since) + wait;
-        let peers = self
-            .peers
-            .values()
-            .filter(|peer| counts(peer.last_lease_granted()));
+        let peers = self.peers.values().filter(|peer| counts(peer.last_lease_granted()));
         let departed = self.isolation.departed.values().map(|(applied, _)| *applied);
         let applied = peers.map(|peer| peer.applied()).chain(departed);
         let horizon = applied.fold(self.view.applied, u64::min);

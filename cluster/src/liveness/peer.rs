@@ -216,8 +216,7 @@ impl Peer {
 
     /// Returns when the last granted lease has certainly expired, allowing for clock drift.
     pub(super) fn lease_expiry(&self, timers: Timers) -> Duration {
-        self.granted
-            .map_or(Duration::ZERO, |granted| granted + timers.lease_wait())
+        self.granted.map_or(Duration::ZERO, |granted| granted + timers.lease_wait())
     }
 
     /// Records that the member, as this node's follower, acknowledged the probe sent at `sent`, and has
@@ -303,10 +302,7 @@ mod tests {
     }
 
     fn status_with_applied(applied: u64) -> Standing {
-        Standing {
-            applied,
-            ..Standing::default()
-        }
+        Standing { applied, ..Standing::default() }
     }
 
     /// Returns a member that has been alive since `T0` and, like this node, is at index 10.
@@ -330,10 +326,7 @@ mod tests {
         let mut peer = live_peer();
         assert!(!peer.check_timeout(T0 + ms(299), Timers::default()));
         assert!(peer.check_timeout(T0 + ms(300), Timers::default()));
-        assert!(
-            !peer.check_timeout(T0 + ms(400), Timers::default()),
-            "reported once"
-        );
+        assert!(!peer.check_timeout(T0 + ms(400), Timers::default()), "reported once");
     }
 
     #[test]
@@ -347,15 +340,9 @@ mod tests {
             );
         }
         assert!(peer.check_timeout(T0 + ms(500), Timers::default()));
-        assert!(
-            !peer.record_ack(T0 + ms(500), 1, 11),
-            "the peer has not caught up"
-        );
+        assert!(!peer.record_ack(T0 + ms(500), 1, 11), "the peer has not caught up");
         peer.record_status(T0 + ms(501), &status_with_applied(11), 12);
-        assert!(
-            peer.record_ack(T0 + ms(501), 1, 12),
-            "the target is our index at its first new ack"
-        );
+        assert!(peer.record_ack(T0 + ms(501), 1, 12), "the target is our index at its first new ack");
     }
 
     #[test]
@@ -374,10 +361,7 @@ mod tests {
     fn member_is_not_down_until_its_lease_has_expired() {
         let mut peer = live_peer();
         assert!(peer.try_grant_lease(T0 + ms(199), 0, Timers::default()));
-        assert!(
-            !peer.try_grant_lease(T0 + ms(200), 0, Timers::default()),
-            "it may be down in 100 ms"
-        );
+        assert!(!peer.try_grant_lease(T0 + ms(200), 0, Timers::default()), "it may be down in 100 ms");
         assert!(!peer.check_timeout(T0 + ms(418), Timers::default()));
         assert!(peer.check_timeout(T0 + ms(419), Timers::default()));
         assert!(!peer.try_grant_lease(T0 + ms(419), 0, Timers::default()));
@@ -395,10 +379,7 @@ mod tests {
         peer.replacing = 2;
         assert!(!peer.try_grant_lease(T0, 99, Timers::default()));
         peer.finish_reassignment(12);
-        assert!(
-            !peer.try_grant_lease(T0, 99, Timers::default()),
-            "another proposal is pending"
-        );
+        assert!(!peer.try_grant_lease(T0, 99, Timers::default()), "another proposal is pending");
         peer.finish_reassignment(14);
         assert!(
             !peer.try_grant_lease(T0, 13, Timers::default())

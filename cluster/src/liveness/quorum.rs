@@ -19,10 +19,7 @@ pub struct Members {
 impl Members {
     /// Creates a membership that has only voters.
     pub fn voting(voters: impl IntoIterator<Item = NodeId>) -> Self {
-        Self {
-            voters: voters.into_iter().collect(),
-            ..Self::default()
-        }
+        Self { voters: voters.into_iter().collect(), ..Self::default() }
     }
 
     /// Returns all members.

@@ -137,11 +137,7 @@ impl SimulatedCluster {
     /// Lets each leader reassign the groups of degraded nodes, and asserts that no such node, even the leader
     /// itself, still holds a lease. Every node always owns one group, so the reassignments repeat.
     fn check_degraded_failovers(&mut self) {
-        let owned = |id: &u64| Ownership {
-            owner: NodeId::new(*id),
-            epoch: Epoch::new(1),
-            incarnation: *id,
-        };
+        let owned = |id: &u64| Ownership { owner: NodeId::new(*id), epoch: Epoch::new(1), incarnation: *id };
         let groups: Vec<Ownership> = self.nodes.keys().map(owned).collect();
         for observer in self.nodes.keys().copied().collect::<Vec<_>>() {
             let node = self.nodes.get_mut(&observer).expect("a node");
@@ -189,14 +185,11 @@ impl SimulatedCluster {
             if node.asleep_until > self.now {
                 // The message waits in the stalled node's socket buffer.
                 self.sent += 1;
-                self.network
-                    .insert((node.asleep_until, self.sent), (from, to, octets));
+                self.network.insert((node.asleep_until, self.sent), (from, to, octets));
                 continue;
             }
             let clock = node.clock(self.now);
-            node.liveness
-                .handle_message(clock, NodeId::new(from), &octets)
-                .expect("a member's message");
+            node.liveness.handle_message(clock, NodeId::new(from), &octets).expect("a member's message");
             self.drain(to);
         }
     }
@@ -217,8 +210,7 @@ impl SimulatedCluster {
         }
         self.sent += 1;
         let delay = Duration::from_micros(self.random.below(self.delay_max_ms * 1_000 + 1));
-        self.network
-            .insert((self.now + delay, self.sent), (from, to, octets));
+        self.network.insert((self.now + delay, self.sent), (from, to, octets));
     }
 
     /// Asserts that a node that a leader declares down holds no lease from that leader's term or an older
@@ -307,17 +299,8 @@ fn all_nodes_detect_a_crash_within_450_ms() {
         let death = world.now;
         world.run(Duration::from_millis(450));
         let seen: BTreeSet<u64> = world.downs.iter().map(|(_, observer, _)| *observer).collect();
-        assert_eq!(
-            seen.len() as u64,
-            size - 1,
-            "seed {seed}: {:?} after {death:?}",
-            world.downs
-        );
-        assert!(
-            world.downs.iter().all(|(_, _, of)| *of == victim),
-            "seed {seed}: {:?}",
-            world.downs
-        );
+        assert_eq!(seen.len() as u64, size - 1, "seed {seed}: {:?} after {death:?}", world.downs);
+        assert!(world.downs.iter().all(|(_, _, of)| *of == victim), "seed {seed}: {:?}", world.downs);
     }
 }
 
@@ -330,18 +313,12 @@ fn stalled_node_declares_no_other_node_down() {
         world.nodes.get_mut(&observer).expect("a node").asleep_until = world.now + Duration::from_secs(30);
         world.run(Duration::from_secs(40));
         assert!(
-            world
-                .downs
-                .iter()
-                .all(|(_, by, of)| *by != observer && *of == observer),
+            world.downs.iter().all(|(_, by, of)| *by != observer && *of == observer),
             "seed {seed}: {:?}",
             world.downs
         );
         assert!(
-            world
-                .nodes
-                .values()
-                .all(|node| (1..=3).all(|id| node.liveness.is_alive(NodeId::new(id)))),
+            world.nodes.values().all(|node| (1..=3).all(|id| node.liveness.is_alive(NodeId::new(id)))),
             "seed {seed}"
         );
     }
@@ -371,9 +348,7 @@ fn node_that_receives_nothing_is_down_and_has_no_lease() {
         world.partitions = [(1, 3), (2, 3)].into();
         world.run(Duration::from_millis(1_000));
         assert!(!world.nodes[&1].liveness.is_alive(NodeId::new(3)), "seed {seed}");
-        let assessment = world.nodes[&1]
-            .liveness
-            .judgement(world.nodes[&1].clock(world.now));
+        let assessment = world.nodes[&1].liveness.judgement(world.nodes[&1].clock(world.now));
         assert!(
             assessment.is_some_and(|assessment| assessment.down.contains_key(&NodeId::new(3))),
             "seed {seed}"
@@ -412,11 +387,7 @@ fn change_timers(seed: u64, skip_wait: bool) -> u32 {
     for round in 0..600 {
         let timeout = [Timers::TIMEOUT_MAX, Timers::TIMEOUT_MIN][usize::from(round % 200 > 10)];
         let mut steps = Vec::new();
-        for node in world
-            .nodes
-            .values_mut()
-            .filter(|node| node.asleep_until <= world.now)
-        {
+        for node in world.nodes.values_mut().filter(|node| node.asleep_until <= world.now) {
             node.liveness.set_shortest_timeout(timeout);
             // Only the latest leader can commit.
             let step = node.liveness.next_timers(node.clock(world.now));
@@ -432,9 +403,7 @@ fn change_timers(seed: u64, skip_wait: bool) -> u32 {
             shortened += u32::from(next.timeout() < world.timers.timeout());
             world.timers = next;
             let missing = 1 + world.random.below(3);
-            world
-                .partitions
-                .extend((1..=3).flat_map(|id| [(id, missing), (missing, id)]));
+            world.partitions.extend((1..=3).flat_map(|id| [(id, missing), (missing, id)]));
             world.commit(&[missing]);
         }
         if world.random.below(4) == 0 {
@@ -477,12 +446,7 @@ fn degraded_node_keeps_its_groups_until_its_lease_expires() {
             let lacs = [Way::Lost, Way::There][world.random.below(2) as usize];
             let core = [Way::Lost, Way::There, Way::There][world.random.below(3) as usize];
             let reachability = Ways { lacs, core };
-            world
-                .nodes
-                .get_mut(&one)
-                .expect("a node")
-                .liveness
-                .set_ways(reachability);
+            world.nodes.get_mut(&one).expect("a node").liveness.set_ways(reachability);
             if world.random.below(3) == 0 {
                 inject_random_event(&mut world, size, &mut term);
             }
@@ -502,9 +466,7 @@ fn inject_random_event(world: &mut SimulatedCluster, size: u64, term: &mut u64) 
         1 => {
             world.partitions.insert((one, other));
         }
-        2 => world
-            .partitions
-            .extend((1..=size).flat_map(|id| [(id, one), (one, id)])),
+        2 => world.partitions.extend((1..=size).flat_map(|id| [(id, one), (one, id)])),
         3 => {
             let stall = Duration::from_millis(world.random.below(2_000));
             world.nodes.get_mut(&one).expect("a node").asleep_until = world.now + stall;
@@ -521,10 +483,7 @@ fn elect(world: &mut SimulatedCluster, size: u64, leader: u64, term: &mut u64) {
     world.announce_leader(leader, leader, *term);
     let mut voters = 1;
     let first = world.random.below(size);
-    for voter in (0..size)
-        .map(|rank| 1 + (first + rank) % size)
-        .filter(|voter| *voter != leader)
-    {
+    for voter in (0..size).map(|rank| 1 + (first + rank) % size).filter(|voter| *voter != leader) {
         if voters <= size / 2 {
             let wait = world.random.below(40);
             world.run(Duration::from_millis(wait));

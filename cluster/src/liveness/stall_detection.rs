@@ -130,12 +130,7 @@ impl Monitor {
         }
         self.checked_at = now;
         // Hysteresis: a node near the limit must not change its routes with every stall.
-        self.is_stalling = self.score
-            >= if self.is_stalling {
-                UNSTEADY_SCORE
-            } else {
-                STALLING_SCORE
-            };
+        self.is_stalling = self.score >= if self.is_stalling { UNSTEADY_SCORE } else { STALLING_SCORE };
         let is_recovering =
             (self.sick_at).is_some_and(|sick_at| now < sick_at + Duration::from_millis(RECOVERY_MS));
         let health = match () {
@@ -169,13 +164,8 @@ impl Report {
         let Body::Probe(probe) = Datagram::decode(octets).ok()?.body? else {
             return None;
         };
-        let status = probe
-            .standing
-            .filter(|status| status.leader != 0 && status.incarnation != 0)?;
-        Some(Self {
-            health: status.health().into(),
-            extent: Ways::from_status(&status).surely(),
-        })
+        let status = probe.standing.filter(|status| status.leader != 0 && status.incarnation != 0)?;
+        Some(Self { health: status.health().into(), extent: Ways::from_status(&status).surely() })
     }
 }
 
@@ -240,12 +230,9 @@ mod tests {
 
     #[test]
     fn short_rare_or_single_stalls_are_tolerated() {
-        for (stopped, running, times) in [
-            (60, 10, 1_000),
-            (130, 1_000, 1_000),
-            (250, 3_000, 100),
-            (30_000, 1_000, 1),
-        ] {
+        for (stopped, running, times) in
+            [(60, 10, 1_000), (130, 1_000, 1_000), (250, 3_000, 100), (30_000, 1_000, 1)]
+        {
             let mut process = ThrottledProcess::default();
             process.throttle(stopped, running, times);
             assert_eq!(process.changes, [], "{stopped} ms of every {running} ms");
@@ -257,10 +244,7 @@ mod tests {
         for (stopped, running) in [(90, 10), (400, 2_600), (2_000, 5_000), (5_000, 5_000)] {
             let mut process = ThrottledProcess::default();
             process.throttle(stopped, running, 200);
-            let stalling = process
-                .states()
-                .into_iter()
-                .skip_while(|health| !health.is_sick());
+            let stalling = process.states().into_iter().skip_while(|health| !health.is_sick());
             assert_eq!(stalling.collect::<Vec<_>>(), [Health::Stalling], "{stopped} ms");
         }
     }

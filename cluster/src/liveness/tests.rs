@@ -27,13 +27,7 @@ fn at(milliseconds: u64) -> Duration {
 }
 
 fn view(leader: u64) -> View {
-    View {
-        leader: NodeId::new(leader),
-        term: 3,
-        applied: 10,
-        last: 10,
-        incarnation: 1,
-    }
+    View { leader: NodeId::new(leader), term: 3, applied: 10, last: 10, incarnation: 1 }
 }
 
 fn status_with_leader(leader: u64) -> Standing {
@@ -51,17 +45,10 @@ fn status_with_leader(leader: u64) -> Standing {
 
 /// Returns the detector of node 1 in a cluster of three, started at `T0` with the given leader.
 fn one_of_three(leader: u64) -> Liveness {
-    let mut liveness = Liveness::new(
-        NodeId::new(1),
-        BOOT,
-        Members::voting(NodeId::each::<Vec<_>>(1..=3)),
-        T0,
-    );
+    let mut liveness =
+        Liveness::new(NodeId::new(1), BOOT, Members::voting(NodeId::each::<Vec<_>>(1..=3)), T0);
     liveness.set_view(T0, view(leader));
-    liveness.set_ways(Ways {
-        lacs: Way::There,
-        core: Way::There,
-    });
+    liveness.set_ways(Ways { lacs: Way::There, core: Way::There });
     liveness
 }
 
@@ -88,9 +75,7 @@ fn sent_messages(outputs: &[Output]) -> Vec<(u64, Body)> {
 
 fn deliver_message(liveness: &mut Liveness, now: Duration, from: u64, body: Body) {
     let octets = Datagram { body: Some(body) }.encode_to_vec();
-    liveness
-        .handle_message(now, NodeId::new(from), &octets)
-        .expect("well formed");
+    liveness.handle_message(now, NodeId::new(from), &octets).expect("well formed");
 }
 
 fn ack(sequence: u64, leader: u64, lease_ms: u32) -> Body {
@@ -118,11 +103,7 @@ fn run_probe_rounds(
         for node in answering {
             deliver_message(liveness, at(time), *node, ack(sequence, leader, 200));
         }
-        outputs.extend(
-            drain(liveness)
-                .into_iter()
-                .filter(|output| !matches!(output, Output::Send { .. })),
-        );
+        outputs.extend(drain(liveness).into_iter().filter(|output| !matches!(output, Output::Send { .. })));
     }
     outputs
 }
@@ -132,15 +113,8 @@ fn all_members_are_probed_every_20_ms() {
     let mut liveness = one_of_three(2);
     assert_eq!(liveness.poll_timeout(), T0);
     liveness.handle_timeout(T0);
-    let status = Standing {
-        incarnation: 1,
-        ..status_with_leader(2)
-    };
-    let probe = Body::Probe(Probe {
-        sequence: 1,
-        boot: BOOT,
-        standing: Some(status),
-    });
+    let status = Standing { incarnation: 1, ..status_with_leader(2) };
+    let probe = Body::Probe(Probe { sequence: 1, boot: BOOT, standing: Some(status) });
     assert_eq!(sent_messages(&drain(&mut liveness)), [(2, probe), (3, probe)]);
     assert_eq!(liveness.poll_timeout(), at(20));
     liveness.handle_timeout(at(19));
@@ -150,19 +124,12 @@ fn all_members_are_probed_every_20_ms() {
 #[test]
 fn a_probe_is_acknowledged() {
     let mut liveness = one_of_three(2);
-    let probe = Probe {
-        sequence: 9,
-        boot: 4,
-        standing: Some(status_with_leader(2)),
-    };
+    let probe = Probe { sequence: 9, boot: 4, standing: Some(status_with_leader(2)) };
     deliver_message(&mut liveness, at(0), 3, Body::Probe(probe));
     let expected = ProbeAck {
         sequence: 9,
         boot: 4,
-        standing: Some(Standing {
-            incarnation: 1,
-            ..status_with_leader(2)
-        }),
+        standing: Some(Standing { incarnation: 1, ..status_with_leader(2) }),
         lease_ms: 0,
         other_support_ms: 0,
     };
@@ -175,21 +142,10 @@ fn follower_lease_lasts_200_ms_from_sending_the_probe() {
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
     liveness.handle_timeout(at(0));
     deliver_message(&mut liveness, at(30), 3, ack(1, 2, 200));
-    assert_eq!(
-        liveness.fresh_until(),
-        Some(Duration::ZERO),
-        "not from the leader"
-    );
+    assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "not from the leader");
     deliver_message(&mut liveness, at(40), 2, ack(1, 2, u32::MAX));
     assert_eq!(liveness.fresh_until(), Some(at(200)));
-    liveness.set_view(
-        at(50),
-        View {
-            leader: NodeId::new(3),
-            term: 4,
-            ..view(2)
-        },
-    );
+    liveness.set_view(at(50), View { leader: NodeId::new(3), term: 4, ..view(2) });
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "another leader");
 }
 
@@ -209,11 +165,7 @@ fn leader_lease_comes_from_a_quorum_and_caps_follower_leases() {
     deliver_message(&mut liveness, at(5), 2, ack(1, 1, 0));
     assert_eq!(liveness.fresh_until(), Some(at(200)));
     drain(&mut liveness);
-    let probe = Body::Probe(Probe {
-        sequence: 1,
-        boot: 1,
-        standing: Some(status_with_leader(1)),
-    });
+    let probe = Body::Probe(Probe { sequence: 1, boot: 1, standing: Some(status_with_leader(1)) });
     deliver_message(&mut liveness, at(8), 2, probe);
     deliver_message(&mut liveness, at(8), 3, probe);
     let leases: Vec<u32> = sent_messages(&drain(&mut liveness))
@@ -229,49 +181,19 @@ fn leader_lease_comes_from_a_quorum_and_caps_follower_leases() {
 #[test]
 fn leader_has_no_lease_until_it_has_applied_its_log() {
     let mut liveness = one_of_three(2);
-    liveness.set_view(
-        at(0),
-        View {
-            leader: NodeId::new(1),
-            term: 4,
-            last: 12,
-            ..view(1)
-        },
-    );
+    liveness.set_view(at(0), View { leader: NodeId::new(1), term: 4, last: 12, ..view(1) });
     liveness.handle_timeout(at(0));
-    let status = Standing {
-        term: 4,
-        ..status_with_leader(1)
-    };
-    let ack = ProbeAck {
-        sequence: 1,
-        boot: BOOT,
-        standing: Some(status),
-        ..ProbeAck::default()
-    };
+    let status = Standing { term: 4, ..status_with_leader(1) };
+    let ack = ProbeAck { sequence: 1, boot: BOOT, standing: Some(status), ..ProbeAck::default() };
     deliver_message(&mut liveness, at(1), 2, Body::Ack(ack));
     assert_eq!(liveness.fresh_until(), Some(Duration::ZERO));
-    liveness.set_view(
-        at(2),
-        View {
-            leader: NodeId::new(1),
-            term: 4,
-            applied: 12,
-            last: 12,
-            incarnation: 1,
-        },
-    );
+    liveness.set_view(at(2), View { leader: NodeId::new(1), term: 4, applied: 12, last: 12, incarnation: 1 });
     assert_eq!(liveness.fresh_until(), Some(at(200)));
 }
 
 #[test]
 fn standalone_node_always_has_a_lease_and_a_quorum() {
-    let mut liveness = Liveness::new(
-        NodeId::new(1),
-        BOOT,
-        Members::voting(NodeId::each::<Vec<_>>([1])),
-        T0,
-    );
+    let mut liveness = Liveness::new(NodeId::new(1), BOOT, Members::voting(NodeId::each::<Vec<_>>([1])), T0);
     assert_eq!(liveness.fresh_until(), None);
     liveness.set_view(T0, view(1));
     assert_eq!(run_probe_rounds(&mut liveness, 0, 5_000, &[], 1), []);
@@ -283,11 +205,7 @@ fn new_leader_waits_for_earlier_leases_to_expire() {
     let mut liveness = one_of_three(2);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2);
     // Node 1 acknowledges the old leader's probes until just before it becomes the leader.
-    let probe = Body::Probe(Probe {
-        sequence: 1,
-        boot: 1,
-        standing: Some(status_with_leader(2)),
-    });
+    let probe = Body::Probe(Probe { sequence: 1, boot: 1, standing: Some(status_with_leader(2)) });
     deliver_message(&mut liveness, at(981), 2, probe);
     liveness.set_view(at(1_000), View { term: 3, ..view(1) });
     liveness.handle_closed(at(1_000), NodeId::new(2));
@@ -303,41 +221,22 @@ fn new_leader_waits_for_earlier_leases_to_expire() {
 fn replaced_owner_gets_a_lease_only_after_applying_the_failover() {
     let mut liveness = one_of_three(1);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
-    let groups = [Ownership {
-        owner: NodeId::new(2),
-        epoch: Epoch::new(1),
-        incarnation: 5,
-    }];
+    let groups = [Ownership { owner: NodeId::new(2), epoch: Epoch::new(1), incarnation: 5 }];
     assert_eq!(liveness.reassign(at(1_000), &groups, &[].into()), []);
     let outputs = run_probe_rounds(&mut liveness, 1_000, 1_400, &[3], 1);
     assert_eq!(outputs, [Output::Down(NodeId::new(2))]);
     let due = liveness.reassign(at(1_390), &groups, &[].into());
     assert_eq!(
-        (
-            due.len(),
-            due[0].from,
-            due[0].incarnation,
-            due[0].alive.as_slice()
-        ),
+        (due.len(), due[0].from, due[0].incarnation, due[0].alive.as_slice()),
         (1, NodeId::new(2), 5, NodeId::each::<Vec<_>>([1, 3]).as_slice())
     );
 
-    assert_eq!(
-        run_probe_rounds(&mut liveness, 1_400, 1_500, &[2, 3], 1),
-        [Output::Back(NodeId::new(2))]
-    );
+    assert_eq!(run_probe_rounds(&mut liveness, 1_400, 1_500, &[2, 3], 1), [Output::Back(NodeId::new(2))]);
     let mut sequence = 0;
     let mut lease = |liveness: &mut Liveness, applied| {
         sequence += 1;
-        let status = Standing {
-            applied,
-            ..status_with_leader(1)
-        };
-        let probe = Probe {
-            sequence,
-            boot: 1,
-            standing: Some(status),
-        };
+        let status = Standing { applied, ..status_with_leader(1) };
+        let probe = Probe { sequence, boot: 1, standing: Some(status) };
         deliver_message(liveness, at(1_490), 2, Body::Probe(probe));
         match sent_messages(&drain(liveness)).as_slice() {
             [(2, Body::Ack(ack))] => ack.lease_ms,
@@ -367,26 +266,11 @@ fn missing_leader_or_quorum_is_reported_after_two_seconds() {
         run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 2),
         [Output::Back(NodeId::new(2)), Output::Back(NodeId::new(3))]
     );
-    liveness.set_view(
-        at(1_000),
-        View {
-            leader: NodeId::NONE,
-            ..view(0)
-        },
-    );
-    assert_eq!(
-        run_probe_rounds(&mut liveness, 1_000, 980 + LONELY_MS, &[2, 3], 2),
-        []
-    );
-    assert_eq!(
-        run_probe_rounds(&mut liveness, 980 + LONELY_MS, 4_000, &[2, 3], 2),
-        [Output::Lonely(true)]
-    );
+    liveness.set_view(at(1_000), View { leader: NodeId::NONE, ..view(0) });
+    assert_eq!(run_probe_rounds(&mut liveness, 1_000, 980 + LONELY_MS, &[2, 3], 2), []);
+    assert_eq!(run_probe_rounds(&mut liveness, 980 + LONELY_MS, 4_000, &[2, 3], 2), [Output::Lonely(true)]);
     liveness.set_view(at(4_000), view(2));
-    assert_eq!(
-        run_probe_rounds(&mut liveness, 4_000, 4_100, &[2, 3], 2),
-        [Output::Lonely(false)]
-    );
+    assert_eq!(run_probe_rounds(&mut liveness, 4_000, 4_100, &[2, 3], 2), [Output::Lonely(false)]);
 }
 
 #[test]
@@ -401,34 +285,21 @@ fn stall_does_not_delay_reporting_an_earlier_quorum_loss() {
 #[test]
 fn member_that_never_answered_is_down_after_two_seconds() {
     let mut liveness = one_of_three(1);
-    assert_eq!(
-        run_probe_rounds(&mut liveness, 0, 2_000, &[2], 1),
-        [Output::Back(NodeId::new(2))]
-    );
+    assert_eq!(run_probe_rounds(&mut liveness, 0, 2_000, &[2], 1), [Output::Back(NodeId::new(2))]);
     let assessment = liveness.judgement(at(1_990)).expect("leads");
     assert_eq!(assessment.undecided, NodeId::each([3]));
-    assert_eq!(
-        run_probe_rounds(&mut liveness, 2_000, 2_020, &[2], 1),
-        [Output::Down(NodeId::new(3))]
-    );
+    assert_eq!(run_probe_rounds(&mut liveness, 2_000, 2_020, &[2], 1), [Output::Down(NodeId::new(3))]);
 }
 
 #[test]
 fn removed_member_is_not_failed_over_until_its_lease_expires() {
     let mut liveness = one_of_three(1);
     run_probe_rounds(&mut liveness, 0, 1_000, &[2, 3], 1);
-    let probe = Body::Probe(Probe {
-        sequence: 1,
-        boot: 1,
-        standing: Some(status_with_leader(1)),
-    });
+    let probe = Body::Probe(Probe { sequence: 1, boot: 1, standing: Some(status_with_leader(1)) });
     deliver_message(&mut liveness, at(985), 3, probe);
     liveness.set_members(at(990), Members::voting(NodeId::each::<Vec<_>>(1..=2)));
     run_probe_rounds(&mut liveness, 1_000, 1_220, &[2], 1);
-    assert_eq!(
-        liveness.judgement(at(1_204)).expect("leads").undecided,
-        NodeId::each([3])
-    );
+    assert_eq!(liveness.judgement(at(1_204)).expect("leads").undecided, NodeId::each([3]));
     assert_eq!(liveness.judgement(at(1_205)).expect("leads").undecided, [].into());
     assert_eq!(
         liveness.handle_message(at(1_206), NodeId::new(3), &[]),
@@ -441,18 +312,8 @@ fn acks_for_old_rounds_or_an_earlier_process_are_ignored() {
     let mut liveness = one_of_three(1);
     run_probe_rounds(&mut liveness, 0, 400, &[], 1);
     deliver_message(&mut liveness, at(390), 2, ack(1, 1, 0));
-    let Body::Ack(of_before) = ack(20, 1, 0) else {
-        unreachable!("expected an ack")
-    };
-    deliver_message(
-        &mut liveness,
-        at(390),
-        2,
-        Body::Ack(ProbeAck {
-            boot: BOOT - 1,
-            ..of_before
-        }),
-    );
+    let Body::Ack(of_before) = ack(20, 1, 0) else { unreachable!("expected an ack") };
+    deliver_message(&mut liveness, at(390), 2, Body::Ack(ProbeAck { boot: BOOT - 1, ..of_before }));
     assert!(!liveness.is_alive(NodeId::new(2)));
     deliver_message(&mut liveness, at(390), 2, ack(20, 1, 0));
     assert!(liveness.is_alive(NodeId::new(2)));
@@ -461,23 +322,11 @@ fn acks_for_old_rounds_or_an_earlier_process_are_ignored() {
 #[test]
 fn invalid_datagrams_are_rejected() {
     let mut liveness = one_of_three(1);
-    assert_eq!(
-        liveness.handle_message(T0, NodeId::new(2), &[]),
-        Err(ProbeError::UnknownKind)
-    );
+    assert_eq!(liveness.handle_message(T0, NodeId::new(2), &[]), Err(ProbeError::UnknownKind));
     let long = vec![0; PROBE_OCTETS_MAX + 1];
-    assert_eq!(
-        liveness.handle_message(T0, NodeId::new(2), &long),
-        Err(ProbeError::TooLong(long.len()))
-    );
-    assert!(matches!(
-        liveness.handle_message(T0, NodeId::new(2), &[0xff]),
-        Err(ProbeError::Malformed(_))
-    ));
-    assert_eq!(
-        liveness.handle_message(T0, NodeId::new(9), &[]),
-        Err(ProbeError::Stranger(NodeId::new(9)))
-    );
+    assert_eq!(liveness.handle_message(T0, NodeId::new(2), &long), Err(ProbeError::TooLong(long.len())));
+    assert!(matches!(liveness.handle_message(T0, NodeId::new(2), &[0xff]), Err(ProbeError::Malformed(_))));
+    assert_eq!(liveness.handle_message(T0, NodeId::new(9), &[]), Err(ProbeError::Stranger(NodeId::new(9))));
 }
 
 proptest! {

@@ -111,15 +111,8 @@ impl DiskLog {
     pub fn open_with(dir: &Path, options: DiskLogOptions) -> Result<Self, LogError> {
         let lock = data_dir_lock::lock(dir)?;
         let found = startup_replay::recover(dir, &options)?;
-        let RecoveredLog {
-            node_id,
-            first_members,
-            hard_state,
-            snapshot,
-            snapshot_file,
-            locations,
-            ..
-        } = found;
+        let RecoveredLog { node_id, first_members, hard_state, snapshot, snapshot_file, locations, .. } =
+            found;
         let mut log = Self {
             dir: dir.to_path_buf(),
             options,
@@ -149,11 +142,7 @@ impl DiskLog {
     /// Writes an empty entry with the index and term of an installed snapshot. Recovery then discards all entries that
     /// were written before it, and keeps all later ones, even if a crash has left the old segments on disk.
     fn void_earlier_entries(&mut self, index: u64, term: u64) -> Result<(), LogError> {
-        let marker = Entry {
-            index,
-            term,
-            ..Entry::default()
-        };
+        let marker = Entry { index, term, ..Entry::default() };
         self.write(RecordKind::Entry, &marker.encode_to_vec())?;
         self.flush()
     }
@@ -185,19 +174,8 @@ impl DiskLog {
     fn rotate_segment(&mut self) -> Result<(), LogError> {
         self.flush()?;
         let full = self.active.take().expect("raft writes after bootstrap only");
-        let Segment {
-            number,
-            path,
-            file,
-            end,
-            ..
-        } = full;
-        self.sealed.push_back(SealedSegment {
-            number,
-            path,
-            file,
-            last_index: self.active_last_index,
-        });
+        let Segment { number, path, file, end, .. } = full;
+        self.sealed.push_back(SealedSegment { number, path, file, last_index: self.active_last_index });
         self.begin_segment(number + 1, end)
     }
 
@@ -206,8 +184,7 @@ impl DiskLog {
         let path = startup_replay::segment_path(&self.dir, number);
         let disk = &*self.options.disk;
         self.active = Some(Segment::begin(disk, &spare, path, number, previous_end)?);
-        disk.sync_folder(&self.dir)
-            .map_err(LogError::io("sync", &self.dir))?;
+        disk.sync_folder(&self.dir).map_err(LogError::io("sync", &self.dir))?;
         self.active_last_index = 0;
         self.write_start()
     }
@@ -237,37 +214,22 @@ impl DiskLog {
     }
 
     fn read_entry(&self, index: u64, location: &EntryLocation) -> Result<Entry, LogError> {
-        let sealed = self
-            .sealed
-            .iter()
-            .find(|sealed| sealed.number == location.segment);
-        let active = self
-            .active
-            .as_ref()
-            .filter(|active| active.number == location.segment);
+        let sealed = self.sealed.iter().find(|sealed| sealed.number == location.segment);
+        let active = self.active.as_ref().filter(|active| active.number == location.segment);
         let (file, path) = match (sealed, active) {
             (Some(sealed), _) => (&sealed.file, &sealed.path),
             (None, Some(active)) => (&active.file, &active.path),
             (None, None) => {
                 let path = startup_replay::segment_path(&self.dir, location.segment);
-                return Err(LogError::damaged(
-                    &path,
-                    location.offset,
-                    "the segment is missing",
-                ));
+                return Err(LogError::damaged(&path, location.offset, "the segment is missing"));
             }
         };
         let mut octets = vec![0; location.octets as usize];
-        file.read_at(&mut octets, location.offset)
-            .map_err(LogError::io("read", path))?;
+        file.read_at(&mut octets, location.offset).map_err(LogError::io("read", path))?;
         let entry = Entry::decode(octets.as_slice());
         match entry {
             Ok(entry) if entry.index == index && entry.term == location.term => Ok(entry),
-            _ => Err(LogError::damaged(
-                path,
-                location.offset,
-                "the expected entry is not at this offset",
-            )),
+            _ => Err(LogError::damaged(path, location.offset, "the expected entry is not at this offset")),
         }
     }
 
@@ -278,18 +240,10 @@ impl DiskLog {
         let path = snapshot_file::path(&self.dir, meta.index);
         self.locations.compact(meta.index);
         let mut obsolete = Vec::new();
-        while self
-            .sealed
-            .front()
-            .is_some_and(|sealed| sealed.last_index <= meta.index)
-        {
+        while self.sealed.front().is_some_and(|sealed| sealed.last_index <= meta.index) {
             obsolete.extend(self.sealed.pop_front().map(|sealed| sealed.path));
         }
-        let file = SnapshotFile {
-            path,
-            number: meta.index,
-            octets,
-        };
+        let file = SnapshotFile { path, number: meta.index, octets };
         if let Some(old) = self.snapshot_file.replace(file)
             && old.number != meta.index
         {
@@ -301,10 +255,7 @@ impl DiskLog {
         obsolete.iter().try_for_each(|path| self.remove(path))?;
         close_in_background(held);
         self.snapshot = meta;
-        self.options
-            .disk
-            .sync_folder(&self.dir)
-            .map_err(LogError::io("sync", &self.dir))
+        self.options.disk.sync_folder(&self.dir).map_err(LogError::io("sync", &self.dir))
     }
 
     /// Removes an unused snapshot file, because it contains personal data. If that fails, the next start
@@ -314,10 +265,7 @@ impl DiskLog {
     }
 
     fn remove(&self, path: &Path) -> Result<(), LogError> {
-        self.options
-            .disk
-            .remove(path)
-            .map_err(LogError::io("remove", path))
+        self.options.disk.remove(path).map_err(LogError::io("remove", path))
     }
 }
 
@@ -325,15 +273,9 @@ impl DiskLog {
 /// closed, and for hundreds of megabytes that takes longer than the failure timeout.
 fn close_in_background(removed: Vec<Box<dyn DiskFile>>) {
     if !removed.is_empty() {
-        let close = || {
-            removed
-                .into_iter()
-                .for_each(|_file| std::thread::sleep(CLOSE_PAUSE))
-        };
+        let close = || removed.into_iter().for_each(|_file| std::thread::sleep(CLOSE_PAUSE));
         // If no thread can be started, the files are closed here.
-        let _ = std::thread::Builder::new()
-            .name("log-cleanup".to_owned())
-            .spawn(close);
+        let _ = std::thread::Builder::new().name("log-cleanup".to_owned()).spawn(close);
     }
 }
 
@@ -344,11 +286,7 @@ impl LogStore for DiskLog {
         }
         if self.node_id != 0 {
             let path = self.dir.clone();
-            return Err(LogError::OtherNode {
-                path,
-                found: self.node_id,
-                expected: node_id,
-            });
+            return Err(LogError::OtherNode { path, found: self.node_id, expected: node_id });
         }
         self.node_id = node_id;
         self.first_members = members.clone();
@@ -407,12 +345,7 @@ impl LogStore for DiskLog {
         for entry in entries {
             let record = entry.encode_to_vec();
             let (offset, segment) = self.write(RecordKind::Entry, &record)?;
-            let location = EntryLocation {
-                term: entry.term,
-                segment,
-                offset,
-                octets: record.len() as u32,
-            };
+            let location = EntryLocation { term: entry.term, segment, offset, octets: record.len() as u32 };
             self.locations.truncate(entry.index);
             self.locations.push(location, Some(entry.clone()));
             self.active_last_index = self.active_last_index.max(entry.index);
@@ -456,9 +389,7 @@ impl LogStore for DiskLog {
             // The log may have been dropped, in which case the result is not needed.
             let _ = sender.send(written);
         };
-        let thread = std::thread::Builder::new()
-            .name("snapshot".to_owned())
-            .spawn(write);
+        let thread = std::thread::Builder::new().name("snapshot".to_owned()).spawn(write);
         let thread = thread.map_err(LogError::io("start a thread for", &self.dir))?;
         self.bytes_since_snapshot = 0;
         self.job = Some(SnapshotJob { meta, result, thread });
@@ -504,12 +435,7 @@ impl LogStore for DiskLog {
         self.sync()?;
         // This can exceed the log's last index: a segment may still hold entries that a later leader has
         // overwritten.
-        Ok(self
-            .sealed
-            .iter()
-            .map(|sealed| sealed.last_index)
-            .max()
-            .unwrap_or(0))
+        Ok(self.sealed.iter().map(|sealed| sealed.last_index).max().unwrap_or(0))
     }
 
     fn install_snapshot(&mut self, meta: SnapshotMeta, image: TableImage) -> Result<(), LogError> {

@@ -33,10 +33,7 @@ pub(super) struct EntryIndex {
 
 impl EntryIndex {
     pub(super) fn after(snapshot: &SnapshotMeta) -> Self {
-        Self {
-            before: snapshot.index,
-            ..Self::default()
-        }
+        Self { before: snapshot.index, ..Self::default() }
     }
 
     pub(super) fn last_index(&self) -> u64 {
@@ -60,8 +57,7 @@ impl EntryIndex {
     /// Drops the entries from `index` on.
     pub(super) fn truncate(&mut self, index: u64) {
         let keep = index.saturating_sub(self.before + 1);
-        self.locations
-            .truncate(usize::try_from(keep).unwrap_or(usize::MAX));
+        self.locations.truncate(usize::try_from(keep).unwrap_or(usize::MAX));
         while self.cache.back().is_some_and(|entry| entry.index >= index) {
             self.cache_bytes -= self.cache.pop_back().map_or(0, |entry| entry.encoded_len());
         }
@@ -105,11 +101,7 @@ pub(super) struct EntryCollector {
 
 impl EntryCollector {
     pub(super) fn new(octets_max: u64) -> Self {
-        Self {
-            entries: Vec::new(),
-            octets: 0,
-            octets_max,
-        }
+        Self { entries: Vec::new(), octets: 0, octets_max }
     }
 
     /// Adds an entry. Returns `false` if it would exceed the limit. The first entry always fits.

@@ -103,34 +103,22 @@ pub enum LogError {
 impl LogError {
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| match source.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full {
-                path: path.to_path_buf(),
-            },
-            _ => Self::Io {
-                action,
-                path: path.to_path_buf(),
-                source,
-            },
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                Self::Full { path: path.to_path_buf() }
+            }
+            _ => Self::Io { action, path: path.to_path_buf(), source },
         }
     }
 
     pub(crate) fn damaged(path: &Path, offset: u64, what: impl Into<String>) -> Self {
-        Self::Damaged {
-            path: path.to_path_buf(),
-            offset,
-            what: what.into(),
-        }
+        Self::Damaged { path: path.to_path_buf(), offset, what: what.into() }
     }
 
     pub(crate) fn from_restore(path: &Path, error: RestoreError) -> Self {
         match error {
             RestoreError::Version { found } => {
                 let known = crate::limits::SNAPSHOT_VERSION;
-                Self::NewerVersion {
-                    path: path.to_path_buf(),
-                    found,
-                    known,
-                }
+                Self::NewerVersion { path: path.to_path_buf(), found, known }
             }
             other => Self::damaged(path, 0, other.to_string()),
         }

@@ -119,10 +119,7 @@ pub(super) fn read(octets: &[u8], offset: usize, file: u64) -> Result<Frame, Fra
     if u32_at(rest, 4) != checksum(file, covered) {
         return Err(FrameReadError::Broken("the checksum is wrong"));
     }
-    let padding = rest
-        .iter()
-        .take(framed_size(length))
-        .skip(FRAME_HEADER_OCTETS + length);
+    let padding = rest.iter().take(framed_size(length)).skip(FRAME_HEADER_OCTETS + length);
     if padding.into_iter().any(|octet| *octet != 0) {
         return Err(FrameReadError::Broken("the padding is not zero"));
     }
@@ -156,12 +153,7 @@ mod tests {
         let mut file = Vec::new();
         write(&mut file, 7, RecordKind::Entry, 4096, b"abc");
         assert_eq!(file.len(), 32);
-        let expected = Frame {
-            kind: RecordKind::Entry,
-            record: 24..27,
-            next: 32,
-            synced: 4096,
-        };
+        let expected = Frame { kind: RecordKind::Entry, record: 24..27, next: 32, synced: 4096 };
         assert_eq!(read(&file, 0, 7), Ok(expected));
         assert_eq!(read(&file, 32, 7), Err(FrameReadError::Empty));
     }
@@ -170,10 +162,7 @@ mod tests {
     fn frame_from_another_file_fails_the_checksum() {
         let mut file = Vec::new();
         write(&mut file, 7, RecordKind::Entry, 0, b"abc");
-        assert_eq!(
-            read(&file, 0, 8),
-            Err(FrameReadError::Broken("the checksum is wrong"))
-        );
+        assert_eq!(read(&file, 0, 8), Err(FrameReadError::Broken("the checksum is wrong")));
     }
 
     #[test]

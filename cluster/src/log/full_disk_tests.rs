@@ -31,11 +31,7 @@ struct SmallFile {
 impl SmallFile {
     fn grow(&self, end: u64) -> io::Result<()> {
         let more = end.saturating_sub(self.allocated.load(Ordering::Relaxed));
-        let left = self
-            .free
-            .load(Ordering::Relaxed)
-            .checked_sub(more)
-            .ok_or(io::ErrorKind::StorageFull)?;
+        let left = self.free.load(Ordering::Relaxed).checked_sub(more).ok_or(io::ErrorKind::StorageFull)?;
         self.free.store(left, Ordering::Relaxed);
         self.allocated.fetch_max(end, Ordering::Relaxed);
         Ok(())
@@ -45,11 +41,7 @@ impl SmallFile {
 impl Disk for SmallDisk {
     fn create(&self, path: &Path, octets: u64) -> io::Result<Box<dyn DiskFile>> {
         let file = SystemDisk.create(path, 0)?;
-        let file = SmallFile {
-            file,
-            allocated: AtomicU64::new(0),
-            free: Arc::clone(&self.free),
-        };
+        let file = SmallFile { file, allocated: AtomicU64::new(0), free: Arc::clone(&self.free) };
         file.allocate(octets)?;
         Ok(Box::new(file))
     }
@@ -57,11 +49,7 @@ impl Disk for SmallDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
         let file = SystemDisk.open(path)?;
         let allocated = AtomicU64::new(file.size()?);
-        Ok(Box::new(SmallFile {
-            file,
-            allocated,
-            free: Arc::clone(&self.free),
-        }))
+        Ok(Box::new(SmallFile { file, allocated, free: Arc::clone(&self.free) }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -115,9 +103,7 @@ impl DiskFile for SmallFile {
 fn full_disk_uses_spare_segments_and_reports_it() {
     let dir = TempDir::new().expect("a temporary directory");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
-    let disk = Arc::new(SmallDisk {
-        free: Arc::clone(&free),
-    });
+    let disk = Arc::new(SmallDisk { free: Arc::clone(&free) });
     let mut log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() }).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
     log.maintain().expect("refills");
@@ -151,18 +137,12 @@ fn full_disk_uses_spare_segments_and_reports_it() {
 fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
     let dir = TempDir::new().expect("a temporary directory");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
-    let disk = Arc::new(SmallDisk {
-        free: Arc::clone(&free),
-    });
+    let disk = Arc::new(SmallDisk { free: Arc::clone(&free) });
     let mut log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() }).expect("opens");
     log.bootstrap(1, &members()).expect("bootstraps");
     append(&mut log, 1..=10);
     free.store(0, Ordering::Relaxed);
-    let meta = SnapshotMeta {
-        index: 9,
-        term: 1,
-        members: members(),
-    };
+    let meta = SnapshotMeta { index: 9, term: 1, members: members() };
     log.begin_snapshot(meta, table_at(9).image()).expect("begins");
     assert!(finish_snapshot(&mut log).is_err());
     assert_eq!(indexes(&log), (1..=10).collect::<Vec<_>>());
@@ -174,9 +154,7 @@ fn restart_on_a_full_disk_keeps_the_spare_segments() {
     let dir = TempDir::new().expect("a temporary directory");
     let free = Arc::new(AtomicU64::new(4 * SEGMENT_BYTES));
     for _ in 0..3 {
-        let disk = Arc::new(SmallDisk {
-            free: Arc::clone(&free),
-        });
+        let disk = Arc::new(SmallDisk { free: Arc::clone(&free) });
         let log = DiskLog::open_with(dir.path(), DiskLogOptions { disk, ..options() });
         let mut log = log.expect("opens");
         log.bootstrap(1, &members()).expect("bootstraps");

@@ -29,20 +29,14 @@ impl MemoryLog {
 
     /// Creates an empty log that requests a snapshot when it has more than `entries_max` entries.
     pub fn with_snapshots(entries_max: usize) -> Self {
-        Self {
-            entries_max: Some(entries_max),
-            ..Self::default()
-        }
+        Self { entries_max: Some(entries_max), ..Self::default() }
     }
 
     /// Resets the per-process state, as if a new process had opened the log.
     pub(super) fn reopened(&mut self) {
         self.finished = None;
-        self.recovery = Recovery {
-            snapshot: self.snapshot.index,
-            entries: self.entries.len() as u64,
-            cut: None,
-        };
+        self.recovery =
+            Recovery { snapshot: self.snapshot.index, entries: self.entries.len() as u64, cut: None };
     }
 
     /// Converts a log index to a position in `entries`, clamped to its length.
@@ -84,9 +78,7 @@ impl LogStore for MemoryLog {
     }
 
     fn last_index(&self) -> u64 {
-        self.entries
-            .last()
-            .map_or(self.snapshot.index, |entry| entry.index)
+        self.entries.last().map_or(self.snapshot.index, |entry| entry.index)
     }
 
     fn term(&self, index: u64) -> Option<u64> {
@@ -163,13 +155,7 @@ impl LogStore for MemoryLog {
     }
 
     fn sizes(&self) -> LogSizes {
-        let entries = self
-            .entries
-            .iter()
-            .map(|entry| prost::Message::encoded_len(entry) as u64);
-        LogSizes {
-            log: entries.sum(),
-            snapshot: self.parts.iter().map(|part| part.len() as u64).sum(),
-        }
+        let entries = self.entries.iter().map(|entry| prost::Message::encoded_len(entry) as u64);
+        LogSizes { log: entries.sum(), snapshot: self.parts.iter().map(|part| part.len() as u64).sum() }
     }
 }

@@ -60,22 +60,12 @@ impl Segment {
     ) -> Result<Self, LogError> {
         let file = disk.open(spare).map_err(LogError::io("open", spare))?;
         let capacity = file.size().map_err(LogError::io("get the size of", spare))?;
-        file.write_at(&header(number, previous_end), 0)
-            .map_err(LogError::io("write", spare))?;
-        file.write_at(&marker(HEADER_OCTETS, 0), MARKERS[0])
-            .map_err(LogError::io("write", spare))?;
+        file.write_at(&header(number, previous_end), 0).map_err(LogError::io("write", spare))?;
+        file.write_at(&marker(HEADER_OCTETS, 0), MARKERS[0]).map_err(LogError::io("write", spare))?;
         file.sync().map_err(LogError::io("sync", spare))?;
         disk.rename(spare, &path).map_err(LogError::io("rename", spare))?;
         let file = Arc::from(file);
-        Ok(Self {
-            number,
-            path,
-            file,
-            end: HEADER_OCTETS,
-            capacity,
-            marker_count: 0,
-            marker_pending: false,
-        })
+        Ok(Self { number, path, file, end: HEADER_OCTETS, capacity, marker_count: 0, marker_pending: false })
     }
 
     /// Reopens the last segment for appending. A torn write is overwritten with zeros, so that no part of it
@@ -89,24 +79,15 @@ impl Segment {
     ) -> Result<Self, LogError> {
         let size = file.size().map_err(LogError::io("get the size of", &path))?;
         let capacity = capacity.max(size);
-        file.allocate(capacity)
-            .map_err(LogError::io("preallocate", &path))?;
+        file.allocate(capacity).map_err(LogError::io("preallocate", &path))?;
         if scan.torn > 0 {
             let zeros = vec![0; scan.torn as usize];
-            file.write_at(&zeros, scan.end)
-                .map_err(LogError::io("write", &path))?;
+            file.write_at(&zeros, scan.end).map_err(LogError::io("write", &path))?;
         }
         let file = Arc::from(file);
         let marker_count = scan.marker_count;
-        let mut segment = Self {
-            number,
-            path,
-            file,
-            end: scan.end,
-            capacity,
-            marker_count,
-            marker_pending: false,
-        };
+        let mut segment =
+            Self { number, path, file, end: scan.end, capacity, marker_count, marker_pending: false };
         segment.append(&[])?;
         segment.sync_marker()?;
         Ok(segment)
@@ -120,9 +101,7 @@ impl Segment {
     /// marker.
     pub(super) fn append(&mut self, frames: &[u8]) -> Result<(), LogError> {
         if !frames.is_empty() {
-            self.file
-                .write_at(frames, self.end)
-                .map_err(LogError::io("write", &self.path))?;
+            self.file.write_at(frames, self.end).map_err(LogError::io("write", &self.path))?;
         }
         self.file.sync().map_err(LogError::io("sync", &self.path))?;
         self.end += frames.len() as u64;
@@ -155,11 +134,7 @@ pub(super) fn scan(
     let mut octets = vec![0; size as usize];
     file.read_at(&mut octets, 0).map_err(LogError::io("read", path))?;
     let header = read_header(&octets, path, number)?;
-    let SegmentHeader {
-        marker_end,
-        marker_count,
-        ..
-    } = header;
+    let SegmentHeader { marker_end, marker_count, .. } = header;
     if let Some(end) = sealed_end {
         octets.truncate(end as usize);
     }
@@ -183,13 +158,7 @@ pub(super) fn scan(
         return Err(LogError::damaged(path, end, what));
     }
     let torn = length_without_zeros(octets.get(position..).unwrap_or_default()) as u64;
-    Ok(ScannedSegment {
-        octets,
-        frames,
-        end,
-        torn,
-        marker_count,
-    })
+    Ok(ScannedSegment { octets, frames, end, torn, marker_count })
 }
 
 /// The length up to the last byte that is not zero. A segment can end in megabytes of zeros, so they are
@@ -198,10 +167,7 @@ fn length_without_zeros(mut bytes: &[u8]) -> usize {
     while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
         bytes = rest;
     }
-    bytes
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .map_or(0, |last| last + 1)
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 /// Parses consecutive frames. Also returns why parsing stopped.
@@ -268,22 +234,14 @@ struct SegmentHeader {
 
 fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<SegmentHeader, LogError> {
     if (octets.len() as u64) < HEADER_OCTETS {
-        return Err(LogError::damaged(
-            path,
-            octets.len() as u64,
-            "the file header is truncated",
-        ));
+        return Err(LogError::damaged(path, octets.len() as u64, "the file header is truncated"));
     }
     if octets[..8] != MAGIC {
         return Err(LogError::damaged(path, 0, "the file is not a log segment"));
     }
     let found = frame::u32_at(octets, 8);
     if found > FILE_VERSION {
-        return Err(LogError::NewerVersion {
-            path: path.to_path_buf(),
-            found,
-            known: FILE_VERSION,
-        });
+        return Err(LogError::NewerVersion { path: path.to_path_buf(), found, known: FILE_VERSION });
     }
     if frame::u32_at(octets, 32) != crc32c::crc32c(&octets[..32]) || u64_at(octets, 16) != number {
         return Err(LogError::damaged(path, 0, "the header is corrupt"));
@@ -295,11 +253,7 @@ fn read_header(octets: &[u8], path: &Path, number: u64) -> Result<SegmentHeader,
     let newest = whole.map(|marker| (u64_at(marker, 8), u64_at(marker, 0))).max();
     let (marker_count, marker_end) =
         newest.ok_or_else(|| LogError::damaged(path, MARKERS[0], "both sync markers are corrupt"))?;
-    Ok(SegmentHeader {
-        previous_end: u64_at(octets, 24),
-        marker_end,
-        marker_count,
-    })
+    Ok(SegmentHeader { previous_end: u64_at(octets, 24), marker_end, marker_count })
 }
 
 fn u64_at(octets: &[u8], offset: usize) -> u64 {

@@ -69,10 +69,7 @@ impl SimulatedDisk {
         let mut written = state.durable.clone();
         drop(state);
         written.reopened();
-        SimulatedLog {
-            written,
-            disk: self.clone(),
-        }
+        SimulatedLog { written, disk: self.clone() }
     }
 
     /// Sets the duration of each later sync.
@@ -154,8 +151,7 @@ impl DiskState {
     fn sync(&mut self) {
         if !self.skips_sync {
             self.elapsed += self.sync_time;
-            self.writes
-                .push_back(PendingWrite::Synced(self.turn_start + self.elapsed));
+            self.writes.push_back(PendingWrite::Synced(self.turn_start + self.elapsed));
         }
     }
 }
@@ -262,11 +258,7 @@ mod tests {
     use super::*;
 
     fn entry(index: u64) -> Entry {
-        Entry {
-            index,
-            term: 1,
-            ..Entry::default()
-        }
+        Entry { index, term: 1, ..Entry::default() }
     }
 
     const SYNC: Duration = Duration::from_millis(10);

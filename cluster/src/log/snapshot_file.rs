@@ -63,9 +63,7 @@ impl<'a> SnapshotWriter<'a> {
             }
             _ => {}
         }
-        let file = disk
-            .create(&temporary, 0)
-            .map_err(LogError::io("create", &temporary))?;
+        let file = disk.create(&temporary, 0).map_err(LogError::io("create", &temporary))?;
         let mut buffer = Vec::with_capacity(WRITE_BUFFER_BYTES * 2);
         buffer.extend_from_slice(&MAGIC);
         buffer.extend_from_slice(&FILE_VERSION.to_le_bytes());
@@ -73,29 +71,13 @@ impl<'a> SnapshotWriter<'a> {
         buffer.extend_from_slice(&crc.to_le_bytes());
         let number = meta.index;
         let end = records::SnapshotEnd::default();
-        let mut writer = Self {
-            disk,
-            dir,
-            path,
-            temporary,
-            file,
-            number,
-            buffer,
-            written: 0,
-            end,
-        };
+        let mut writer = Self { disk, dir, path, temporary, file, number, buffer, written: 0, end };
         let record = records::SnapshotMeta {
             index: meta.index,
             term: meta.term,
             members: meta.members.encode_to_vec(),
         };
-        frame::write(
-            &mut writer.buffer,
-            number,
-            RecordKind::Meta,
-            0,
-            &record.encode_to_vec(),
-        );
+        frame::write(&mut writer.buffer, number, RecordKind::Meta, 0, &record.encode_to_vec());
         Ok(writer)
     }
 
@@ -124,20 +106,12 @@ impl<'a> SnapshotWriter<'a> {
     }
 
     fn finish(mut self) -> Result<u64, LogError> {
-        frame::write(
-            &mut self.buffer,
-            self.number,
-            RecordKind::End,
-            0,
-            &self.end.encode_to_vec(),
-        );
+        frame::write(&mut self.buffer, self.number, RecordKind::End, 0, &self.end.encode_to_vec());
         self.flush()?;
         self.file.sync().map_err(LogError::io("sync", &self.temporary))?;
         let renamed = self.disk.rename(&self.temporary, &self.path);
         renamed.map_err(LogError::io("rename", &self.temporary))?;
-        self.disk
-            .sync_folder(self.dir)
-            .map_err(LogError::io("sync", self.dir))?;
+        self.disk.sync_folder(self.dir).map_err(LogError::io("sync", self.dir))?;
         Ok(self.written)
     }
 }
@@ -177,19 +151,11 @@ impl SnapshotFile {
                         records::SnapshotEnd::decode(record).map_err(|error| self.decode_error(error))?;
                     return match (end == found, meta) {
                         (true, Some(meta)) => Ok(meta),
-                        _ => Err(LogError::damaged(
-                            &self.path,
-                            position as u64,
-                            "parts are missing",
-                        )),
+                        _ => Err(LogError::damaged(&self.path, position as u64, "parts are missing")),
                     };
                 }
                 _ => {
-                    return Err(LogError::damaged(
-                        &self.path,
-                        position as u64,
-                        "unexpected record type",
-                    ));
+                    return Err(LogError::damaged(&self.path, position as u64, "unexpected record type"));
                 }
             }
             position = frame.next;
@@ -207,11 +173,7 @@ impl SnapshotFile {
         }
         let found = frame::u32_at(&octets, 8);
         if found > FILE_VERSION {
-            return Err(LogError::NewerVersion {
-                path: path.clone(),
-                found,
-                known: FILE_VERSION,
-            });
+            return Err(LogError::NewerVersion { path: path.clone(), found, known: FILE_VERSION });
         }
         if frame::u32_at(&octets, 12) != crc32c::crc32c(&octets[..12]) {
             return Err(LogError::damaged(path, 0, "the header is corrupt"));
@@ -222,11 +184,7 @@ impl SnapshotFile {
     fn meta(&self, record: &[u8]) -> Result<SnapshotMeta, LogError> {
         let meta = records::SnapshotMeta::decode(record).map_err(|error| self.decode_error(error))?;
         let members = ConfState::decode(meta.members.as_slice()).map_err(|error| self.decode_error(error))?;
-        Ok(SnapshotMeta {
-            index: meta.index,
-            term: meta.term,
-            members,
-        })
+        Ok(SnapshotMeta { index: meta.index, term: meta.term, members })
     }
 
     fn frame_error(&self, position: usize, stop: FrameReadError) -> LogError {

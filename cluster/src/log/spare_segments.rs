@@ -34,15 +34,8 @@ impl SpareSegments {
         bytes: u64,
         target: usize,
     ) -> Result<Self, LogError> {
-        let mut spares = Self {
-            disk,
-            dir: dir.to_path_buf(),
-            bytes,
-            target,
-            files: Vec::new(),
-            next: 0,
-            starved: false,
-        };
+        let mut spares =
+            Self { disk, dir: dir.to_path_buf(), bytes, target, files: Vec::new(), next: 0, starved: false };
         for name in names {
             if let Some(number) = name.strip_prefix("spare-") {
                 spares.next = spares.next.max(number.parse().unwrap_or(0));
@@ -105,9 +98,7 @@ impl SpareSegments {
             Err(error) => {
                 self.discard(&path)?;
                 Err(match LogError::io("preallocate", &path)(error) {
-                    LogError::Full { .. } => LogError::Full {
-                        path: self.dir.clone(),
-                    },
+                    LogError::Full { .. } => LogError::Full { path: self.dir.clone() },
                     other => other,
                 })
             }

@@ -87,21 +87,12 @@ fn read_segments(
         let last_index = replay.segment(&path, number, &scan)?;
         if sealed_end.is_some() {
             let file = Arc::from(file);
-            segments.sealed.push_back(SealedSegment {
-                number,
-                path,
-                file,
-                last_index,
-            });
+            segments.sealed.push_back(SealedSegment { number, path, file, last_index });
             continue;
         }
         if scan.torn > 0 {
             let (offset, octets) = (scan.end, scan.torn);
-            segments.cut = Some(Cut {
-                path: path.clone(),
-                offset,
-                octets,
-            });
+            segments.cut = Some(Cut { path: path.clone(), offset, octets });
         }
         let resumed = Segment::resume(file, path, number, &scan, options.segment_octets)?;
         segments.active = Some(resumed);
@@ -134,10 +125,7 @@ fn newest_snapshot(
     };
     for old in numbers {
         let path = snapshot_file::path(dir, old);
-        options
-            .disk
-            .remove(&path)
-            .map_err(LogError::io("remove", &path))?;
+        options.disk.remove(&path).map_err(LogError::io("remove", &path))?;
     }
     let path = snapshot_file::path(dir, number);
     let size = options.disk.open(&path).and_then(|file| file.size());
@@ -148,9 +136,7 @@ fn newest_snapshot(
 }
 
 fn file_numbers(names: &[String], prefix: &str) -> Vec<u64> {
-    let numbers = names
-        .iter()
-        .filter_map(|name| name.strip_prefix(prefix)?.parse().ok());
+    let numbers = names.iter().filter_map(|name| name.strip_prefix(prefix)?.parse().ok());
     let mut numbers: Vec<u64> = numbers.collect();
     numbers.sort_unstable();
     numbers
@@ -158,18 +144,10 @@ fn file_numbers(names: &[String], prefix: &str) -> Vec<u64> {
 
 fn check_no_segment_missing(dir: &Path, numbers: &[u64], snapshot: u64) -> Result<(), LogError> {
     if numbers.is_empty() && snapshot > 0 {
-        return Err(LogError::damaged(
-            dir,
-            0,
-            "there is a snapshot but no log segment",
-        ));
+        return Err(LogError::damaged(dir, 0, "there is a snapshot but no log segment"));
     }
     match numbers.windows(2).find(|pair| pair[1] != pair[0] + 1) {
-        Some(pair) => Err(LogError::damaged(
-            &segment_path(dir, pair[0] + 1),
-            0,
-            "the file is missing",
-        )),
+        Some(pair) => Err(LogError::damaged(&segment_path(dir, pair[0] + 1), 0, "the file is missing")),
         None => Ok(()),
     }
 }
@@ -236,9 +214,7 @@ impl LogReplayer {
     }
 
     fn entry(&mut self, entry: &Entry, segment: u64, frame: &Frame) {
-        let SnapshotMeta {
-            index: base, term, ..
-        } = self.snapshot;
+        let SnapshotMeta { index: base, term, .. } = self.snapshot;
         if entry.index <= base {
             self.superseded = entry.index == base && entry.term != term;
             self.locations.truncate(base + 1);
@@ -253,12 +229,7 @@ impl LogReplayer {
         self.locations.truncate(entry.index);
         let octets = frame.record.len() as u32;
         self.bytes += u64::from(octets);
-        let location = EntryLocation {
-            term: entry.term,
-            segment,
-            offset: frame.record.start as u64,
-            octets,
-        };
+        let location = EntryLocation { term: entry.term, segment, offset: frame.record.start as u64, octets };
         self.locations.push(location, None);
     }
 
@@ -278,11 +249,7 @@ impl LogReplayer {
             return Err(LogError::damaged(dir, 0, what));
         }
         self.hard_state.commit = commit.max(self.snapshot.index);
-        let recovery = Recovery {
-            snapshot: self.snapshot.index,
-            entries: self.locations.len(),
-            cut: None,
-        };
+        let recovery = Recovery { snapshot: self.snapshot.index, entries: self.locations.len(), cut: None };
         Ok(RecoveredLog {
             node_id: self.node_id,
             first_members: self.first_members,

@@ -22,10 +22,7 @@ pub(super) fn options() -> DiskLogOptions {
 }
 
 pub(super) fn members() -> ConfState {
-    ConfState {
-        voters: vec![1],
-        ..ConfState::default()
-    }
+    ConfState { voters: vec![1], ..ConfState::default() }
 }
 
 fn open(dir: &Path) -> Result<DiskLog, LogError> {
@@ -39,12 +36,7 @@ fn bootstrapped_log(dir: &Path) -> DiskLog {
 }
 
 pub(super) fn entry(index: u64, term: u64) -> Entry {
-    Entry {
-        index,
-        term,
-        data: format!("entry {index} of term {term}").into_bytes(),
-        ..Entry::default()
-    }
+    Entry { index, term, data: format!("entry {index} of term {term}").into_bytes(), ..Entry::default() }
 }
 
 pub(super) fn append(log: &mut DiskLog, indexes: std::ops::RangeInclusive<u64>) {
@@ -76,18 +68,11 @@ fn copy(from: &Path) -> TempDir {
 /// Returns the end offset of the frames in a cleanly closed segment.
 fn end_of(path: &Path) -> u64 {
     let octets = fs::read(path).expect("reads");
-    octets
-        .iter()
-        .rposition(|octet| *octet != 0)
-        .map_or(0, |last| last as u64 + 1)
+    octets.iter().rposition(|octet| *octet != 0).map_or(0, |last| last as u64 + 1)
 }
 
 fn flip_bit(path: &Path, offset: u64) {
-    let file = fs::OpenOptions::new()
-        .read(true)
-        .write(true)
-        .open(path)
-        .expect("opens");
+    let file = fs::OpenOptions::new().read(true).write(true).open(path).expect("opens");
     let mut octet = [0];
     file.read_exact_at(&mut octet, offset).expect("reads");
     file.write_all_at(&[octet[0] ^ 0x10], offset).expect("writes");
@@ -98,25 +83,13 @@ fn synced_data_survives_reopening() {
     let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=5);
-    log.set_hard_state(&HardState {
-        term: 1,
-        vote: 1,
-        commit: 4,
-    })
-    .expect("notes");
+    log.set_hard_state(&HardState { term: 1, vote: 1, commit: 4 }).expect("notes");
     log.sync().expect("syncs");
     drop(log);
 
     let log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log), [1, 2, 3, 4, 5]);
-    assert_eq!(
-        log.hard_state(),
-        HardState {
-            term: 1,
-            vote: 1,
-            commit: 4
-        }
-    );
+    assert_eq!(log.hard_state(), HardState { term: 1, vote: 1, commit: 4 });
     assert_eq!((log.term(5), log.term(6)), (Some(1), None));
     assert_eq!(log.snapshot().members, members());
     assert_eq!(log.recovery().cut, None);
@@ -201,8 +174,7 @@ fn torn_write_is_discarded_even_if_a_later_frame_is_intact() {
     let after = fs::read(segment(dir.path(), 1)).expect("reads");
     let path = segment(before.path(), 1);
     let file = fs::OpenOptions::new().write(true).open(&path).expect("opens");
-    file.write_all_at(&after[start as usize..], start)
-        .expect("writes");
+    file.write_all_at(&after[start as usize..], start).expect("writes");
     flip_bit(&path, start + 30);
 
     let mut log = open(before.path()).expect("opens");
@@ -251,10 +223,7 @@ fn corrupt_or_missing_sealed_segment_is_refused() {
     for missing in [1, 2] {
         let dir = copy(dir.path());
         fs::remove_file(segment(dir.path(), missing)).expect("removes");
-        assert!(
-            matches!(open(dir.path()), Err(LogError::Damaged { .. })),
-            "segment {missing}"
-        );
+        assert!(matches!(open(dir.path()), Err(LogError::Damaged { .. })), "segment {missing}");
     }
     let message = {
         fs::write(segment(dir.path(), 2), b"nonsense").expect("writes");
@@ -270,16 +239,10 @@ fn corrupt_or_missing_sealed_segment_is_refused() {
 fn newer_file_version_is_reported() {
     let dir = TempDir::new().expect("a temporary directory");
     drop(bootstrapped_log(dir.path()));
-    let file = fs::OpenOptions::new()
-        .write(true)
-        .open(segment(dir.path(), 1))
-        .expect("opens");
+    let file = fs::OpenOptions::new().write(true).open(segment(dir.path(), 1)).expect("opens");
     file.write_all_at(&7u32.to_le_bytes(), 8).expect("writes");
     let error = open(dir.path()).expect_err("is newer");
-    assert!(
-        matches!(error, LogError::NewerVersion { found: 7, .. }),
-        "{error}"
-    );
+    assert!(matches!(error, LogError::NewerVersion { found: 7, .. }), "{error}");
 }
 
 #[test]
@@ -293,14 +256,7 @@ fn directory_rejects_a_second_process_or_another_node() {
     drop(log);
     let mut log = open(dir.path()).expect("lock released");
     let error = log.bootstrap(2, &members());
-    assert!(matches!(
-        error,
-        Err(LogError::OtherNode {
-            found: 1,
-            expected: 2,
-            ..
-        })
-    ));
+    assert!(matches!(error, Err(LogError::OtherNode { found: 1, expected: 2, .. })));
 }
 
 #[test]
@@ -333,13 +289,8 @@ fn snapshot_replaces_the_entries_it_covers() {
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=600);
     assert!(log.wants_snapshot());
-    let meta = SnapshotMeta {
-        index: 590,
-        term: 1,
-        members: members(),
-    };
-    log.begin_snapshot(meta.clone(), table_at(590).image())
-        .expect("begins");
+    let meta = SnapshotMeta { index: 590, term: 1, members: members() };
+    log.begin_snapshot(meta.clone(), table_at(590).image()).expect("begins");
     assert_eq!(finish_snapshot(&mut log), Ok(590));
     assert!(!log.wants_snapshot());
     assert!(!segment(dir.path(), 1).exists());
@@ -368,11 +319,7 @@ fn partial_snapshot_is_ignored_and_corrupt_one_refused() {
     drop(log);
     let mut log = open(dir.path()).expect("opens");
     assert_eq!(indexes(&log).len(), 10);
-    let meta = SnapshotMeta {
-        index: 9,
-        term: 1,
-        members: members(),
-    };
+    let meta = SnapshotMeta { index: 9, term: 1, members: members() };
     log.begin_snapshot(meta, table_at(9).image()).expect("begins");
     assert_eq!(finish_snapshot(&mut log), Ok(9));
     drop(log);
@@ -392,13 +339,8 @@ fn a_snapshot_from_the_leader_replaces_everything() {
     let dir = TempDir::new().expect("a temporary directory");
     let mut log = bootstrapped_log(dir.path());
     append(&mut log, 1..=10);
-    let meta = SnapshotMeta {
-        index: 1_000,
-        term: 3,
-        members: members(),
-    };
-    log.install_snapshot(meta, table_at(1_000).image())
-        .expect("installs");
+    let meta = SnapshotMeta { index: 1_000, term: 3, members: members() };
+    log.install_snapshot(meta, table_at(1_000).image()).expect("installs");
     assert_eq!((log.last_index(), log.term(1_000)), (1_000, Some(3)));
     log.append(&[entry(1_001, 3)]).expect("appends");
     log.sync().expect("syncs");
@@ -413,11 +355,7 @@ fn entries_after_an_interrupted_snapshot_installation_survive_a_restart() {
     let mut log = bootstrapped_log(directory.path());
     append(&mut log, 1..=10);
     let crashed = copy(directory.path());
-    let meta = SnapshotMeta {
-        index: 5,
-        term: 3,
-        members: members(),
-    };
+    let meta = SnapshotMeta { index: 5, term: 3, members: members() };
     log.install_snapshot(meta, table_at(5).image()).expect("installs");
     // The crash leaves the new snapshot beside the old segment, whose entry 5 has another term.
     let [from, to] = [&directory, &crashed].map(|dir| super::snapshot_file::path(dir.path(), 5));
@@ -446,11 +384,7 @@ fn synced_entries_survive_a_process_kill() {
         let left = copy(dir.path());
         let found = open(left.path()).expect("opens");
         let synced = index - index % 3;
-        assert!(
-            (synced..=index).contains(&found.last_index()),
-            "{index}: {}",
-            found.last_index()
-        );
+        assert!((synced..=index).contains(&found.last_index()), "{index}: {}", found.last_index());
         assert_eq!(found.recovery().cut, None);
     }
     assert!(segment(dir.path(), 2).exists());

@@ -56,9 +56,7 @@ impl PppRow {
 
     /// Returns the IPCP and IPV6CP entries, which have no overloaded fields.
     pub fn network_protocols(&self) -> impl Iterator<Item = &NcpRow> {
-        self.ncps
-            .iter()
-            .filter(|ncp| matches!(ncp.protocol, IPCP | IPV6CP))
+        self.ncps.iter().filter(|ncp| matches!(ncp.protocol, IPCP | IPV6CP))
     }
 
     /// The entry of IPV6CP, open or not.
@@ -93,11 +91,7 @@ impl PppRow {
 
     /// Marks the session as ending.
     pub fn set_terminate_cause(&mut self, cause: u32) {
-        self.replace_entry(NcpRow {
-            protocol: ENDING,
-            request_id: cause,
-            ..NcpRow::default()
-        });
+        self.replace_entry(NcpRow { protocol: ENDING, request_id: cause, ..NcpRow::default() });
     }
 
     /// Whether the session has negotiated MPPE.
@@ -111,10 +105,7 @@ impl PppRow {
         let Some(entry) = self.entry(MPPE) else {
             return Ok(None);
         };
-        match (
-            entry.local.as_slice().try_into(),
-            entry.peer.as_slice().try_into(),
-        ) {
+        match (entry.local.as_slice().try_into(), entry.peer.as_slice().try_into()) {
             (Ok(send), Ok(receive)) => Ok(Some(MppeKeys { send, receive })),
             _ => Err(Undecodable::Field("MPPE keys")),
         }
@@ -132,10 +123,8 @@ impl PppRow {
 
     /// Returns when the session first opened, or `None` if it never has.
     pub fn opened(&self) -> Option<Opened> {
-        (self.opened_ms > 0).then_some(Opened {
-            table_ms: self.opened_ms,
-            elapsed_ms: self.opened_elapsed_ms,
-        })
+        (self.opened_ms > 0)
+            .then_some(Opened { table_ms: self.opened_ms, elapsed_ms: self.opened_elapsed_ms })
     }
 
     /// Returns when the session first opened ([`Self::opened`]) on the replicated clock, or 0 if it never
@@ -172,19 +161,13 @@ impl PppRow {
     }
 
     pub(crate) fn shrink_protocols(&mut self) {
-        self.ncps
-            .iter_mut()
-            .for_each(|ncp| crate::ids::reallocate_exact(&mut ncp.dns));
+        self.ncps.iter_mut().for_each(|ncp| crate::ids::reallocate_exact(&mut ncp.dns));
         crate::ids::reallocate_exact(&mut self.ncps);
     }
 
     fn open_as(&mut self, protocol: u32, at: Opened) {
         self.set_opened(at);
-        self.ncps = vec![NcpRow {
-            protocol,
-            open: true,
-            ..NcpRow::default()
-        }];
+        self.ncps = vec![NcpRow { protocol, open: true, ..NcpRow::default() }];
     }
 
     fn entry(&self, protocol: u32) -> Option<&NcpRow> {

@@ -103,27 +103,16 @@ impl SessionRow {
 
 fn check_entry(entry: &LineAttribute) -> Result<(), Undecodable> {
     let is_cookie = |bytes: &[u8]| Cookie::new(bytes).is_some();
-    let is_wire = |row: PseudowireRow| {
-        row.send
-            .iter()
-            .chain(&row.receive)
-            .all(|format| is_cookie(&format.cookie))
-    };
+    let is_wire =
+        |row: PseudowireRow| row.send.iter().chain(&row.receive).all(|format| is_cookie(&format.cookie));
     let is_circuit = |row: EthernetRow| row.vlan <= VLAN_MAX && is_cookie(&row.previous_cookie);
-    let are_rates = |row: LineRatesRow| {
-        row.up
-            .iter()
-            .chain(&row.down)
-            .all(|rate| rate.line_type <= LINE_TYPE_MAX)
-    };
+    let are_rates =
+        |row: LineRatesRow| row.up.iter().chain(&row.down).all(|rate| rate.line_type <= LINE_TYPE_MAX);
     let value = entry.value.as_slice();
     match entry.number {
         ..PSEUDOWIRE => Ok(()),
         PSEUDOWIRE => require(Message::decode(value).is_ok_and(is_wire), "L2TPv3 session state"),
-        ETHERNET => require(
-            Message::decode(value).is_ok_and(is_circuit),
-            "Ethernet pseudowire",
-        ),
+        ETHERNET => require(Message::decode(value).is_ok_and(is_circuit), "Ethernet pseudowire"),
         LINE_RATES => require(Message::decode(value).is_ok_and(are_rates), "line rates"),
         _ => Err(Undecodable::Field("line attributes")),
     }

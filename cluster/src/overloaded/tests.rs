@@ -9,17 +9,12 @@ use crate::testing::{address, open, tunnel_row};
 #[test]
 fn ipsec_mode_and_port_use_the_upper_16_bits() {
     let mut row = tunnel_row(1);
-    for (mode, stored) in [
-        (Some(IpsecMode::Transport), 0x1_0100),
-        (Some(IpsecMode::Routed), 0x2_0100),
-        (None, 0x100),
-    ] {
+    for (mode, stored) in
+        [(Some(IpsecMode::Transport), 0x1_0100), (Some(IpsecMode::Routed), 0x2_0100), (None, 0x100)]
+    {
         row.set_ipsec_mode(mode);
         row.set_protocol_version(0x100);
-        assert_eq!(
-            (row.protocol_version, row.ipsec_mode(), row.check_encoding()),
-            (stored, mode, Ok(()))
-        );
+        assert_eq!((row.protocol_version, row.ipsec_mode(), row.check_encoding()), (stored, mode, Ok(())));
     }
     let mut update = TunnelUpdate::default();
     update.set_window_and_port(16, Some(0x1234));
@@ -36,10 +31,7 @@ fn sccrq_hash_field_holds_the_endpoint_for_outbound_tunnels() {
     row.set_request_hash(hash);
     assert_eq!((row.request_hash(), row.dialled_endpoint()), (Some(hash), None));
     row.dialled = true;
-    assert_eq!(
-        (row.request_hash(), row.dialled_endpoint()),
-        (None, Some("lns:1701"))
-    );
+    assert_eq!((row.request_hash(), row.dialled_endpoint()), (None, Some("lns:1701")));
 }
 
 #[test]
@@ -47,22 +39,12 @@ fn metadata_stored_in_the_ncp_list_is_not_counted_as_an_ncp() {
     let mut ppp = PppRow::default();
     assert_eq!(ppp.opened(), None);
     ppp.open_as_ethernet(Opened::default());
-    ppp.set_mppe_keys(&MppeKeys {
-        send: [1; 40],
-        receive: [2; 40],
-    });
+    ppp.set_mppe_keys(&MppeKeys { send: [1; 40], receive: [2; 40] });
     ppp.set_terminate_cause(6);
-    let stored = ppp
-        .ncps
-        .iter()
-        .map(|ncp| (ncp.protocol, ncp.open, ncp.request_id, ncp.local.first()));
+    let stored = ppp.ncps.iter().map(|ncp| (ncp.protocol, ncp.open, ncp.request_id, ncp.local.first()));
     assert_eq!(
         Vec::from_iter(stored),
-        [
-            (0x8031, true, 0, None),
-            (0x80fd, false, 0, Some(&1)),
-            (0xc021, false, 6, None)
-        ]
+        [(0x8031, true, 0, None), (0x80fd, false, 0, Some(&1)), (0xc021, false, 6, None)]
     );
     assert_eq!(ppp.network_protocols().count(), 0);
     assert_eq!((ppp.opened_ms, ppp.lasted(500).as_millis()), (1, 500));
@@ -70,29 +52,13 @@ fn metadata_stored_in_the_ncp_list_is_not_counted_as_an_ncp() {
 
 #[test]
 fn check_encoding_names_the_invalid_tunnel_field() {
-    let control = |bytes: &[u8]| TunnelRow {
-        expected_response: bytes.to_vec(),
-        ..tunnel_row(1)
-    };
+    let control = |bytes: &[u8]| TunnelRow { expected_response: bytes.to_vec(), ..tunnel_row(1) };
     for (row, what) in [
         (control(&[0xff]), "L2TPv3 control state"),
         // An unknown digest type must not turn the digests off.
         (control(&[8, 3, 0x20, 9]), "L2TPv3 control state"),
-        (
-            TunnelRow {
-                protocol_version: 1 << 18,
-                ..tunnel_row(1)
-            },
-            "IPsec mode",
-        ),
-        (
-            TunnelRow {
-                dialled: true,
-                sccrq_hash: vec![0xff],
-                ..tunnel_row(1)
-            },
-            "dialled endpoint",
-        ),
+        (TunnelRow { protocol_version: 1 << 18, ..tunnel_row(1) }, "IPsec mode"),
+        (TunnelRow { dialled: true, sccrq_hash: vec![0xff], ..tunnel_row(1) }, "dialled endpoint"),
     ] {
         assert_eq!(row.check_encoding(), Err(Undecodable::Field(what)));
     }
@@ -103,18 +69,12 @@ fn check_encoding_names_the_invalid_session_field() {
     let valid = open(1, "alice", address(1));
     assert_eq!(valid.check_encoding(), Ok(()));
     let line = |number, value: &[u8]| SessionRow {
-        line: vec![LineAttribute {
-            number,
-            value: value.to_vec(),
-        }],
+        line: vec![LineAttribute { number, value: value.to_vec() }],
         ..valid.clone()
     };
     let ncp = |protocol| {
         let mut row = valid.clone();
-        row.ppp.get_or_insert_default().ncps.push(NcpRow {
-            protocol,
-            ..NcpRow::default()
-        });
+        row.ppp.get_or_insert_default().ncps.push(NcpRow { protocol, ..NcpRow::default() });
         row
     };
     for (row, what) in [

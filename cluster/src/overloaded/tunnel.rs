@@ -37,19 +37,12 @@ impl TunnelRow {
 
     /// Returns the L2TPv3 control state, or `None` unless [`Self::is_v3`].
     pub fn control(&self) -> Option<ControlRow> {
-        self.is_v3()
-            .then(|| ControlRow::decode(self.expected_response.as_slice()).unwrap_or_default())
+        self.is_v3().then(|| ControlRow::decode(self.expected_response.as_slice()).unwrap_or_default())
     }
 
     /// Sets the L2TPv3 control state. `None` makes the tunnel L2TPv2.
     pub fn set_control(&mut self, control: Option<ControlRow>) {
-        let encoded = control.map(|control| {
-            ControlRow {
-                version: 3,
-                ..control
-            }
-            .encode_to_vec()
-        });
+        let encoded = control.map(|control| ControlRow { version: 3, ..control }.encode_to_vec());
         self.expected_response = encoded.unwrap_or_default();
     }
 
@@ -126,10 +119,7 @@ impl TunnelRow {
         let is_valid = |control: ControlRow| control.version == 3 && control.digest.is_none_or(is_digest);
         require(self.control().is_none_or(is_valid), "L2TPv3 control state")?;
         let mode = self.protocol_version & !LOWER_HALF;
-        require(
-            matches!(mode, 0 | Self::IPSEC_TRANSPORT | IPSEC_ROUTED),
-            "IPsec mode",
-        )?;
+        require(matches!(mode, 0 | Self::IPSEC_TRANSPORT | IPSEC_ROUTED), "IPsec mode")?;
         require(
             self.initiator() == Initiator::Peer || std::str::from_utf8(&self.sccrq_hash).is_ok(),
             "dialled endpoint",

@@ -63,8 +63,7 @@ impl<T> Batcher<T> {
 
     /// Returns the commands from `take` to the front of the queue.
     pub fn put_back(&mut self, tokens: Vec<T>, commands: Vec<Command>) {
-        self.0
-            .put_back(tokens, commands.into_iter().map(Into::into).collect());
+        self.0.put_back(tokens, commands.into_iter().map(Into::into).collect());
     }
 
     /// The number of waiting commands.
@@ -102,15 +101,8 @@ struct CommandCost {
 /// Identifies a command that its proposer resubmits until it gets a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum ResubmissionKey {
-    Change {
-        tunnel: u32,
-        generation: u64,
-        revision: u64,
-    },
-    Removal {
-        tunnel: u32,
-        generation: u64,
-    },
+    Change { tunnel: u32, generation: u64, revision: u64 },
+    Removal { tunnel: u32, generation: u64 },
 }
 
 /// Updating this many accounting records is about as much work as one ordinary command.
@@ -204,15 +196,9 @@ impl<T> CommandQueue<T> {
 
     /// Empties the queue.
     pub(super) fn take_all(&mut self) -> Vec<(T, ExtendedCommand)> {
-        let empty = Self {
-            capacity: self.capacity,
-            ..Self::default()
-        };
+        let empty = Self { capacity: self.capacity, ..Self::default() };
         let waiting = std::mem::replace(self, empty).waiting;
-        waiting
-            .into_iter()
-            .map(|(token, command, _)| (token, command))
-            .collect()
+        waiting.into_iter().map(|(token, command, _)| (token, command)).collect()
     }
 
     fn take_first(&mut self, count: usize) -> (Vec<T>, Vec<ExtendedCommand>) {
@@ -251,8 +237,7 @@ impl<T> CommandQueue<T> {
             self.octets += octets;
             self.changes.extend(change_key(&command).map(|key| (key, true)));
             self.weight += 1;
-            self.waiting
-                .push_front((token, command, CommandCost { octets, weight: 1 }));
+            self.waiting.push_front((token, command, CommandCost { octets, weight: 1 }));
         }
     }
 
@@ -272,10 +257,7 @@ pub(super) fn weight(table: &Table, command: &ExtendedCommand) -> usize {
         Some(Kind::Acknowledge(acknowledge)) => acknowledge.sequences.len() / RECORDS_PER_WEIGHT,
         Some(
             Kind::Finalize(finalize)
-            | Kind::FinalizeBackdated(crate::commands::FinalizeBackdated {
-                finalize: Some(finalize),
-                ..
-            }),
+            | Kind::FinalizeBackdated(crate::commands::FinalizeBackdated { finalize: Some(finalize), .. }),
         ) => finalize.records.len() / RECORDS_PER_WEIGHT,
         _ => 0,
     }
@@ -283,11 +265,7 @@ pub(super) fn weight(table: &Table, command: &ExtendedCommand) -> usize {
 
 /// How many sessions end with a change that closes their tunnel.
 fn sessions_closed(table: &Table, change: &ChangeTunnel) -> Option<usize> {
-    change
-        .update
-        .as_ref()?
-        .state
-        .filter(|state| *state >= TunnelState::Closing.into())?;
+    change.update.as_ref()?.state.filter(|state| *state >= TunnelState::Closing.into())?;
     Some(table.tunnel(tunnel_id(change.tunnel_id)?)?.session_count())
 }
 
@@ -298,10 +276,9 @@ fn change_key(command: &ExtendedCommand) -> Option<ResubmissionKey> {
             generation: change.life,
             revision: change.revision,
         }),
-        Some(Kind::RemoveTunnel(removal)) => Some(ResubmissionKey::Removal {
-            tunnel: removal.tunnel_id,
-            generation: removal.life,
-        }),
+        Some(Kind::RemoveTunnel(removal)) => {
+            Some(ResubmissionKey::Removal { tunnel: removal.tunnel_id, generation: removal.life })
+        }
         _ => None,
     }
 }
@@ -315,24 +292,16 @@ mod tests {
     fn urgent_commands_overtake_large_ones_spread_over_several_batches() {
         let mut queue = CommandQueue::default();
         for token in 1..=5 {
-            queue
-                .push_weighted(token, CreateTunnel::default().into(), BATCH_COMMANDS_MAX / 2)
-                .expect("room");
+            queue.push_weighted(token, CreateTunnel::default().into(), BATCH_COMMANDS_MAX / 2).expect("room");
         }
         queue.push(0, Tick::default().into()).expect("room");
-        assert_eq!(
-            [(); 3].map(|()| queue.take().0),
-            [vec![0, 1, 2], vec![3, 4], vec![5]]
-        );
+        assert_eq!([(); 3].map(|()| queue.take().0), [vec![0, 1, 2], vec![3, 4], vec![5]]);
         assert_eq!(queue.weight, 0);
     }
 
     #[test]
     fn urgent_command_goes_into_the_first_batch_when_batches_are_small() {
-        let mut queue = CommandQueue {
-            capacity: 2,
-            ..CommandQueue::default()
-        };
+        let mut queue = CommandQueue { capacity: 2, ..CommandQueue::default() };
         for token in 1..=3 {
             queue.push(token, CreateTunnel::default().into()).expect("room");
         }
@@ -370,10 +339,7 @@ mod tests {
             batcher.push(token, CreateTunnel::default().into()).expect("room");
         }
         let (tokens, commands) = batcher.take();
-        assert_eq!(
-            (tokens.len(), commands.len()),
-            (BATCH_COMMANDS_MAX, BATCH_COMMANDS_MAX)
-        );
+        assert_eq!((tokens.len(), commands.len()), (BATCH_COMMANDS_MAX, BATCH_COMMANDS_MAX));
         assert_eq!(batcher.take().0, [BATCH_COMMANDS_MAX]);
         assert!(batcher.is_empty());
     }
@@ -381,12 +347,7 @@ mod tests {
     #[test]
     fn hello_overtakes_a_backlog_but_not_changes_of_its_own_tunnel() {
         let change = |tunnel_id, revision, update| {
-            Command::from(ChangeTunnel {
-                tunnel_id,
-                revision,
-                update,
-                ..ChangeTunnel::default()
-            })
+            Command::from(ChangeTunnel { tunnel_id, revision, update, ..ChangeTunnel::default() })
         };
         let mut batcher = Batcher::default();
         for tunnel in 1..=2_000 {
@@ -402,9 +363,7 @@ mod tests {
 
     #[test]
     fn batch_is_bounded_by_size() {
-        let large = || Acknowledge {
-            sequences: vec![u64::MAX; BATCH_OCTETS_MAX / 10 - 10],
-        };
+        let large = || Acknowledge { sequences: vec![u64::MAX; BATCH_OCTETS_MAX / 10 - 10] };
         let mut batcher = Batcher::default();
         for token in 0..2 {
             batcher.push(token, large().into()).expect("room");
@@ -427,10 +386,7 @@ mod tests {
         let mut batcher = Batcher::default();
         for expected in [Ok(()), Err(ProposeError::Repeated)] {
             for tunnel_id in 1..=2_000 {
-                assert_eq!(
-                    batcher.push(tunnel_id, RemoveTunnel { tunnel_id, life: 1 }.into()),
-                    expected
-                );
+                assert_eq!(batcher.push(tunnel_id, RemoveTunnel { tunnel_id, life: 1 }.into()), expected);
             }
         }
         batcher.push(9_001, Finalize::default().into()).expect("room");

@@ -28,10 +28,7 @@ impl Lineage {
             generation = generation.max(TableSnapshot::decode(part)?.generation);
             Ok(())
         })?;
-        Ok(Self {
-            generation,
-            fresh: joins && is_fresh(log),
-        })
+        Ok(Self { generation, fresh: joins && is_fresh(log) })
     }
 
     /// Returns whether the two nodes can belong to the same cluster.

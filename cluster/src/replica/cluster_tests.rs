@@ -9,10 +9,7 @@ use crate::testing::{create, first_life, take};
 const FAULT_SEEDS: [u64; 4] = [1, 2, 3, 4];
 
 fn voters(ids: &[u64]) -> Members {
-    Members {
-        voters: NodeId::each(ids.iter().copied()),
-        ..Members::default()
-    }
+    Members { voters: NodeId::each(ids.iter().copied()), ..Members::default() }
 }
 
 /// Resubmits a command until it is accepted, as a tunnel's owner does.
@@ -91,18 +88,11 @@ fn changes_lost_with_the_leader_are_resubmitted_in_order() {
     net.kill(1);
     // Some changes are sent to the dead leader, and the last ones are still queued at the election.
     for revision in 2..=40 {
-        let change = ChangeTunnel {
-            tunnel_id: 1,
-            life: first_life(1),
-            revision,
-            ..ChangeTunnel::default()
-        };
+        let change = ChangeTunnel { tunnel_id: 1, life: first_life(1), revision, ..ChangeTunnel::default() };
         net.node(3).propose(100 + revision, change.into()).expect("room");
         net.run(10);
     }
-    net.run_until("all are accepted", |net| {
-        (102..=140).all(|token| net.is_accepted(token))
-    });
+    net.run_until("all are accepted", |net| (102..=140).all(|token| net.is_accepted(token)));
 }
 
 #[test]
@@ -152,9 +142,7 @@ fn extensions_need_their_table_version_and_survive_a_snapshot() {
         matches!(net.node(1).poll_output(), Some(crate::Output::Verdict { token: 1, verdict }) if !verdict.is_accepted())
     );
 
-    net.run_until("the newest version", |net| {
-        net.all_use_version(crate::limits::COMMAND_VERSION)
-    });
+    net.run_until("the newest version", |net| net.all_use_version(crate::limits::COMMAND_VERSION));
     net.kill(3);
     create_tunnels(&mut net, 1, 2..3);
     net.node(1).propose_extended(3, command).expect("room");
@@ -191,11 +179,7 @@ fn large_snapshot_is_sent_in_chunks() {
         net.cut.clear();
         net.run_until("the whole table", |net| net.has_received_snapshot(3));
         net.run_until("the same table", TestCluster::has_converged);
-        assert!(
-            net.largest <= crate::limits::PEER_MESSAGE_OCTETS_MAX,
-            "{} octets",
-            net.largest
-        );
+        assert!(net.largest <= crate::limits::PEER_MESSAGE_OCTETS_MAX, "{} octets", net.largest);
     }
 }
 
@@ -268,18 +252,11 @@ fn learner_catches_up_and_is_promoted() {
         net.start(4, &[]);
         assert_eq!(net.node(4).members(), Members::default());
         let leader = net.wait_for_leader_among(&[1, 2, 3]);
-        net.node(leader)
-            .propose_members(&[MemberChange::Learner(NodeId::new(4))])
-            .expect("leads");
+        net.node(leader).propose_members(&[MemberChange::Learner(NodeId::new(4))]).expect("leads");
         net.run_until("the learner's table", |net| net.has_received_snapshot(4));
         net.lost = 0;
-        let learning = Members {
-            learners: vec![NodeId::new(4)],
-            ..voters(&[1, 2, 3])
-        };
-        net.run_until("a learner", |net| {
-            net.all_have_members(&learning) && net.has_converged()
-        });
+        let learning = Members { learners: vec![NodeId::new(4)], ..voters(&[1, 2, 3]) };
+        net.run_until("a learner", |net| net.all_have_members(&learning) && net.has_converged());
         net.run_until("caught up", |net| net.is_caught_up(4));
         let leader = net.wait_for_leader();
         let progress = net.node(leader).progress();
@@ -291,9 +268,7 @@ fn learner_catches_up_and_is_promoted() {
             net.node(leader).transfer_leadership(NodeId::new(4)),
             Err(TransferError::NoVoter(NodeId::new(4)))
         );
-        net.node(leader)
-            .propose_members(&[MemberChange::Voter(NodeId::new(4))])
-            .expect("leads");
+        net.node(leader).propose_members(&[MemberChange::Voter(NodeId::new(4))]).expect("leads");
         net.run_until("a voter", |net| net.all_have_members(&voters(&[1, 2, 3, 4])));
     }
 }
@@ -309,12 +284,8 @@ fn cluster_grows_from_three_to_five_and_shrinks_again() {
         net.start(4, &[]);
         net.start(5, &[]);
         let leader = net.wait_for_leader_among(&[1, 2, 3]);
-        net.node(leader)
-            .propose_members(&[Voter(NodeId::new(4)), Voter(NodeId::new(5))])
-            .expect("leads");
-        net.run_until("five voters", |net| {
-            net.all_have_members(&voters(&[1, 2, 3, 4, 5]))
-        });
+        net.node(leader).propose_members(&[Voter(NodeId::new(4)), Voter(NodeId::new(5))]).expect("leads");
+        net.run_until("five voters", |net| net.all_have_members(&voters(&[1, 2, 3, 4, 5])));
         // Five voters tolerate two failures.
         net.cut.extend([1, 2]);
         let leader = net.wait_for_leader();
@@ -325,15 +296,8 @@ fn cluster_grows_from_three_to_five_and_shrinks_again() {
         let others: Vec<_> = (1..=5).filter(|id| *id != leader).collect();
         let refused = net.node(leader).propose_members(&[Remove(NodeId::new(leader))]);
         assert_eq!(refused, Err(MembersError::LeaderLeaves));
-        let refused = net
-            .node(others[0])
-            .propose_members(&[Remove(NodeId::new(others[1]))]);
-        assert_eq!(
-            refused,
-            Err(MembersError::NotLeader {
-                leader: Some(NodeId::new(leader))
-            })
-        );
+        let refused = net.node(others[0]).propose_members(&[Remove(NodeId::new(others[1]))]);
+        assert_eq!(refused, Err(MembersError::NotLeader { leader: Some(NodeId::new(leader)) }));
         net.node(leader)
             .propose_members(&[Remove(NodeId::new(others[0])), Remove(NodeId::new(others[1]))])
             .expect("leads");
@@ -345,9 +309,7 @@ fn cluster_grows_from_three_to_five_and_shrinks_again() {
         net.kill(others[1]);
         net.lost = 0;
         assert_eq!(net.wait_for_leader(), leader, "removed nodes cause no election");
-        net.run_until("the same table", |net| {
-            net.all_have_members(&voters(&left)) && net.has_converged()
-        });
+        net.run_until("the same table", |net| net.all_have_members(&voters(&left)) && net.has_converged());
     }
 }
 
@@ -423,9 +385,7 @@ fn leadership_transfer_loses_no_proposal() {
         net.run_until("the verdict", |net| net.is_accepted(9));
         assert_eq!(
             net.node(1).transfer_leadership(NodeId::new(2)),
-            Err(TransferError::NotLeader {
-                leader: Some(NodeId::new(3))
-            })
+            Err(TransferError::NotLeader { leader: Some(NodeId::new(3)) })
         );
     }
 }
@@ -456,10 +416,7 @@ fn witness_does_not_transfer_leadership_to_a_lagging_node() {
     assert!(!net.node(3).has_caught_up(NodeId::new(1)), "the node is absent");
     assert!(net.node(3).has_caught_up(NodeId::new(2)));
     assert_eq!(net.node(3).pass_leadership_at_once(&NodeId::each([2, 3])), None);
-    assert_eq!(
-        net.node(3).pass_leadership_at_once(&NodeId::each([3])),
-        Some(NodeId::new(2))
-    );
+    assert_eq!(net.node(3).pass_leadership_at_once(&NodeId::each([3])), Some(NodeId::new(2)));
 }
 
 #[test]

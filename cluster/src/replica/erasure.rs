@@ -40,10 +40,7 @@ impl Compaction {
         if let Self::Writing { through } = *self {
             *self = match is_written {
                 true => Self::Idle,
-                false => Self::Sealed {
-                    through,
-                    wait: RETRY_TICKS,
-                },
+                false => Self::Sealed { through, wait: RETRY_TICKS },
             };
         }
     }

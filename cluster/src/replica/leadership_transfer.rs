@@ -12,9 +12,7 @@ impl Replica {
     /// leader.
     pub fn has_caught_up(&self, member: NodeId) -> bool {
         let progress = self.progress();
-        progress
-            .iter()
-            .any(|found| found.id == member && self.is_nearly_caught_up(found))
+        progress.iter().any(|found| found.id == member && self.is_nearly_caught_up(found))
     }
 
     /// Starts a leadership transfer to the most up-to-date voter that is not in `avoid`, and returns that
@@ -44,9 +42,7 @@ impl Replica {
             .map(|member| member.id)
             .collect();
         let others = progress.iter().map(|member| member.id);
-        let avoid = others
-            .filter(|id| avoid.contains(id) || !near.contains(id))
-            .collect();
+        let avoid = others.filter(|id| avoid.contains(id) || !near.contains(id)).collect();
         self.pass_leadership_on(&avoid)
     }
 

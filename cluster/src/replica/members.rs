@@ -138,10 +138,7 @@ pub(super) fn build_conf_change(
             MemberChange::Learner(_) => after.learners.push(id),
             MemberChange::Remove(_) => {}
         }
-        singles.push(ConfChangeSingle {
-            node_id: id.get(),
-            change_type: change_type as i32,
-        });
+        singles.push(ConfChangeSingle { node_id: id.get(), change_type: change_type as i32 });
     }
     after.voters.sort_unstable();
     after.learners.sort_unstable();
@@ -151,10 +148,7 @@ pub(super) fn build_conf_change(
         () if after == *members => Err(MembersError::Unchanged),
         () if !after.voters.contains(&leader) => Err(MembersError::LeaderLeaves),
         () if after.voters.len() + after.learners.len() > MEMBERS_MAX => Err(MembersError::TooMany),
-        () => Ok(ConfChangeV2 {
-            changes: singles,
-            ..ConfChangeV2::default()
-        }),
+        () => Ok(ConfChangeV2 { changes: singles, ..ConfChangeV2::default() }),
     }
 }
 
@@ -194,10 +188,7 @@ mod tests {
     use super::*;
 
     fn three_voters() -> Members {
-        Members {
-            voters: NodeId::each([1, 2, 3]),
-            ..Members::default()
-        }
+        Members { voters: NodeId::each([1, 2, 3]), ..Members::default() }
     }
 
     #[test]
@@ -207,56 +198,30 @@ mod tests {
             build_conf_change(&three_voters(), NodeId::new(1), changes).map(|change| change.changes.len())
         };
         assert_eq!(plan(&[Learner(NodeId::new(4))]), Ok(1));
-        assert_eq!(
-            plan(&[
-                Voter(NodeId::new(4)),
-                Voter(NodeId::new(5)),
-                Remove(NodeId::new(2))
-            ]),
-            Ok(3)
-        );
+        assert_eq!(plan(&[Voter(NodeId::new(4)), Voter(NodeId::new(5)), Remove(NodeId::new(2))]), Ok(3));
         assert_eq!(plan(&[]), Err(MembersError::Unchanged));
-        assert_eq!(
-            plan(&[Voter(NodeId::new(2)), Remove(NodeId::new(9))]),
-            Err(MembersError::Unchanged)
-        );
+        assert_eq!(plan(&[Voter(NodeId::new(2)), Remove(NodeId::new(9))]), Err(MembersError::Unchanged));
         assert_eq!(plan(&[Voter(NodeId::NONE)]), Err(MembersError::Senseless));
+        assert_eq!(plan(&[Voter(NodeId::new(4)), Remove(NodeId::new(4))]), Err(MembersError::Senseless));
         assert_eq!(
-            plan(&[Voter(NodeId::new(4)), Remove(NodeId::new(4))]),
-            Err(MembersError::Senseless)
-        );
-        assert_eq!(
-            plan(&[
-                Remove(NodeId::new(1)),
-                Remove(NodeId::new(2)),
-                Remove(NodeId::new(3))
-            ]),
+            plan(&[Remove(NodeId::new(1)), Remove(NodeId::new(2)), Remove(NodeId::new(3))]),
             Err(MembersError::Senseless)
         );
         assert_eq!(plan(&[Remove(NodeId::new(1))]), Err(MembersError::LeaderLeaves));
         assert_eq!(plan(&[Learner(NodeId::new(1))]), Err(MembersError::LeaderLeaves));
-        let many: Vec<_> = (4..=MEMBERS_MAX as u64 + 1)
-            .map(|id| Voter(NodeId::new(id)))
-            .collect();
+        let many: Vec<_> = (4..=MEMBERS_MAX as u64 + 1).map(|id| Voter(NodeId::new(id))).collect();
         assert_eq!(plan(&many), Err(MembersError::TooMany));
     }
 
     #[test]
     fn no_membership_change_during_a_joint_configuration() {
-        let joint = Members {
-            outgoing: NodeId::each([1, 2]),
-            ..three_voters()
-        };
+        let joint = Members { outgoing: NodeId::each([1, 2]), ..three_voters() };
         assert_eq!(
             super::build_conf_change(&joint, NodeId::new(1), &[MemberChange::Voter(NodeId::new(4))]),
             Err(MembersError::Busy)
         );
         assert_eq!(
-            (
-                joint.rank(NodeId::new(1)),
-                joint.rank(NodeId::new(3)),
-                joint.rank(NodeId::new(9))
-            ),
+            (joint.rank(NodeId::new(1)), joint.rank(NodeId::new(3)), joint.rank(NodeId::new(9))),
             (0, 2, 3)
         );
     }

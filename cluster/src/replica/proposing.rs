@@ -42,10 +42,7 @@ impl Replica {
         self.batcher.has_urgent()
             && !self.unapplied.is_empty()
             && self.in_flight.len() < BATCHES_UNJUDGED_MAX
-            && self
-                .in_flight
-                .back()
-                .is_some_and(|batch| batch.ticks >= EXTRA_BATCH_TICKS)
+            && self.in_flight.back().is_some_and(|batch| batch.ticks >= EXTRA_BATCH_TICKS)
             && self.consensus.can_propose()
     }
 
@@ -128,8 +125,7 @@ impl Replica {
         for (token, command) in lost.into_iter().chain(self.batcher.take_all()) {
             let weight = batcher::weight(&self.table, &command);
             if self.batcher.push_weighted(token, command, weight).is_err() {
-                self.outputs
-                    .extend(token.map(|token| Output::Unanswered { token }));
+                self.outputs.extend(token.map(|token| Output::Unanswered { token }));
             }
         }
     }
@@ -149,13 +145,10 @@ impl Replica {
         if commands.iter().all(stands) {
             return (tokens, commands);
         }
-        let (kept, dropped): (Vec<_>, Vec<_>) = tokens
-            .into_iter()
-            .zip(commands)
-            .partition(|(_, command)| stands(command));
+        let (kept, dropped): (Vec<_>, Vec<_>) =
+            tokens.into_iter().zip(commands).partition(|(_, command)| stands(command));
         let unanswered = dropped.into_iter().filter_map(|(token, _)| token);
-        self.outputs
-            .extend(unanswered.map(|token| Output::Unanswered { token }));
+        self.outputs.extend(unanswered.map(|token| Output::Unanswered { token }));
         kept.into_iter().unzip()
     }
 
@@ -170,8 +163,7 @@ impl Replica {
         {
             let tokens = self.in_flight.pop_front().map(|batch| batch.tokens);
             let tokens = tokens.into_iter().flatten().flatten();
-            self.outputs
-                .extend(tokens.map(|token| Output::Unanswered { token }));
+            self.outputs.extend(tokens.map(|token| Output::Unanswered { token }));
         }
     }
 }

@@ -80,16 +80,8 @@ impl RaftGroup {
         generation: u64,
         committed: &mut Vec<Committed>,
     ) -> Result<Self, ReplicaError> {
-        let SnapshotMeta {
-            index: applied,
-            members,
-            ..
-        } = log.snapshot().clone();
-        let node = RawNode::new(
-            &raft_config(config, applied),
-            RaftStorage::new(log),
-            &logging::logger(),
-        )?;
+        let SnapshotMeta { index: applied, members, .. } = log.snapshot().clone();
+        let node = RawNode::new(&raft_config(config, applied), RaftStorage::new(log), &logging::logger())?;
         let mut group = Self {
             node,
             transport,
@@ -185,9 +177,7 @@ impl RaftGroup {
     }
 
     fn handle_read_states(&mut self, states: &[ReadState]) {
-        let ours = states
-            .iter()
-            .find(|state| state.request_ctx == self.catch_up.context);
+        let ours = states.iter().find(|state| state.request_ctx == self.catch_up.context);
         if let (None, Some(state)) = (self.catch_up.index, ours) {
             self.catch_up.index = Some(state.index);
         }
@@ -221,10 +211,7 @@ impl RaftGroup {
         let last = raft.raft_log.last_index();
         let heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         match heartbeat && message.term >= raft.term && message.commit > last {
-            true => Err(ReplicaError::EntriesLost {
-                last,
-                acknowledged: message.commit,
-            }),
+            true => Err(ReplicaError::EntriesLost { last, acknowledged: message.commit }),
             false => Ok(()),
         }
     }
@@ -232,15 +219,10 @@ impl RaftGroup {
     fn install(&mut self, snapshot: &Snapshot, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         let metadata = snapshot.metadata.clone().unwrap_or_default();
         let members = metadata.conf_state.unwrap_or_default();
-        let meta = SnapshotMeta {
-            index: metadata.index,
-            term: metadata.term,
-            members,
-        };
+        let meta = SnapshotMeta { index: metadata.index, term: metadata.term, members };
         let arrived = self.arrived.take().filter(|table| table.applied() == meta.index);
-        let table = arrived.ok_or(RestoreError::Inconsistent(
-            "its index differs from the index in the Raft message",
-        ))?;
+        let table = arrived
+            .ok_or(RestoreError::Inconsistent("its index differs from the index in the Raft message"))?;
         self.members = meta.members.clone();
         self.generation = table.generation();
         self.update_election_timeout();
@@ -284,9 +266,7 @@ impl RaftGroup {
 impl Consensus for RaftGroup {
     fn tick(&mut self) {
         // Set on every tick, because `raft` picks a new random timeout at each election.
-        self.node
-            .raft
-            .set_randomized_election_timeout(self.election_ticks);
+        self.node.raft.set_randomized_election_timeout(self.election_ticks);
         self.node.tick();
         self.heartbeat_answers.clear();
         self.tick_transfers();
@@ -307,13 +287,7 @@ impl Consensus for RaftGroup {
     }
 
     fn receive(&mut self, message: &[u8]) -> Result<(), ReplicaError> {
-        let Ok(Envelope {
-            from,
-            version,
-            generation,
-            fresh,
-            kind: Some(kind),
-        }) = Envelope::decode(message)
+        let Ok(Envelope { from, version, generation, fresh, kind: Some(kind) }) = Envelope::decode(message)
         else {
             self.dropped += 1;
             return Ok(());
@@ -352,10 +326,7 @@ impl Consensus for RaftGroup {
         }
         // A new commit index is written only with the next append. Without it, a restarted node would have the former
         // membership, and could wait forever for the vote of a removed member.
-        if committed[first..]
-            .iter()
-            .any(|it| matches!(it, Committed::Members(_)))
-        {
+        if committed[first..].iter().any(|it| matches!(it, Committed::Members(_))) {
             let log = self.log_mut();
             log.append(&[])?;
             log.sync()?;
@@ -368,9 +339,7 @@ impl Consensus for RaftGroup {
         let is_self = raft.state == StateRole::Leader;
         Leadership {
             term: raft.term,
-            leader: Some(raft.leader_id)
-                .filter(|id| *id != INVALID_ID)
-                .map(NodeId::new),
+            leader: Some(raft.leader_id).filter(|id| *id != INVALID_ID).map(NodeId::new),
             is_self,
         }
     }
@@ -380,10 +349,7 @@ impl Consensus for RaftGroup {
     }
 
     fn lineage(&self) -> Lineage {
-        Lineage {
-            generation: self.generation,
-            fresh: is_fresh(self.node.store().log.as_ref()),
-        }
+        Lineage { generation: self.generation, fresh: is_fresh(self.node.store().log.as_ref()) }
     }
 
     fn propose_members(&mut self, changes: &[MemberChange]) -> Result<(), MembersError> {
@@ -465,11 +431,7 @@ impl Consensus for RaftGroup {
         let store = self.node.mut_store();
         store.wants_image.set(false);
         if let Some(term) = store.log.term(index) {
-            store.offer = Some(SnapshotMeta {
-                index,
-                term,
-                members: self.members.clone(),
-            });
+            store.offer = Some(SnapshotMeta { index, term, members: self.members.clone() });
             self.offer = Some((Arc::new(image), 0));
         }
     }
@@ -478,11 +440,7 @@ impl Consensus for RaftGroup {
         let index = image.applied();
         let log = &mut self.node.mut_store().log;
         let term = log.term(index).ok_or(ReplicaError::SnapshotBehindLog { index })?;
-        let meta = SnapshotMeta {
-            index,
-            term,
-            members: self.members.clone(),
-        };
+        let meta = SnapshotMeta { index, term, members: self.members.clone() };
         Ok(log.begin_snapshot(meta, image)?)
     }
 
@@ -499,11 +457,7 @@ impl fmt::Debug for RaftGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, members, .. } = self;
         let (id, term) = (node.raft.id, node.raft.term);
-        f.debug_struct("RaftGroup")
-            .field("id", &id)
-            .field("term", &term)
-            .field("members", members)
-            .finish()
+        f.debug_struct("RaftGroup").field("id", &id).field("term", &term).field("members", members).finish()
     }
 }
 

@@ -20,11 +20,7 @@ pub(super) struct RaftStorage {
 
 impl RaftStorage {
     pub(super) fn new(log: Box<dyn LogStore>) -> Self {
-        Self {
-            log,
-            offer: None,
-            wants_image: Cell::new(false),
-        }
+        Self { log, offer: None, wants_image: Cell::new(false) }
     }
 }
 
@@ -35,10 +31,7 @@ fn storage_error(error: LogError) -> raft::Error {
 impl Storage for RaftStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         let conf_state = self.log.snapshot().members.clone();
-        Ok(RaftState {
-            hard_state: self.log.hard_state(),
-            conf_state,
-        })
+        Ok(RaftState { hard_state: self.log.hard_state(), conf_state })
     }
 
     fn entries(
@@ -54,9 +47,7 @@ impl Storage for RaftStorage {
         if high > self.log.last_index() + 1 {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
-        self.log
-            .entries(low, high, max_size.into().unwrap_or(u64::MAX))
-            .map_err(storage_error)
+        self.log.entries(low, high, max_size.into().unwrap_or(u64::MAX)).map_err(storage_error)
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
@@ -82,14 +73,8 @@ impl Storage for RaftStorage {
             self.wants_image.set(true);
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };
-        let metadata = SnapshotMetadata {
-            conf_state: Some(meta.members.clone()),
-            index: meta.index,
-            term: meta.term,
-        };
-        Ok(Snapshot {
-            data: Vec::new(),
-            metadata: Some(metadata),
-        })
+        let metadata =
+            SnapshotMetadata { conf_state: Some(meta.members.clone()), index: meta.index, term: meta.term };
+        Ok(Snapshot { data: Vec::new(), metadata: Some(metadata) })
     }
 }

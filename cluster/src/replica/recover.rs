@@ -125,12 +125,7 @@ impl<L: LogStore> Survivor<L> {
         if !members.contains(node) {
             return Err(RecoverError::Removed(node));
         }
-        Ok(Self {
-            log,
-            node,
-            table,
-            members,
-        })
+        Ok(Self { log, node, table, members })
     }
 
     fn check_has_peers(&self) -> Result<(), RecoverError> {
@@ -180,15 +175,8 @@ impl<L: LogStore> Survivor<L> {
         self.log.sync()?;
         let index = self.log.last_index() + 1;
         self.table.begin_generation(generation, index);
-        let members = ConfState {
-            voters: vec![self.node.get()],
-            ..ConfState::default()
-        };
-        let meta = SnapshotMeta {
-            index,
-            term: hard_state.term,
-            members,
-        };
+        let members = ConfState { voters: vec![self.node.get()], ..ConfState::default() };
+        let meta = SnapshotMeta { index, term: hard_state.term, members };
         self.log.install_snapshot(meta, self.table.image())?;
         self.log.sync()?;
         Ok(generation)

@@ -17,47 +17,22 @@ use crate::testing::{create, take};
 /// Writes a log with two entries of term 5, of which only the first is known to be committed.
 fn write_survivor_log(dir: &std::path::Path, members: &[u64]) {
     let mut log = DiskLog::open_with(dir, small_segments()).expect("opens");
-    let voters = ConfState {
-        voters: members.to_vec(),
-        ..ConfState::default()
-    };
+    let voters = ConfState { voters: members.to_vec(), ..ConfState::default() };
     log.bootstrap(1, &voters).expect("new");
-    log.set_hard_state(&HardState {
-        term: 5,
-        vote: 2,
-        commit: 1,
-    })
-    .expect("set");
+    log.set_hard_state(&HardState { term: 5, vote: 2, commit: 1 }).expect("set");
     let commands = [take([3], 2, 1).into(), create(0x0301).into()];
-    let entries: Vec<Entry> = (1..)
-        .zip(commands)
-        .map(|(index, command)| entry(index, command))
-        .collect();
+    let entries: Vec<Entry> = (1..).zip(commands).map(|(index, command)| entry(index, command)).collect();
     log.append(&entries).expect("appended");
     log.sync().expect("synced");
 }
 
 fn entry(index: u64, command: crate::commands::Command) -> Entry {
-    let batch = CommandBatch {
-        version: 1,
-        origin: 2,
-        boot: 1,
-        sequence: index,
-        commands: vec![command],
-    };
-    Entry {
-        index,
-        term: 5,
-        data: batch.encode_to_vec(),
-        ..Entry::default()
-    }
+    let batch = CommandBatch { version: 1, origin: 2, boot: 1, sequence: index, commands: vec![command] };
+    Entry { index, term: 5, data: batch.encode_to_vec(), ..Entry::default() }
 }
 
 fn small_segments() -> DiskLogOptions {
-    DiskLogOptions {
-        segment_octets: 256 * 1024,
-        ..DiskLogOptions::default()
-    }
+    DiskLogOptions { segment_octets: 256 * 1024, ..DiskLogOptions::default() }
 }
 
 fn survivor(dir: &std::path::Path) -> Result<Survivor<DiskLog>, RecoverError> {
@@ -73,30 +48,19 @@ fn recovered_node_commits_its_whole_log_and_becomes_leader() {
         (found.last(), found.members().voters.as_slice()),
         ((5, 2), NodeId::each::<Vec<_>>([1, 2, 3]).as_slice())
     );
-    assert_eq!(
-        found.table().tunnel_count(),
-        1,
-        "possibly committed entries are treated as committed"
-    );
+    assert_eq!(found.table().tunnel_count(), 1, "possibly committed entries are treated as committed");
     let generation = found.begin_alone(9).expect("recovered");
     assert_eq!(generation, 1 << 32 | 9);
 
     let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens again");
     assert_eq!(Lineage::of(&log, true).expect("reads").generation, generation);
-    let config = ReplicaConfig {
-        node_id: NodeId::new(1),
-        members: NodeId::each([1, 2, 3]),
-        boot: 2,
-    };
+    let config = ReplicaConfig { node_id: NodeId::new(1), members: NodeId::each([1, 2, 3]), boot: 2 };
     let (mut replica, _) = Replica::open_with(config, log, NoTransport).expect("starts");
     replica.advance().expect("no fatal error");
     let leadership = replica.leadership();
     assert!(leadership.is_self && leadership.term > 6, "{leadership:?}");
     assert_eq!(replica.members().voters, [NodeId::new(1)]);
-    assert_eq!(
-        (replica.table().tunnel_count(), replica.table().generation()),
-        (1, generation)
-    );
+    assert_eq!((replica.table().tunnel_count(), replica.table().generation()), (1, generation));
     replica.tick(Duration::ZERO, Duration::ZERO).expect("ticks");
     drop(replica);
     assert!(matches!(survivor(dir.path()), Err(RecoverError::Alone(node)) if node == NodeId::new(1)));
@@ -166,29 +130,14 @@ fn repair_discards_entries_or_tunnels_even_on_a_standalone_node() {
         let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
         Survivor::read_repaired(log, NodeId::new(1), &Repair::new(before, tunnels.to_vec()))
     };
-    assert!(matches!(
-        repaired(None, &[]),
-        Err(RepairError::Recover(RecoverError::Alone(_)))
-    ));
-    assert!(matches!(
-        repaired(Some(3), &[]),
-        Err(RepairError::BeyondLog { last: 2, .. })
-    ));
-    assert!(matches!(
-        repaired(Some(2), &[unknown]),
-        Err(RepairError::NoTunnel(_))
-    ));
-    assert_eq!(
-        repaired(Some(2), &[tunnel]).expect("repaired").table().applied(),
-        1
-    );
+    assert!(matches!(repaired(None, &[]), Err(RepairError::Recover(RecoverError::Alone(_)))));
+    assert!(matches!(repaired(Some(3), &[]), Err(RepairError::BeyondLog { last: 2, .. })));
+    assert!(matches!(repaired(Some(2), &[unknown]), Err(RepairError::NoTunnel(_))));
+    assert_eq!(repaired(Some(2), &[tunnel]).expect("repaired").table().applied(), 1);
 
     let survivor = repaired(None, &[tunnel, tunnel]).expect("repaired");
     assert_eq!(survivor.table().tunnel_count(), 0);
     assert!(survivor.table().resting_tunnels().any(|(id, _)| id == tunnel));
     survivor.begin_alone(0).expect("written");
-    assert!(matches!(
-        repaired(Some(2), &[]),
-        Err(RepairError::InSnapshot { snapshot: 3, .. })
-    ));
+    assert!(matches!(repaired(Some(2), &[]), Err(RepairError::InSnapshot { snapshot: 3, .. })));
 }

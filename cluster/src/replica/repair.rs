@@ -115,14 +115,7 @@ pub(super) fn drop_tunnel(table: &mut Table, tunnel: TunnelId) -> Result<(), Rep
     };
     let batch = CommandBatch {
         origin: table.ownership(tunnel.group()).owner.get(),
-        commands: vec![
-            close.into(),
-            RemoveTunnel {
-                tunnel_id,
-                life: generation,
-            }
-            .into(),
-        ],
+        commands: vec![close.into(), RemoveTunnel { tunnel_id, life: generation }.into()],
         ..CommandBatch::default()
     };
     let failed = |reason| RepairError::Undroppable { tunnel, reason };

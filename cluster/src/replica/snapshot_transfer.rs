@@ -46,15 +46,7 @@ pub(super) enum TransferStatus {
 impl SnapshotSender {
     pub(super) fn new(transfer: u64, image: Arc<TableImage>, message: Vec<u8>) -> Self {
         let mut parts = ImageParts::new(image);
-        Self {
-            transfer,
-            upcoming: parts.next(),
-            parts,
-            message,
-            next: 0,
-            untaken: VecDeque::new(),
-            ticks: 0,
-        }
+        Self { transfer, upcoming: parts.next(), parts, message, next: 0, untaken: VecDeque::new(), ticks: 0 }
     }
 
     /// Returns the new chunks that fit into the window.
@@ -83,11 +75,7 @@ impl SnapshotSender {
         if taken.transfer != self.transfer {
             return TransferStatus::Sending;
         }
-        while self
-            .untaken
-            .pop_front_if(|part| part.number < taken.next)
-            .is_some()
-        {
+        while self.untaken.pop_front_if(|part| part.number < taken.next).is_some() {
             self.ticks = 0;
         }
         match self.untaken.is_empty() && self.upcoming.is_none() {
@@ -150,19 +138,11 @@ impl SnapshotReceiver {
             if part.number != 0 {
                 return Err(SnapshotChunkError::Unknown);
             }
-            *current = Some(Self {
-                from,
-                transfer: part.transfer,
-                next: 0,
-                restore: Some(Box::default()),
-            });
+            *current = Some(Self { from, transfer: part.transfer, next: 0, restore: Some(Box::default()) });
         }
         let incoming = current.as_mut().ok_or(SnapshotChunkError::Unknown)?;
         let arrived = incoming.add(part);
-        let taken = SnapshotTaken {
-            transfer: incoming.transfer,
-            next: incoming.next,
-        };
+        let taken = SnapshotTaken { transfer: incoming.transfer, next: incoming.next };
         if arrived.is_err() {
             *current = None;
         }
@@ -201,15 +181,9 @@ mod tests {
             large.row.as_mut().expect("row is set").unacknowledged[0].octets = vec![7; 300_000];
             assert!(bench.run(large).is_accepted());
         }
-        let message = prost::Message::encode_to_vec(&Message {
-            to: 2,
-            ..Message::default()
-        });
+        let message = prost::Message::encode_to_vec(&Message { to: 2, ..Message::default() });
         let digest = bench.table.digest();
-        (
-            SnapshotSender::new(9, Arc::new(bench.table.image()), message),
-            digest,
-        )
+        (SnapshotSender::new(9, Arc::new(bench.table.image()), message), digest)
     }
 
     #[test]
@@ -263,10 +237,7 @@ mod tests {
             SnapshotReceiver::take(&mut incoming, NodeId::new(1), &parts[1]),
             Err(SnapshotChunkError::Unknown)
         ));
-        let broken = SnapshotPart {
-            octets: vec![0xff; 9],
-            ..parts[0].clone()
-        };
+        let broken = SnapshotPart { octets: vec![0xff; 9], ..parts[0].clone() };
         assert!(matches!(
             SnapshotReceiver::take(&mut incoming, NodeId::new(1), &broken),
             Err(SnapshotChunkError::Restore(_))

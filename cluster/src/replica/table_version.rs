@@ -75,10 +75,7 @@ mod tests {
     #[test]
     fn version_limit_applies_to_existing_tables_but_not_to_new_ones() {
         use VersionCeiling::{AfterFirstRaise, At, Unlimited};
-        assert_eq!(
-            versions([At(5), AfterFirstRaise(9), At(7), Unlimited]),
-            [5, 9, 9, COMMAND_VERSION]
-        );
+        assert_eq!(versions([At(5), AfterFirstRaise(9), At(7), Unlimited]), [5, 9, 9, COMMAND_VERSION]);
         assert_eq!(versions([AfterFirstRaise(9)]), [COMMAND_VERSION]);
     }
 }

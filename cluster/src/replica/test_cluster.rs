@@ -134,11 +134,7 @@ struct TestTransport {
 
 impl Transport for TestTransport {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
-        self.wire
-            .0
-            .lock()
-            .expect("not poisoned")
-            .push((self.from, to.get(), message));
+        self.wire.0.lock().expect("not poisoned").push((self.from, to.get(), message));
     }
 }
 
@@ -266,11 +262,7 @@ impl TestCluster {
     fn step(&mut self) {
         self.ms += 1;
         let now = Duration::from_millis(self.ms);
-        while let Some(entry) = self
-            .arriving
-            .first_entry()
-            .filter(|entry| entry.key().0 <= self.ms)
-        {
+        while let Some(entry) = self.arriving.first_entry().filter(|entry| entry.key().0 <= self.ms) {
             let (from, to, message) = entry.remove();
             let cut = self.cut.contains(&from) || self.cut.contains(&to);
             if let Some(node) = self.nodes.get_mut(&to).filter(|_| !cut) {
@@ -327,14 +319,9 @@ impl TestCluster {
             };
             for _ in 0..copies {
                 let late = self.random.below(10) == 0;
-                let delay = if late {
-                    1 + self.random.below(self.delay_ms)
-                } else {
-                    1
-                };
+                let delay = if late { 1 + self.random.below(self.delay_ms) } else { 1 };
                 self.sent += 1;
-                self.arriving
-                    .insert((earliest.max(self.ms + delay), self.sent), message.clone());
+                self.arriving.insert((earliest.max(self.ms + delay), self.sent), message.clone());
             }
         }
     }
@@ -424,11 +411,8 @@ impl TestCluster {
 pub(super) fn messages_dropped_by(members: &[u64], sender: super::Lineage) -> u64 {
     use prost::Message as _;
     use raft::eraftpb::{Message, MessageType};
-    let config = ReplicaConfig {
-        node_id: NodeId::new(1),
-        members: NodeId::each(members.iter().copied()),
-        boot: 1,
-    };
+    let config =
+        ReplicaConfig { node_id: NodeId::new(1), members: NodeId::each(members.iter().copied()), boot: 1 };
     let opened = Replica::open_with(config, MemoryLog::default(), super::NoTransport);
     let (mut replica, _) = opened.expect("an empty log opens");
     let question = Message {

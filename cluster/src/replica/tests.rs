@@ -12,9 +12,7 @@ use crate::table::{Effect, Verdict};
 use crate::testing::{address, create, open, take};
 
 fn single(boot: u64, log: impl LogStore + 'static) -> Replica {
-    Replica::open(ReplicaConfig::single(NodeId::new(1), boot), log)
-        .expect("opens")
-        .0
+    Replica::open(ReplicaConfig::single(NodeId::new(1), boot), log).expect("opens").0
 }
 
 fn drain(replica: &mut Replica) -> Vec<Output> {
@@ -40,12 +38,8 @@ fn standalone_node_returns_results_immediately_and_in_order() {
     replica.advance().expect("advances");
     let outputs = drain(&mut replica);
     assert_eq!(verdicts(&outputs), [(7, true), (8, true), (9, false)]);
-    let first_verdict = outputs
-        .iter()
-        .position(|output| matches!(output, Output::Verdict { .. }));
-    let last_effect = outputs
-        .iter()
-        .rposition(|output| matches!(output, Output::Effect(_)));
+    let first_verdict = outputs.iter().position(|output| matches!(output, Output::Verdict { .. }));
+    let last_effect = outputs.iter().rposition(|output| matches!(output, Output::Effect(_)));
     assert!(last_effect < first_verdict, "effects are emitted before results");
 }
 
@@ -71,18 +65,13 @@ fn only_urgent_commands_are_proposed_while_entries_wait_to_be_applied() {
         replica.propose(token, take([0], 1, 1).into()).expect("room");
     }
     replica.exchange().expect("exchanges");
-    replica
-        .propose(99, crate::commands::Acknowledge::default().into())
-        .expect("room");
+    replica.propose(99, crate::commands::Acknowledge::default().into()).expect("room");
     for _ in 0..20 {
         replica.tick(Duration::ZERO, Duration::ZERO).expect("ticks");
         replica.exchange().expect("exchanges");
     }
     while replica.apply_next().expect("applies") {}
-    let tokens: Vec<_> = verdicts(&drain(&mut replica))
-        .into_iter()
-        .map(|(token, _)| token)
-        .collect();
+    let tokens: Vec<_> = verdicts(&drain(&mut replica)).into_iter().map(|(token, _)| token).collect();
     assert_eq!(tokens, [0, 1, 2, 3, 4, 5, 6, 7, 99]);
     assert!(replica.has_work());
 }
@@ -93,15 +82,10 @@ fn replicated_clock_follows_the_leaders_clock() {
     let origin = Duration::from_secs(1_000);
     for step in 0..=250 {
         let unix = Duration::from_secs(5_000);
-        replica
-            .tick(origin + Duration::from_millis(10 * step), unix)
-            .expect("ticks");
+        replica.tick(origin + Duration::from_millis(10 * step), unix).expect("ticks");
         replica.advance().expect("advances");
     }
-    assert_eq!(
-        (replica.table().now_ms(), replica.table().unix_s()),
-        (2_000, 5_000)
-    );
+    assert_eq!((replica.table().now_ms(), replica.table().unix_s()), (2_000, 5_000));
     assert!(drain(&mut replica).is_empty(), "ticks produce no output");
 }
 
@@ -109,9 +93,7 @@ fn replicated_clock_follows_the_leaders_clock() {
 fn applied_membership_change_is_still_committed_after_a_crash() {
     let dir = TempDir::new().expect("a temporary directory");
     let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
-    replica
-        .propose_members(&[MemberChange::Voter(NodeId::new(2))])
-        .expect("leads");
+    replica.propose_members(&[MemberChange::Voter(NodeId::new(2))]).expect("leads");
     replica.advance().expect("advances");
     assert_eq!(replica.members().voters, [1, 2].map(NodeId::new));
     let committed = replica.commit_index();
@@ -137,9 +119,7 @@ fn replaying_the_log_after_a_restart_emits_no_output() {
 }
 
 fn count_snapshots(outputs: &[Output]) -> usize {
-    let snapshots = outputs
-        .iter()
-        .filter(|output| matches!(output, Output::SnapshotTaken { .. }));
+    let snapshots = outputs.iter().filter(|output| matches!(output, Output::SnapshotTaken { .. }));
     snapshots.count()
 }
 
@@ -197,14 +177,8 @@ fn sessions_survive_in_snapshot_and_log() {
     let mut replica = single(1, DiskLog::open(dir.path()).expect("opens"));
     replica.propose(0, take(0..256, 1, 1).into()).expect("room");
     replica.propose(1, create(0x0301).into()).expect("room");
-    let update = crate::commands::TunnelUpdate {
-        state: Some(1),
-        ..Default::default()
-    };
-    let put = crate::commands::PutSession {
-        row: Some(open(1, "ann", address(1))),
-        replaces: None,
-    };
+    let update = crate::commands::TunnelUpdate { state: Some(1), ..Default::default() };
+    let put = crate::commands::PutSession { row: Some(open(1, "ann", address(1))), replaces: None };
     let change = crate::commands::ChangeTunnel {
         tunnel_id: 0x0301,
         life: crate::testing::first_life(1),
@@ -216,21 +190,16 @@ fn sessions_survive_in_snapshot_and_log() {
     replica.propose(2, change.into()).expect("room");
     replica.advance().expect("advances");
     let outputs = drain(&mut replica);
-    assert!(outputs.iter().any(|output| {
-        matches!(
-            output,
-            Output::Effect(Effect::SessionChanged { after_open: true, .. })
-        )
-    }));
-    assert!(outputs.iter().any(|output| {
-        matches!(
-            output,
-            Output::Verdict {
-                token: 2,
-                verdict: Verdict::Accepted { .. }
-            }
-        )
-    }));
+    assert!(
+        outputs.iter().any(|output| {
+            matches!(output, Output::Effect(Effect::SessionChanged { after_open: true, .. }))
+        })
+    );
+    assert!(
+        outputs.iter().any(|output| {
+            matches!(output, Output::Verdict { token: 2, verdict: Verdict::Accepted { .. } })
+        })
+    );
     let digest = replica.table().digest();
     let applied = replica.table().applied();
     drop(replica);
@@ -247,12 +216,7 @@ fn unsupported_table_version_is_reported() {
     let raise = crate::commands::Raise { version };
     replica.propose(1, raise.into()).expect("room");
     let error = replica.advance().expect_err("it does not know what follows");
-    assert!(
-        error
-            .to_string()
-            .contains(&format!("uses version {version} of the session table")),
-        "{error}"
-    );
+    assert!(error.to_string().contains(&format!("uses version {version} of the session table")), "{error}");
 }
 
 #[test]
@@ -270,10 +234,7 @@ fn standalone_node_raises_the_table_version_automatically() {
 #[test]
 fn compaction_erases_data_that_is_not_in_the_table() {
     let dir = TempDir::new().expect("a temporary directory");
-    let options = DiskLogOptions {
-        segment_octets: 64 * 1024,
-        ..DiskLogOptions::default()
-    };
+    let options = DiskLogOptions { segment_octets: 64 * 1024, ..DiskLogOptions::default() };
     let log = || DiskLog::open_with(dir.path(), options.clone()).expect("opens");
     let is_on_disk = |name: &[u8]| {
         let files = std::fs::read_dir(dir.path()).expect("lists");

@@ -126,11 +126,7 @@ impl Outbox {
             return None;
         }
         let oldest = self.records.keys().next().copied();
-        let dropped = self
-            .eviction
-            .next_to_evict()
-            .filter(|_| version >= MOST_OWED_FROM)
-            .or(oldest)?;
+        let dropped = self.eviction.next_to_evict().filter(|_| version >= MOST_OWED_FROM).or(oldest)?;
         self.remove(dropped);
         self.dropped += 1;
         Some(dropped)
@@ -174,9 +170,7 @@ impl Owed {
     /// How long the session had been open.
     pub fn lasted(&self) -> Duration {
         let ppp = self.session.ppp.as_ref();
-        ppp.map_or(Duration::ZERO, |ppp| {
-            ppp.lasted(self.event_elapsed_ms.max(self.event_ms))
-        })
+        ppp.map_or(Duration::ZERO, |ppp| ppp.lasted(self.event_elapsed_ms.max(self.event_ms)))
     }
 
     pub(crate) fn to_record(&self) -> AccountingOwed {
@@ -224,20 +218,10 @@ mod tests {
     use crate::records::PppRow;
 
     fn record(sequence: u64, user: &str) -> Owed {
-        let ppp = PppRow {
-            user: user.into(),
-            ..PppRow::default()
-        };
-        let session = SessionRow {
-            ppp: Some(ppp),
-            ..SessionRow::default()
-        };
-        let record = AccountingOwed {
-            sequence,
-            tunnel_id: 1,
-            session: Some(session),
-            ..AccountingOwed::default()
-        };
+        let ppp = PppRow { user: user.into(), ..PppRow::default() };
+        let session = SessionRow { ppp: Some(ppp), ..SessionRow::default() };
+        let record =
+            AccountingOwed { sequence, tunnel_id: 1, session: Some(session), ..AccountingOwed::default() };
         Owed::from_record(record).expect("it has a session and a tunnel")
     }
 

@@ -38,10 +38,7 @@ impl AddressRange {
             IpAddr::V6(v6) => (u128::from(v6), 128),
         };
         let host_mask = host_mask(u32::checked_sub(width, prefix.length)?);
-        let span = Self {
-            first: address & !host_mask,
-            last: address | host_mask,
-        };
+        let span = Self { first: address & !host_mask, last: address | host_mask };
         let reaches_mapped = span.first <= MAPPED_LAST && span.last >= MAPPED_FIRST;
         (width == 32 || !reaches_mapped).then_some(span)
     }
@@ -58,15 +55,9 @@ impl AddressRange {
         let host_bits = (self.last - self.first).count_ones();
         if (MAPPED_FIRST..=MAPPED_LAST).contains(&self.first) {
             let v4 = Ipv4Addr::from((self.first & 0xffff_ffff) as u32);
-            return Prefix {
-                address: v4.octets().to_vec(),
-                length: 32 - host_bits,
-            };
+            return Prefix { address: v4.octets().to_vec(), length: 32 - host_bits };
         }
-        Prefix {
-            address: Ipv6Addr::from(self.first).octets().to_vec(),
-            length: 128 - host_bits,
-        }
+        Prefix { address: Ipv6Addr::from(self.first).octets().to_vec(), length: 128 - host_bits }
     }
 }
 
@@ -80,10 +71,7 @@ pub(crate) struct OwningSession {
 impl OwningSession {
     /// The refusal for another session that wants this session's address.
     pub(crate) fn conflict(self) -> AddressRefusal {
-        AddressRefusal::Taken {
-            tunnel: self.tunnel,
-            session: self.session,
-        }
+        AddressRefusal::Taken { tunnel: self.tunnel, session: self.session }
     }
 }
 
@@ -144,8 +132,7 @@ impl AddressIndexBuilder {
     }
 
     pub(crate) fn release(&mut self, release: ReleasedRange) {
-        self.0
-            .push((release.span.first, RangeState::Released(release.into())));
+        self.0.push((release.span.first, RangeState::Released(release.into())));
     }
 
     /// Builds the index. Fails if two ranges overlap, unless they are equal and `may_share` allows it.
@@ -155,15 +142,9 @@ impl AddressIndexBuilder {
     ) -> Result<AddressIndex, &'static str> {
         self.0.sort_unstable_by_key(|(first, _)| *first);
         self.0.dedup_by(|(next, other), (first, one)| {
-            let span = AddressRange {
-                first: *first,
-                last: one.last(*first),
-            };
+            let span = AddressRange { first: *first, last: one.last(*first) };
             let is_shared = (*next, other.last(*next)) == (span.first, span.last)
-                && one
-                    .holder()
-                    .zip(other.holder())
-                    .is_some_and(|pair| may_share(span, pair.into()));
+                && one.holder().zip(other.holder()).is_some_and(|pair| may_share(span, pair.into()));
             if is_shared {
                 *one = RangeState::held_by(span, [one.holders(), other.holders()].concat());
             }
@@ -177,10 +158,7 @@ impl AddressIndexBuilder {
                 });
             }
         }
-        let released = self
-            .0
-            .iter()
-            .filter_map(|(first, found)| Some((found.release()?.since_ms, *first)));
+        let released = self.0.iter().filter_map(|(first, found)| Some((found.release()?.since_ms, *first)));
         Ok(AddressIndex {
             released: released.collect(),
             uses: self.0.into_iter().collect(),
@@ -201,10 +179,7 @@ impl RangeState {
             return Self::held(span, only);
         }
         holders.sort_unstable();
-        Self::Shared {
-            holders: holders.into(),
-            host_bits: (span.last - span.first).count_ones() as u8,
-        }
+        Self::Shared { holders: holders.into(), host_bits: (span.last - span.first).count_ones() as u8 }
     }
 
     fn last(&self, first: u128) -> u128 {
@@ -278,9 +253,7 @@ impl AddressIndex {
     /// The sessions to which exactly this range is assigned.
     pub(crate) fn holders(&self, span: AddressRange) -> &[OwningSession] {
         let found = self.uses.get(&span.first);
-        found
-            .filter(|found| found.last(span.first) == span.last)
-            .map_or(&[], RangeState::holders)
+        found.filter(|found| found.last(span.first) == span.last).map_or(&[], RangeState::holders)
     }
 
     /// Adds `holder` to the [holders](Self::holders) of an assigned range.
@@ -327,17 +300,12 @@ impl AddressIndex {
 
     /// The session that holds an address.
     pub(crate) fn holder(&self, address: IpAddr) -> Option<OwningSession> {
-        self.overlapping(AddressRange::of_address(address))
-            .next()?
-            .1
-            .holder()
+        self.overlapping(AddressRange::of_address(address)).next()?.1.holder()
     }
 
     /// Returns all released ranges, oldest release first.
     pub(crate) fn releases(&self) -> impl Iterator<Item = &Arc<ReleasedRange>> {
-        self.released
-            .iter()
-            .filter_map(|(_, first)| self.uses.get(first)?.release())
+        self.released.iter().filter_map(|(_, first)| self.uses.get(first)?.release())
     }
 
     /// Returns all released ranges, sorted by address. If there are many, one scan of the whole index is much
@@ -426,20 +394,12 @@ mod tests {
     use super::*;
 
     fn prefix(text: &str, length: u32) -> Prefix {
-        Prefix {
-            length,
-            ..Prefix::host(text.parse().expect("valid address"))
-        }
+        Prefix { length, ..Prefix::host(text.parse().expect("valid address")) }
     }
 
     #[test]
     fn prefix_round_trips_through_address_range() {
-        for (address, length) in [
-            ("192.0.2.0", 24),
-            ("192.0.2.7", 32),
-            ("2001:db8::", 56),
-            ("::1", 128),
-        ] {
+        for (address, length) in [("192.0.2.0", 24), ("192.0.2.7", 32), ("2001:db8::", 56), ("::1", 128)] {
             let prefix = prefix(address, length);
             assert_eq!(AddressRange::of(&prefix).expect("a span").to_prefix(), prefix);
         }
@@ -449,13 +409,7 @@ mod tests {
     fn invalid_prefix_has_no_address_range() {
         assert_eq!(AddressRange::of(&prefix("192.0.2.1", 33)), None);
         assert_eq!(AddressRange::of(&prefix("::", 0)), None, "overlaps IPv4");
-        assert_eq!(
-            AddressRange::of(&Prefix {
-                address: vec![1, 2, 3],
-                length: 24
-            }),
-            None
-        );
+        assert_eq!(AddressRange::of(&Prefix { address: vec![1, 2, 3], length: 24 }), None);
     }
 
     #[test]
@@ -478,13 +432,7 @@ mod tests {
         }
         let mut take = |first, version| {
             spans.rollback();
-            spans.take(
-                AddressRange { first, last: first },
-                holder,
-                Some(&user),
-                0,
-                version,
-            )
+            spans.take(AddressRange { first, last: first }, holder, Some(&user), 0, version)
         };
         assert_eq!(take(7, MASS_REDIAL_FROM - 1), Err(AddressRefusal::Full));
         assert_eq!(take(7, MASS_REDIAL_FROM), Ok(()));
@@ -515,10 +463,7 @@ mod tests {
             sorted("2001:db8:0:ff:ffff:ffff:ffff:ffff", "2001:db8:1::"),
             Err("an address is assigned twice")
         );
-        assert_eq!(
-            sorted("2001:db8:0:100::", "2001:db8::"),
-            Err("a released address is in use")
-        );
+        assert_eq!(sorted("2001:db8:0:100::", "2001:db8::"), Err("a released address is in use"));
     }
 
     #[test]
@@ -531,15 +476,9 @@ mod tests {
         let wide = AddressRange::of(&prefix("2001:db8::", 56)).expect("a span");
         let narrow = AddressRange::of(&prefix("2001:db8:0:1::", 64)).expect("a span");
         spans.take(wide, holder(1), None, 0, 1).expect("free");
-        assert!(matches!(
-            spans.take(narrow, holder(2), None, 0, 1),
-            Err(AddressRefusal::Taken { .. })
-        ));
+        assert!(matches!(spans.take(narrow, holder(2), None, 0, 1), Err(AddressRefusal::Taken { .. })));
         spans.rollback();
         spans.take(narrow, holder(2), None, 0, 1).expect("rolled back");
-        assert!(matches!(
-            spans.take(wide, holder(1), None, 0, 1),
-            Err(AddressRefusal::Taken { .. })
-        ));
+        assert!(matches!(spans.take(wide, holder(1), None, 0, 1), Err(AddressRefusal::Taken { .. })));
     }
 }

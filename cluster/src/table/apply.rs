@@ -102,9 +102,9 @@ impl Table {
     pub(crate) fn check_extensions(&self, command: &ExtendedCommand) -> Result<(), Refusal> {
         match command.kind {
             _ if command.extensions.is_empty() => Ok(()),
-            _ if self.version < EXTENSIONS_FROM => Err(Refusal::Malformed(
-                "extensions need a newer session table version",
-            )),
+            _ if self.version < EXTENSIONS_FROM => {
+                Err(Refusal::Malformed("extensions need a newer session table version"))
+            }
             Some(Kind::CreateTunnel(_) | Kind::ChangeTunnel(_)) => Ok(()),
             _ => Err(Refusal::Malformed("this command takes no extensions")),
         }
@@ -165,20 +165,14 @@ impl Table {
         self.check_epoch(id, generation)?;
         let current = self.current_life(&tunnel.row);
         if generation < current {
-            return Err(Refusal::Deposed {
-                life: generation,
-                current,
-            });
+            return Err(Refusal::Deposed { life: generation, current });
         }
         if reclaim.life == tunnel.row.life {
             return Ok(());
         }
         let tunnel = self.tunnel_mut(id);
         Arc::make_mut(&mut tunnel.row).life = reclaim.life;
-        effects.push(Effect::TunnelChanged {
-            tunnel: id,
-            row: Arc::clone(&tunnel.row),
-        });
+        effects.push(Effect::TunnelChanged { tunnel: id, row: Arc::clone(&tunnel.row) });
         Ok(())
     }
 
@@ -201,10 +195,7 @@ impl Table {
         }
         self.tunnels.remove(&id);
         self.hold_down.insert(id, self.now_ms);
-        effects.push(Effect::TunnelRemoved {
-            tunnel: id,
-            free_from_ms: id_hold_down_end(self.now_ms),
-        });
+        effects.push(Effect::TunnelRemoved { tunnel: id, free_from_ms: id_hold_down_end(self.now_ms) });
         Ok(())
     }
 
@@ -219,35 +210,23 @@ impl Table {
             RIDE_THROUGH_FROM.. => {
                 let stalled = tick.now_ms.saturating_sub(self.now_ms) - step;
                 let by_wall_clock = tick.unix_s.saturating_sub(self.unix_s).saturating_mul(1_000);
-                tick.missed_ms
-                    .saturating_add(stalled)
-                    .min(by_wall_clock.saturating_sub(step))
+                tick.missed_ms.saturating_add(stalled).min(by_wall_clock.saturating_sub(step))
             }
         }
     }
 
     fn tick(&mut self, tick: &Tick) {
-        let step = tick
-            .now_ms
-            .saturating_sub(self.now_ms)
-            .min(TABLE_TIME_JUMP_MAX_MS);
+        let step = tick.now_ms.saturating_sub(self.now_ms).min(TABLE_TIME_JUMP_MAX_MS);
         self.missed_ms = self.missed_ms.saturating_add(self.missed_before(tick, step));
         self.now_ms += step;
         self.unix_s = tick.unix_s;
         let now_ms = self.now_ms;
-        self.hold_down
-            .retain(|_, since| !id_hold_down_expired(*since, now_ms));
+        self.hold_down.retain(|_, since| !id_hold_down_expired(*since, now_ms));
         // Expire session IDs once per tick instead of on each change, because a busy tunnel has thousands in
         // hold-down.
         for tunnel in self.tunnels.values_mut() {
-            if tunnel
-                .hold_down
-                .values()
-                .any(|since| id_hold_down_expired(*since, now_ms))
-            {
-                Arc::make_mut(tunnel)
-                    .hold_down
-                    .retain(|_, since| !id_hold_down_expired(*since, now_ms));
+            if tunnel.hold_down.values().any(|since| id_hold_down_expired(*since, now_ms)) {
+                Arc::make_mut(tunnel).hold_down.retain(|_, since| !id_hold_down_expired(*since, now_ms));
             }
         }
     }
@@ -263,10 +242,8 @@ impl Table {
     }
 
     fn acknowledge(&mut self, acknowledge: &Acknowledge) {
-        for sequence in acknowledge
-            .sequences
-            .iter()
-            .filter(|sequence| **sequence != 0 || !is_planted(Bug::RecordsKept))
+        for sequence in
+            acknowledge.sequences.iter().filter(|sequence| **sequence != 0 || !is_planted(Bug::RecordsKept))
         {
             self.outbox.remove(*sequence);
         }
@@ -274,14 +251,9 @@ impl Table {
 
     fn finalize_backdated(&mut self, backdated: FinalizeBackdated) -> Result<(), Refusal> {
         if self.version < RIDE_THROUGH_FROM {
-            return Err(Refusal::Malformed(
-                "backdated Stops need a newer session table version",
-            ));
+            return Err(Refusal::Malformed("backdated Stops need a newer session table version"));
         }
-        backdated
-            .times
-            .into_iter()
-            .for_each(|time| self.outbox.backdate(time));
+        backdated.times.into_iter().for_each(|time| self.outbox.backdate(time));
         self.finalize(backdated.finalize.unwrap_or_default())
     }
 
@@ -345,10 +317,7 @@ impl Table {
         let current = Life::first_of(group.epoch);
         match group.owner != NodeId::NONE && generation.epoch() == group.epoch {
             true => Ok(()),
-            false => Err(Refusal::Deposed {
-                life: generation,
-                current,
-            }),
+            false => Err(Refusal::Deposed { life: generation, current }),
         }
     }
 
@@ -357,19 +326,13 @@ impl Table {
         let current = self.current_life(row);
         match generation == current || is_planted(Bug::EpochUnchecked) {
             true => Ok(()),
-            false => Err(Refusal::Deposed {
-                life: generation,
-                current,
-            }),
+            false => Err(Refusal::Deposed { life: generation, current }),
         }
     }
 
     pub(super) fn check_half_open(&self, key: PeerTunnelKey) -> Result<(), Refusal> {
         match self.half_open.get(&key) {
-            Some(&tunnel) => Err(Refusal::HalfOpen {
-                tunnel,
-                owner: self.ownership(tunnel.group()).owner,
-            }),
+            Some(&tunnel) => Err(Refusal::HalfOpen { tunnel, owner: self.ownership(tunnel.group()).owner }),
             None => Ok(()),
         }
     }
@@ -407,9 +370,7 @@ pub(super) fn tunnel_extensions(
 
 fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {
     if !matches!(row.state(), TunnelState::HalfOpen | TunnelState::Established) {
-        return Err(Refusal::Malformed(
-            "a new tunnel must be half-open or established",
-        ));
+        return Err(Refusal::Malformed("a new tunnel must be half-open or established"));
     }
     check_row_size(row)?;
     super::sequence_numbers::check(row)
@@ -417,16 +378,8 @@ fn check_new_row(row: &TunnelRow) -> Result<(), Refusal> {
 
 /// Checks the size of the row without its queued messages, which have their own limits.
 pub(super) fn check_row_size(row: &TunnelRow) -> Result<(), Refusal> {
-    let queued: usize = row
-        .unacknowledged
-        .iter()
-        .map(|message| message.octets.len())
-        .sum();
-    match row
-        .encoded_len()
-        .saturating_sub(queued + 16 * row.unacknowledged.len())
-        > TUNNEL_ROW_OCTETS_MAX
-    {
+    let queued: usize = row.unacknowledged.iter().map(|message| message.octets.len()).sum();
+    match row.encoded_len().saturating_sub(queued + 16 * row.unacknowledged.len()) > TUNNEL_ROW_OCTETS_MAX {
         true => Err(Refusal::Full("size of a tunnel row")),
         false => Ok(()),
     }

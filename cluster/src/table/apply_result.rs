@@ -140,10 +140,7 @@ impl Refusal {
     pub(super) fn of_session(self, session: Option<SessionId>) -> Self {
         match (self, session) {
             (why @ (Self::NotEstablished | Self::Address { .. }), _) | (why, None) => why,
-            (why, Some(session)) => Self::Session {
-                session,
-                why: Box::new(why),
-            },
+            (why, Some(session)) => Self::Session { session, why: Box::new(why) },
         }
     }
 }

@@ -46,10 +46,7 @@ impl Shares {
         fullest.sort_by_key(|(_, count)| Reverse(*count));
         // The larger shares go to the nodes that already have the most groups, which saves one move each.
         let share = |rank: usize| (Group::COUNT - rank.min(Group::COUNT)).div_ceil(fullest.len());
-        let kept = fullest
-            .iter()
-            .enumerate()
-            .map(|(rank, (node, count))| (*node, share(rank).min(*count)));
+        let kept = fullest.iter().enumerate().map(|(rank, (node, count))| (*node, share(rank).min(*count)));
         let kept: BTreeMap<_, _> = kept.collect();
         let (mut quota, mut leaving) = (kept.clone(), Vec::new());
         for (group, owner) in &self.ranked {
@@ -80,9 +77,7 @@ fn distribute(groups: &[Group], counts: BTreeMap<NodeId, usize>) -> BTreeMap<Gro
     if groups.first() == Some(&Group::new(0)) {
         gains.sort_by_key(|(_, _, gain)| Reverse(*gain));
     }
-    let owners = gains
-        .into_iter()
-        .flat_map(|(node, _, gain)| std::iter::repeat_n(node, gain));
+    let owners = gains.into_iter().flat_map(|(node, _, gain)| std::iter::repeat_n(node, gain));
     groups.iter().copied().zip(owners).collect()
 }
 
@@ -116,10 +111,7 @@ mod tests {
         let first = shares.drain(NodeId::NONE, &nodes);
         shares.apply_moves(&first);
         assert_eq!(owners(first), [vec![1; 86], vec![2; 85], vec![3; 85]].concat());
-        assert_eq!(
-            owners(shares.drain(NodeId::new(2), &nodes)),
-            [vec![1; 42], vec![3; 43]].concat()
-        );
+        assert_eq!(owners(shares.drain(NodeId::new(2), &nodes)), [vec![1; 42], vec![3; 43]].concat());
         assert!(shares.drain(NodeId::new(2), &[]).is_empty() && shares.rebalance(&[]).is_empty());
     }
 

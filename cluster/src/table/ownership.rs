@@ -24,19 +24,12 @@ type Owner = (NodeId, u64);
 impl Table {
     /// Returns the groups and their owners, for planning moves.
     pub fn shares(&self) -> Shares {
-        let tied = self
-            .tunnels()
-            .filter(|(_, tunnel)| tunnel.row.ipsec_mode() == Some(IpsecMode::Transport));
-        Shares::new(
-            |group| self.ownership(group).owner,
-            tied.map(|(id, _)| id.group()),
-        )
+        let tied = self.tunnels().filter(|(_, tunnel)| tunnel.row.ipsec_mode() == Some(IpsecMode::Transport));
+        Shares::new(|group| self.ownership(group).owner, tied.map(|(id, _)| id.group()))
     }
 
     pub(super) fn take(&mut self, take: &Take, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
-        let Take {
-            node, incarnation, ..
-        } = *take;
+        let Take { node, incarnation, .. } = *take;
         let groups = groups(&take.groups)?;
         let node = NodeId::new(node);
         if node == NodeId::NONE {
@@ -44,16 +37,9 @@ impl Table {
         }
         let current = self.incarnation(node).unwrap_or(0);
         if incarnation < current || incarnation == 0 {
-            return Err(Refusal::StaleIncarnation {
-                node,
-                incarnation,
-                current,
-            });
+            return Err(Refusal::StaleIncarnation { node, incarnation, current });
         }
-        let given: Vec<_> = groups
-            .into_iter()
-            .map(|group| (group, (node, incarnation)))
-            .collect();
+        let given: Vec<_> = groups.into_iter().map(|group| (group, (node, incarnation))).collect();
         self.check_epochs(&given)?;
         self.incarnations.insert(node, incarnation);
         self.set_owners(&given, effects);
@@ -62,27 +48,14 @@ impl Table {
 
     /// Reassigns the groups of `from`. If it owns none, the command is a duplicate and has no effect.
     pub(super) fn assign(&mut self, assign: &Assign, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
-        let Assign {
-            from, incarnation, ..
-        } = *assign;
+        let Assign { from, incarnation, .. } = *assign;
         let from = NodeId::new(from);
         let current = self.incarnation(from).unwrap_or(0);
         if incarnation < current {
-            return Err(Refusal::StaleIncarnation {
-                node: from,
-                incarnation,
-                current,
-            });
+            return Err(Refusal::StaleIncarnation { node: from, incarnation, current });
         }
-        let alive = assign
-            .alive
-            .iter()
-            .copied()
-            .map(NodeId::new)
-            .filter(|node| *node != from);
-        let alive: Vec<NodeId> = alive
-            .filter(|node| self.incarnations.contains_key(node))
-            .collect();
+        let alive = assign.alive.iter().copied().map(NodeId::new).filter(|node| *node != from);
+        let alive: Vec<NodeId> = alive.filter(|node| self.incarnations.contains_key(node)).collect();
         if alive.is_empty() && self.groups_of(from).next().is_some() {
             return Err(Refusal::NobodyLives);
         }
@@ -92,10 +65,8 @@ impl Table {
             let winner = |group| Some((group, rendezvous::winner(group, alive.iter().copied())?));
             self.groups_of(from).filter_map(winner).collect()
         };
-        let given: Vec<_> = moves
-            .into_iter()
-            .map(|(group, node)| (group, (node, self.incarnations[&node])))
-            .collect();
+        let given: Vec<_> =
+            moves.into_iter().map(|(group, node)| (group, (node, self.incarnations[&node]))).collect();
         self.check_epochs(&given)?;
         self.set_owners(&given, effects);
         Ok(())
@@ -105,20 +76,14 @@ impl Table {
         let groups = groups(&command.groups)?;
         let node = NodeId::new(command.to);
         let incarnation = self.incarnation(node).ok_or(Refusal::NotRegistered(node))?;
-        let given: Vec<_> = groups
-            .into_iter()
-            .map(|group| (group, (node, incarnation)))
-            .collect();
+        let given: Vec<_> = groups.into_iter().map(|group| (group, (node, incarnation))).collect();
         self.check_epochs(&given)?;
         self.set_owners(&given, effects);
         Ok(())
     }
 
     fn check_epochs(&self, given: &[(Group, Owner)]) -> Result<(), Refusal> {
-        match given
-            .iter()
-            .any(|(group, _)| self.ownership(*group).epoch.get() == u32::MAX)
-        {
+        match given.iter().any(|(group, _)| self.ownership(*group).epoch.get() == u32::MAX) {
             true => Err(Refusal::Full("epochs of a group")),
             false => Ok(()),
         }
@@ -132,11 +97,7 @@ impl Table {
                 continue;
             }
             let epoch = ownership.epoch.next();
-            *ownership = Ownership {
-                owner,
-                epoch,
-                incarnation,
-            };
+            *ownership = Ownership { owner, epoch, incarnation };
             effects.push(Effect::GroupTaken { group, owner, epoch });
         }
     }
@@ -146,9 +107,6 @@ fn groups(numbers: &[u32]) -> Result<Vec<Group>, Refusal> {
     if numbers.len() > Group::COUNT {
         return Err(Refusal::Malformed("too many groups"));
     }
-    let groups = numbers
-        .iter()
-        .map(|number| Group::from_record(*number))
-        .collect::<Option<Vec<_>>>();
+    let groups = numbers.iter().map(|number| Group::from_record(*number)).collect::<Option<Vec<_>>>();
     groups.ok_or(Refusal::Malformed("no such group"))
 }

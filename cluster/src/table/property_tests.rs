@@ -41,12 +41,7 @@ enum CommandTemplate {
 
 #[derive(Clone, Debug)]
 enum SessionChangeTemplate {
-    Put {
-        id: u16,
-        user: u8,
-        address: Option<u8>,
-        replaces: Option<(u16, u16)>,
-    },
+    Put { id: u16, user: u8, address: Option<u8>, replaces: Option<(u16, u16)> },
     Remove(u16),
 }
 
@@ -103,82 +98,39 @@ fn step() -> impl Strategy<Value = CommandTemplate> {
 /// Builds a step's command with the table's current generation and revision, as an owner would.
 fn command(table: &Table, step: &CommandTemplate) -> Command {
     let epoch = |id: u16| table.ownership(Group::new((id >> 8) as u8)).epoch;
-    let found = |id: u16| {
-        table
-            .tunnel(TunnelId::new(id).expect("nonzero ID"))
-            .map(|tunnel| tunnel.row())
-    };
+    let found = |id: u16| table.tunnel(TunnelId::new(id).expect("nonzero ID")).map(|tunnel| tunnel.row());
     let generation =
         |id: u16| found(id).map_or(first_life(epoch(id).get()), |row| table.current_life(row).get());
     match *step {
         CommandTemplate::Take(ref groups, node, incarnation) => {
             take(groups.clone(), node, incarnation).into()
         }
-        CommandTemplate::Assign(from, incarnation, ref alive) => Assign {
-            term: 0,
-            from,
-            incarnation,
-            alive: alive.clone(),
+        CommandTemplate::Assign(from, incarnation, ref alive) => {
+            Assign { term: 0, from, incarnation, alive: alive.clone() }.into()
         }
-        .into(),
-        CommandTemplate::Move(ref groups, to) => Move {
-            groups: groups.clone(),
-            to,
+        CommandTemplate::Move(ref groups, to) => Move { groups: groups.clone(), to }.into(),
+        CommandTemplate::Create(id) => {
+            CreateTunnel { life: first_life(epoch(id).get()), ..create(id) }.into()
         }
-        .into(),
-        CommandTemplate::Create(id) => CreateTunnel {
-            life: first_life(epoch(id).get()),
-            ..create(id)
+        CommandTemplate::Reclaim(id) => Reclaim { tunnel_id: u32::from(id), life: generation(id) + 1 }.into(),
+        CommandTemplate::Remove(id) => RemoveTunnel { tunnel_id: u32::from(id), life: generation(id) }.into(),
+        CommandTemplate::Tick(ms) => {
+            Tick { now_ms: table.now_ms() + ms, unix_s: 1, ..Tick::default() }.into()
         }
-        .into(),
-        CommandTemplate::Reclaim(id) => Reclaim {
-            tunnel_id: u32::from(id),
-            life: generation(id) + 1,
-        }
-        .into(),
-        CommandTemplate::Remove(id) => RemoveTunnel {
-            tunnel_id: u32::from(id),
-            life: generation(id),
-        }
-        .into(),
-        CommandTemplate::Tick(ms) => Tick {
-            now_ms: table.now_ms() + ms,
-            unix_s: 1,
-            ..Tick::default()
-        }
-        .into(),
         CommandTemplate::Raise(version) => Raise { version }.into(),
-        CommandTemplate::Acknowledge(sequence) => Acknowledge {
-            sequences: vec![sequence],
-        }
-        .into(),
+        CommandTemplate::Acknowledge(sequence) => Acknowledge { sequences: vec![sequence] }.into(),
         CommandTemplate::Finalize(sequence, input_octets) => Finalize {
             records: vec![FinalTraffic {
                 sequence,
-                traffic: Some(Traffic {
-                    input_octets,
-                    ..Traffic::default()
-                }),
+                traffic: Some(Traffic { input_octets, ..Traffic::default() }),
             }],
         }
         .into(),
-        CommandTemplate::Change {
-            tunnel,
-            off,
-            state,
-            ref sessions,
-            message,
-        } => {
+        CommandTemplate::Change { tunnel, off, state, ref sessions, message } => {
             let row = found(tunnel);
             let ns = row.map_or(0, |row| row.ns);
-            let messages = message
-                .then(|| QueuedMessage { ns, octets: vec![1] })
-                .into_iter()
-                .collect();
-            let update = TunnelUpdate {
-                state: state.map(|state| state as i32),
-                ..TunnelUpdate::default()
-            };
+            let messages = message.then(|| QueuedMessage { ns, octets: vec![1] }).into_iter().collect();
+            let update = TunnelUpdate { state: state.map(|state| state as i32), ..TunnelUpdate::default() };
             ChangeTunnel {
                 tunnel_id: u32::from(tunnel),
                 life: generation(tunnel),
@@ -195,18 +147,10 @@ fn command(table: &Table, step: &CommandTemplate) -> Command {
 
 fn session_change(step: &SessionChangeTemplate) -> SessionChange {
     match *step {
-        SessionChangeTemplate::Remove(id) => RemoveSession {
-            session_id: u32::from(id),
-            terminate_cause: 1,
-            reason: None,
+        SessionChangeTemplate::Remove(id) => {
+            RemoveSession { session_id: u32::from(id), terminate_cause: 1, reason: None }.into()
         }
-        .into(),
-        SessionChangeTemplate::Put {
-            id,
-            user,
-            address: last,
-            replaces,
-        } => {
+        SessionChangeTemplate::Put { id, user, address: last, replaces } => {
             let user = ["", "ann", "bob"][usize::from(user)];
             let row = last.map_or_else(|| connected(id), |last| open(id, user, address(last)));
             let replaces = replaces.map(|(tunnel, session)| SessionKey {
@@ -214,11 +158,7 @@ fn session_change(step: &SessionChangeTemplate) -> SessionChange {
                 session_id: u32::from(session),
                 any_user: false,
             });
-            PutSession {
-                row: Some(row),
-                replaces,
-            }
-            .into()
+            PutSession { row: Some(row), replaces }.into()
         }
     }
 }
@@ -272,10 +212,7 @@ fn assert_ids_and_addresses_unique(table: &Table) {
             assert_eq!(row.id(), Some(session));
             sessions += 1;
             for prefix in row.ppp.iter().flat_map(|ppp| &ppp.addresses) {
-                assert!(
-                    spans.insert(AddressRange::of(prefix).expect("a span")),
-                    "duplicate address"
-                );
+                assert!(spans.insert(AddressRange::of(prefix).expect("a span")), "duplicate address");
                 let holder = table.holder(prefix.ip().expect("valid address"));
                 assert_eq!(holder, Some((id, session)));
             }

@@ -58,18 +58,13 @@ mod tests {
         for first in (1..=60).step_by(3) {
             let shares = shares(&[NodeId::new(first), NodeId::new(first + 1), NodeId::new(first + 2)]);
             assert_eq!(shares.len(), 3);
-            assert!(
-                shares.values().all(|share| (55..=115).contains(share)),
-                "{shares:?}"
-            );
+            assert!(shares.values().all(|share| (55..=115).contains(share)), "{shares:?}");
         }
     }
 
     #[test]
     fn only_a_removed_nodes_groups_move_and_they_spread_evenly() {
-        let before: Vec<_> = Group::all()
-            .map(|group| winner(group, NodeId::each::<Vec<_>>(1..=5)))
-            .collect();
+        let before: Vec<_> = Group::all().map(|group| winner(group, NodeId::each::<Vec<_>>(1..=5))).collect();
         let mut gained: BTreeMap<NodeId, usize> = BTreeMap::new();
         for (group, before) in Group::all().zip(before) {
             let after = winner(group, NodeId::each::<Vec<_>>([1, 2, 4, 5]));
@@ -81,10 +76,7 @@ mod tests {
             }
         }
         assert_eq!(gained.len(), 4, "{gained:?}");
-        assert!(
-            gained.values().all(|share| (5..=25).contains(share)),
-            "{gained:?}"
-        );
+        assert!(gained.values().all(|share| (5..=25).contains(share)), "{gained:?}");
     }
 
     #[test]

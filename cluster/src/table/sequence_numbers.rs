@@ -56,20 +56,14 @@ fn acknowledge(row: &mut TunnelRow, acknowledged: u16) -> Result<(), Refusal> {
     let oldest = sequence_number(row.ns)?.wrapping_sub(count as u16);
     let dropped = usize::from(acknowledged.wrapping_sub(oldest));
     if dropped > count {
-        return Err(Refusal::Malformed(
-            "acknowledgement of a message that is not queued",
-        ));
+        return Err(Refusal::Malformed("acknowledgement of a message that is not queued"));
     }
     row.unacknowledged.drain(..dropped);
     Ok(())
 }
 
 fn check_queued_bytes(row: &TunnelRow) -> Result<(), Refusal> {
-    let octets: usize = row
-        .unacknowledged
-        .iter()
-        .map(|message| message.octets.len())
-        .sum();
+    let octets: usize = row.unacknowledged.iter().map(|message| message.octets.len()).sum();
     match octets > UNACKNOWLEDGED_OCTETS_MAX {
         true => Err(Refusal::Full("total size of unacknowledged messages")),
         false => Ok(()),

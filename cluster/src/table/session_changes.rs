@@ -68,15 +68,7 @@ impl<'a> SessionTransaction<'a> {
             effects: Vec::new(),
             vrfs_of_removed: Vec::new(),
         };
-        Self {
-            table,
-            tunnel,
-            row,
-            extensions,
-            vrfs: BTreeMap::new(),
-            added: 0,
-            staged,
-        }
+        Self { table, tunnel, row, extensions, vrfs: BTreeMap::new(), added: 0, staged }
     }
 
     /// Stages all session changes in order. After an error, the caller must roll back the address index.
@@ -124,9 +116,8 @@ impl<'a> SessionTransaction<'a> {
         let row = Arc::new(row);
         let before_open = before.as_ref().is_some_and(|session| session.row.is_open());
         let replaced = before.as_ref().is_some_and(|session| session.replaced);
-        let (accounted, extensions) = before
-            .map(|session| (session.accounted, session.extensions))
-            .unwrap_or_default();
+        let (accounted, extensions) =
+            before.map(|session| (session.accounted, session.extensions)).unwrap_or_default();
         let accounted = self.queue_accounting_on_open(accounted, &row);
         self.staged.effects.push(Effect::SessionChanged {
             tunnel: self.tunnel,
@@ -135,12 +126,7 @@ impl<'a> SessionTransaction<'a> {
             before_open,
             after_open: row.is_open(),
         });
-        let after = Session {
-            row,
-            extensions,
-            accounted,
-            replaced,
-        };
+        let after = Session { row, extensions, accounted, replaced };
         self.staged.overlay.insert((self.tunnel, id), Some(after));
         Ok(())
     }
@@ -152,18 +138,11 @@ impl<'a> SessionTransaction<'a> {
         let Some(mut session) = self.get(self.tunnel, id).cloned() else {
             return Ok(());
         };
-        session.extensions = session
-            .extensions
-            .after(change)
-            .map_err(|refusal| refusal.of_session(Some(id)))?;
+        session.extensions =
+            session.extensions.after(change).map_err(|refusal| refusal.of_session(Some(id)))?;
         let row = Arc::clone(&session.row);
         // A session that is already staged needs no second `SessionChanged` effect.
-        if self
-            .staged
-            .overlay
-            .insert((self.tunnel, id), Some(session))
-            .is_none()
-        {
+        if self.staged.overlay.insert((self.tunnel, id), Some(session)).is_none() {
             self.staged.effects.push(Effect::SessionChanged {
                 tunnel: self.tunnel,
                 session: id,
@@ -186,11 +165,7 @@ impl<'a> SessionTransaction<'a> {
 
     /// Removes all sessions, because closing a tunnel clears them (RFC 2661 §5.7).
     fn remove_all(&mut self, terminate_cause: u32, reason: Option<Arc<Reason>>) {
-        let staged = self
-            .staged
-            .overlay
-            .keys()
-            .filter(|(tunnel, _)| *tunnel == self.tunnel);
+        let staged = self.staged.overlay.keys().filter(|(tunnel, _)| *tunnel == self.tunnel);
         let mut ids: Vec<SessionId> = staged.map(|(_, id)| *id).collect();
         if let Some(tunnel) = self.table.tunnels.get(&self.tunnel) {
             ids.extend(tunnel.sessions.keys());
@@ -217,12 +192,7 @@ impl<'a> SessionTransaction<'a> {
         let vrf = self.vrf(id).map(|vrf| ((self.tunnel, id), vrf));
         self.staged.vrfs_of_removed.extend(vrf);
         let row = before.row;
-        self.staged.effects.push(Effect::SessionRemoved {
-            tunnel: self.tunnel,
-            session: id,
-            row,
-            reason,
-        });
+        self.staged.effects.push(Effect::SessionRemoved { tunnel: self.tunnel, session: id, row, reason });
         self.staged.overlay.insert((self.tunnel, id), None);
     }
 
@@ -244,18 +214,11 @@ impl<'a> SessionTransaction<'a> {
         }
         let any_user = key.any_user && self.table.version >= REPLACE_ANY_FROM;
         if row.user().is_none() || (stale.row.user() != row.user() && !any_user) {
-            return Err(Refusal::Address {
-                session: by,
-                why: AddressRefusal::OtherUser,
-            });
+            return Err(Refusal::Address { session: by, why: AddressRefusal::OtherUser });
         }
         let holder = OwningSession { tunnel, session };
         let (taken, vrf) = (address_ranges_of(row)?, self.vrf_id(holder));
-        let is_same_vrf = vrf
-            == self.vrf_id(OwningSession {
-                tunnel: self.tunnel,
-                session: by,
-            });
+        let is_same_vrf = vrf == self.vrf_id(OwningSession { tunnel: self.tunnel, session: by });
         for span in address_ranges_of(&stale.row)? {
             // An address that the new session takes over is released under the new user's name, which
             // bypasses the hold-down.
@@ -263,16 +226,10 @@ impl<'a> SessionTransaction<'a> {
                 true => row.user(),
                 false => stale.row.user(),
             };
-            self.table
-                .addresses
-                .change(vrf)
-                .release(span, holder, user, self.table.now_ms);
+            self.table.addresses.change(vrf).release(span, holder, user, self.table.now_ms);
         }
         self.queue_accounting_stop(tunnel, stale.accounted, CAUSE_PORT_PREEMPTED);
-        let after = Arc::new(SessionRow {
-            ppp: None,
-            ..SessionRow::clone(&stale.row)
-        });
+        let after = Arc::new(SessionRow { ppp: None, ..SessionRow::clone(&stale.row) });
         self.staged.effects.push(Effect::SessionChanged {
             tunnel,
             session,
@@ -280,17 +237,8 @@ impl<'a> SessionTransaction<'a> {
             before_open: stale.row.is_open(),
             after_open: false,
         });
-        self.staged.effects.push(Effect::SessionReplaced {
-            tunnel,
-            session,
-            row: stale.row,
-        });
-        let after = Session {
-            row: after,
-            extensions: stale.extensions,
-            accounted: None,
-            replaced: true,
-        };
+        self.staged.effects.push(Effect::SessionReplaced { tunnel, session, row: stale.row });
+        let after = Session { row: after, extensions: stale.extensions, accounted: None, replaced: true };
         self.staged.overlay.insert((tunnel, session), Some(after));
         Ok(())
     }
@@ -302,10 +250,7 @@ impl<'a> SessionTransaction<'a> {
         before: Option<&SessionRow>,
         after: Option<&SessionRow>,
     ) -> Result<(), Refusal> {
-        let holder = OwningSession {
-            tunnel: self.tunnel,
-            session: id,
-        };
+        let holder = OwningSession { tunnel: self.tunnel, session: id };
         let old = before.map_or(Ok(Vec::new()), address_ranges_of)?;
         let new = after.map_or(Ok(Vec::new()), address_ranges_of)?;
         if old == new {
@@ -314,18 +259,12 @@ impl<'a> SessionTransaction<'a> {
         let (now_ms, vrf) = (self.table.now_ms, self.vrf_id(holder));
         for span in old.iter().filter(|span| !new.contains(span)) {
             let user = before.and_then(SessionRow::user);
-            self.table
-                .addresses
-                .change(vrf)
-                .release(*span, holder, user, now_ms);
+            self.table.addresses.change(vrf).release(*span, holder, user, now_ms);
         }
         for span in new.iter().filter(|span| !old.contains(span)) {
             let user = after.and_then(SessionRow::user);
             let taken =
-                self.table
-                    .addresses
-                    .change(vrf)
-                    .take(*span, holder, user, now_ms, self.table.version);
+                self.table.addresses.change(vrf).take(*span, holder, user, now_ms, self.table.version);
             taken
                 .or_else(|why| self.share(*span, holder, why))
                 .map_err(|why| Refusal::Address { session: id, why })?;
@@ -350,11 +289,7 @@ impl<'a> SessionTransaction<'a> {
             old => self.queue_accounting_stop(self.tunnel, old, CAUSE_USER_REQUEST),
         }
         let session = Arc::clone(row);
-        let event = AccountingEvent {
-            kind: AccountingKind::Start,
-            session,
-            terminate_cause: 0,
-        };
+        let event = AccountingEvent { kind: AccountingKind::Start, session, terminate_cause: 0 };
         self.staged.events.push((self.tunnel, event));
         Some(Arc::clone(row))
     }
@@ -366,11 +301,7 @@ impl<'a> SessionTransaction<'a> {
         terminate_cause: u32,
     ) {
         if let Some(session) = accounted {
-            let event = AccountingEvent {
-                kind: AccountingKind::Stop,
-                session,
-                terminate_cause,
-            };
+            let event = AccountingEvent { kind: AccountingKind::Stop, session, terminate_cause };
             self.staged.events.push((tunnel, event));
         }
     }
@@ -428,11 +359,7 @@ fn address_ranges_of(row: &SessionRow) -> Result<Vec<AddressRange>, Refusal> {
     if ppp.addresses.len() > ADDRESSES_PER_SESSION_MAX {
         return Err(Refusal::Full("addresses of a session"));
     }
-    let spans = ppp
-        .addresses
-        .iter()
-        .map(AddressRange::of)
-        .collect::<Option<Vec<AddressRange>>>();
+    let spans = ppp.addresses.iter().map(AddressRange::of).collect::<Option<Vec<AddressRange>>>();
     spans.ok_or(Refusal::Malformed("not an address or a prefix"))
 }
 
@@ -472,11 +399,7 @@ impl Table {
             let local = row.local.clone().filter(|_| self.version >= TRAFFIC_FINAL_FROM);
             let now = EventTime {
                 now_ms,
-                elapsed_ms: if self.version >= ELAPSED_FROM {
-                    self.elapsed_ms()
-                } else {
-                    0
-                },
+                elapsed_ms: if self.version >= ELAPSED_FROM { self.elapsed_ms() } else { 0 },
                 unix_s: self.unix_s,
             };
             let sequence = self.outbox.push(event, tunnel, &row, local, now);

@@ -59,10 +59,8 @@ impl Table {
 }
 
 pub(super) fn encode(networks: impl IntoIterator<Item = (Ipv4Addr, u8)>) -> Vec<Prefix> {
-    let prefix = |(address, length): (Ipv4Addr, u8)| Prefix {
-        length: length.into(),
-        ..Prefix::host(address.into())
-    };
+    let prefix =
+        |(address, length): (Ipv4Addr, u8)| Prefix { length: length.into(), ..Prefix::host(address.into()) };
     networks.into_iter().map(prefix).collect()
 }
 

@@ -52,17 +52,11 @@ impl Table {
             shared_networks: super::shared_networks::encode(self.shared_networks.iter().copied()),
             next_accounting: self.outbox.next,
             accounting_dropped: self.outbox.dropped,
-            groups: (0..)
-                .zip(&self.groups)
-                .map(|(number, group)| group_record(number, group))
-                .collect(),
+            groups: (0..).zip(&self.groups).map(|(number, group)| group_record(number, group)).collect(),
             incarnations: self
                 .incarnations
                 .iter()
-                .map(|(&node, &incarnation)| snapshot::Incarnation {
-                    node: node.get(),
-                    incarnation,
-                })
+                .map(|(&node, &incarnation)| snapshot::Incarnation { node: node.get(), incarnation })
                 .collect(),
             resting_tunnels: self
                 .hold_down
@@ -155,11 +149,7 @@ enum EncodePosition {
 impl<I: Borrow<TableImage>> ImageParts<I> {
     /// Creates an iterator that starts at the first chunk.
     pub fn new(image: I) -> Self {
-        Self {
-            image,
-            stage: EncodePosition::Head,
-            ready: VecDeque::new(),
-        }
+        Self { image, stage: EncodePosition::Head, ready: VecDeque::new() }
     }
 }
 
@@ -199,11 +189,7 @@ struct SnapshotChunkBuilder<'a> {
 
 impl<'a> SnapshotChunkBuilder<'a> {
     fn new(parts: &'a mut VecDeque<Vec<u8>>) -> Self {
-        Self {
-            snapshot: snapshot::TableSnapshot::default(),
-            octets: 0,
-            parts,
-        }
+        Self { snapshot: snapshot::TableSnapshot::default(), octets: 0, parts }
     }
 
     /// Adds a tunnel's row and then its sessions. Sessions that do not fit continue in the next chunk,
@@ -212,28 +198,18 @@ impl<'a> SnapshotChunkBuilder<'a> {
         let row = TunnelRow::clone(&tunnel.row);
         let extensions = tunnel.extensions.entries().to_vec();
         let octets = row.encoded_len() + extensions.iter().map(Message::encoded_len).sum::<usize>();
-        let hold_down = tunnel
-            .hold_down
-            .iter()
-            .map(|(id, since)| hold_down_record(id.get(), *since))
-            .collect();
-        let record = snapshot::Tunnel {
-            row: Some(row),
-            sessions: Vec::new(),
-            resting: hold_down,
-            extensions,
-        };
+        let hold_down =
+            tunnel.hold_down.iter().map(|(id, since)| hold_down_record(id.get(), *since)).collect();
+        let record =
+            snapshot::Tunnel { row: Some(row), sessions: Vec::new(), resting: hold_down, extensions };
         self.add(octets, |snapshot| snapshot.tunnels.push(record));
         for (id, session) in &tunnel.sessions {
             let record = session_record(*id, session);
-            self.add(record.encoded_len(), |snapshot| {
-                match snapshot.tunnels.last_mut() {
-                    Some(tunnel) => tunnel.sessions.push(record),
-                    None => snapshot.tunnels.push(snapshot::Tunnel {
-                        sessions: vec![record],
-                        ..snapshot::Tunnel::default()
-                    }),
-                }
+            self.add(record.encoded_len(), |snapshot| match snapshot.tunnels.last_mut() {
+                Some(tunnel) => tunnel.sessions.push(record),
+                None => snapshot
+                    .tunnels
+                    .push(snapshot::Tunnel { sessions: vec![record], ..snapshot::Tunnel::default() }),
             });
         }
     }
@@ -261,9 +237,7 @@ impl<'a> SnapshotChunkBuilder<'a> {
 fn clone_all<T>(items: &[&Arc<T>]) -> Vec<Arc<T>> {
     let mut clones = Vec::with_capacity(items.len());
     for batch in items.chunks(64) {
-        batch
-            .iter()
-            .for_each(|item| _ = std::hint::black_box(Arc::strong_count(item)));
+        batch.iter().for_each(|item| _ = std::hint::black_box(Arc::strong_count(item)));
         clones.extend(batch.iter().copied().cloned());
     }
     clones
@@ -271,38 +245,21 @@ fn clone_all<T>(items: &[&Arc<T>]) -> Vec<Arc<T>> {
 
 fn session_record(id: SessionId, session: &Session) -> snapshot::Session {
     debug_assert_eq!(session.row.id(), Some(id), "a session is kept under its id");
-    let accounted_row = session
-        .accounted
-        .as_ref()
-        .filter(|row| !Arc::ptr_eq(row, &session.row));
+    let accounted_row = session.accounted.as_ref().filter(|row| !Arc::ptr_eq(row, &session.row));
     snapshot::Session {
         row: Some(SessionRow::clone(&session.row)),
         accounted: session.accounted.is_some(),
-        accounted_row: accounted_row
-            .filter(|row| **row != session.row)
-            .map(|row| SessionRow::clone(row)),
+        accounted_row: accounted_row.filter(|row| **row != session.row).map(|row| SessionRow::clone(row)),
         replaced: session.replaced,
         extensions: session.extensions.entries().to_vec(),
     }
 }
 
 fn group_record(number: u32, group: &Ownership) -> snapshot::Group {
-    let Ownership {
-        owner,
-        epoch,
-        incarnation,
-    } = *group;
-    snapshot::Group {
-        group: number,
-        owner: owner.get(),
-        epoch: epoch.get(),
-        incarnation,
-    }
+    let Ownership { owner, epoch, incarnation } = *group;
+    snapshot::Group { group: number, owner: owner.get(), epoch: epoch.get(), incarnation }
 }
 
 fn hold_down_record(id: u16, since_ms: u64) -> snapshot::RestingId {
-    snapshot::RestingId {
-        id: u32::from(id),
-        since_ms,
-    }
+    snapshot::RestingId { id: u32::from(id), since_ms }
 }

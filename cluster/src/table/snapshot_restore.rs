@@ -85,10 +85,7 @@ impl Restore {
     /// Returns the complete table.
     pub fn finish(self) -> Result<Table, RestoreError> {
         let line = |of: OwningSession| {
-            self.table
-                .tunnel(of.tunnel)?
-                .session_extensions(of.session)?
-                .get::<MultiLine>()
+            self.table.tunnel(of.tunnel)?.session_extensions(of.session)?.get::<MultiLine>()
         };
         let may_share = |span: AddressRange, [one, other]: [OwningSession; 2]| {
             let lines = line(one).zip(line(other));
@@ -100,18 +97,13 @@ impl Restore {
         }
         match self.version {
             0 => Err(RestoreError::Inconsistent("no version")),
-            _ => Ok(Table {
-                addresses,
-                ..self.table
-            }),
+            _ => Ok(Table { addresses, ..self.table }),
         }
     }
 
     fn head(&mut self, part: &snapshot::TableSnapshot) -> Result<(), RestoreError> {
         if part.table_version > COMMAND_VERSION {
-            return Err(RestoreError::TableVersion {
-                found: part.table_version,
-            });
+            return Err(RestoreError::TableVersion { found: part.table_version });
         }
         self.version = part.version;
         let table = &mut self.table;
@@ -131,22 +123,10 @@ impl Restore {
         }
         table.outbox.next = part.next_accounting;
         table.outbox.dropped = part.accounting_dropped;
-        for &snapshot::Group {
-            group,
-            owner,
-            epoch,
-            incarnation,
-        } in &part.groups
-        {
-            let slot = table
-                .groups
-                .get_mut(group as usize)
-                .ok_or(RestoreError::Inconsistent("invalid group"))?;
-            *slot = Ownership {
-                owner: NodeId::new(owner),
-                epoch: Epoch::new(epoch),
-                incarnation,
-            };
+        for &snapshot::Group { group, owner, epoch, incarnation } in &part.groups {
+            let slot =
+                table.groups.get_mut(group as usize).ok_or(RestoreError::Inconsistent("invalid group"))?;
+            *slot = Ownership { owner: NodeId::new(owner), epoch: Epoch::new(epoch), incarnation };
         }
         for &snapshot::Incarnation { node, incarnation } in &part.incarnations {
             table.incarnations.insert(NodeId::new(node), incarnation);
@@ -174,9 +154,7 @@ impl Restore {
             };
             self.table.tunnels.insert(id, Arc::new(tunnel));
         }
-        let id = self
-            .last_tunnel
-            .ok_or(RestoreError::Inconsistent("sessions without a tunnel"))?;
+        let id = self.last_tunnel.ok_or(RestoreError::Inconsistent("sessions without a tunnel"))?;
         for session in record.sessions {
             self.session(id, session)?;
         }
@@ -189,9 +167,7 @@ impl Restore {
     }
 
     fn session(&mut self, tunnel: TunnelId, record: snapshot::Session) -> Result<(), RestoreError> {
-        let mut row = record
-            .row
-            .ok_or(RestoreError::Inconsistent("session without a row"))?;
+        let mut row = record.row.ok_or(RestoreError::Inconsistent("session without a row"))?;
         row.shrink();
         let row = Arc::new(row);
         let session = row.id().ok_or(RestoreError::Inconsistent("invalid session ID"))?;
@@ -206,19 +182,8 @@ impl Restore {
             true => Some(record.accounted_row.map_or_else(|| Arc::clone(&row), Arc::new)),
             false => None,
         };
-        let value = Session {
-            row,
-            extensions,
-            accounted,
-            replaced: record.replaced,
-        };
-        if self
-            .table
-            .tunnel_mut(tunnel)
-            .sessions
-            .insert(session, value)
-            .is_some()
-        {
+        let value = Session { row, extensions, accounted, replaced: record.replaced };
+        if self.table.tunnel_mut(tunnel).sessions.insert(session, value).is_some() {
             return Err(RestoreError::Inconsistent("duplicate session"));
         }
         self.table.session_count += 1;
@@ -228,12 +193,8 @@ impl Restore {
     fn release(&mut self, record: snapshot::Release) -> Result<(), RestoreError> {
         let span = record.prefix.as_ref().and_then(AddressRange::of);
         let span = span.ok_or(RestoreError::Inconsistent("invalid released address"))?;
-        let release = ReleasedRange {
-            vrf: record.vrf,
-            span,
-            since_ms: record.since_ms,
-            user: record.user.into(),
-        };
+        let release =
+            ReleasedRange { vrf: record.vrf, span, since_ms: record.since_ms, user: record.user.into() };
         self.spans.entry(record.vrf).or_default().release(release);
         Ok(())
     }

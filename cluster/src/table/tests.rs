@@ -49,9 +49,6 @@ pub(super) fn row(bench: &TableFixture, id: u16) -> TunnelRow {
 /// Encodes a snapshot of the table, and returns the table that is restored from it.
 fn through_snapshot(table: &Table) -> Table {
     let mut restore = Restore::default();
-    table
-        .image()
-        .encode(|part| restore.part(part))
-        .expect("the snapshot decodes");
+    table.image().encode(|part| restore.part(part)).expect("the snapshot decodes");
     restore.finish().expect("the snapshot is complete and consistent")
 }

@@ -38,10 +38,7 @@ impl Table {
         }
         let staged = transaction.finish();
         self.reindex_half_open(&before, &row);
-        effects.push(Effect::TunnelChanged {
-            tunnel: id,
-            row: Arc::clone(&row),
-        });
+        effects.push(Effect::TunnelChanged { tunnel: id, row: Arc::clone(&row) });
         self.commit(id, row, list, staged, effects);
         Ok(())
     }
@@ -75,8 +72,7 @@ impl Table {
         if let Some(deadline_ms) = update.deadline_ms {
             row.deadline_ms = deadline_ms;
         }
-        row.apply_sccrp_fields(&update)
-            .map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
+        row.apply_sccrp_fields(&update).map_err(|_| Refusal::Malformed("unreadable answer of the peer"))?;
         if let Some(reason) = update.close_reason {
             row.close_reason = Some(reason);
         }

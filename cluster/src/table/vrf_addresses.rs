@@ -62,17 +62,12 @@ impl VrfAddresses {
 
     /// Returns all released ranges, sorted by VRF and address.
     pub(crate) fn releases_by_address(&self) -> Vec<&Arc<ReleasedRange>> {
-        self.indexes
-            .values()
-            .flat_map(AddressIndex::releases_by_address)
-            .collect()
+        self.indexes.values().flat_map(AddressIndex::releases_by_address).collect()
     }
 
     /// See [`AddressIndex::erase_users`].
     pub(crate) fn erase_users(&mut self, now_ms: u64, erases: impl Fn(&[u8], u64) -> bool) {
-        self.indexes
-            .values_mut()
-            .for_each(|index| index.erase_users(now_ms, &erases));
+        self.indexes.values_mut().for_each(|index| index.erase_users(now_ms, &erases));
     }
 }
 
@@ -80,10 +75,7 @@ impl Table {
     /// Returns a session's VRF, or `None` for the default VRF. It also knows the sessions that the last log entry has
     /// removed, because the effects of that entry contain their addresses.
     pub fn session_vrf(&self, tunnel: TunnelId, session: SessionId) -> Option<Vrf> {
-        match self
-            .tunnel(tunnel)
-            .and_then(|tunnel| tunnel.session_extensions(session))
-        {
+        match self.tunnel(tunnel).and_then(|tunnel| tunnel.session_extensions(session)) {
             Some(list) => list.get(),
             None => self.vrfs_of_removed.get(&(tunnel, session)).cloned(),
         }
@@ -91,17 +83,9 @@ impl Table {
 
     /// Like [`Self::released`], for the addresses and prefixes of the VRF with this ID. 0 is the default VRF.
     pub fn released_in_vrf(&self, vrf: u32) -> impl Iterator<Item = (Prefix, u64, Arc<[u8]>)> + '_ {
-        let releases = self
-            .addresses
-            .of(vrf)
-            .into_iter()
-            .flat_map(AddressIndex::releases);
+        let releases = self.addresses.of(vrf).into_iter().flat_map(AddressIndex::releases);
         releases.map(|release| {
-            (
-                release.span.to_prefix(),
-                release.hold_down_left_ms(self.now_ms),
-                release.user.clone(),
-            )
+            (release.span.to_prefix(), release.hold_down_left_ms(self.now_ms), release.user.clone())
         })
     }
 }

@@ -191,11 +191,7 @@ mod tests {
 
     fn lookup_results(found: &[Found]) -> BTreeMap<IpAddr, Found> {
         let lac = |last: usize| IpAddr::from([10, 10, 1, u8::try_from(last).expect("few")]);
-        found
-            .iter()
-            .enumerate()
-            .map(|(last, found)| (lac(last), *found))
-            .collect()
+        found.iter().enumerate().map(|(last, found)| (lac(last), *found)).collect()
     }
 
     /// Repeats the same poll `times` times. Returns each state change with the number of its poll.
@@ -215,10 +211,7 @@ mod tests {
 
     fn unreachable_monitor() -> Lookout {
         let mut route = reachable_monitor();
-        assert_eq!(
-            run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
-            [(WAY_LOST_LOOKS, true)]
-        );
+        assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]), [(WAY_LOST_LOOKS, true)]);
         route
     }
 
@@ -256,28 +249,19 @@ mod tests {
     fn one_opposite_poll_result_resets_the_debounce_count() {
         let mut route = reachable_monitor();
         for _ in 0..10 {
-            assert_eq!(
-                run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]),
-                []
-            );
+            assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
             assert_eq!(route.way(), Way::InDoubt);
             assert_eq!(run_polls(&mut route, 1, &[Found::Specific; 2]), []);
             assert_eq!(route.way(), Way::There);
         }
         let mut route = unreachable_monitor();
         for _ in 0..10 {
-            assert_eq!(
-                run_polls(&mut route, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]),
-                []
-            );
+            assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS - 1, &[Found::Specific; 2]), []);
             assert_eq!(route.way(), Way::Returning);
             assert_eq!(run_polls(&mut route, 1, &[Found::Nothing; 2]), []);
             assert_eq!(route.way(), Way::Lost);
         }
-        assert_eq!(
-            run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Specific; 2]),
-            [(WAY_BACK_LOOKS, false)]
-        );
+        assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Specific; 2]), [(WAY_BACK_LOOKS, false)]);
     }
 
     #[test]
@@ -302,10 +286,7 @@ mod tests {
         assert!(route.handle_failure() && route.is_unknown());
         assert_eq!(route.way(), Way::There);
         assert_eq!(fail(&mut route), 0, "reported once");
-        assert_eq!(
-            run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]),
-            []
-        );
+        assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS - 1, &[Found::Nothing; 2]), []);
         assert!(!route.is_unknown());
         assert_eq!(fail(&mut route), 1, "reported again");
 
@@ -317,10 +298,7 @@ mod tests {
     #[test]
     fn one_reachable_lac_is_enough() {
         let mut route = reachable_monitor();
-        assert_eq!(
-            run_polls(&mut route, 1_000, &[Found::Nothing, Found::Specific]),
-            []
-        );
+        assert_eq!(run_polls(&mut route, 1_000, &[Found::Nothing, Found::Specific]), []);
         assert_eq!(route.way(), Way::There);
     }
 
@@ -329,27 +307,15 @@ mod tests {
         let mut route = Lookout::default();
         assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), []);
         assert_eq!(route.way(), Way::There);
-        assert_eq!(
-            run_polls(&mut route, 1_000, &[Found::Default, Found::Nothing]),
-            []
-        );
-        assert_eq!(
-            run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]),
-            [(WAY_LOST_LOOKS, true)]
-        );
-        assert_eq!(
-            run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]),
-            [(WAY_BACK_LOOKS, false)]
-        );
+        assert_eq!(run_polls(&mut route, 1_000, &[Found::Default, Found::Nothing]), []);
+        assert_eq!(run_polls(&mut route, WAY_LOST_LOOKS, &[Found::Nothing; 2]), [(WAY_LOST_LOOKS, true)]);
+        assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]), [(WAY_BACK_LOOKS, false)]);
     }
 
     #[test]
     fn default_route_does_not_hide_the_loss_of_specific_routes() {
         let mut route = reachable_monitor();
-        assert_eq!(
-            run_polls(&mut route, 1_000, &[Found::Default; 2]),
-            [(WAY_LOST_LOOKS, true)]
-        );
+        assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), [(WAY_LOST_LOOKS, true)]);
         assert_eq!(
             run_polls(&mut route, 1_000, &[Found::Specific, Found::Default]),
             [(WAY_BACK_LOOKS, false)]
@@ -360,11 +326,7 @@ mod tests {
     fn route_history_is_dropped_when_a_lac_leaves_the_sample() {
         let mut route = reachable_monitor();
         run_polls(&mut route, 1, &[Found::Specific]);
-        assert_eq!(
-            run_polls(&mut route, 1_000, &[Found::Default; 2]),
-            [],
-            "the second is new"
-        );
+        assert_eq!(run_polls(&mut route, 1_000, &[Found::Default; 2]), [], "the second is new");
     }
 
     #[test]
@@ -375,15 +337,8 @@ mod tests {
             assert_eq!(route.way(), Way::InDoubt, "a newly started process");
         }
         assert_eq!(route.handle_look(&found, false), Some(true));
-        assert_eq!(
-            run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]).len(),
-            1
-        );
-        assert_eq!(
-            route.handle_look(&found, false),
-            None,
-            "learned while all routers were up"
-        );
+        assert_eq!(run_polls(&mut route, WAY_BACK_LOOKS, &[Found::Default; 2]).len(), 1);
+        assert_eq!(route.handle_look(&found, false), None, "learned while all routers were up");
         assert_eq!(route.way(), Way::There);
         let another = BTreeMap::from([([10, 99, 0, 1].into(), Found::Default)]);
         assert_eq!(route.handle_look(&another, false), None);

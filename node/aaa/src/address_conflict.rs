@@ -34,9 +34,8 @@ impl UserNameMatcher {
 
     fn in_realm(users: &[UserConfig], realm: Option<&str>) -> Self {
         let mut seen = HashSet::with_capacity(users.len());
-        let folded = users
-            .iter()
-            .map(|user| names::folded(names::without_realm(user.name.as_bytes(), realm)));
+        let folded =
+            users.iter().map(|user| names::folded(names::without_realm(user.name.as_bytes(), realm)));
         Self {
             case_sensitive: folded.filter(|name| !seen.insert(name.clone())).collect(),
             default_realm: realm.map(str::to_owned),
@@ -59,8 +58,7 @@ impl UserNameMatcher {
 
     /// Whether another spelling of this name may be another user.
     pub fn is_case_sensitive(&self, name: &[u8]) -> bool {
-        self.case_sensitive
-            .contains(&names::folded(self.strip_default_realm(name)))
+        self.case_sensitive.contains(&names::folded(self.strip_default_realm(name)))
     }
 
     /// Returns whether two names belong to the same user.
@@ -73,10 +71,7 @@ impl UserNameMatcher {
 
     /// The names under which the user can be online, apart from letter case.
     pub fn spellings(&self, name: &[u8]) -> Vec<Vec<u8>> {
-        names::realm_variants(
-            name,
-            self.default_realm().filter(|_| !self.is_case_sensitive(name)),
-        )
+        names::realm_variants(name, self.default_realm().filter(|_| !self.is_case_sensitive(name)))
     }
 
     fn strip_default_realm<'n>(&self, name: &'n [u8]) -> &'n [u8] {
@@ -142,9 +137,6 @@ impl FixedAddressClaim<'_> {
 impl DisplacedSession {
     /// Returns the key by which the new session's row refers to the displaced session.
     pub fn key(self) -> SessionKey {
-        SessionKey {
-            any_user: self.has_other_name,
-            ..SessionKey::new(self.session.0, self.session.1)
-        }
+        SessionKey { any_user: self.has_other_name, ..SessionKey::new(self.session.0, self.session.1) }
     }
 }

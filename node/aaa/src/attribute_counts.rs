@@ -57,8 +57,7 @@ impl AttributeCounts {
 
     /// Forgets the attributes that the operator now ignores on purpose.
     pub fn forget_ignored(&mut self, settings: &AttributeSettings) {
-        self.0
-            .retain(|(_, name), _| !name.as_ref().is_some_and(|name| settings.ignores(name)));
+        self.0.retain(|(_, name), _| !name.as_ref().is_some_and(|name| settings.ignores(name)));
     }
 
     /// Returns the counts for `holdfast status`, with rejections first.
@@ -126,15 +125,9 @@ mod tests {
             Outcome::Applied,
             Outcome::IgnoredOnPurpose,
         ];
-        assert_eq!(
-            outcomes.map(|outcome| note(&mut counts, 1, outcome)),
-            [true, true, false, false, false]
-        );
+        assert_eq!(outcomes.map(|outcome| note(&mut counts, 1, outcome)), [true, true, false, false, false]);
         assert!(note(&mut counts, 2, Outcome::Rejected("c")));
-        assert_eq!(
-            shown(&counts),
-            ["Attr-26.2.200 true 1 c", "Attr-26.1.200 false 3 a"]
-        );
+        assert_eq!(shown(&counts), ["Attr-26.2.200 true 1 c", "Attr-26.1.200 false 3 a"]);
         counts.forget_ignored(&AttributeSettings {
             ignored: vec!["26.1".parse().expect("a vendor")],
             rates: Vec::new(),

@@ -11,10 +11,7 @@ use holdfast_ppp::mppe::Mode;
 /// # Errors
 /// The reason to reject the login.
 pub fn check(config: &Config, profile: &SubscriberProfile, is_sequenced: bool) -> Result<(), BondObstacle> {
-    let terms = AggregateTerms {
-        policy: &profile.service.policy,
-        ..AggregateTerms::default()
-    };
+    let terms = AggregateTerms { policy: &profile.service.policy, ..AggregateTerms::default() };
     match () {
         () if profile.line.bond.is_none() => Ok(()),
         () if is_sequenced => Err(BondObstacle::Sequenced),
@@ -45,29 +42,15 @@ mod tests {
             let mut profile = SubscriberProfile::default();
             (profile.service.rate_down, profile.mppe) = (rate_down, Some(mppe));
             profile.service.filters = names.iter().map(|name| (*name).to_owned()).collect();
-            Policies::of(&config)
-                .complete_login(&mut profile)
-                .expect("known names");
+            Policies::of(&config).complete_login(&mut profile).expect("known names");
             check(&config, &profile, is_sequenced).err()
         };
         assert_eq!(obstacle(&["bond"], 64_000, Mode::Off, false), None);
         assert_eq!(obstacle(&["backup"], 0, Mode::Required, true), None);
-        assert_eq!(
-            obstacle(&["bond"], 0, Mode::Off, false),
-            Some(BondObstacle::NoRate)
-        );
-        assert_eq!(
-            obstacle(&["bond"], 64_000, Mode::Off, true),
-            Some(BondObstacle::Sequenced)
-        );
-        assert_eq!(
-            obstacle(&["bond"], 64_000, Mode::Required, false),
-            Some(BondObstacle::Encrypted)
-        );
-        assert_eq!(
-            obstacle(&["policed", "bond"], 0, Mode::Off, false),
-            Some(BondObstacle::Policed)
-        );
+        assert_eq!(obstacle(&["bond"], 0, Mode::Off, false), Some(BondObstacle::NoRate));
+        assert_eq!(obstacle(&["bond"], 64_000, Mode::Off, true), Some(BondObstacle::Sequenced));
+        assert_eq!(obstacle(&["bond"], 64_000, Mode::Required, false), Some(BondObstacle::Encrypted));
+        assert_eq!(obstacle(&["policed", "bond"], 0, Mode::Off, false), Some(BondObstacle::Policed));
         assert!(parse(&format!("{CONFIG}rate_down = '1M'\nrate_mode = 'police'\n")).is_err());
     }
 }

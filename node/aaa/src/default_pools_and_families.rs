@@ -39,23 +39,14 @@ pub fn apply_defaults<'c>(
     // The pools in `[[lac]]` and `[login]` belong to the default VRF.
     let named = |kind: fn(&DefaultPools) -> &Option<String>| {
         let of_lac = lac.and_then(|lac| kind(&lac.pools).clone());
-        of_lac
-            .or_else(|| kind(&login.pools).clone())
-            .filter(|_| space.vrf.is_none())
+        of_lac.or_else(|| kind(&login.pools).clone()).filter(|_| space.vrf.is_none())
     };
     // A missing prefix means "use the default" in a RADIUS reply, but `ipv6 = false` for a [[user]].
     let by_radius = !profile.identity.server_group.is_empty();
-    let choice = |named, has| PrefixPoolSelector {
-        space,
-        named,
-        has,
-        by_radius,
-    };
+    let choice = |named, has| PrefixPoolSelector { space, named, has, by_radius };
     choice(named(|pools| &pools.link), |pool| !pool.ipv6.link.is_empty()).apply(&mut profile.link_prefix);
-    choice(named(|pools| &pools.delegated), |pool| {
-        !pool.ipv6.delegated.is_empty()
-    })
-    .apply(&mut profile.delegated_prefix);
+    choice(named(|pools| &pools.delegated), |pool| !pool.ipv6.delegated.is_empty())
+        .apply(&mut profile.delegated_prefix);
     if !login.ipv6 {
         (profile.link_prefix, profile.delegated_prefix) = (None, None);
         profile.routes.retain(|route| matches!(route.net, IpNet::V4(_)));
@@ -95,12 +86,7 @@ struct PrefixPoolSelector<'c> {
 
 impl PrefixPoolSelector<'_> {
     fn apply(self, assignment: &mut Option<PrefixAssignment>) {
-        let Self {
-            space,
-            named,
-            has,
-            by_radius,
-        } = self;
+        let Self { space, named, has, by_radius } = self;
         let first = || space.pools().find(|pool| pool.default && has(pool));
         let pool = match &*assignment {
             // A VRF has no keys that name its default pools.
@@ -163,10 +149,7 @@ mod tests {
     }
 
     fn by_radius(ipv4: Option<AddressAssignment>) -> SubscriberProfile {
-        let mut profile = SubscriberProfile {
-            ipv4,
-            ..SubscriberProfile::default()
-        };
+        let mut profile = SubscriberProfile { ipv4, ..SubscriberProfile::default() };
         profile.identity.server_group = "default".into();
         profile
     }
@@ -185,11 +168,7 @@ mod tests {
 
     #[test]
     fn ipv6_comes_from_the_named_default_pool() {
-        let link = |login, profile| {
-            completed(login, "any", profile)
-                .expect("valid address")
-                .link_prefix
-        };
+        let link = |login, profile| completed(login, "any", profile).expect("valid address").link_prefix;
         let local = |link_prefix| SubscriberProfile {
             ipv4: pool("homes"),
             link_prefix,
@@ -206,22 +185,14 @@ mod tests {
 
     #[test]
     fn disabled_address_family_is_removed_from_the_profile() {
-        let route = |net: &str| Route {
-            net: net.parse().expect("a prefix"),
-            metric: 1,
-        };
+        let route = |net: &str| Route { net: net.parse().expect("a prefix"), metric: 1 };
         let both = || SubscriberProfile {
-            link_prefix: Some(PrefixAssignment::Fixed(
-                "2001:db8::/64".parse().expect("a prefix"),
-            )),
+            link_prefix: Some(PrefixAssignment::Fixed("2001:db8::/64".parse().expect("a prefix"))),
             routes: vec![route("192.0.2.0/28"), route("2001:db8:1::/48")],
             ..by_radius(pool("homes"))
         };
         let four = completed("ipv6 = false", "any", both()).expect("IPv4");
-        assert_eq!(
-            (four.link_prefix, four.routes),
-            (None, vec![route("192.0.2.0/28")])
-        );
+        assert_eq!((four.link_prefix, four.routes), (None, vec![route("192.0.2.0/28")]));
         let six = completed("ipv4 = false", "any", both()).expect("IPv6");
         assert_eq!((six.ipv4, six.routes), (None, vec![route("2001:db8:1::/48")]));
         let none = completed("ipv4 = false", "any", by_radius(pool("homes")));

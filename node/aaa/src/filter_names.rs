@@ -25,10 +25,7 @@ pub struct FilterScope {
 
 impl FilterScope {
     /// All traffic.
-    pub const ALL: Self = Self {
-        direction: None,
-        family: None,
-    };
+    pub const ALL: Self = Self { direction: None, family: None };
 
     const SUFFIXES: [(&str, Self); 6] = [
         (".in", Self::both_families(Direction::Up)),
@@ -41,10 +38,7 @@ impl FilterScope {
 
     /// One direction of one address family.
     pub const fn of(direction: Direction, family: Family) -> Self {
-        Self {
-            direction: Some(direction),
-            family: Some(family),
-        }
+        Self { direction: Some(direction), family: Some(family) }
     }
 
     /// One direction of both address families.
@@ -69,10 +63,7 @@ impl FilterScope {
                 [false, false] => None,
             }
         };
-        [Direction::Up, Direction::Down]
-            .into_iter()
-            .filter_map(left)
-            .collect()
+        [Direction::Up, Direction::Down].into_iter().filter_map(left).collect()
     }
 
     /// Extends the scope to both address families.
@@ -89,13 +80,9 @@ impl FilterScope {
     /// Splits a name into the configured name and the scope of its suffix. An exact match with a configured
     /// name takes precedence.
     pub fn resolve(name: &str, is_configured: impl Fn(&str) -> bool) -> Option<(&str, Self)> {
-        let scoped = Self::SUFFIXES
-            .iter()
-            .filter_map(|(suffix, scope)| Some((name.strip_suffix(suffix)?, *scope)));
-        [(name, Self::ALL)]
-            .into_iter()
-            .chain(scoped)
-            .find(|(name, _)| is_configured(name))
+        let scoped =
+            Self::SUFFIXES.iter().filter_map(|(suffix, scope)| Some((name.strip_suffix(suffix)?, *scope)));
+        [(name, Self::ALL)].into_iter().chain(scoped).find(|(name, _)| is_configured(name))
     }
 
     /// Rules that permit all traffic outside the scope.
@@ -108,10 +95,7 @@ impl FilterScope {
             Family::V4 => "permit both ip from ::/0 to any",
             Family::V6 => "permit both ip from 0.0.0.0/0 to any",
         });
-        direction
-            .into_iter()
-            .chain(family)
-            .map(|rule| rule.parse().expect("these rules are valid"))
+        direction.into_iter().chain(family).map(|rule| rule.parse().expect("these rules are valid"))
     }
 }
 
@@ -133,20 +117,13 @@ impl Filters {
         let build = |config: &FilterConfig| {
             let counts = before.get(&config.name).map(|known| known.counts().clone());
             let (rules, answer) = (config.rules.clone(), config.answer());
-            Arc::new(Filter::new(
-                &config.name,
-                rules,
-                answer,
-                counts.unwrap_or_default(),
-            ))
+            Arc::new(Filter::new(&config.name, rules, answer, counts.unwrap_or_default()))
         };
         let indexed = filters.iter().enumerate();
         Self {
             filters: filters.iter().map(build).collect(),
             deny_replies: filters.iter().map(FilterConfig::answer).collect(),
-            by_name: indexed
-                .map(|(index, filter)| (filter.name.clone(), index))
-                .collect(),
+            by_name: indexed.map(|(index, filter)| (filter.name.clone(), index)).collect(),
             inline_counters: before.inline_counters.clone(),
         }
     }
@@ -167,12 +144,7 @@ impl Filters {
             return Some(filter.clone());
         }
         let rules = scope.exemptions().chain(filter.rules().iter().cloned()).collect();
-        Some(Arc::new(Filter::new(
-            name,
-            rules,
-            self.deny_replies[index].clone(),
-            filter.counts().clone(),
-        )))
+        Some(Arc::new(Filter::new(name, rules, self.deny_replies[index].clone(), filter.counts().clone())))
     }
 
     /// Builds the filter set for a session with these named filters and inline rules.
@@ -184,17 +156,10 @@ impl Filters {
         let named = names.iter().map(|name| self.scoped(name).ok_or(name.as_str()));
         let mut filters = named.collect::<Result<Vec<_>, _>>()?;
         if !rules.is_empty() {
-            let rules = rules
-                .iter()
-                .map(|rule| rule.parse::<Rule>().map_err(|_| rule.as_str()));
+            let rules = rules.iter().map(|rule| rule.parse::<Rule>().map_err(|_| rule.as_str()));
             let rules = rules.collect::<Result<_, _>>()?;
             let counts = self.inline_counters.clone();
-            filters.push(Arc::new(Filter::new(
-                INLINE_FILTER_NAME,
-                rules,
-                DenyReply::Prohibited,
-                counts,
-            )));
+            filters.push(Arc::new(Filter::new(INLINE_FILTER_NAME, rules, DenyReply::Prohibited, counts)));
         }
         Ok(FilterSet::Filters(filters))
     }
@@ -221,9 +186,5 @@ fn rows(name: &str, counts: &FilterCounters) -> [CounterRow; 3] {
         counts.redirected.load(Relaxed),
         "HTTP requests that were redirected to the filter's portal.",
     );
-    [
-        denied("in", &counts.denied_up),
-        denied("out", &counts.denied_down),
-        redirects,
-    ]
+    [denied("in", &counts.denied_up), denied("out", &counts.denied_down), redirects]
 }

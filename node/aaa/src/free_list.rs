@@ -74,10 +74,7 @@ struct PartitionFreeList<N> {
 
 impl<N> Default for PartitionFreeList<N> {
     fn default() -> Self {
-        Self {
-            fresh: BTreeMap::new(),
-            released: BTreeSet::new(),
-        }
+        Self { fresh: BTreeMap::new(), released: BTreeSet::new() }
     }
 }
 
@@ -173,9 +170,7 @@ impl<N: PositionInPool> FreeList<N> {
         PoolPartition::of_group(group).flat_map(|own| {
             let behind = self.bins.range(own.to_last());
             let before = self.bins.range(own.from_first());
-            behind
-                .chain(before.filter(move |(part, _)| **part != own))
-                .map(|(part, bin)| (*part, bin))
+            behind.chain(before.filter(move |(part, _)| **part != own)).map(|(part, bin)| (*part, bin))
         })
     }
 

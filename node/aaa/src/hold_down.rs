@@ -37,11 +37,7 @@ pub(super) struct HoldDownTracker<N> {
 
 impl<N> Default for HoldDownTracker<N> {
     fn default() -> Self {
-        Self {
-            last: BTreeMap::new(),
-            order: BTreeSet::new(),
-            not_before: Duration::ZERO,
-        }
+        Self { last: BTreeMap::new(), order: BTreeSet::new(), not_before: Duration::ZERO }
     }
 }
 
@@ -71,11 +67,7 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
         index: u64,
     ) -> HoldDown {
         // Add a margin, because the session table's replicated clock advances in steps.
-        let left = Duration::from_millis(if hold_ms > 0 {
-            hold_ms + TABLE_TIME_STEP_MS
-        } else {
-            0
-        });
+        let left = Duration::from_millis(if hold_ms > 0 { hold_ms + TABLE_TIME_STEP_MS } else { 0 });
         let free_at = (now + left).max(self.not_before);
         let rest = HoldDown { free_at, index };
         // The table erases the names of users who left long ago. Skip such entries: without the name, the
@@ -126,23 +118,12 @@ mod tests {
     fn the_entries_of_a_mass_disconnect_expire_a_few_at_a_time() {
         let (mut tracker, period) = (HoldDownTracker::default(), Duration::from_secs(30));
         let mut release = |now, network| {
-            tracker.begin(
-                now,
-                network,
-                "ada",
-                HoldDown {
-                    free_at: now + period,
-                    index: 0,
-                },
-            );
+            tracker.begin(now, network, "ada", HoldDown { free_at: now + period, index: 0 });
             tracker.all().len()
         };
         for network in 1..=2 * EXPIRED_PER_RELEASE {
             assert_eq!(release(Duration::ZERO, network), network);
         }
-        assert_eq!(
-            [901, 902, 903].map(|network| release(period, network)),
-            [EXPIRED_PER_RELEASE + 1, 2, 3]
-        );
+        assert_eq!([901, 902, 903].map(|network| release(period, network)), [EXPIRED_PER_RELEASE + 1, 2, 3]);
     }
 }

@@ -72,10 +72,7 @@ pub enum Rejection {
 impl LocalUsers {
     /// Loads the users and the default realm of a configuration. A reload creates a new instance.
     pub fn from_config(config: &Config) -> Self {
-        Self {
-            same_user: UserNameMatcher::from_config(config),
-            ..Self::new(&config.users)
-        }
+        Self { same_user: UserNameMatcher::from_config(config), ..Self::new(&config.users) }
     }
 
     /// Loads these users, without a default realm.
@@ -107,16 +104,8 @@ impl LocalUsers {
                 .or_insert(Some(name.to_vec()));
         }
         let same_user = UserNameMatcher::new(users);
-        let users = users
-            .iter()
-            .map(|config| (config.name.clone().into_bytes(), user(config)))
-            .collect();
-        Self {
-            users,
-            by_lowercase,
-            same_user,
-            decoy: Secret::new(DUMMY_PASSWORD),
-        }
+        let users = users.iter().map(|config| (config.name.clone().into_bytes(), user(config))).collect();
+        Self { users, by_lowercase, same_user, decoy: Secret::new(DUMMY_PASSWORD) }
     }
 
     /// Returns the matcher that decides whether two names belong to the same user.
@@ -167,19 +156,9 @@ impl LocalUsers {
                 ..ServiceSettings::default()
             },
             routes: user.routes.clone(),
-            route_tags: user
-                .routes
-                .iter()
-                .filter_map(|route| Some((*route, user.route_tag?)))
-                .collect(),
-            line: LineSettings {
-                group: user.line_group.clone(),
-                ..LineSettings::default()
-            },
-            vrf: VrfSettings {
-                named: Vec::from_iter(user.vrf.clone()),
-                ..VrfSettings::default()
-            },
+            route_tags: user.routes.iter().filter_map(|route| Some((*route, user.route_tag?))).collect(),
+            line: LineSettings { group: user.line_group.clone(), ..LineSettings::default() },
+            vrf: VrfSettings { named: Vec::from_iter(user.vrf.clone()), ..VrfSettings::default() },
             ms_chap_success: accepted.ms_chap_success,
             mppe: user.mppe,
             mppe_keys: Keys::of_server(request, &user.password),
@@ -253,11 +232,7 @@ mod tests {
             ipv6: UserPrefixes::default(),
         };
         LocalUsers::new(&[
-            UserConfig {
-                pool: Some("q".to_owned()),
-                max_sessions: Some(2),
-                ..user("ada", "secret")
-            },
+            UserConfig { pool: Some("q".to_owned()), max_sessions: Some(2), ..user("ada", "secret") },
             UserConfig {
                 address: Some([10, 0, 0, 2].into()),
                 max_sessions: Some(1),
@@ -267,13 +242,8 @@ mod tests {
     }
 
     fn pap(name: &str, password: &[u8]) -> AuthRequest {
-        let credential = Credential::Pap {
-            password: Secret::new(password),
-        };
-        AuthRequest {
-            name: name.as_bytes().to_vec(),
-            credential,
-        }
+        let credential = Credential::Pap { password: Secret::new(password) };
+        AuthRequest { name: name.as_bytes().to_vec(), credential }
     }
 
     #[test]
@@ -286,10 +256,7 @@ mod tests {
         );
         let check = |name: &str, password: &[u8]| users.judge(&pap(name, password), |_| 0);
         assert_eq!(check("ada", b"Secret"), Err(Rejection::WrongPassword));
-        assert_eq!(
-            check("ADA", b"secret").map(|profile| profile.user),
-            Ok("ada".to_owned())
-        );
+        assert_eq!(check("ADA", b"secret").map(|profile| profile.user), Ok("ada".to_owned()));
         assert_eq!(check("", b""), Err(Rejection::UnknownUser));
         assert_eq!(check("ada", b""), Err(Rejection::WrongPassword));
         assert_eq!(
@@ -297,10 +264,7 @@ mod tests {
             Err(Rejection::UnknownUser),
             "the decoy password never authenticates"
         );
-        assert_eq!(
-            Rejection::UnknownUser.message(),
-            Rejection::WrongPassword.message()
-        );
+        assert_eq!(Rejection::UnknownUser.message(), Rejection::WrongPassword.message());
     }
 
     #[test]
@@ -329,17 +293,11 @@ mod tests {
         assert!(both.ipv4.is_some() && both.delegated_prefix.is_some());
         let six = of(ada(false, UserPrefixes::default()));
         assert!(six.ipv4.is_none() && six.link_prefix.is_some());
-        let none = UserPrefixes {
-            enabled: false,
-            ..UserPrefixes::default()
-        };
+        let none = UserPrefixes { enabled: false, ..UserPrefixes::default() };
         let four = of(ada(true, none));
         assert_eq!((four.link_prefix, four.delegated_prefix), (None, None));
         let prefix = "2001:db8:7::/56".parse().expect("a prefix");
-        let fixed = UserPrefixes {
-            delegated_prefix: Some(prefix),
-            ..UserPrefixes::default()
-        };
+        let fixed = UserPrefixes { delegated_prefix: Some(prefix), ..UserPrefixes::default() };
         let fixed = of(ada(true, fixed));
         assert_eq!(fixed.delegated_prefix, Some(PrefixAssignment::Fixed(prefix)));
     }
@@ -355,33 +313,20 @@ mod tests {
                 response: response.to_be_bytes(),
             },
         };
-        assert!(
-            users
-                .judge(&request(0x15c1682eb7ac3daca85d727884af20a0), |_| 0)
-                .is_ok()
-        );
+        assert!(users.judge(&request(0x15c1682eb7ac3daca85d727884af20a0), |_| 0).is_ok());
         assert_eq!(users.judge(&request(1), |_| 0), Err(Rejection::WrongPassword));
-        let none = AuthRequest {
-            name: b"ada".to_vec(),
-            credential: Credential::None,
-        };
+        let none = AuthRequest { name: b"ada".to_vec(), credential: Credential::None };
         assert_eq!(users.judge(&none, |_| 0), Err(Rejection::WrongPassword));
     }
 
     #[test]
     fn max_sessions_is_enforced_except_for_fixed_addresses() {
         let users = users();
-        let check = |open: u32| {
-            users.judge(
-                &pap("ada", b"secret"),
-                |user| if user == "ada" { open } else { 99 },
-            )
-        };
+        let check =
+            |open: u32| users.judge(&pap("ada", b"secret"), |user| if user == "ada" { open } else { 99 });
         assert!(check(1).is_ok());
         assert_eq!(check(2), Err(Rejection::TooManySessions { open: 2, limit: 2 }));
-        let redial = users
-            .judge(&pap("bob", b"builder"), |_| 1)
-            .expect("replaces the stale session");
+        let redial = users.judge(&pap("bob", b"builder"), |_| 1).expect("replaces the stale session");
         assert_eq!(redial.ipv4, Some(AddressAssignment::Fixed([10, 0, 0, 2].into())));
     }
 

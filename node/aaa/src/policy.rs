@@ -72,18 +72,13 @@ impl Policies {
     /// [`Self::complete_change`].
     pub fn line_settings(&self, change: &SessionSettingsChange) -> LineSettings {
         let mut line = LineSettings::default();
-        self.named_in(change)
-            .for_each(|policy| apply_multi_line(&mut line, policy));
+        self.named_in(change).for_each(|policy| apply_multi_line(&mut line, policy));
         line
     }
 
     /// Returns the policies that a CoA change names. Call it before [`Self::complete_change`].
     pub fn named_in(&self, change: &SessionSettingsChange) -> impl Iterator<Item = &PolicyConfig> {
-        let names = change
-            .policy
-            .iter()
-            .chain(&change.policy_down)
-            .chain(change.filters.iter().flatten());
+        let names = change.policy.iter().chain(&change.policy_down).chain(change.filters.iter().flatten());
         names.filter_map(|name| self.by_name.get(self.resolve(name)?.0))
     }
 
@@ -99,9 +94,7 @@ impl Policies {
 
     /// Splits a name into the configured policy or filter name and the scope of its suffix.
     pub fn resolve<'n>(&self, name: &'n str) -> Option<(&'n str, FilterScope)> {
-        FilterScope::resolve(name, |name| {
-            self.by_name.contains_key(name) || self.filters.contains(name)
-        })
+        FilterScope::resolve(name, |name| self.by_name.contains_key(name) || self.filters.contains(name))
     }
 
     /// Like [`Self::complete`], but also applies `[aaa] default_policy` to each direction that has no policy.
@@ -143,9 +136,7 @@ impl Policies {
             (false, false) if up != down => vec![(up, Some(Direction::Up)), (down, Some(Direction::Down))],
             (false, _) => vec![(up, None)],
         };
-        let named = own
-            .into_iter()
-            .chain(by_filter_id.into_iter().map(|name| (name, None)));
+        let named = own.into_iter().chain(by_filter_id.into_iter().map(|name| (name, None)));
         let (mut filters, mut unknown) = (Vec::new(), Vec::new());
         let mut has_policy = [false; 2];
         for (name, direction) in named {
@@ -213,14 +204,8 @@ impl Policies {
             burst_down: change.burst_down.unwrap_or(0),
             ..ServiceSettings::default()
         };
-        let mut profile = SubscriberProfile {
-            service,
-            ..SubscriberProfile::default()
-        };
-        let AppliedPolicies {
-            mut unknown,
-            has_policy: [up, down],
-        } = self.apply(&mut profile)?;
+        let mut profile = SubscriberProfile { service, ..SubscriberProfile::default() };
+        let AppliedPolicies { mut unknown, has_policy: [up, down] } = self.apply(&mut profile)?;
         if let Some(name) = unknown.pop() {
             return Err(UnknownPolicy(name));
         }
@@ -328,10 +313,7 @@ mod tests {
             rate_up,
             ..ServiceSettings::default()
         };
-        SubscriberProfile {
-            service,
-            ..SubscriberProfile::default()
-        }
+        SubscriberProfile { service, ..SubscriberProfile::default() }
     }
 
     #[test]
@@ -340,12 +322,7 @@ mod tests {
         policies().complete(&mut own).expect("policy exists");
         let service = &own.service;
         assert_eq!(
-            (
-                service.rate_up,
-                service.rate_down,
-                service.burst_down,
-                own.idle_timeout_s
-            ),
+            (service.rate_up, service.rate_down, service.burst_down, own.idle_timeout_s),
             (7_000, 10_000_000, 4_000, 600)
         );
         let mut both = profile("", &["fast", "basic"], 0);
@@ -368,13 +345,7 @@ mod tests {
         }
         let mut filter_as_policy = profile("", &["garden"], 0);
         policies().complete(&mut filter_as_policy).expect("policy exists");
-        assert_eq!(
-            (
-                filter_as_policy.service.policy.as_str(),
-                filter_as_policy.service.rate_up
-            ),
-            ("", 0)
-        );
+        assert_eq!((filter_as_policy.service.policy.as_str(), filter_as_policy.service.rate_up), ("", 0));
     }
 
     #[test]
@@ -387,10 +358,7 @@ mod tests {
         let mut change = named(&["basic"]);
         policies().complete_change(&mut change).expect("policy exists");
         let timeouts = (change.session_timeout_s, change.idle_timeout_s);
-        assert_eq!(
-            (change.rate_up, change.rate_down),
-            (Some(1_000_000), Some(10_000_000))
-        );
+        assert_eq!((change.rate_up, change.rate_down), (Some(1_000_000), Some(10_000_000)));
         assert_eq!(timeouts, (Some(9), Some(600)));
         assert_eq!(
             (change.policy.as_deref(), change.filters),
@@ -408,10 +376,7 @@ mod tests {
         );
         assert_eq!(garden.filters, Some(vec!["garden".to_owned()]));
         assert!(policies().complete_change(&mut named(&["gold"])).is_err());
-        let mut plain = SessionSettingsChange {
-            rate_up: Some(5),
-            ..SessionSettingsChange::default()
-        };
+        let mut plain = SessionSettingsChange { rate_up: Some(5), ..SessionSettingsChange::default() };
         policies().complete_change(&mut plain).expect("no policy named");
         assert_eq!(plain.rate_down, None, "stays");
     }
@@ -419,14 +384,8 @@ mod tests {
     #[test]
     fn unknown_policy_is_named_in_the_error() {
         let unknown = UnknownPolicy("gold".to_owned());
-        assert_eq!(
-            policies().complete(&mut profile("gold", &[], 0)),
-            Err(unknown.clone())
-        );
-        assert_eq!(
-            policies().complete(&mut profile("", &["basic", "gold"], 0)),
-            Err(unknown)
-        );
+        assert_eq!(policies().complete(&mut profile("gold", &[], 0)), Err(unknown.clone()));
+        assert_eq!(policies().complete(&mut profile("", &["basic", "gold"], 0)), Err(unknown));
         let mut none = profile("", &[], 0);
         assert_eq!(policies().complete(&mut none), Ok(vec![]));
         assert_eq!(none, profile("", &[], 0));
@@ -434,43 +393,22 @@ mod tests {
 
     #[test]
     fn fallback_policy_replaces_unknown_names_at_login_but_not_in_coa() {
-        let policies = Policies {
-            fallback: Some("basic".to_owned()),
-            ..policies()
-        };
+        let policies = Policies { fallback: Some("basic".to_owned()), ..policies() };
         for (policy, filters, unknown, expected) in [
             ("gold", &[][..], &["gold"][..], ("basic", 1_000_000)),
             ("fast", &["acl-100"], &["acl-100"], ("fast", 9_000_000)),
-            (
-                "gold",
-                &["fast", "acl-100"],
-                &["gold", "acl-100"],
-                ("basic", 1_000_000),
-            ),
+            ("gold", &["fast", "acl-100"], &["gold", "acl-100"], ("basic", 1_000_000)),
         ] {
             let mut profile = profile(policy, filters, 0);
-            assert_eq!(
-                policies.complete(&mut profile).expect("the login is accepted"),
-                unknown
-            );
+            assert_eq!(policies.complete(&mut profile).expect("the login is accepted"), unknown);
             let service = &profile.service;
-            assert_eq!(
-                (service.policy.as_str(), service.rate_up),
-                expected,
-                "{policy} {filters:?}"
-            );
+            assert_eq!((service.policy.as_str(), service.rate_up), expected, "{policy} {filters:?}");
             assert_eq!(service.filters, ["no-mail"]);
         }
-        let mut change = SessionSettingsChange {
-            policy: Some("gold".to_owned()),
-            ..SessionSettingsChange::default()
-        };
+        let mut change =
+            SessionSettingsChange { policy: Some("gold".to_owned()), ..SessionSettingsChange::default() };
         let refused = Err(UnknownPolicy("gold".to_owned()));
-        assert_eq!(
-            policies.complete_change(&mut change),
-            refused,
-            "a change is refused"
-        );
+        assert_eq!(policies.complete_change(&mut change), refused, "a change is refused");
     }
 
     #[test]
@@ -480,23 +418,14 @@ mod tests {
         policies().complete(&mut both).expect("policies exist");
         let service = &both.service;
         assert_eq!((service.rate_up, service.rate_down), (1_000_000, 90_000_000));
-        assert_eq!(
-            (service.policy.as_str(), service.policy_down.as_str()),
-            ("basic/fast", "")
-        );
+        assert_eq!((service.policy.as_str(), service.policy_down.as_str()), ("basic/fast", ""));
         let mut change = SessionSettingsChange {
             policy: Some("fast".to_owned()),
             policy_down: Some("basic".to_owned()),
             ..SessionSettingsChange::default()
         };
         policies().complete_change(&mut change).expect("policies exist");
-        assert_eq!(
-            (change.rate_up, change.rate_down),
-            (Some(9_000_000), Some(10_000_000))
-        );
-        assert_eq!(
-            (change.policy.as_deref(), change.policy_down),
-            (Some("fast/basic"), None)
-        );
+        assert_eq!((change.rate_up, change.rate_down), (Some(9_000_000), Some(10_000_000)));
+        assert_eq!((change.policy.as_deref(), change.policy_down), (Some("fast/basic"), None));
     }
 }

@@ -217,9 +217,8 @@ impl Pools {
     /// Builds a pool's free list from the current assignments.
     fn build_free_list(&self, config: &PoolConfig) -> FreeAddresses {
         let mut free = FreeAddresses::new(config);
-        let kept = self
-            .gateways_in(config)
-            .chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
+        let kept =
+            self.gateways_in(config).chain(entries_in_pool(&self.fixed, config).map(|(address, _)| address));
         let kept = kept.chain(entries_in_pool(&self.held, config).map(|(address, _)| address));
         kept.for_each(|address| free.take(*address));
         for (address, released) in entries_in_pool(&self.released, config) {
@@ -243,13 +242,7 @@ impl Pools {
     /// Marks an address as used by a session in the session table.
     pub fn restore(&mut self, address: Ipv4Addr, user: &str, session: SessionIds) {
         self.hold_down.end(address);
-        self.hold(
-            address,
-            AddressOwner {
-                user: user.into(),
-                hold: AssignmentState::InUse(session),
-            },
-        );
+        self.hold(address, AddressOwner { user: user.into(), hold: AssignmentState::InUse(session) });
     }
 
     /// Restores a hold-down from the session table. The address was released at or before log index `index`,
@@ -281,9 +274,8 @@ impl Pools {
         let position = self.position(pool)?;
         let successor = |at: &usize| self.position(Some(self.pools[*at].config.next.as_deref()?)).ok();
         // Limit the length, because the pools' `next` settings may form a cycle.
-        let chain: Vec<usize> = std::iter::successors(Some(position), successor)
-            .take(self.pools.len())
-            .collect();
+        let chain: Vec<usize> =
+            std::iter::successors(Some(position), successor).take(self.pools.len()).collect();
         let picked = chain.into_iter().find_map(|at| {
             let last = self.last_address(at, user);
             // A user whose last address ended in .0 or .255 gets a better one if there is any.
@@ -309,10 +301,7 @@ impl Pools {
     /// Returns the index of the named pool, or else of the first default pool that is not being drained.
     fn position(&self, name: Option<&str>) -> Result<usize, AllocationError> {
         let Some(name) = name else {
-            let first = self
-                .pools
-                .iter()
-                .position(|pool| pool.config.default && !pool.config.drain);
+            let first = self.pools.iter().position(|pool| pool.config.default && !pool.config.drain);
             let all = || {
                 AllocationError::Draining(
                     self.pools
@@ -372,8 +361,7 @@ impl Pools {
 
     /// Whether this user has the address, reserved or in use.
     pub fn is_held_by(&self, address: Ipv4Addr, user: &str) -> bool {
-        self.holder(address)
-            .is_some_and(|holder| self.users.matches(holder, user))
+        self.holder(address).is_some_and(|holder| self.users.matches(holder, user))
     }
 
     /// Returns the previous user of an address in hold-down, unless that user's name is exactly `user`.
@@ -396,10 +384,8 @@ impl Pools {
     /// Cancels a reservation without starting a hold-down, because the subscriber never had the address. Does
     /// nothing if the address is in use.
     pub fn cancel(&mut self, address: Ipv4Addr) {
-        if let Some(AddressOwner {
-            hold: AssignmentState::Reserved(reservation),
-            ..
-        }) = self.held.get(&address)
+        if let Some(AddressOwner { hold: AssignmentState::Reserved(reservation), .. }) =
+            self.held.get(&address)
         {
             self.free(address, reservation.rest);
         }
@@ -408,11 +394,7 @@ impl Pools {
     /// Cancels a reservation that the table rejected at log index `index`, because the address is in use or
     /// in hold-down there. Starts a full hold-down.
     pub fn refused(&mut self, now: Duration, index: u64, address: Ipv4Addr) {
-        if let Some(AddressOwner {
-            hold: AssignmentState::Reserved(_),
-            user,
-        }) = self.held.get(&address)
-        {
+        if let Some(AddressOwner { hold: AssignmentState::Reserved(_), user }) = self.held.get(&address) {
             let user = user.clone();
             let free_at = (now + HOLD_DOWN_TIME).max(self.hold_down.not_before);
             self.free(address, HoldDown { free_at, index });
@@ -445,10 +427,7 @@ impl Pools {
 
     /// Returns the usage of each pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PoolStatus> {
-        self.pools
-            .iter()
-            .map(|pool| self.pool_status(pool, now))
-            .collect()
+        self.pools.iter().map(|pool| self.pool_status(pool, now)).collect()
     }
 
     /// Returns the user's previous address, if it is in this pool and still available.
@@ -473,11 +452,7 @@ impl Pools {
             address,
             AddressOwner {
                 user: user.into(),
-                hold: AssignmentState::Reserved(Box::new(AddressReservation {
-                    since: now,
-                    rest,
-                    session,
-                })),
+                hold: AssignmentState::Reserved(Box::new(AddressReservation { since: now, rest, session })),
             },
         );
         self.reservations.insert((now, address));
@@ -497,10 +472,8 @@ impl Pools {
         {
             self.last.remove(&user);
         }
-        if let Some(AddressOwner {
-            hold: AssignmentState::Reserved(reservation),
-            ..
-        }) = self.held.insert(address, holder)
+        if let Some(AddressOwner { hold: AssignmentState::Reserved(reservation), .. }) =
+            self.held.insert(address, holder)
         {
             self.reservations.remove(&(reservation.since, address));
         }
@@ -537,26 +510,17 @@ impl Pools {
     }
 
     fn size(&self, pool: &PoolConfig) -> u64 {
-        pool.hosts()
-            - self
-                .gateways_in(pool)
-                .filter(|gateway| !pool.skips(**gateway))
-                .count() as u64
+        pool.hosts() - self.gateways_in(pool).filter(|gateway| !pool.skips(**gateway)).count() as u64
     }
 
     /// Returns the gateway addresses that lie within a pool.
     fn gateways_in<'a>(&'a self, pool: &'a PoolConfig) -> impl Iterator<Item = &'a Ipv4Addr> {
-        pool.prefixes
-            .iter()
-            .flat_map(|prefix| self.gateways.range(hosts(*prefix)))
+        pool.prefixes.iter().flat_map(|prefix| self.gateways.range(hosts(*prefix)))
     }
 
     /// Counts the assigned addresses that are in no pool: fixed addresses, and those of removed prefixes.
     pub fn outside(&self) -> u64 {
-        let inside = self
-            .pools
-            .iter()
-            .map(|pool| entries_in_pool(&self.held, &pool.config).count());
+        let inside = self.pools.iter().map(|pool| entries_in_pool(&self.held, &pool.config).count());
         self.held.len().saturating_sub(inside.sum()) as u64
     }
 
@@ -567,9 +531,7 @@ impl Pools {
         let held = removed.flat_map(|prefix| self.held.range(hosts(*prefix)));
         // Former prefixes may overlap each other.
         let held: BTreeSet<Ipv4Addr> = held.map(|(address, _)| *address).collect();
-        held.into_iter()
-            .filter(|address| self.is_outside(*address))
-            .count() as u64
+        held.into_iter().filter(|address| self.is_outside(*address)).count() as u64
     }
 
     fn is_outside(&self, address: Ipv4Addr) -> bool {
@@ -613,11 +575,7 @@ impl AddressOwner {
             AssignmentState::Reserved(reservation) => (reservation.session?, true),
             AssignmentState::InUse(session) => (*session, false),
         };
-        Some(ConflictingSession {
-            user: &self.user,
-            session,
-            is_pending,
-        })
+        Some(ConflictingSession { user: &self.user, session, is_pending })
     }
 }
 

@@ -154,26 +154,18 @@ impl PrefixAllocator {
         let fixed = |user: &UserConfig| {
             let prefixes = [user.ipv6.link_prefix, user.ipv6.delegated_prefix];
             let name = user.name.clone();
-            prefixes
-                .into_iter()
-                .flatten()
-                .map(move |prefix| (prefix, name.clone()))
+            prefixes.into_iter().flatten().map(move |prefix| (prefix, name.clone()))
         };
         self.fixed = users.iter().flat_map(fixed).collect();
         self.users = UserNameMatcher::new(users);
         let old = std::mem::take(&mut self.pools);
-        let exhausted = old
-            .iter()
-            .map(|prefix_pool| ((&prefix_pool.pool, prefix_pool.kind), prefix_pool.exhausted));
+        let exhausted =
+            old.iter().map(|prefix_pool| ((&prefix_pool.pool, prefix_pool.kind), prefix_pool.exhausted));
         let exhausted: HashMap<_, _> = exhausted.collect();
         for pool in pools {
             for (kind, prefixes, length) in [
                 (PrefixKind::Link, &pool.ipv6.link, LINK_LENGTH),
-                (
-                    PrefixKind::Delegated,
-                    &pool.ipv6.delegated,
-                    pool.ipv6.delegated_length,
-                ),
+                (PrefixKind::Delegated, &pool.ipv6.delegated, pool.ipv6.delegated_length),
             ] {
                 if prefixes.is_empty() {
                     continue;
@@ -312,10 +304,7 @@ impl PrefixAllocator {
         had: SessionPrefixes,
         has: SessionPrefixes,
     ) {
-        let removed = had
-            .into_iter()
-            .flatten()
-            .filter(|prefix| !has.contains(&Some(*prefix)));
+        let removed = had.into_iter().flatten().filter(|prefix| !has.contains(&Some(*prefix)));
         let within_another = |prefix: &Ipv6Net| {
             let mut had = had.iter().flatten();
             had.any(|other| other != prefix && other.contains(prefix))
@@ -335,12 +324,7 @@ impl PrefixAllocator {
         for (purpose, prefix) in [PrefixKind::Link, PrefixKind::Delegated].into_iter().zip(has) {
             if let Some(prefix) = prefix {
                 self.hold_down.end(prefix);
-                let holder = PrefixOwner {
-                    user: user.into(),
-                    session,
-                    purpose,
-                    reserved: None,
-                };
+                let holder = PrefixOwner { user: user.into(), session, purpose, reserved: None };
                 self.hold(prefix, holder);
             }
         }
@@ -410,25 +394,15 @@ impl PrefixAllocator {
         purpose: PrefixKind,
         prefix: Ipv6Net,
     ) {
-        let rest = self
-            .released
-            .get(&prefix)
-            .map_or_else(HoldDown::default, |released| released.rest);
-        let earlier = self
-            .of_session
-            .get(&session)
-            .and_then(|pair| pair[purpose as usize]);
+        let rest = self.released.get(&prefix).map_or_else(HoldDown::default, |released| released.rest);
+        let earlier = self.of_session.get(&session).and_then(|pair| pair[purpose as usize]);
         if let Some(earlier) = earlier.filter(|earlier| *earlier != prefix)
             && let Some((_, rest)) = self.held.get(&earlier).and_then(PrefixOwner::reservation)
         {
             self.free(earlier, rest);
         }
-        let holder = PrefixOwner {
-            user: user.into(),
-            session,
-            purpose,
-            reserved: Some(Box::new((now, rest))),
-        };
+        let holder =
+            PrefixOwner { user: user.into(), session, purpose, reserved: Some(Box::new((now, rest))) };
         self.hold(prefix, holder);
         self.reservations.insert((now, prefix));
     }
@@ -525,9 +499,7 @@ fn entries_in_pools<'a, V>(
     pools: &'a [Ipv6Net],
     length: u8,
 ) -> impl Iterator<Item = (&'a Ipv6Net, &'a V)> {
-    let inside = pools
-        .iter()
-        .flat_map(|pool| map.range(pool.trunc()..=Ipv6Net::from(pool.broadcast())));
+    let inside = pools.iter().flat_map(|pool| map.range(pool.trunc()..=Ipv6Net::from(pool.broadcast())));
     inside.filter(move |(prefix, _)| prefix.prefix_len() == length)
 }
 
@@ -537,11 +509,7 @@ impl PrefixOwner {
     }
 
     fn conflicting_session(&self) -> ConflictingSession<'_> {
-        ConflictingSession {
-            user: &self.user,
-            session: self.session,
-            is_pending: self.reserved.is_some(),
-        }
+        ConflictingSession { user: &self.user, session: self.session, is_pending: self.reserved.is_some() }
     }
 }
 

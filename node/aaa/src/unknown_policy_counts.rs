@@ -35,12 +35,7 @@ impl UnknownPolicyCounts {
         let row = |(name, times): (&String, &u64)| {
             let help = "Logins and CoA-Requests in which RADIUS named a policy or filter that is not in \
                 the configuration.";
-            CounterRow::new(
-                "policy_unknown_name_total",
-                &[("name", name.clone())],
-                *times,
-                help,
-            )
+            CounterRow::new("policy_unknown_name_total", &[("name", name.clone())], *times, help)
         };
         self.0.iter().map(row).collect()
     }
@@ -49,11 +44,8 @@ impl UnknownPolicyCounts {
     pub fn warning(&self) -> Option<String> {
         let mut names: Vec<_> = self.0.iter().collect();
         names.sort_by_key(|(_, times)| std::cmp::Reverse(**times));
-        let shown: Vec<String> = names
-            .iter()
-            .take(NAMES_SHOWN)
-            .map(|(name, times)| format!("{name:?} ({times})"))
-            .collect();
+        let shown: Vec<String> =
+            names.iter().take(NAMES_SHOWN).map(|(name, times)| format!("{name:?} ({times})")).collect();
         let more = match names.len().saturating_sub(NAMES_SHOWN) {
             0 => String::new(),
             more => format!(" and {more} more"),
@@ -83,10 +75,7 @@ mod tests {
         names.note("n7");
         names.note("n7");
         let warning = names.warning().expect("not empty");
-        assert!(
-            warning.contains(": \"(others)\" (936), \"n7\" (3), \"n0\" (1)"),
-            "{warning}"
-        );
+        assert!(warning.contains(": \"(others)\" (936), \"n7\" (3), \"n0\" (1)"), "{warning}");
         assert!(warning.contains(" and 60 more;"), "{warning}");
         assert_eq!(names.counters().len(), NAMES_MAX + 1);
     }

@@ -32,25 +32,13 @@ pub fn select<'c>(
     settings: &mut VrfSettings,
 ) -> Result<AddressSpace<'c>, VrfError> {
     let realm = config.realm_of(user);
-    let name = settings
-        .named
-        .first()
-        .or_else(|| realm?.vrf.as_ref())
-        .or(settings.of_default_policy.as_ref());
+    let name = settings.named.first().or_else(|| realm?.vrf.as_ref()).or(settings.of_default_policy.as_ref());
     let name = name.map_or(DEFAULT_VRF, String::as_str);
-    if let Some(other) = settings
-        .named
-        .iter()
-        .chain(&settings.of_routes)
-        .find(|other| *other != name)
-    {
+    if let Some(other) = settings.named.iter().chain(&settings.of_routes).find(|other| *other != name) {
         return Err(VrfError::Conflict(name.to_owned(), other.clone()));
     }
     if let Some(realm) = realm.filter(|realm| !realm.allows_vrf(name)) {
-        return Err(VrfError::NotAllowed {
-            realm: realm.name.clone(),
-            vrf: name.to_owned(),
-        });
+        return Err(VrfError::NotAllowed { realm: realm.name.clone(), vrf: name.to_owned() });
     }
     let space = config.spaces().find(|space| space.name() == name);
     let space = space.ok_or_else(|| VrfError::Unknown(name.to_owned()))?;
@@ -61,18 +49,9 @@ pub fn select<'c>(
 /// Applies a configuration to the pools of all VRFs. A removed VRF keeps only its hold-downs.
 pub fn configure_pools(config: &Config, pools: &mut PerVrf<Pools>, prefixes: &mut PerVrf<PrefixAllocator>) {
     let is_removed = |vrf| config.space(vrf).is_none();
-    pools
-        .iter_mut()
-        .filter(|(vrf, _)| is_removed(*vrf))
-        .for_each(|(_, pools)| pools.configure(&[], &[]));
-    prefixes
-        .iter_mut()
-        .filter(|(vrf, _)| is_removed(*vrf))
-        .for_each(|(_, pools)| pools.configure(&[], &[]));
-    let (matcher, wait) = (
-        UserNameMatcher::from_config(config),
-        pools.default.isolation_wait(),
-    );
+    pools.iter_mut().filter(|(vrf, _)| is_removed(*vrf)).for_each(|(_, pools)| pools.configure(&[], &[]));
+    prefixes.iter_mut().filter(|(vrf, _)| is_removed(*vrf)).for_each(|(_, pools)| pools.configure(&[], &[]));
+    let (matcher, wait) = (UserNameMatcher::from_config(config), pools.default.isolation_wait());
     for (space, users) in config.users_by_space() {
         let own = Vec::from_iter(space.pools().cloned());
         let users = Vec::from_iter(users.into_iter().map(|(_, user)| user.clone()));

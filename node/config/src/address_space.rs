@@ -26,10 +26,7 @@ impl<'c> From<&'c Config> for AddressSpace<'c> {
 impl Config {
     /// The address space of the default VRF.
     pub fn default_space(&self) -> AddressSpace<'_> {
-        AddressSpace {
-            config: self,
-            vrf: None,
-        }
+        AddressSpace { config: self, vrf: None }
     }
 
     /// The address spaces of all VRFs, beginning with the default VRF.
@@ -53,33 +50,19 @@ impl Config {
             .filter_map(|realm| Some((realm.name.as_bytes().to_ascii_lowercase(), realm.vrf.as_deref()?)));
         let realms: HashMap<_, _> = realms.collect();
         for (index, user) in self.users.iter().enumerate() {
-            let of_realm = || {
-                realms
-                    .get(&self.login.realm_of(user.name.as_bytes())?.to_ascii_lowercase())
-                    .copied()
-            };
+            let of_realm =
+                || realms.get(&self.login.realm_of(user.name.as_bytes())?.to_ascii_lowercase()).copied();
             let of_default = || of_policy(&self.aaa.default_policy).filter(|_| user.policy.is_none());
-            let vrf = user
-                .vrf
-                .as_deref()
-                .or(of_policy(&user.policy))
-                .or_else(of_realm)
-                .or_else(of_default);
-            users
-                .entry(vrf.unwrap_or(DEFAULT_VRF))
-                .or_default()
-                .push((index, user));
+            let vrf = user.vrf.as_deref().or(of_policy(&user.policy)).or_else(of_realm).or_else(of_default);
+            users.entry(vrf.unwrap_or(DEFAULT_VRF)).or_default().push((index, user));
         }
-        self.spaces()
-            .map(move |space| (space, users.remove(space.name()).unwrap_or_default()))
+        self.spaces().map(move |space| (space, users.remove(space.name()).unwrap_or_default()))
     }
 
     /// The VRF of each policy that selects one.
     pub(crate) fn vrfs_of_policies(&self) -> HashMap<&str, &str> {
         let policies = self.policies.iter();
-        policies
-            .filter_map(|policy| Some((policy.name.as_str(), policy.vrf.as_deref()?)))
-            .collect()
+        policies.filter_map(|policy| Some((policy.name.as_str(), policy.vrf.as_deref()?))).collect()
     }
 }
 
@@ -94,11 +77,7 @@ impl<'c> AddressSpace<'c> {
 
     /// The pools with their positions in the file.
     pub(crate) fn numbered_pools(self) -> impl Iterator<Item = (usize, &'c PoolConfig)> {
-        self.config
-            .pools
-            .iter()
-            .enumerate()
-            .filter(move |(_, pool)| pool.vrf_name() == self.name())
+        self.config.pools.iter().enumerate().filter(move |(_, pool)| pool.vrf_name() == self.name())
     }
 
     pub fn pools(self) -> impl Iterator<Item = &'c PoolConfig> {
@@ -121,17 +100,12 @@ impl<'c> AddressSpace<'c> {
 
     /// The IPv4 and IPv6 prefixes of the pools.
     pub fn networks(self) -> Vec<IpNet> {
-        let ipv4 = self
-            .pools()
-            .flat_map(|pool| &pool.prefixes)
-            .map(|prefix| IpNet::V4(*prefix));
-        ipv4.chain(self.prefix_units().map(|(prefix, _)| IpNet::V6(prefix)))
-            .collect()
+        let ipv4 = self.pools().flat_map(|pool| &pool.prefixes).map(|prefix| IpNet::V4(*prefix));
+        ipv4.chain(self.prefix_units().map(|(prefix, _)| IpNet::V6(prefix))).collect()
     }
 
     pub fn fixed_blocks(self) -> &'c [IpNet] {
-        self.vrf
-            .map_or(&self.config.login.fixed_blocks, |vrf| &vrf.fixed_blocks)
+        self.vrf.map_or(&self.config.login.fixed_blocks, |vrf| &vrf.fixed_blocks)
     }
 
     /// The networks that are routed and announced as a whole: the pools and the blocks of fixed addresses.
@@ -147,9 +121,7 @@ impl<'c> AddressSpace<'c> {
 
     /// The LNS's address inside a session whose subscriber has `address`.
     pub fn gateway_for(self, address: Ipv4Addr) -> Option<Ipv4Addr> {
-        let pool = self
-            .pools()
-            .find(|pool| pool.prefixes.iter().any(|prefix| prefix.contains(&address)));
+        let pool = self.pools().find(|pool| pool.prefixes.iter().any(|prefix| prefix.contains(&address)));
         pool.map(|pool| pool.gateway).or_else(|| self.gateways().next())
     }
 

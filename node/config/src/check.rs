@@ -41,33 +41,13 @@ pub fn check(config: &Config, reader: &Reader) {
     }
     check_unique_names("pool", config.pools.iter().map(|pool| pool.name.as_str()), reader);
     check_unique_names("lac", config.lacs.iter().map(|lac| lac.name.as_str()), reader);
-    check_unique_names(
-        "policy",
-        config.policies.iter().map(|policy| policy.name.as_str()),
-        reader,
-    );
-    check_unique_names(
-        "filter",
-        config.filters.iter().map(|filter| filter.name.as_str()),
-        reader,
-    );
+    check_unique_names("policy", config.policies.iter().map(|policy| policy.name.as_str()), reader);
+    check_unique_names("filter", config.filters.iter().map(|filter| filter.name.as_str()), reader);
     check_unique_names("user", config.users.iter().map(|user| user.name.as_str()), reader);
-    check_unique_names(
-        "realm",
-        config.realms.iter().map(|realm| realm.name.as_str()),
-        reader,
-    );
-    check_unique_names(
-        "forward",
-        config.forwards.iter().map(|forward| forward.name.as_str()),
-        reader,
-    );
+    check_unique_names("realm", config.realms.iter().map(|realm| realm.name.as_str()), reader);
+    check_unique_names("forward", config.forwards.iter().map(|forward| forward.name.as_str()), reader);
     check_unique_names("site", config.sites.iter().map(|site| site.name.as_str()), reader);
-    check_unique_names(
-        "pseudowire",
-        config.pseudowires.iter().map(|wire| wire.name.as_str()),
-        reader,
-    );
+    check_unique_names("pseudowire", config.pseudowires.iter().map(|wire| wire.name.as_str()), reader);
     super::sections::pseudowire::check(config, reader);
     cluster::check(config, reader);
     forward::check(config, reader);
@@ -142,10 +122,7 @@ pub fn check_certificate_files(config: &Config, reader: &Reader, validate: Certi
 fn listen(config: &Config, reader: &Reader) {
     let listen = &config.node.listen;
     if listen.is_empty() {
-        reader.mistake(
-            "node.listen",
-            "needs at least one address, such as \"0.0.0.0:1701\"",
-        );
+        reader.mistake("node.listen", "needs at least one address, such as \"0.0.0.0:1701\"");
     }
     check_unique_addresses("node.listen", listen, reader);
 }
@@ -167,10 +144,7 @@ pub(super) fn check_unique_names<'c>(list: &str, names: impl Iterator<Item = &'c
     for (index, name) in names.enumerate().filter(|(_, name)| !name.is_empty()) {
         if let Some(first) = seen.insert(name, index) {
             seen.insert(name, first);
-            let text = format!(
-                "\"{name}\" is already used by [[{list}]] number {} above",
-                first + 1
-            );
+            let text = format!("\"{name}\" is already used by [[{list}]] number {} above", first + 1);
             reader.mistake(&format!("{list}[{index}].name"), text);
         }
     }

@@ -14,26 +14,11 @@ use crate::{Config, Secret, Transport};
 const PER_NODE: &[(&str, &[&str])] = &[
     (
         "[node]",
-        &[
-            "name",
-            "id",
-            "data_dir",
-            "listen",
-            "shards",
-            "host_name",
-            "reload_on_change",
-            "auto_finalize",
-        ],
+        &["name", "id", "data_dir", "listen", "shards", "host_name", "reload_on_change", "auto_finalize"],
     ),
-    (
-        "[tun]",
-        &["name", "enabled", "offload", "conntrack", "linger", "fast_path"],
-    ),
+    ("[tun]", &["name", "enabled", "offload", "conntrack", "linger", "fast_path"]),
     ("[api]", &["socket"]),
-    (
-        "[cluster]",
-        &["listen", "ca", "certificate", "key", "join", "failure_timeout"],
-    ),
+    ("[cluster]", &["listen", "ca", "certificate", "key", "join", "failure_timeout"]),
     ("[ipsec]", &["interfaces"]),
     (
         "[anycast]",
@@ -55,10 +40,7 @@ const PER_NODE: &[(&str, &[&str])] = &[
     ("[quality]", &["cpu_percent", "megabytes"]),
     ("[web]", &["listen", "certificate"]),
     ("[[lac]]", &["path_mtu"]),
-    (
-        "[[vrf]]",
-        &["device", "table", "neighbours", "neighbour_as", "password"],
-    ),
+    ("[[vrf]]", &["device", "table", "neighbours", "neighbour_as", "password"]),
 ];
 
 /// A callback that receives a section's header, a key and the key's value, which may be a secret.
@@ -113,10 +95,7 @@ impl Config {
             section(visit, "[web]", web);
             section(visit, "[[account]]", sorted(accounts, |item| &item.name));
         }
-        if members
-            .iter()
-            .any(|member| member.id == node.id && member.witness)
-        {
+        if members.iter().any(|member| member.id == node.id && member.witness) {
             return;
         }
         section(visit, "[node]", [node]);
@@ -141,11 +120,7 @@ impl Config {
         section(visit, "[[rate_attribute]]", &aaa.attributes.rates);
         section(visit, "[[radius]]", sorted(radius, |item| &item.label));
         section(visit, "[[realm]]", sorted(realms, |item| &item.name));
-        section(
-            visit,
-            "[[coa_client]]",
-            sorted(&coa.policy.clients, |item| &item.label),
-        );
+        section(visit, "[[coa_client]]", sorted(&coa.policy.clients, |item| &item.label));
         section(visit, "[[site]]", sorted(sites, |item| &item.name));
         section(visit, "[[pseudowire]]", sorted(pseudowires, |item| &item.name));
         section(visit, "[[policy]]", sorted(policies, |item| &item.name));
@@ -166,10 +141,7 @@ fn section<'c, T: DeclaredSection>(
     header: &'static str,
     entries: impl IntoIterator<Item = &'c T>,
 ) {
-    let per_node = PER_NODE
-        .iter()
-        .find(|(of, _)| *of == header)
-        .map_or(&[][..], |(_, keys)| keys);
+    let per_node = PER_NODE.iter().find(|(of, _)| *of == header).map_or(&[][..], |(_, keys)| keys);
     let mut count = 0_u64;
     for entry in entries {
         count += 1;
@@ -192,10 +164,7 @@ fn comparable(key: &str, value: &dyn Any, shown: &dyn Debug) -> Secret {
     if let Some(Transport::Tls(tls)) = value.downcast_ref() {
         return Secret::new(format!("tls {:?}", tls.server_name));
     }
-    match value
-        .downcast_ref::<Vec<SocketAddr>>()
-        .filter(|_| key == "listen")
-    {
+    match value.downcast_ref::<Vec<SocketAddr>>().filter(|_| key == "listen") {
         Some(addresses) => Secret::new([u8::from(addresses.is_empty())]),
         None => Secret::new(format!("{shown:?}")),
     }
@@ -209,15 +178,9 @@ mod tests {
     #[test]
     fn every_per_node_key_exists() {
         for (header, keys) in PER_NODE {
-            let section = SECTIONS
-                .iter()
-                .find(|section| section.header() == *header)
-                .expect(header);
+            let section = SECTIONS.iter().find(|section| section.header() == *header).expect(header);
             for key in *keys {
-                assert!(
-                    (section.keys)().iter().any(|it| it.name == *key),
-                    "{header} {key}"
-                );
+                assert!((section.keys)().iter().any(|it| it.name == *key), "{header} {key}");
             }
         }
     }

@@ -79,16 +79,10 @@ impl Config {
         let set = |variable: &str| environment.contains_key(variable);
         let (data_dir_set, socket_set) = (set("HOLDFAST_NODE__DATA_DIR"), set("HOLDFAST_API__SOCKET"));
         let mut config = Config::parse(Path::new("(--dev)"), TEXT, environment)?;
-        if let Some(data_dir) = options
-            .data_dir
-            .or_else(|| (!data_dir_set).then(|| data_dir(home)))
-        {
+        if let Some(data_dir) = options.data_dir.or_else(|| (!data_dir_set).then(|| data_dir(home))) {
             config.node.data_dir = data_dir;
         }
-        if let Some(path) = options
-            .socket
-            .or_else(|| (!socket_set).then(|| socket(&config.node.data_dir)))
-        {
+        if let Some(path) = options.socket.or_else(|| (!socket_set).then(|| socket(&config.node.data_dir))) {
             config.api.socket = path;
         }
         let loopback = || (SocketAddr::from((Ipv4Addr::LOCALHOST, 1701)), Secret::new(DEMO));
@@ -98,15 +92,7 @@ impl Config {
             user.password = password.clone();
         }
         let (data_dir, socket) = (config.node.data_dir.clone(), config.api.socket.clone());
-        Ok(DevSetup {
-            config,
-            dial_in: DialInInstructions {
-                listen,
-                password,
-                data_dir,
-                socket,
-            },
-        })
+        Ok(DevSetup { config, dial_in: DialInInstructions { listen, password, data_dir, socket } })
     }
 }
 
@@ -124,11 +110,7 @@ impl fmt::Display for DialInInstructions {
         writeln!(f, "  user          {DEMO}, password {password}")?;
         writeln!(f, "  pool          100.64.0.0/24; ping 100.64.0.1 once connected")?;
         writeln!(f, "  data          {}", self.data_dir.display())?;
-        writeln!(
-            f,
-            "  status        holdfast status --socket {}",
-            self.socket.display()
-        )?;
+        writeln!(f, "  status        holdfast status --socket {}", self.socket.display())?;
         writeln!(f)?;
         writeln!(f, "To connect with xl2tpd, put this in /etc/xl2tpd/xl2tpd.conf:")?;
         writeln!(f, "  [global]")?;
@@ -147,10 +129,7 @@ impl fmt::Display for DialInInstructions {
         }
         writeln!(f, "  user {DEMO}")?;
         writeln!(f, "  password {password}")?;
-        write!(
-            f,
-            "Then start xl2tpd and run: echo 'c holdfast' > /var/run/xl2tpd/l2tp-control"
-        )
+        write!(f, "Then start xl2tpd and run: echo 'c holdfast' > /var/run/xl2tpd/l2tp-control")
     }
 }
 
@@ -159,9 +138,7 @@ mod tests {
     use super::*;
 
     fn dev(options: DevOptions, environment: &[(&str, &str)]) -> Result<DevSetup, LoadError> {
-        let environment = environment
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Config::dev(Path::new("/home/ada"), options, environment)
     }
 
@@ -169,20 +146,11 @@ mod tests {
     fn defaults_to_loopback_and_the_demo_login() {
         let dev = dev(DevOptions::default(), &[]).expect("valid config");
         assert_eq!(dev.config.node.listen, ["127.0.0.1:1701".parse().unwrap()]);
-        assert_eq!(
-            dev.config.node.data_dir,
-            Path::new("/home/ada/.local/share/holdfast-dev")
-        );
-        assert_eq!(
-            dev.config.api.socket,
-            Path::new("/home/ada/.local/share/holdfast-dev/holdfast.sock")
-        );
+        assert_eq!(dev.config.node.data_dir, Path::new("/home/ada/.local/share/holdfast-dev"));
+        assert_eq!(dev.config.api.socket, Path::new("/home/ada/.local/share/holdfast-dev/holdfast.sock"));
         assert_eq!(dev.config.api.mode, 0o600);
         assert_eq!(dev.config.users[0].password, Secret::new("demo"));
-        let lac = dev
-            .config
-            .lac(b"anyone", "192.0.2.1".parse().unwrap())
-            .expect("any LAC is allowed");
+        let lac = dev.config.lac(b"anyone", "192.0.2.1".parse().unwrap()).expect("any LAC is allowed");
         assert!(lac.secret.is_none() && !lac.require_challenge);
         assert!(dev.dial_in.to_string().contains("password demo"));
     }
@@ -190,39 +158,23 @@ mod tests {
     #[test]
     fn custom_listen_address_uses_the_given_password() {
         let listen = "192.0.2.7:1701".parse().unwrap();
-        let options = DevOptions {
-            listen: Some((listen, Secret::new("xyzzy"))),
-            ..DevOptions::default()
-        };
+        let options = DevOptions { listen: Some((listen, Secret::new("xyzzy"))), ..DevOptions::default() };
         let dev = dev(options, &[]).expect("valid config");
         assert_eq!(dev.config.node.listen, [listen]);
         assert_eq!(dev.config.users[0].password, Secret::new("xyzzy"));
         let text = dev.dial_in.to_string();
-        assert!(
-            text.contains("xyzzy") && text.contains("lns = 192.0.2.7:1701"),
-            "{text}"
-        );
+        assert!(text.contains("xyzzy") && text.contains("lns = 192.0.2.7:1701"), "{text}");
     }
 
     #[test]
     fn environment_overrides_keys_except_the_listen_address() {
         let environment = [("HOLDFAST_NODE__SHARDS", "4"), ("HOLDFAST_NODE__DATA_DIR", "/d")];
         let dev1 = dev(DevOptions::default(), &environment).expect("valid config");
-        assert_eq!(
-            (dev1.config.node.shards, dev1.config.node.data_dir.as_path()),
-            (4, Path::new("/d"))
-        );
+        assert_eq!((dev1.config.node.shards, dev1.config.node.data_dir.as_path()), (4, Path::new("/d")));
         assert_eq!(dev1.config.api.socket, Path::new("/d/holdfast.sock"));
-        let options = DevOptions {
-            data_dir: Some("/e".into()),
-            ..DevOptions::default()
-        };
+        let options = DevOptions { data_dir: Some("/e".into()), ..DevOptions::default() };
         let dev2 = dev(options, &environment).expect("valid config");
-        assert_eq!(
-            dev2.config.node.data_dir,
-            Path::new("/e"),
-            "the command line takes precedence"
-        );
+        assert_eq!(dev2.config.node.data_dir, Path::new("/e"), "the command line takes precedence");
         let error = dev(DevOptions::default(), &[(LISTEN_VARIABLE, "0.0.0.0:1701")])
             .expect_err("a door to the world");
         assert!(error.to_string().contains("use --listen"), "{error}");

@@ -14,10 +14,7 @@ const TABLE_HEADER: &str = "| Key | Default | Values | Reload | Description |";
 /// means the whole section.
 const SET_BY_CHART: [(&str, &[&str]); 7] = [
     ("node", &["id", "name", "data_dir", "reload_on_change"]),
-    (
-        "cluster",
-        &["id", "listen", "ca", "certificate", "key", "join", "automatic"],
-    ),
+    ("cluster", &["id", "listen", "ca", "certificate", "key", "join", "automatic"]),
     ("member", &[]),
     ("api", &[]),
     ("http", &[]),
@@ -44,9 +41,7 @@ pub fn with_key_tables(page: &str) -> Result<String, String> {
         }
     }
     match remaining.first().map(|section| section.header()) {
-        Some(header) => Err(format!(
-            "add the heading \"## {header}\" and the line \"{TABLE_HEADER}\""
-        )),
+        Some(header) => Err(format!("add the heading \"## {header}\" and the line \"{TABLE_HEADER}\"")),
         None => Ok(text),
     }
 }
@@ -66,18 +61,15 @@ fn row(key: &KeyInfo) -> String {
         None => format!("such as `{named}`"),
     };
     let reload = if key.needs_restart { "restart" } else { "yes" };
-    let KeyInfo {
-        name, description, ..
-    } = key;
+    let KeyInfo { name, description, .. } = key;
     format!("| `{name}` | {default} | {values} | {reload} | {description} |\n")
 }
 
 /// The JSON schema of `config` in the chart's values. It checks only the form of a value; `holdfast check`
 /// does the rest.
 pub fn chart_schema() -> Value {
-    let sections = SECTIONS
-        .iter()
-        .filter_map(|section| Some((section.name.to_owned(), section_schema(section)?)));
+    let sections =
+        SECTIONS.iter().filter_map(|section| Some((section.name.to_owned(), section_schema(section)?)));
     object(sections.collect())
 }
 
@@ -101,19 +93,13 @@ fn section_schema(section: &SectionInfo) -> Option<Value> {
         }
         keys.retain(|key| !set.contains(&key.name));
     }
-    let mut table = object(
-        keys.iter()
-            .map(|key| (key.name.to_owned(), key_schema(key)))
-            .collect(),
-    );
+    let mut table = object(keys.iter().map(|key| (key.name.to_owned(), key_schema(key))).collect());
     if !section.is_list {
         return Some(table);
     }
     // A required secret may be given as a file instead.
     let has_file = |name: &str| keys.iter().any(|key| key.name == format!("{name}_file"));
-    let required = keys
-        .iter()
-        .filter(|key| key.missing == MissingKeyBehaviour::Error && !has_file(key.name));
+    let required = keys.iter().filter(|key| key.missing == MissingKeyBehaviour::Error && !has_file(key.name));
     table["required"] = required.map(|key| key.name).collect();
     Some(json!({ "type": "array", "items": table }))
 }
@@ -152,10 +138,7 @@ mod tests {
         let page = with_key_tables(PAGE).expect("docs/configuration.md has one table for each section");
         assert!(page == PAGE, "docs/configuration.md {OUTDATED}");
         let schema: Value = serde_json::from_str(SCHEMA).expect("the schema is JSON");
-        assert!(
-            schema["properties"]["config"] == chart_schema(),
-            "helm/values.schema.json {OUTDATED}"
-        );
+        assert!(schema["properties"]["config"] == chart_schema(), "helm/values.schema.json {OUTDATED}");
     }
 
     #[test]
@@ -178,16 +161,10 @@ mod tests {
             key
         };
         assert_eq!(of("ppp", "mss_clamp"), json!({ "type": "boolean" }));
-        assert_eq!(
-            of("ppp", "mru"),
-            json!({ "type": "integer", "minimum": 576, "maximum": 9000 })
-        );
+        assert_eq!(of("ppp", "mru"), json!({ "type": "integer", "minimum": 576, "maximum": 9000 }));
         assert_eq!(of("ppp", "echo_interval")["type"], "string");
         assert_eq!(of("radius", "transport"), json!({ "enum": ["udp", "tls"] }));
-        assert_eq!(
-            of("ppp", "auth")["items"]["enum"],
-            json!(["chap-md5", "ms-chap-v2", "pap"])
-        );
+        assert_eq!(of("ppp", "auth")["items"]["enum"], json!(["chap-md5", "ms-chap-v2", "pap"]));
         assert_eq!(of("pool", "prefixes")["items"]["pattern"], "^[][0-9a-fA-F.:/]+$");
         assert_eq!(of("user", "policy"), json!({ "type": "string" }));
         assert_eq!(of("log", "level"), json!({ "type": "string" }));

@@ -4,9 +4,7 @@ const TEMPLATE: &str = include_str!("init_template.toml");
 
 /// The starter file with the given secrets, which must need no escaping in TOML.
 pub fn starter(lac_secret: &str, user_password: &str) -> String {
-    TEMPLATE
-        .replace("@LAC_SECRET@", lac_secret)
-        .replace("@USER_PASSWORD@", user_password)
+    TEMPLATE.replace("@LAC_SECRET@", lac_secret).replace("@USER_PASSWORD@", user_password)
 }
 
 #[cfg(test)]
@@ -64,13 +62,7 @@ mod tests {
             Config::parse(Path::new("h.toml"), &(starter("s1", "s2") + least), []).expect("valid config");
         let default = least.anycast.expect("section exists");
         assert_eq!(
-            (
-                shown.table,
-                shown.local_as,
-                shown.neighbour_as,
-                shown.bfd_interval,
-                shown.bfd_multiplier
-            ),
+            (shown.table, shown.local_as, shown.neighbour_as, shown.bfd_interval, shown.bfd_multiplier),
             (
                 default.table,
                 default.local_as,

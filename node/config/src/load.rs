@@ -32,13 +32,9 @@ impl Config {
     /// certificate files.
     pub fn load(file: &Path, validate: CertificateCheck) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
-        Self::read(
-            file,
-            &read_text(file)?,
-            environment(),
-            secrets,
-            |config, reader| check::check_certificate_files(config, reader, validate),
-        )
+        Self::read(file, &read_text(file)?, environment(), secrets, |config, reader| {
+            check::check_certificate_files(config, reader, validate)
+        })
     }
 
     /// A stricter [`Config::load`] for `holdfast check`. It also rejects a configuration that cannot serve
@@ -50,23 +46,17 @@ impl Config {
         missing: fn(&Self) -> Vec<(String, String)>,
     ) -> Result<Self, LoadError> {
         let secrets = secrets_beside(file);
-        Self::read(
-            file,
-            &read_text(file)?,
-            environment(),
-            secrets,
-            |config, reader| {
-                validate
-                    .into_iter()
-                    .for_each(|validate| check::check_certificate_files(config, reader, validate));
-                if !reader.has_mistakes() {
-                    warnings::check(config, reader);
-                    for (key, text) in missing(config) {
-                        reader.mistake(&key, text);
-                    }
+        Self::read(file, &read_text(file)?, environment(), secrets, |config, reader| {
+            validate
+                .into_iter()
+                .for_each(|validate| check::check_certificate_files(config, reader, validate));
+            if !reader.has_mistakes() {
+                warnings::check(config, reader);
+                for (key, text) in missing(config) {
+                    reader.mistake(&key, text);
                 }
-            },
-        )
+            }
+        })
     }
 
     /// Reads the file and the environment of this process, but none of the files that the configuration names.
@@ -124,9 +114,7 @@ impl Config {
         let values = match merge(text, variables, &reader) {
             Ok(values) => values,
             Err(error) => {
-                return Err(lines()
-                    .err()
-                    .unwrap_or_else(|| file_error(file, None, error.to_string())));
+                return Err(lines().err().unwrap_or_else(|| file_error(file, None, error.to_string())));
             }
         };
         let config = sections::read(Section::root(&reader, values));
@@ -143,15 +131,8 @@ impl Config {
 
 /// Builds an error that concerns the file and not a specific key.
 fn file_error(file: &Path, line: Option<usize>, text: String) -> LoadError {
-    let location = Location::File {
-        path: file.to_owned(),
-        line,
-    };
-    LoadError::Mistakes(vec![ValidationError {
-        place: location,
-        key: String::new(),
-        text,
-    }])
+    let location = Location::File { path: file.to_owned(), line };
+    LoadError::Mistakes(vec![ValidationError { place: location, key: String::new(), text }])
 }
 
 fn secrets_beside(file: &Path) -> SecretFileAccess {
@@ -188,20 +169,15 @@ fn merge(
     file.retain(|key, _| {
         let is_name = is_name(key);
         if !is_name {
-            reader.mistake(
-                key,
-                "unknown key; a key can contain only letters, digits, \"_\" and \"-\"",
-            );
+            reader.mistake(key, "unknown key; a key can contain only letters, digits, \"_\" and \"-\"");
         }
         is_name
     });
     // Keep the `[[list]]` sections out of the merge: the environment cannot override them, and the merge
     // would copy them twice.
     let (mut values, sections): (Map<_, _>, Map<_, _>) = file.into_iter().partition(|(key, _)| is_list(key));
-    let merged = config::Config::builder()
-        .add_source(TopLevelEntries(sections))
-        .add_source(environment)
-        .build()?;
+    let merged =
+        config::Config::builder().add_source(TopLevelEntries(sections)).add_source(environment).build()?;
     values.extend(merged.cache.into_table()?);
     Ok(values)
 }
@@ -222,17 +198,11 @@ impl Source for TopLevelEntries {
 }
 
 fn by_key(variables: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    variables
-        .keys()
-        .map(|variable| (key_of(variable), variable.clone()))
-        .collect()
+    variables.keys().map(|variable| (key_of(variable), variable.clone())).collect()
 }
 
 pub(crate) fn key_of(variable: &str) -> String {
-    variable
-        .trim_start_matches(PREFIX)
-        .to_lowercase()
-        .replace("__", ".")
+    variable.trim_start_matches(PREFIX).to_lowercase().replace("__", ".")
 }
 
 #[cfg(test)]

@@ -128,12 +128,7 @@ impl Config {
     /// The entries that `[l2tp] max_sessions` sessions can need in the session table and the fast path. A
     /// session that is switched to another LNS needs two.
     pub fn session_entries(&self) -> usize {
-        self.l2tp.max_sessions
-            * if self.aaa.forward || !self.forwards.is_empty() {
-                2
-            } else {
-                1
-            }
+        self.l2tp.max_sessions * if self.aaa.forward || !self.forwards.is_empty() { 2 } else { 1 }
     }
 
     /// The pools that hand out IPv4, in order.
@@ -143,9 +138,7 @@ impl Config {
 
     /// Returns the LNS's default IPv4 address inside sessions: the gateway of the first IPv4 pool.
     pub fn gateway(&self) -> Ipv4Addr {
-        self.ipv4_pools()
-            .next()
-            .map_or(Ipv4Addr::UNSPECIFIED, |pool| pool.gateway)
+        self.ipv4_pools().next().map_or(Ipv4Addr::UNSPECIFIED, |pool| pool.gateway)
     }
 
     /// Returns the LNS's address inside a session whose subscriber has `address`: the gateway of the pool

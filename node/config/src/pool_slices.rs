@@ -25,17 +25,13 @@ pub const SLICE_BITS: u8 = 8;
 
 /// Returns the slice of `pool` that contains `prefix`. The pool assigns prefixes of length `unit`.
 pub fn ipv6_slice_containing(pool: Ipv6Net, unit: u8, prefix: Ipv6Net) -> Ipv6Net {
-    enclosing_v6(
-        prefix.network(),
-        pool.prefix_len() + bits(pool.prefix_len(), unit),
-    )
+    enclosing_v6(prefix.network(), pool.prefix_len() + bits(pool.prefix_len(), unit))
 }
 
 /// Returns all slices of `pool` in order. The pool assigns prefixes of length `unit`.
 pub fn ipv6_slices(pool: Ipv6Net, unit: u8) -> impl Iterator<Item = Ipv6Net> {
     let length = pool.prefix_len() + bits(pool.prefix_len(), unit);
-    pool.subnets(length)
-        .expect("neither shorter than the prefix nor beyond 128")
+    pool.subnets(length).expect("neither shorter than the prefix nor beyond 128")
 }
 
 /// Returns the slice of the prefix `pool` that contains `address`.
@@ -50,8 +46,7 @@ pub fn slice(pool: IpNet, address: IpAddr) -> IpNet {
 /// All slices of a prefix of a pool, in order.
 pub fn slices(pool: Ipv4Net) -> impl Iterator<Item = Ipv4Net> {
     let length = pool.prefix_len() + bits(pool.prefix_len(), 32);
-    pool.subnets(length)
-        .expect("neither shorter than the prefix nor beyond 32")
+    pool.subnets(length).expect("neither shorter than the prefix nor beyond 32")
 }
 
 fn bits(length: u8, max: u8) -> u8 {
@@ -87,9 +82,7 @@ impl PoolPartition {
     pub fn of_unit(prefix: Ipv6Net, unit: u8, address: Ipv6Addr) -> Self {
         let bits = bits(prefix.prefix_len(), unit);
         let offset = u128::from(address) - u128::from(prefix.network());
-        let slice = offset
-            .checked_shr(u32::from(128 - prefix.prefix_len() - bits))
-            .unwrap_or(0);
+        let slice = offset.checked_shr(u32::from(128 - prefix.prefix_len() - bits)).unwrap_or(0);
         Self((1 << bits) + slice as u16)
     }
 
@@ -182,29 +175,14 @@ mod tests {
     #[test]
     fn ipv6_slices_never_split_an_assignable_prefix() {
         for (pool, unit, prefix, slice, shared) in [
-            (
-                "2001:db8::/40",
-                56,
-                "2001:db8:12:300::/56",
-                "2001:db8:12::/48",
-                0x12..=0x12,
-            ),
-            (
-                "2001:db8::/60",
-                64,
-                "2001:db8:0:7::/64",
-                "2001:db8:0:7::/64",
-                0x70..=0x7f,
-            ),
+            ("2001:db8::/40", 56, "2001:db8:12:300::/56", "2001:db8:12::/48", 0x12..=0x12),
+            ("2001:db8::/60", 64, "2001:db8:0:7::/64", "2001:db8:0:7::/64", 0x70..=0x7f),
             ("2001:db8::/64", 64, "2001:db8::/64", "2001:db8::/64", 0..=255),
         ] {
             let net = |text: &str| text.parse::<Ipv6Net>().expect("a prefix");
             let (pool, prefix) = (net(pool), net(prefix));
             assert_eq!(ipv6_slice_containing(pool, unit, prefix), net(slice));
-            assert_eq!(
-                PoolPartition::of_unit(pool, unit, prefix.network()).groups(),
-                groups(shared)
-            );
+            assert_eq!(PoolPartition::of_unit(pool, unit, prefix.network()).groups(), groups(shared));
             assert!(ipv6_slices(pool, unit).any(|cut| cut == net(slice)));
         }
     }

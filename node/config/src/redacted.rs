@@ -41,10 +41,9 @@ impl LenientConfig {
         match read_text(file) {
             Ok(text) => Ok(Self::parse(&text, crate::environment().collect())),
             Err(LoadError::Read { source, .. }) => Err(format!("cannot read {}: {source}", file.display())),
-            Err(LoadError::Mistakes(_)) => Err(format!(
-                "{} is too large or is not UTF-8 text; run \"holdfast check\"",
-                file.display()
-            )),
+            Err(LoadError::Mistakes(_)) => {
+                Err(format!("{} is too large or is not UTF-8 text; run \"holdfast check\"", file.display()))
+            }
         }
     }
 
@@ -69,8 +68,7 @@ impl LenientConfig {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.path("api", "socket")
-            .unwrap_or_else(|| STANDARD_SOCKET.into())
+        self.path("api", "socket").unwrap_or_else(|| STANDARD_SOCKET.into())
     }
 
     /// A valid configuration that has only this one's data directory and `[history]`, to read stored data with.
@@ -98,9 +96,7 @@ impl LenientConfig {
 
     pub fn members(&self) -> Vec<NodeId> {
         let members = self.entries("member").into_iter();
-        members
-            .filter_map(|member| node_id(member.get("id")?.as_value()?))
-            .collect()
+        members.filter_map(|member| node_id(member.get("id")?.as_value()?)).collect()
     }
 
     /// Returns the configuration as TOML, with the locations of its errors as comments.
@@ -112,11 +108,7 @@ impl LenientConfig {
         if self.errors.len() > ENTRIES_MAX {
             lines.push(format!("# There are {} errors in all.", self.errors.len()));
         }
-        let invalid = self
-            .errors
-            .iter()
-            .map(|error| without_index(&error.key))
-            .collect();
+        let invalid = self.errors.iter().map(|error| without_index(&error.key)).collect();
         for section in SECTIONS {
             lines.extend(self.section(section, &invalid, personal));
         }
@@ -131,12 +123,7 @@ impl LenientConfig {
     ) -> Vec<String> {
         let (name, keys, empty) = (section.name, (section.keys)(), Table::new());
         let (mut lines, mut entries) = (Vec::new(), self.entries(name));
-        if entries.is_empty()
-            && self
-                .overrides
-                .keys()
-                .any(|key| key.split('.').next() == Some(name))
-        {
+        if entries.is_empty() && self.overrides.keys().any(|key| key.split('.').next() == Some(name)) {
             entries.push(&empty);
         }
         let shown = match (name, personal) {
@@ -144,11 +131,7 @@ impl LenientConfig {
             _ => ENTRIES_MAX,
         };
         if entries.len() > shown {
-            lines.push(format!(
-                "\n# {}: {shown} of {} shown",
-                section.header(),
-                entries.len()
-            ));
+            lines.push(format!("\n# {}: {shown} of {} shown", section.header(), entries.len()));
         }
         for (index, entry) in entries.into_iter().take(shown).enumerate() {
             lines.push(format!("\n{}", section.header()));
@@ -178,10 +161,9 @@ impl LenientConfig {
     fn entries(&self, section: &str) -> Vec<&dyn TableLike> {
         match self.file.get(section) {
             Some(Item::ArrayOfTables(tables)) => tables.iter().map(|table| table as _).collect(),
-            Some(Item::Value(Value::Array(items))) => items
-                .iter()
-                .map_while(|item| Some(item.as_inline_table()? as _))
-                .collect(),
+            Some(Item::Value(Value::Array(items))) => {
+                items.iter().map_while(|item| Some(item.as_inline_table()? as _)).collect()
+            }
             item => Vec::from_iter(item.and_then(Item::as_table_like)),
         }
     }
@@ -206,9 +188,7 @@ impl ReloadDiff {
     /// The sections that differ. Unlike the sentences of the report, these name no user.
     pub fn sections(&self) -> BTreeSet<&'static str> {
         let changes = self.applied.iter().chain(&self.needs_restart);
-        changes
-            .map(|change| leading_section(change).map_or("other", |section| section.name))
-            .collect()
+        changes.map(|change| leading_section(change).map_or("other", |section| section.name)).collect()
     }
 }
 

@@ -42,17 +42,9 @@ impl ReloadDiff {
         report.http(running, &mut config);
         report.web(running, &mut config);
         config.members = members(running, file);
-        report
-            .applied
-            .extend(member_changes(&running.members, &config.members));
-        report
-            .needs_restart
-            .extend(member_changes(&config.members, &file.members));
-        Self {
-            config,
-            applied: report.applied,
-            needs_restart: report.needs_restart,
-        }
+        report.applied.extend(member_changes(&running.members, &config.members));
+        report.needs_restart.extend(member_changes(&config.members, &file.members));
+        Self { config, applied: report.applied, needs_restart: report.needs_restart }
     }
 }
 
@@ -89,16 +81,12 @@ impl ReloadDiffBuilder {
             list_changes("lac", &old.lacs, &new.lacs, |lac| &lac.name),
             list_changes("forward", &old.forwards, &new.forwards, |forward| &forward.name),
             list_changes("site", &old.sites, &new.sites, |site| &site.name),
-            list_changes("pseudowire", &old.pseudowires, &new.pseudowires, |wire| {
-                &wire.name
-            }),
+            list_changes("pseudowire", &old.pseudowires, &new.pseudowires, |wire| &wire.name),
             list_changes("radius", &old.radius, &new.radius, |server| &server.label),
             list_changes("coa_client", old_clients, new_clients, |client| &client.label),
             list_changes("realm", &old.realms, &new.realms, |realm| &realm.name),
             list_changes("policy", &old.policies, &new.policies, |policy| &policy.name),
-            list_changes("aggregate", &old.aggregates, &new.aggregates, |aggregate| {
-                &aggregate.name
-            }),
+            list_changes("aggregate", &old.aggregates, &new.aggregates, |aggregate| &aggregate.name),
             list_changes("filter", &old.filters, &new.filters, |filter| &filter.name),
             list_changes("user", &old.users, &new.users, |user| &user.name),
             list_changes("account", &old.accounts, &new.accounts, |account| &account.name),
@@ -144,10 +132,7 @@ impl ReloadDiffBuilder {
 
     /// Reports only that the section has changed.
     fn as_a_whole<T: DeclaredSection>(&mut self, section: &str, old: &T, new: &mut T) {
-        let timings: BTreeSet<bool> = compare(old, new)
-            .iter()
-            .map(|change| change.needs_restart)
-            .collect();
+        let timings: BTreeSet<bool> = compare(old, new).iter().map(|change| change.needs_restart).collect();
         for needs_restart in timings {
             self.add(needs_restart, format!("{section}: changed"));
         }
@@ -203,10 +188,7 @@ fn members(running: &Config, file: &Config) -> Vec<MemberConfig> {
     let to_run_with = |member: &MemberConfig| {
         let is_own = |earlier: &&MemberConfig| earlier.id == member.id && earlier.id == own;
         let address = running.members.iter().find(is_own).map(|own| &own.address);
-        MemberConfig {
-            address: address.unwrap_or(&member.address).clone(),
-            ..member.clone()
-        }
+        MemberConfig { address: address.unwrap_or(&member.address).clone(), ..member.clone() }
     };
     file.members.iter().map(to_run_with).collect()
 }
@@ -222,11 +204,7 @@ fn member_changes(old: &[MemberConfig], new: &[MemberConfig]) -> Vec<String> {
     for id in ids {
         match (old.get(id), new.get(id)) {
             (Some(old), Some(new)) => {
-                texts.extend(
-                    differences(old, new)
-                        .iter()
-                        .map(|change| format!("member {id}: {change}")),
-                );
+                texts.extend(differences(old, new).iter().map(|change| format!("member {id}: {change}")));
             }
             (None, Some(new)) => texts.push(format!("member {id}: added, {}", new.address)),
             (Some(_), None) => texts.push(format!("member {id}: removed")),
@@ -266,11 +244,7 @@ fn list_changes<'c, T: DeclaredSection>(
         }
     }
     let order = |items: &'c [T], other: &BTreeMap<&str, &T>| -> Vec<&'c str> {
-        items
-            .iter()
-            .map(name)
-            .filter(|key| other.contains_key(key))
-            .collect()
+        items.iter().map(name).filter(|key| other.contains_key(key)).collect()
     };
     if order(old, &after) != order(new, &before) {
         texts.push(format!("[[{list}]]: order changed"));

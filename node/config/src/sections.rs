@@ -98,9 +98,7 @@ impl SectionInfo {
 
 /// Whether a section of this name exists and can be repeated.
 pub(crate) fn is_list(name: &str) -> bool {
-    SECTIONS
-        .iter()
-        .any(|section| section.is_list && section.name == name)
+    SECTIONS.iter().any(|section| section.is_list && section.name == name)
 }
 
 /// The names of the sections that cannot be repeated.
@@ -117,9 +115,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         .collect();
     let clients = root.each("coa_client", coa::client_rules);
     let mut config = Config {
-        coa: root
-            .section("coa")
-            .read_with(|coa: &mut CoaConfig, _| coa.policy.clients = clients),
+        coa: root.section("coa").read_with(|coa: &mut CoaConfig, _| coa.policy.clients = clients),
         aaa: root.section("aaa").read_with(|aaa: &mut AaaConfig, s| {
             aaa_radius_realm::aaa_rules(aaa, s, &servers);
             rate_and_ignored_attributes::complete(&mut aaa.attributes, s, root.sections("rate_attribute"));
@@ -152,9 +148,7 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
         quality: QualityConfig::default(),
         protect: root.section("protect").read_with(protect::protect_rules),
         http: root.optional_section("http"),
-        web: Some(root.section("web"))
-            .filter(|_| root.has("web"))
-            .map(|s| s.read_with(web::web_rules)),
+        web: Some(root.section("web")).filter(|_| root.has("web")).map(|s| s.read_with(web::web_rules)),
         accounts: root.each("account", web::account_rules),
         secret_files: root.files_read(),
     };
@@ -168,16 +162,9 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
 }
 
 const fn single<T: DeclaredSection>(name: &'static str) -> SectionInfo {
-    SectionInfo {
-        name,
-        is_list: false,
-        keys: || T::declaration().describe(),
-    }
+    SectionInfo { name, is_list: false, keys: || T::declaration().describe() }
 }
 
 const fn list<T: DeclaredSection>(name: &'static str) -> SectionInfo {
-    SectionInfo {
-        is_list: true,
-        ..single::<T>(name)
-    }
+    SectionInfo { is_list: true, ..single::<T>(name) }
 }

@@ -23,9 +23,7 @@ fn parse(text: &str) -> Result<Config, Vec<String>> {
 }
 
 fn parse_with(text: &str, environment: &[(&str, &str)]) -> Result<Config, Vec<String>> {
-    let environment = environment
-        .iter()
-        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+    let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     Config::parse(Path::new("h.toml"), text, environment).map_err(|error| match error {
         LoadError::Mistakes(errors) => errors.iter().map(ToString::to_string).collect(),
         LoadError::Read { .. } => unreachable!("parse reads nothing"),
@@ -83,18 +81,9 @@ fn quoted_top_level_key_is_not_parsed_as_a_path() {
 
 #[test]
 fn misspelt_or_wrongly_bracketed_sections_are_reported() {
-    assert_errors(
-        "[pp]\nmru = 1\n",
-        &["h.toml:9: pp: unknown key; did you mean \"ppp\"?"],
-    );
-    assert_errors(
-        "[user]\nname = \"a\"\n",
-        &["h.toml:9: user: must be written as [[user]], not as a table"],
-    );
-    assert_errors(
-        "[[ppp]]\n",
-        &["h.toml:9: ppp: must be a section, [ppp], not a list"],
-    );
+    assert_errors("[pp]\nmru = 1\n", &["h.toml:9: pp: unknown key; did you mean \"ppp\"?"]);
+    assert_errors("[user]\nname = \"a\"\n", &["h.toml:9: user: must be written as [[user]], not as a table"]);
+    assert_errors("[[ppp]]\n", &["h.toml:9: ppp: must be a section, [ppp], not a list"]);
 }
 
 /// A valid `[cluster]` section for node 1, with its members. After `BASE`, it starts at line 9.
@@ -135,19 +124,14 @@ fn cluster_sections_are_parsed_with_their_warnings() {
     assert_eq!(named.nas_ipv4(), Some([192, 0, 2, 1].into()));
     assert_eq!(named.warnings(), [""; 0]);
     let cluster = config.cluster.expect("there");
-    assert_eq!(
-        (cluster.id.as_str(), cluster.isolation_limit.as_secs()),
-        ("c-1", 600)
-    );
+    assert_eq!((cluster.id.as_str(), cluster.isolation_limit.as_secs()), ("c-1", 600));
     let members: Vec<_> = config.members.iter().map(|m| (m.id.get(), m.witness)).collect();
     assert_eq!(members, [(1, false), (2, false), (3, true)]);
 }
 
 #[test]
 fn one_file_serves_all_pods_of_a_statefulset() {
-    let named = CLUSTER
-        .replace("address = \"10.0.0.", "address = \"lns-")
-        .replace("node-1", "node-{id}");
+    let named = CLUSTER.replace("address = \"10.0.0.", "address = \"lns-").replace("node-1", "node-{id}");
     let as_pod = |pod: &str| parse_with(&format!("{BASE}{named}"), &[("HOLDFAST_NODE__ID", pod)]);
     let second = as_pod("lns-1").expect("valid config");
     let cluster = second.cluster.expect("there");
@@ -166,31 +150,16 @@ fn one_file_serves_all_pods_of_a_statefulset() {
 fn invalid_cluster_settings_are_reported() {
     let with = |from: &str, to: &str| CLUSTER.replacen(from, to, 1);
     let cases = [
-        (
-            with("id = \"c-1\"", "id = \"c/1\""),
-            "h.toml:10: cluster.id: must contain only letters",
-        ),
+        (with("id = \"c-1\"", "id = \"c/1\""), "h.toml:10: cluster.id: must contain only letters"),
         (with("id = \"c-1\"\n", ""), "h.toml:9: cluster.id: is missing"),
-        (
-            with("listen = \"10.0.0.1:1710\"\n", ""),
-            "h.toml:9: cluster.listen: is missing",
-        ),
-        (
-            with("10.0.0.1:1710", "10.0.0.1"),
-            "h.toml:11: cluster.listen: needs a port: \"10.0.0.1:1710\"",
-        ),
+        (with("listen = \"10.0.0.1:1710\"\n", ""), "h.toml:9: cluster.listen: is missing"),
+        (with("10.0.0.1:1710", "10.0.0.1"), "h.toml:11: cluster.listen: needs a port: \"10.0.0.1:1710\""),
         (
             with("10.0.0.1:1710", "10.0.0.3:1710"),
             "h.toml:11: cluster.listen: 10.0.0.3:1710 does not match this node's [[member]] address",
         ),
-        (
-            with("/c/ca.pem", "ca.pem"),
-            "h.toml:12: cluster.ca: must be an absolute path",
-        ),
-        (
-            with("id = 2", "id = 1"),
-            "h.toml:19: member[1].id: 1 is already used by [[member]] number 1",
-        ),
+        (with("/c/ca.pem", "ca.pem"), "h.toml:12: cluster.ca: must be an absolute path"),
+        (with("id = 2", "id = 1"), "h.toml:19: member[1].id: 1 is already used by [[member]] number 1"),
         (
             with("10.0.0.2:1710", "10.0.0.1:1710"),
             "h.toml:20: member[1].address: 10.0.0.1:1710 is already used by [[member]] number 1",
@@ -205,10 +174,7 @@ fn invalid_cluster_settings_are_reported() {
             "h.toml:9: cluster: there is no [[member]] for this node; add one with id = 1",
         ),
         (with("id = 2\n", ""), "h.toml:18: member[1].id: is missing"),
-        (
-            with("id = 2\n", "id = 0\n"),
-            "h.toml:19: member[1].id: 0 is out of range",
-        ),
+        (with("id = 2\n", "id = 0\n"), "h.toml:19: member[1].id: 0 is out of range"),
         (
             with("id = 2\n", "id = 2\nwitnes = true\n"),
             "h.toml:20: member[1].witnes: unknown key; did you mean \"witness\"?",
@@ -228,10 +194,7 @@ fn invalid_cluster_settings_are_reported() {
         assert_errors(&text, &[expected]);
     }
     let file = format!("listen = [\"10.0.0.1:1710\"]\n{CLUSTER}");
-    assert_errors(
-        &file,
-        &["h.toml:9: node.listen[0]: 10.0.0.1:1710 is already used for cluster traffic"],
-    );
+    assert_errors(&file, &["h.toml:9: node.listen[0]: 10.0.0.1:1710 is already used for cluster traffic"]);
     let variable = [("HOLDFAST_MEMBER__ID", "1")];
     let found = parse_with(&format!("{BASE}{CLUSTER}"), &variable).expect_err("a list");
     assert!(found[0].contains("[[member]] is a list of tables"), "{found:?}");
@@ -244,18 +207,12 @@ fn invalid_cluster_settings_are_reported() {
 fn interim_interval_is_zero_or_at_least_a_minute() {
     assert_errors(
         "[accounting]\ninterim_interval = \"59s\"\n",
-        &[
-            "h.toml:10: accounting.interim_interval: 59s is too short; use at least 1m, or \"0s\" to \
-             disable Interim-Updates",
-        ],
+        &["h.toml:10: accounting.interim_interval: 59s is too short; use at least 1m, or \"0s\" to \
+             disable Interim-Updates"],
     );
     let interval = |given: &str| {
         let text = format!("{BASE}[accounting]\ninterim_interval = \"{given}\"\n");
-        parse(&text)
-            .expect("valid config")
-            .accounting
-            .interim_interval
-            .as_secs()
+        parse(&text).expect("valid config").accounting.interim_interval.as_secs()
     };
     assert_eq!((interval("0s"), interval("60s"), interval("1h")), (0, 60, 3_600));
 }
@@ -275,10 +232,7 @@ fn invalid_anycast_settings_are_reported() {
             "h.toml:15: anycast.table: 254 is out of range",
         ],
     );
-    assert_errors(
-        "[anycast]\n",
-        &["h.toml:9: anycast.addresses: needs at least one address"],
-    );
+    assert_errors("[anycast]\n", &["h.toml:9: anycast.addresses: needs at least one address"]);
 }
 
 #[test]
@@ -288,11 +242,7 @@ fn fast_path_can_be_automatic_listed_or_off() {
     let cases = [
         ("", None, "automatic"),
         ("fast_path = []", named(&[]), "off"),
-        (
-            "fast_path = [\"eth1\", \"eth2\"]",
-            named(&["eth1", "eth2"]),
-            "eth1, eth2",
-        ),
+        ("fast_path = [\"eth1\", \"eth2\"]", named(&["eth1", "eth2"]), "eth1, eth2"),
     ];
     let before = parse("fast_path = [\"eth0\"]");
     for (line, expected, shown) in cases {
@@ -395,9 +345,7 @@ fn first_matching_profile_applies() {
     )
     .expect("valid config");
     let of = |name: &str, address: &str| {
-        config
-            .lac(name.as_bytes(), address.parse().unwrap())
-            .map(|lac| lac.name.as_str())
+        config.lac(name.as_bytes(), address.parse().unwrap()).map(|lac| lac.name.as_str())
     };
     assert_eq!(of("bras1", "192.0.2.9"), Some("near"));
     assert_eq!(of("bras1", "::ffff:192.0.2.9"), Some("near"));
@@ -452,10 +400,7 @@ fn environment_variables_override_the_file() {
         ("HOME", "/root"),
     ];
     let config = parse_with(BASE, &environment).expect("valid config");
-    assert_eq!(
-        config.node.listen,
-        ["127.0.0.1:1701".parse().unwrap(), "[::1]:1701".parse().unwrap()]
-    );
+    assert_eq!(config.node.listen, ["127.0.0.1:1701".parse().unwrap(), "[::1]:1701".parse().unwrap()]);
     assert_eq!((config.ppp.mru, config.ppp.mss_clamp), (1400, false));
     assert_eq!(config.l2tp.hello_interval, std::time::Duration::from_secs(30));
     assert_eq!(config.node.name, "007");
@@ -471,12 +416,8 @@ fn errors_in_the_environment_name_the_variable() {
         ("HOLDFAST_FOO__BAR", "x"),
     ];
     let found = parse_with(BASE, &environment).expect_err("mistakes");
-    let has = |start: &str| {
-        assert!(
-            found.iter().any(|text| text.starts_with(start)),
-            "{start} in {found:#?}"
-        )
-    };
+    let has =
+        |start: &str| assert!(found.iter().any(|text| text.starts_with(start)), "{start} in {found:#?}");
     assert_eq!(found.len(), 5, "{found:#?}");
     has("environment variable HOLDFAST_PPP__MRU: ppp.mru: must be a whole number, not \"big\"");
     has("environment variable HOLDFAST_PPP__MRV: ppp.mrv: unknown key; did you mean \"mru\"?");
@@ -489,9 +430,7 @@ fn errors_in_the_environment_name_the_variable() {
 fn a_hundred_thousand_users_load() {
     let mut text = BASE.to_owned();
     for user in 0..100_000 {
-        text.push_str(&format!(
-            "[[user]]\nname = \"user{user}\"\npassword = \"secret{user}\"\n"
-        ));
+        text.push_str(&format!("[[user]]\nname = \"user{user}\"\npassword = \"secret{user}\"\n"));
     }
     // A check with quadratic complexity would take hours here.
     assert_eq!(parse(&text).expect("valid config").users.len(), 100_000);
@@ -518,12 +457,7 @@ mod reload {
         let new = "[[user]]\nname = \"a\"\npassword = \"hunter3\"\n[[user]]\nname = \"b\"\npassword = \"x\"\n\
                    [[pool]]\nname = \"q\"\nprefixes = [\"10.0.0.0/24\"]\n";
         let reload = between(&format!("{USER}[[user]]\nname = \"c\"\npassword = \"x\"\n"), new);
-        let expected = [
-            "pool q: added",
-            "user c: removed",
-            "user a: password changed",
-            "user b: added",
-        ];
+        let expected = ["pool q: added", "user c: removed", "user a: password changed", "user b: added"];
         assert_eq!(reload.applied, expected);
         assert!(reload.needs_restart.is_empty());
         assert_eq!(reload.config.users[0].password, Secret::new("hunter3"));
@@ -546,11 +480,7 @@ mod reload {
         let reload = ReloadDiff::between(&two("x", "y", "one"), &two("y", "x", "two"));
         assert_eq!(
             reload.applied,
-            [
-                "lac x: secret changed",
-                "lac y: secret changed",
-                "[[lac]]: order changed"
-            ]
+            ["lac x: secret changed", "lac y: secret changed", "[[lac]]: order changed"]
         );
     }
 
@@ -573,21 +503,13 @@ mod reload {
     #[test]
     fn cluster_section_changes_need_a_restart() {
         let reload = between("", CLUSTER);
-        let expected = [
-            "[cluster]: added",
-            "member 1: added, 10.0.0.1:1710",
-            "member 2: added, 10.0.0.2:1710",
-        ];
+        let expected =
+            ["[cluster]: added", "member 1: added, 10.0.0.1:1710", "member 2: added, 10.0.0.2:1710"];
         assert_eq!(reload.needs_restart, expected);
         assert_eq!((reload.config.cluster, reload.config.members.len()), (None, 0));
-        let changed = CLUSTER
-            .replace("node-1.pem", "n.pem")
-            .replace("id = 2\n", "id = 2\nwitness = true\n");
+        let changed = CLUSTER.replace("node-1.pem", "n.pem").replace("id = 2\n", "id = 2\nwitness = true\n");
         let reload = between(CLUSTER, &changed);
-        assert_eq!(
-            reload.needs_restart,
-            ["cluster.certificate: /c/node-1.pem -> /c/n.pem"]
-        );
+        assert_eq!(reload.needs_restart, ["cluster.certificate: /c/node-1.pem -> /c/n.pem"]);
         assert_eq!(reload.applied, ["member 2: witness: false -> true"]);
     }
 
@@ -603,20 +525,11 @@ mod reload {
         assert!(grown.needs_restart.is_empty());
         assert_eq!(grown.config.members.len(), 3);
         let moved = between(&three, &CLUSTER.replace("10.0.0.2", "10.0.0.9"));
-        assert_eq!(
-            moved.applied,
-            [
-                "member 2: address: 10.0.0.2:1710 -> 10.0.0.9:1710",
-                "member 3: removed"
-            ]
-        );
+        assert_eq!(moved.applied, ["member 2: address: 10.0.0.2:1710 -> 10.0.0.9:1710", "member 3: removed"]);
         assert_eq!(addresses(&moved), ["1=10.0.0.1:1710", "2=10.0.0.9:1710"]);
         let own = between(CLUSTER, &three.replace("10.0.0.1:", "10.0.0.8:"));
         assert_eq!(own.applied, ["member 3: added, 10.0.0.3:1710"]);
-        assert!(
-            own.needs_restart
-                .contains(&"member 1: address: 10.0.0.1:1710 -> 10.0.0.8:1710".to_owned())
-        );
+        assert!(own.needs_restart.contains(&"member 1: address: 10.0.0.1:1710 -> 10.0.0.8:1710".to_owned()));
         assert_eq!(addresses(&own)[0], "1=10.0.0.1:1710");
         let other = between(CLUSTER, &three.replace("c-1", "other"));
         assert!(other.applied.is_empty(), "{:?}", other.applied);

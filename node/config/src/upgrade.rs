@@ -27,18 +27,16 @@ impl Scalar for AutoFinalize {
         }
         // Only this key takes days, because the previous release would reject that unit in the others.
         let delay = match text.strip_suffix('d') {
-            Some(days) => days
-                .parse::<u32>()
-                .ok()
-                .map(|days| Duration::from_secs(u64::from(days) * DAY_S)),
+            Some(days) => days.parse::<u32>().ok().map(|days| Duration::from_secs(u64::from(days) * DAY_S)),
             None => duration::parse(text).ok(),
         };
         // "0s" is invalid because it could mean "at once" as well as "never".
         match delay.filter(|delay| (duration::SECOND..=DELAY_MAX).contains(delay)) {
             Some(delay) => Ok(Self(Some(delay))),
-            None => Err(
-                "must be \"never\" or a duration from \"1s\" to \"365d\", such as \"36h\" or \"7d\"".into(),
-            ),
+            None => {
+                Err("must be \"never\" or a duration from \"1s\" to \"365d\", such as \"36h\" or \"7d\""
+                    .into())
+            }
         }
     }
 
@@ -61,10 +59,7 @@ pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
             ValueKind::Array(tables) => tables.as_slice(),
             _ => std::slice::from_ref(value),
         };
-        for key in (section.keys)()
-            .into_iter()
-            .filter(|key| key.since > ROLLBACK_VERSION)
-        {
+        for key in (section.keys)().into_iter().filter(|key| key.since > ROLLBACK_VERSION) {
             let has_key =
                 |table: &Value| matches!(&table.kind, ValueKind::Table(keys) if keys.contains_key(key.name));
             for (index, _) in tables.iter().enumerate().filter(|(_, table)| has_key(table)) {
@@ -96,17 +91,7 @@ mod tests {
         assert_eq!(seconds(""), Some(Some(7 * DAY_S)));
         assert_eq!(seconds("auto_finalize = '36h'"), Some(Some(36 * 3600)));
         assert_eq!(seconds("auto_finalize = 'never'"), Some(None));
-        for invalid in [
-            "'0s'",
-            "'0d'",
-            "'366d'",
-            "'d'",
-            "'-1d'",
-            "'99999999999999999d'",
-            "''",
-            "7",
-            "true",
-        ] {
+        for invalid in ["'0s'", "'0d'", "'366d'", "'d'", "'-1d'", "'99999999999999999d'", "''", "7", "true"] {
             assert_eq!(seconds(&format!("auto_finalize = {invalid}")), None, "{invalid}");
         }
     }

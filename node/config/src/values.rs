@@ -31,19 +31,11 @@ impl<const STANDARD_PORT: u16> Scalar for AddressWithPort<STANDARD_PORT> {
         let text = raw.text()?;
         // "::1:1701" is a valid IPv6 address, but was probably meant as an address with a port.
         let without_port = text.strip_suffix(&format!(":{STANDARD_PORT}"));
-        let bare = without_port
-            .into_iter()
-            .chain([text])
-            .find_map(|text| text.parse::<IpAddr>().ok());
+        let bare = without_port.into_iter().chain([text]).find_map(|text| text.parse::<IpAddr>().ok());
         match (text.parse::<SocketAddr>(), bare) {
             (Ok(address), _) if address.port() != 0 => Ok(Self(address)),
-            (Ok(_), _) => Err(format!(
-                "\"{text}\" has port 0; use a fixed port, such as {STANDARD_PORT}"
-            )),
-            (Err(_), Some(ip)) => Err(format!(
-                "needs a port: \"{}\"",
-                SocketAddr::new(ip, STANDARD_PORT)
-            )),
+            (Ok(_), _) => Err(format!("\"{text}\" has port 0; use a fixed port, such as {STANDARD_PORT}")),
+            (Err(_), Some(ip)) => Err(format!("needs a port: \"{}\"", SocketAddr::new(ip, STANDARD_PORT))),
             (Err(_), None) => Err(format!(
                 "must be \"ADDRESS:PORT\", such as \"192.0.2.1:{STANDARD_PORT}\" or \"[2001:db8::1]:{STANDARD_PORT}\", \
                  not \"{text}\""
@@ -57,8 +49,7 @@ impl Scalar for Ipv4Addr {
 
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
-        text.parse()
-            .map_err(|_| format!("must be an IPv4 address, not \"{text}\""))
+        text.parse().map_err(|_| format!("must be an IPv4 address, not \"{text}\""))
     }
 }
 
@@ -67,8 +58,7 @@ impl Scalar for Ipv6Addr {
 
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
-        text.parse()
-            .map_err(|_| format!("must be an IPv6 address, not \"{text}\""))
+        text.parse().map_err(|_| format!("must be an IPv6 address, not \"{text}\""))
     }
 }
 
@@ -80,11 +70,7 @@ impl Scalar for Ipv6Net {
         let net: Self = text
             .parse()
             .map_err(|_| format!("must be an IPv6 prefix such as \"2001:db8::/48\", not \"{text}\""))?;
-        if net.trunc() == net {
-            Ok(net)
-        } else {
-            Err(host_bits(text, net.trunc()))
-        }
+        if net.trunc() == net { Ok(net) } else { Err(host_bits(text, net.trunc())) }
     }
 }
 
@@ -93,8 +79,7 @@ impl Scalar for IpAddr {
 
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
-        text.parse()
-            .map_err(|_| format!("must be an IPv4 or IPv6 address, not \"{text}\""))
+        text.parse().map_err(|_| format!("must be an IPv4 or IPv6 address, not \"{text}\""))
     }
 }
 
@@ -106,11 +91,7 @@ impl Scalar for Ipv4Net {
         let net: Self = text
             .parse()
             .map_err(|_| format!("must be an IPv4 prefix such as \"100.64.0.0/16\", not \"{text}\""))?;
-        if net.trunc() == net {
-            Ok(net)
-        } else {
-            Err(host_bits(text, net.trunc()))
-        }
+        if net.trunc() == net { Ok(net) } else { Err(host_bits(text, net.trunc())) }
     }
 }
 
@@ -125,21 +106,14 @@ impl Scalar for IpNet {
         let net: Self = text.parse().map_err(|_| {
             format!("must be an address or a prefix such as \"192.0.2.0/24\", not \"{text}\"")
         })?;
-        if net.trunc() == net {
-            Ok(net)
-        } else {
-            Err(host_bits(text, net.trunc()))
-        }
+        if net.trunc() == net { Ok(net) } else { Err(host_bits(text, net.trunc())) }
     }
 }
 
 /// The error for a `text` that is none of the `words`.
 pub(crate) fn not_a_choice(words: &[&str], text: &str) -> String {
     let (last, others) = words.split_last().expect("there are several choices");
-    format!(
-        "must be \"{}\" or \"{last}\", not \"{text}\"",
-        others.join("\", \"")
-    )
+    format!("must be \"{}\" or \"{last}\", not \"{text}\"", others.join("\", \""))
 }
 
 fn host_bits(text: &str, suggestion: impl std::fmt::Display) -> String {
@@ -152,11 +126,7 @@ impl Scalar for PathBuf {
         let path = PathBuf::from(text);
         // Reject relative paths: started from another working directory, the daemon would open a different
         // data directory and miss its stored sessions.
-        if path.is_absolute() {
-            Ok(path)
-        } else {
-            Err(format!("must be an absolute path, not \"{text}\""))
-        }
+        if path.is_absolute() { Ok(path) } else { Err(format!("must be an absolute path, not \"{text}\"")) }
     }
 
     fn show(&self) -> Option<String> {
@@ -206,9 +176,7 @@ impl Scalar for InterfaceName {
         let fits = |c: char| c.is_ascii_graphic() && !matches!(c, '/' | ':' | '%');
         match (1..=15).contains(&text.len()) && text.chars().all(fits) && text != "." && text != ".." {
             true => Ok(Self(text.to_owned())),
-            false => Err(format!(
-                "must be an interface name of 1 to 15 characters, not \"{text}\""
-            )),
+            false => Err(format!("must be an interface name of 1 to 15 characters, not \"{text}\"")),
         }
     }
 }
@@ -224,23 +192,14 @@ impl Scalar for SocketMode {
         let text = raw.text()?;
         match u32::from_str_radix(text, 8) {
             Ok(mode) if mode & !0o660 == 0 && mode & 0o600 == 0o600 => Ok(Self(mode)),
-            _ => Err(format!(
-                "must be \"0600\" (owner only) or \"0660\" (owner and group), not \"{text}\""
-            )),
+            _ => Err(format!("must be \"0600\" (owner only) or \"0660\" (owner and group), not \"{text}\"")),
         }
     }
 }
 
 /// The levels, and an example of directives.
-const LOG_LEVELS: &[&str] = &[
-    "error",
-    "warn",
-    "info",
-    "debug",
-    "trace",
-    "off",
-    "info,holdfast::actors=debug",
-];
+const LOG_LEVELS: &[&str] =
+    &["error", "warn", "info", "debug", "trace", "off", "info,holdfast::actors=debug"];
 
 /// Directives for `tracing`'s filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -264,8 +223,6 @@ impl Scalar for LogLevel {
             return Err(error());
         }
         // Use Targets and not EnvFilter, whose regular expressions can take minutes to compile.
-        text.parse::<Targets>()
-            .map(|_| Self(text.to_owned()))
-            .map_err(|_| error())
+        text.parse::<Targets>().map(|_| Self(text.to_owned())).map_err(|_| error())
     }
 }

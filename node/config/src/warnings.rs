@@ -61,24 +61,18 @@ impl Config {
         let (key, problem, example) = if has_ipv4 && self.ppp.dns.is_empty() {
             ("dns", "subscribers get no DNS server for IPv4", "192.0.2.53")
         } else if has_ipv6_only && self.ppp.dns6.is_empty() {
-            (
-                "dns6",
-                "subscribers without IPv4 get no DNS server",
-                "2001:db8::53",
-            )
+            ("dns6", "subscribers without IPv4 get no DNS server", "2001:db8::53")
         } else {
             return None;
         };
-        let unless = match (
-            self.uses_radius_authentication(),
-            !self.users.is_empty() && self.uses_local_users(),
-        ) {
-            _ if self.is_witness() => return None,
-            (false, false) => return None,
-            (false, true) => "",
-            (true, false) => " unless the RADIUS server sends one",
-            (true, true) => " unless the RADIUS server sends one, and local [[user]]s never get one",
-        };
+        let unless =
+            match (self.uses_radius_authentication(), !self.users.is_empty() && self.uses_local_users()) {
+                _ if self.is_witness() => return None,
+                (false, false) => return None,
+                (false, true) => "",
+                (true, false) => " unless the RADIUS server sends one",
+                (true, true) => " unless the RADIUS server sends one, and local [[user]]s never get one",
+            };
         Some(format!(
             "[ppp] {key} is not set: {problem}{unless}; set it to your resolvers, such as {key} = [\"{example}\"]"
         ))
@@ -100,10 +94,8 @@ impl Config {
     /// Warns if `ignore_attributes` hides requests for tunnel switching, as a broad entry such as
     /// Cisco-AVPair does. The RADIUS server may not have checked such a user's password.
     fn ignored_endpoints(&self) -> Option<String> {
-        let endpoints = [
-            AttributeName::new(None, TUNNEL_SERVER_ENDPOINT),
-            AttributeName::of_pair("vpdn:ip-addresses"),
-        ];
+        let endpoints =
+            [AttributeName::new(None, TUNNEL_SERVER_ENDPOINT), AttributeName::of_pair("vpdn:ip-addresses")];
         let is_ignored = |name: &AttributeName| self.aaa.forward && self.aaa.attributes.ignores(name);
         let name = endpoints.into_iter().find(is_ignored)?;
         Some(format!(
@@ -193,10 +185,7 @@ impl Config {
         let auth = self.radius.iter().filter(|server| server.auth_port != 0);
         let auth: HashSet<&String> = auth.map(|server| &server.group).collect();
         self.aaa.local != LocalUse::Only
-            && self
-                .server_group_lists()
-                .flatten()
-                .any(|group| auth.contains(group))
+            && self.server_group_lists().flatten().any(|group| auth.contains(group))
     }
 
     fn unused_users_or_servers(&self) -> Option<String> {
@@ -229,18 +218,13 @@ impl Config {
     /// Warns about control characters in secrets. They usually come from a backslash in double quotes, which
     /// TOML reads as an escape.
     fn control_characters_in_secrets(&self) -> Vec<String> {
-        let users = self
-            .users
-            .iter()
-            .map(|user| (format!("[[user]] \"{}\"", user.name), &user.password));
+        let users = self.users.iter().map(|user| (format!("[[user]] \"{}\"", user.name), &user.password));
         let lacs = self.lacs.iter().filter_map(|lac| {
             let secret = lac.secret.as_ref()?;
             Some((format!("[[lac]] \"{}\"", lac.name), secret))
         });
-        let servers = self
-            .radius
-            .iter()
-            .map(|server| (format!("[[radius]] \"{}\"", server.label), &server.secret));
+        let servers =
+            self.radius.iter().map(|server| (format!("[[radius]] \"{}\"", server.label), &server.secret));
         let has_control = |(_, secret): &(String, &Secret)| secret.expose().iter().any(u8::is_ascii_control);
         let all = users.chain(lacs).chain(servers).filter(has_control);
         all.map(|(owner, _)| {
@@ -270,9 +254,8 @@ impl Config {
             ("[l2tp] hello_interval", self.l2tp.hello_interval, "LAC"),
             ("[ppp] echo_interval", self.ppp.echo_interval, "subscriber"),
         ];
-        let too_short = intervals
-            .into_iter()
-            .filter(|(_, interval, _)| !interval.is_zero() && *interval < SECOND);
+        let too_short =
+            intervals.into_iter().filter(|(_, interval, _)| !interval.is_zero() && *interval < SECOND);
         too_short
             .map(|(key, interval, peer)| {
                 format!(
@@ -342,14 +325,10 @@ pub fn stray_variables(environment: impl IntoIterator<Item = (String, String)>) 
 /// Whether Kubernetes has set this variable. It sets variables for each Service in a pod's namespace, and a
 /// Service may be named "holdfast" or "holdfast-...".
 fn is_kubernetes_service_variable(rest: &str, value: &str) -> bool {
-    let address = ["tcp://", "udp://", "sctp://"]
-        .iter()
-        .any(|scheme| value.starts_with(scheme));
+    let address = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
     let service = rest.contains("SERVICE_HOST") || rest.contains("SERVICE_PORT");
-    let port = ["_TCP", "_UDP", "_SCTP"]
-        .iter()
-        .any(|protocol| rest.contains(protocol))
-        && rest.contains("PORT_");
+    let port =
+        ["_TCP", "_UDP", "_SCTP"].iter().any(|protocol| rest.contains(protocol)) && rest.contains("PORT_");
     address || service || port
 }
 
@@ -372,10 +351,7 @@ mod tests {
     /// Asserts that there is exactly one warning, and that it contains `text`.
     fn warns(parts: &[&str], text: &str) {
         let warnings = warnings(parts);
-        assert!(
-            warnings.len() == 1 && warnings[0].contains(text),
-            "{parts:?}: {warnings:?}"
-        );
+        assert!(warnings.len() == 1 && warnings[0].contains(text), "{parts:?}: {warnings:?}");
     }
 
     #[test]
@@ -390,19 +366,12 @@ mod tests {
 
     #[test]
     fn probably_unintended_settings_cause_warnings() {
-        for right in [
-            &[LAC, USER][..],
-            &[LAC, RADIUS],
-            &[LAC, USER, RADIUS, "[aaa]\nlocal = \"first\"\n"],
-        ] {
+        for right in [&[LAC, USER][..], &[LAC, RADIUS], &[LAC, USER, RADIUS, "[aaa]\nlocal = \"first\"\n"]] {
             assert_eq!(warnings(right), [""; 0], "{right:?}");
         }
         let ignores = "[aaa]\nforward = true\nignore_attributes = [\"Cisco-AVPair\"]\n";
         warns(&[LAC, RADIUS, ignores], "covers Cisco-AVPair vpdn:ip-addresses");
-        assert_eq!(
-            warnings(&[LAC, RADIUS, &ignores.replace("true", "false")]),
-            [""; 0]
-        );
+        assert_eq!(warnings(&[LAC, RADIUS, &ignores.replace("true", "false")]), [""; 0]);
         warns(&[USER], "lac: is missing");
         let most = "[l2tp]\nmax_sessions = 1000000\n";
         assert_eq!(warnings(&[LAC, USER, most]), [""; 0]);
@@ -410,51 +379,25 @@ mod tests {
             &[LAC, USER, "[l2tp]\nmax_sessions = 1000001\n"],
             "holds 1000000 sessions, so that limit applies",
         );
-        warns(
-            &[LAC, RADIUS, most, "[aaa]\nforward = true\n"],
-            "a switched session counts twice",
-        );
+        warns(&[LAC, RADIUS, most, "[aaa]\nforward = true\n"], "a switched session counts twice");
         warns(&[LAC, "allowed = false\n", USER], "lac: has no profile");
         warns(&[LAC], "user: is missing");
         warns(&[LAC, RADIUS, "auth_port = 0\n"], "radius: is not used");
         warns(&[LAC, RADIUS, "[aaa]\nradius = []\n"], "radius: is not used");
         warns(&[LAC, "radius = []\n", RADIUS], "radius: is not used");
-        warns(
-            &[LAC, USER, RADIUS, "auth_port = 0\n"],
-            "aaa.local: disables the [[user]]s",
-        );
+        warns(&[LAC, USER, RADIUS, "auth_port = 0\n"], "aaa.local: disables the [[user]]s");
         warns(&[LAC, USER, RADIUS], "the [[user]]s are never used");
         warns(&[LAC, USER, RADIUS, "[aaa]\nlocal = \"only\"\n"], "never queried");
+        warns(&["[[lac]]\nname = \"l\"\nhost_name = \"*\"\n", USER], "neither secret nor addresses");
+        warns(&[LAC, USER, "[l2tp]\nhello_interval = \"1ms\"\n"], "hello_interval = \"1ms\"");
+        warns(&[LAC, USER, "[ppp]\necho_interval = \"999ms\"\n"], "echo_interval");
+        warns(&[LAC, "[[user]]\nname = \"u\"\npassword = \"he\\new\"\n"], "has a control character");
         warns(
-            &["[[lac]]\nname = \"l\"\nhost_name = \"*\"\n", USER],
-            "neither secret nor addresses",
-        );
-        warns(
-            &[LAC, USER, "[l2tp]\nhello_interval = \"1ms\"\n"],
-            "hello_interval = \"1ms\"",
-        );
-        warns(
-            &[LAC, USER, "[ppp]\necho_interval = \"999ms\"\n"],
-            "echo_interval",
-        );
-        warns(
-            &[LAC, "[[user]]\nname = \"u\"\npassword = \"he\\new\"\n"],
-            "has a control character",
-        );
-        warns(
-            &[
-                LAC,
-                USER,
-                "[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n",
-            ],
+            &[LAC, USER, "[[coa_client]]\naddress = \"10.0.0.5\"\nsecret = \"s\"\n"],
             "[coa] listen is not set",
         );
         let realm = "[[realm]]\nname = \"isp.example\"\nradius = []\n";
-        assert_eq!(
-            warnings(&[LAC, USER, RADIUS, realm]),
-            [""; 0],
-            "the users of that realm"
-        );
+        assert_eq!(warnings(&[LAC, USER, RADIUS, realm]), [""; 0], "the users of that realm");
     }
 
     #[test]
@@ -463,10 +406,7 @@ mod tests {
             let config = Config::parse(Path::new("h.toml"), &parts.concat(), []);
             config.expect("valid config").no_dns().unwrap_or_default()
         };
-        let (dns, dns6) = (
-            "[ppp]\ndns = [\"192.0.2.53\"]\n",
-            "[ppp]\ndns6 = [\"2001:db8::53\"]\n",
-        );
+        let (dns, dns6) = ("[ppp]\ndns = [\"192.0.2.53\"]\n", "[ppp]\ndns6 = [\"2001:db8::53\"]\n");
         let pool6 = "[[pool]]\nname = \"p\"\nlink_prefixes = [\"2001:db8:1::/48\"]\n";
         assert!(no_dns(&[POOL, LAC, USER]).contains("no DNS server for IPv4;"));
         assert!(no_dns(&[POOL, LAC, RADIUS]).contains("unless the RADIUS server"));

@@ -73,11 +73,7 @@ pub const PEER_ID: u32 = 0x7654_3210;
 
 /// Returns an L2TPv3 data format whose cookie is `cookie` repetitions of `byte`.
 pub fn format(cookie: usize, byte: u8, sublayer: bool) -> Format {
-    Format {
-        cookie: Cookie::new(&vec![byte; cookie]).expect("a valid length"),
-        sublayer,
-        sequencing: false,
-    }
+    Format { cookie: Cookie::new(&vec![byte; cookie]).expect("a valid length"), sublayer, sequencing: false }
 }
 
 /// Converts a tunnel and its session to L2TPv3.
@@ -90,17 +86,8 @@ pub fn pseudowire(
 ) {
     tunnel.is_v3 = true;
     if transport == Transport::Ip {
-        tunnel
-            .local
-            .iter_mut()
-            .chain([&mut tunnel.peer])
-            .for_each(|end| end.set_port(0));
+        tunnel.local.iter_mut().chain([&mut tunnel.peer]).for_each(|end| end.set_port(0));
     }
-    session.encapsulation = Encapsulation::V3(Pseudowire {
-        peer_id: PEER_ID,
-        transport,
-        send,
-        receive,
-        is_active: true,
-    });
+    session.encapsulation =
+        Encapsulation::V3(Pseudowire { peer_id: PEER_ID, transport, send, receive, is_active: true });
 }

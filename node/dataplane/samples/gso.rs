@@ -59,11 +59,7 @@ fn check_coalesced_packet(whole: &[u8], ip: usize, is_udp: bool) {
     assert_eq!(length, whole.len());
     let pseudo = pseudo_header(&whole[addresses], protocol, length - ip) as u16;
     let at = ip + if is_udp { 6 } else { 16 };
-    assert_eq!(
-        word(whole, at),
-        pseudo,
-        "the checksum holds the pseudo-header's sum"
-    );
+    assert_eq!(word(whole, at), pseudo, "the checksum holds the pseudo-header's sum");
     assert!(!is_udp || usize::from(word(whole, ip + 4)) == length - ip);
 }
 

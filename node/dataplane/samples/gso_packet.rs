@@ -108,11 +108,9 @@ impl GsoPacketSpec {
     fn tcp(&self, sequence: u32, flags: u8) -> TcpHeader {
         let mut tcp = TcpHeader::new(80, 4000, sequence, 0x7fff);
         tcp.acknowledgment_number = 0x0102_0304;
-        [
-            tcp.fin, tcp.syn, tcp.rst, tcp.psh, tcp.ack, tcp.urg, tcp.ece, tcp.cwr,
-        ] = std::array::from_fn(|bit| flags >> bit & 1 != 0);
-        tcp.set_options_raw(&vec![1; 4 * self.tcp_options])
-            .expect("ten words at most");
+        [tcp.fin, tcp.syn, tcp.rst, tcp.psh, tcp.ack, tcp.urg, tcp.ece, tcp.cwr] =
+            std::array::from_fn(|bit| flags >> bit & 1 != 0);
+        tcp.set_options_raw(&vec![1; 4 * self.tcp_options]).expect("ten words at most");
         tcp
     }
 
@@ -127,9 +125,7 @@ impl GsoPacketSpec {
             if number < last {
                 flags &= !(FIN | PSH);
             }
-            let sequence = self
-                .sequence
-                .wrapping_add((number * usize::from(self.segment)) as u32);
+            let sequence = self.sequence.wrapping_add((number * usize::from(self.segment)) as u32);
             self.packet(number as u16, sequence, flags, piece)
         };
         pieces.iter().enumerate().map(packet).collect()

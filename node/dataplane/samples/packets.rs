@@ -45,12 +45,7 @@ impl TcpSegmentSpec {
         let mut header = TcpHeader::new(self.port, 80, self.sequence, 512);
         header.acknowledgment_number = 99;
         header.set_options_raw(self.options).expect("options fit");
-        let mut packet = ip_header(
-            self.v6,
-            TCP,
-            header.header_len() + self.payload,
-            self.identification,
-        );
+        let mut packet = ip_header(self.v6, TCP, header.header_len() + self.payload, self.identification);
         let start = packet.len();
         header.write(&mut packet).expect("write to a Vec");
         packet.extend(payload(self.sequence, self.payload));

@@ -20,17 +20,7 @@ pub struct PacketSpec {
 }
 
 pub fn any_packet_spec() -> impl Strategy<Value = PacketSpec> {
-    let flags = prop::sample::select(vec![
-        ACK,
-        ACK,
-        ACK,
-        ACK,
-        ACK,
-        ACK | PSH,
-        ACK | FIN,
-        ACK | 0x80,
-        0x12,
-    ]);
+    let flags = prop::sample::select(vec![ACK, ACK, ACK, ACK, ACK, ACK | PSH, ACK | FIN, ACK | 0x80, 0x12]);
     let rare = prop::bool::weighted;
     let corruption = prop::option::weighted(0.1, (0usize..90, 1u8..));
     (0u8..6, rare(0.1), flags, corruption, rare(0.1), rare(0.03)).prop_map(

@@ -50,11 +50,7 @@ pub fn of(data: &[u8]) -> u16 {
 /// Set `odd` if the value starts at an odd offset in the checksummed data. Both values are then byte-swapped,
 /// which is valid because one's-complement addition is independent of byte order.
 pub fn update(checksum: u16, old: u16, new: u16, odd: bool) -> u16 {
-    let (old, new) = if odd {
-        (old.swap_bytes(), new.swap_bytes())
-    } else {
-        (old, new)
-    };
+    let (old, new) = if odd { (old.swap_bytes(), new.swap_bytes()) } else { (old, new) };
     !(fold(u64::from(!checksum) + u64::from(!old) + u64::from(new)) as u16)
 }
 
@@ -95,11 +91,7 @@ mod tests {
     #[test]
     fn the_largest_sums_do_not_overflow() {
         for length in [31, 32, 33, 65_535, 1 << 20] {
-            assert_eq!(
-                sum(&vec![0xff; length]),
-                reference_sum(&vec![0xff; length]),
-                "{length}"
-            );
+            assert_eq!(sum(&vec![0xff; length]), reference_sum(&vec![0xff; length]), "{length}");
         }
         assert_eq!((sum(&[0; 100]), sum(&[])), (0, 0));
     }

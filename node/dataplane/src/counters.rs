@@ -223,12 +223,7 @@ impl SharedSessionState {
     /// Returns the packets and bytes of one direction. This is cheaper than [`Self::totals`].
     pub(crate) fn forwarded(&self, direction: Direction) -> [u64; 2] {
         let fast = self.xdp_counters().totals().counts;
-        let counts = self
-            .shards
-            .all()
-            .iter()
-            .map(|line| line.read(0))
-            .fold(fast, ledger::sum);
+        let counts = self.shards.all().iter().map(|line| line.read(0)).fold(fast, ledger::sum);
         counts.as_chunks().0[direction as usize]
     }
 
@@ -251,9 +246,7 @@ impl SharedSessionState {
     }
 
     pub fn set_onward(&self, to: Option<SessionIds>) {
-        let both = to.map_or(0, |(tunnel, session)| {
-            u32::from(tunnel.get()) << 16 | u32::from(session.get())
-        });
+        let both = to.map_or(0, |(tunnel, session)| u32::from(tunnel.get()) << 16 | u32::from(session.get()));
         self.onward.store(both, Relaxed);
     }
 
@@ -368,28 +361,19 @@ impl SharedSessionState {
     /// here, whereas `totals` would incur them one after another.
     pub fn fetch_for_totals<'a>(sessions: impl Iterator<Item = &'a Self> + Clone) {
         for session in sessions.clone() {
-            black_box((
-                session.shards(),
-                session.fast.is_poisoned(),
-                session.more_drops[0].load(Relaxed),
-            ));
+            black_box((session.shards(), session.fast.is_poisoned(), session.more_drops[0].load(Relaxed)));
         }
         for line in sessions.clone().flat_map(|session| session.shards.all()) {
             black_box(line.0[RECEIVED].load(Relaxed));
         }
         // Taking a lock waits for all earlier loads, so the slots are read afterwards.
-        let slots: Vec<_> = sessions
-            .filter_map(|session| session.xdp_counters().current)
-            .collect();
+        let slots: Vec<_> = sessions.filter_map(|session| session.xdp_counters().current).collect();
         black_box(slots.iter().fold(XdpTotals::default(), XdpTotals::plus));
     }
 
     /// Returns the current totals over all shards and the fast path.
     pub fn totals(&self) -> SessionTotals {
-        let XdpTotals {
-            counts: fast,
-            policed,
-        } = self.xdp_counters().totals();
+        let XdpTotals { counts: fast, policed } = self.xdp_counters().totals();
         let lines = || self.shards.all().iter();
         let [received_packets, received_octets, sent_packets, sent_octets] =
             lines().map(|line| line.read(0)).fold(fast, ledger::sum);
@@ -400,13 +384,7 @@ impl SharedSessionState {
         });
         drops[DropReason::RateUp as usize] += policed[0];
         drops[DropReason::RateDown as usize] += policed[1];
-        SessionTotals {
-            received_packets,
-            received_octets,
-            sent_packets,
-            sent_octets,
-            drops,
-        }
+        SessionTotals { received_packets, received_octets, sent_packets, sent_octets, drops }
     }
 }
 
@@ -517,13 +495,7 @@ mod tests {
         let totals = shared.totals();
         assert_eq!((totals.received_packets, totals.received_octets), (2, 150));
         assert_eq!((totals.sent_packets, totals.sent_octets), (1, 40));
-        assert_eq!(
-            (
-                totals.dropped(DropReason::SourceAddress),
-                totals.dropped(DropReason::Spoof)
-            ),
-            (1, 0)
-        );
+        assert_eq!((totals.dropped(DropReason::SourceAddress), totals.dropped(DropReason::Spoof)), (1, 0));
         assert_eq!(shared.last_received(), Some(Duration::from_millis(77)));
         assert_eq!(SharedTunnelState::default().last_received(), None);
     }
@@ -533,9 +505,7 @@ mod tests {
         let shared = SharedSessionState::new(1, SendSequence::default());
         shared.shards.all()[0].0[DROPS].store(u32::MAX.into(), Relaxed);
         shared.count_drops(0, DropReason::Filter, u32::MAX);
-        DropReason::ALL
-            .iter()
-            .for_each(|reason| shared.count_drop(0, *reason));
+        DropReason::ALL.iter().for_each(|reason| shared.count_drop(0, *reason));
         let mut expected = [1; DropReason::OF_SESSIONS];
         expected[0] = u32::MAX.into();
         expected[DropReason::Filter as usize] = u32::MAX.into();

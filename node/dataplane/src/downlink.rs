@@ -64,10 +64,7 @@ pub fn is_anchored_elsewhere(table: &ForwardingTable, session: &Session) -> bool
 /// Returns whether this node lacks the IPsec SA or route for a session. The session's owner may have it.
 pub fn lacks_ipsec(table: &ForwardingTable, session: &Session) -> bool {
     let ipsec = table.ipsec();
-    ipsec.is_in_use()
-        && ipsec
-            .egress(table.tunnel_of(session), PayloadKind::Data)
-            .is_none()
+    ipsec.is_in_use() && ipsec.egress(table.tunnel_of(session), PayloadKind::Data).is_none()
 }
 
 /// Returns the shard (packet thread) of the session's tunnel if only that shard may send the session's
@@ -102,10 +99,7 @@ pub fn route_in(
     let view = IpHeaderView::parse(packet)?;
     // If a LAC's address is routed into the TUN device, our own L2TP datagrams would loop forever (S-100).
     let is_l2tp = || {
-        view.protocol == IP_PROTOCOL
-            || view
-                .udp_source(packet)
-                .is_some_and(|port| table.is_listening(port))
+        view.protocol == IP_PROTOCOL || view.udp_source(packet).is_some_and(|port| table.is_listening(port))
     };
     if table.is_endpoint(view.source) && is_l2tp() && vrf.is_default() {
         return Err(DropReason::Recursion);
@@ -261,11 +255,8 @@ pub fn encapsulate_uncounted(
     at: usize,
 ) -> Result<EncapsulatedPacket, Option<u64>> {
     let ipv4 = buffer[at] >> 4 == 4;
-    let (ns, refill) = if session.sequencing {
-        next_sequence_number(&session.shared, policy.shard)?
-    } else {
-        (None, None)
-    };
+    let (ns, refill) =
+        if session.sequencing { next_sequence_number(&session.shared, policy.shard)? } else { (None, None) };
     let start = write_headers(table, session, buffer, at, ppp_protocol(ipv4), ns);
     Ok(EncapsulatedPacket { start, ask: refill })
 }
@@ -383,14 +374,7 @@ mod tests {
     fn encapsulated(table: &ForwardingTable, packet: &[u8]) -> Result<(Vec<u8>, Option<u64>), Option<u64>> {
         let (index, view) = route(table, packet).expect("a session has the address");
         let mut buffer = [&[0xee; HEADROOM], packet].concat();
-        let done = encapsulate(
-            table,
-            table.session(index),
-            &POLICY,
-            &mut buffer,
-            HEADROOM,
-            view.length,
-        )?;
+        let done = encapsulate(table, table.session(index), &POLICY, &mut buffer, HEADROOM, view.length)?;
         Ok((buffer.split_off(done.start), done.ask))
     }
 
@@ -414,46 +398,28 @@ mod tests {
             let mut packet = Vec::new();
             let destination = [0x20, 1, 0x0d, 0xb8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1];
             let builder = PacketBuilder::ipv6([0x20; 16], destination, 64).udp(5, 6);
-            builder
-                .write(&mut packet, &vec![0; length - 48])
-                .expect("write to a Vec");
+            builder.write(&mut packet, &vec![0; length - 48]).expect("write to a Vec");
             packet
         };
         let (datagram, _) = encapsulated(&table, &to(60)).expect("not sequenced");
         assert_eq!(datagram[6..10], [0xff, 3, 0, 0x57]);
-        assert!(matches!(
-            action_for(&table, &to(1401)),
-            DownlinkAction::TooBig { mtu: 1400, .. }
-        ));
+        assert!(matches!(action_for(&table, &to(1401)), DownlinkAction::TooBig { mtu: 1400, .. }));
     }
 
     #[test]
     fn sequenced_session_uses_only_committed_sequence_numbers() {
         let mut entry = entry();
         entry.sequencing = true;
-        entry.shared = Arc::new(SharedSessionState::new(
-            SHARDS,
-            SendSequence::new(BLOCK, BLOCK + 2),
-        ));
+        entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::new(BLOCK, BLOCK + 2)));
         let table = table(entry);
         let packet = packet([192, 0, 2, 9], 53, 40);
         let (datagram, refill) = encapsulated(&table, &packet).expect("two are left");
-        assert_eq!(
-            (&datagram[..2], &datagram[6..10]),
-            (&[0x08, 0x02][..], &[0x10, 0, 0, 0][..])
-        );
+        assert_eq!((&datagram[..2], &datagram[6..10]), (&[0x08, 0x02][..], &[0x10, 0, 0, 0][..]));
         assert_eq!(refill, Some(BLOCK + 2));
         let (datagram, refill) = encapsulated(&table, &packet).expect("one is left");
         assert_eq!((&datagram[6..8], refill), (&[0x10, 1][..], None));
         assert_eq!(encapsulated(&table, &packet), Err(None));
-        assert_eq!(
-            table
-                .session(0)
-                .shared
-                .totals()
-                .dropped(DropReason::SequenceExhausted),
-            1
-        );
+        assert_eq!(table.session(0).shared.totals().dropped(DropReason::SequenceExhausted), 1);
         table.session(0).shared.sequence.grant(2 * BLOCK);
         let (datagram, _) = encapsulated(&table, &packet).expect("a block was granted");
         assert_eq!(datagram[6..8], [0x10, 2]);
@@ -464,15 +430,9 @@ mod tests {
         let table = table(entry());
         let mut packet = packet([192, 0, 2, 9], 53, 1401);
         packet[6] = 0;
-        assert!(matches!(
-            action_for(&table, &packet),
-            DownlinkAction::Fragment { mtu: 1400, .. }
-        ));
+        assert!(matches!(action_for(&table, &packet), DownlinkAction::Fragment { mtu: 1400, .. }));
         packet[6] = 0x40; // DF
-        assert!(matches!(
-            action_for(&table, &packet),
-            DownlinkAction::TooBig { mtu: 1400, .. }
-        ));
+        assert!(matches!(action_for(&table, &packet), DownlinkAction::TooBig { mtu: 1400, .. }));
         assert_eq!(table.session(0).shared.totals().dropped(DropReason::TooBig), 1);
         let fits = self::packet([192, 0, 2, 9], 53, 1400);
         assert!(matches!(action_for(&table, &fits), DownlinkAction::Send(view) if view.length == 1400));
@@ -499,10 +459,7 @@ mod tests {
     #[test]
     fn s_100_own_l2tp_datagrams_do_not_loop_through_the_tun() {
         let table = table(entry());
-        assert_eq!(
-            route(&table, &packet([198, 51, 100, 1], 1701, 40)),
-            Err(DropReason::Recursion)
-        );
+        assert_eq!(route(&table, &packet([198, 51, 100, 1], 1701, 40)), Err(DropReason::Recursion));
         assert!(route(&table, &packet([198, 51, 100, 1], 53, 40)).is_ok());
         assert!(route(&table, &packet([192, 0, 2, 9], 1701, 40)).is_ok());
     }

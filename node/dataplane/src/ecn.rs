@@ -128,11 +128,7 @@ mod tests {
                 let mut packet = header.to_bytes().to_vec();
                 let kept = propagate(&mut packet, outer);
                 let (now, _) = Ipv6Header::from_slice(&packet).expect("well formed");
-                assert_eq!(
-                    kept.then_some(now.traffic_class & ECN),
-                    expected,
-                    "{inner} in {outer}"
-                );
+                assert_eq!(kept.then_some(now.traffic_class & ECN), expected, "{inner} in {outer}");
                 assert_eq!((now.traffic_class >> 2, now.flow_label), (46, header.flow_label));
             }
         }
@@ -151,19 +147,11 @@ mod tests {
             (mark_ppp, vec![0x57], true),
             (mark_ppp, vec![0xff, 3, 0, 0xfd], false),
             (mark_ethernet, ethernet(&[0x86, 0xdd]), true),
-            (
-                mark_ethernet,
-                ethernet(&[0x88, 0xa8, 0, 5, 0x81, 0, 0, 7, 0x86, 0xdd]),
-                true,
-            ),
+            (mark_ethernet, ethernet(&[0x88, 0xa8, 0, 5, 0x81, 0, 0, 7, 0x86, 0xdd]), true),
             (mark_ethernet, ethernet(&[0x88, 0x64]), false),
             (mark_ethernet, Vec::new(), false),
         ] {
-            assert_eq!(
-                marked(mark, &header, &packet(ECT_0)),
-                is_ip.then(|| packet(CE)),
-                "{header:x?}"
-            );
+            assert_eq!(marked(mark, &header, &packet(ECT_0)), is_ip.then(|| packet(CE)), "{header:x?}");
             assert_eq!(marked(mark, &header, &packet(NOT_ECT)), None);
             assert_eq!(marked(mark, &header, &packet(ECT_0)[..2]), None);
         }

@@ -75,8 +75,7 @@ impl Encapsulation {
                 let has_fields = buffer[frame_at..].starts_with(&ADDRESS_CONTROL);
                 let end = frame_at + if has_fields { ADDRESS_CONTROL.len() } else { 0 };
                 let start = end - wire.send.header_len(wire.transport);
-                wire.send
-                    .write(wire.transport, wire.peer_id, sequence, &mut buffer[start..end]);
+                wire.send.write(wire.transport, wire.peer_id, sequence, &mut buffer[start..end]);
                 start
             }
         }

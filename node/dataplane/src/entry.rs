@@ -51,11 +51,7 @@ pub struct SessionRoute {
 
 impl From<IpNet> for SessionRoute {
     fn from(net: IpNet) -> Self {
-        Self {
-            net,
-            metric: 0,
-            opened_ms: 0,
-        }
+        Self { net, metric: 0, opened_ms: 0 }
     }
 }
 

@@ -64,12 +64,7 @@ pub struct FilterCounters {
 impl Filter {
     /// Creates a filter that continues the existing `counts`.
     pub fn new(name: &str, rules: Vec<Rule>, answer: DenyReply, counts: Arc<FilterCounters>) -> Self {
-        Self {
-            name: name.to_owned(),
-            rules,
-            answer,
-            counts,
-        }
+        Self { name: name.to_owned(), rules, answer, counts }
     }
 
     /// Returns the configured name.
@@ -179,10 +174,7 @@ impl DenyingFilter<'_> {
             return icmp::error(packet, view, icmp::IcmpErrorKind::Prohibited, own, out);
         };
         let answer = redirect.answer(&segment, out)?;
-        filter
-            .counts
-            .redirected
-            .fetch_add(answer.redirects.into(), Relaxed);
+        filter.counts.redirected.fetch_add(answer.redirects.into(), Relaxed);
         Some(answer.length)
     }
 }
@@ -208,18 +200,9 @@ mod tests {
             (&["permit in udp from any to any 54"], false),
             (&["deny in udp from any to any 53"], false),
             (&["deny in udp from any to any 54"], true),
-            (
-                &["deny in udp from any to any 54", "permit in tcp from any to any"],
-                false,
-            ),
-            (
-                &["permit in udp from any to any 53", "deny in ip from any to any"],
-                true,
-            ),
-            (
-                &["deny in ip from any to any", "permit in udp from any to any 53"],
-                false,
-            ),
+            (&["deny in udp from any to any 54", "permit in tcp from any to any"], false),
+            (&["permit in udp from any to any 53", "deny in ip from any to any"], true),
+            (&["deny in ip from any to any", "permit in udp from any to any 53"], false),
         ] {
             let set = FilterSet::Filters(vec![filter(rules, DenyReply::Silence)]);
             assert_eq!(is_permitted(&set, Direction::In, &packet), passes, "{rules:?}");
@@ -267,18 +250,12 @@ mod tests {
         let protocol = |answer: &DenyReply, packet: &[u8]| {
             let set = FilterSet::Filters(vec![filter(&["deny in ip from any to any"], answer.clone())]);
             let view = IpHeaderView::parse(packet).expect("well formed");
-            let denied = set
-                .judge(Direction::In, &view, packet, 1)
-                .expect_err("it is denied");
+            let denied = set.judge(Direction::In, &view, packet, 1).expect_err("it is denied");
             let mut out = [0; MAX_ANSWER];
             let own = IpAddr::from([100, 64, 0, 1]);
             let length = denied.answer(&view, packet, Some(own), &mut out)?;
             let answer = IpHeaderView::parse(&out[..length]).expect("well formed");
-            let from = if answer.protocol == 1 {
-                own
-            } else {
-                view.destination
-            };
+            let from = if answer.protocol == 1 { own } else { view.destination };
             assert_eq!((answer.source, answer.destination), (from, view.source));
             // ICMP type and code.
             (answer.protocol == 1).then(|| assert_eq!(out[20..22], [3, 13]));
@@ -293,9 +270,7 @@ mod tests {
             assert_eq!(answered, expected, "{answer:?}");
         }
         let view = IpHeaderView::parse(&datagram).expect("well formed");
-        let closed = FilterSet::Closed
-            .judge(Direction::In, &view, &datagram, 1)
-            .expect_err("closed");
+        let closed = FilterSet::Closed.judge(Direction::In, &view, &datagram, 1).expect_err("closed");
         assert_eq!(closed.answer(&view, &datagram, None, &mut [0; MAX_ANSWER]), None);
     }
 }

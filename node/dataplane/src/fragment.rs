@@ -37,14 +37,7 @@ impl<'a> Fragments<'a> {
             return None;
         }
         let (later_header, later_header_length) = later_header(&packet[..header]);
-        Some(Self {
-            packet,
-            header,
-            later_header,
-            later_header_length,
-            mtu,
-            done: 0,
-        })
+        Some(Self { packet, header, later_header, later_header_length, mtu, done: 0 })
     }
 
     /// Writes the next fragment into `out`, which holds at least `mtu` octets, and returns its length.
@@ -87,9 +80,7 @@ fn later_header(header: &[u8]) -> ([u8; MAX_HEADER], usize) {
             _ => rest.first().map_or(0, |size| usize::from(*size)),
         };
         // Treat an invalid option length as the end of the list.
-        let Some(option) = options
-            .get(..size)
-            .filter(|_| size > 0 && (*kind == OPTION_NOP || size >= 2))
+        let Some(option) = options.get(..size).filter(|_| size > 0 && (*kind == OPTION_NOP || size >= 2))
         else {
             break;
         };
@@ -134,23 +125,15 @@ mod tests {
     /// Reassembles the fragments, parsing them with etherparse.
     fn reassemble(fragments: &[Vec<u8>]) -> (u16, Vec<u8>, bool) {
         let mut payload = Vec::new();
-        let first = Ipv4HeaderSlice::from_slice(&fragments[0])
-            .expect("well formed")
-            .fragments_offset()
-            .value();
+        let first =
+            Ipv4HeaderSlice::from_slice(&fragments[0]).expect("well formed").fragments_offset().value();
         let mut more = true;
         for fragment in fragments {
             let header = Ipv4HeaderSlice::from_slice(fragment).expect("well formed");
             assert_eq!(usize::from(header.total_len()), fragment.len());
-            assert_eq!(
-                header.header_checksum(),
-                header.to_header().calc_header_checksum()
-            );
+            assert_eq!(header.header_checksum(), header.to_header().calc_header_checksum());
             assert_eq!(header.identification(), 0xbeef);
-            assert_eq!(
-                usize::from(header.fragments_offset().value() - first) * 8,
-                payload.len()
-            );
+            assert_eq!(usize::from(header.fragments_offset().value() - first) * 8, payload.len());
             assert!(more, "a fragment follows the last one");
             more = header.more_fragments();
             payload.extend_from_slice(&fragment[usize::from(header.ihl()) * 4..]);
@@ -179,10 +162,7 @@ mod tests {
         let whole = packet(&[1, 7, 7, 4, 0, 0, 0, 0, 0x88, 4, 1, 2], 200, 0, false);
         let fragments = fragment_all(&whole, 120);
         assert_eq!(&fragments[0][20..32], &whole[20..32]);
-        assert_eq!(
-            (fragments[1][0], &fragments[1][20..24]),
-            (0x46, &[0x88, 4, 1, 2][..])
-        );
+        assert_eq!((fragments[1][0], &fragments[1][20..24]), (0x46, &[0x88, 4, 1, 2][..]));
         assert_eq!(reassemble(&fragments), (0, whole[32..].to_vec(), false));
     }
 

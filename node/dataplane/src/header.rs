@@ -61,11 +61,7 @@ pub enum Header {
 /// Returns the L2TP transport for an address. IP protocol 115 has no ports, so the daemon represents it by
 /// port 0.
 pub fn transport(address: &SocketAddr) -> Transport {
-    if address.port() == 0 {
-        Transport::Ip
-    } else {
-        Transport::Udp
-    }
+    if address.port() == 0 { Transport::Ip } else { Transport::Udp }
 }
 
 /// Where a control message begins in its datagram.
@@ -100,10 +96,9 @@ pub fn parse_from(from: &SocketAddr, datagram: &[u8]) -> Result<Header, DropReas
             let flags = word(message, 0).ok_or(DropReason::Runt)?;
             match parse_control(flags, message) {
                 _ if flags & VERSION != VERSION_3 => Err(DropReason::Version),
-                Ok(Header::Control { tunnel, end }) if flags & TYPE != 0 => Ok(Header::Control {
-                    tunnel,
-                    end: CONTROL_OVER_IP.len() + end,
-                }),
+                Ok(Header::Control { tunnel, end }) if flags & TYPE != 0 => {
+                    Ok(Header::Control { tunnel, end: CONTROL_OVER_IP.len() + end })
+                }
                 other => other.and(Err(DropReason::Flags)),
             }
         }
@@ -112,10 +107,7 @@ pub fn parse_from(from: &SocketAddr, datagram: &[u8]) -> Result<Header, DropReas
 
 fn parse_pseudowire(transport: Transport, datagram: &[u8]) -> Result<Header, DropReason> {
     let id = transport.session_id(datagram).ok_or(DropReason::Runt)?;
-    Ok(Header::Pseudowire {
-        tunnel: (id >> u16::BITS) as u16,
-        session: id as u16,
-    })
+    Ok(Header::Pseudowire { tunnel: (id >> u16::BITS) as u16, session: id as u16 })
 }
 
 /// Reads the header of a UDP datagram. Reserved bits are ignored (S-5).
@@ -148,10 +140,7 @@ fn parse_control(flags: u16, datagram: &[u8]) -> Result<Header, DropReason> {
     if end < CONTROL_HEADER || end > datagram.len() {
         return Err(DropReason::Length);
     }
-    Ok(Header::Control {
-        tunnel: field(datagram, 4)?,
-        end,
-    })
+    Ok(Header::Control { tunnel: field(datagram, 4)?, end })
 }
 
 fn parse_data(flags: u16, datagram: &[u8]) -> Result<Header, DropReason> {
@@ -181,12 +170,7 @@ fn parse_data(flags: u16, datagram: &[u8]) -> Result<Header, DropReason> {
     if at > end {
         return Err(DropReason::Length);
     }
-    Ok(Header::Data {
-        tunnel,
-        session,
-        ns,
-        frame: at..end,
-    })
+    Ok(Header::Data { tunnel, session, ns, frame: at..end })
 }
 
 /// Writes a data message header directly before `frame_at`, and returns its start offset.
@@ -231,34 +215,17 @@ mod tests {
     use proptest::prelude::*;
 
     fn data(tunnel: u16, session: u16, ns: Option<u16>, frame: Range<usize>) -> Result<Header, DropReason> {
-        Ok(Header::Data {
-            tunnel,
-            session,
-            ns,
-            frame,
-        })
+        Ok(Header::Data { tunnel, session, ns, frame })
     }
 
     #[test]
     fn parses_every_data_header_variant() {
         let cases: [(&[u8], Result<Header, DropReason>); 5] = [
             (&[0x00, 0x02, 1, 2, 3, 4, 0xff], data(0x0102, 0x0304, None, 6..7)),
-            (
-                &[0x40, 0x02, 0, 9, 1, 2, 3, 4, 0xff],
-                data(0x0102, 0x0304, None, 8..9),
-            ),
-            (
-                &[0x08, 0x02, 1, 2, 3, 4, 0, 7, 0, 0, 0xff],
-                data(0x0102, 0x0304, Some(7), 10..11),
-            ),
-            (
-                &[0x48, 0x02, 0, 13, 1, 2, 3, 4, 0, 7, 0, 0, 0xff],
-                data(0x0102, 0x0304, Some(7), 12..13),
-            ),
-            (
-                &[0x02, 0x02, 1, 2, 3, 4, 0, 2, 9, 9, 0xff],
-                data(0x0102, 0x0304, None, 10..11),
-            ),
+            (&[0x40, 0x02, 0, 9, 1, 2, 3, 4, 0xff], data(0x0102, 0x0304, None, 8..9)),
+            (&[0x08, 0x02, 1, 2, 3, 4, 0, 7, 0, 0, 0xff], data(0x0102, 0x0304, Some(7), 10..11)),
+            (&[0x48, 0x02, 0, 13, 1, 2, 3, 4, 0, 7, 0, 0, 0xff], data(0x0102, 0x0304, Some(7), 12..13)),
+            (&[0x02, 0x02, 1, 2, 3, 4, 0, 2, 9, 9, 0xff], data(0x0102, 0x0304, None, 10..11)),
         ];
         for (octets, expected) in cases {
             assert_eq!(parse(octets), expected, "{octets:02x?}");
@@ -270,10 +237,7 @@ mod tests {
         for length in 0..6 {
             assert_eq!(parse(&[0, 2, 0, 1, 0, 1][..length]), Err(DropReason::Runt));
         }
-        assert_eq!(
-            parse(&[0xc8, 2, 0, 11, 0, 1, 0, 0, 0, 0, 0]),
-            Err(DropReason::Runt)
-        );
+        assert_eq!(parse(&[0xc8, 2, 0, 11, 0, 1, 0, 0, 0, 0, 0]), Err(DropReason::Runt));
     }
 
     #[test]
@@ -305,10 +269,7 @@ mod tests {
         assert_eq!(message(11), Err(DropReason::Length));
         assert_eq!(message(7), Err(DropReason::Length));
         assert_eq!(message(9), data(1, 2, None, 8..9));
-        assert_eq!(
-            parse(&[0x48, 2, 0, 12, 0, 1, 0, 2, 0, 0]),
-            Err(DropReason::Length)
-        );
+        assert_eq!(parse(&[0x48, 2, 0, 12, 0, 1, 0, 2, 0, 0]), Err(DropReason::Length));
     }
 
     #[test]
@@ -328,10 +289,7 @@ mod tests {
 
     #[test]
     fn s_98_nr_in_data_messages_is_ignored() {
-        assert_eq!(
-            parse(&[0x08, 2, 0, 1, 0, 2, 0, 7, 0xde, 0xad, 1]),
-            data(1, 2, Some(7), 10..11)
-        );
+        assert_eq!(parse(&[0x08, 2, 0, 1, 0, 2, 0, 7, 0xde, 0xad, 1]), data(1, 2, Some(7), 10..11));
     }
 
     #[test]

@@ -93,12 +93,7 @@ pub fn answer_echo(packet: &mut [u8], view: &IpHeaderView) {
     ip::set_fragment_word(header, false, 0);
     ip::set_checksum(header);
     let before = u16::from_be_bytes([message[2], message[3]]);
-    let after = checksum::update(
-        before,
-        u16::from(ECHO_REQUEST) << 8,
-        u16::from(ECHO_REPLY) << 8,
-        false,
-    );
+    let after = checksum::update(before, u16::from(ECHO_REQUEST) << 8, u16::from(ECHO_REPLY) << 8, false);
     message[0] = ECHO_REPLY;
     message[2..4].copy_from_slice(&after.to_be_bytes());
 }
@@ -227,17 +222,10 @@ mod tests {
 
     fn icmp_of(packet: &[u8]) -> (Icmpv4Slice<'_>, [u8; 4], [u8; 4]) {
         let sliced = SlicedPacket::from_ip(packet).expect("well formed");
-        let Some(etherparse::NetSlice::Ipv4(ip)) = &sliced.net else {
-            panic!("not IPv4")
-        };
+        let Some(etherparse::NetSlice::Ipv4(ip)) = &sliced.net else { panic!("not IPv4") };
         let header = ip.header();
-        assert_eq!(
-            header.header_checksum(),
-            header.to_header().calc_header_checksum()
-        );
-        let Some(TransportSlice::Icmpv4(icmp)) = sliced.transport else {
-            panic!("not ICMP")
-        };
+        assert_eq!(header.header_checksum(), header.to_header().calc_header_checksum());
+        let Some(TransportSlice::Icmpv4(icmp)) = sliced.transport else { panic!("not ICMP") };
         assert_eq!(icmp.checksum(), icmp.icmp_type().calc_checksum(icmp.payload()));
         (icmp, header.source(), header.destination())
     }
@@ -255,9 +243,7 @@ mod tests {
             answer_echo(&mut packet, &view);
             let (icmp, source, destination) = icmp_of(&packet);
             assert_eq!((source, destination), (OWN.octets(), [10, 0, 0, 1]));
-            let Icmpv4Type::EchoReply(echo) = icmp.icmp_type() else {
-                panic!("not a reply")
-            };
+            let Icmpv4Type::EchoReply(echo) = icmp.icmp_type() else { panic!("not a reply") };
             assert_eq!((echo.id, echo.seq, icmp.payload().len()), (7, 9, payload));
         }
     }
@@ -291,10 +277,7 @@ mod tests {
         let length =
             error(&packet, &view, IcmpErrorKind::TooBig(1400), None, &mut out).expect("it may be answered");
         let (icmp, source, destination) = icmp_of(&out[..length]);
-        assert_eq!(
-            (length, source, destination),
-            (576, [10, 0, 0, 1], [192, 0, 2, 1])
-        );
+        assert_eq!((length, source, destination), (576, [10, 0, 0, 1], [192, 0, 2, 1]));
         let expected = DestUnreachableHeader::FragmentationNeeded { next_hop_mtu: 1400 };
         assert_eq!(icmp.icmp_type(), Icmpv4Type::DestinationUnreachable(expected));
         assert_eq!(icmp.payload(), &packet[..548]);
@@ -314,18 +297,11 @@ mod tests {
             let length = error(&packet, &view, IcmpErrorKind::TooBig(mtu), None, &mut out)
                 .expect("it may be answered");
             let sliced = SlicedPacket::from_ip(&out[..length]).expect("well formed");
-            let Some(etherparse::NetSlice::Ipv6(ip)) = &sliced.net else {
-                panic!("not IPv6")
-            };
+            let Some(etherparse::NetSlice::Ipv6(ip)) = &sliced.net else { panic!("not IPv6") };
             assert_eq!((ip.header().source(), ip.header().destination()), (near, far));
-            let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else {
-                panic!("not ICMPv6")
-            };
+            let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else { panic!("not ICMPv6") };
             assert!(icmp.is_checksum_valid(near, far));
-            assert_eq!(
-                icmp.icmp_type(),
-                etherparse::Icmpv6Type::PacketTooBig { mtu: reported }
-            );
+            assert_eq!(icmp.icmp_type(), etherparse::Icmpv6Type::PacketTooBig { mtu: reported });
             assert_eq!((length, icmp.payload()), (1280, &packet[..1232]));
         }
     }
@@ -352,32 +328,12 @@ mod tests {
         for (packet, kind, from, expected) in [
             (&packet, IcmpErrorKind::Unreachable, Some(own), Some((own, 3, 1))),
             (&packet, IcmpErrorKind::Unreachable, None, Some((near, 3, 1))),
-            (
-                &packet,
-                IcmpErrorKind::Unreachable,
-                Some(own6),
-                Some((near, 3, 1)),
-            ),
+            (&packet, IcmpErrorKind::Unreachable, Some(own6), Some((near, 3, 1))),
             (&packet, IcmpErrorKind::Prohibited, Some(own), Some((own, 3, 13))),
             (&packet, IcmpErrorKind::ForeignSource, Some(own), None),
-            (
-                &packet6,
-                IcmpErrorKind::Unreachable,
-                Some(own6),
-                Some((own6, 1, 3)),
-            ),
-            (
-                &packet6,
-                IcmpErrorKind::Unreachable,
-                Some(own),
-                Some((near6, 1, 3)),
-            ),
-            (
-                &packet6,
-                IcmpErrorKind::ForeignSource,
-                Some(own6),
-                Some((own6, 1, 5)),
-            ),
+            (&packet6, IcmpErrorKind::Unreachable, Some(own6), Some((own6, 1, 3))),
+            (&packet6, IcmpErrorKind::Unreachable, Some(own), Some((near6, 1, 3))),
+            (&packet6, IcmpErrorKind::ForeignSource, Some(own6), Some((own6, 1, 5))),
         ] {
             assert_eq!(reported(packet, kind, from), expected, "{kind:?} from {from:?}");
         }
@@ -399,34 +355,10 @@ mod tests {
         for (what, group, next, rest, expected) in [
             ("a ping", false, 58, ping.to_vec(), [true; 2]),
             ("to a group", true, 58, ping.to_vec(), [false, true]),
-            (
-                "hop by hop, an error",
-                false,
-                0,
-                [&options[..], &error].concat(),
-                [false; 2],
-            ),
-            (
-                "hop by hop, a ping",
-                false,
-                0,
-                [&options[..], &ping].concat(),
-                [true; 2],
-            ),
-            (
-                "a first fragment",
-                false,
-                44,
-                [&fragment(1)[..], &error].concat(),
-                [false; 2],
-            ),
-            (
-                "a later fragment",
-                false,
-                44,
-                [&fragment(9)[..], &error].concat(),
-                [true; 2],
-            ),
+            ("hop by hop, an error", false, 0, [&options[..], &error].concat(), [false; 2]),
+            ("hop by hop, a ping", false, 0, [&options[..], &ping].concat(), [true; 2]),
+            ("a first fragment", false, 44, [&fragment(1)[..], &error].concat(), [false; 2]),
+            ("a later fragment", false, 44, [&fragment(9)[..], &error].concat(), [true; 2]),
             ("cut off", false, 58, vec![], [false; 2]),
         ] {
             assert_eq!(to(group, next, &rest), expected, "{what}");
@@ -448,10 +380,7 @@ mod tests {
             may_send_error(packet, &view, IcmpErrorKind::TooBig(1400))
         };
         assert!(answered(&packet([0x20; 16], 128)));
-        let link_local = *[&[0xfe, 0x80][..], &[0; 13], &[1]]
-            .concat()
-            .first_chunk()
-            .expect("sixteen");
+        let link_local = *[&[0xfe, 0x80][..], &[0; 13], &[1]].concat().first_chunk().expect("sixteen");
         for (source, kind) in [
             ([0x20; 16], 1),
             ([0x20; 16], 2),

@@ -48,12 +48,7 @@ mod tests {
         let [four, six] =
             ["192.0.2.1:1701", "[2001:db8::1]:1701"].map(|text| text.parse().expect("valid address"));
         let left = [(four, false), (four, true), (six, false), (six, true)].map(|(peer, numbered)| {
-            inner_mtu(
-                1500,
-                session(4, 10, [10, 0, 0, 1])
-                    .encapsulation
-                    .overhead(&peer, numbered),
-            )
+            inner_mtu(1500, session(4, 10, [10, 0, 0, 1]).encapsulation.overhead(&peer, numbered))
         });
         assert_eq!(left, [1462, 1458, 1442, 1438]);
         assert_eq!([UNLIMITED, 20].map(|path| inner_mtu(path, 38)), [UNLIMITED, 0]);

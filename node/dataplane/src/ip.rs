@@ -106,9 +106,7 @@ fn parse_v6(packet: &[u8]) -> Option<IpHeaderView> {
         return None;
     }
     let address = |at: usize| -> Option<Ipv6Addr> {
-        Some(Ipv6Addr::from(
-            <[u8; 16]>::try_from(fixed.get(at..at + 16)?).ok()?,
-        ))
+        Some(Ipv6Addr::from(<[u8; 16]>::try_from(fixed.get(at..at + 16)?).ok()?))
     };
     Some(IpHeaderView {
         source: address(8)?.into(),
@@ -199,19 +197,13 @@ mod tests {
         assert_eq!(view.destination, IpAddr::from([10, 0, 0, 2]));
         assert_eq!((view.header, view.length, view.dscp_bits), (24, 36, 46 << 2));
         assert!(view.dont_fragment && !view.later_fragment);
-        assert_eq!(
-            (view.udp_source(&packet), view.udp_destination(&packet)),
-            (Some(1701), Some(12345))
-        );
+        assert_eq!((view.udp_source(&packet), view.udp_destination(&packet)), (Some(1701), Some(12345)));
         header.fragment_offset = IpFragOffset::try_new(3).expect("thirteen bits");
         let mut fragment = Vec::new();
         header.write(&mut fragment).expect("write to a Vec");
         fragment.extend_from_slice(&[0; 12]);
         let view = IpHeaderView::parse(&fragment).expect("well formed");
-        assert_eq!(
-            (view.later_fragment, view.udp_destination(&fragment)),
-            (true, None)
-        );
+        assert_eq!((view.later_fragment, view.udp_destination(&fragment)), (true, None));
         assert_eq!(fragment_word(&fragment), (false, 3));
     }
 
@@ -225,10 +217,7 @@ mod tests {
         packet[0] |= 0x0b; // traffic class 0xb8: EF
         packet[1] |= 0x80;
         let view = IpHeaderView::parse(&packet).expect("well formed");
-        assert_eq!(
-            (view.source, view.destination),
-            (IpAddr::from([0x20; 16]), IpAddr::from([0xfe; 16]))
-        );
+        assert_eq!((view.source, view.destination), (IpAddr::from([0x20; 16]), IpAddr::from([0xfe; 16])));
         assert_eq!((view.protocol, view.length, view.dscp_bits), (UDP, 51, 46 << 2));
         assert_eq!(view.udp_destination(&packet), Some(53));
     }

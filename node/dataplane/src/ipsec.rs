@@ -155,10 +155,7 @@ impl SasAndInterfaces {
         Self {
             interfaces,
             newest: newest.collect(),
-            by_mark: associations
-                .into_iter()
-                .map(|sa| ((sa.mark, sa.peer), sa))
-                .collect(),
+            by_mark: associations.into_iter().map(|sa| ((sa.mark, sa.peer), sa)).collect(),
         }
     }
 
@@ -227,20 +224,14 @@ impl Ipsec {
     ) -> (SocketAddr, IpsecPath) {
         // The kernel's policies of transport mode cover only UDP, so an answer over IP protocol 115 would be
         // clear text.
-        let sa = self
-            .channels
-            .marked(mark, from.ip())
-            .filter(|_| header::transport(&from) == Transport::Udp);
+        let sa = self.channels.marked(mark, from.ip()).filter(|_| header::transport(&from) == Transport::Udp);
         if let Some(sa) = sa.filter(|_| self.rules.mode(Some(to), from.ip()) == Some(Mode::Transport)) {
             sa.port.store(from.port(), Relaxed);
             let port = sa.nat_port.unwrap_or(from.port());
             return (SocketAddr::new(from.ip(), port), IpsecPath::Sa(sa.mark));
         }
         let interface = self.channels.interface(interface);
-        (
-            from,
-            interface.map_or(IpsecPath::Plain, |(index, _)| IpsecPath::Interface(index)),
-        )
+        (from, interface.map_or(IpsecPath::Plain, |(index, _)| IpsecPath::Interface(index)))
     }
 
     /// The destination and the channel for a datagram of a tunnel. `None` means that it must not be sent.
@@ -282,11 +273,7 @@ impl Ipsec {
     ) -> Option<(SocketAddr, IpsecPath)> {
         match mode {
             Mode::Transport => {
-                let newest = || {
-                    self.channels
-                        .newest(peer)
-                        .filter(|_| payload == PayloadKind::Control)
-                };
+                let newest = || self.channels.newest(peer).filter(|_| payload == PayloadKind::Control);
                 let sa = self.channels.confirmed(channel, peer).or_else(newest)?;
                 Some(sa.egress(peer))
             }

@@ -122,13 +122,9 @@ mod tests {
         let mut packet = packet.to_vec();
         let length = answer(&mut packet, &view, OWN)?;
         let sliced = SlicedPacket::from_ip(&packet[..length]).expect("well formed");
-        let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else {
-            panic!("not ICMPv6")
-        };
+        let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else { panic!("not ICMPv6") };
         let view = IpHeaderView::parse(&packet[..length]).expect("well formed");
-        let (IpAddr::V6(from), IpAddr::V6(to)) = (view.source, view.destination) else {
-            panic!("not IPv6")
-        };
+        let (IpAddr::V6(from), IpAddr::V6(to)) = (view.source, view.destination) else { panic!("not IPv6") };
         assert!(icmp.is_checksum_valid(from.octets(), to.octets()));
         let rest = icmp.payload().to_vec();
         Some((from, to, packet[7], icmp.type_u8(), icmp.bytes5to8(), rest))
@@ -148,11 +144,7 @@ mod tests {
         // Add a Source Link-Layer Address option, which the reply must not echo.
         let rest = [&target.octets()[..], &[1, 1, 2, 0, 0, 0, 0, 9]].concat();
         PacketBuilder::ipv6(source.octets(), to.octets(), hops)
-            .icmpv6(Icmpv6Type::Unknown {
-                type_u8: 135,
-                code_u8: 0,
-                bytes5to8: [0; 4],
-            })
+            .icmpv6(Icmpv6Type::Unknown { type_u8: 135, code_u8: 0, bytes5to8: [0; 4] })
             .write(&mut packet, &rest)
             .expect("write to a Vec");
         packet
@@ -197,10 +189,7 @@ mod tests {
             ("damaged", damaged),
             ("another target", solicitation(LINK_LOCAL, OWN, other, 255)),
             ("forwarded", solicitation(LINK_LOCAL, OWN, OWN, 254)),
-            (
-                "from nowhere to us alone",
-                solicitation(Ipv6Addr::UNSPECIFIED, OWN, OWN, 255),
-            ),
+            ("from nowhere to us alone", solicitation(Ipv6Addr::UNSPECIFIED, OWN, OWN, 255)),
             ("to another group", solicitation(LINK_LOCAL, ALL_NODES, OWN, 255)),
             ("too short", short),
             ("another code", code),

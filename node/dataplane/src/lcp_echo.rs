@@ -77,12 +77,7 @@ mod tests {
             ("no magic numbers", echo(ECHO_REQUEST, 0, 12), none, Some(12)),
             ("a reply", echo(ECHO_REPLY, 9, 12), MAGICS, None),
             ("our own", echo(ECHO_REQUEST, 7, 12), MAGICS, None),
-            (
-                "our own, both alike",
-                echo(ECHO_REQUEST, 7, 12),
-                MagicNumbers { local: 7, peer: 7 },
-                None,
-            ),
+            ("our own, both alike", echo(ECHO_REQUEST, 7, 12), MagicNumbers { local: 7, peer: 7 }, None),
             ("another negotiation's", echo(ECHO_REQUEST, 8, 12), MAGICS, None),
             ("none where there is one", echo(ECHO_REQUEST, 0, 12), MAGICS, None),
             ("one where there is none", echo(ECHO_REQUEST, 8, 12), none, None),
@@ -94,12 +89,6 @@ mod tests {
             assert_eq!(parse_request(&packet, magics, 1400), length, "{what}");
         }
         let long = [&echo(ECHO_REQUEST, 9, 100)[..], &[0; 88]].concat();
-        assert_eq!(
-            (
-                parse_request(&long, MAGICS, 99),
-                parse_request(&long, MAGICS, 100)
-            ),
-            (None, Some(100))
-        );
+        assert_eq!((parse_request(&long, MAGICS, 99), parse_request(&long, MAGICS, 100)), (None, Some(100)));
     }
 }

@@ -77,10 +77,8 @@ impl CounterMemoryLayout {
     /// a later release.
     pub fn of(lines: &[CacheLine]) -> Option<Self> {
         let [version, shards, pairs, _] = lines.get(HEAD)?.read(0);
-        let shape = Self {
-            shards: u16::try_from(shards).ok()?.into(),
-            pairs: u32::try_from(pairs).ok()? as usize,
-        };
+        let shape =
+            Self { shards: u16::try_from(shards).ok()?.into(), pairs: u32::try_from(pairs).ok()? as usize };
         (version == VERSION && shape.lines(0) <= lines.len()).then_some(shape)
     }
 
@@ -100,12 +98,7 @@ impl SharedMemoryCounters {
     pub fn new(lines: &'static [CacheLine], shape: CounterMemoryLayout) -> Arc<Self> {
         lines[HEAD].write(0, [VERSION, shape.shards as u64, shape.pairs as u64, 0]);
         let (close, closed) = channel();
-        Arc::new(Self {
-            lines,
-            shape,
-            close,
-            closed: Mutex::new(closed),
-        })
+        Arc::new(Self { lines, shape, close, closed: Mutex::new(closed) })
     }
 
     /// Opens an account for the session with this accounting ID. Returns `None` if the ledger is full or the
@@ -122,10 +115,7 @@ impl SharedMemoryCounters {
         }
         lines[0].write(0, name);
         opened.fetch_max(number as u64 + 1, Release);
-        Some(SessionCounterBlock {
-            shards: &lines[1..],
-            ledger: self.clone(),
-        })
+        Some(SessionCounterBlock { shards: &lines[1..], ledger: self.clone() })
     }
 }
 
@@ -165,10 +155,7 @@ impl SessionCounterBlock {
         let (journal, account) = (&lines[JOURNAL].0, &lines[shape.lines(self.number())].0);
         let recorded = journal[COUNTED..].iter().zip(earlier);
         recorded
-            .chain([
-                (&journal[1], self.number() as u64 + 1),
-                (&journal[0], u64::from(pair) + 1),
-            ])
+            .chain([(&journal[1], self.number() as u64 + 1), (&journal[0], u64::from(pair) + 1)])
             .chain(account[COUNTED..].iter().zip(earlier))
             .chain([(owner(lines, pair as usize), NONE), (&journal[0], NONE)])
     }
@@ -263,12 +250,7 @@ mod tests {
     /// Two XDP slot pairs. The second has counted 1 packet and 10 bytes upstream, and 2 packets and 20 bytes
     /// downstream.
     fn slots() -> [CacheLine; 4] {
-        lines([
-            [9; 8],
-            [9; 8],
-            [9, 9, 9, 9, 1, 10, 9, 9],
-            [9, 9, 9, 9, 2, 20, 9, 9],
-        ])
+        lines([[9; 8], [9; 8], [9, 9, 9, 9, 1, 10, 9, 9], [9, 9, 9, 9, 2, 20, 9, 9]])
     }
 
     fn recovered_counts(lines: &[CacheLine]) -> Vec<(String, TrafficCounts)> {
@@ -284,10 +266,7 @@ mod tests {
             [0x6261, 0, 0, 0, 100, 200, 300, 400],
             [1000, 2000, 3000, 4000, 7, 7, 7, 7],
         ]);
-        assert_eq!(
-            recovered_counts(&stored),
-            [("ab".to_owned(), [1101, 2210, 3302, 4420])]
-        );
+        assert_eq!(recovered_counts(&stored), [("ab".to_owned(), [1101, 2210, 3302, 4420])]);
         assert_eq!(recovered_counts(&stored[..4]), []);
         assert!(CounterMemoryLayout::of(&stored[..2]).is_none());
         stored[HEAD].0[0].store(VERSION + 1, Relaxed);

@@ -68,10 +68,7 @@ pub struct Cipher {
 impl KeyCheckpoint {
     /// The state of a session that has just negotiated MPPE, from its start keys.
     pub fn new(send: &[u8; 16], receive: &[u8; 16]) -> Self {
-        Self {
-            send: KeyChain::new(send),
-            receive: KeyChain::new(receive),
-        }
+        Self { send: KeyChain::new(send), receive: KeyChain::new(receive) }
     }
 
     /// The checkpoint with the request applied. `None` if nothing changes: the request is a duplicate, or belongs to an
@@ -79,9 +76,7 @@ impl KeyCheckpoint {
     pub fn after(&self, request: &KeyCheckpointRequest) -> Option<Self> {
         let mut after = *self;
         if self.receive.is_same(&request.receive) {
-            after
-                .send
-                .advance_to(request.reserve.min(self.send.next() + BLOCK));
+            after.send.advance_to(request.reserve.min(self.send.next() + BLOCK));
             if request.receive.next() > self.receive.next() {
                 after.receive = request.receive;
             }
@@ -173,9 +168,6 @@ impl Cipher {
             return None;
         }
         self.requested = Some(now);
-        Some(KeyCheckpointRequest {
-            reserve: reserved + more,
-            receive,
-        })
+        Some(KeyCheckpointRequest { reserve: reserved + more, receive })
     }
 }

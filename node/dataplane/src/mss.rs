@@ -23,11 +23,7 @@ pub fn clamp(packet: &mut [u8], view: &IpHeaderView, mtu: u16) -> bool {
     if view.protocol != TCP || view.later_fragment {
         return false;
     }
-    let ip_header = if view.source.is_ipv4() {
-        IPV4_HEADER
-    } else {
-        IPV6_HEADER
-    };
+    let ip_header = if view.source.is_ipv4() { IPV4_HEADER } else { IPV6_HEADER };
     let Some(limit) = usize::from(mtu).checked_sub(ip_header + TCP_HEADER) else {
         return false;
     };
@@ -86,19 +82,11 @@ mod tests {
         options.push(TcpOptionElement::MaximumSegmentSize(mss));
         let mut packet = Vec::new();
         let written = if v6 {
-            let tcp = PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64)
-                .tcp(4000, 80, 1, 65000)
-                .syn();
-            tcp.options(&options)
-                .expect("options fit")
-                .write(&mut packet, &[9])
+            let tcp = PacketBuilder::ipv6([0x20; 16], [0x21; 16], 64).tcp(4000, 80, 1, 65000).syn();
+            tcp.options(&options).expect("options fit").write(&mut packet, &[9])
         } else {
-            let tcp = PacketBuilder::ipv4([10, 0, 0, 1], [10, 0, 0, 2], 64)
-                .tcp(4000, 80, 1, 65000)
-                .syn();
-            tcp.options(&options)
-                .expect("options fit")
-                .write(&mut packet, &[9])
+            let tcp = PacketBuilder::ipv4([10, 0, 0, 1], [10, 0, 0, 2], 64).tcp(4000, 80, 1, 65000).syn();
+            tcp.options(&options).expect("options fit").write(&mut packet, &[9])
         };
         written.expect("write to a Vec");
         packet
@@ -112,16 +100,14 @@ mod tests {
     /// Verifies the checksum with etherparse and returns the MSS.
     fn mss_of(packet: &[u8]) -> u16 {
         let sliced = SlicedPacket::from_ip(packet).expect("well formed");
-        let Some(TransportSlice::Tcp(tcp)) = sliced.transport else {
-            panic!("not TCP")
-        };
+        let Some(TransportSlice::Tcp(tcp)) = sliced.transport else { panic!("not TCP") };
         let expected = match sliced.net.expect("an IP packet") {
-            etherparse::NetSlice::Ipv4(ip) => tcp
-                .to_header()
-                .calc_checksum_ipv4(&ip.header().to_header(), tcp.payload()),
-            etherparse::NetSlice::Ipv6(ip) => tcp
-                .to_header()
-                .calc_checksum_ipv6(&ip.header().to_header(), tcp.payload()),
+            etherparse::NetSlice::Ipv4(ip) => {
+                tcp.to_header().calc_checksum_ipv4(&ip.header().to_header(), tcp.payload())
+            }
+            etherparse::NetSlice::Ipv6(ip) => {
+                tcp.to_header().calc_checksum_ipv6(&ip.header().to_header(), tcp.payload())
+            }
             etherparse::NetSlice::Arp(_) => panic!("not IP"),
         };
         assert_eq!(tcp.checksum(), expected.expect("short packet"));

@@ -100,9 +100,6 @@ impl EchoReply {
             return None;
         };
         let data = packet.get(8..usize::from(u16::from_be_bytes([high, low])))?;
-        Some(Self {
-            id,
-            sender: data.first_chunk().map(|data| u32::from_be_bytes(*data) ^ MARK),
-        })
+        Some(Self { id, sender: data.first_chunk().map(|data| u32::from_be_bytes(*data) ^ MARK) })
     }
 }

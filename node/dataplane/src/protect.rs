@@ -133,9 +133,7 @@ impl ProtectedAddresses {
         let [v4, v6] = &self.networks;
         let v4 = v4.iter().map(|net| (net.bits, MAPPED_BITS + net.length));
         let singles = self.singles.keys().map(|bits| (*bits, u128::BITS as u8));
-        v4.chain(v6.iter().map(|net| (net.bits, net.length)))
-            .chain(singles)
-            .collect()
+        v4.chain(v6.iter().map(|net| (net.bits, net.length))).chain(singles).collect()
     }
 
     /// Returns all protected prefixes except the LAC addresses, which may be inside a subscriber's network.
@@ -178,11 +176,7 @@ impl MaskedPrefix {
     fn of(net: &IpNet) -> Self {
         let unused = u32::from(net.max_prefix_len() - net.prefix_len());
         let mask = u128::MAX.checked_shl(unused).unwrap_or(0);
-        Self {
-            bits: bits(net.network()) & mask,
-            mask,
-            length: net.prefix_len(),
-        }
+        Self { bits: bits(net.network()) & mask, mask, length: net.prefix_len() }
     }
 }
 
@@ -273,10 +267,7 @@ mod tests {
     const HOST6: [u8; 16] = [0x20, 1, 0xd, 0xb8, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 7];
 
     fn net(text: &str) -> IpNet {
-        text.parse::<IpAddr>()
-            .map(IpNet::from)
-            .or_else(|_| text.parse())
-            .unwrap_or_else(|_| panic!("{text}"))
+        text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse()).unwrap_or_else(|_| panic!("{text}"))
     }
 
     /// Builds a table with two subscribers. The first has a protected DNS server, IPv6 and a routed network.
@@ -286,10 +277,8 @@ mod tests {
         table.apply(TableUpdate::Tunnel(tunnel(4)));
         let mut first = session(4, 10, SUBSCRIBER);
         first.ipv6 = true;
-        first.routes = vec![
-            "2001:db8:900::/40".parse().expect("a prefix"),
-            "10.8.0.0/16".parse().expect("a prefix"),
-        ];
+        first.routes =
+            vec!["2001:db8:900::/40".parse().expect("a prefix"), "10.8.0.0/16".parse().expect("a prefix")];
         first.name_servers = Arc::new(vec![SERVER.into()]);
         table.apply(TableUpdate::Session(first));
         table.apply(TableUpdate::Session(session(4, 11, [100, 64, 0, 10])));
@@ -327,11 +316,7 @@ mod tests {
 
     fn icmp(to: [u8; 4], kind: u8, code: u8, rest: &[u8]) -> Vec<u8> {
         let mut packet = Vec::new();
-        let kind = Icmpv4Type::Unknown {
-            type_u8: kind,
-            code_u8: code,
-            bytes5to8: [0; 4],
-        };
+        let kind = Icmpv4Type::Unknown { type_u8: kind, code_u8: code, bytes5to8: [0; 4] };
         let builder = PacketBuilder::ipv4(SUBSCRIBER, to, 64).icmpv4(kind);
         builder.write(&mut packet, rest).expect("write to a Vec");
         packet
@@ -339,11 +324,7 @@ mod tests {
 
     fn icmp6(to: [u8; 16], kind: u8, rest: &[u8]) -> Vec<u8> {
         let mut packet = Vec::new();
-        let kind = Icmpv6Type::Unknown {
-            type_u8: kind,
-            code_u8: 0,
-            bytes5to8: [0; 4],
-        };
+        let kind = Icmpv6Type::Unknown { type_u8: kind, code_u8: 0, bytes5to8: [0; 4] };
         let builder = PacketBuilder::ipv6(SUBSCRIBER6, to, 64).icmpv6(kind);
         builder.write(&mut packet, rest).expect("write to a Vec");
         packet
@@ -367,17 +348,10 @@ mod tests {
             (tcp([198, 51, 100, 2], 22), false),
             (tcp([203, 0, 113, 9], 443), false),
         ] {
-            assert_eq!(
-                is_blocked(&protected, &table, 10, &packet),
-                expected,
-                "{packet:?}"
-            );
+            assert_eq!(is_blocked(&protected, &table, 10, &packet), expected, "{packet:?}");
         }
         let other = udp(SERVER, 53);
-        assert!(
-            is_blocked(&protected, &table, 11, &other),
-            "the session has no DNS server"
-        );
+        assert!(is_blocked(&protected, &table, 11, &other), "the session has no DNS server");
     }
 
     #[test]
@@ -402,11 +376,7 @@ mod tests {
             (SERVER, SUBSCRIBER, true),
         ] {
             let error = icmp(HOST, 3, 4, &quote(from, to));
-            assert_eq!(
-                is_blocked(&protected, &table, 10, &error),
-                expected,
-                "{from:?} {to:?}"
-            );
+            assert_eq!(is_blocked(&protected, &table, 10, &error), expected, "{from:?} {to:?}");
         }
         assert!(is_blocked(&protected, &table, 10, &icmp(HOST, 3, 4, &[0x45; 12])));
         let quote = |to: [u8; 16]| [&[0x60, 0, 0, 0, 5, 0, 17, 64][..], &HOST6, &to].concat();
@@ -416,11 +386,7 @@ mod tests {
             (icmp6(HOST6, 2, &quote(SUBSCRIBER6)), false),
             (icmp6(HOST6, 2, &quote(HOST6)), true),
         ] {
-            assert_eq!(
-                is_blocked(&protected, &table, 10, &packet),
-                expected,
-                "{packet:?}"
-            );
+            assert_eq!(is_blocked(&protected, &table, 10, &packet), expected, "{packet:?}");
         }
     }
 
@@ -430,10 +396,7 @@ mod tests {
         let to = |address| tcp(address, 80);
         let held = protected(&["100.64.0.10", "10.8.1.0/24", "10.0.0.0/8", "10.8.9.9"]);
         let lacs = protected(&[]);
-        assert!(
-            !is_blocked(&lacs, &table, 11, &to([10, 8, 7, 8])),
-            "a LAC behind the first"
-        );
+        assert!(!is_blocked(&lacs, &table, 11, &to([10, 8, 7, 8])), "a LAC behind the first");
         for (address, expected) in [
             ([100, 64, 0, 10], false),
             // Inside the subscriber's /16, which overrides the protected /8 but not the longer prefixes.
@@ -442,11 +405,7 @@ mod tests {
             ([10, 8, 9, 9], true),
             ([10, 9, 0, 1], true),
         ] {
-            assert_eq!(
-                is_blocked(&held, &table, 10, &to(address)),
-                expected,
-                "{address:?}"
-            );
+            assert_eq!(is_blocked(&held, &table, 10, &to(address)), expected, "{address:?}");
         }
     }
 

@@ -106,10 +106,7 @@ impl PrefixTable {
             return;
         };
         let networks = &mut self.by_length[at].1;
-        if networks
-            .get(&PackedNetworkAddress(network))
-            .is_some_and(|held| held.session == session)
-        {
+        if networks.get(&PackedNetworkAddress(network)).is_some_and(|held| held.session == session) {
             match next {
                 Some(next) => {
                     networks.insert(PackedNetworkAddress(network), next);
@@ -145,10 +142,7 @@ impl PrefixTable {
     fn targets(&self, length: u8, network: u128) -> Option<(RouteTarget, &[RouteTarget])> {
         let (_, networks) = self.by_length.iter().find(|(other, _)| *other == length)?;
         let active = *networks.get(&PackedNetworkAddress(network))?;
-        let backups = self
-            .backups
-            .get(&(length, network))
-            .map_or(&[][..], Vec::as_slice);
+        let backups = self.backups.get(&(length, network)).map_or(&[][..], Vec::as_slice);
         Some((active, &backups[..backups.len().min(BACKUPS_SEARCHED)]))
     }
 
@@ -166,15 +160,10 @@ impl PrefixTable {
 
     /// Finds the longest match among the prefixes that are longer than `than`.
     fn find_longer(&self, address: u128, width: u8, than: Option<u8>) -> Option<u32> {
-        let mut longer = self
-            .by_length
-            .iter()
-            .take_while(|(length, _)| Some(*length) > than);
+        let mut longer = self.by_length.iter().take_while(|(length, _)| Some(*length) > than);
         longer.find_map(|(length, networks)| {
             let mask = u128::MAX.checked_shl(u32::from(width - length)).unwrap_or(0);
-            networks
-                .get(&PackedNetworkAddress(address & mask))
-                .map(|held| held.session)
+            networks.get(&PackedNetworkAddress(address & mask)).map(|held| held.session)
         })
     }
 }
@@ -197,8 +186,7 @@ impl Routes {
 
     /// Adds a route for an address that several sessions may have. The lowest rank wins.
     pub fn insert_shared_host(&mut self, address: Ipv4Addr, session: u32, rank: RoutePreference) {
-        self.shared_hosts
-            .insert(32, address.to_bits().into(), RouteTarget { session, rank });
+        self.shared_hosts.insert(32, address.to_bits().into(), RouteTarget { session, rank });
         self.select_host(address.to_bits());
     }
 
@@ -222,12 +210,8 @@ impl Routes {
     pub fn insert_prefix(&mut self, prefix: IpNet, session: u32, rank: RoutePreference) {
         let new = RouteTarget { session, rank };
         match prefix.trunc() {
-            IpNet::V4(net) => self
-                .prefixes_v4
-                .insert(net.prefix_len(), net.network().to_bits().into(), new),
-            IpNet::V6(net) => self
-                .prefixes_v6
-                .insert(net.prefix_len(), net.network().to_bits(), new),
+            IpNet::V4(net) => self.prefixes_v4.insert(net.prefix_len(), net.network().to_bits().into(), new),
+            IpNet::V6(net) => self.prefixes_v6.insert(net.prefix_len(), net.network().to_bits(), new),
         }
     }
 
@@ -235,12 +219,9 @@ impl Routes {
     pub fn remove_prefix(&mut self, prefix: IpNet, session: u32) {
         match prefix.trunc() {
             IpNet::V4(net) => {
-                self.prefixes_v4
-                    .remove(net.prefix_len(), net.network().to_bits().into(), session)
+                self.prefixes_v4.remove(net.prefix_len(), net.network().to_bits().into(), session)
             }
-            IpNet::V6(net) => self
-                .prefixes_v6
-                .remove(net.prefix_len(), net.network().to_bits(), session),
+            IpNet::V6(net) => self.prefixes_v6.remove(net.prefix_len(), net.network().to_bits(), session),
         }
     }
 
@@ -257,9 +238,7 @@ impl Routes {
         };
         let mut lengths = prefixes.by_length.iter();
         let (_, networks) = lengths.find(|(length, _)| *length == prefix.prefix_len())?;
-        networks
-            .get(&PackedNetworkAddress(network))
-            .map(|held| held.session)
+        networks.get(&PackedNetworkAddress(network)).map(|held| held.session)
     }
 
     /// If `destination` is routed to `session`, returns the other sessions that have that route with the same metric.
@@ -273,22 +252,15 @@ impl Routes {
         };
         let targets = targets.filter(|(active, _)| active.session == session);
         let (metric, backups) = targets.map_or((0, &[][..]), |(active, backups)| (active.rank.0, backups));
-        backups
-            .iter()
-            .filter(move |other| other.rank.0 == metric)
-            .map(|other| other.session)
+        backups.iter().filter(move |other| other.rank.0 == metric).map(|other| other.session)
     }
 
     /// The sessions that have this shared address or one of these prefixes, with any metric. A session can repeat.
     pub(crate) fn sharing(&self, address: Option<Ipv4Addr>, prefixes: &[IpNet]) -> impl Iterator<Item = u32> {
         let of_address = address.and_then(|address| self.shared_hosts.targets(32, address.to_bits().into()));
         let of_prefixes = prefixes.iter().filter_map(|prefix| match prefix.trunc() {
-            IpNet::V4(net) => self
-                .prefixes_v4
-                .targets(net.prefix_len(), net.network().to_bits().into()),
-            IpNet::V6(net) => self
-                .prefixes_v6
-                .targets(net.prefix_len(), net.network().to_bits()),
+            IpNet::V4(net) => self.prefixes_v4.targets(net.prefix_len(), net.network().to_bits().into()),
+            IpNet::V6(net) => self.prefixes_v6.targets(net.prefix_len(), net.network().to_bits()),
         });
         let targets = of_prefixes.chain(of_address);
         targets
@@ -301,15 +273,11 @@ impl Routes {
             IpAddr::V4(address) => {
                 let bits = address.to_bits();
                 self.hosts.get(&bits).is_some()
-                    || self
-                        .prefixes_v4
-                        .find_longer(bits.into(), 32, Some(length))
-                        .is_some()
+                    || self.prefixes_v4.find_longer(bits.into(), 32, Some(length)).is_some()
             }
-            IpAddr::V6(address) => self
-                .prefixes_v6
-                .find_longer(address.to_bits(), 128, Some(length))
-                .is_some(),
+            IpAddr::V6(address) => {
+                self.prefixes_v6.find_longer(address.to_bits(), 128, Some(length)).is_some()
+            }
         }
     }
 
@@ -338,23 +306,14 @@ mod tests {
     #[test]
     fn host_route_wins_and_then_the_longest_prefix() {
         let mut routes = Routes::default();
-        for (prefix, session) in [
-            ("0.0.0.0/0", 1),
-            ("10.1.0.0/16", 2),
-            ("10.1.2.0/24", 3),
-            ("2001:db8::/32", 4),
-        ] {
+        for (prefix, session) in
+            [("0.0.0.0/0", 1), ("10.1.0.0/16", 2), ("10.1.2.0/24", 3), ("2001:db8::/32", 4)]
+        {
             routes.insert_prefix(prefix.parse().expect("a prefix"), session, RANK);
         }
         routes.insert_prefix("2001:db8:1::/48".parse().expect("a prefix"), 5, RANK);
         routes.insert_host(Ipv4Addr::new(10, 1, 2, 3), 6);
-        let cases = [
-            ("9.9.9.9", 1),
-            ("10.1.9.9", 2),
-            ("10.1.2.9", 3),
-            ("10.1.2.3", 6),
-            ("2001:db8:1::1", 5),
-        ];
+        let cases = [("9.9.9.9", 1), ("10.1.9.9", 2), ("10.1.2.9", 3), ("10.1.2.3", 6), ("2001:db8:1::1", 5)];
         for (address, session) in cases {
             assert_eq!(find(&routes, address), Some(session), "{address}");
         }
@@ -365,25 +324,16 @@ mod tests {
     #[test]
     fn removing_a_superseded_route_keeps_the_active_one() {
         let mut routes = Routes::default();
-        let (address, prefix) = (
-            Ipv4Addr::new(10, 0, 0, 1),
-            "10.8.0.0/24".parse().expect("a prefix"),
-        );
+        let (address, prefix) = (Ipv4Addr::new(10, 0, 0, 1), "10.8.0.0/24".parse().expect("a prefix"));
         routes.insert_host(address, 1);
         routes.insert_prefix(prefix, 1, (2, Reverse(0), 1));
         routes.insert_host(address, 2);
         routes.insert_prefix(prefix, 2, RANK);
         routes.remove_host(address, 1);
         routes.remove_prefix(prefix, 1);
-        assert_eq!(
-            (find(&routes, "10.0.0.1"), find(&routes, "10.8.0.7")),
-            (Some(2), Some(2))
-        );
+        assert_eq!((find(&routes, "10.0.0.1"), find(&routes, "10.8.0.7")), (Some(2), Some(2)));
         routes.remove_host(address, 2);
         routes.remove_prefix(prefix, 2);
-        assert_eq!(
-            (find(&routes, "10.0.0.1"), find(&routes, "10.8.0.7")),
-            (None, None)
-        );
+        assert_eq!((find(&routes, "10.0.0.1"), find(&routes, "10.8.0.7")), (None, None));
     }
 }

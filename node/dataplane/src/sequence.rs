@@ -129,16 +129,11 @@ impl SendSequence {
         if !self.is_here() {
             return NextSequence { ns: None, ask: None };
         }
-        let drawn = self
-            .next
-            .fetch_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
+        let drawn = self.next.fetch_update(Relaxed, Relaxed, |next| (next < limit).then_some(next + 1));
         let left = drawn.map_or(0, |next| limit - next - 1);
         let refill =
             (left <= block / 2 && self.requested.swap(limit + 1, Relaxed) != limit + 1).then_some(limit);
-        NextSequence {
-            ns: drawn.ok().map(|next| next as u32),
-            ask: refill,
-        }
+        NextSequence { ns: drawn.ok().map(|next| next as u32), ask: refill }
     }
 
     /// Makes the next draw repeat the request for a block, because the last one could not be delivered.
@@ -229,10 +224,7 @@ mod tests {
         assert_eq!(drawn(&sequence), (Some(2049), Some(BLOCK)));
         sequence.grant(2 * BLOCK);
         sequence.grant(BLOCK);
-        assert_eq!(
-            (sequence.committed(), drawn(&sequence)),
-            (2 * BLOCK, (Some(2050), None))
-        );
+        assert_eq!((sequence.committed(), drawn(&sequence)), (2 * BLOCK, (Some(2050), None)));
     }
 
     /// Three nodes apply the same log. Ownership moves from the first to the second and back.
@@ -287,9 +279,7 @@ mod tests {
     #[test]
     fn s_95_many_consecutive_old_sequence_numbers_resynchronise_the_receiver() {
         let mut receive = ReceiveSequence::<u16>::default();
-        let passes: Vec<bool> = [100, 101, 103, 102, 103, 104]
-            .map(|ns| receive.accept(ns))
-            .to_vec();
+        let passes: Vec<bool> = [100, 101, 103, 102, 103, 104].map(|ns| receive.accept(ns)).to_vec();
         assert_eq!(passes, [true, true, true, false, false, true]);
         let restarted: Vec<bool> = (0..7).map(|ns| receive.accept(ns)).collect();
         assert_eq!(restarted, [false, false, false, false, true, true, true]);

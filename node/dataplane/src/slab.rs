@@ -12,10 +12,7 @@ pub struct Slab<T> {
 
 impl<T> Default for Slab<T> {
     fn default() -> Self {
-        Self {
-            slots: Vec::new(),
-            free: Vec::new(),
-        }
+        Self { slots: Vec::new(), free: Vec::new() }
     }
 }
 
@@ -27,10 +24,7 @@ impl<T> Slab<T> {
 
     /// Creates a slab that holds `values` values without reallocating.
     pub fn with_capacity(values: usize) -> Self {
-        Self {
-            slots: Vec::with_capacity(values),
-            free: Vec::with_capacity(values),
-        }
+        Self { slots: Vec::with_capacity(values), free: Vec::with_capacity(values) }
     }
 
     /// Stores `value` and returns its index.

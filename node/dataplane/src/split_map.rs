@@ -73,10 +73,7 @@ mod tests {
             assert_eq!(map.insert(key, !key), None);
             if key.is_multiple_of(1_000) {
                 let capacity: usize = map.0.iter().map(TrustedKeyMap::capacity).sum();
-                assert!(
-                    key < 50_000 || capacity <= before + before / 8,
-                    "{before} to {capacity} at {key}"
-                );
+                assert!(key < 50_000 || capacity <= before + before / 8, "{before} to {capacity} at {key}");
                 before = capacity;
             }
         }

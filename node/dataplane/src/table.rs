@@ -129,9 +129,7 @@ impl Session {
     /// The rate limit that applies now, with its token bucket. An aggregate (a limit on the sum of many
     /// sessions) can make it lower than the session's own.
     pub fn rate(&self, direction: Direction) -> Option<LimitAndBucket<'_>> {
-        self.limited
-            .then(|| self.shared.buckets.rate(direction))
-            .flatten()
+        self.limited.then(|| self.shared.buckets.rate(direction)).flatten()
     }
 
     /// Returns the LNS's link-local address on the session's IPv6 link.
@@ -234,9 +232,7 @@ impl ForwardingTable {
 
     /// The tunnel of a session.
     pub fn tunnel_of(&self, session: &Session) -> &Tunnel {
-        self.tunnels
-            .get(session.tunnel.into())
-            .expect("a tunnel outlives its sessions")
+        self.tunnels.get(session.tunnel.into()).expect("a tunnel outlives its sessions")
     }
 
     /// Returns the encapsulation for frames to the session's peer.
@@ -266,9 +262,7 @@ impl ForwardingTable {
 
     /// Whether the session carries Ethernet instead of PPP.
     pub fn is_ethernet(&self, session: &Session) -> bool {
-        self.circuits
-            .get((self.tunnel_of(session).id, session.id))
-            .is_some()
+        self.circuits.get((self.tunnel_of(session).id, session.id)).is_some()
     }
 
     pub(crate) fn v3_state_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut V3SessionState> {
@@ -278,10 +272,7 @@ impl ForwardingTable {
     /// Returns the sessions of the tunnel with the local ID `tunnel`.
     pub fn sessions_of(&self, tunnel: u16) -> impl Iterator<Item = &Session> {
         let sessions = self.tunnel(tunnel).map(|tunnel| &tunnel.sessions[..]);
-        sessions
-            .unwrap_or_default()
-            .iter()
-            .map(|index| self.session(*index))
+        sessions.unwrap_or_default().iter().map(|index| self.session(*index))
     }
 
     /// Looks up a session's index by its local tunnel and session IDs.
@@ -304,9 +295,7 @@ impl ForwardingTable {
 
     /// Returns the session at `index`. The index must come from this table, with no update since.
     pub fn session(&self, index: u32) -> &Session {
-        self.sessions
-            .get(index)
-            .expect("the index is from this table, which has not changed since")
+        self.sessions.get(index).expect("the index is from this table, which has not changed since")
     }
 
     /// Returns the filters of the session at `index`.
@@ -314,19 +303,13 @@ impl ForwardingTable {
         match self.session(index).filters {
             NO_FILTERS => None,
             // An unknown filter set denies everything.
-            number => Some(
-                self.filters
-                    .get(&number.into())
-                    .map_or(&FilterSet::Closed, |set| set),
-            ),
+            number => Some(self.filters.get(&number.into()).map_or(&FilterSet::Closed, |set| set)),
         }
     }
 
     /// Mutable variant of [`ForwardingTable::session`].
     pub fn session_mut(&mut self, index: u32) -> &mut Session {
-        self.sessions
-            .get_mut(index)
-            .expect("the index is from this table, which has not changed since")
+        self.sessions.get_mut(index).expect("the index is from this table, which has not changed since")
     }
 
     /// Whether this node is the one that sends the packets of the anchored sessions in this session's tunnel.
@@ -346,9 +329,7 @@ impl ForwardingTable {
         index: u32,
     ) -> Option<(&Session, &mut Cipher, &mut KeySearchBudget)> {
         let session = self.sessions.get(index)?;
-        let (cipher, budget) = self
-            .ciphers
-            .get((self.tunnels.get(session.tunnel.into())?.id, session.id))?;
+        let (cipher, budget) = self.ciphers.get((self.tunnels.get(session.tunnel.into())?.id, session.id))?;
         Some((session, cipher, budget))
     }
 
@@ -365,9 +346,7 @@ impl ForwardingTable {
 
     /// The sessions that have `destination`, at most one in each VRF.
     pub fn route_in_all(&self, destination: IpAddr) -> impl Iterator<Item = u32> {
-        self.routes
-            .values()
-            .filter_map(move |routes| routes.find(destination))
+        self.routes.values().filter_map(move |routes| routes.find(destination))
     }
 
     /// The settings of a VRF other than the default one, if this node can forward its packets.
@@ -377,8 +356,7 @@ impl ForwardingTable {
 
     /// Returns the routes of a session's VRF.
     pub fn routes_of(&self, session: &Session) -> &Routes {
-        self.routes_in(session.vrf)
-            .expect("adding the session has created them")
+        self.routes_in(session.vrf).expect("adding the session has created them")
     }
 
     /// Returns the routes of a VRF that has had a session.

@@ -192,9 +192,7 @@ pub fn classify(
             verdict.unwrap_or_else(|reason| count_and_drop(table, policy, index, reason))
         }
         Header::Control { tunnel, end } => UplinkAction::Control { tunnel, end },
-        Header::Data {
-            session, ns, frame, ..
-        } => {
+        Header::Data { session, ns, frame, .. } => {
             let Some(index) = table.find_session_again(id.get(), session) else {
                 return classify_unknown(id, session, frame, datagram);
             };
@@ -257,11 +255,7 @@ fn classify_unknown(tunnel: TunnelId, session: u16, frame: Range<usize>, datagra
         protocol >= PPP_FIRST_CONTROL && datagram[frame.start + at] == PPP_REQUEST
     });
     match SessionId::new(session).filter(|_| begins) {
-        Some(session) => UplinkAction::Early {
-            tunnel,
-            session,
-            frame,
-        },
+        Some(session) => UplinkAction::Early { tunnel, session, frame },
         None => UplinkAction::Drop(DropReason::UnknownSession),
     }
 }
@@ -282,11 +276,7 @@ fn classify_data(
         Some(_) | None => {}
     }
     if let Some(to) = session.shared.onward() {
-        return Ok(UplinkAction::Onward {
-            session: index,
-            to,
-            frame,
-        });
+        return Ok(UplinkAction::Onward { session: index, to, frame });
     }
     classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram)
 }
@@ -301,13 +291,9 @@ fn classify_pseudowire(
 ) -> Result<UplinkAction, DropReason> {
     let id = table.session(index).id;
     let circuit = table.circuits().get((tunnel, id));
-    let (is_ethernet, previous_cookie) = (
-        circuit.is_some(),
-        circuit.and_then(|circuit| circuit.entry.previous_cookie),
-    );
-    let wire = table
-        .v3_state_mut(tunnel.get(), id.get())
-        .ok_or(DropReason::Version)?;
+    let (is_ethernet, previous_cookie) =
+        (circuit.is_some(), circuit.and_then(|circuit| circuit.entry.previous_cookie));
+    let wire = table.v3_state_mut(tunnel.get(), id.get()).ok_or(DropReason::Version)?;
     let (format, transport) = (wire.pseudowire.receive, wire.pseudowire.transport);
     let number = match (format.read(transport, datagram), previous_cookie) {
         (Err(DataError::Cookie), Some(cookie)) => Format { cookie, ..format }.read(transport, datagram),
@@ -326,10 +312,7 @@ fn classify_pseudowire(
     match session.shared.onward() {
         _ if is_old => Err(DropReason::SequenceOld),
         _ if is_ethernet && !session.open => Err(DropReason::NotOpen),
-        _ if is_ethernet => Ok(UplinkAction::Ethernet {
-            session: index,
-            frame,
-        }),
+        _ if is_ethernet => Ok(UplinkAction::Ethernet { session: index, frame }),
         Some(to) => {
             // The next LNS uses L2TPv2, where LCP needs the Address and Control fields. They overwrite the
             // end of the header.
@@ -337,11 +320,7 @@ fn classify_pseudowire(
                 frame.start -= ADDRESS_CONTROL.len();
                 datagram[frame.start..][..ADDRESS_CONTROL.len()].copy_from_slice(&ADDRESS_CONTROL);
             }
-            Ok(UplinkAction::Onward {
-                session: index,
-                to,
-                frame,
-            })
+            Ok(UplinkAction::Onward { session: index, to, frame })
         }
         None => classify_frame(table, policy, (tunnel, index), now_ms, frame, datagram),
     }
@@ -380,10 +359,7 @@ fn classify_frame(
         PPP_IPV4 | PPP_IPV6 if session.encrypted && session.open => return Err(DropReason::Unencrypted),
         PPP_MPPE if session.encrypted => {
             if !decrypt(table, index, now_ms, &mut datagram[frame.start + at..frame.end])? {
-                return Ok(UplinkAction::Anchored {
-                    session: index,
-                    frame,
-                });
+                return Ok(UplinkAction::Anchored { session: index, frame });
             }
             frame.start += at + mppe::HEADER;
             (protocol, at) = ppp_protocol(&datagram[frame.clone()])?;
@@ -395,18 +371,11 @@ fn classify_frame(
         let start = frame.start + at;
         let request = lcp_echo::parse_request(&datagram[start..frame.end], session.magics, session.mtu);
         if let Some(length) = request {
-            return Ok(UplinkAction::LcpEcho {
-                session: index,
-                packet: start..start + length,
-            });
+            return Ok(UplinkAction::LcpEcho { session: index, packet: start..start + length });
         }
     }
     if !matches!(protocol, PPP_IPV4 | PPP_IPV6) {
-        return Ok(UplinkAction::Ppp {
-            tunnel,
-            session: session.id,
-            frame,
-        });
+        return Ok(UplinkAction::Ppp { tunnel, session: session.id, frame });
     }
     if !session.open {
         return Err(DropReason::NotOpen);
@@ -433,19 +402,12 @@ fn classify_frame(
         match scope {
             DestinationScope::Beyond => {}
             DestinationScope::Control => {
-                return Ok(UplinkAction::Ppp {
-                    tunnel,
-                    session: session.id,
-                    frame,
-                });
+                return Ok(UplinkAction::Ppp { tunnel, session: session.id, frame });
             }
             DestinationScope::Gateway => {
                 let on_link = source.is_unicast_link_local() || source.is_unspecified();
                 return (on_link || table.may_send_from(session, view.source))
-                    .then_some(UplinkAction::Echo {
-                        session: index,
-                        packet,
-                    })
+                    .then_some(UplinkAction::Echo { session: index, packet })
                     .ok_or(DropReason::SourceAddress);
             }
         }
@@ -460,20 +422,12 @@ fn classify_frame(
         }
         let shared = &session.shared;
         shared.count_drop(policy.shard, DropReason::SourceAddress);
-        return Ok(UplinkAction::ForeignSource {
-            session: index,
-            packet,
-        });
+        return Ok(UplinkAction::ForeignSource { session: index, packet });
     }
     if let Some(IpAddr::V4(own)) = own.filter(|own| *own == view.destination) {
         // No interface has this address, but link monitors ping it.
         let echo = icmp::is_echo_request(octets, &view, own);
-        return echo
-            .then_some(UplinkAction::Echo {
-                session: index,
-                packet,
-            })
-            .ok_or(DropReason::LinkScope);
+        return echo.then_some(UplinkAction::Echo { session: index, packet }).ok_or(DropReason::LinkScope);
     }
     if !session.vrf.is_default() {
         return in_vrf::classify(table, index, packet, &view, octets);
@@ -487,20 +441,12 @@ fn classify_frame(
     }
     if !policy.has_tun {
         let echo = icmp::is_echo_request(octets, &view, policy.own_address);
-        return echo
-            .then_some(UplinkAction::Echo {
-                session: index,
-                packet,
-            })
-            .ok_or(DropReason::NoTun);
+        return echo.then_some(UplinkAction::Echo { session: index, packet }).ok_or(DropReason::NoTun);
     }
     if session.mss_clamp {
         mss::clamp(octets, &view, session.mtu);
     }
-    Ok(UplinkAction::Packet {
-        session: index,
-        packet,
-    })
+    Ok(UplinkAction::Packet { session: index, packet })
 }
 
 /// Returns `reason`, or the harmless `LinkScope` for IPv4 broadcast and multicast. Clients routinely
@@ -517,11 +463,7 @@ fn unless_broadcast(view: &IpHeaderView, reason: DropReason) -> DropReason {
 /// protocol octet may be omitted regardless of what was negotiated (S-93). An invalid number with an even
 /// last octet (S-94) is returned unchanged, and goes to the control plane like any unknown protocol.
 fn ppp_protocol(frame: &[u8]) -> Result<(u16, usize), DropReason> {
-    let at = if frame.starts_with(&ADDRESS_CONTROL) {
-        ADDRESS_CONTROL.len()
-    } else {
-        0
-    };
+    let at = if frame.starts_with(&ADDRESS_CONTROL) { ADDRESS_CONTROL.len() } else { 0 };
     match frame[at..] {
         [first, _, ..] if first & 1 == 1 => Ok((u16::from(first), at + 1)),
         [first, second, _, ..] => Ok((u16::from_be_bytes([first, second]), at + 2)),
@@ -539,10 +481,7 @@ fn is_recursion(table: &ForwardingTable, policy: &ShardSettings, view: &IpHeader
         return true;
     }
     let later_fragment = view.protocol == UDP && view.later_fragment;
-    later_fragment
-        || view
-            .udp_destination(packet)
-            .is_some_and(|port| table.is_listening(port))
+    later_fragment || view.udp_destination(packet).is_some_and(|port| table.is_listening(port))
 }
 
 #[cfg(test)]

@@ -107,20 +107,12 @@ pub struct PerVrf<T> {
 impl<T: Default> PerVrf<T> {
     #[inline]
     pub fn get(&self, vrf: VrfId) -> Option<&T> {
-        if vrf.is_default() {
-            Some(&self.default)
-        } else {
-            self.others.get(&vrf)
-        }
+        if vrf.is_default() { Some(&self.default) } else { self.others.get(&vrf) }
     }
 
     /// Returns the value of a VRF, which is created at its first use.
     pub fn of(&mut self, vrf: VrfId) -> &mut T {
-        if vrf.is_default() {
-            &mut self.default
-        } else {
-            self.others.entry(vrf).or_default()
-        }
+        if vrf.is_default() { &mut self.default } else { self.others.entry(vrf).or_default() }
     }
 
     pub fn values(&self) -> impl Iterator<Item = &T> {

@@ -164,10 +164,7 @@ impl XdpUpdateTranslator {
     /// because its XDP program would outlive the process and create a loop in the VLAN.
     #[must_use]
     pub fn with_trunks(self, trunks: &[String]) -> Self {
-        Self {
-            circuits: XdpPseudowireIndex::on(trunks),
-            ..self
-        }
+        Self { circuits: XdpPseudowireIndex::on(trunks), ..self }
     }
 
     /// Returns the number of sessions on the fast path.
@@ -244,20 +241,15 @@ impl XdpUpdateTranslator {
             let key = (VrfId::DEFAULT, *net);
             names.prefixes.insert(key, self.slot_of_prefix(key));
             if let IpNet::V4(net) = net {
-                names
-                    .addresses
-                    .insert(net.network(), self.slot_of_address(net.network()));
+                names.addresses.insert(net.network(), self.slot_of_address(net.network()));
             }
         }
         self.ours.clone_from(protected.nets());
     }
 
     fn reconcile(&mut self, names: AffectedKeys) -> Vec<MapUpdate> {
-        let retired: Vec<_> = names
-            .sessions
-            .iter()
-            .filter_map(|session| self.reconcile_session(*session))
-            .collect();
+        let retired: Vec<_> =
+            names.sessions.iter().filter_map(|session| self.reconcile_session(*session)).collect();
         let prefixes = names.prefixes.into_iter().filter_map(|(prefix, before)| {
             let slot = self.slot_of_prefix(prefix);
             (slot != before).then_some((prefix, slot))
@@ -274,13 +266,10 @@ impl XdpUpdateTranslator {
         self.changes.extend(held.into_iter().map(change));
         for (address, before) in names.addresses {
             let slot = self.slot_of_address(address);
-            self.changes
-                .extend((slot != before).then_some(MapUpdate::Address(address, slot)));
+            self.changes.extend((slot != before).then_some(MapUpdate::Address(address, slot)));
         }
         self.changes.extend(removed.into_iter().map(change));
-        let retired = retired
-            .into_iter()
-            .map(|taken| MapUpdate::Retire(taken.pair, taken.shared));
+        let retired = retired.into_iter().map(|taken| MapUpdate::Retire(taken.pair, taken.shared));
         self.changes.extend(retired);
         std::mem::take(&mut self.changes)
     }
@@ -339,16 +328,10 @@ impl XdpUpdateTranslator {
         routes: impl Iterator<Item = IpNet>,
     ) {
         if let Some(address) = address.filter(|_| vrf.is_default()) {
-            names
-                .addresses
-                .entry(address)
-                .or_insert_with(|| self.slot_of_address(address));
+            names.addresses.entry(address).or_insert_with(|| self.slot_of_address(address));
         }
         for prefix in routes.map(|net| net.trunc()).chain(address.map(host_prefix)) {
-            names
-                .prefixes
-                .entry((vrf, prefix))
-                .or_insert_with(|| self.slot_of_prefix((vrf, prefix)));
+            names.prefixes.entry((vrf, prefix)).or_insert_with(|| self.slot_of_prefix((vrf, prefix)));
         }
     }
 
@@ -359,10 +342,7 @@ impl XdpUpdateTranslator {
         let is_left_out = self.left_out.binary_search(&ids).is_ok();
         let wanted = self.find(ids).filter(|_| !is_left_out).and_then(|session| {
             let flows = FlowEntryPair::for_session(&self.table, session, self.port)?;
-            Some((
-                self.circuits.complete(&self.table, session, flows)?,
-                session.shared.clone(),
-            ))
+            Some((self.circuits.complete(&self.table, session, flows)?, session.shared.clone()))
         });
         let known = self.taken.get(&key);
         if let (Some((flows, shared)), Some(known)) = (&wanted, known)
@@ -380,10 +360,8 @@ impl XdpUpdateTranslator {
         match wanted.zip(pair) {
             Some(((flows, shared), pair)) => {
                 let (digest, flows) = (flows.digest(), flows.with_pair(pair));
-                self.changes
-                    .push(MapUpdate::Write(Box::new(flows), shared.clone()));
-                self.changes
-                    .push(MapUpdate::Ids(key.to_be_bytes(), Some(pair * 2)));
+                self.changes.push(MapUpdate::Write(Box::new(flows), shared.clone()));
+                self.changes.push(MapUpdate::Ids(key.to_be_bytes(), Some(pair * 2)));
                 if let Some(circuit) = self.table.circuits().get(ids) {
                     self.circuits.add_keys(circuit, &flows, &mut self.changes);
                 }
@@ -411,10 +389,8 @@ impl XdpUpdateTranslator {
     fn slot_of(&self, index: u32) -> Option<u32> {
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session).id;
-        let taken = self
-            .taken
-            .get(&key((tunnel, session.id)))
-            .filter(|_| !self.table.is_ethernet(session))?;
+        let taken =
+            self.taken.get(&key((tunnel, session.id))).filter(|_| !self.table.is_ethernet(session))?;
         Some(taken.pair * 2 + 1)
     }
 

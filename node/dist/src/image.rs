@@ -42,9 +42,7 @@ impl Options {
     /// Builds the image and prints its path.
     pub fn run(self) -> std::result::Result<ExitCode, Box<dyn std::error::Error>> {
         let program = release_binary(self.program.as_deref())?;
-        let output = self
-            .output
-            .unwrap_or_else(|| target_dir().join("image/holdfast.tar"));
+        let output = self.output.unwrap_or_else(|| target_dir().join("image/holdfast.tar"));
         build(&program, &self.name, &output)?;
         println!("{}", output.display());
         Ok(ExitCode::SUCCESS)
@@ -61,9 +59,8 @@ pub fn build(program: &Path, name: &str, output: &Path) -> Result<()> {
     run(Command::new("strip").arg("-o").arg(&stripped).arg(program))?;
     let time = source_date_epoch(workspace())?;
     let created = run(Command::new("date").args(["-u", "-d", &format!("@{time}"), "+%Y-%m-%dT%H:%M:%SZ"]))?;
-    let seconds = time
-        .parse()
-        .map_err(|_| Error::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
+    let seconds =
+        time.parse().map_err(|_| Error::unmet(format!("SOURCE_DATE_EPOCH: {time:?} is not a number")))?;
     let about = ImageMetadata {
         name,
         title: "Holdfast",
@@ -90,24 +87,15 @@ fn image_files(program: &Path) -> Result<FileTree> {
         parts.push(from);
     }
     tree.link("lib64", "usr/lib64");
-    tree.text(
-        "etc/passwd",
-        format!("root:x:0:0::/:\nholdfast:x:{USER}:{USER}::/var/lib/holdfast:\n"),
-    );
+    tree.text("etc/passwd", format!("root:x:0:0::/:\nholdfast:x:{USER}:{USER}::/var/lib/holdfast:\n"));
     tree.text("etc/group", format!("root:x:0:\nholdfast:x:{USER}:\n"));
-    for (path, mode) in [
-        ("var/lib/holdfast", 0o700),
-        ("run/holdfast", 0o755),
-        ("run/bird", 0o755),
-        ("etc/holdfast", 0o750),
-    ] {
+    for (path, mode) in
+        [("var/lib/holdfast", 0o700), ("run/holdfast", 0o755), ("run/bird", 0o755), ("etc/holdfast", 0o750)]
+    {
         tree.directory(path, mode, USER);
     }
     tree.directory("tmp", 0o1777, 0);
     tree.text("usr/share/doc/holdfast/LICENCES", licences::texts(&libraries));
-    tree.text(
-        "usr/share/doc/holdfast/bill-of-materials.cdx.json",
-        sbom::generate(&libraries, &parts)?,
-    );
+    tree.text("usr/share/doc/holdfast/bill-of-materials.cdx.json", sbom::generate(&libraries, &parts)?);
     Ok(tree)
 }

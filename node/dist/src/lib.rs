@@ -47,10 +47,7 @@ fn release_binary(given: Option<&Path>) -> io::Result<PathBuf> {
 /// dependency would compile it into a release.
 fn without_test_faults(binary: PathBuf) -> io::Result<PathBuf> {
     let marker = holdfast_planted_bugs::table_panic::VARIABLE.as_bytes();
-    if std::fs::read(&binary)?
-        .windows(marker.len())
-        .any(|bytes| bytes == marker)
-    {
+    if std::fs::read(&binary)?.windows(marker.len()).any(|bytes| bytes == marker) {
         return Err(io::Error::other(format!(
             "{} contains test faults; enable the feature \"enabled\" of holdfast-planted-bugs only for tests",
             binary.display()

@@ -56,9 +56,7 @@ pub fn build(program: &Path, version: &str, dir: &Path) -> Result<PathBuf> {
     let time = source_date_epoch(sources)?;
     layout::write_changelog(&root, version, &time)?;
     let libraries = shared_library_depends(work.path(), &root.join("usr/bin/holdfast"))?;
-    let architecture = run(Command::new("dpkg").arg("--print-architecture"))?
-        .trim()
-        .to_owned();
+    let architecture = run(Command::new("dpkg").arg("--print-architecture"))?.trim().to_owned();
     layout::write_control_files(&root, sources, version, &architecture, &libraries)?;
     let package = dir.join(format!("holdfast_{version}_{architecture}.deb"));
     run(Command::new("dpkg-deb")
@@ -89,13 +87,8 @@ fn shared_library_depends(work: &Path, program: &Path) -> Result<String> {
     let written =
         fs::create_dir_all(work.join("debian")).and_then(|()| fs::write(&control, "Source: holdfast\n"));
     written.map_err(|source| Error::io(&control, source))?;
-    let output = run(Command::new("dpkg-shlibdeps")
-        .arg("-O")
-        .arg(program)
-        .current_dir(work))?;
-    let depends = output
-        .lines()
-        .find_map(|line| line.strip_prefix("shlibs:Depends="));
+    let output = run(Command::new("dpkg-shlibdeps").arg("-O").arg(program).current_dir(work))?;
+    let depends = output.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
     let depends = depends.ok_or_else(|| Error::unmet("dpkg-shlibdeps reported no dependencies"))?;
     match required_glibc(depends) {
         Some(version) if version > OLDEST_GLIBC => println!(

@@ -38,11 +38,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), So
             hint: "specify the accel-ppp.conf file, which has sections such as [modules] and [l2tp]",
         });
     }
-    let mut reader = OptionConverter {
-        settings,
-        draft,
-        modules: Modules::default(),
-    };
+    let mut reader = OptionConverter { settings, draft, modules: Modules::default() };
     reader.modules();
     reader.note_implied_behaviour();
     reader.tunnels();
@@ -85,8 +81,7 @@ impl OptionConverter<'_> {
         match setting.value.as_deref().and_then(|value| value.parse().ok()) {
             Some(value) => Some((value, setting)),
             None => {
-                self.draft
-                    .warn(setting.origin, format!("is left out: it is not {kind}"));
+                self.draft.warn(setting.origin, format!("is left out: it is not {kind}"));
                 None
             }
         }
@@ -139,9 +134,7 @@ impl OptionConverter<'_> {
     /// Adds an attribute that accel-ppp did not read to `[aaa] ignore_attributes`.
     fn ignore_attribute(&mut self, name: &str) {
         let aaa = self.draft.section("aaa");
-        let mut names = aaa
-            .get("ignore_attributes")
-            .map_or_else(Vec::new, |entry| entry.items().to_vec());
+        let mut names = aaa.get("ignore_attributes").map_or_else(Vec::new, |entry| entry.items().to_vec());
         names.push(ValueWithOrigin::own(name));
         aaa.list("ignore_attributes", names)
             .remark("accel-ppp did not read these attributes. Remove a name to have Holdfast apply it.");

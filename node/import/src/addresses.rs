@@ -56,15 +56,9 @@ pub fn prefixes(mut ranges: Vec<Range>, gateway: Option<Ipv4Addr>) -> (Vec<Value
             let ends = [prefix.network(), prefix.broadcast()];
             let inside = |address: &Ipv4Addr| (range.first..=range.last).contains(address);
             if prefix.prefix_len() < 31 {
-                lost += ends
-                    .iter()
-                    .filter(|end| inside(end) && !ends_in_0_or_255(**end))
-                    .count() as u64;
+                lost += ends.iter().filter(|end| inside(end) && !ends_in_0_or_255(**end)).count() as u64;
             }
-            items.push(ValueWithOrigin::new(
-                Value::from(prefix.to_string()),
-                range.origin.clone(),
-            ));
+            items.push(ValueWithOrigin::new(Value::from(prefix.to_string()), range.origin.clone()));
         }
     }
     (items, lost)
@@ -78,11 +72,8 @@ fn covering_prefixes(first: Ipv4Addr, last: Ipv4Addr, gateway: Option<Ipv4Addr>)
     let [network, first_bits, last_bits, broadcast] =
         [around.network(), first, last, around.broadcast()].map(u32::from);
     let spare = (first_bits - network) as usize + (broadcast - last_bits) as usize;
-    let (from, to) = if spare == reserved.len() {
-        (around.network(), around.broadcast())
-    } else {
-        (first, last)
-    };
+    let (from, to) =
+        if spare == reserved.len() { (around.network(), around.broadcast()) } else { (first, last) };
     Ipv4Subnets::new(from, to, PREFIX_LENGTH_MIN).collect()
 }
 
@@ -104,11 +95,7 @@ mod tests {
 
     fn range(first: &str, last: &str) -> Range {
         let [first, last] = [first, last].map(|text| text.parse().expect("valid address"));
-        let origin = SourceLocation {
-            file: 0,
-            line: 1,
-            what: "a range".into(),
-        };
+        let origin = SourceLocation { file: 0, line: 1, what: "a range".into() };
         Range { first, last, origin }
     }
 
@@ -123,48 +110,26 @@ mod tests {
     #[test]
     fn ranges_become_prefixes() {
         let one = |text: &str| (vec![text.to_owned()], 0);
-        assert_eq!(
-            convert_ranges(&[("192.0.2.0", "192.0.2.255")], None),
-            one("192.0.2.0/24")
-        );
+        assert_eq!(convert_ranges(&[("192.0.2.0", "192.0.2.255")], None), one("192.0.2.0/24"));
         // The range omits the network address and the gateway.
         let range = ("192.168.0.2", "192.168.0.255");
-        assert_eq!(
-            convert_ranges(&[range], Some("192.168.0.1")),
-            one("192.168.0.0/24")
-        );
-        assert_eq!(
-            convert_ranges(&[("192.168.0.1", "192.168.0.254")], None),
-            one("192.168.0.0/24")
-        );
+        assert_eq!(convert_ranges(&[range], Some("192.168.0.1")), one("192.168.0.0/24"));
+        assert_eq!(convert_ranges(&[("192.168.0.1", "192.168.0.254")], None), one("192.168.0.0/24"));
         // Adjacent and overlapping ranges are merged.
-        let halves = [
-            ("10.0.0.128", "10.0.0.255"),
-            ("10.0.0.0", "10.0.0.127"),
-            ("10.0.0.7", "10.0.0.7"),
-        ];
+        let halves = [("10.0.0.128", "10.0.0.255"), ("10.0.0.0", "10.0.0.127"), ("10.0.0.7", "10.0.0.7")];
         assert_eq!(convert_ranges(&halves, None), one("10.0.0.0/24"));
         let (prefixes, lost) = convert_ranges(&[("192.0.2.10", "192.0.2.19")], None);
         assert_eq!(prefixes, ["192.0.2.10/31", "192.0.2.12/30", "192.0.2.16/30"]);
         assert_eq!(lost, 4);
         let (prefixes, _) = convert_ranges(&[("10.0.0.0", "10.255.255.255")], None);
-        assert_eq!(
-            prefixes,
-            ["10.0.0.0/10", "10.64.0.0/10", "10.128.0.0/10", "10.192.0.0/10"]
-        );
+        assert_eq!(prefixes, ["10.0.0.0/10", "10.64.0.0/10", "10.128.0.0/10", "10.192.0.0/10"]);
     }
 
     #[test]
     fn both_range_syntaxes_are_parsed() {
         let ends = |ends: Option<(Ipv4Addr, Ipv4Addr)>| ends.map(|(first, last)| format!("{first} {last}"));
-        assert_eq!(
-            ends(parse_cidr_range("10.0.0.5/24")).as_deref(),
-            Some("10.0.0.5 10.0.0.255")
-        );
-        assert_eq!(
-            ends(parse_last_octet_range("10.0.0.5-9")).as_deref(),
-            Some("10.0.0.5 10.0.0.9")
-        );
+        assert_eq!(ends(parse_cidr_range("10.0.0.5/24")).as_deref(), Some("10.0.0.5 10.0.0.255"));
+        assert_eq!(ends(parse_last_octet_range("10.0.0.5-9")).as_deref(), Some("10.0.0.5 10.0.0.9"));
         for wrong in ["10.0.0.9-5", "10.0.0.9-256", "10.0.0.9", "x-1"] {
             assert_eq!(parse_last_octet_range(wrong), None, "{wrong}");
         }

@@ -45,9 +45,7 @@ pub fn listen(
 /// Writes `[accounting] interim_interval`. Unless an interval is set, the old programs send no Interim-Updates.
 pub fn interim(seconds: Option<(u64, SourceLocation)>, draft: &mut DraftConfig) {
     let Some((seconds, origin)) = seconds.filter(|(seconds, _)| *seconds > 0) else {
-        let entry = draft
-            .section("accounting")
-            .set("interim_interval", ValueWithOrigin::own("0s"));
+        let entry = draft.section("accounting").set("interim_interval", ValueWithOrigin::own("0s"));
         entry.remark("The old LNS had no interval for Interim-Updates.");
         return;
     };

@@ -83,30 +83,19 @@ pub struct DraftConfig {
 impl ValueWithOrigin {
     /// Creates a value that comes from the old file.
     pub fn new(value: impl Into<Value>, origin: SourceLocation) -> Self {
-        Self {
-            value: value.into(),
-            origin: Some(origin),
-        }
+        Self { value: value.into(), origin: Some(origin) }
     }
 
     /// Creates a value that the import generates, without a source line.
     pub fn own(value: impl Into<Value>) -> Self {
-        Self {
-            value: value.into(),
-            origin: None,
-        }
+        Self { value: value.into(), origin: None }
     }
 }
 
 impl DraftTable {
     /// Creates an empty table.
     pub fn new(section: &'static str, origin: Option<SourceLocation>) -> Self {
-        Self {
-            section,
-            entries: Vec::new(),
-            origin,
-            remark: None,
-        }
+        Self { section, entries: Vec::new(), origin, remark: None }
     }
 
     /// Sets a key, replacing any previous value.
@@ -131,11 +120,7 @@ impl DraftTable {
 
     fn entry(&mut self, key: &'static str, setting: ValueOrList) -> &mut DraftKeyValue {
         self.entries.retain(|entry| entry.key != key);
-        self.entries.push(DraftKeyValue {
-            key,
-            setting,
-            remark: None,
-        });
+        self.entries.push(DraftKeyValue { key, setting, remark: None });
         self.entries.last_mut().expect("just pushed")
     }
 }
@@ -208,14 +193,10 @@ impl DraftConfig {
     /// Lists the settings that must differ while the old LNS and Holdfast run side by side.
     pub fn beside(&self) -> Vec<String> {
         let has = |section: &'static str, keys: &[&str]| {
-            self.all(section)
-                .any(|table| keys.iter().any(|key| table.get(key).is_some()))
+            self.all(section).any(|table| keys.iter().any(|key| table.get(key).is_some()))
         };
         let texts = [
-            (
-                has("node", &["listen"]),
-                "[node] listen: use an address of this host that the LACs can reach",
-            ),
+            (has("node", &["listen"]), "[node] listen: use an address of this host that the LACs can reach"),
             (
                 has("pool", &["prefixes", "link_prefixes", "delegated_prefixes"]),
                 "[[pool]]: use prefixes that the old LNS does not assign",

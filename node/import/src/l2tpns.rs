@@ -72,17 +72,8 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), So
             hint: "specify the startup-config file, which has lines such as: set l2tp_secret \"...\"",
         });
     }
-    let ParsedCommands {
-        variables,
-        lists,
-        forwards,
-        throttles,
-        bgp,
-        ..
-    } = commands;
-    let ranges = files
-        .more(POOL_FILE)?
-        .map(|lines| pool::ranges(&lines, &variables, draft));
+    let ParsedCommands { variables, lists, forwards, throttles, bgp, .. } = commands;
+    let ranges = files.more(POOL_FILE)?.map(|lines| pool::ranges(&lines, &variables, draft));
     settings::convert_variables(variables, ranges, forwards, throttles, draft);
     lists.into_values().for_each(|list| list.add_to_draft(draft));
     draft.suggestions.extend(bgp.suggestion());
@@ -94,9 +85,7 @@ pub fn read(files: &mut Files<'_, '_>, draft: &mut DraftConfig) -> Result<(), So
 
 /// Splits a list such as `bind_multi_address`, whose entries are separated by commas, whitespace or both.
 fn split_list(addresses: &str) -> impl Iterator<Item = &str> {
-    addresses
-        .split([',', ' ', '\t'])
-        .filter(|address| !address.is_empty())
+    addresses.split([',', ' ', '\t']).filter(|address| !address.is_empty())
 }
 
 /// Processes one line. Returns whether it is a known l2tpns command.
@@ -112,11 +101,7 @@ fn parse_command(
         ["set", name, value] => {
             let origin = origin(&format!("set {name}"));
             let (value, is_latin1) = ((*value).to_owned(), line.is_latin1);
-            let new = Variable {
-                value,
-                origin,
-                is_latin1,
-            };
+            let new = Variable { value, origin, is_latin1 };
             if let Some(old) = commands.variables.insert((*name).to_owned(), new) {
                 let text = format!("line {} sets it again, and the last value applies", line.number);
                 draft.leave(old.origin, text);
@@ -131,22 +116,14 @@ fn parse_command(
         ["load", "plugin", name] => commands.plugin(name, origin(&format!("load plugin {name}")), draft),
         ["ip", "access-list", kind @ ("standard" | "extended"), name] => {
             // A list that is opened again gets more rules.
-            let new = || {
-                AccessList::new(
-                    name,
-                    *kind == "extended",
-                    origin(&format!("ip access-list {name}")),
-                )
-            };
+            let new =
+                || AccessList::new(name, *kind == "extended", origin(&format!("ip access-list {name}")));
             commands.lists.entry((*name).to_owned()).or_insert_with(new);
             (*name).clone_into(&mut commands.current_list);
         }
         [action @ ("permit" | "deny"), rule @ ..] => match commands.lists.get_mut(&commands.current_list) {
             Some(list) => list.rule(action, rule, origin(action), draft),
-            None => draft.warn(
-                origin(action),
-                "is left out: it does not follow an ip access-list",
-            ),
+            None => draft.warn(origin(action), "is left out: it does not follow an ip access-list"),
         },
         ["exit" | "end"] => {}
         ["router", "bgp", number] => {
@@ -178,9 +155,7 @@ impl ParsedCommands {
         let name = name.trim_end_matches(".so");
         self.throttles |= name == "autothrottle";
         if name == "stripdomain" {
-            draft
-                .section("login")
-                .set("strip_realm", ValueWithOrigin::new(true, origin.clone()));
+            draft.section("login").set("strip_realm", ValueWithOrigin::new(true, origin.clone()));
         }
         unsupported::note_plugin(name, origin, draft);
     }
@@ -192,10 +167,7 @@ impl ParsedCommands {
         };
         match self.forwards.iter_mut().find(|old| old.mask == new.mask) {
             Some(old) => {
-                let why = format!(
-                    "line {} sets this mask again, and the last command applies",
-                    line.number
-                );
+                let why = format!("line {} sets this mask again, and the last command applies", line.number);
                 draft.leave(std::mem::replace(old, new).origin, why);
             }
             None => self.forwards.push(new),
@@ -205,9 +177,7 @@ impl ParsedCommands {
 
 /// Adds a note for each account of l2tpns's CLI. These accounts are not converted.
 fn accounts(lines: &[SourceLine], draft: &mut DraftConfig) {
-    let used = lines
-        .iter()
-        .filter(|line| !line.text.is_empty() && !line.text.starts_with('#'));
+    let used = lines.iter().filter(|line| !line.text.is_empty() && !line.text.starts_with('#'));
     for line in used {
         let name = line.text.split(':').next().unwrap_or_default();
         draft.leave(
@@ -226,11 +196,7 @@ impl BgpSettings {
         let number = |text: &str| text.parse::<u32>().ok();
         let local_as = number(&local_as)?;
         let routers: Vec<String> = self.neighbours.keys().map(|peer| format!("{peer:?}")).collect();
-        let remote = self
-            .neighbours
-            .values()
-            .flatten()
-            .find_map(|system| number(system));
+        let remote = self.neighbours.values().flatten().find_map(|system| number(system));
         let remote = remote.map_or_else(String::new, |system| format!("neighbour_as = {system}\n"));
         Some(format!(
             "Holdfast announces routes through BIRD 2, which runs on the same host (see \

@@ -93,10 +93,5 @@ pub fn import(
     let side_by_side = draft.beside();
     let text = write::file(&draft, format, &names);
     let notes = Notes::new(names, draft.into_left());
-    Ok(ImportResult {
-        text,
-        notes,
-        missing,
-        beside: side_by_side,
-    })
+    Ok(ImportResult { text, notes, missing, beside: side_by_side })
 }

@@ -55,11 +55,7 @@ pub fn texts(left: &[ImportNote], kind: NoteSeverity, location: impl Fn(usize) -
         names.dedup();
         let more = if names.len() > NAMES_MAX { ", ..." } else { "" };
         names.truncate(NAMES_MAX);
-        let names = names
-            .iter()
-            .map(|name| sanitize_name(name))
-            .collect::<Vec<_>>()
-            .join(", ");
+        let names = names.iter().map(|name| sanitize_name(name)).collect::<Vec<_>>().join(", ");
         let why = replace_control_characters(&group[0].why);
         if group[0].origin.is_default() {
             return format!("{names}: {why}");
@@ -103,16 +99,8 @@ mod tests {
     use super::*;
 
     fn unused_note(line: usize, what: &str, why: &str) -> ImportNote {
-        let origin = SourceLocation {
-            file: 0,
-            line,
-            what: what.into(),
-        };
-        ImportNote {
-            kind: NoteSeverity::Unused,
-            origin,
-            why: why.into(),
-        }
+        let origin = SourceLocation { file: 0, line, what: what.into() };
+        ImportNote { kind: NoteSeverity::Unused, origin, why: why.into() }
     }
 
     #[test]
@@ -127,11 +115,7 @@ mod tests {
                 unused_note(12, "c", "no"),
             ],
         );
-        let expected = [
-            "old.conf:3-4: a, b: no",
-            "old.conf:9: x?[2J: other",
-            "old.conf:10,12: c: no",
-        ];
+        let expected = ["old.conf:3-4: a, b: no", "old.conf:9: x?[2J: other", "old.conf:10,12: c: no"];
         assert_eq!(notes.texts(NoteSeverity::Unused), expected);
         assert_eq!(notes.texts(NoteSeverity::Change), [""; 0]);
     }

@@ -55,11 +55,7 @@ impl SourceLocation {
     /// Returns the origin for an option that the file does not set, so that the old LNS's default applied. It
     /// sorts after all lines.
     pub fn default_of(what: impl Into<String>) -> Self {
-        Self {
-            file: usize::MAX,
-            line: 0,
-            what: what.into(),
-        }
+        Self { file: usize::MAX, line: 0, what: what.into() }
     }
 
     /// Whether this stands for a default of the old LNS instead of a line. See [`Self::default_of`].
@@ -84,11 +80,7 @@ pub struct SourceLine {
 impl SourceLine {
     /// Returns this line's location, labelled with `what`.
     pub fn origin(&self, what: impl Into<String>) -> SourceLocation {
-        SourceLocation {
-            file: self.file,
-            line: self.number,
-            what: what.into(),
-        }
+        SourceLocation { file: self.file, line: self.number, what: what.into() }
     }
 }
 
@@ -101,9 +93,7 @@ pub struct Files<'f, 'a> {
 
 impl fmt::Debug for Files<'_, '_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Files")
-            .field("names", &self.names)
-            .finish_non_exhaustive()
+        f.debug_struct("Files").field("names", &self.names).finish_non_exhaustive()
     }
 }
 
@@ -113,11 +103,7 @@ impl<'f, 'a> Files<'f, 'a> {
     /// # Errors
     /// The file is too large.
     pub fn new(first: SourceFile, find: &'f mut FileLoader<'a>) -> Result<Self, SourceError> {
-        let mut files = Self {
-            names: Vec::new(),
-            first: Vec::new(),
-            find,
-        };
+        let mut files = Self { names: Vec::new(), first: Vec::new(), find };
         files.first = files.lines(first)?;
         Ok(files)
     }
@@ -163,9 +149,7 @@ impl<'f, 'a> Files<'f, 'a> {
         let octets = octets.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&octets);
         let line_end = if octets.contains(&b'\n') { b'\n' } else { b'\r' };
         let lines = octets.split(|octet| *octet == line_end).enumerate();
-        Ok(lines
-            .map(|(index, octets)| line(file, index + 1, octets))
-            .collect())
+        Ok(lines.map(|(index, octets)| line(file, index + 1, octets)).collect())
     }
 }
 
@@ -177,9 +161,7 @@ fn from_utf16(octets: &[u8]) -> Option<String> {
         [0xfe, 0xff] => u16::from_be_bytes,
         _ => return None,
     };
-    char::decode_utf16(units.iter().copied().map(unit))
-        .map(Result::ok)
-        .collect()
+    char::decode_utf16(units.iter().copied().map(unit)).map(Result::ok).collect()
 }
 
 fn line(file: usize, number: usize, octets: &[u8]) -> SourceLine {
@@ -189,12 +171,7 @@ fn line(file: usize, number: usize, octets: &[u8]) -> SourceLine {
         // Each Latin-1 byte equals its Unicode code point.
         Err(_) => (octets.iter().map(|octet| char::from(*octet)).collect(), true),
     };
-    SourceLine {
-        file,
-        number,
-        text,
-        is_latin1,
-    }
+    SourceLine { file, number, text, is_latin1 }
 }
 
 #[cfg(test)]
@@ -202,10 +179,7 @@ mod tests {
     use super::*;
 
     fn lines(octets: &[u8]) -> Vec<(String, bool)> {
-        let found = SourceFile {
-            name: "f".into(),
-            octets: octets.to_vec(),
-        };
+        let found = SourceFile { name: "f".into(), octets: octets.to_vec() };
         let mut find = |_: &str| Err("none".to_owned());
         let mut files = Files::new(found, &mut find).expect("small enough");
         let lines = files.take_first().into_iter();
@@ -229,10 +203,7 @@ mod tests {
 
     #[test]
     fn include_loop_hits_the_file_limit() {
-        let found = || SourceFile {
-            name: "f".into(),
-            octets: Vec::new(),
-        };
+        let found = || SourceFile { name: "f".into(), octets: Vec::new() };
         let mut find = |_: &str| Ok(found());
         let mut files = Files::new(found(), &mut find).expect("small enough");
         let error = (0..FILES_MAX).find_map(|_| files.more("f").err());

@@ -44,13 +44,10 @@ fn config(imported: &ImportResult) -> Config {
 /// Returns the notes of either severity that refer to a line of the old files. Notes on defaults are left
 /// out.
 fn notes(imported: &ImportResult) -> Vec<String> {
-    let all = [NoteSeverity::Change, NoteSeverity::Unused]
-        .into_iter()
-        .flat_map(|kind| imported.notes.texts(kind));
+    let all =
+        [NoteSeverity::Change, NoteSeverity::Unused].into_iter().flat_map(|kind| imported.notes.texts(kind));
     let has_line = |note: &String| {
-        note.split(':')
-            .nth(1)
-            .is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
+        note.split(':').nth(1).is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit()))
     };
     all.filter(has_line).collect()
 }
@@ -79,17 +76,11 @@ fn l2tpns_sample_converts_to_the_expected_file() {
     let config = config(&imported);
     assert_eq!(config.lacs[0].secret, Some(Secret::new("c4rrier \\secret'")));
     assert_eq!(config.radius[1].secret, Secret::new("Sh4red&Long"));
-    assert_eq!(
-        (config.radius[0].auth_port, config.radius[0].acct_port),
-        (1645, 1646)
-    );
+    assert_eq!((config.radius[0].auth_port, config.radius[0].acct_port), (1645, 1646));
     let notes = notes(&imported);
     let unused = "startup-config:4: set pid_file: is not needed: the service manager tracks the process";
     assert!(notes.iter().any(|note| note == unused), "{notes:?}");
-    assert!(
-        !notes.join("\n").contains("hush"),
-        "notes must not contain passwords"
-    );
+    assert!(!notes.join("\n").contains("hush"), "notes must not contain passwords");
 }
 
 #[test]
@@ -107,21 +98,12 @@ fn accel_ppp_sample_converts_to_the_expected_file() {
 fn file_in_the_wrong_format_is_rejected_with_a_hint() {
     for (format, file, hint) in [
         (SourceFormat::L2tpns, "[l2tp]\nsecret=x\n", "startup-config"),
-        (
-            SourceFormat::AccelPpp,
-            "set l2tp_secret \"x\"\n",
-            "accel-ppp.conf",
-        ),
+        (SourceFormat::AccelPpp, "set l2tp_secret \"x\"\n", "accel-ppp.conf"),
         (SourceFormat::AccelPpp, "[l2tp]\nwindow = 64\n", "accel-ppp.conf"),
         (SourceFormat::AccelPpp, "", "accel-ppp.conf"),
     ] {
-        let error = import(
-            format,
-            source_file("f", file),
-            &mut |_| Err("none".into()),
-            Path::new("n"),
-        )
-        .expect_err(file);
+        let error = import(format, source_file("f", file), &mut |_| Err("none".into()), Path::new("n"))
+            .expect_err(file);
         assert!(error.to_string().contains(hint), "{error}");
     }
 }
@@ -137,22 +119,14 @@ fn missing_secrets_and_prefixes_are_reported_as_required() {
     );
     let missing = imported.expect("format matches").missing;
     let missing: Vec<&str> = missing.iter().map(|error| error.key.as_str()).collect();
-    assert_eq!(
-        missing,
-        ["radius[0].secret", "coa_client[0].secret", "pool[0].prefixes"]
-    );
+    assert_eq!(missing, ["radius[0].secret", "coa_client[0].secret", "pool[0].prefixes"]);
 }
 
 /// Imports a single file, with no other files available.
 fn import_text(format: SourceFormat, text: &str) -> ImportResult {
     let name = "old.conf";
-    import(
-        format,
-        source_file(name, text),
-        &mut |_| Err("there is none".into()),
-        Path::new("n"),
-    )
-    .expect("format matches")
+    import(format, source_file(name, text), &mut |_| Err("there is none".into()), Path::new("n"))
+        .expect("format matches")
 }
 
 #[test]
@@ -169,22 +143,13 @@ fn l2tpns_radius_ports_and_their_defaults_are_converted() {
         [server(), server()]
     };
     let (first, second) = ("set primary_radius 10.0.0.3\n", "set secondary_radius 10.0.0.4\n");
-    let (at, other) = (
-        "set primary_radius_port 1645\n",
-        "set secondary_radius_port 2000\n",
-    );
+    let (at, other) = ("set primary_radius_port 1645\n", "set secondary_radius_port 2000\n");
     assert_eq!(ports(first), [Some((1812, 1813)), None]);
     let both = [first, second].concat();
     assert_eq!(ports(&both), [Some((1812, 1813)); 2]);
     assert_eq!(ports(&(both.clone() + at)), [Some((1645, 1646)); 2]);
-    assert_eq!(
-        ports(&(both.clone() + other)),
-        [Some((1812, 1813)), Some((2000, 2001))]
-    );
-    assert_eq!(
-        ports(&(both + "set primary_radius_port 0\n")),
-        [Some((1812, 1813)); 2]
-    );
+    assert_eq!(ports(&(both.clone() + other)), [Some((1812, 1813)), Some((2000, 2001))]);
+    assert_eq!(ports(&(both + "set primary_radius_port 0\n")), [Some((1812, 1813)); 2]);
     assert_eq!(ports(&[second, at].concat()), [Some((1645, 1646)), None]);
 }
 
@@ -195,11 +160,7 @@ fn duplicate_radius_server_is_imported_once() {
         "[modules]\nl2tp\nradius\n[radius]\nserver=10.0.0.3,s\nserver=10.0.0.3,s,auth-port=1812\n";
     for (format, text, port) in [
         (SourceFormat::L2tpns, l2tpns, "set secondary_radius_port 2000\n"),
-        (
-            SourceFormat::AccelPpp,
-            accel_ppp,
-            "server=10.0.0.3,s,auth-port=2000\n",
-        ),
+        (SourceFormat::AccelPpp, accel_ppp, "server=10.0.0.3,s,auth-port=2000\n"),
     ] {
         for (text, servers) in [(text.to_owned(), 1), (text.to_owned() + port, 2)] {
             let imported = import_text(format, &text);
@@ -212,15 +173,8 @@ fn duplicate_radius_server_is_imported_once() {
 
 #[test]
 fn l2tpns_bind_multi_address_accepts_commas_and_spaces() {
-    for several in [
-        "192.0.2.1,192.0.2.2",
-        "192.0.2.1, 192.0.2.2",
-        "192.0.2.1 192.0.2.2",
-    ] {
-        let imported = import_text(
-            SourceFormat::L2tpns,
-            &format!("set bind_multi_address \"{several}\"\n"),
-        );
+    for several in ["192.0.2.1,192.0.2.2", "192.0.2.1, 192.0.2.2", "192.0.2.1 192.0.2.2"] {
+        let imported = import_text(SourceFormat::L2tpns, &format!("set bind_multi_address \"{several}\"\n"));
         let listen = "listen = [\"192.0.2.1:1701\", \"192.0.2.2:1701\"]";
         assert!(imported.text.contains(listen), "{}", imported.text);
     }
@@ -245,11 +199,7 @@ fn users_of_accel_ppp_keep_their_rates() {
     let imported = import_with_users("", users);
     let config = config(&imported);
     let rates = |name: &str| {
-        let user = config
-            .users
-            .iter()
-            .find(|user| user.name == name)
-            .expect("imported");
+        let user = config.users.iter().find(|user| user.name == name).expect("imported");
         let policy = user.policy.as_ref()?;
         let policy = config.policies.iter().find(|known| known.name == *policy)?;
         Some((policy.rate_down, policy.rate_up))
@@ -268,20 +218,13 @@ fn import_notes_reveal_only_the_user_name_from_chap_secrets() {
     let users = "  # old * hush1 *\n\t#x * hush1 hush2 hush3\njoe * my hush4 hush5\nann * my hush6 10M\n\
                  kim * hush7 10.9.9.9\nlee * hush8 10.0.0.0\nsue * hush9 10.0.0.7\nsam * hush9 10.0.0.7\nsam * hush9 homes\n";
     let imported = import_with_users("", users);
-    let names: Vec<String> = config(&imported)
-        .users
-        .into_iter()
-        .map(|user| user.name)
-        .collect();
+    let names: Vec<String> = config(&imported).users.into_iter().map(|user| user.name).collect();
     assert_eq!(names, ["joe", "ann", "kim", "lee", "sue", "sam"]);
     let notes = notes(&imported).join("\n");
     for shown in ["hush", "10.9", "10.0"] {
         assert!(!notes.contains(shown), "{notes}");
     }
-    assert!(
-        notes.contains("user joe, user ann: imported without an address or a pool"),
-        "{notes}"
-    );
+    assert!(notes.contains("user joe, user ann: imported without an address or a pool"), "{notes}");
     assert!(notes.contains("user sam: address left out:"), "{notes}");
 }
 
@@ -293,10 +236,7 @@ fn accel_ppp_gateway_without_a_pool_gets_a_warning() {
         let imported = import_text(SourceFormat::AccelPpp, &text);
         assert_eq!(imported.missing.len(), missing, "{}", imported.text);
         let notes = notes(&imported);
-        assert!(
-            notes[0].starts_with("old.conf:8: [radius] gw-ip-address: needs a [[pool]]"),
-            "{notes:?}"
-        );
+        assert!(notes[0].starts_with("old.conf:8: [radius] gw-ip-address: needs a [[pool]]"), "{notes:?}");
     }
     // Verify that the advice in the note works.
     let with = |prefix: &str| {
@@ -323,14 +263,8 @@ fn accel_ppp_dae_allowed_becomes_coa_clients() {
     let dae = "dae-server=10.0.0.9,hush";
     assert_eq!(clients(dae), expected("0.0.0.0/0", 1));
     let allowed = |list: &str| clients(&format!("{dae}\ndae-allowed={list}"));
-    assert_eq!(
-        allowed("10.2.0.1, 10.3.0.5/24,,10.2.0.1/32"),
-        expected("10.2.0.1/32 10.3.0.0/24", 1)
-    );
-    assert_eq!(
-        allowed("10.2.0.1-10.2.0.5,billing.isp.example,10.2.0.9"),
-        expected("10.2.0.9/32", 3)
-    );
+    assert_eq!(allowed("10.2.0.1, 10.3.0.5/24,,10.2.0.1/32"), expected("10.2.0.1/32 10.3.0.0/24", 1));
+    assert_eq!(allowed("10.2.0.1-10.2.0.5,billing.isp.example,10.2.0.9"), expected("10.2.0.9/32", 3));
     assert_eq!(allowed("10.2.0.1-10.2.0.5,hush"), expected("10.1.0.1/32", 4));
     let (listen, ..) = clients("dae-server=10.0.0.9:1700,hush");
     assert_eq!(listen, "10.0.0.9:1700");
@@ -341,40 +275,27 @@ fn accel_ppp_fail_time_is_an_alias_of_fail_timeout() {
     let rest = |lines: &str| {
         let old = "[modules]\nl2tp\nradius\n[ip-pool]\n10.0.0.0/24\n[radius]\nserver=10.1.0.1,x\n";
         let imported = import_text(SourceFormat::AccelPpp, &format!("{old}{lines}\n"));
-        (
-            config(&imported).radius[0].dead_time.as_secs(),
-            notes(&imported).len(),
-        )
+        (config(&imported).radius[0].dead_time.as_secs(), notes(&imported).len())
     };
     assert_eq!(rest("fail-time=45"), (45, 0));
     assert_eq!(rest("fail-time=45\nfail-timeout=50"), (50, 1));
 }
 
 fn source_file(name: &str, text: &str) -> SourceFile {
-    SourceFile {
-        name: name.into(),
-        octets: text.into(),
-    }
+    SourceFile { name: name.into(), octets: text.into() }
 }
 
 /// Asserts that the output is valid or that its errors are reported, and that no input text breaks out of a
 /// comment.
 fn expect_well_formed_output(format: SourceFormat, first: &[u8], others: &[u8]) -> Result<(), TestCaseError> {
-    let found = |octets: &[u8]| SourceFile {
-        name: "f".into(),
-        octets: octets.to_vec(),
-    };
+    let found = |octets: &[u8]| SourceFile { name: "f".into(), octets: octets.to_vec() };
     let Ok(imported) = import(format, found(first), &mut |_| Ok(found(others)), Path::new("n")) else {
         return Ok(());
     };
     let result = Config::parse_to_check(Path::new("n"), &imported.text);
     prop_assert_eq!(result.is_ok(), imported.missing.is_empty(), "{}", imported.text);
     // A TOML syntax error would have an empty key.
-    prop_assert!(
-        imported.missing.iter().all(|mistake| !mistake.key.is_empty()),
-        "{}",
-        imported.text
-    );
+    prop_assert!(imported.missing.iter().all(|mistake| !mistake.key.is_empty()), "{}", imported.text);
     Ok(())
 }
 
@@ -389,11 +310,7 @@ fn mutated_sample(file: &str) -> impl Strategy<Value = Vec<u8>> + use<> {
     );
     let line = line.prop_map(|(line, at, insert)| {
         let at = line.floor_char_boundary(at.index(line.len() + 1));
-        if insert.len() % 3 == 0 {
-            line
-        } else {
-            format!("{}{insert}{}", &line[..at], &line[at..])
-        }
+        if insert.len() % 3 == 0 { line } else { format!("{}{insert}{}", &line[..at], &line[at..]) }
     });
     prop::collection::vec(line, 0..60).prop_map(|lines| lines.join("\n").into_bytes())
 }

@@ -13,15 +13,7 @@ use super::{SourceFormat, write};
 /// removed, so several rounds are needed, but never this many.
 const ROUNDS: usize = 16;
 /// If one of these keys is rejected, its whole table is removed.
-const ESSENTIAL_KEYS: [&str; 7] = [
-    "name",
-    "password",
-    "secret",
-    "rules",
-    "endpoints",
-    "users",
-    "unit",
-];
+const ESSENTIAL_KEYS: [&str; 7] = ["name", "password", "secret", "rules", "endpoints", "users", "unit"];
 
 /// Keys of accel-ppp's users that may hold part of a password (see `accel_ppp::secrets`). Each has a message
 /// that replaces the validation error, which would show the value.
@@ -82,10 +74,7 @@ pub fn remove_rejected(
 }
 
 fn redact_value(mut error: ValidationError) -> ValidationError {
-    let key = error
-        .key
-        .strip_prefix("user[")
-        .and_then(|key| key.split_once("]."));
+    let key = error.key.strip_prefix("user[").and_then(|key| key.split_once("]."));
     let reason = key.and_then(|(_, key)| REDACTED_ERRORS.iter().find(|(name, _)| *name == key));
     if let Some((_, reason)) = reason {
         error.text = (*reason).to_owned();
@@ -96,10 +85,8 @@ fn redact_value(mut error: ValidationError) -> ValidationError {
 /// Removes the values that the errors refer to, if they came from the old file. Returns whether anything was
 /// removed.
 fn remove_invalid_values(draft: &mut DraftConfig, errors: &[ValidationError]) -> bool {
-    let key_paths: BTreeMap<KeyPath, &str> = errors
-        .iter()
-        .filter_map(|error| Some((key_path(&error.key)?, error.text.as_str())))
-        .collect();
+    let key_paths: BTreeMap<KeyPath, &str> =
+        errors.iter().filter_map(|error| Some((key_path(&error.key)?, error.text.as_str()))).collect();
     let mut tables: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (index, table) in draft.tables.iter().enumerate() {
         tables.entry(table.section).or_default().push(index);
@@ -107,9 +94,7 @@ fn remove_invalid_values(draft: &mut DraftConfig, errors: &[ValidationError]) ->
     let (mut removed, mut left) = (BTreeSet::new(), Vec::new());
     // Iterate backwards, so that a removal does not shift the remaining list indices.
     for (key_path, why) in key_paths.into_iter().rev() {
-        let index = tables
-            .get(key_path.section.as_str())
-            .and_then(|all| all.get(key_path.table));
+        let index = tables.get(key_path.section.as_str()).and_then(|all| all.get(key_path.table));
         let Some(index) = index.copied().filter(|index| !removed.contains(index)) else {
             continue;
         };
@@ -125,18 +110,13 @@ fn remove_invalid_values(draft: &mut DraftConfig, errors: &[ValidationError]) ->
         let is_kept = !removed.contains(&index);
         left.extend(origins.into_iter().map(|origin| {
             // Name the key if the rest of the source line is still imported.
-            let part = key_path
-                .key
-                .as_ref()
-                .filter(|_| is_kept && whole.as_ref() == Some(&origin));
+            let part = key_path.key.as_ref().filter(|_| is_kept && whole.as_ref() == Some(&origin));
             let part = part.map_or_else(String::new, |key| format!("{key} "));
             (origin, format!("{part}left out: {why}"))
         }));
     }
     let mut indices = 0..;
-    draft
-        .tables
-        .retain(|_| indices.next().is_some_and(|index| !removed.contains(&index)));
+    draft.tables.retain(|_| indices.next().is_some_and(|index| !removed.contains(&index)));
     let changed = !left.is_empty();
     left.into_iter().for_each(|(origin, why)| draft.warn(origin, why));
     changed
@@ -160,11 +140,7 @@ fn remove_from_table(table: &mut DraftTable, key_path: &KeyPath) -> RemovedSetti
     let element = key_path.element.filter(|element| *element < entry.items().len());
     let origins: Vec<SourceLocation> = match element {
         Some(element) => entry.items()[element].origin.clone().into_iter().collect(),
-        None => entry
-            .items()
-            .iter()
-            .filter_map(|item| item.origin.clone())
-            .collect(),
+        None => entry.items().iter().filter_map(|item| item.origin.clone()).collect(),
     };
     if !origins.is_empty() {
         match (&mut entry.setting, element) {
@@ -189,12 +165,7 @@ fn key_path(path: &str) -> Option<KeyPath> {
         "" => (None, None),
         key => indexed(key).map(|(key, element)| (Some(key), element))?,
     };
-    Some(KeyPath {
-        section,
-        table: table.unwrap_or(0),
-        key,
-        element,
-    })
+    Some(KeyPath { section, table: table.unwrap_or(0), key, element })
 }
 
 #[cfg(test)]
@@ -212,10 +183,7 @@ mod tests {
         };
         assert_eq!(key_path("ppp.mru"), found("ppp", 0, "mru", None));
         assert_eq!(key_path("user[2].password"), found("user", 2, "password", None));
-        assert_eq!(
-            key_path("pool[1].prefixes[3]"),
-            found("pool", 1, "prefixes", Some(3))
-        );
+        assert_eq!(key_path("pool[1].prefixes[3]"), found("pool", 1, "prefixes", Some(3)));
         assert_eq!(key_path("lac[1]"), found("lac", 1, "", None));
         assert_eq!(key_path("user"), None);
         assert_eq!(key_path(""), None);

@@ -11,52 +11,25 @@ const SHORT_LIST: usize = 3;
 
 /// The comment above the first table of each section.
 const SECTION_COMMENTS: [(&str, &str); 17] = [
-    (
-        "node",
-        "The name of this node, and the addresses on which it listens for LACs.",
-    ),
-    (
-        "tun",
-        "The interface that carries subscribers' packets to the core.",
-    ),
+    ("node", "The name of this node, and the addresses on which it listens for LACs."),
+    ("tun", "The interface that carries subscribers' packets to the core."),
     ("l2tp", "L2TP tunnel settings."),
     ("ppp", "PPP options that are negotiated with subscribers."),
     ("login", "Rules for every login."),
-    (
-        "aaa",
-        "How subscribers are authenticated, and how this LNS identifies itself to RADIUS servers.",
-    ),
+    ("aaa", "How subscribers are authenticated, and how this LNS identifies itself to RADIUS servers."),
     ("radius", "RADIUS servers."),
     ("rate_attribute", "RADIUS attributes that carry rate limits."),
-    (
-        "accounting",
-        "Acct-Interim-Interval in an Access-Accept overrides this interval.",
-    ),
+    ("accounting", "Acct-Interim-Interval in an Access-Accept overrides this interval."),
     ("coa", "Where Disconnect-Requests and CoA-Requests are received."),
-    (
-        "coa_client",
-        "Clients that may send Disconnect-Requests and CoA-Requests.",
-    ),
+    ("coa_client", "Clients that may send Disconnect-Requests and CoA-Requests."),
     (
         "pool",
         "Addresses for subscribers. A pool with default = false is used only when it is selected by name.",
     ),
-    (
-        "lac",
-        "LACs that may open tunnels. Add your LACs' addresses, and a [[lac]] for each carrier.",
-    ),
-    (
-        "forward",
-        "Tunnel switching: these subscribers are served by another LNS.",
-    ),
-    (
-        "policy",
-        "Rate limits and timeouts. RADIUS selects a policy by Filter-Id.",
-    ),
-    (
-        "filter",
-        "Packet filters for sessions. RADIUS selects a filter by Filter-Id.",
-    ),
+    ("lac", "LACs that may open tunnels. Add your LACs' addresses, and a [[lac]] for each carrier."),
+    ("forward", "Tunnel switching: these subscribers are served by another LNS."),
+    ("policy", "Rate limits and timeouts. RADIUS selects a policy by Filter-Id."),
+    ("filter", "Packet filters for sessions. RADIUS selects a filter by Filter-Id."),
     ("user", "Local subscriber accounts."),
 ];
 
@@ -74,14 +47,10 @@ pub fn file(draft: &DraftConfig, format: SourceFormat, names: &[String]) -> Stri
     write_notes(&mut text, &heading, NoteSeverity::Change, draft, names);
     for (section, is_list) in SECTIONS {
         // Keep an empty table in an array of tables, because it shows that something must be filled in.
-        let tables = draft
-            .all(section)
-            .filter(|table| is_list || !table.entries.is_empty());
+        let tables = draft.all(section).filter(|table| is_list || !table.entries.is_empty());
         for (index, table) in tables.enumerate() {
             text.push('\n');
-            let about = SECTION_COMMENTS
-                .iter()
-                .find(|(name, _)| index == 0 && *name == section);
+            let about = SECTION_COMMENTS.iter().find(|(name, _)| index == 0 && *name == section);
             comment(&mut text, about.map(|(_, about)| *about));
             write_table(&mut text, table, is_list, names);
         }
@@ -102,9 +71,7 @@ fn write_notes(text: &mut String, heading: &str, kind: NoteSeverity, draft: &Dra
     if !notes.is_empty() {
         text.push('\n');
         comment(text, Some(heading));
-        notes
-            .iter()
-            .for_each(|line| comment(text, Some(&format!("* {line}"))));
+        notes.iter().for_each(|line| comment(text, Some(&format!("* {line}"))));
     }
 }
 

@@ -47,10 +47,7 @@ impl ReceiveHeaders {
 
     /// Points header `at` to its own name and control buffers and to `data`.
     fn set(&mut self, at: usize, data: &mut [u8]) {
-        self.iovecs[at] = iovec {
-            iov_base: data.as_mut_ptr().cast(),
-            iov_len: data.len(),
-        };
+        self.iovecs[at] = iovec { iov_base: data.as_mut_ptr().cast(), iov_len: data.len() };
         // SAFETY: all-zero bytes are a valid msghdr. (A struct literal is not possible: musl has private
         // padding fields.)
         let mut header: msghdr = unsafe { std::mem::zeroed() };
@@ -60,10 +57,7 @@ impl ReceiveHeaders {
         header.msg_iovlen = 1;
         header.msg_control = (&raw mut self.controls[at]).cast();
         header.msg_controllen = CONTROL as _;
-        self.headers[at] = mmsghdr {
-            msg_hdr: header,
-            msg_len: 0,
-        };
+        self.headers[at] = mmsghdr { msg_hdr: header, msg_len: 0 };
     }
 }
 
@@ -77,10 +71,7 @@ fn put_control<T: Copy>(
 ) -> usize {
     // SAFETY: CMSG_SPACE and CMSG_LEN only do arithmetic.
     let (space, length) = unsafe {
-        (
-            libc::CMSG_SPACE(size_of::<T>() as u32) as usize,
-            libc::CMSG_LEN(size_of::<T>() as u32) as usize,
-        )
+        (libc::CMSG_SPACE(size_of::<T>() as u32) as usize, libc::CMSG_LEN(size_of::<T>() as u32) as usize)
     };
     let cmsg = &mut control[used..used + space];
     let header = cmsg.as_mut_ptr().cast::<cmsghdr>();

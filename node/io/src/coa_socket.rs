@@ -52,11 +52,7 @@ impl CoaSocket {
 
     fn new(socket: ShardSocket) -> Result<Self, SocketError> {
         let address = socket.address;
-        let fail = |source| SocketError::Io {
-            address,
-            step: "epoll",
-            source,
-        };
+        let fail = |source| SocketError::Io { address, step: "epoll", source };
         let descriptor = socket.as_fd().try_clone_to_owned().map_err(fail)?;
         // SAFETY: the new `AsyncFd` owns the descriptor, which is neither replaced nor closed until it is
         // dropped.

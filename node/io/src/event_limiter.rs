@@ -13,10 +13,7 @@ impl PerSecondLimiter {
     /// Returns whether one more event is allowed at `now`, and counts it if so.
     pub(crate) fn take(&mut self, now: Duration, per_second: u32) -> bool {
         if self.second != now.as_secs() {
-            *self = Self {
-                second: now.as_secs(),
-                used: 0,
-            };
+            *self = Self { second: now.as_secs(), used: 0 };
         }
         let allowed = self.used < per_second;
         self.used += u32::from(allowed);

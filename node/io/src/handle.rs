@@ -114,9 +114,7 @@ pub struct Dataplane {
 
 impl std::fmt::Debug for Dataplane {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Dataplane")
-            .field("addresses", &self.inner.addresses)
-            .finish_non_exhaustive()
+        f.debug_struct("Dataplane").field("addresses", &self.inner.addresses).finish_non_exhaustive()
     }
 }
 
@@ -146,28 +144,20 @@ impl Dataplane {
         let addresses = sockets.addresses().to_vec();
         let (has_tun, has_backlog) = (tun.is_some(), sockets.is_adopted);
         let accepted = tun.as_ref().map(Tun::accepted).unwrap_or_default();
-        let mut queues: Vec<_> = tun
-            .map(Tun::into_queues)
-            .unwrap_or_default()
-            .into_iter()
-            .map(Some)
-            .collect();
+        let mut queues: Vec<_> =
+            tun.map(Tun::into_queues).unwrap_or_default().into_iter().map(Some).collect();
         assert!(!has_tun || queues.len() == shards, "one TUN queue per shard");
         queues.resize_with(shards, || None);
         let stop = Arc::new(AtomicBool::new(false));
         let forward_until_ms = Arc::new(AtomicU64::new(u64::MAX));
         let synced_until_ms = Arc::new(AtomicU64::new(0));
-        let (capture, trunks) = (
-            Arc::<PacketCapture>::default(),
-            Arc::<SharedTrunkState>::default(),
-        );
+        let (capture, trunks) = (Arc::<PacketCapture>::default(), Arc::<SharedTrunkState>::default());
         let rate_samples = transport.is_some().then(Arc::<RateSamples>::default);
         let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
-        let cluster = transport
-            .as_ref()
-            .map(|transport| inter_node::sockets::open(transport.socket(), shards));
+        let cluster =
+            transport.as_ref().map(|transport| inter_node::sockets::open(transport.socket(), shards));
         let mut cluster = cluster.transpose()?.unwrap_or_default().into_iter();
         let (mut links, mut ready) = (Vec::new(), Vec::new());
         let given = mailboxes.into_iter().zip(sockets.into_shards()).zip(queues);
@@ -175,19 +165,9 @@ impl Dataplane {
             let counters = Arc::new(ShardCounters::default());
             let (ring, ring_receiver) = crossbeam_channel::bounded(1);
             let (vrf_queue, vrf_queue_receiver) = crossbeam_channel::bounded(1);
-            links.push(ShardHandle {
-                vrf_queue,
-                remote,
-                ring,
-                counters: Arc::clone(&counters),
-            });
+            links.push(ShardHandle { vrf_queue, remote, ring, counters: Arc::clone(&counters) });
             ready.push(PacketThreadResources {
-                settings: ShardSettings {
-                    shard: index,
-                    shards,
-                    own_address,
-                    has_tun,
-                },
+                settings: ShardSettings { shard: index, shards, own_address, has_tun },
                 sockets,
                 tun,
                 ring_receiver,
@@ -228,9 +208,7 @@ impl Dataplane {
         };
         // If a thread cannot be spawned, dropping `inner` stops those already running.
         ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
-        Ok(Self {
-            inner: Arc::new(inner),
-        })
+        Ok(Self { inner: Arc::new(inner) })
     }
 
     /// Starts the fast path. If that fails, the packet threads forward everything. Must be called before the
@@ -323,11 +301,7 @@ impl Dataplane {
     /// If the counters of a session are for another number of shards.
     pub fn update(&self, update: TableUpdate) -> Result<(), SendError> {
         if let TableUpdate::Session(entry) = &update {
-            assert_eq!(
-                entry.shared.shards(),
-                self.shards(),
-                "one set of counters per shard"
-            );
+            assert_eq!(entry.shared.shards(), self.shards(), "one set of counters per shard");
         }
         if let TableUpdate::Attach(_, false) = update {
             self.inner.trunks.note_detach();
@@ -373,15 +347,7 @@ impl Dataplane {
         peer: SocketAddr,
         datagram: Vec<u8>,
     ) -> Result<(), SendError> {
-        self.queue(
-            shard,
-            OutgoingMessage::Control {
-                tunnel,
-                local,
-                peer,
-                datagram,
-            },
-        )
+        self.queue(shard, OutgoingMessage::Control { tunnel, local, peer, datagram })
     }
 
     /// Queues a PPP frame, which its shard sends after [`Self::wake`], with a sequence number if the session
@@ -399,20 +365,9 @@ impl Dataplane {
         frame: Vec<u8>,
         fresh_until: Option<Duration>,
     ) -> Result<(), SendError> {
-        assert_eq!(
-            route.shared.shards(),
-            self.shards(),
-            "one set of counters per shard"
-        );
+        assert_eq!(route.shared.shards(), self.shards(), "one set of counters per shard");
         let shard = route.tunnel.shard(self.shards());
-        self.queue(
-            shard,
-            OutgoingMessage::Ppp {
-                route,
-                frame,
-                fresh_until,
-            },
-        )
+        self.queue(shard, OutgoingMessage::Ppp { route, frame, fresh_until })
     }
 
     /// Wakes a shard so that it sends its queued messages.
@@ -459,11 +414,7 @@ impl Dataplane {
 
     /// Returns the counter totals of each shard.
     pub fn totals(&self) -> Vec<ShardTotals> {
-        self.inner
-            .links
-            .iter()
-            .map(|link| link.counters.totals())
-            .collect()
+        self.inner.links.iter().map(|link| link.counters.totals()).collect()
     }
 
     /// How many messages were refused because a shard had too many waiting.
@@ -481,28 +432,21 @@ impl Dataplane {
 
     fn queue(&self, shard: usize, message: OutgoingMessage) -> Result<(), SendError> {
         let link = self.inner.links.get(shard).ok_or(SendError::Ended)?;
-        link.remote
-            .outgoing
-            .try_send(Box::new(message))
-            .map_err(|refused| match refused {
-                TrySendError::Full(_) => {
-                    self.inner.refused.fetch_add(1, Ordering::Relaxed);
-                    SendError::Full
-                }
-                TrySendError::Disconnected(_) => SendError::Ended,
-            })
+        link.remote.outgoing.try_send(Box::new(message)).map_err(|refused| match refused {
+            TrySendError::Full(_) => {
+                self.inner.refused.fetch_add(1, Ordering::Relaxed);
+                SendError::Full
+            }
+            TrySendError::Disconnected(_) => SendError::Ended,
+        })
     }
 }
 
 impl SharedDataplaneState {
     fn spawn(&self, shard: PacketThreadResources) -> io::Result<()> {
-        let last_words = PanicNotifier {
-            shard: shard.settings.shard,
-            died: self.panicked.clone(),
-        };
-        let thread = std::thread::Builder::new()
-            .name(thread_name(shard.settings.shard))
-            .spawn(move || {
+        let last_words = PanicNotifier { shard: shard.settings.shard, died: self.panicked.clone() };
+        let thread =
+            std::thread::Builder::new().name(thread_name(shard.settings.shard)).spawn(move || {
                 let _last_words = last_words;
                 shard.run();
             })?;
@@ -568,10 +512,7 @@ mod tests {
     fn thread_panic_is_reported_but_a_normal_exit_is_not() {
         let died = watch::Sender::default();
         let panics = died.subscribe();
-        let words = |shard| PanicNotifier {
-            shard,
-            died: died.clone(),
-        };
+        let words = |shard| PanicNotifier { shard, died: died.clone() };
         drop(words(0));
         assert_eq!(*panics.borrow(), None);
         let last_words = words(1);

@@ -14,10 +14,8 @@ pub use network::{interfaces, routes};
 
 /// Returns the content of a file of the kernel, or the error in parentheses.
 fn read(path: impl AsRef<std::path::Path>) -> String {
-    std::fs::read_to_string(path).map_or_else(
-        |error| format!("({})", error.kind()),
-        |text| text.trim_end().to_owned(),
-    )
+    std::fs::read_to_string(path)
+        .map_or_else(|error| format!("({})", error.kind()), |text| text.trim_end().to_owned())
 }
 
 /// Returns one line for each of the files, whose `names` are separated by spaces.

@@ -98,9 +98,6 @@ mod tests {
     fn ipv4_source_is_limited_to_addresses_that_the_kernel_accepts() {
         let to = IpAddr::from([127, 0, 0, 1]);
         assert_eq!(AcceptedSources::Nothing.source_for(to, DEVICE), None);
-        assert_eq!(
-            AcceptedSources::Device.source_for(to, DEVICE),
-            Some(DEVICE.into())
-        );
+        assert_eq!(AcceptedSources::Device.source_for(to, DEVICE), Some(DEVICE.into()));
     }
 }

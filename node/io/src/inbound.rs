@@ -97,11 +97,6 @@ fn is_echo(frame: &[u8]) -> bool {
 pub const SETUP_MESSAGE_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// Creates one bounded channel per shard.
-pub fn channels(
-    shards: usize,
-) -> (
-    Vec<mpsc::Sender<InboundMessage>>,
-    Vec<mpsc::Receiver<InboundMessage>>,
-) {
+pub fn channels(shards: usize) -> (Vec<mpsc::Sender<InboundMessage>>, Vec<mpsc::Receiver<InboundMessage>>) {
     (0..shards).map(|_| mpsc::channel(INBOUND_CAPACITY)).unzip()
 }

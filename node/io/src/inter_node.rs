@@ -89,11 +89,7 @@ pub struct Destination {
 impl Destination {
     /// Creates a destination without any confirmations.
     pub fn new(address: SocketAddr, key: Arc<wire::Key>) -> Self {
-        Self {
-            address,
-            key,
-            confirmations: [const { AtomicU32::new(0) }; LANES_MAX],
-        }
+        Self { address, key, confirmations: [const { AtomicU32::new(0) }; LANES_MAX] }
     }
 
     /// Records the member's [`InterNodeTransport::confirm`].
@@ -119,9 +115,7 @@ impl std::fmt::Debug for TlsPacketSink {
 
 impl TlsPacketSink {
     pub(super) fn new(shards: impl Iterator<Item = MailboxSender>) -> Self {
-        Self {
-            shards: shards.collect(),
-        }
+        Self { shards: shards.collect() }
     }
 
     /// Queues a packet for the shard of `tunnel` without blocking. Returns false if the packet is too long,
@@ -129,10 +123,7 @@ impl TlsPacketSink {
     pub fn take(&self, tunnel: TunnelId, packet: &[u8]) -> bool {
         let shard = &self.shards[tunnel.shard(self.shards.len())];
         let is_taken = packet.len() <= bundle::PACKET_MAX
-            && shard
-                .passed
-                .try_send(PacketBundle::with_packet(tunnel.get(), packet))
-                .is_ok();
+            && shard.passed.try_send(PacketBundle::with_packet(tunnel.get(), packet)).is_ok();
         if is_taken {
             shard.wake.notify();
         }

@@ -79,10 +79,7 @@ impl Monitor {
     /// # Errors
     /// The thread could not be started.
     pub fn start(dataplane: &Arc<Dataplane>, config: &Config) -> io::Result<Arc<Self>> {
-        let monitor = Arc::new(Self {
-            dataplane: Arc::downgrade(dataplane),
-            ..Self::default()
-        });
+        let monitor = Arc::new(Self { dataplane: Arc::downgrade(dataplane), ..Self::default() });
         // This fails without CAP_NET_ADMIN, and so does each read, which reports the cause.
         let notices = Netlink::watch_ipsec().ok();
         monitor.configure(config);
@@ -95,9 +92,7 @@ impl Monitor {
     /// Applies a new configuration. A datagram that arrives after this call is checked against it.
     pub fn configure(&self, config: &Config) {
         let mut settings = lock(&self.settings);
-        settings.interfaces = config
-            .uses_routed_ipsec()
-            .then(|| config.ipsec.interfaces.clone());
+        settings.interfaces = config.uses_routed_ipsec().then(|| config.ipsec.interfaces.clone());
         let rules = Arc::new(config.ipsec_rules());
         if rules != settings.rules {
             settings.rules = rules.clone();
@@ -121,9 +116,7 @@ impl Monitor {
         let hops = netlink.find_hops(local.filter(|local| !local.is_unspecified()), None, peer)?;
         *routes = Some(netlink);
         let channels = &self.view().channels;
-        Ok(hops
-            .iter()
-            .find_map(|hop| Some(channels.interface(hop.interface)?.0)))
+        Ok(hops.iter().find_map(|hop| Some(channels.interface(hop.interface)?.0)))
     }
 
     fn update(&self, update: TableUpdate) {
@@ -165,25 +158,15 @@ impl Monitor {
                  \"ip -6 rule\" list them), or serve ipsec = \"required\" from another host"
             )
         }));
-        let channels = Arc::new(SasAndInterfaces::new(
-            interfaces,
-            associations.unwrap_or_default(),
-        ));
+        let channels = Arc::new(SasAndInterfaces::new(interfaces, associations.unwrap_or_default()));
         if needs_associations || settings.interfaces.is_some() || !before.channels.interfaces().is_empty() {
             self.update(TableUpdate::IpsecChannels(channels.clone()));
         }
-        for problem in problems
-            .iter()
-            .filter(|problem| !before.problems.contains(problem))
-        {
+        for problem in problems.iter().filter(|problem| !before.problems.contains(problem)) {
             tracing::warn!(target: LOG_TARGET, "{problem}");
         }
         let rules = settings.rules.clone();
-        self.view.store(Arc::new(IpsecSnapshot {
-            rules,
-            channels,
-            problems,
-        }));
+        self.view.store(Arc::new(IpsecSnapshot { rules, channels, problems }));
     }
 
     fn associations(
@@ -204,10 +187,7 @@ impl Monitor {
             xfrm.add_guard(&policy)?;
         }
         let mut states = xfrm.ipsec_states()?;
-        if delete(
-            &mut xfrm,
-            &orphaned_sas::find(&policies, &states, rules, dataplane.addresses()),
-        ) {
+        if delete(&mut xfrm, &orphaned_sas::find(&policies, &states, rules, dataplane.addresses())) {
             (policies, states) = (xfrm.ipsec_policies()?, xfrm.ipsec_states()?);
         }
         let ports: Vec<_> = dataplane.addresses().iter().map(SocketAddr::port).collect();
@@ -237,11 +217,7 @@ impl Monitor {
 pub fn has_ike_daemon() -> Option<bool> {
     let tables = ["udp", "udp6"].map(|name| std::fs::read_to_string(format!("/proc/net/{name}")).ok());
     let port = format!(":{IKE_PORT:04X}");
-    let is_ike = |line: &str| {
-        line.split_whitespace()
-            .nth(1)
-            .is_some_and(|local| local.ends_with(&port))
-    };
+    let is_ike = |line: &str| line.split_whitespace().nth(1).is_some_and(|local| local.ends_with(&port));
     let has_ike = |table: &String| table.lines().any(is_ike);
     tables[0].as_ref().map(|_| tables.iter().flatten().any(has_ike))
 }
@@ -257,9 +233,7 @@ fn run_monitor(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
                 std::thread::sleep(wait);
                 // The kernel's IPsec module may have been loaded meanwhile.
                 notices = Netlink::watch_ipsec().ok();
-                notices.as_ref().map_or(XfrmNotification::Nothing, |_| {
-                    XfrmNotification::Changed(Vec::new())
-                })
+                notices.as_ref().map_or(XfrmNotification::Nothing, |_| XfrmNotification::Changed(Vec::new()))
             }
         };
         let Some(monitor) = seen.upgrade() else { return };
@@ -281,16 +255,8 @@ fn run_monitor(seen: &Weak<Monitor>, mut notices: Option<Netlink>) {
 /// Deletes orphaned SAs and policies, and returns whether any was deleted. An SA that remains is reported as
 /// unusable, and retried after the next change.
 fn delete(xfrm: &mut Netlink, orphans: &orphaned_sas::OrphanedSasAndPolicies<'_>) -> bool {
-    let sas = orphans
-        .states
-        .iter()
-        .filter(|state| xfrm.delete_ipsec_state(state).is_ok())
-        .count();
-    let policies = orphans
-        .policies
-        .iter()
-        .filter(|policy| xfrm.delete_ipsec_policy(policy).is_ok())
-        .count();
+    let sas = orphans.states.iter().filter(|state| xfrm.delete_ipsec_state(state).is_ok()).count();
+    let policies = orphans.policies.iter().filter(|policy| xfrm.delete_ipsec_policy(policy).is_ok()).count();
     let has_deleted = sas + policies > 0;
     if has_deleted {
         tracing::info!(
@@ -306,10 +272,7 @@ fn delete(xfrm: &mut Netlink, orphans: &orphaned_sas::OrphanedSasAndPolicies<'_>
 /// The lowest mark of a transport-mode SA whose datagrams a routing rule may send elsewhere.
 fn misrouted_mark(rules: &IpsecRequirements) -> Option<u32> {
     let mut netlink = rules.demand(Mode::Transport).then(Netlink::open)?.ok()?;
-    netlink
-        .lowest_routed_mark()
-        .ok()?
-        .filter(|mark| *mark < UNREACHED_MARK)
+    netlink.lowest_routed_mark().ok()?.filter(|mark| *mark < UNREACHED_MARK)
 }
 
 /// The guard policies for all sockets on which LACs may have to use transport mode.
@@ -321,15 +284,9 @@ fn guards<'a>(rules: &'a IpsecRequirements, listen: &'a [SocketAddr]) -> impl It
         };
         let sources = match rules.addresses.is_empty() {
             true => vec![IpNet::new(any, 0).expect("0 is a valid length")],
-            false => rules
-                .addresses
-                .iter()
-                .map(|address| IpNet::from(*address))
-                .collect(),
+            false => rules.addresses.iter().map(|address| IpNet::from(*address)).collect(),
         };
-        sources
-            .into_iter()
-            .flat_map(|source| Policy::guard(source, socket.port()))
+        sources.into_iter().flat_map(|source| Policy::guard(source, socket.port()))
     })
 }
 
@@ -340,19 +297,11 @@ fn interfaces(patterns: Option<&[Pattern]>) -> Vec<(InterfaceIndex, String)> {
     };
     let is_ipsec = |link: &Link| match patterns {
         [] => INTERFACE_KINDS.contains(&link.kind.as_str()),
-        _ => patterns
-            .iter()
-            .any(|pattern| pattern.matches(link.name.as_bytes())),
+        _ => patterns.iter().any(|pattern| pattern.matches(link.name.as_bytes())),
     };
-    let links = Netlink::open()
-        .and_then(|mut netlink| netlink.links())
-        .unwrap_or_default();
-    let chosen = links
-        .into_iter()
-        .filter(|link| link.has_carrier && is_ipsec(link));
-    chosen
-        .filter_map(|link| Some((InterfaceIndex::new(link.index)?, link.name)))
-        .collect()
+    let links = Netlink::open().and_then(|mut netlink| netlink.links()).unwrap_or_default();
+    let chosen = links.into_iter().filter(|link| link.has_carrier && is_ipsec(link));
+    chosen.filter_map(|link| Some((InterfaceIndex::new(link.index)?, link.name))).collect()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

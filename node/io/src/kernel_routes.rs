@@ -130,12 +130,6 @@ impl KernelRoutes {
 
     /// Builds the route for `to`. Metric 0 has the highest priority, and on removal it matches any metric.
     fn route(&self, to: IpNet) -> Route {
-        Route {
-            to,
-            interface: self.interface,
-            table: MAIN,
-            protocol: ROUTE_PROTOCOL,
-            metric: 0,
-        }
+        Route { to, interface: self.interface, table: MAIN, protocol: ROUTE_PROTOCOL, metric: 0 }
     }
 }

@@ -33,17 +33,8 @@ pub const PASSED_CAPACITY: usize = 1024;
 /// A message that the control plane wants sent.
 #[derive(Debug)]
 pub(crate) enum OutgoingMessage {
-    Control {
-        tunnel: Option<TunnelId>,
-        local: Option<SocketAddr>,
-        peer: SocketAddr,
-        datagram: Vec<u8>,
-    },
-    Ppp {
-        route: PppFrameAddressing,
-        frame: Vec<u8>,
-        fresh_until: Option<Duration>,
-    },
+    Control { tunnel: Option<TunnelId>, local: Option<SocketAddr>, peer: SocketAddr, datagram: Vec<u8> },
+    Ppp { route: PppFrameAddressing, frame: Vec<u8>, fresh_until: Option<Duration> },
 }
 
 /// Datagrams that another shard received in one message.
@@ -100,14 +91,5 @@ pub(crate) fn open() -> io::Result<(Mailbox, MailboxSender)> {
         passed: passed_sender,
         wake: Arc::clone(&wake),
     };
-    Ok((
-        Mailbox {
-            updates,
-            outgoing,
-            handed_over,
-            passed,
-            wake,
-        },
-        remote,
-    ))
+    Ok((Mailbox { updates, outgoing, handed_over, passed, wake }, remote))
 }

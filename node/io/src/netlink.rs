@@ -131,11 +131,7 @@ impl Netlink {
     /// # Errors
     /// ENETDOWN or ENETUNREACH while the link is down.
     pub fn add_route(&mut self, route: &Route) -> io::Result<()> {
-        self.execute(route_request(
-            libc::RTM_NEWROUTE,
-            libc::NLM_F_CREATE | libc::NLM_F_REPLACE,
-            route,
-        ))
+        self.execute(route_request(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_REPLACE, route))
     }
 
     /// Adds a route without replacing an existing one.
@@ -143,11 +139,7 @@ impl Netlink {
     /// # Errors
     /// EEXIST if a route of any origin has the same destination and metric.
     pub fn add_new_route(&mut self, route: &Route) -> io::Result<()> {
-        self.execute(route_request(
-            libc::RTM_NEWROUTE,
-            libc::NLM_F_CREATE | libc::NLM_F_EXCL,
-            route,
-        ))
+        self.execute(route_request(libc::RTM_NEWROUTE, libc::NLM_F_CREATE | libc::NLM_F_EXCL, route))
     }
 
     /// Removes a route. Succeeds if the route or its interface does not exist.

@@ -83,10 +83,7 @@ impl PacketCapture {
 
     /// Takes the receiver for the copied packets. Later calls return `None`.
     pub fn copies(&self) -> Option<mpsc::Receiver<CapturedPacket>> {
-        self.receiver
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Returns and resets the number of traced packets that could not be copied.
@@ -113,12 +110,7 @@ impl PacketCapture {
 
     /// Queues a copy for the trace reader without blocking.
     pub(super) fn copy(&self, session: SessionIds, inbound: bool, packet: Vec<u8>) {
-        let copy = CapturedPacket {
-            at_us: clock::unix().as_micros() as u64,
-            session,
-            came: inbound,
-            packet,
-        };
+        let copy = CapturedPacket { at_us: clock::unix().as_micros() as u64, session, came: inbound, packet };
         if self.copies.try_send(copy).is_err() {
             self.count_missed();
         }

@@ -125,23 +125,11 @@ impl PacketThreadResources {
         let wake = poller.add(&*self.mailbox.wake);
         let sockets = self.sockets.iter().map(|socket| poller.add(socket)).collect();
         let tun = self.tun.as_ref().map(|tun| poller.add(tun));
-        let members = self
-            .transport
-            .as_ref()
-            .map(|(_, sockets)| poller.add(&sockets.receiving));
+        let members = self.transport.as_ref().map(|(_, sockets)| poller.add(&sockets.receiving));
         let (ring, vrfs) = (poller.reserve(), poller.reserve());
         let mut worker = Worker::new(self);
         let mut receive = ReceiveBatch::new();
-        let mut ready = PollSet {
-            trunks: poller.len(),
-            poller,
-            wake,
-            sockets,
-            members,
-            tun,
-            ring,
-            vrfs,
-        };
+        let mut ready = PollSet { trunks: poller.len(), poller, wake, sockets, members, tun, ring, vrfs };
         if worker.shard.has_backlog {
             worker.clear_backlog(&mut receive, BacklogFilter::Nothing);
         }
@@ -245,13 +233,8 @@ impl Worker {
             redirected: vec![Vec::new(); shard.settings.shards],
             fast_ring: None,
             vrf_queue: None,
-            bundles: (0..shard.settings.shards)
-                .map(|_| PacketBundle::default())
-                .collect(),
-            inter_node: shard
-                .transport
-                .take()
-                .map(|transport| InterNodeIo::new(transport, &shard.settings)),
+            bundles: (0..shard.settings.shards).map(|_| PacketBundle::default()).collect(),
+            inter_node: shard.transport.take().map(|transport| InterNodeIo::new(transport, &shard.settings)),
             lease: Duration::ZERO,
             ethernet: TrunkIoState::default(),
             probing: LineProbingState::new(now),
@@ -346,25 +329,15 @@ impl Worker {
         let mailbox = &self.shard.mailbox;
         let idle = mailbox.outgoing.is_empty() && mailbox.handed_over.is_empty() && mailbox.passed.is_empty();
         let timeout = if idle {
-            let timers = self
-                .ethernet
-                .announcements
-                .wait(now)
-                .min(self.probing.schedule.wait(now));
-            let ring = self
-                .fast_ring
-                .as_ref()
-                .map_or(Duration::MAX, |ring| ring.wait(now));
+            let timers = self.ethernet.announcements.wait(now).min(self.probing.schedule.wait(now));
+            let ring = self.fast_ring.as_ref().map_or(Duration::MAX, |ring| ring.wait(now));
             self.shapers.wait(now).min(timers).min(ring)
         } else {
             Duration::ZERO
         };
         let timeout = timeout.min(self.socket_pause.prepare_wait(&mut ready.poller, &ready.sockets));
         self.stall.begin_wait(now, timeout);
-        ready
-            .poller
-            .wait(timeout)
-            .expect("poll(2) accepts all open descriptors");
+        ready.poller.wait(timeout).expect("poll(2) accepts all open descriptors");
         if ready.poller.is_ready(ready.wake) {
             self.shard.mailbox.wake.clear();
         }
@@ -385,10 +358,7 @@ impl Worker {
             if matches!(&update, TableUpdate::IpsecRules(rules) if rules.demand(Mode::Transport)) {
                 // Without marks, all datagrams are treated as clear text. The IPsec monitor reports the
                 // cause.
-                self.shard
-                    .sockets
-                    .iter()
-                    .for_each(|socket| _ = socket.report_marks());
+                self.shard.sockets.iter().for_each(|socket| _ = socket.report_marks());
             }
             if let TableUpdate::Attach(ids, is_attached) = update {
                 self.on_attachment_change(ids, is_attached);

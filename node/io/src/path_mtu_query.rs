@@ -52,9 +52,7 @@ pub fn interface_mtu(own: IpAddr) -> Option<u16> {
         let six = address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip()));
         four.or(six).filter(|address| *address == own)
     };
-    let interface = getifaddrs()
-        .ok()?
-        .find(|interface| has_address(interface).is_some())?;
+    let interface = getifaddrs().ok()?.find(|interface| has_address(interface).is_some())?;
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).ok()?;
     let mut request = new_ifreq(&interface.interface_name);
     // SAFETY: SIOCGIFMTU takes an ifreq, and fills the union field that is read afterwards.
@@ -74,20 +72,9 @@ fn mtu(socket: &UdpSocket, peer: SocketAddr) -> io::Result<u16> {
     let mut mtu: c_int = 0;
     let mut length = size_of::<c_int>() as socklen_t;
     // SAFETY: the pointers describe `mtu` and `length`, which live through the call.
-    let result = unsafe {
-        libc::getsockopt(
-            socket.as_raw_fd(),
-            level,
-            name,
-            (&raw mut mtu).cast(),
-            &raw mut length,
-        )
-    };
-    if result == 0 {
-        Ok(u16::try_from(mtu).unwrap_or(UNLIMITED))
-    } else {
-        Err(io::Error::last_os_error())
-    }
+    let result =
+        unsafe { libc::getsockopt(socket.as_raw_fd(), level, name, (&raw mut mtu).cast(), &raw mut length) };
+    if result == 0 { Ok(u16::try_from(mtu).unwrap_or(UNLIMITED)) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(test)]

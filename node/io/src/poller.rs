@@ -27,11 +27,7 @@ impl Poller {
 
     /// Reserves an index for a descriptor that is set later.
     pub(crate) fn reserve(&mut self) -> usize {
-        self.descriptors.push(pollfd {
-            fd: -1,
-            events: POLLIN,
-            revents: 0,
-        });
+        self.descriptors.push(pollfd { fd: -1, events: POLLIN, revents: 0 });
         self.descriptors.len() - 1
     }
 
@@ -55,10 +51,7 @@ impl Poller {
 
     /// Waits until a descriptor is ready or `timeout` expires.
     pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<()> {
-        let (descriptors, count) = (
-            self.descriptors.as_mut_ptr(),
-            self.descriptors.len() as libc::nfds_t,
-        );
+        let (descriptors, count) = (self.descriptors.as_mut_ptr(), self.descriptors.len() as libc::nfds_t);
         let result = if timeout <= EXACT_TIMEOUT_MAX {
             let timeout = TimeSpec::from(timeout);
             // SAFETY: the pointer and the count describe the vector, and the timeout lives through the call.
@@ -71,15 +64,9 @@ impl Poller {
         if result >= 0 {
             return Ok(());
         }
-        self.descriptors
-            .iter_mut()
-            .for_each(|descriptor| descriptor.revents = 0);
+        self.descriptors.iter_mut().for_each(|descriptor| descriptor.revents = 0);
         let error = io::Error::last_os_error();
-        if error.kind() == io::ErrorKind::Interrupted {
-            Ok(())
-        } else {
-            Err(error)
-        }
+        if error.kind() == io::ErrorKind::Interrupted { Ok(()) } else { Err(error) }
     }
 
     /// Returns whether a read would not block. This includes a pending error, which the read then returns.

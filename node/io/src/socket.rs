@@ -90,11 +90,7 @@ pub struct ShardSocket {
 
 impl ShardSocket {
     pub(super) fn new(address: SocketAddr, socket: Socket) -> Self {
-        Self {
-            address,
-            dropped: Cell::new(dropped_so_far(&socket)),
-            socket,
-        }
+        Self { address, dropped: Cell::new(dropped_so_far(&socket)), socket }
     }
 
     /// Returns the number of messages dropped since the previous call. `total` is the kernel's current
@@ -156,11 +152,7 @@ impl SocketGroup {
                 return Err(SocketError::Twice { address: *address });
             }
             let is_ours = find_bound_to(&left, *address).is_some();
-            addresses.push(if is_ours {
-                *address
-            } else {
-                check_address_is_free(*address)?
-            });
+            addresses.push(if is_ours { *address } else { check_address_is_free(*address)? });
         }
         let mut by_shard: Vec<Vec<ShardSocket>> = (0..shards).map(|_| Vec::new()).collect();
         let mut refused = None;
@@ -183,11 +175,7 @@ impl SocketGroup {
                  time, which uses more CPU"
             );
         }
-        Ok(Self {
-            addresses,
-            by_shard,
-            is_adopted,
-        })
+        Ok(Self { addresses, by_shard, is_adopted })
     }
 
     /// Adds raw sockets for L2TPv3 over IP protocol 115 at the same addresses. This needs `CAP_NET_RAW`.
@@ -216,9 +204,7 @@ impl SocketGroup {
             // process holds them.
             opened.push((0, open_raw(ip, steering::drop_all())?));
         }
-        opened
-            .into_iter()
-            .for_each(|(shard, socket)| self.by_shard[shard].push(socket));
+        opened.into_iter().for_each(|(shard, socket)| self.by_shard[shard].push(socket));
         Ok(())
     }
 
@@ -276,12 +262,7 @@ fn open_raw_for_sending(ip: IpAddr) -> io::Result<ShardSocket> {
 }
 
 pub(super) fn set_filter(socket: &Socket, mut filter: Vec<libc::sock_filter>) -> io::Result<()> {
-    set_option(
-        socket,
-        libc::SOL_SOCKET,
-        libc::SO_ATTACH_FILTER,
-        program(&mut filter),
-    )
+    set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, program(&mut filter))
 }
 
 /// With a `size`, the kernel fragments a datagram that exceeds its route's MTU or, in IPv6, that size.
@@ -299,10 +280,7 @@ fn set_fragmenting(socket: &Socket, ipv6: bool, size: Option<u16>) -> io::Result
 }
 
 fn program(instructions: &mut [libc::sock_filter]) -> libc::sock_fprog {
-    libc::sock_fprog {
-        len: instructions.len() as u16,
-        filter: instructions.as_mut_ptr(),
-    }
+    libc::sock_fprog { len: instructions.len() as u16, filter: instructions.as_mut_ptr() }
 }
 
 fn find_bound_to(sockets: &[Socket], address: SocketAddr) -> Option<usize> {
@@ -327,20 +305,9 @@ fn adopt_or_open(left: &mut Vec<Socket>, address: SocketAddr) -> Result<Socket, 
 /// Reads the socket's drop counter, which can be above zero for an inherited socket.
 fn dropped_so_far(socket: &Socket) -> u32 {
     let mut meminfo = [0u32; libc::SK_MEMINFO_DROPS as usize + 1];
-    let (at, mut length) = (
-        meminfo.as_mut_ptr().cast(),
-        size_of_val(&meminfo) as libc::socklen_t,
-    );
+    let (at, mut length) = (meminfo.as_mut_ptr().cast(), size_of_val(&meminfo) as libc::socklen_t);
     // SAFETY: the kernel writes at most `length` bytes, and none if the call fails.
-    unsafe {
-        libc::getsockopt(
-            socket.as_raw_fd(),
-            libc::SOL_SOCKET,
-            libc::SO_MEMINFO,
-            at,
-            &raw mut length,
-        )
-    };
+    unsafe { libc::getsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, libc::SO_MEMINFO, at, &raw mut length) };
     meminfo[libc::SK_MEMINFO_DROPS as usize]
 }
 
@@ -349,37 +316,22 @@ fn dropped_so_far(socket: &Socket) -> u32 {
 fn check_address_is_free(address: SocketAddr) -> Result<SocketAddr, SocketError> {
     let socket = open(address, false)?;
     bind(&socket, address)?;
-    let bound = socket.local_addr().map_err(|source| SocketError::Io {
-        address,
-        step: "getsockname",
-        source,
-    })?;
+    let bound =
+        socket.local_addr().map_err(|source| SocketError::Io { address, step: "getsockname", source })?;
     Ok(bound.as_socket().unwrap_or(address))
 }
 
 fn bind(socket: &Socket, address: SocketAddr) -> Result<(), SocketError> {
-    socket
-        .bind(&address.into())
-        .map_err(|source| match source.kind() {
-            io::ErrorKind::AddrInUse => SocketError::AddressInUse { address },
-            io::ErrorKind::AddrNotAvailable => SocketError::AddressNotAvailable { address },
-            io::ErrorKind::PermissionDenied => SocketError::NotPermitted { address },
-            _ => SocketError::Io {
-                address,
-                step: "bind",
-                source,
-            },
-        })
+    socket.bind(&address.into()).map_err(|source| match source.kind() {
+        io::ErrorKind::AddrInUse => SocketError::AddressInUse { address },
+        io::ErrorKind::AddrNotAvailable => SocketError::AddressNotAvailable { address },
+        io::ErrorKind::PermissionDenied => SocketError::NotPermitted { address },
+        _ => SocketError::Io { address, step: "bind", source },
+    })
 }
 
 fn open(address: SocketAddr, reuse_port: bool) -> Result<Socket, SocketError> {
-    let fail = |step| {
-        move |source| SocketError::Io {
-            address,
-            step,
-            source,
-        }
-    };
+    let fail = |step| move |source| SocketError::Io { address, step, source };
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::DGRAM, Some(Protocol::UDP)).map_err(fail("socket"))?;
     socket.set_nonblocking(true).map_err(fail("O_NONBLOCK"))?;
@@ -445,12 +397,7 @@ fn attach_steering(socket: &Socket, address: SocketAddr, shards: usize) -> Resul
 
 /// Sets the program that selects a socket in the `SO_REUSEPORT` group of `socket`.
 pub(super) fn attach(socket: &Socket, mut instructions: Vec<libc::sock_filter>) -> io::Result<()> {
-    set_option(
-        socket,
-        libc::SOL_SOCKET,
-        libc::SO_ATTACH_REUSEPORT_CBPF,
-        program(&mut instructions),
-    )
+    set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, program(&mut instructions))
 }
 
 pub(super) fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, value: T) -> io::Result<()> {
@@ -465,11 +412,7 @@ pub(super) fn set_option<T: Copy>(socket: &Socket, level: c_int, name: c_int, va
             size_of::<T>() as libc::socklen_t,
         )
     };
-    if result == 0 {
-        Ok(())
-    } else {
-        Err(io::Error::last_os_error())
-    }
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 #[cfg(test)]
@@ -486,10 +429,7 @@ mod tests {
     fn receiving_shard(group: &SocketGroup) -> Option<usize> {
         let mut buffer = [std::mem::MaybeUninit::uninit(); 64];
         (0..200).find_map(|_| {
-            let found = group
-                .by_shard
-                .iter()
-                .position(|sockets| sockets[0].socket.recv(&mut buffer).is_ok());
+            let found = group.by_shard.iter().position(|sockets| sockets[0].socket.recv(&mut buffer).is_ok());
             if found.is_none() {
                 std::thread::sleep(std::time::Duration::from_millis(1));
             }
@@ -506,18 +446,14 @@ mod tests {
             let with_length = [0xc8, 2, 0, 12, high, low, 0, 0, 0, 0, 0, 0];
             let expected = TunnelId::new(id).expect("not zero").shard(3);
             for datagram in [&bare[..], &with_length[..]] {
-                sender
-                    .send_to(datagram, group.addresses()[0])
-                    .expect("send on loopback");
+                sender.send_to(datagram, group.addresses()[0]).expect("send on loopback");
                 assert_eq!(receiving_shard(&group), Some(expected), "{id:#06x}");
             }
         }
         let sccrq = [0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
         for _ in 0..4 {
             let sender = UdpSocket::bind(listen).expect("a loopback socket");
-            sender
-                .send_to(&sccrq, group.addresses()[0])
-                .expect("send on loopback");
+            sender.send_to(&sccrq, group.addresses()[0]).expect("send on loopback");
             let port = sender.local_addr().expect("a bound socket").port();
             assert_eq!(receiving_shard(&group), Some(usize::from(port) % 3));
         }
@@ -549,10 +485,7 @@ mod tests {
         assert!(matches!(error, SocketError::AddressInUse { address } if address == taken));
         assert!(error.to_string().contains(&taken.to_string()));
         let wildcard = SocketAddr::new([0, 0, 0, 0].into(), taken.port());
-        assert!(matches!(
-            SocketGroup::open(&[wildcard], 1),
-            Err(SocketError::AddressInUse { .. })
-        ));
+        assert!(matches!(SocketGroup::open(&[wildcard], 1), Err(SocketError::AddressInUse { .. })));
     }
 
     #[test]
@@ -575,10 +508,7 @@ mod tests {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
         let mut netlink = crate::netlink::Netlink::open().expect("a netlink socket");
         netlink.set_link(1, true).expect("the loopback interface");
-        for addresses in [
-            ["0.0.0.0", "192.0.2.1", "192.0.2.2"],
-            ["::", "2001:db8::1", "2001:db8::2"],
-        ] {
+        for addresses in [["0.0.0.0", "192.0.2.1", "192.0.2.2"], ["::", "2001:db8::1", "2001:db8::2"]] {
             let [any, lns, lac] = addresses.map(|ip| SocketAddr::new(ip.parse().expect("an address"), 0));
             for address in [lns, lac] {
                 netlink.add_address(1, address.ip()).expect("a new address");
@@ -594,23 +524,16 @@ mod tests {
         let mut group = SocketGroup::open(&[listen], SHARDS).expect("a free port");
         group.add_ip_transport().expect("root may open raw sockets");
         let raw = |shard: usize| &group.by_shard[shard][1].socket;
-        let peer = open_raw(lac.ip(), steering::accept_all())
-            .expect("a raw socket")
-            .socket;
+        let peer = open_raw(lac.ip(), steering::accept_all()).expect("a raw socket").socket;
         let next_sender = |socket: &Socket| {
             socket.set_nonblocking(false).expect("an option");
-            socket
-                .set_read_timeout(Some(std::time::Duration::from_secs(30)))
-                .expect("an option");
+            socket.set_read_timeout(Some(std::time::Duration::from_secs(30))).expect("an option");
             let received = socket.recv_from(&mut [std::mem::MaybeUninit::uninit(); 64]);
             received.expect("a packet").1.as_socket()
         };
         for tunnel in 1..=40 {
             peer.send_to(&[0, tunnel, 0, 1], &lns.into()).expect("a route");
-            assert_eq!(
-                next_sender(raw(usize::from(tunnel) % SHARDS % RAW_RECEIVERS_MAX)),
-                Some(lac)
-            );
+            assert_eq!(next_sender(raw(usize::from(tunnel) % SHARDS % RAW_RECEIVERS_MAX)), Some(lac));
         }
         // Without its filter, a socket shows whether it gets a clone.
         let last = raw(SHARDS - 1);

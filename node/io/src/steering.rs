@@ -37,12 +37,7 @@ const LENGTH: u32 = 0x4000;
 const ODD_VERSION: u32 = 0x0001;
 
 const fn instruction(code: u16, k: u32) -> sock_filter {
-    sock_filter {
-        code,
-        jt: 0,
-        jf: 0,
-        k,
-    }
+    sock_filter { code, jt: 0, jf: 0, k }
 }
 
 const fn jump(code: u16, k: u32, jt: u8, jf: u8) -> sock_filter {
@@ -171,16 +166,9 @@ mod tests {
     fn run(program: &[sock_filter], network: &[u8], payload: &[u8]) -> u32 {
         let load = |at: u32, size: usize| -> Option<u32> {
             let signed = at as i32;
-            let (data, at) = if signed < 0 {
-                (network, (signed - BPF_NET_OFF) as usize)
-            } else {
-                (payload, at as usize)
-            };
-            Some(
-                data.get(at..at + size)?
-                    .iter()
-                    .fold(0, |value, octet| value << 8 | u32::from(*octet)),
-            )
+            let (data, at) =
+                if signed < 0 { (network, (signed - BPF_NET_OFF) as usize) } else { (payload, at as usize) };
+            Some(data.get(at..at + size)?.iter().fold(0, |value, octet| value << 8 | u32::from(*octet)))
         };
         let (mut a, mut x, mut memory, mut at) = (0u32, 0u32, [0u32; 16], 0usize);
         loop {
@@ -209,11 +197,7 @@ mod tests {
                 code::JUMP => at += k as usize,
                 code::JUMP_EQUAL => at += usize::from(if a == k { instruction.jt } else { instruction.jf }),
                 code::JUMP_ANY_BIT => {
-                    at += usize::from(if a & k != 0 {
-                        instruction.jt
-                    } else {
-                        instruction.jf
-                    })
+                    at += usize::from(if a & k != 0 { instruction.jt } else { instruction.jf })
                 }
                 code::TO_X => x = a,
                 code::RETURN => return a,
@@ -224,11 +208,7 @@ mod tests {
 
     fn header(tunnel: u16, length: bool) -> Vec<u8> {
         let [high, low] = tunnel.to_be_bytes();
-        if length {
-            vec![0x40, 2, 0, 8, high, low, 0, 1]
-        } else {
-            vec![0, 2, high, low, 0, 1]
-        }
+        if length { vec![0x40, 2, 0, 8, high, low, 0, 1] } else { vec![0, 2, high, low, 0, 1] }
     }
 
     #[test]

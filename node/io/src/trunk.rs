@@ -90,8 +90,7 @@ impl SharedTrunkState {
     /// Sets the end of the ownership lease as time since boot. No frame is read or written after it. A thread
     /// that sees the new value also sees all earlier table updates.
     pub fn set_lease(&self, until: Duration) {
-        self.lease_until_ms
-            .store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Release);
+        self.lease_until_ms.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Release);
     }
 
     pub(crate) fn lease(&self) -> Duration {
@@ -159,10 +158,7 @@ impl TrunkSockets {
         let is_whole = vlans.is_empty();
         let mut by_shard = known.map_or_else(|| vec![None; shards], |known| known.by_shard.clone());
         let keys = vlans.iter().map(|vlan| usize::from(vlan.get()));
-        for shard in keys
-            .chain(is_whole.then_some(interface as usize))
-            .map(|key| key % shards)
-        {
+        for shard in keys.chain(is_whole.then_some(interface as usize)).map(|key| key % shards) {
             if by_shard[shard].is_none() {
                 let filter = match is_whole {
                     true => steering::accept_all(),
@@ -171,12 +167,7 @@ impl TrunkSockets {
                 by_shard[shard] = Some(Arc::new(open(interface, filter)?));
             }
         }
-        Ok(Self {
-            interface,
-            is_whole,
-            all: by_shard.iter().flatten().cloned().collect(),
-            by_shard,
-        })
+        Ok(Self { interface, is_whole, all: by_shard.iter().flatten().cloned().collect(), by_shard })
     }
 
     /// Returns whether the shard of this VLAN has a socket.
@@ -202,12 +193,7 @@ fn open(interface: u32, filter: Vec<libc::sock_filter>) -> io::Result<Socket> {
         mr_alen: 0,
         mr_address: [0; 8],
     };
-    set_option(
-        &socket,
-        libc::SOL_PACKET,
-        libc::PACKET_ADD_MEMBERSHIP,
-        promiscuous,
-    )?;
+    set_option(&socket, libc::SOL_PACKET, libc::PACKET_ADD_MEMBERSHIP, promiscuous)?;
     socket.bind(&link_address(interface))?;
     Ok(socket)
 }

@@ -185,10 +185,7 @@ impl Tun {
             });
         }
         if !MTU_RANGE.contains(&config.mtu) {
-            return Err(TunError::Config {
-                name: name(),
-                what: "the MTU must be between 68 and 9000",
-            });
+            return Err(TunError::Config { name: name(), what: "the MTU must be between 68 and 9000" });
         }
         let queues = open_queues(config, queues, first)?;
         let index = nix::net::if_::if_nametoindex(config.name.as_str()).map_err(|error| TunError::Io {
@@ -204,11 +201,7 @@ impl Tun {
         };
         link.set_kept(exists);
         link.configure(exists)?;
-        Ok(Self {
-            queues,
-            link,
-            accepted: AcceptedSources::by_device(&config.name),
-        })
+        Ok(Self { queues, link, accepted: AcceptedSources::by_device(&config.name) })
     }
 
     /// Makes the kernel select a packet's queue by its subscriber instead of its flow. `pools` are the IPv6
@@ -292,21 +285,10 @@ impl TunInterfaceHandle {
     /// assumed to be Holdfast's and is not an error.
     fn configure(&self, again: bool) -> Result<(), TunError> {
         let config = &self.config;
-        let fail = |step| {
-            move |source| TunError::Io {
-                name: config.name.clone(),
-                step,
-                source,
-            }
-        };
+        let fail = |step| move |source| TunError::Io { name: config.name.clone(), step, source };
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).map_err(fail("socket"))?;
-        let control = IoctlSocket {
-            socket,
-            name: &config.name,
-        };
-        control
-            .set_address(config.address)
-            .map_err(fail("setting the address"))?;
+        let control = IoctlSocket { socket, name: &config.name };
+        control.set_address(config.address).map_err(fail("setting the address"))?;
         control.set_mtu(config.mtu).map_err(fail("setting the MTU"))?;
         control.set_up().map_err(fail("setting the link up"))?;
         self.add_anycast().map_err(fail("adding an anycast address"))?;
@@ -342,11 +324,7 @@ impl TunInterfaceHandle {
             metric: if to.addr().is_ipv6() { IPV6_METRIC } else { 0 },
         };
         let changed = Netlink::open().and_then(|mut netlink| change(&mut netlink, &route));
-        changed.map_err(|source| TunError::Route {
-            name: self.config.name.clone(),
-            route: to,
-            source,
-        })
+        changed.map_err(|source| TunError::Route { name: self.config.name.clone(), route: to, source })
     }
 
     fn add_anycast(&self) -> io::Result<()> {
@@ -354,10 +332,7 @@ impl TunInterfaceHandle {
             return Ok(());
         }
         let mut netlink = Netlink::open()?;
-        self.config
-            .anycast
-            .iter()
-            .try_for_each(|address| netlink.add_address(self.index, *address))
+        self.config.anycast.iter().try_for_each(|address| netlink.add_address(self.index, *address))
     }
 }
 
@@ -410,11 +385,7 @@ pub(crate) fn open_persistent_tap(name: &str) -> io::Result<OwnedFd> {
 fn set_number(queue: RawFd, request: libc::Ioctl, value: u32) -> io::Result<()> {
     // SAFETY: Such a request takes its argument by value.
     let result = unsafe { libc::ioctl(queue, request, libc::c_ulong::from(value)) };
-    if result < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(())
-    }
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
 fn open_queue(name: String, flags: c_int) -> Result<OwnedFd, TunError> {
@@ -426,11 +397,7 @@ fn open_queue(name: String, flags: c_int) -> Result<OwnedFd, TunError> {
         .map_err(|source| match source.raw_os_error() {
             Some(libc::ENOENT | libc::ENODEV | libc::ENXIO) => TunError::NoDevice,
             Some(libc::EPERM | libc::EACCES) => TunError::NoAccess(source),
-            _ => TunError::Io {
-                name: name.clone(),
-                step: "opening /dev/net/tun",
-                source,
-            },
+            _ => TunError::Io { name: name.clone(), step: "opening /dev/net/tun", source },
         })?;
     let mut request = new_ifreq(&name);
     let flags = flags | libc::IFF_NO_PI | libc::IFF_MULTI_QUEUE;
@@ -438,21 +405,12 @@ fn open_queue(name: String, flags: c_int) -> Result<OwnedFd, TunError> {
     // SAFETY: TUNSETIFF reads and writes one ifreq, which `request` is.
     let result = unsafe { ioctl(device.as_raw_fd(), libc::TUNSETIFF, &mut request) };
     // Every local user could attach another queue to a device without an owner, and read subscribers' packets.
-    let result = result.and_then(|()| {
-        set_number(
-            device.as_raw_fd(),
-            libc::TUNSETOWNER,
-            nix::unistd::geteuid().as_raw(),
-        )
-    });
+    let result = result
+        .and_then(|()| set_number(device.as_raw_fd(), libc::TUNSETOWNER, nix::unistd::geteuid().as_raw()));
     result.map_err(|source| match source.raw_os_error() {
         Some(libc::EPERM | libc::EACCES) => TunError::NotPermitted { name },
         Some(libc::EBUSY) => TunError::Busy { name },
-        _ => TunError::Io {
-            name,
-            step: "TUNSETIFF",
-            source,
-        },
+        _ => TunError::Io { name, step: "TUNSETIFF", source },
     })?;
     Ok(device.into())
 }
@@ -492,12 +450,7 @@ impl IoctlSocket<'_> {
         let mut entry: libc::rtentry = unsafe { std::mem::zeroed() };
         entry.rt_dst = socket_address(route.network());
         entry.rt_genmask = socket_address(route.netmask());
-        entry.rt_flags = libc::RTF_UP
-            | if route.prefix_len() == 32 {
-                libc::RTF_HOST
-            } else {
-                0
-            };
+        entry.rt_flags = libc::RTF_UP | if route.prefix_len() == 32 { libc::RTF_HOST } else { 0 };
         entry.rt_dev = name.as_mut_ptr();
         self.ioctl(libc::SIOCADDRT, &mut entry)
     }
@@ -514,11 +467,7 @@ impl IoctlSocket<'_> {
 pub(super) unsafe fn ioctl<T>(fd: RawFd, number: libc::c_ulong, argument: &mut T) -> io::Result<()> {
     // SAFETY: the caller promises that `argument` is what `number` takes.
     let result = unsafe { libc::ioctl(fd, number as _, &raw mut *argument) };
-    if result < 0 {
-        Err(io::Error::last_os_error())
-    } else {
-        Ok(())
-    }
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
 /// Builds an `ifreq` for the interface `name`, whose length must have been checked (see [`Tun::open`]).
@@ -535,9 +484,7 @@ fn socket_address(address: Ipv4Addr) -> libc::sockaddr {
     let internet = libc::sockaddr_in {
         sin_family: libc::AF_INET as libc::sa_family_t,
         sin_port: 0,
-        sin_addr: libc::in_addr {
-            s_addr: u32::from_ne_bytes(address.octets()),
-        },
+        sin_addr: libc::in_addr { s_addr: u32::from_ne_bytes(address.octets()) },
         sin_zero: [0; 8],
     };
     // SAFETY: both types represent the same 16 bytes of an AF_INET socket address.
@@ -561,14 +508,8 @@ mod tests {
         };
         let bad_names = ["", "a-name-of-16-oct", "a/b", "hf%d"];
         for name in bad_names {
-            let error = Tun::open(
-                &TunConfig {
-                    name: name.into(),
-                    ..good.clone()
-                },
-                1,
-            )
-            .expect_err("a bad name");
+            let error =
+                Tun::open(&TunConfig { name: name.into(), ..good.clone() }, 1).expect_err("a bad name");
             assert!(matches!(error, TunError::Config { .. }), "{error}");
         }
         for mtu in [67, 9001] {

@@ -15,10 +15,7 @@ pub(crate) struct WakeSignal {
 impl WakeSignal {
     pub(crate) fn new() -> std::io::Result<Self> {
         let event = EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?;
-        Ok(Self {
-            pending: AtomicBool::new(false),
-            event,
-        })
+        Ok(Self { pending: AtomicBool::new(false), event })
     }
 
     /// Wakes the thread. Call this after putting the message into its channel.

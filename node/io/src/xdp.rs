@@ -102,9 +102,7 @@ pub fn capacity(config: &holdfast_config::Config) -> XdpSessionCapacity {
     /// restart.
     const MIN_SESSIONS: usize = 200_000;
     XdpSessionCapacity::new(
-        config
-            .session_entries()
-            .clamp(MIN_SESSIONS, holdfast_cluster::limits::SESSIONS_MAX) as u32,
+        config.session_entries().clamp(MIN_SESSIONS, holdfast_cluster::limits::SESSIONS_MAX) as u32,
     )
 }
 
@@ -198,9 +196,7 @@ struct BpfMapState {
 
 impl std::fmt::Debug for FastPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FastPath")
-            .field("sessions", &self.sessions())
-            .finish_non_exhaustive()
+        f.debug_struct("FastPath").field("sessions", &self.sessions()).finish_non_exhaustive()
     }
 }
 
@@ -289,10 +285,7 @@ impl FastPath {
             let maps = shared.state().and_then(|mut state| state.kernel.rings.take());
             drop(shared);
             match maps.map(|mut maps| maps.open(threads.len())) {
-                Some(Ok(rings)) => threads
-                    .iter()
-                    .zip(rings)
-                    .for_each(|(thread, ring)| _ = thread.send(ring)),
+                Some(Ok(rings)) => threads.iter().zip(rings).for_each(|(thread, ring)| _ = thread.send(ring)),
                 Some(Err(why)) => warn(why),
                 None => {}
             }
@@ -486,9 +479,7 @@ impl FastPath {
 
     /// See [`holdfast_dataplane::xdp::AddressIndex::overflows`].
     pub fn index_overflows(&self) -> u64 {
-        self.shared
-            .state()
-            .map_or(0, |state| state.kernel.index.overflows())
+        self.shared.state().map_or(0, |state| state.kernel.index.overflows())
     }
 
     /// Returns the XDP program's packet counters.
@@ -584,8 +575,7 @@ impl FastPathInner {
             self.renew();
             follower.note_trunks(lock(&self.usable_trunks).clone());
             if let Some(status) = follower.poll(&self.active_addresses()?, resets) {
-                self.needs_hooks_held
-                    .store(follower.resets_on_detach(), Ordering::Relaxed);
+                self.needs_hooks_held.store(follower.resets_on_detach(), Ordering::Relaxed);
                 *lock(&self.hooks) = follower.bpf_links();
                 self.publish(status);
                 let packets = self.state()?.kernel.packets_without_queue();
@@ -601,8 +591,7 @@ impl FastPathInner {
         let state = self.state()?;
         let callers = ActiveAddresses::of(state.plan.table());
         self.awaits_lac.store(callers.lacs.is_empty(), Ordering::Relaxed);
-        self.awaits_subscriber
-            .store(callers.subscribers.is_empty(), Ordering::Relaxed);
+        self.awaits_subscriber.store(callers.subscribers.is_empty(), Ordering::Relaxed);
         Some(callers)
     }
 
@@ -624,19 +613,14 @@ fn check_privileges() -> Result<(), FastPathError> {
     match missing[..] {
         [] => Ok(()),
         [one] => Err(FastPathError::Privileges(format!("{one} is"))),
-        _ => Err(FastPathError::Privileges(format!(
-            "{} are",
-            missing.join(" and ")
-        ))),
+        _ => Err(FastPathError::Privileges(format!("{} are", missing.join(" and ")))),
     }
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastPathError> {
     let thread = std::thread::Builder::new().name(name.to_owned());
     let started = thread.spawn(work);
-    started
-        .map(drop)
-        .map_err(|error| FastPathError::Load(error.to_string()))
+    started.map(drop).map_err(|error| FastPathError::Load(error.to_string()))
 }
 
 /// Loads the XDP program and then monitors the NICs. This is the thread for automatic NIC selection.
@@ -651,10 +635,7 @@ fn load_and_monitor_nics(config: FastPathConfig<'_>, seen: &Weak<FastPathInner>,
 
 /// Polls the NICs until the fast path is dropped.
 fn monitor_nics(seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
-    while let Some(pause) = seen
-        .upgrade()
-        .and_then(|shared| shared.poll_nics(LinkResetPolicy::Forbidden))
-    {
+    while let Some(pause) = seen.upgrade().and_then(|shared| shared.poll_nics(LinkResetPolicy::Forbidden)) {
         if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
             return;
         }
@@ -678,10 +659,8 @@ impl BpfMapState {
                 MapUpdate::Write(flows, shared) => {
                     let slots = self.kernel.slots(flows.pair());
                     shared.begin_fast(flows.pair(), slots);
-                    self.written.push((
-                        flows.pair(),
-                        maintenance::ActivityTracker::new(flows.tunnel, shared, slots),
-                    ));
+                    self.written
+                        .push((flows.pair(), maintenance::ActivityTracker::new(flows.tunnel, shared, slots)));
                 }
                 MapUpdate::Retire(pair, shared) => self.retired.push((pair, shared)),
                 MapUpdate::RetireList(list) => self.retired_lists.push(list),

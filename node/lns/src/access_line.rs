@@ -42,18 +42,12 @@ fn valid_lengths(attribute: u16) -> Option<RangeInclusive<usize>> {
 /// Extracts the access line attributes from an ICRQ, skipping duplicates and values of invalid length.
 pub fn from_icrq(icrq: &Icrq) -> Vec<LineAttribute> {
     let mut line: Vec<LineAttribute> = Vec::new();
-    let of_lines = icrq
-        .vendor_avps
-        .iter()
-        .filter(|avp| avp.vendor == VENDOR_ADSL_FORUM);
+    let of_lines = icrq.vendor_avps.iter().filter(|avp| avp.vendor == VENDOR_ADSL_FORUM);
     for avp in of_lines {
         let fits = valid_lengths(avp.attribute).is_some_and(|octets| octets.contains(&avp.value.len()));
         let number = u32::from(avp.attribute);
         if fits && !line.iter().any(|known| known.number == number) {
-            line.push(LineAttribute {
-                number,
-                value: avp.value.clone(),
-            });
+            line.push(LineAttribute { number, value: avp.value.clone() });
         }
     }
     line
@@ -68,11 +62,7 @@ mod tests {
 
     #[test]
     fn only_known_well_formed_line_attributes_are_stored() {
-        let avp = |vendor, attribute, value: &[u8]| VendorAvp {
-            vendor,
-            attribute,
-            value: value.to_vec(),
-        };
+        let avp = |vendor, attribute, value: &[u8]| VendorAvp { vendor, attribute, value: value.to_vec() };
         let vendor_avps = vec![
             avp(3561, 1, b"dslam 1/1/3"),
             avp(3561, 1, b"another"),
@@ -93,10 +83,8 @@ mod tests {
             sub_address: None,
             vendor_avps,
         };
-        let kept: Vec<(u32, usize)> = from_icrq(&icrq)
-            .iter()
-            .map(|attribute| (attribute.number, attribute.value.len()))
-            .collect();
+        let kept: Vec<(u32, usize)> =
+            from_icrq(&icrq).iter().map(|attribute| (attribute.number, attribute.value.len())).collect();
         assert_eq!(kept, [(1, 11), (130, 8), (144, 3)]);
     }
 }

@@ -143,8 +143,7 @@ impl TunnelAdmission {
     /// Returns whether a refusal may be sent to an address that no LAC profile allows. These replies are
     /// rate-limited, because the address may be forged.
     pub fn may_be_answered(&mut self, now: Duration) -> bool {
-        self.unknown_sources
-            .allows_rate(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND)
+        self.unknown_sources.allows_rate(now, UNKNOWN_SOURCE_REPLIES_PER_SECOND)
     }
 
     /// Returns whether the half-open tunnels of `source` count towards an exhausted half-open limit that
@@ -207,8 +206,7 @@ impl TunnelAdmission {
         if self.sources.len() < MAX_TRACKED_SOURCES {
             return;
         }
-        self.sources
-            .retain(|_, source| source.half_open > 0 || !source.bucket.is_full(now));
+        self.sources.retain(|_, source| source.half_open > 0 || !source.bucket.is_full(now));
         if self.sources.len() >= MAX_TRACKED_SOURCES {
             // All sources were active within the last second. Only the total rate limit applies until the
             // flood ends.
@@ -222,12 +220,8 @@ mod tests {
     use super::*;
     use std::net::Ipv4Addr;
 
-    const LIMITS: AdmissionLimits = AdmissionLimits {
-        per_source_rate: 10,
-        total_rate: 100,
-        half_open_per_source: 3,
-        half_open_total: 5,
-    };
+    const LIMITS: AdmissionLimits =
+        AdmissionLimits { per_source_rate: 10, total_rate: 100, half_open_per_source: 3, half_open_total: 5 };
 
     fn source(last: u8) -> IpAddr {
         Ipv4Addr::new(192, 0, 2, last).into()
@@ -254,20 +248,14 @@ mod tests {
         for _ in 0..10 {
             assert_eq!(admit_and_release(&mut admission, at(0), source(1)), Ok(()));
         }
-        assert_eq!(
-            admit_and_release(&mut admission, at(0), source(1)),
-            Err(ExceededLimit::SourceRate)
-        );
+        assert_eq!(admit_and_release(&mut admission, at(0), source(1)), Err(ExceededLimit::SourceRate));
         assert_eq!(admit_and_release(&mut admission, at(0), source(2)), Ok(()));
         assert_eq!(
             admit_and_release(&mut admission, at(100), source(1)),
             Ok(()),
             "one token is added after 100 ms"
         );
-        assert_eq!(
-            admit_and_release(&mut admission, at(100), source(1)),
-            Err(ExceededLimit::SourceRate)
-        );
+        assert_eq!(admit_and_release(&mut admission, at(100), source(1)), Err(ExceededLimit::SourceRate));
     }
 
     #[test]
@@ -295,24 +283,14 @@ mod tests {
         };
         let mut admission = TunnelAdmission::new(at(0), LIMITS);
         for message in 0..3 {
-            assert_eq!(
-                admit(&mut admission, at(0), &request(1, message)),
-                AdmissionDecision::Admitted
-            );
+            assert_eq!(admit(&mut admission, at(0), &request(1, message)), AdmissionDecision::Admitted);
         }
         let waits = AdmissionDecision::Waits(ExceededLimit::SourceHalfOpen);
         assert_eq!(admit(&mut admission, at(0), &request(1, 3)), waits);
-        assert_eq!(
-            admit(&mut admission, at(0), &request(2, 0)),
-            AdmissionDecision::Admitted
-        );
+        assert_eq!(admit(&mut admission, at(0), &request(2, 0)), AdmissionDecision::Admitted);
         assert!(admission.take_waiting(at(1), 9).is_empty());
         admission.half_open_ended(source(1));
-        assert_eq!(
-            admit(&mut admission, at(1), &request(1, 3)),
-            waits,
-            "a retransmission is queued too"
-        );
+        assert_eq!(admit(&mut admission, at(1), &request(1, 3)), waits, "a retransmission is queued too");
         assert_eq!(admission.take_waiting(at(1), 9), [request(1, 3)]);
         let busy = AdmissionDecision::Waits(ExceededLimit::TableBusy);
         assert_eq!(admission.judge(at(1), &request(2, 1), true), busy);
@@ -341,10 +319,7 @@ mod tests {
         for _ in 0..2 {
             admission.half_open_began(at(0), source(1));
         }
-        assert_ne!(
-            admission.judge(at(0), &request, false),
-            AdmissionDecision::Admitted
-        );
+        assert_ne!(admission.judge(at(0), &request, false), AdmissionDecision::Admitted);
         assert!(admission.needs_place_of(source(1)) && !admission.needs_place_of(source(2)));
         for _ in 0..2 {
             admission.half_open_began(at(0), source(2));
@@ -360,18 +335,12 @@ mod tests {
         for _ in 0..3 {
             admission.half_open_began(at(0), source(1));
         }
-        assert_eq!(
-            admit_and_release(&mut admission, at(0), source(1)),
-            Err(ExceededLimit::SourceHalfOpen)
-        );
+        assert_eq!(admit_and_release(&mut admission, at(0), source(1)), Err(ExceededLimit::SourceHalfOpen));
         assert_eq!(admit_and_release(&mut admission, at(0), source(2)), Ok(()));
         for _ in 0..2 {
             admission.half_open_began(at(0), source(2));
         }
-        assert_eq!(
-            admit_and_release(&mut admission, at(0), source(3)),
-            Err(ExceededLimit::TotalHalfOpen)
-        );
+        assert_eq!(admit_and_release(&mut admission, at(0), source(3)), Err(ExceededLimit::TotalHalfOpen));
         admission.half_open_ended(source(1));
         assert_eq!(admit_and_release(&mut admission, at(0), source(3)), Ok(()));
         assert_eq!(admission.half_open(), 4);

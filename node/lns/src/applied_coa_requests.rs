@@ -26,10 +26,7 @@ impl CoaRequestId {
     /// Builds the identifier from a request's Event-Timestamp and Request Authenticator.
     pub fn new(timestamp: u32, authenticator: [u8; 16]) -> Self {
         let first = authenticator.first_chunk().copied().expect("it has 16 octets");
-        Self {
-            made_at: timestamp,
-            signature: u64::from_be_bytes(first),
-        }
+        Self { made_at: timestamp, signature: u64::from_be_bytes(first) }
     }
 }
 
@@ -65,10 +62,7 @@ pub fn check_replay(row: &SessionRow, mark: CoaRequestId) -> ReplayCheck {
 /// timestamp.
 pub fn record_applied(row: &mut SessionRow, mark: CoaRequestId) {
     let history = row.orders.get_or_insert_with(Orders::default);
-    history.followed.push(FollowedOrder {
-        made_at: mark.made_at,
-        signature: mark.signature,
-    });
+    history.followed.push(FollowedOrder { made_at: mark.made_at, signature: mark.signature });
     while history.followed.len() > REPLAY_HISTORY_MAX {
         let first = (0..history.followed.len()).min_by_key(|at| history.followed[*at].made_at);
         let forgotten = history.followed.remove(first.unwrap_or_default());
@@ -81,19 +75,13 @@ mod tests {
     use super::*;
 
     fn request_id(timestamp: u32, signature: u64) -> CoaRequestId {
-        CoaRequestId {
-            made_at: timestamp,
-            signature,
-        }
+        CoaRequestId { made_at: timestamp, signature }
     }
 
     #[test]
     fn request_id_is_the_timestamp_and_the_authenticator_prefix() {
         let authenticator = std::array::from_fn(|at| at as u8);
-        assert_eq!(
-            CoaRequestId::new(7, authenticator),
-            request_id(7, 0x0001_0203_0405_0607)
-        );
+        assert_eq!(CoaRequestId::new(7, authenticator), request_id(7, 0x0001_0203_0405_0607));
     }
 
     #[test]

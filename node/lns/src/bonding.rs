@@ -66,11 +66,7 @@ impl LineDelay {
     }
 
     pub fn round_trip_ms(&self) -> Option<u8> {
-        self.samples
-            .into_iter()
-            .take(self.count)
-            .min()
-            .filter(|_| self.count >= SAMPLES_MIN)
+        self.samples.into_iter().take(self.count).min().filter(|_| self.count >= SAMPLES_MIN)
     }
 }
 
@@ -78,10 +74,7 @@ impl LineDelay {
 /// restarted node and a line that reconnects change nothing.
 pub fn are_delays_unequal(round_trips_ms: &[Option<u8>], were_unequal: bool) -> bool {
     let known = || round_trips_ms.iter().flatten();
-    let difference = known()
-        .max()
-        .zip(known().min())
-        .map_or(0, |(most, least)| most - least);
+    let difference = known().max().zip(known().min()).map_or(0, |(most, least)| most - least);
     let is_complete = known().count() == round_trips_ms.len().max(2);
     difference > UNEQUAL_ABOVE_MS || (were_unequal && (difference > EQUAL_UP_TO_MS || !is_complete))
 }

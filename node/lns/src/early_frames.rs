@@ -50,8 +50,7 @@ impl EarlyFrames {
         if self.frames.len() >= EARLY_SESSIONS_MAX && !self.frames.contains_key(&session) {
             if now >= self.next_sweep {
                 self.next_sweep = now + SWEEP_INTERVAL;
-                self.frames
-                    .retain(|_, frames| frames.iter().any(|early| early.is_fresh(now)));
+                self.frames.retain(|_, frames| frames.iter().any(|early| early.is_fresh(now)));
             }
             if self.frames.len() >= EARLY_SESSIONS_MAX {
                 return false;
@@ -61,11 +60,7 @@ impl EarlyFrames {
         frames.retain(|early| early.protocol != protocol && early.is_fresh(now));
         let has_room = frames.len() < EARLY_FRAMES_PER_SESSION;
         if has_room {
-            frames.push(BufferedFrame {
-                since: now,
-                protocol,
-                frame,
-            });
+            frames.push(BufferedFrame { since: now, protocol, frame });
         }
         has_room
     }
@@ -163,10 +158,7 @@ mod tests {
             assert!(early.keep(T0, session(number), lcp(1)));
         }
         assert!(!early.keep(T0, session(EARLY_SESSIONS_MAX), lcp(1)));
-        assert!(
-            early.keep(T0, session(0), lcp(2)),
-            "replaces the session's earlier frame"
-        );
+        assert!(early.keep(T0, session(0), lcp(2)), "replaces the session's earlier frame");
         assert!(early.keep(LATER, session(EARLY_SESSIONS_MAX), lcp(1)));
         assert_eq!(early.take(LATER, session(0)), [[0; 0]; 0]);
     }

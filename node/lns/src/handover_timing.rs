@@ -44,11 +44,7 @@ pub struct HandoverProgress {
 impl HandoverProgress {
     /// Starts a handover of `groups`.
     pub fn new(now: Duration, groups: impl IntoIterator<Item = Group>) -> Self {
-        Self {
-            began: now,
-            finishing: groups.into_iter().collect(),
-            leaving: BTreeSet::new(),
-        }
+        Self { began: now, finishing: groups.into_iter().collect(), leaving: BTreeSet::new() }
     }
 
     /// Advances the handover, and returns the groups that have just become ready to move. Groups that another
@@ -62,12 +58,8 @@ impl HandoverProgress {
         self.finishing.retain(|group| is_here(*group));
         self.leaving.retain(|group| is_here(*group));
         let is_time_up = now >= self.began + FINISH_TIMEOUT;
-        let due: Vec<Group> = self
-            .finishing
-            .iter()
-            .copied()
-            .filter(|group| is_time_up || !is_busy(*group))
-            .collect();
+        let due: Vec<Group> =
+            self.finishing.iter().copied().filter(|group| is_time_up || !is_busy(*group)).collect();
         for group in &due {
             self.finishing.remove(group);
             self.leaving.insert(*group);
@@ -81,10 +73,7 @@ impl HandoverProgress {
         let holds_calls = since < CALL_HOLD_TIME || since >= FINISH_TIMEOUT - CALL_HOLD_TIME;
         let finishing = HandoverPhase::Finishing { holds_calls };
         let leaving = self.leaving.iter().map(|group| (*group, HandoverPhase::Leaving));
-        self.finishing
-            .iter()
-            .map(move |group| (*group, finishing))
-            .chain(leaving)
+        self.finishing.iter().map(move |group| (*group, finishing)).chain(leaving)
     }
 
     /// Returns the groups that are waiting for their next owner.
@@ -127,22 +116,10 @@ mod tests {
     #[test]
     fn group_moves_as_soon_as_it_is_idle() {
         let mut handover = HandoverProgress::new(at(0), groups([1, 2, 3]));
-        assert_eq!(
-            handover.handle_look(at(0), always_owned, |group| group != Group::new(2)),
-            groups([2])
-        );
-        assert_eq!(
-            phase(&handover, at(0), Group::new(2)),
-            Some(HandoverPhase::Leaving)
-        );
-        assert_eq!(
-            handover.handle_look(at(10), always_owned, |group| group != Group::new(2)),
-            groups([])
-        );
-        assert_eq!(
-            handover.handle_look(at(400), always_owned, |group| group == Group::new(1)),
-            groups([3])
-        );
+        assert_eq!(handover.handle_look(at(0), always_owned, |group| group != Group::new(2)), groups([2]));
+        assert_eq!(phase(&handover, at(0), Group::new(2)), Some(HandoverPhase::Leaving));
+        assert_eq!(handover.handle_look(at(10), always_owned, |group| group != Group::new(2)), groups([]));
+        assert_eq!(handover.handle_look(at(400), always_owned, |group| group == Group::new(1)), groups([3]));
         assert_eq!(handover.leaving().collect::<Vec<_>>(), groups([2, 3]));
         assert!(!handover.is_done());
     }
@@ -150,14 +127,8 @@ mod tests {
     #[test]
     fn busy_group_moves_after_three_seconds() {
         let mut handover = HandoverProgress::new(at(0), groups([1, 2]));
-        assert_eq!(
-            handover.handle_look(at(2_999), always_owned, |_| true),
-            groups([])
-        );
-        assert_eq!(
-            handover.handle_look(at(3_000), always_owned, |_| true),
-            groups([1, 2])
-        );
+        assert_eq!(handover.handle_look(at(2_999), always_owned, |_| true), groups([]));
+        assert_eq!(handover.handle_look(at(3_000), always_owned, |_| true), groups([1, 2]));
         assert!(!handover.is_in_vain(at(4_999)));
         assert!(handover.is_in_vain(at(5_000)));
     }

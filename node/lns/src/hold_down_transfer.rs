@@ -25,11 +25,7 @@ impl ReusedPrefix {
     pub fn steps(self, row: &SessionRow) -> [SessionRow; 3] {
         let holder = row.user().unwrap_or_default();
         let step = |user: &[u8], addresses: Vec<Prefix>| SessionRow {
-            ppp: Some(PppRow {
-                user: user.to_vec(),
-                addresses,
-                ..PppRow::default()
-            }),
+            ppp: Some(PppRow { user: user.to_vec(), addresses, ..PppRow::default() }),
             ..row.clone()
         };
         [

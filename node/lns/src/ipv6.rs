@@ -57,18 +57,12 @@ pub struct Ipv6Output {
 impl Ipv6Services {
     /// Starts the services on a link whose IPV6CP has just opened.
     pub fn begin(now: Duration, seed: impl Into<Seed>) -> Self {
-        Self {
-            schedule: AdvertisementTimer::begin(now, SeededRng::new(seed)),
-            carried: u16::MAX,
-        }
+        Self { schedule: AdvertisementTimer::begin(now, SeededRng::new(seed)), carried: u16::MAX }
     }
 
     /// Resumes the services after a restart or failover, on a link whose IPV6CP was already open.
     pub fn go_on(now: Duration, seed: impl Into<Seed>) -> Self {
-        Self {
-            schedule: AdvertisementTimer::go_on(now, SeededRng::new(seed)),
-            carried: u16::MAX,
-        }
+        Self { schedule: AdvertisementTimer::go_on(now, SeededRng::new(seed)), carried: u16::MAX }
     }
 
     /// Sets the size in bytes of the largest packet that this node can send to the subscriber.
@@ -94,11 +88,7 @@ impl Ipv6Services {
                 };
                 match dhcp6::build_reply(&server, message) {
                     Ok(reply) => Ipv6Output {
-                        frame: Some(frame(&packet::dhcp_to_client(
-                            link_local_address(ppp),
-                            from,
-                            &reply,
-                        ))),
+                        frame: Some(frame(&packet::dhcp_to_client(link_local_address(ppp), from, &reply))),
                         count: Some(Ipv6Counter::Dhcp6Answered),
                     },
                     Err(dhcp6::DiscardReason::Malformed) => Ipv6Output::count(Ipv6Counter::Dhcp6Malformed),
@@ -122,11 +112,7 @@ impl Ipv6Services {
         };
         let to = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
         Ipv6Output {
-            frame: Some(frame(&packet::icmp(
-                link_local_address(ppp),
-                to,
-                advertisement.encode(),
-            ))),
+            frame: Some(frame(&packet::icmp(link_local_address(ppp), to, advertisement.encode()))),
             count: Some(Ipv6Counter::RouterAdvertisements),
         }
     }
@@ -139,10 +125,7 @@ impl Ipv6Services {
 
 impl Ipv6Output {
     fn count(counter: Ipv6Counter) -> Self {
-        Self {
-            frame: None,
-            count: Some(counter),
-        }
+        Self { frame: None, count: Some(counter) }
     }
 }
 
@@ -159,9 +142,7 @@ pub fn interface_id(ppp: &PppRow) -> u64 {
 
 /// Returns the largest packet size that the link carries in both directions.
 fn link_mtu(ppp: &PppRow, carried: u16) -> u32 {
-    let upstream = ppp
-        .local_mru
-        .saturating_sub(crate::rows::mppe::overhead(ppp).into());
+    let upstream = ppp.local_mru.saturating_sub(crate::rows::mppe::overhead(ppp).into());
     u32::from(rows::link_mtu(Some(ppp), carried)).min(upstream)
 }
 

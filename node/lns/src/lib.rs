@@ -50,14 +50,11 @@ pub struct Now {
 impl Now {
     /// Converts an earlier time of the monotonic clock to the table's elapsed time.
     pub fn elapsed_ms_at(self, monotonic: Duration) -> u64 {
-        self.elapsed_ms
-            .saturating_sub(self.monotonic.saturating_sub(monotonic).as_millis() as u64)
+        self.elapsed_ms.saturating_sub(self.monotonic.saturating_sub(monotonic).as_millis() as u64)
     }
 }
 
 /// Hashes a name with FNV-1a. The result is the same on all nodes and in all releases.
 pub fn fnv1a(name: &str) -> u32 {
-    name.bytes().fold(0x811c_9dc5, |hash, octet| {
-        (hash ^ u32::from(octet)).wrapping_mul(0x0100_0193)
-    })
+    name.bytes().fold(0x811c_9dc5, |hash, octet| (hash ^ u32::from(octet)).wrapping_mul(0x0100_0193))
 }

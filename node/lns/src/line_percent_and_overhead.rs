@@ -81,9 +81,7 @@ impl LineRatePolicy {
         Some(AccessLine {
             rate: speed.saturating_mul(self.percent.into()) / 100,
             medium,
-            overhead: self
-                .overhead
-                .unwrap_or_else(|| overhead(medium, reported.unwrap_or_default())),
+            overhead: self.overhead.unwrap_or_else(|| overhead(medium, reported.unwrap_or_default())),
         })
     }
 
@@ -145,15 +143,9 @@ mod tests {
     use super::*;
 
     fn row(connect: u64, line: &[(u32, &[u8])]) -> SessionRow {
-        let attribute = |(number, value): &(u32, &[u8])| LineAttribute {
-            number: *number,
-            value: value.to_vec(),
-        };
-        SessionRow {
-            tx_speed: connect,
-            line: line.iter().map(attribute).collect(),
-            ..SessionRow::default()
-        }
+        let attribute =
+            |(number, value): &(u32, &[u8])| LineAttribute { number: *number, value: value.to_vec() };
+        SessionRow { tx_speed: connect, line: line.iter().map(attribute).collect(), ..SessionRow::default() }
     }
 
     #[test]
@@ -170,14 +162,7 @@ mod tests {
             let mut row = row(0, &[(144, reported)]);
             LineRatePolicy::store(
                 &mut row,
-                [
-                    LineRatePolicy::default(),
-                    LineRatePolicy {
-                        percent: 90,
-                        line_type,
-                        overhead,
-                    },
-                ],
+                [LineRatePolicy::default(), LineRatePolicy { percent: 90, line_type, overhead }],
             );
             let [up, down] = LineRatePolicy::of(&row);
             let line = down.line(&row, 1_000).expect("a rate is set");
@@ -208,21 +193,9 @@ mod tests {
             let mut row = row(connect, &[(130, &u64::to_be_bytes(actual))]);
             assert_eq!(access_line::speeds(&row).tx, expected);
             access_line::update(&mut row, Speeds { tx: 0, rx: 3 * M });
-            assert_eq!(
-                access_line::speeds(&row),
-                Speeds {
-                    tx: expected,
-                    rx: 3 * M
-                }
-            );
+            assert_eq!(access_line::speeds(&row), Speeds { tx: expected, rx: 3 * M });
             access_line::update(&mut row, Speeds { tx: 20 * M, rx: 0 });
-            assert_eq!(
-                access_line::speeds(&row),
-                Speeds {
-                    tx: 20 * M,
-                    rx: 3 * M
-                }
-            );
+            assert_eq!(access_line::speeds(&row), Speeds { tx: 20 * M, rx: 3 * M });
         }
     }
 }

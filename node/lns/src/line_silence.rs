@@ -89,21 +89,13 @@ impl SilenceDetector {
             false => self.quiet_s = self.quiet_s.saturating_add(1),
         }
         if !self.is_marked {
-            let timeout_s = if seen.is_uncertain {
-                LONG_TIMEOUT_S
-            } else {
-                self.timeout_s
-            };
+            let timeout_s = if seen.is_uncertain { LONG_TIMEOUT_S } else { self.timeout_s };
             return (self.quiet_s >= timeout_s.into()).then_some(LineChange::FellSilent);
         }
         if self.quiet_s >= (self.timeout_s - 1).into() {
             self.stable_s = 0;
         }
-        let needed_s = if seen.has_alternative {
-            self.needed_stable_s
-        } else {
-            STABLE_ALONE_S
-        };
+        let needed_s = if seen.has_alternative { self.needed_stable_s } else { STABLE_ALONE_S };
         (seen.is_heard && self.stable_s >= needed_s).then_some(LineChange::Recovered)
     }
 
@@ -153,17 +145,11 @@ impl SilenceDetector {
 
     /// Learns how often the CPE answers, in case it limits the rate of all its replies.
     fn end_gap(&mut self) {
-        let (gap_s, is_excused) = (
-            std::mem::take(&mut self.quiet_s),
-            std::mem::take(&mut self.is_gap_excused),
-        );
+        let (gap_s, is_excused) =
+            (std::mem::take(&mut self.quiet_s), std::mem::take(&mut self.is_gap_excused));
         if gap_s <= SHORT_GAP_S.into() {
             self.short_gaps = self.short_gaps.saturating_add(1);
-            let needed = if self.is_rate_limited() {
-                SHORT_GAPS_AFTER_SEVERAL
-            } else {
-                SHORT_GAPS_AFTER_ONE
-            };
+            let needed = if self.is_rate_limited() { SHORT_GAPS_AFTER_SEVERAL } else { SHORT_GAPS_AFTER_ONE };
             if self.short_gaps >= needed {
                 (self.timeout_s, self.long_gaps) = (TIMEOUT_S, 0);
             }

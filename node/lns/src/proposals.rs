@@ -170,10 +170,7 @@ mod tests {
         assert_eq!(proposals.next_revision(), 11);
         assert_eq!(proposals.pop_accepted(at(1), 9).map(|p| p.change), Some("a"));
         assert_eq!(proposals.pop_accepted(at(1), 9).map(|p| p.change), Some("b"));
-        assert!(
-            proposals.pop_accepted(at(1), 9).is_none(),
-            "revision 10 is not accepted yet"
-        );
+        assert!(proposals.pop_accepted(at(1), 9).is_none(), "revision 10 is not accepted yet");
         assert_eq!(proposals.len(), 1);
     }
 

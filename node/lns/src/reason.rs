@@ -41,29 +41,19 @@ impl From<u32> for SessionEndCause {
             terminate_cause::USER_ERROR => Why::Refused,
             _ => Why::Unknown,
         };
-        Self {
-            terminate_cause,
-            reason: of(why, ""),
-        }
+        Self { terminate_cause, reason: of(why, "") }
     }
 }
 
 /// Builds a reason. `detail` is truncated to [`DETAIL_MAX`].
 pub fn of(why: Why, detail: impl AsRef<[u8]>) -> Reason {
     let detail = detail.as_ref();
-    Reason {
-        why: why.into(),
-        detail: detail[..detail.len().min(DETAIL_MAX)].to_vec(),
-        ..Reason::default()
-    }
+    Reason { why: why.into(), detail: detail[..detail.len().min(DETAIL_MAX)].to_vec(), ..Reason::default() }
 }
 
 /// Adds the user name to the reason, for a subscriber whose link never opened.
 pub fn with_user(reason: Reason, user: &[u8]) -> Reason {
-    Reason {
-        user: user[..user.len().min(USER_MAX)].to_vec(),
-        ..reason
-    }
+    Reason { user: user[..user.len().min(USER_MAX)].to_vec(), ..reason }
 }
 
 /// The prefix of the detail text that marks a failed setup of a LAC's tunnel. It is needed because [`Why`]
@@ -109,14 +99,11 @@ pub fn of_link(cause: Cause) -> Reason {
         Cause::EchoTimeout => (Why::Silent, String::new()),
         Cause::AuthTimeout(method) => (
             Why::NoAuthentication,
-            method.map_or_else(String::new, |method| {
-                format!("{} was requested", method_name(method))
-            }),
+            method.map_or_else(String::new, |method| format!("{} was requested", method_name(method))),
         ),
-        Cause::AuthUnacceptable(method) => (
-            Why::NoCommonMethod,
-            format!("{} was offered last", method_name(method)),
-        ),
+        Cause::AuthUnacceptable(method) => {
+            (Why::NoCommonMethod, format!("{} was offered last", method_name(method)))
+        }
         Cause::AuthFailed(_) => (Why::Refused, String::new()),
         Cause::AuthUnavailable(_) => (Why::RadiusSilent, String::new()),
         Cause::NcpTimeout(ncp) => (Why::NoAddressesAgreed, format!("{} timed out", ncp_name(ncp))),
@@ -127,14 +114,10 @@ pub fn of_link(cause: Cause) -> Reason {
                 |ncp| format!("the CPE rejected or closed {}", ncp_name(ncp)),
             ),
         ),
-        Cause::NoAgreement(ncp, _) => (
-            Why::NoAddressesAgreed,
-            format!("{} did not converge", ncp_name(ncp)),
-        ),
-        Cause::AddressRefused(ncp) => (
-            Why::NoAddressesAgreed,
-            format!("the CPE insists on a different address in {}", ncp_name(ncp)),
-        ),
+        Cause::NoAgreement(ncp, _) => (Why::NoAddressesAgreed, format!("{} did not converge", ncp_name(ncp))),
+        Cause::AddressRefused(ncp) => {
+            (Why::NoAddressesAgreed, format!("the CPE insists on a different address in {}", ncp_name(ncp)))
+        }
     };
     of(why, detail)
 }
@@ -163,10 +146,7 @@ pub fn of_site_link(cause: Cause) -> Reason {
         Why::Refused | Why::NoAuthentication => Why::SiteRefused,
         why => why,
     };
-    Reason {
-        why: why.into(),
-        ..reason
-    }
+    Reason { why: why.into(), ..reason }
 }
 
 /// Builds the reason for a call that the peer or the L2TP layer ended. `was_connected` is whether the call
@@ -253,18 +233,12 @@ pub fn of_unopened_tunnel(detail: Option<&CloseReasonRow>) -> Reason {
 
 /// Formats a CDN's result code, PPP Disconnect Cause Codes (RFC 3145) and Q.931 cause, each with its text.
 fn describe_cdn(cdn: &Cdn) -> Vec<u8> {
-    let ppp = cdn
-        .disconnect
-        .iter()
-        .map(|avp| ("PPP disconnect", avp.code, &avp.text));
+    let ppp = cdn.disconnect.iter().map(|avp| ("PPP disconnect", avp.code, &avp.text));
     let q931 = cdn.q931.iter().map(|avp| ("Q.931", avp.cause, &avp.text));
     let mut detail = describe_result(&cdn.result, &cdn.result.text);
     for (kind, code, text) in ppp.chain(q931) {
         let text = if *text == cdn.result.text { &[][..] } else { text };
-        detail.extend(join_non_empty(
-            [format!("; {kind} cause {code}").as_bytes(), text],
-            ": ",
-        ));
+        detail.extend(join_non_empty([format!("; {kind} cause {code}").as_bytes(), text], ": "));
     }
     detail
 }
@@ -289,34 +263,18 @@ mod tests {
     #[test]
     fn protocols_are_called_by_their_usual_names() {
         let detail = |cause| of_link(cause).detail;
-        assert_eq!(
-            detail(Cause::AuthTimeout(Some(AuthMethod::ChapMd5))),
-            b"CHAP was requested"
-        );
-        assert_eq!(
-            detail(Cause::AuthUnacceptable(AuthMethod::MsChapV2)),
-            b"MS-CHAPv2 was offered last"
-        );
+        assert_eq!(detail(Cause::AuthTimeout(Some(AuthMethod::ChapMd5))), b"CHAP was requested");
+        assert_eq!(detail(Cause::AuthUnacceptable(AuthMethod::MsChapV2)), b"MS-CHAPv2 was offered last");
         assert_eq!(detail(Cause::NcpTimeout(Ncp::Ipv6cp)), b"IPV6CP timed out");
     }
 
     #[test]
     fn reason_preserves_the_result_code_and_text_of_the_lac() {
         let cleared = |result| of_call(&CallEnd::Peer(Some(Box::new(Cdn::new(result)))), true);
-        let lost = cleared(ResultCode::with_error(
-            call_result::LOSS_OF_CARRIER,
-            0,
-            "DSL down",
-        ));
-        assert_eq!(
-            (lost.why(), &*lost.detail),
-            (Why::LineLost, &b"result 1: DSL down"[..])
-        );
+        let lost = cleared(ResultCode::with_error(call_result::LOSS_OF_CARRIER, 0, "DSL down"));
+        assert_eq!((lost.why(), &*lost.detail), (Why::LineLost, &b"result 1: DSL down"[..]));
         let full = cleared(ResultCode::with_error(call_result::GENERAL_ERROR, 4, ""));
-        assert_eq!(
-            (full.why(), &*full.detail),
-            (Why::LacCleared, &b"result 2, error 4"[..])
-        );
+        assert_eq!((full.why(), &*full.detail), (Why::LacCleared, &b"result 2, error 4"[..]));
         let long = cleared(ResultCode::with_error(3, 0, vec![b'x'; 1_000]));
         assert_eq!(long.detail.len(), DETAIL_MAX);
     }
@@ -324,24 +282,13 @@ mod tests {
     #[test]
     fn every_cause_in_a_cdn_is_kept() {
         let end = CallEnd::Peer(Some(Box::new(Cdn {
-            q931: Some(Q931Cause {
-                cause: 21,
-                message: 0,
-                text: b"barred".to_vec(),
-            }),
-            disconnect: vec![DisconnectCause {
-                code: 16,
-                protocol: 0,
-                direction: 0,
-                text: Vec::new(),
-            }],
+            q931: Some(Q931Cause { cause: 21, message: 0, text: b"barred".to_vec() }),
+            disconnect: vec![DisconnectCause { code: 16, protocol: 0, direction: 0, text: Vec::new() }],
             ..Cdn::new(ResultCode::with_error(3, 0, "no"))
         })));
         for reason in [of_call(&end, true), of_unanswered_call(&end)] {
             assert!(
-                reason
-                    .detail
-                    .ends_with(b"result 3: no; PPP disconnect cause 16; Q.931 cause 21: barred")
+                reason.detail.ends_with(b"result 3: no; PPP disconnect cause 16; Q.931 cause 21: barred")
             );
         }
     }

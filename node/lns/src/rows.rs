@@ -69,10 +69,7 @@ pub fn snapshot(
             .iter()
             .map(|message| (message.ns as u16, message.octets.clone()))
             .collect(),
-        calls: sessions
-            .iter()
-            .filter_map(|row| call_snapshot(row, now, connect_timeout))
-            .collect(),
+        calls: sessions.iter().filter_map(|row| call_snapshot(row, now, connect_timeout)).collect(),
     }
 }
 
@@ -144,19 +141,13 @@ pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
         firmware: snapshot.peer.firmware.map_or(0, u32::from),
         framing: snapshot.peer.framing,
         bearer: snapshot.peer.bearer.unwrap_or_default(),
-        challenge: snapshot
-            .challenge
-            .map(|challenge| challenge.to_vec())
-            .unwrap_or_default(),
+        challenge: snapshot.challenge.map(|challenge| challenge.to_vec()).unwrap_or_default(),
         ns: u32::from(snapshot.ns),
         nr: u32::from(snapshot.nr),
         unacknowledged: snapshot
             .unacknowledged
             .into_iter()
-            .map(|(ns, octets)| QueuedMessage {
-                ns: u32::from(ns),
-                octets,
-            })
+            .map(|(ns, octets)| QueuedMessage { ns: u32::from(ns), octets })
             .collect(),
         ..TunnelRow::default()
     };
@@ -169,11 +160,7 @@ pub fn first_tunnel_row(connection: &Connection, now: Now) -> TunnelRow {
 /// The ID that the peer has assigned, in either version.
 pub(crate) fn peer_tunnel_id(connection: &Connection) -> Option<u32> {
     let id = connection.peer().tunnel?;
-    Some(
-        connection
-            .control()
-            .map_or(id.get().into(), |control| control.peer_id),
-    )
+    Some(connection.control().map_or(id.get().into(), |control| control.peer_id))
 }
 
 /// Converts a connection's state to the state stored in its row.
@@ -277,12 +264,7 @@ pub fn ppp_row(
         user: link.user.clone(),
         ..PppRow::default()
     };
-    row.set_network_protocols(
-        link.ncps
-            .iter()
-            .map(ncp_row)
-            .chain(link.granted.iter().map(granted_row)),
-    );
+    row.set_network_protocols(link.ncps.iter().map(ncp_row).chain(link.granted.iter().map(granted_row)));
     row.set_opened(Opened { table_ms, elapsed_ms });
     match (grant, before) {
         (Some(grant), _) => grant_row::write(&mut row, grant),
@@ -297,11 +279,7 @@ pub fn ppp_row(
 pub fn link_mtu(ppp: Option<&PppRow>, configured: u16) -> u16 {
     let Some(ppp) = ppp else { return configured };
     let lower = |mtu: u16, limit: u32| {
-        if limit > 0 {
-            mtu.min(saturate_u16(limit))
-        } else {
-            mtu
-        }
+        if limit > 0 { mtu.min(saturate_u16(limit)) } else { mtu }
     };
     let link = lower(configured, ppp.peer_mru).saturating_sub(mppe::overhead(ppp));
     lower(link, ppp.service.as_ref().map_or(0, |service| service.mtu))
@@ -318,16 +296,8 @@ pub fn open_link(ppp: &PppRow) -> OpenLink {
         peer_acfc: ppp.peer_acfc,
         auth: auth_method(ppp.auth_method),
         user: ppp.user.clone(),
-        ncps: ppp
-            .network_protocols()
-            .filter(|ncp| ncp.open)
-            .filter_map(open_ncp)
-            .collect(),
-        granted: ppp
-            .network_protocols()
-            .filter(|ncp| !ncp.open)
-            .filter_map(ncp_config)
-            .collect(),
+        ncps: ppp.network_protocols().filter(|ncp| ncp.open).filter_map(open_ncp).collect(),
+        granted: ppp.network_protocols().filter(|ncp| !ncp.open).filter_map(ncp_config).collect(),
     }
 }
 
@@ -386,10 +356,7 @@ fn ncp_config(row: &NcpRow) -> Option<NcpConfig> {
 /// Returns the IPv4 and IPv6 DNS servers that were assigned to the subscriber.
 pub fn dns_servers(row: &SessionRow) -> Vec<IpAddr> {
     let ppp = row.ppp.iter();
-    let v4 = ppp
-        .clone()
-        .flat_map(PppRow::network_protocols)
-        .flat_map(|ncp| &ncp.dns);
+    let v4 = ppp.clone().flat_map(PppRow::network_protocols).flat_map(|ncp| &ncp.dns);
     let v6 = ppp.flat_map(|ppp| &ppp.dns6);
     let v4 = v4.filter_map(|octets| Some(ipv4(octets)?.into()));
     let v6 = v6.filter_map(|octets| Some(<[u8; 16]>::try_from(octets.as_slice()).ok()?.into()));
@@ -416,11 +383,7 @@ fn open_ncp(row: &NcpRow) -> Option<OpenNcp> {
     Some(OpenNcp {
         config: ncp_config(row)?,
         request_id: row.request_id as u8,
-        request_hash: row
-            .request_hash
-            .as_slice()
-            .try_into()
-            .map_or(0, u64::from_be_bytes),
+        request_hash: row.request_hash.as_slice().try_into().map_or(0, u64::from_be_bytes),
     })
 }
 
@@ -478,9 +441,5 @@ pub fn peer(row: &TunnelRow) -> Option<std::net::SocketAddr> {
 }
 
 const fn saturate_u16(value: u32) -> u16 {
-    if value > u16::MAX as u32 {
-        u16::MAX
-    } else {
-        value as u16
-    }
+    if value > u16::MAX as u32 { u16::MAX } else { value as u16 }
 }

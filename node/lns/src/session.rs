@@ -248,9 +248,7 @@ impl Session {
         self.confirm_liveness();
         let parsed = Frame::parse(frame).ok();
         if parsed.is_some_and(|parsed| self.starts_renegotiation(parsed))
-            && !self
-                .renewals
-                .allows(now.monotonic, RENEGOTIATION_BURST, RENEGOTIATION_INTERVAL)
+            && !self.renewals.allows(now.monotonic, RENEGOTIATION_BURST, RENEGOTIATION_INTERVAL)
         {
             // The peer's restart timer will retransmit the request.
             self.commands.push_back(Command::RenewalHeld);
@@ -261,14 +259,10 @@ impl Session {
             self.announce_ending(Cause::Terminated(Direction::Peer));
         }
         match parsed {
-            Some(Frame {
-                protocol: protocol::IPV6,
-                information,
-            }) if self.is_ppp_client() => self.handle_site_ipv6(now, information),
-            Some(Frame {
-                protocol: protocol::IPV6,
-                information,
-            }) if self.ipv6.is_some() => {
+            Some(Frame { protocol: protocol::IPV6, information }) if self.is_ppp_client() => {
+                self.handle_site_ipv6(now, information)
+            }
+            Some(Frame { protocol: protocol::IPV6, information }) if self.ipv6.is_some() => {
                 self.link.note_received(now.monotonic);
                 self.with_ipv6(|services, ppp, duid| {
                     services.handle_packet(now.monotonic, ppp, duid, information)
@@ -347,11 +341,7 @@ impl Session {
 
     /// Reserves the next block of data sequence numbers. Called when half of the reserved numbers are used.
     pub fn reserve_sequence(&mut self, now: Now) {
-        if self
-            .proposed
-            .iter()
-            .any(|(origin, ..)| *origin == ProposalOrigin::Sequence)
-        {
+        if self.proposed.iter().any(|(origin, ..)| *origin == ProposalOrigin::Sequence) {
             return;
         }
         let mut row = self.latest_row();
@@ -364,10 +354,7 @@ impl Session {
     /// the session table.
     pub fn change(&mut self, now: Now, change: &SessionSettingsChange) {
         if let Some(row) = change.applied(self.latest_row()) {
-            self.propose_change(
-                row,
-                ExtensionChanges::of_coa(change.expires_unix_s, EntryChange::Keep),
-            );
+            self.propose_change(row, ExtensionChanges::of_coa(change.expires_unix_s, EntryChange::Keep));
         }
         self.drain_link_output(now);
     }
@@ -379,12 +366,10 @@ impl Session {
 
     /// Returns the quota that the next change builds on: the newest proposed one, or else the `stored` one.
     pub fn latest_quota(&self, stored: Option<Quota>) -> Option<Quota> {
-        self.proposed
-            .iter()
-            .fold(stored, |quota, (.., change)| match change {
-                EntryChange::Keep => quota,
-                EntryChange::Replace(new) => new.as_deref().cloned(),
-            })
+        self.proposed.iter().fold(stored, |quota, (.., change)| match change {
+            EntryChange::Keep => quota,
+            EntryChange::Replace(new) => new.as_deref().cloned(),
+        })
     }
 
     /// Returns the user name that the CPE sent to this instance, authenticated or not.
@@ -408,10 +393,7 @@ impl Session {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let own = self.timeouts.deadline();
         let ipv6 = self.ipv6.as_ref().map(|services| services.poll_timeout());
-        let delegation = self
-            .delegation
-            .as_ref()
-            .map(|delegation| delegation.poll_timeout());
+        let delegation = self.delegation.as_ref().map(|delegation| delegation.poll_timeout());
         let link = self.link.poll_timeout();
         [link, own, ipv6, delegation].into_iter().flatten().min()
     }
@@ -497,8 +479,7 @@ impl Session {
     ) {
         let serial = self.next_serial;
         self.next_serial = self.next_serial.wrapping_add(1);
-        self.proposed
-            .push_back((origin, Arc::new(row.clone()), extensions.quota.clone()));
+        self.proposed.push_back((origin, Arc::new(row.clone()), extensions.quota.clone()));
         self.commands.push_back(Command::Request(SessionRequest::Put {
             serial,
             row: Box::new(row),

@@ -151,33 +151,16 @@ mod tests {
     use super::*;
 
     fn open(ppp: PppRow) -> SessionRow {
-        let ncp = NcpRow {
-            open: true,
-            ..NcpRow::default()
-        };
-        let ppp = PppRow {
-            ncps: vec![ncp],
-            ..ppp
-        };
-        SessionRow {
-            ppp: Some(ppp),
-            ..SessionRow::default()
-        }
+        let ncp = NcpRow { open: true, ..NcpRow::default() };
+        let ppp = PppRow { ncps: vec![ncp], ..ppp };
+        SessionRow { ppp: Some(ppp), ..SessionRow::default() }
     }
 
     #[test]
     fn line_rate_percentage_survives_a_rate_change_until_explicitly_reset() {
-        let half = LineRatePolicy {
-            percent: 50,
-            ..LineRatePolicy::default()
-        };
-        let line_up = |rate| SessionSettingsChange {
-            line_up: Some(rate),
-            ..rate_up(5)
-        };
-        let plain = rate_up(5)
-            .applied(open(PppRow::default()))
-            .expect("the session is open");
+        let half = LineRatePolicy { percent: 50, ..LineRatePolicy::default() };
+        let line_up = |rate| SessionSettingsChange { line_up: Some(rate), ..rate_up(5) };
+        let plain = rate_up(5).applied(open(PppRow::default())).expect("the session is open");
         assert!(!line_up(half).is_in(&plain));
         let limited = line_up(half).applied(plain.clone()).expect("the session is open");
         assert_eq!(
@@ -193,20 +176,13 @@ mod tests {
     }
 
     fn rate_up(rate: u64) -> SessionSettingsChange {
-        SessionSettingsChange {
-            rate_up: Some(rate),
-            ..SessionSettingsChange::default()
-        }
+        SessionSettingsChange { rate_up: Some(rate), ..SessionSettingsChange::default() }
     }
 
     #[test]
     fn unset_fields_are_left_unchanged() {
-        let service = Service {
-            rate_up: 5,
-            rate_down: 6,
-            filters: vec!["a".to_owned()],
-            ..Service::default()
-        };
+        let service =
+            Service { rate_up: 5, rate_down: 6, filters: vec!["a".to_owned()], ..Service::default() };
         let row = open(PppRow {
             service: Some(service),
             session_timeout: 7,
@@ -214,10 +190,7 @@ mod tests {
             classes: vec![vec![1]],
             ..PppRow::default()
         });
-        assert_eq!(
-            SessionSettingsChange::default().applied(row.clone()),
-            Some(row.clone())
-        );
+        assert_eq!(SessionSettingsChange::default().applied(row.clone()), Some(row.clone()));
         let change = SessionSettingsChange {
             rate_down: Some(60),
             filters: Some(Vec::new()),
@@ -253,10 +226,7 @@ mod tests {
     #[test]
     fn s_157_replayed_coa_request_is_not_applied_again() {
         let order = |signature, rate| SessionSettingsChange {
-            order: Some(CoaRequestId {
-                made_at: 100,
-                signature,
-            }),
+            order: Some(CoaRequestId { made_at: 100, signature }),
             ..rate_up(rate)
         };
         let (first, second) = (order(1, 5), order(2, 6));

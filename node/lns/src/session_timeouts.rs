@@ -50,10 +50,7 @@ impl Timeouts {
             IdleTimer {
                 limit,
                 since,
-                reported_until: self
-                    .idle
-                    .as_ref()
-                    .map_or(Duration::MAX, |idle| idle.reported_until),
+                reported_until: self.idle.as_ref().map_or(Duration::MAX, |idle| idle.reported_until),
                 next_poll: next_poll_time(now.monotonic, since, limit),
             }
         });
@@ -118,28 +115,18 @@ mod tests {
 
     /// Returns a time whose replicated clock is 1,000 s behind its monotonic clock.
     fn now(seconds: u64) -> Now {
-        Now {
-            monotonic: at(seconds),
-            table_ms: (seconds - 1_000) * 1_000,
-            elapsed_ms: 0,
-        }
+        Now { monotonic: at(seconds), table_ms: (seconds - 1_000) * 1_000, elapsed_ms: 0 }
     }
 
     fn row(session_timeout: u32, idle_timeout: u32, open: bool) -> SessionRow {
         let ppp = PppRow {
-            ncps: vec![NcpRow {
-                open,
-                ..NcpRow::default()
-            }],
+            ncps: vec![NcpRow { open, ..NcpRow::default() }],
             opened_ms: 10_000,
             session_timeout,
             idle_timeout,
             ..PppRow::default()
         };
-        SessionRow {
-            ppp: Some(ppp),
-            ..SessionRow::default()
-        }
+        SessionRow { ppp: Some(ppp), ..SessionRow::default() }
     }
 
     #[test]
@@ -151,11 +138,7 @@ mod tests {
         assert_eq!(timeouts.expired(at(1_110)), Some(Cause::SessionTimeout));
         assert_eq!(timeouts.expired(at(1_111)), None, "once");
         timeouts.follow(now(2_000), &row(100, 0, true));
-        assert_eq!(
-            timeouts.deadline(),
-            Some(at(2_000)),
-            "an overdue timer fires at once"
-        );
+        assert_eq!(timeouts.deadline(), Some(at(2_000)), "an overdue timer fires at once");
     }
 
     #[test]
@@ -163,10 +146,7 @@ mod tests {
         let mut timeouts = Timeouts::default();
         timeouts.follow(now(2_000), &row(1_200, 80, true));
         timeouts.note_reports(at(2_079));
-        assert_eq!(
-            (timeouts.expired(at(2_080)), timeouts.deadline()),
-            (None, Some(at(2_081)))
-        );
+        assert_eq!((timeouts.expired(at(2_080)), timeouts.deadline()), (None, Some(at(2_081))));
         assert_eq!(timeouts.expired(at(2_210)), Some(Cause::SessionTimeout));
         timeouts.note_reports(at(2_080));
         assert_eq!(timeouts.expired(at(2_211)), Some(Cause::IdleTimeout));
@@ -184,11 +164,7 @@ mod tests {
             }
             ended = timeouts.expired(next_poll).map(|cause| (cause, next_poll));
         }
-        assert_eq!(
-            ended,
-            Some((Cause::IdleTimeout, at(2_270))),
-            "80 s after the last poll that saw traffic"
-        );
+        assert_eq!(ended, Some((Cause::IdleTimeout, at(2_270))), "80 s after the last poll that saw traffic");
         assert_eq!(timeouts.deadline(), None);
     }
 

@@ -87,10 +87,7 @@ mod tests {
         assert_eq!(cause_of(call_result::LOSS_OF_CARRIER), LOST_CARRIER);
         assert_eq!(cause_of(call_result::GENERAL_ERROR), PORT_ERROR);
         assert_eq!(cause_of(call_result::ADMINISTRATIVE), ADMIN_RESET);
-        assert_eq!(
-            cause_of(call_result::NO_FACILITIES_PERMANENT),
-            SERVICE_UNAVAILABLE
-        );
+        assert_eq!(cause_of(call_result::NO_FACILITIES_PERMANENT), SERVICE_UNAVAILABLE);
         assert_eq!(of_call(&CallEnd::Peer(None)), LOST_CARRIER);
     }
 

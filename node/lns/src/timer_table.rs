@@ -28,10 +28,7 @@ struct Deadline {
 
 impl<K> Default for TimerTable<K> {
     fn default() -> Self {
-        Self {
-            order: BTreeSet::new(),
-            deadlines: TrustedKeyMap::default(),
-        }
+        Self { order: BTreeSet::new(), deadlines: TrustedKeyMap::default() }
     }
 }
 
@@ -72,10 +69,7 @@ impl<K: Copy + Eq + Ord + Hash> TimerTable<K> {
                 return None;
             }
             self.order.pop_first();
-            let known = self
-                .deadlines
-                .get_mut(&key)
-                .expect("every sorted key has a deadline");
+            let known = self.deadlines.get_mut(&key).expect("every sorted key has a deadline");
             if known.at <= now {
                 self.deadlines.remove(&key);
                 return Some(key);

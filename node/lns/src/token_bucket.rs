@@ -41,8 +41,7 @@ impl TokenBucket {
     /// Takes a token if one is available, and returns whether the event is allowed. `at_once` is the burst
     /// size.
     pub fn allows(&mut self, now: Duration, at_once: u32, interval: Duration) -> bool {
-        self.take(whole_millis(now), at_once, whole_millis(interval))
-            .is_ok()
+        self.take(whole_millis(now), at_once, whole_millis(interval)).is_ok()
     }
 
     /// Charges an event to the bucket and returns how long to delay it. The delay is at most one interval,
@@ -71,9 +70,7 @@ mod tests {
         let mut pace = TokenBucket::default();
         let mut happened = |from: u64, to: u64| {
             let times = (from..to).map(|tenth| Duration::from_millis(100 * tenth));
-            times
-                .filter(|now| pace.allows(*now, 3, Duration::from_secs(5)))
-                .count()
+            times.filter(|now| pace.allows(*now, 3, Duration::from_secs(5))).count()
         };
         assert_eq!(happened(0, 49), 3);
         assert_eq!(happened(50, 1_050), 20);

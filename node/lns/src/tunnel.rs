@@ -240,13 +240,7 @@ impl Tunnel {
             SessionRequest::BegunAnew => {
                 self.restarting.remove(&session);
             }
-            SessionRequest::Put {
-                serial,
-                mut row,
-                replaces,
-                inherits,
-                extensions,
-            } => {
+            SessionRequest::Put { serial, mut row, replaces, inherits, extensions } => {
                 self.change_session_extensions(session, extensions);
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
@@ -337,20 +331,8 @@ impl Tunnel {
 
     /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let connection = if self.abandoned {
-            None
-        } else {
-            self.connection.poll_timeout()
-        };
-        [
-            connection,
-            self.next_resubmit_at(),
-            self.removal_at,
-            self.idle_until,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let connection = if self.abandoned { None } else { self.connection.poll_timeout() };
+        [connection, self.next_resubmit_at(), self.removal_at, self.idle_until].into_iter().flatten().min()
     }
 
     /// Returns the next command.
@@ -431,11 +413,9 @@ impl Tunnel {
             }
             Event::CallRequested { peer, icrq } => self.on_call_requested(now, peer, &icrq),
             Event::CallConnected { local, iccn } => self.on_call_connected(now, local, &iccn),
-            Event::CallClosed {
-                local: Some(session),
-                reason,
-                ..
-            } => self.on_call_closed(now, session, &reason),
+            Event::CallClosed { local: Some(session), reason, .. } => {
+                self.on_call_closed(now, session, &reason)
+            }
             Event::Closed(reason) => {
                 let own = std::mem::take(&mut self.end.reason);
                 self.end = SessionEndCause {
@@ -520,24 +500,17 @@ impl Tunnel {
         self.extensions.remove(&Some(session));
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
-            self.held_down
-                .insert(session, now.monotonic + SESSION_ID_HOLD_DOWN);
+            self.held_down.insert(session, now.monotonic + SESSION_ID_HOLD_DOWN);
             self.waiting.remove(&session);
             self.restarting.remove(&session);
             self.call_setups.forget(session);
             self.pseudowires.forget(session);
-            let SessionEndCause {
-                terminate_cause,
-                reason,
-            } = end.into();
+            let SessionEndCause { terminate_cause, reason } = end.into();
             if self.queued_calls.remove(&session) {
                 return;
             }
-            let remove = RemoveSession {
-                session_id: session.get().into(),
-                terminate_cause,
-                reason: Some(reason),
-            };
+            let remove =
+                RemoveSession { session_id: session.get().into(), terminate_cause, reason: Some(reason) };
             self.changes.push_back(remove.into());
             self.held.push(Command::StopSession(session));
         }

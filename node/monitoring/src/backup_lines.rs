@@ -101,15 +101,12 @@ impl Monitor {
     fn report(&mut self) -> Report {
         self.delays.report(&self.node, &self.list);
         let shards = self.node.dataplane.totals().into_iter();
-        let drops = shards
-            .map(|it| it.dropped(DropReason::Backlog) + it.dropped(DropReason::SocketFull))
-            .sum();
+        let drops =
+            shards.map(|it| it.dropped(DropReason::Backlog) + it.dropped(DropReason::SocketFull)).sum();
         let lines = self.list.lines.iter_mut();
         let report = Report {
             has_dropped: std::mem::replace(&mut self.drops, drops) < drops,
-            heard: lines
-                .filter_map(|(ids, line)| line.take_received().then_some(*ids))
-                .collect(),
+            heard: lines.filter_map(|(ids, line)| line.take_received().then_some(*ids)).collect(),
         };
         if let Some(members) = &self.node.members {
             for message in report.encode().map(|part| Topic::LinesHeard.encode(&part)) {
@@ -126,20 +123,13 @@ impl Monitor {
         reports.insert(published.me(), own);
         // A member that still owns groups is in contact with the leader and receives packets, even if this node cannot
         // reach it.
-        let owners = Group::all()
-            .map(|group| published.owner(group))
-            .filter(|id| *id != NodeId::NONE);
-        let alive = members
-            .iter()
-            .flat_map(|all| all.alive().into_iter().filter(|id| !all.is_witness(*id)));
+        let owners = Group::all().map(|group| published.owner(group)).filter(|id| *id != NodeId::NONE);
+        let alive = members.iter().flat_map(|all| all.alive().into_iter().filter(|id| !all.is_witness(*id)));
         let serving = BTreeSet::from_iter(alive.chain(owners)).into_iter();
         let health = serving.map(|id| (id, members.is_some_and(|all| all.health(id).is_sick())));
         let is_uncertain = self.cluster.is_uncertain(health.collect(), &reports);
         if members.is_some_and(|all| !all.has_lease() || all.is_witness(published.me())) {
-            self.list
-                .lines
-                .values_mut()
-                .for_each(|line| line.detector.skip_round());
+            self.list.lines.values_mut().for_each(|line| line.detector.skip_round());
             return Vec::new();
         }
         self.delays.end_round(&self.node, &mut self.list);
@@ -151,20 +141,14 @@ impl Monitor {
             if is_owner && is_heard {
                 line.inform_keepalive(now);
             }
-            let seen = Observation {
-                is_heard,
-                is_uncertain,
-                ..line.stored
-            };
+            let seen = Observation { is_heard, is_uncertain, ..line.stored };
             if let Some(change) = line.detector.end_round(seen).filter(|_| is_owner) {
                 marks.entry((ids.0, change)).or_default().push(ids.1);
             }
             let due = line.detector.checks(is_owner, line.is_probed());
             checks.extend((!due.is_empty()).then_some((*ids, due)));
         }
-        marks
-            .into_iter()
-            .for_each(|((tunnel, change), sessions)| self.mark(tunnel, sessions, change));
+        marks.into_iter().for_each(|((tunnel, change), sessions)| self.mark(tunnel, sessions, change));
         checks
     }
 
@@ -178,9 +162,7 @@ impl Monitor {
         };
         let engine = &self.node.engine;
         if self.node.table.published().tracer.is_active() {
-            sessions
-                .iter()
-                .for_each(|id| engine.order_session((tunnel, *id), SessionCommand::Trace(text)));
+            sessions.iter().for_each(|id| engine.order_session((tunnel, *id), SessionCommand::Trace(text)));
         }
         engine.order_tunnel(tunnel, TunnelCommand::MarkLines(sessions, silence));
     }

@@ -102,13 +102,8 @@ impl Sockets {
             listeners.push(listen(*address).map_err(|error| HttpError::Listen(*address, error))?);
         }
         let files = config.and_then(|config| config.tls.clone());
-        let certificate = files
-            .map(|files| ReloadingCertificate::read("[http]", files))
-            .transpose();
-        Ok(Self {
-            listeners,
-            certificate: certificate.map_err(HttpError::Certificate)?,
-        })
+        let certificate = files.map(|files| ReloadingCertificate::read("[http]", files)).transpose();
+        Ok(Self { listeners, certificate: certificate.map_err(HttpError::Certificate)? })
     }
 
     /// Returns one future per listener, which serves requests until it is dropped.
@@ -117,10 +112,8 @@ impl Sockets {
         pages: &Arc<P>,
         slots: &Arc<ConnectionSlots>,
     ) -> Vec<impl Future<Output = ()> + Send + use<P>> {
-        let server = Arc::new(MonitoringServer {
-            pages: pages.clone(),
-            next_scrape: Mutex::new(Instant::now()),
-        });
+        let server =
+            Arc::new(MonitoringServer { pages: pages.clone(), next_scrape: Mutex::new(Instant::now()) });
         let handler = move |stream, _, slot: Arc<ConnectionSlot>| {
             let server = server.clone();
             async move {
@@ -152,11 +145,7 @@ impl<P: MonitoringSource> MonitoringServer<P> {
             match slot.may_keep_alive() {
                 // Yield, so that one client's pipelined requests cannot starve other connections.
                 true => yield_now().await,
-                false => drop(
-                    response
-                        .headers_mut()
-                        .insert(CONNECTION, HeaderValue::from_static("close")),
-                ),
+                false => drop(response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"))),
             }
             Ok::<_, Infallible>(response)
         });
@@ -176,14 +165,9 @@ impl<P: MonitoringSource> MonitoringServer<P> {
         slot: &ConnectionSlot,
     ) -> Response<Full<Bytes>> {
         if method != Method::GET && method != Method::HEAD {
-            let mut refusal = page(
-                StatusCode::METHOD_NOT_ALLOWED,
-                TEXT,
-                "only GET and HEAD are allowed\n".to_owned(),
-            );
-            refusal
-                .headers_mut()
-                .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            let mut refusal =
+                page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are allowed\n".to_owned());
+            refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
         match uri.path() {
@@ -196,11 +180,7 @@ impl<P: MonitoringSource> MonitoringServer<P> {
             "/ready" => probe_response("ready", &slot.protecting(self.pages.unready()).await),
             "/metrics" => page(StatusCode::OK, exposition::CONTENT_TYPE, self.scrape().await),
             "/" => page(StatusCode::OK, TEXT, OVERVIEW.to_owned()),
-            _ => page(
-                StatusCode::NOT_FOUND,
-                TEXT,
-                format!("page not found\n\n{OVERVIEW}"),
-            ),
+            _ => page(StatusCode::NOT_FOUND, TEXT, format!("page not found\n\n{OVERVIEW}")),
         }
     }
 
@@ -223,9 +203,7 @@ fn probe_response(ok_text: &str, problems: &[String]) -> Response<Full<Bytes>> {
 fn page(status: StatusCode, kind: &'static str, text: String) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(text)));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 

@@ -154,33 +154,19 @@ impl LineQualityHandle {
                 true => "a member has stalled in the last five minutes; check the CPU load of the members",
                 false => "probing has reached its CPU budget; raise [quality] cpu_percent or probe_interval",
             };
-            format!(
-                "lines are probed {} times less often than configured, because {cause}",
-                status.slowdown
-            )
+            format!("lines are probed {} times less often than configured, because {cause}", status.slowdown)
         });
-        paused
-            .into_iter()
-            .chain(slowed)
-            .chain(self.store.warning())
-            .collect()
+        paused.into_iter().chain(slowed).chain(self.store.warning()).collect()
     }
 
     fn send_to_all(&self, message: &Message) {
-        let connected = self
-            .common
-            .members
-            .iter()
-            .flat_map(|members| members.peers().connected());
+        let connected = self.common.members.iter().flat_map(|members| members.peers().connected());
         connected.for_each(|node| _ = self.send(node, message));
     }
 
     fn send(&self, to: NodeId, message: &Message) -> bool {
         let order = Frame::Order(Topic::Quality.encode(&message.to_bytes()));
-        self.common
-            .members
-            .as_ref()
-            .is_some_and(|members| members.peers().send(to, order))
+        self.common.members.as_ref().is_some_and(|members| members.peers().send(to, order))
     }
 }
 
@@ -198,16 +184,13 @@ impl TopicListener for LineQualityHandle {
             Some(Message::Question(question)) => self.exchange.queue_query(from, question),
             Some(Message::Answer(answer)) => self.exchange.deliver_reply(from, answer),
             Some(Message::Chunk(chunk)) => self.events.try_send(writer::Event::Chunk(from, chunk)).is_ok(),
-            Some(Message::Receipt(receipt)) => self
-                .events
-                .try_send(writer::Event::Receipt(from, receipt))
-                .is_ok(),
+            Some(Message::Receipt(receipt)) => {
+                self.events.try_send(writer::Event::Receipt(from, receipt)).is_ok()
+            }
             // Ignore a message from a later release.
             None => true,
         };
-        self.common
-            .metrics
-            .add(Counter::OrdersDropped, u64::from(!is_taken));
+        self.common.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
     }
 }
 

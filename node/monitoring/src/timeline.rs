@@ -95,10 +95,7 @@ impl Timeline {
     }
 
     pub fn stop_recorder(self: &Arc<Self>) -> StopRecorder {
-        StopRecorder {
-            timeline: self.clone(),
-            cause: None,
-        }
+        StopRecorder { timeline: self.clone(), cause: None }
     }
 
     /// Records an event that is happening now. Never waits for the disk or the network.
@@ -108,10 +105,7 @@ impl Timeline {
 
     /// As [`Self::record`], for an event that concerns only this node.
     pub fn record_here(&self, event: TimelineEvent) {
-        self.record(TimelineEvent {
-            node: self.me(),
-            ..event
-        });
+        self.record(TimelineEvent { node: self.me(), ..event });
     }
 
     /// Records an operator's action. A long series of disconnects becomes one event.
@@ -126,11 +120,7 @@ impl Timeline {
 
     /// Returns the ID for a new event of this time.
     pub(crate) fn id_at(&self, at_ms: u64) -> EventId {
-        EventId {
-            at_ms,
-            recorder: self.me(),
-            serial: rand::random(),
-        }
+        EventId { at_ms, recorder: self.me(), serial: rand::random() }
     }
 
     /// Records an event, or updates the one with this ID.
@@ -151,11 +141,7 @@ impl Timeline {
     pub fn select(&self, is_wanted: impl Fn(&TimelineEvent) -> bool) -> Vec<TimelineEvent> {
         let entries = self.store().events();
         let shown = view::distinct(&entries);
-        shown
-            .iter()
-            .filter(|it| is_wanted(it.event))
-            .map(view::Shown::to_event)
-            .collect()
+        shown.iter().filter(|it| is_wanted(it.event)).map(view::Shown::to_event).collect()
     }
 
     /// Returns the events that name a user.
@@ -167,9 +153,7 @@ impl Timeline {
     pub(crate) fn forget(&self, user: &[u8]) -> io::Result<()> {
         let (done, outcome) = mpsc::channel();
         let stopped = || io::Error::other("the node is stopping");
-        self.writer
-            .send(Command::Forget(user.to_vec(), done))
-            .map_err(|_| stopped())?;
+        self.writer.send(Command::Forget(user.to_vec(), done)).map_err(|_| stopped())?;
         outcome.recv().map_err(|_| stopped())?
     }
 
@@ -184,61 +168,39 @@ impl Timeline {
 
     fn report_now(&self, query: &TimelineQuery) -> Result<TimelineReport, ApiError> {
         let snapshot = view::Snapshot::of(&self.store(), query);
-        Ok(TimelineReport {
-            warnings: self.warnings(),
-            ..snapshot.report(clock::unix().as_secs(), query)?
-        })
+        Ok(TimelineReport { warnings: self.warnings(), ..snapshot.report(clock::unix().as_secs(), query)? })
     }
 
     fn warnings(&self) -> Vec<String> {
         let members = self.common.members.as_ref();
         let warnings = [
-            (
-                !self.is_enabled(),
-                "no events are kept, because [history] timeline_days is 0",
-            ),
-            (
-                !*self.is_loaded.borrow(),
-                "this node is still reading its timeline; try again",
-            ),
+            (!self.is_enabled(), "no events are kept, because [history] timeline_days is 0"),
+            (!*self.is_loaded.borrow(), "this node is still reading its timeline; try again"),
             (
                 !self.is_finalized(),
                 "until the upgrade is finalized, the timeline is kept only in memory, and a member with an older \
                  release records nothing",
             ),
-            (
-                self.has_disk_error.load(Relaxed),
-                "this node cannot store its timeline; check its disk",
-            ),
+            (self.has_disk_error.load(Relaxed), "this node cannot store its timeline; check its disk"),
             (
                 members.is_some_and(|it| it.peers().connected().len() + 1 < it.group().all().len()),
                 "a member is unreachable, so its latest events may be missing",
             ),
         ];
-        warnings
-            .iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, text)| (*text).to_owned())
-            .collect()
+        warnings.iter().filter(|(applies, _)| *applies).map(|(_, text)| (*text).to_owned()).collect()
     }
 
     fn publish(&self, id: EventId, content: Content) {
         let mut store = self.store();
         let revision = store.get(id).map_or(0, |old| old.revision.saturating_add(1));
-        store.insert(Entry {
-            id,
-            revision,
-            content,
-        });
+        store.insert(Entry { id, revision, content });
         let kept = store.get(id).cloned();
         drop(store);
         if kept.as_ref().is_some_and(Entry::is_urgent) {
             self.save_soon();
         }
         if let Some((members, entry)) = self.common.members.as_ref().zip(kept) {
-            members
-                .peers()
-                .order_all(&observer::encode(&exchange::Message::New(entry)));
+            members.peers().order_all(&observer::encode(&exchange::Message::New(entry)));
         }
     }
 
@@ -296,10 +258,8 @@ impl Drop for StopRecorder {
 
 /// Reads the timeline from the data directory, for a node that is not running. Blocks.
 pub fn read_stored(config: &Config, query: &TimelineQuery) -> io::Result<TimelineReport> {
-    let (files, mut store) = (
-        files::Files::in_data_dir(&config.node.data_dir),
-        Store::new(retention(config)),
-    );
+    let (files, mut store) =
+        (files::Files::in_data_dir(&config.node.data_dir), Store::new(retention(config)));
     let mut warnings = Vec::new();
     for hour in files.hours()? {
         match files.read(hour) {
@@ -308,10 +268,7 @@ pub fn read_stored(config: &Config, query: &TimelineQuery) -> io::Result<Timelin
         }
     }
     let report = view::Snapshot::of(&store, query).report(clock::unix().as_secs(), query);
-    Ok(TimelineReport {
-        warnings,
-        ..report.map_err(io::Error::other)?
-    })
+    Ok(TimelineReport { warnings, ..report.map_err(io::Error::other)? })
 }
 
 fn retention(config: &Config) -> Retention {

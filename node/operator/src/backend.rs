@@ -141,9 +141,7 @@ pub struct NodeBackend {
 
 impl std::fmt::Debug for NodeBackend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NodeBackend")
-            .field("process", &self.process)
-            .finish_non_exhaustive()
+        f.debug_struct("NodeBackend").field("process", &self.process).finish_non_exhaustive()
     }
 }
 
@@ -155,23 +153,13 @@ impl NodeBackend {
         source: ConfigSource,
         log: LogLevelHandle,
     ) -> Self {
-        Self {
-            shared,
-            process,
-            stop,
-            source,
-            log,
-            counters: CounterFreshness::Exact,
-        }
+        Self { shared, process, stop, source, log, counters: CounterFreshness::Exact }
     }
 
     /// Returns a backend with less fresh traffic counters, for clients that may send many requests per
     /// second.
     pub fn for_frequent_requests(&self) -> Self {
-        Self {
-            counters: CounterFreshness::Recent,
-            ..self.clone()
-        }
+        Self { counters: CounterFreshness::Recent, ..self.clone() }
     }
 
     /// Reloads the configuration, and applies the settings that can change at run time.
@@ -217,15 +205,11 @@ impl NodeBackend {
         &self,
         read: impl FnOnce(&Table) -> R + Send + 'static,
     ) -> Result<R, ApiError> {
-        let answer = frozen_queries::unless_hung(&self.process, self.shared.table.ask_soon(read))
-            .await
-            .flatten();
+        let answer =
+            frozen_queries::unless_hung(&self.process, self.shared.table.ask_soon(read)).await.flatten();
         frozen_queries::refuse_if_frozen(&self.shared)?;
         answer.ok_or_else(|| {
-            ApiError::new(
-                ErrorCode::Unavailable,
-                "the session table is not responding; try again",
-            )
+            ApiError::new(ErrorCode::Unavailable, "the session table is not responding; try again")
         })
     }
 
@@ -233,9 +217,7 @@ impl NodeBackend {
     /// had no leader. Falls back to the last published times if the table does not respond.
     async fn table_time(&self) -> (u64, u64) {
         let published = self.shared.table.published();
-        let result = self
-            .query_table(|table| (table.now_ms(), table.elapsed_ms()))
-            .await;
+        let result = self.query_table(|table| (table.now_ms(), table.elapsed_ms())).await;
         result.unwrap_or_else(|_| (published.table_ms(), published.elapsed_ms()))
     }
 
@@ -282,12 +264,7 @@ impl ApiBackend for NodeBackend {
             pid: std::process::id(),
             uptime_seconds: clock::since_boot().saturating_sub(self.process.started).as_secs(),
             data_dir: config.node.data_dir.display().to_string(),
-            listen: shared
-                .dataplane
-                .addresses()
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
+            listen: shared.dataplane.addresses().iter().map(ToString::to_string).collect(),
             shards: self.shards(&census.tunnel_ids, &census.session_tunnels),
             table: shared.table.published().status(),
             finalization: self.process.finalization.pending(shared),
@@ -349,13 +326,10 @@ impl ApiBackend for NodeBackend {
                 })
                 .collect()
         });
-        let items = of_table
-            .await
-            .unwrap_or_else(|_| frozen_queries::tunnel_infos(&self.shared, after, limit));
+        let items =
+            of_table.await.unwrap_or_else(|_| frozen_queries::tunnel_infos(&self.shared, after, limit));
         let last = items.last().filter(|_| items.len() == limit);
-        let after = last
-            .and_then(|info| TunnelId::new(info.tunnel_id))
-            .map(TunnelOrSessionId::Tunnel);
+        let after = last.and_then(|info| TunnelId::new(info.tunnel_id)).map(TunnelOrSessionId::Tunnel);
         Ok(Page { items, after })
     }
 
@@ -377,11 +351,7 @@ impl ApiBackend for NodeBackend {
 
     async fn pseudowires(&self) -> Result<Vec<EthernetInfo>, ApiError> {
         let (_, elapsed_ms) = self.table_time().await;
-        Ok(super::queries::pseudowires::all(
-            &self.shared,
-            &self.process.checkpoint,
-            elapsed_ms,
-        ))
+        Ok(super::queries::pseudowires::all(&self.shared, &self.process.checkpoint, elapsed_ms))
     }
 
     async fn sessions(
@@ -395,10 +365,7 @@ impl ApiBackend for NodeBackend {
         }
         let (shared, user) = (self.shared.clone(), user.map(names::bytes));
         let of_table = match user {
-            None => self
-                .query_table(move |table| rows_after(table, after, limit))
-                .await
-                .ok(),
+            None => self.query_table(move |table| rows_after(table, after, limit)).await.ok(),
             Some(_) => None,
         };
         let rows = match of_table {
@@ -488,12 +455,8 @@ impl ApiBackend for NodeBackend {
     async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         let shared = &self.shared;
         frozen_queries::refuse_if_frozen(shared)?;
-        let missing = || {
-            ApiError::new(
-                ErrorCode::NotFound,
-                format!("{id} does not exist; see \"holdfast sessions\""),
-            )
-        };
+        let missing =
+            || ApiError::new(ErrorCode::NotFound, format!("{id} does not exist; see \"holdfast sessions\""));
         let sessions = match id {
             TunnelOrSessionId::Session(tunnel, session) => {
                 shared.directory.session(tunnel, session).ok_or_else(missing)?;
@@ -519,11 +482,7 @@ impl ApiBackend for NodeBackend {
         if disconnect || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
         }
-        let why = if disconnect {
-            StopReason::Disconnect
-        } else {
-            StopReason::Keep
-        };
+        let why = if disconnect { StopReason::Disconnect } else { StopReason::Keep };
         let sent = self.stop.send(why).await;
         sent.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
         Ok(self.shared.directory.sessions() as u64)
@@ -553,12 +512,7 @@ impl ApiBackend for NodeBackend {
         let TunnelOrSessionId::Session(tunnel, session) = id else {
             return None;
         };
-        self.shared
-            .directory
-            .session(tunnel, session)?
-            .row
-            .user()
-            .map(names::text)
+        self.shared.directory.session(tunnel, session)?.row.user().map(names::text)
     }
 
     async fn inject(&self, fault: InjectedFault) -> Result<(), ApiError> {

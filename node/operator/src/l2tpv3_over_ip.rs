@@ -26,12 +26,8 @@ impl IpTransportState {
         if !config.uses_ip_transport() {
             return Self::Unused;
         }
-        let opened = sockets
-            .add_ip_transport()
-            .map_or_else(Self::Failed, |()| Self::Open);
-        opened
-            .warning(config)
-            .inspect(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
+        let opened = sockets.add_ip_transport().map_or_else(Self::Failed, |()| Self::Open);
+        opened.warning(config).inspect(|warning| tracing::warn!(target: LOG_TARGET, "{warning}"));
         opened
     }
 

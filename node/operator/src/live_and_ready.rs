@@ -29,11 +29,7 @@ pub struct NodeHealth {
 
 impl NodeHealth {
     pub fn new(shared: Arc<NodeHandles>, process: Arc<ProcessState>) -> Self {
-        Self {
-            shared,
-            process,
-            hangs_since: Mutex::default(),
-        }
+        Self { shared, process, hangs_since: Mutex::default() }
     }
 
     /// Returns for how long the table's thread has been unresponsive, or `None` if it responds.
@@ -67,10 +63,7 @@ impl NodeHealth {
         let problems = self.process.hindrances(shared);
         let is_drained = members.is_some() && published.own_groups().next().is_none();
         let own = [
-            (
-                !published.caught_up(),
-                "this node has not caught up with the session table yet",
-            ),
+            (!published.caught_up(), "this node has not caught up with the session table yet"),
             (
                 members.is_some_and(|members| members.is_removed(node)),
                 "this node was removed from the cluster",
@@ -81,10 +74,7 @@ impl NodeHealth {
                  cluster rebalance\" to give it its share",
             ),
         ];
-        let own = own
-            .into_iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, text)| text);
+        let own = own.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text);
         shared
             .engine
             .all_calls_refused()

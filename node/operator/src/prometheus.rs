@@ -29,12 +29,7 @@ use crate::recovery::{hold_down, promotion};
 pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool) -> String {
     let mut out = MetricsPageBuilder::default();
     process_metrics(&mut out, shared, process);
-    out.gauge(
-        "ready",
-        "1 if this node is ready to accept calls.",
-        &[],
-        u8::from(is_ready),
-    );
+    out.gauge("ready", "1 if this node is ready to accept calls.", &[], u8::from(is_ready));
     hindered_metrics(&mut out, &process.hindrances(shared));
     lacking_metrics(&mut out, shared);
     super::queries::problems::metrics(&mut out, shared, process);
@@ -68,11 +63,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
         radius(&mut out, &server);
     }
     update_limit_usage(shared);
-    shared
-        .metrics
-        .limits()
-        .iter()
-        .for_each(|row| limit(&mut out, row));
+    shared.metrics.limits().iter().for_each(|row| limit(&mut out, row));
     let mut rows = counters::rows(shared, &process.filters.load());
     rows.extend(shared.engine.subscribers.unknown_names().counters());
     rows.extend(shared.engine.subscribers.attribute_counts().counters());
@@ -109,11 +100,7 @@ fn aggregates(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
 fn process_metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: &ProcessState) {
     let config = shared.config.load();
     let (node, id) = (config.node.name.as_str(), config.node.id.to_string());
-    let labels = [
-        ("version", env!("CARGO_PKG_VERSION")),
-        ("node", node),
-        ("id", id.as_str()),
-    ];
+    let labels = [("version", env!("CARGO_PKG_VERSION")), ("node", node), ("id", id.as_str())];
     out.gauge(
         "build_info",
         "Always 1; the labels give the Holdfast version and the node's name and ID.",
@@ -204,12 +191,7 @@ fn table(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     let status = published.status();
     frozen_queries::metrics(out, status.failure.as_ref());
     let has_leader = u8::from(status.leader_id != holdfast_cluster::NodeId::NONE);
-    out.gauge(
-        "table_has_leader",
-        "1 if this node knows the current Raft leader.",
-        &[],
-        has_leader,
-    );
+    out.gauge("table_has_leader", "1 if this node knows the current Raft leader.", &[], has_leader);
     out.gauge(
         "silent_lines",
         "Primary and backup lines in the whole cluster that are marked as silent.",
@@ -222,18 +204,8 @@ fn table(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
         &[],
         shared.directory.undecodable().unserved(),
     );
-    out.gauge(
-        "table_leads",
-        "1 if this node is the Raft leader.",
-        &[],
-        u8::from(published.leads()),
-    );
-    out.gauge(
-        "table_version",
-        "Session table version that the cluster uses.",
-        &[],
-        published.version(),
-    );
+    out.gauge("table_leads", "1 if this node is the Raft leader.", &[], u8::from(published.leads()));
+    out.gauge("table_version", "Session table version that the cluster uses.", &[], published.version());
     out.gauge(
         "table_committed_entries",
         "Index of the last committed Raft log entry.",
@@ -246,12 +218,7 @@ fn table(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
         &[],
         status.applied_index,
     );
-    out.gauge(
-        "table_log_bytes",
-        "Size of the Raft log since the last snapshot.",
-        &[],
-        status.log_octets,
-    );
+    out.gauge("table_log_bytes", "Size of the Raft log since the last snapshot.", &[], status.log_octets);
     out.gauge(
         "table_snapshot_bytes",
         "Size of the last snapshot of the session table.",
@@ -277,60 +244,25 @@ fn members(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     }
     for member in &config.members {
         let differences = members.agreements().differences(member.id);
-        let differs = differences
-            .iter()
-            .any(|mismatch| !matches!(mismatch, MemberMismatch::Clock(_)));
+        let differs = differences.iter().any(|mismatch| !matches!(mismatch, MemberMismatch::Clock(_)));
         let help = "1 if the member's configuration differs from that of this node.";
-        out.gauge(
-            "member_differs",
-            help,
-            &[("member", member.id.to_string().as_str())],
-            u8::from(differs),
-        );
+        out.gauge("member_differs", help, &[("member", member.id.to_string().as_str())], u8::from(differs));
     }
     let help = "1 if this node is one of a pair, and the other does not answer.";
-    out.gauge(
-        "promotion_needed",
-        help,
-        &[],
-        u8::from(promotion::advice(config.node.id, members).is_some()),
-    );
+    out.gauge("promotion_needed", help, &[], u8::from(promotion::advice(config.node.id, members).is_some()));
     let help =
         "Time for which released addresses still go only to their last user, after a promotion or recovery.";
-    out.gauge(
-        "addresses_held_seconds",
-        help,
-        &[],
-        hold_down::remaining(shared).as_secs(),
-    );
+    out.gauge("addresses_held_seconds", help, &[], hold_down::remaining(shared).as_secs());
     let timing = members.timing();
     for (member, time) in &timing.round_trips {
-        let (id, help) = (
-            member.to_string(),
-            "Round-trip time from this node to the member.",
-        );
-        out.gauge(
-            "member_round_trip_seconds",
-            help,
-            &[("member", id.as_str())],
-            time.as_secs_f64(),
-        );
+        let (id, help) = (member.to_string(), "Round-trip time from this node to the member.");
+        out.gauge("member_round_trip_seconds", help, &[("member", id.as_str())], time.as_secs_f64());
     }
     let help = "Time after which the cluster declares a silent member down.";
-    out.gauge(
-        "failure_timeout_seconds",
-        help,
-        &[],
-        timing.timers.timeout().as_secs_f64(),
-    );
+    out.gauge("failure_timeout_seconds", help, &[], timing.timers.timeout().as_secs_f64());
     let help =
         "The failure timeout that the members need; new calls can fail while it exceeds the one in use.";
-    out.gauge(
-        "failure_timeout_needed_seconds",
-        help,
-        &[],
-        timing.needed_timeout.as_secs_f64(),
-    );
+    out.gauge("failure_timeout_needed_seconds", help, &[], timing.needed_timeout.as_secs_f64());
 }
 
 /// The tunnels and sessions of one LAC profile on this node.
@@ -397,12 +329,7 @@ fn vrfs(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
             &labels,
             u64::from(vrf.faults.is_empty()),
         );
-        out.gauge(
-            "vrf_sessions",
-            "Sessions in the VRF, in the whole cluster.",
-            &labels,
-            vrf.sessions,
-        );
+        out.gauge("vrf_sessions", "Sessions in the VRF, in the whole cluster.", &labels, vrf.sessions);
     }
 }
 
@@ -433,10 +360,9 @@ fn pseudowires(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: &Pro
             &[name],
             wire.drops,
         );
-        for (direction, frames, bytes) in [
-            ("rx", wire.rx_frames, wire.rx_bytes),
-            ("tx", wire.tx_frames, wire.tx_bytes),
-        ] {
+        for (direction, frames, bytes) in
+            [("rx", wire.rx_frames, wire.rx_bytes), ("tx", wire.tx_frames, wire.tx_bytes)]
+        {
             let labels = [name, ("direction", direction)];
             out.counter(
                 "pseudowire_frames_total",
@@ -458,38 +384,21 @@ fn sites(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     for site in super::queries::sites::list(shared, 0) {
         let help = "1 while the site-to-site session is up, regardless of which end dialled.";
         let is_reached = super::queries::sites::is_connected(&site);
-        out.gauge(
-            "site_up",
-            help,
-            &[("site", site.name.as_str())],
-            u8::from(is_reached),
-        );
+        out.gauge("site_up", help, &[("site", site.name.as_str())], u8::from(is_reached));
     }
 }
 
 fn pool(out: &mut MetricsPageBuilder, status: &PoolStatus) {
     let labels = [("pool", status.name.as_str())];
     let values = [
-        (
-            "pool_addresses",
-            "Assignable IPv4 addresses in the pool.",
-            status.size,
-        ),
-        (
-            "pool_addresses_in_use",
-            "IPv4 addresses assigned to sessions on all nodes.",
-            status.in_use,
-        ),
+        ("pool_addresses", "Assignable IPv4 addresses in the pool.", status.size),
+        ("pool_addresses_in_use", "IPv4 addresses assigned to sessions on all nodes.", status.in_use),
         (
             "pool_addresses_resting",
             "IPv4 addresses in hold-down: released less than 30 s ago.",
             status.resting,
         ),
-        (
-            "pool_addresses_fixed",
-            "IPv4 addresses reserved for users with a fixed address.",
-            status.fixed,
-        ),
+        ("pool_addresses_fixed", "IPv4 addresses reserved for users with a fixed address.", status.fixed),
     ];
     for (name, help, value) in values {
         out.gauge(name, help, &labels, value);
@@ -499,12 +408,7 @@ fn pool(out: &mut MetricsPageBuilder, status: &PoolStatus) {
 fn prefix_pool(out: &mut MetricsPageBuilder, status: &PrefixPoolStatus) {
     let purpose = if status.delegated { "delegated" } else { "link" };
     let labels = [("pool", status.pool.as_str()), ("use", purpose)];
-    out.gauge(
-        "pool_prefixes",
-        "Assignable IPv6 prefixes in the pool.",
-        &labels,
-        status.size,
-    );
+    out.gauge("pool_prefixes", "Assignable IPv6 prefixes in the pool.", &labels, status.size);
     out.gauge(
         "pool_prefixes_in_use",
         "IPv6 prefixes assigned to sessions on all nodes.",
@@ -520,12 +424,7 @@ fn radius(out: &mut MetricsPageBuilder, server: &ServerState) {
         ("purpose", server.purpose.name()),
     ];
     let is_up = u8::from(server.health == Health::Alive);
-    out.gauge(
-        "radius_up",
-        "1 if the RADIUS server is responding.",
-        &labels,
-        is_up,
-    );
+    out.gauge("radius_up", "1 if the RADIUS server is responding.", &labels, is_up);
     out.gauge(
         "radius_outstanding_requests",
         "Requests that are waiting for a reply.",
@@ -533,39 +432,14 @@ fn radius(out: &mut MetricsPageBuilder, server: &ServerState) {
         server.outstanding,
     );
     let wait = server.counts.last_wait.as_secs_f64();
-    out.gauge(
-        "radius_response_seconds",
-        "Response time of the most recent reply.",
-        &labels,
-        wait,
-    );
+    out.gauge("radius_response_seconds", "Response time of the most recent reply.", &labels, wait);
     let counts = &server.counts;
     let counters = [
-        (
-            "radius_requests_total",
-            "Requests sent, excluding retransmissions.",
-            counts.sent,
-        ),
-        (
-            "radius_retransmissions_total",
-            "Requests retransmitted.",
-            counts.retransmitted,
-        ),
-        (
-            "radius_accepts_total",
-            "Access-Accepts and Accounting-Responses received.",
-            counts.accepted,
-        ),
-        (
-            "radius_rejects_total",
-            "Access-Rejects and Access-Challenges received.",
-            counts.rejected,
-        ),
-        (
-            "radius_timeouts_total",
-            "Timeouts while waiting for a reply.",
-            counts.timeouts,
-        ),
+        ("radius_requests_total", "Requests sent, excluding retransmissions.", counts.sent),
+        ("radius_retransmissions_total", "Requests retransmitted.", counts.retransmitted),
+        ("radius_accepts_total", "Access-Accepts and Accounting-Responses received.", counts.accepted),
+        ("radius_rejects_total", "Access-Rejects and Access-Challenges received.", counts.rejected),
+        ("radius_timeouts_total", "Timeouts while waiting for a reply.", counts.timeouts),
         (
             "radius_dropped_total",
             "Replies dropped because they failed verification or matched no request.",
@@ -589,17 +463,7 @@ fn limit(out: &mut MetricsPageBuilder, row: &LimitRow) {
         );
     }
     if let Some(current) = row.current {
-        out.gauge(
-            "limit_current",
-            "Current usage of the limited resource.",
-            &labels,
-            current,
-        );
+        out.gauge("limit_current", "Current usage of the limited resource.", &labels, current);
     }
-    out.counter(
-        "limit_hits_total",
-        "Times that the limit was reached.",
-        &labels,
-        row.hits,
-    );
+    out.counter("limit_hits_total", "Times that the limit was reached.", &labels, row.hits);
 }

@@ -94,10 +94,7 @@ mod tests {
 
     #[test]
     fn lowest_node_id_has_precedence_regardless_of_random_part() {
-        let members = Members {
-            voters: NodeId::each([4, 70_000, u64::MAX]),
-            ..Members::default()
-        };
+        let members = Members { voters: NodeId::each([4, 70_000, u64::MAX]), ..Members::default() };
         for pair in members.voters.windows(2) {
             assert!(precedence(pair[0], &members, 0) > precedence(pair[1], &members, u32::MAX));
         }

@@ -39,18 +39,11 @@ const COLLECTIONS_MAX: usize = 4;
 static COLLECTIONS: Semaphore = Semaphore::const_new(COLLECTIONS_MAX);
 
 /// The name of a file, and the function that produces it.
-pub type FileJob = (
-    &'static str,
-    Box<dyn FnOnce() -> Result<SupportFile, String> + Send>,
-);
+pub type FileJob = (&'static str, Box<dyn FnOnce() -> Result<SupportFile, String> + Send>);
 
 pub fn program_version() -> String {
     let commit = COMMIT.get().map_or("unknown", String::as_str);
-    format!(
-        "holdfast {} (commit {commit}) on {}",
-        env!("CARGO_PKG_VERSION"),
-        std::env::consts::ARCH
-    )
+    format!("holdfast {} (commit {commit}) on {}", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH)
 }
 
 /// The files that need no daemon.
@@ -73,29 +66,17 @@ pub(crate) async fn of_member(
     let members = backend.process.finalization.members();
     let members =
         members.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "this node is starting or stopping"))?;
-    let error = match members
-        .ask(Some(node), MemberRequest::SupportFacts(personal))
-        .await
-    {
+    let error = match members.ask(Some(node), MemberRequest::SupportFacts(personal)).await {
         Ok(facts) => return Ok(facts),
         Err(error) if error.code == ErrorCode::Internal => format!("node {node} runs another release"),
         Err(error) => error.message,
     };
-    let status: Value = members
-        .ask(Some(node), MemberRequest::Status { counters: true })
-        .await?;
+    let status: Value = members.ask(Some(node), MemberRequest::Status { counters: true }).await?;
     let files = [
         (STATUS_FILE.to_owned(), Ok(SupportFile::Report(status))),
-        (
-            "*".to_owned(),
-            Err(format!("only the status is available: {error}")),
-        ),
+        ("*".to_owned(), Err(format!("only the status is available: {error}"))),
     ];
-    Ok(SupportFacts {
-        node,
-        files: files.into(),
-        ..SupportFacts::default()
-    })
+    Ok(SupportFacts { node, files: files.into(), ..SupportFacts::default() })
 }
 
 pub(crate) async fn of_this_node(
@@ -111,31 +92,18 @@ pub(crate) async fn of_this_node(
         )
     })?);
     let config = backend.shared.config.load_full();
-    let bird = config
-        .anycast
-        .as_ref()
-        .and_then(|anycast| Some(anycast.speaker()?.to_owned()));
+    let bird = config.anycast.as_ref().and_then(|anycast| Some(anycast.speaker()?.to_owned()));
     let mut jobs = Jobs::begin();
-    for (name, job) in daemon_files(backend, personal)
-        .into_iter()
-        .chain(host_files(bird, personal))
-    {
+    for (name, job) in daemon_files(backend, personal).into_iter().chain(host_files(bird, personal)) {
         let permit = permit.clone();
         jobs.add(name, move || {
             let _permit = permit;
             job()
         });
     }
-    let (node, members) = (
-        config.node.id,
-        config.members.iter().map(|member| member.id).collect(),
-    );
+    let (node, members) = (config.node.id, config.members.iter().map(|member| member.id).collect());
     let (facts, is_limited) = why::blocking(move || {
-        let mut facts = SupportFacts {
-            node,
-            members,
-            files: jobs.finish(FILE_TIMEOUT),
-        };
+        let mut facts = SupportFacts { node, members, files: jobs.finish(FILE_TIMEOUT) };
         let is_limited = drop_largest_files(&mut facts, FACTS_BYTES_MAX);
         Ok((facts, is_limited))
     })
@@ -147,27 +115,18 @@ pub(crate) async fn of_this_node(
 fn daemon_files(backend: &NodeBackend, personal: PersonalData) -> Vec<FileJob> {
     let (runtime, node) = (Handle::current(), backend.clone());
     let status = move || {
-        let status = runtime
-            .block_on(node.status(true))
-            .map_err(|error| error.message)?;
+        let status = runtime.block_on(node.status(true)).map_err(|error| error.message)?;
         Ok(SupportFile::Report(json!(status)))
     };
-    let (runtime, health) = (
-        Handle::current(),
-        NodeHealth::new(backend.shared.clone(), backend.process.clone()),
-    );
+    let (runtime, health) =
+        (Handle::current(), NodeHealth::new(backend.shared.clone(), backend.process.clone()));
     let metrics = move || Ok(SupportFile::Metrics(runtime.block_on(health.metrics())));
     let (node, now_s) = (backend.clone(), clock::unix().as_secs());
     vec![
         (STATUS_FILE, Box::new(status)),
         ("metrics.txt", Box::new(metrics)),
-        (
-            CONFIG_FILE,
-            Box::new(move || configuration(&node, personal).map(SupportFile::Redacted)),
-        ),
-        text_file("version.txt", move || {
-            Ok(format!("{}\nclock: {now_s} s since 1970\n", program_version()))
-        }),
+        (CONFIG_FILE, Box::new(move || configuration(&node, personal).map(SupportFile::Redacted))),
+        text_file("version.txt", move || Ok(format!("{}\nclock: {now_s} s since 1970\n", program_version()))),
         text_file("process.txt", || Ok(host_facts::own_process())),
     ]
 }
@@ -192,28 +151,20 @@ fn text_file(name: &'static str, read: impl FnOnce() -> io::Result<String> + Sen
         io::ErrorKind::WouldBlock => "the query has timed out".to_owned(),
         _ => error.to_string(),
     };
-    (
-        name,
-        Box::new(move || read().map(SupportFile::Redacted).map_err(describe)),
-    )
+    (name, Box::new(move || read().map(SupportFile::Redacted).map_err(describe)))
 }
 
 /// Returns whether a file had to be dropped.
 fn drop_largest_files(facts: &mut SupportFacts, bytes_max: usize) -> bool {
-    let mut files = Vec::from_iter(
-        facts
-            .files
-            .values_mut()
-            .map(|file| (json!(file).to_string().len(), file)),
-    );
+    let mut files =
+        Vec::from_iter(facts.files.values_mut().map(|file| (json!(file).to_string().len(), file)));
     files.sort_by_key(|(bytes, _)| *bytes);
     let mut total = 0;
     for (bytes, file) in files {
         total += bytes;
         if total > bytes_max {
-            *file = Err(format!(
-                "its {bytes} bytes do not fit into the {bytes_max} bytes of one node's files"
-            ));
+            *file =
+                Err(format!("its {bytes} bytes do not fit into the {bytes_max} bytes of one node's files"));
         }
     }
     total > bytes_max
@@ -228,14 +179,8 @@ mod tests {
         let files = [("a", 900), ("b", 100), ("c", 100)];
         let files =
             files.map(|(name, bytes)| (name.to_owned(), Ok(SupportFile::Redacted("x".repeat(bytes)))));
-        let mut facts = SupportFacts {
-            files: files.into(),
-            ..SupportFacts::default()
-        };
+        let mut facts = SupportFacts { files: files.into(), ..SupportFacts::default() };
         assert!(drop_largest_files(&mut facts, 1_000));
-        assert_eq!(
-            Vec::from_iter(facts.files.values().map(Result::is_ok)),
-            [false, true, true]
-        );
+        assert_eq!(Vec::from_iter(facts.files.values().map(Result::is_ok)), [false, true, true]);
     }
 }

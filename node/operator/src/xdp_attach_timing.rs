@@ -56,21 +56,13 @@ pub async fn schedule(shared: Arc<NodeHandles>, withdraw: impl Fn(bool)) {
         let before = std::mem::replace(&mut config, shared.config.load_full());
         if is_requested || !Arc::ptr_eq(&before, &config) {
             let expected = ConfiguredAddresses::of(&config);
-            let apply = if is_requested {
-                FastPath::retry
-            } else {
-                FastPath::reconfigure
-            };
+            let apply = if is_requested { FastPath::retry } else { FastPath::reconfigure };
             blocking(&shared.dataplane, move |fast| apply(fast, expected)).await;
         }
         if fast.standing().pending.is_empty() || fast.is_broken() {
             continue;
         }
-        match shared
-            .members
-            .as_deref()
-            .filter(|members| has_other_serving_member(&shared, members))
-        {
+        match shared.members.as_deref().filter(|members| has_other_serving_member(&shared, members)) {
             Some(members) => try_attach_under_lock(&shared, members, fast, &withdraw).await,
             None if is_requested || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
             None => fast.explain_pending(
@@ -88,14 +80,9 @@ pub async fn attach(dataplane: &Dataplane, report: impl Fn(String)) {
     let Some(carriers) = blocking(dataplane, FastPath::attach).await.flatten() else {
         return;
     };
-    let (carriers, fast) = (
-        Arc::new(carriers),
-        dataplane.fast().expect("XDP was just attached"),
-    );
+    let (carriers, fast) = (Arc::new(carriers), dataplane.fast().expect("XDP was just attached"));
     let names = carriers.reset.join(", ");
-    report(format!(
-        "waiting for the link of {names} after attaching the XDP program"
-    ));
+    report(format!("waiting for the link of {names} after attaching the XDP program"));
     let missing = wait_for_carrier(&carriers).await.join(", ");
     if !missing.is_empty() {
         let seconds = CARRIER_TIMEOUT.as_secs();
@@ -122,9 +109,7 @@ async fn wait_for_carrier(carriers: &Arc<LinksBeforeReset>) -> Vec<String> {
         // Sleep first, because a bond and its VLANs lose their carrier slightly later than the bond's NICs.
         sleep(POLL_INTERVAL).await;
         let carriers = carriers.clone();
-        let missing = spawn_blocking(move || carriers.missing())
-            .await
-            .unwrap_or_default();
+        let missing = spawn_blocking(move || carriers.missing()).await.unwrap_or_default();
         if missing.is_empty() || Instant::now() >= until {
             return missing;
         }
@@ -134,10 +119,7 @@ async fn wait_for_carrier(carriers: &Arc<LinksBeforeReset>) -> Vec<String> {
 /// Whether the cluster has another member that serves subscribers, even if that member is down at the moment.
 fn has_other_serving_member(shared: &NodeHandles, members: &Members) -> bool {
     let (me, group) = (shared.config.load().node.id, members.group());
-    group
-        .voters
-        .iter()
-        .any(|node| *node != me && !members.is_witness(*node))
+    group.voters.iter().any(|node| *node != me && !members.is_witness(*node))
 }
 
 /// Requests the restart lock once, and attaches the XDP program if the lock is granted.
@@ -186,10 +168,7 @@ async fn try_attach_under_lock(
 /// grants the lock because a restart cannot wait for a better time. A link reset can wait.
 async fn request_restart_lock(shared: &NodeHandles, members: &Members) -> Result<(), ApiError> {
     if !members.has_healthy_stand_in(shared.config.load().node.id) {
-        return Err(ApiError::new(
-            ErrorCode::NotYet,
-            "no other node can serve subscribers at the moment",
-        ));
+        return Err(ApiError::new(ErrorCode::NotYet, "no other node can serve subscribers at the moment"));
     }
     rolling_restart::acquire_lock_from_leader(shared, members).await
 }
@@ -250,10 +229,7 @@ async fn drain_and_withdraw(
     // The leader may have changed, or another member may have failed.
     request_restart_lock(shared, members).await?;
     match owns_groups(shared) {
-        true => Err(ApiError::new(
-            ErrorCode::NotYet,
-            "this node was given tunnel groups again",
-        )),
+        true => Err(ApiError::new(ErrorCode::NotYet, "this node was given tunnel groups again")),
         false => Ok(()),
     }
 }
@@ -272,8 +248,5 @@ async fn blocking<T: Send + 'static>(
     call: impl FnOnce(&FastPath) -> T + Send + 'static,
 ) -> Option<T> {
     let dataplane = dataplane.clone();
-    spawn_blocking(move || dataplane.fast().map(call))
-        .await
-        .ok()
-        .flatten()
+    spawn_blocking(move || dataplane.fast().map(call)).await.ok().flatten()
 }

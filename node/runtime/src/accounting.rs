@@ -103,10 +103,7 @@ pub async fn deliver_records(
     client: Arc<dyn AccountingClient>,
 ) {
     if let Some(members) = &common.members {
-        members.topics().listen(
-            Topic::LastHeard,
-            common.table.published().accounting.stop_times.clone(),
-        );
+        members.topics().listen(Topic::LastHeard, common.table.published().accounting.stop_times.clone());
     }
     let mut task = AccountingDeliveryTask {
         common: common.clone(),
@@ -152,18 +149,9 @@ impl AccountingDeliveryTask {
 
     fn sleep_duration(&self) -> Duration {
         let now = clock::since_boot();
-        let next_poll = self.polled_at
-            + if self.has_unread {
-                MIN_READ_INTERVAL
-            } else {
-                POLL_INTERVAL
-            };
-        let next = self
-            .outbox
-            .poll_timeout()
-            .map_or(next_poll, |at| at.min(next_poll));
-        next.saturating_sub(now)
-            .clamp(Duration::from_millis(1), POLL_INTERVAL)
+        let next_poll = self.polled_at + if self.has_unread { MIN_READ_INTERVAL } else { POLL_INTERVAL };
+        let next = self.outbox.poll_timeout().map_or(next_poll, |at| at.min(next_poll));
+        next.saturating_sub(now).clamp(Duration::from_millis(1), POLL_INTERVAL)
     }
 
     async fn run_once(&mut self) {
@@ -172,14 +160,7 @@ impl AccountingDeliveryTask {
         }
         self.sync_interim_interval();
         let now = clock::since_boot();
-        if now
-            >= self.polled_at
-                + if self.has_unread {
-                    MIN_READ_INTERVAL
-                } else {
-                    POLL_INTERVAL
-                }
-        {
+        if now >= self.polled_at + if self.has_unread { MIN_READ_INTERVAL } else { POLL_INTERVAL } {
             (self.polled_at, self.has_unread) = (now, false);
             self.read_outbox().await;
             self.make_interims().await;
@@ -211,9 +192,7 @@ impl AccountingDeliveryTask {
         if accounting.set_interval(self.client.interim_interval_s()) {
             let published = self.common.clone();
             // If the table's queue is full, the new interval applies from each session's next change.
-            self.common
-                .table
-                .query(move |table| published.table.published().accounting.rebuild(table));
+            self.common.table.query(move |table| published.table.published().accounting.rebuild(table));
         }
     }
 
@@ -224,9 +203,7 @@ impl AccountingDeliveryTask {
             server_group(&record.session)
                 .filter(|group| self.client.accounts(group) || self.client.is_backlog(record))
         });
-        self.common
-            .metrics
-            .set_current(Limit::AccountingOutbox, page.length as u64);
+        self.common.metrics.set_current(Limit::AccountingOutbox, page.length as u64);
         self.note_dropped(page.dropped);
     }
 
@@ -278,12 +255,9 @@ impl AccountingDeliveryTask {
                 });
             }
             Command::Acknowledge(sequences) => {
-                let acknowledge = Acknowledge {
-                    sequences: sequences.clone(),
-                };
+                let acknowledge = Acknowledge { sequences: sequences.clone() };
                 let verdict = self.propose(acknowledge.into());
-                self.work
-                    .spawn(async move { DeliveryJobResult::Acknowledged(sequences, verdict.await) });
+                self.work.spawn(async move { DeliveryJobResult::Acknowledged(sequences, verdict.await) });
             }
         }
     }
@@ -291,9 +265,7 @@ impl AccountingDeliveryTask {
     /// Proposes a command and returns whether the table accepted it. A timeout also gives `false`.
     fn propose(&self, command: ExtendedCommand) -> impl Future<Output = bool> + Send + use<> {
         let (reply, verdict) = oneshot::channel();
-        self.common
-            .table
-            .propose_extended(ProposalReplyTarget::Waiter(reply), command);
+        self.common.table.propose_extended(ProposalReplyTarget::Waiter(reply), command);
         async move {
             let verdict = tokio::time::timeout(PROPOSAL_TIMEOUT, verdict).await;
             matches!(verdict, Ok(Ok(verdict)) if verdict.is_accepted())
@@ -344,11 +316,7 @@ impl AccountingDeliveryTask {
         ] {
             self.common.metrics.add(counter, by);
         }
-        self.outbox
-            .sender
-            .take_notices()
-            .iter()
-            .for_each(log_unanswered_record);
+        self.outbox.sender.take_notices().iter().for_each(log_unanswered_record);
         if tally.on_given_up > 0 {
             tracing::warn!(
                 target: LOG_TARGET,

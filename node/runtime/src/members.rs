@@ -197,11 +197,7 @@ impl Members {
 
     /// Whether a member that still runs has begun to stop.
     pub fn is_any_stopping(&self) -> bool {
-        self.peer_state
-            .stopping
-            .load()
-            .iter()
-            .any(|node| self.is_alive(*node))
+        self.peer_state.stopping.load().iter().any(|node| self.is_alive(*node))
     }
 
     /// Whether the member's last process has announced an orderly stop. It may have exited since.
@@ -219,10 +215,7 @@ impl Members {
         if node == me {
             self.peer_state.drained.store(true, Relaxed);
         } else {
-            self.peers.send(
-                node,
-                Frame::Order(pending_handovers::HandoverMessage::Drained.encode()),
-            );
+            self.peers.send(node, Frame::Order(pending_handovers::HandoverMessage::Drained.encode()));
         }
     }
 
@@ -429,8 +422,7 @@ impl Members {
     /// Notifies the other members that this node is stopping.
     pub fn announce_stop(&self) {
         // A member that misses this message detects the stop when the node is gone.
-        self.peers
-            .order_all(&pending_handovers::HandoverMessage::Stopping.encode());
+        self.peers.order_all(&pending_handovers::HandoverMessage::Stopping.encode());
     }
 
     /// Takes the receiver for other members' handover requests. Later calls return `None`.
@@ -441,17 +433,12 @@ impl Members {
 
     /// Returns the pending join requests of other nodes.
     pub fn knocks(&self) -> BTreeMap<NodeId, JoinRequest> {
-        self.peer_state
-            .join_requests
-            .waiting(|node| self.peer_state.boot_id(node))
+        self.peer_state.join_requests.waiting(|node| self.peer_state.boot_id(node))
     }
 
     /// Sends this node's join request to all connected members.
     pub fn knock(&self) {
-        let request = JoinRequest {
-            boot: self.peers.boot(),
-            has_lost: false,
-        };
+        let request = JoinRequest { boot: self.peers.boot(), has_lost: false };
         // The caller repeats the request, so a lost one does no harm.
         self.peers.order_all(&request.encode());
     }

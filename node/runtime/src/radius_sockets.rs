@@ -123,9 +123,7 @@ impl RadiusHandle {
         let (commands, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let client = Arc::new(Mutex::new(Client::default()));
         let settings = Arc::new(Mutex::new(Some(settings)));
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let worker = RadiusWorker::new(client.clone(), settings.clone(), metrics.clone());
         std::thread::Builder::new()
             .name("radius".into())
@@ -137,20 +135,12 @@ impl RadiusHandle {
         ] {
             metrics.set_limit(limit, bound as u64);
         }
-        Ok(Self {
-            commands,
-            settings,
-            client,
-            metrics,
-        })
+        Ok(Self { commands, settings, client, metrics })
     }
 
     /// Sends a request. `callback` is called once with the outcome, unless the caller abandons the request.
     pub fn ask(&self, request: RadiusRequest, callback: OutcomeCallback) {
-        let Err(refused) = self
-            .commands
-            .try_send(ThreadCommand::Request(Box::new(request), callback))
-        else {
+        let Err(refused) = self.commands.try_send(ThreadCommand::Request(Box::new(request), callback)) else {
             return;
         };
         self.metrics.hit(Limit::RadiusQueue);
@@ -290,21 +280,11 @@ impl RadiusWorker {
     fn on_socket_event(&mut self, arrival: SocketEvent) {
         let now = clock::since_boot();
         match arrival {
-            SocketEvent::Reply {
-                endpoint,
-                socket,
-                octets,
-            } => lock(&self.client).handle_reply(now, endpoint, socket, &octets),
-            SocketEvent::Ended {
-                endpoint,
-                socket,
-                connection,
-                why,
-            } => {
-                if self
-                    .connections
-                    .get(&(endpoint, socket))
-                    .is_some_and(|known| known.number() == connection)
+            SocketEvent::Reply { endpoint, socket, octets } => {
+                lock(&self.client).handle_reply(now, endpoint, socket, &octets)
+            }
+            SocketEvent::Ended { endpoint, socket, connection, why } => {
+                if self.connections.get(&(endpoint, socket)).is_some_and(|known| known.number() == connection)
                 {
                     self.connections.remove(&(endpoint, socket));
                     let mut client = lock(&self.client);
@@ -328,37 +308,16 @@ impl RadiusWorker {
                 break;
             };
             match output {
-                Output::Send {
-                    endpoint,
-                    socket,
-                    octets,
-                } => self.send(endpoint, socket, octets),
-                Output::Answered {
-                    token,
-                    group,
-                    server,
-                    reply: octets,
-                } => self.complete_request(
-                    token,
-                    RadiusOutcome::Reply {
-                        group,
-                        server,
-                        octets,
-                    },
-                ),
+                Output::Send { endpoint, socket, octets } => self.send(endpoint, socket, octets),
+                Output::Answered { token, group, server, reply: octets } => {
+                    self.complete_request(token, RadiusOutcome::Reply { group, server, octets })
+                }
                 Output::Unanswered { token, discarded } => {
                     self.metrics.count(Counter::RadiusUnanswered);
                     let why = discarded.map_or(RadiusFailure::Silence, RadiusFailure::Discarded);
                     self.complete_request(token, RadiusOutcome::None(why));
                 }
-                Output::Changed {
-                    group,
-                    server,
-                    purpose,
-                    from,
-                    to,
-                    discarded,
-                } => {
+                Output::Changed { group, server, purpose, from, to, discarded } => {
                     let (purpose, from, to_name) = (purpose.name(), from.name(), to.name());
                     if to == Health::Alive {
                         tracing::info!(target: LOG_TARGET, group, server, purpose, from, "RADIUS server: alive");

@@ -32,9 +32,5 @@ pub use runtime_handles::RuntimeHandles;
 
 /// Formats node IDs for a log line, such as `1, 2, 3`.
 fn format_node_ids(nodes: &[holdfast_cluster::NodeId]) -> String {
-    nodes
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

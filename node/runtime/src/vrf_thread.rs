@@ -51,10 +51,8 @@ impl VrfThread {
         if let Some(members) = &common.members {
             members.topics().listen(Topic::Vrfs, inbox.clone());
         }
-        let bird = config
-            .anycast
-            .as_ref()
-            .and_then(|anycast| Some(BirdClient::new(anycast.speaker()?.to_owned())));
+        let bird =
+            config.anycast.as_ref().and_then(|anycast| Some(BirdClient::new(anycast.speaker()?.to_owned())));
         let mut poller = Poller {
             common,
             config,
@@ -94,9 +92,7 @@ impl Poller {
                 .filter(|_| has_bgp)
                 .and_then(|bird| bird.connected_vrfs().ok())
                 .unwrap_or_default(),
-            members: self
-                .inbox
-                .current(|node| members.is_some_and(|members| members.is_alive(node))),
+            members: self.inbox.current(|node| members.is_some_and(|members| members.is_alive(node))),
         };
         self.report(&seen);
         self.common.vrfs.observe(seen, &self.common.dataplane);
@@ -122,9 +118,7 @@ impl Poller {
         let mut sync = || match host {
             _ if !self.has_tun => Err(io::Error::other("this node has no TUN interface")),
             Some(host) => host.sync(config, &self.common.dataplane),
-            None => host
-                .insert(VrfHost::open(config, POLL_INTERVAL)?)
-                .sync(config, &self.common.dataplane),
+            None => host.insert(VrfHost::open(config, POLL_INTERVAL)?).sync(config, &self.common.dataplane),
         };
         // An operator's concurrent change can make one attempt fail, which must not interrupt all VRFs.
         let state = sync().or_else(|_| sync()).unwrap_or_else(|error| {
@@ -135,11 +129,7 @@ impl Poller {
                 addresses: BTreeSet::new(),
                 vlans: BTreeMap::new(),
             };
-            config
-                .vrfs
-                .iter()
-                .map(|vrf| (vrf.vrf_id(), failed(vrf)))
-                .collect()
+            config.vrfs.iter().map(|vrf| (vrf.vrf_id(), failed(vrf))).collect()
         });
         self.common.vrfs.host.store(Some(Arc::new(state)));
     }

@@ -53,20 +53,14 @@ impl VrfMonitor {
             faults: vrf.faults.clone(),
             relay: vrf.relay.map(|node| node.get()),
         }));
-        all.extend(in_use.into_iter().map(|((id, name), sessions)| {
-            VrfStatus {
-                relay: state
-                    .sent
-                    .get(&id)
-                    .filter(|vrf| vrf.name == name)
-                    .and_then(|vrf| Some(vrf.relay?.get())),
-                faults: vec![format!(
-                    "this node has no [[vrf]] with this name and id = {id}; copy it from another member"
-                )],
-                name,
-                id: id.0,
-                sessions,
-            }
+        all.extend(in_use.into_iter().map(|((id, name), sessions)| VrfStatus {
+            relay: state.sent.get(&id).filter(|vrf| vrf.name == name).and_then(|vrf| Some(vrf.relay?.get())),
+            faults: vec![format!(
+                "this node has no [[vrf]] with this name and id = {id}; copy it from another member"
+            )],
+            name,
+            id: id.0,
+            sessions,
         }));
         all
     }
@@ -92,10 +86,8 @@ impl State {
             let (old, new) = (self.sent.get(id), wanted.get(id));
             if old != new {
                 // This fails only if the packet threads have stopped.
-                let _ = dataplane.update(TableUpdate::Vrf(
-                    *id,
-                    new.and_then(VrfForwarding::entry).map(Arc::new),
-                ));
+                let _ =
+                    dataplane.update(TableUpdate::Vrf(*id, new.and_then(VrfForwarding::entry).map(Arc::new)));
                 old.zip(new).into_iter().for_each(log_change);
             }
         }

@@ -24,9 +24,7 @@ pub fn rows(aggregate: &AggregateStatus) -> [AggregateUsageRow; 2] {
         let full = side
             .share_bits_per_second
             .map(|share| format!("full: {} per session of weight 1", human::throughput(share)));
-        let cut_off = aggregate
-            .is_cut_off
-            .then(|| "no quorum: only this node's share".to_owned());
+        let cut_off = aggregate.is_cut_off.then(|| "no quorum: only this node's share".to_owned());
         AggregateUsageRow {
             name: aggregate.name.clone(),
             direction,

@@ -39,11 +39,7 @@ impl CsvColumns {
     /// Formats one row as a CSV line.
     pub fn record(self, row: &impl Serialize) -> serde_json::Result<String> {
         let row = serde_json::to_value(row)?;
-        let cells: Vec<String> = self
-            .keys
-            .iter()
-            .map(|key| escape_cell(&value_to_text(&row[key])))
-            .collect();
+        let cells: Vec<String> = self.keys.iter().map(|key| escape_cell(&value_to_text(&row[key]))).collect();
         Ok(cells.join(",") + "\r\n")
     }
 }
@@ -52,11 +48,7 @@ fn value_to_text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
-        Value::Array(items) => items
-            .iter()
-            .map(value_to_text)
-            .collect::<Vec<_>>()
-            .join(LIST_SEPARATOR),
+        Value::Array(items) => items.iter().map(value_to_text).collect::<Vec<_>>().join(LIST_SEPARATOR),
         Value::Bool(_) | Value::Number(_) | Value::Object(_) => value.to_string(),
     }
 }

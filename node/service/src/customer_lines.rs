@@ -10,12 +10,7 @@ use crate::why_summary::findings::DiagnosisFinding;
 pub fn of_report(report: &WhyReport) -> Vec<CustomerLine> {
     let mut lines = Vec::<CustomerLine>::new();
     for line in report.sessions.iter().flat_map(|session| &session.lines) {
-        lines.extend(
-            lines
-                .iter()
-                .all(|known| ids(known) != ids(line))
-                .then(|| line.clone()),
-        );
+        lines.extend(lines.iter().all(|known| ids(known) != ids(line)).then(|| line.clone()));
     }
     lines
 }
@@ -97,15 +92,8 @@ fn obstacle(bond: BondState) -> Option<BondObstacle> {
 }
 
 fn describe(line: &CustomerLine, all: &[CustomerLine]) -> String {
-    let CustomerLine {
-        user, lac, metric, ..
-    } = line;
-    format!(
-        "{} ({user} at {lac}, metric {metric}) is {}: {}",
-        ids(line),
-        role(line),
-        reason(line, all)
-    )
+    let CustomerLine { user, lac, metric, .. } = line;
+    format!("{} ({user} at {lac}, metric {metric}) is {}: {}", ids(line), role(line), reason(line, all))
 }
 
 /// The labelled lines of text for `holdfast session`.
@@ -115,13 +103,10 @@ pub(crate) fn details(info: &SessionInfo) -> Vec<(&'static str, String)> {
         _ => format!("{}, metric {metric}", setting(info.bond)),
     });
     let labels = ["lines"].into_iter().chain(std::iter::repeat(""));
-    [
-        ("multi-line", setting.unwrap_or_default()),
-        ("line group", info.line_group.clone()),
-    ]
-    .into_iter()
-    .chain(labels.zip(info.lines.iter().map(|line| describe(line, &info.lines))))
-    .collect()
+    [("multi-line", setting.unwrap_or_default()), ("line group", info.line_group.clone())]
+        .into_iter()
+        .chain(labels.zip(info.lines.iter().map(|line| describe(line, &info.lines))))
+        .collect()
 }
 
 /// Returns a finding for each silent line, and a note for each other line.
@@ -145,12 +130,7 @@ pub(crate) fn findings_and_notes(report: &WhyReport) -> (Vec<DiagnosisFinding>, 
             )
         }));
     }
-    if all.is_empty()
-        && report
-            .sessions
-            .iter()
-            .any(|session| session.line_metric.is_some())
-    {
+    if all.is_empty() && report.sessions.iter().any(|session| session.line_metric.is_some()) {
         notes.push("The session has multi_line, but no other line with its addresses is online.".to_owned());
     }
     (findings, notes)

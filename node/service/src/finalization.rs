@@ -13,11 +13,9 @@ pub fn lines(pending: &PendingFinalization, clock: LocalTimeFormatter) -> Vec<St
         pending.table_version, pending.target_version
     );
     let deadline = match pending.deadline_unix_s.zip(pending.remaining_seconds) {
-        Some((at, left)) => format!(
-            "automatic finalization at {} (in {})",
-            clock.at(at),
-            human::duration(left)
-        ),
+        Some((at, left)) => {
+            format!("automatic finalization at {} (in {})", clock.at(at), human::duration(left))
+        }
         None => format!("no deadline for automatic finalization: {}", pending.reason),
     };
     let features = pending.waiting_features.join(", ");

@@ -64,10 +64,7 @@ pub fn bit_rate(bits_per_second: u64) -> String {
     let unit = UNITS.into_iter().find(|(factor, _)| bits_per_second >= *factor);
     let (factor, prefix) = unit.unwrap_or((1, ""));
     let value = format!("{:.3}", bits_per_second as f64 / factor as f64);
-    format!(
-        "{} {prefix}bit/s",
-        value.trim_end_matches('0').trim_end_matches('.')
-    )
+    format!("{} {prefix}bit/s", value.trim_end_matches('0').trim_end_matches('.'))
 }
 
 /// Parses a period such as `90m`, `6h` or `30d` into seconds.
@@ -76,9 +73,7 @@ pub fn parse_period(text: &str) -> Result<u64, String> {
     let seconds = days
         .map(|days| u64::from(days) * 86_400)
         .or_else(|| Some(holdfast_config::values::duration::parse(text).ok()?.as_secs()));
-    seconds
-        .filter(|seconds| *seconds > 0)
-        .ok_or_else(|| "must be a period such as 90m, 6h or 30d".to_owned())
+    seconds.filter(|seconds| *seconds > 0).ok_or_else(|| "must be a period such as 90m, 6h or 30d".to_owned())
 }
 
 /// Formats a percentage: `0 %`, `0.03 %`, `4.2 %`, `37 %`. A nonzero value is never rounded to zero.
@@ -125,11 +120,7 @@ pub fn number(number: u64) -> String {
 
 /// Formats a count with its noun: `1 session`, `3 sessions`.
 pub fn count(number: u64, noun: &str) -> String {
-    if number == 1 {
-        format!("1 {noun}")
-    } else {
-        format!("{number} {noun}s")
-    }
+    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
 #[cfg(test)]

@@ -21,10 +21,7 @@ use holdfast_management::api::{
 };
 
 /// A node, either behind its control socket or in this process.
-#[allow(
-    async_fn_in_trait,
-    reason = "callers know the type, and so whether its futures are Send"
-)]
+#[allow(async_fn_in_trait, reason = "callers know the type, and so whether its futures are Send")]
 pub trait NodeApi {
     async fn all_tunnels(&mut self) -> Result<Vec<TunnelInfo>, ApiError>;
 

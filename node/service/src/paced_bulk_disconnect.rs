@@ -120,12 +120,7 @@ impl LacTunnelsAndSessions {
     /// `[[lac]]`.
     pub async fn of_lac(node: &mut impl NodeApi, name: &str) -> Result<Self, ApiError> {
         let (tunnels, what) = select_tunnels(name, established(node).await?)?;
-        Ok(Self {
-            name: name.to_owned(),
-            what,
-            sessions: sessions(node, &tunnels).await?,
-            tunnels,
-        })
+        Ok(Self { name: name.to_owned(), what, sessions: sessions(node, &tunnels).await?, tunnels })
     }
 
     /// Disconnects the sessions at `rate`, then closes the tunnels that have no new sessions. Returns early
@@ -138,10 +133,7 @@ impl LacTunnelsAndSessions {
         mut report: impl FnMut(Progress),
     ) -> Result<Progress, ApiError> {
         let (mut start, mut reported, mut stop) = (Instant::now(), Instant::now(), pin!(stop));
-        let mut progress = Progress {
-            left: self.sessions.len() as u64,
-            ..Progress::default()
-        };
+        let mut progress = Progress { left: self.sessions.len() as u64, ..Progress::default() };
         for (number, (target, _)) in self.sessions.iter().enumerate() {
             let late = start.elapsed().saturating_sub(rate.turn(number));
             if late > MAX_CATCH_UP {
@@ -166,10 +158,7 @@ impl LacTunnelsAndSessions {
         }
         let new_sessions = self.new_sessions(node).await?;
         progress.returned = new_sessions.len() as u64;
-        let busy: BTreeSet<TunnelId> = new_sessions
-            .iter()
-            .map(|(target, _)| tunnel_of(*target))
-            .collect();
+        let busy: BTreeSet<TunnelId> = new_sessions.iter().map(|(target, _)| tunnel_of(*target)).collect();
         for tunnel in &self.tunnels - &busy {
             progress.tunnels += u64::from(end(node, TunnelOrSessionId::Tunnel(tunnel)).await?);
         }
@@ -200,10 +189,8 @@ const fn tunnel_of(target: TunnelOrSessionId) -> TunnelId {
 
 /// Whether the LAC has more sessions than the `left` that remain to be disconnected.
 fn has_new_sessions(name: &str, tunnels: Vec<TunnelInfo>, left: usize) -> bool {
-    let counts: BTreeMap<u16, u32> = tunnels
-        .iter()
-        .map(|tunnel| (tunnel.tunnel_id, tunnel.sessions))
-        .collect();
+    let counts: BTreeMap<u16, u32> =
+        tunnels.iter().map(|tunnel| (tunnel.tunnel_id, tunnel.sessions)).collect();
     let Ok((chosen, _)) = select_tunnels(name, tunnels) else {
         return false;
     };
@@ -244,9 +231,7 @@ async fn sessions(
 fn select_tunnels(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<TunnelId>, String), ApiError> {
     let ids = |fits: &dyn Fn(&TunnelInfo) -> bool| -> BTreeSet<TunnelId> {
         let fitting = tunnels.iter().filter(|tunnel| fits(tunnel));
-        fitting
-            .filter_map(|tunnel| TunnelId::new(tunnel.tunnel_id))
-            .collect()
+        fitting.filter_map(|tunnel| TunnelId::new(tunnel.tunnel_id)).collect()
     };
     let address = |tunnel: &TunnelInfo| {
         let peer = tunnel.peer.parse::<SocketAddr>().ok();
@@ -264,10 +249,7 @@ fn select_tunnels(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<Tunn
         ),
         (ids(&address), format!("the LAC at {name}")),
         (ids(&has_both), format!("the LAC {name}")),
-        (
-            of_profile.clone(),
-            format!("all LACs that match [[lac]] \"{name}\""),
-        ),
+        (of_profile.clone(), format!("all LACs that match [[lac]] \"{name}\"")),
     ];
     let Some((chosen, what)) = kinds.into_iter().find(|(ids, _)| !ids.is_empty()) else {
         return Err(ApiError::new(
@@ -287,14 +269,9 @@ fn select_tunnels(name: &str, tunnels: Vec<TunnelInfo>) -> Result<(BTreeSet<Tunn
 }
 
 fn unknown_lac_message(name: &str, tunnels: &[TunnelInfo]) -> String {
-    let names: BTreeSet<&str> = tunnels
-        .iter()
-        .flat_map(|tunnel| [tunnel.host_name.as_str(), tunnel.profile.as_str()])
-        .collect();
-    let likely = names
-        .iter()
-        .map(|known| (strsim::damerau_levenshtein(name, known), *known))
-        .min();
+    let names: BTreeSet<&str> =
+        tunnels.iter().flat_map(|tunnel| [tunnel.host_name.as_str(), tunnel.profile.as_str()]).collect();
+    let likely = names.iter().map(|known| (strsim::damerau_levenshtein(name, known), *known)).min();
     let hint = match likely {
         None => "there are no established tunnels".to_owned(),
         Some((distance, known)) if distance <= 1 + name.len() / 3 => format!("did you mean \"{known}\"?"),
@@ -346,18 +323,13 @@ mod tests {
     fn new_sessions_are_detected_from_tunnel_session_counts() {
         let tunnels = || {
             let counts = [(1, "bras-1", 3), (2, "bras-1", 4), (3, "bras-2", 90)];
-            let tunnel = |(id, name, sessions)| TunnelInfo {
-                sessions,
-                ..tunnel(id, name, "10.0.0.1:1701", "north")
-            };
+            let tunnel =
+                |(id, name, sessions)| TunnelInfo { sessions, ..tunnel(id, name, "10.0.0.1:1701", "north") };
             counts.map(tunnel).to_vec()
         };
         assert!(has_new_sessions("bras-1", tunnels(), 6));
         assert!(!has_new_sessions("bras-1", tunnels(), 7));
-        assert!(
-            !has_new_sessions("bras-1", tunnels(), 8),
-            "some subscribers disconnected"
-        );
+        assert!(!has_new_sessions("bras-1", tunnels(), 8), "some subscribers disconnected");
         assert!(!has_new_sessions("gone", tunnels(), 0));
     }
 
@@ -365,10 +337,7 @@ mod tests {
     fn host_name_wins_over_profile_and_ambiguity_is_reported() {
         let (ids, what) = chosen("north").expect("the LAC exists");
         assert_eq!(ids, [4]);
-        assert!(
-            what.contains("host name \"north\"") && what.contains("3 other tunnels"),
-            "{what}"
-        );
+        assert!(what.contains("host name \"north\"") && what.contains("3 other tunnels"), "{what}");
     }
 
     #[test]
@@ -380,8 +349,7 @@ mod tests {
     #[test]
     fn disconnect_rates_are_parsed_and_validated() {
         let rate = |text: &str| {
-            text.parse::<DisconnectRate>()
-                .map(|rate| (rate.to_string(), rate.turn(600).as_secs()))
+            text.parse::<DisconnectRate>().map(|rate| (rate.to_string(), rate.turn(600).as_secs()))
         };
         assert_eq!(rate("20/s"), Ok(("20/s".into(), 30)));
         assert_eq!(rate("600/min"), Ok(("600/min".into(), 60)));

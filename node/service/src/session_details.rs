@@ -21,12 +21,7 @@ pub fn lines(info: &SessionInfo) -> LabelledLines {
 
 fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     let optional = |value: &Option<String>| value.clone().unwrap_or_default();
-    let filters: Vec<&str> = info
-        .filters
-        .iter()
-        .chain(&info.filter_rules)
-        .map(String::as_str)
-        .collect();
+    let filters: Vec<&str> = info.filters.iter().chain(&info.filter_rules).map(String::as_str).collect();
     let (expects_dns, mtu) = match info.kind() {
         ReportedSessionKind::Terminated => (info.state == "open", info.mru),
         // The next LNS negotiates the MTU of a switched session.
@@ -43,28 +38,13 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
         ("user", info.user.clone()),
         ("site", info.site.clone()),
         ("state", info.state.clone()),
-        (
-            "phase",
-            phase.map_or("", |phase| findings::phase(phase).0).to_owned(),
-        ),
+        ("phase", phase.map_or("", |phase| findings::phase(phase).0).to_owned()),
         ("problem", diagnosis.problem.clone().unwrap_or_default().cause),
-        (
-            "online for",
-            info.connected_seconds.map_or_else(String::new, human::duration),
-        ),
-        (
-            "expires in",
-            info.expires_in_seconds.map_or_else(String::new, human::duration),
-        ),
+        ("online for", info.connected_seconds.map_or_else(String::new, human::duration)),
+        ("expires in", info.expires_in_seconds.map_or_else(String::new, human::duration)),
         ("authentication", info.auth_method.clone()),
-        (
-            "encryption",
-            nonzero(info.mppe.into(), |_| "MPPE, 128-bit, stateless".to_owned()),
-        ),
-        (
-            "L2TPv3",
-            info.pseudowire.as_ref().map_or_else(String::new, pseudowire),
-        ),
+        ("encryption", nonzero(info.mppe.into(), |_| "MPPE, 128-bit, stateless".to_owned())),
+        ("L2TPv3", info.pseudowire.as_ref().map_or_else(String::new, pseudowire)),
         ("switched to", info.onward.clone()),
         ("VRF", info.vrf.clone()),
         ("address", optional(&info.address)),
@@ -79,10 +59,8 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
 }
 
 fn pseudowire(wire: &holdfast_management::api::types::PseudowireInfo) -> String {
-    let cookies = format!(
-        "cookies of {} bytes up and {} bytes down",
-        wire.cookie_bytes_up, wire.cookie_bytes_down
-    );
+    let cookies =
+        format!("cookies of {} bytes up and {} bytes down", wire.cookie_bytes_up, wire.cookie_bytes_down);
     let parts = [
         Some(format!("Session ID {}", wire.local_session_id)),
         (!wire.remote_end_id.is_empty()).then(|| format!("Remote End ID {}", wire.remote_end_id)),
@@ -95,11 +73,7 @@ fn pseudowire(wire: &holdfast_management::api::types::PseudowireInfo) -> String 
 
 fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     let limit = |limit| {
-        if limit == 0 {
-            "unlimited".to_owned()
-        } else {
-            bit_rate(limit)
-        }
+        if limit == 0 { "unlimited".to_owned() } else { bit_rate(limit) }
     };
     let moved = |bytes, packets| format!("{} ({})", human::octets(bytes), human::count(packets, "packet"));
     let now = info.tx_rate_bits_per_second.zip(info.rx_rate_bits_per_second);
@@ -111,25 +85,15 @@ fn traffic(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
         ),
         ("line limit", line_limits(info)),
         ("aggregates", aggregates(info)),
-        (
-            "current rate",
-            now.map_or_else(String::new, |(down, up)| down_and_up([down, up].map(bit_rate))),
-        ),
+        ("current rate", now.map_or_else(String::new, |(down, up)| down_and_up([down, up].map(bit_rate)))),
         (
             "traffic",
-            down_and_up([
-                moved(info.tx_octets, info.tx_packets),
-                moved(info.rx_octets, info.rx_packets),
-            ]),
+            down_and_up([moved(info.tx_octets, info.tx_packets), moved(info.rx_octets, info.rx_packets)]),
         ),
         ("quota", info.quota.as_ref().map_or_else(String::new, quota::text)),
         (
             "line quality",
-            diagnosis
-                .quality
-                .as_ref()
-                .and_then(|line| quality::recent(&line.recent))
-                .unwrap_or_default(),
+            diagnosis.quality.as_ref().and_then(|line| quality::recent(&line.recent)).unwrap_or_default(),
         ),
         ("dropped", human::count(info.drops, "packet")),
     ];
@@ -161,10 +125,8 @@ fn line_limits(info: &SessionInfo) -> String {
 /// Formats the session's aggregates, such as `carrier-a (full: 12 Mbit/s down), shop, weight 2`.
 fn aggregates(info: &SessionInfo) -> String {
     let text = |aggregate: &SessionAggregate| {
-        let shares = [
-            (aggregate.share_down_bits_per_second, "down"),
-            (aggregate.share_up_bits_per_second, "up"),
-        ];
+        let shares =
+            [(aggregate.share_down_bits_per_second, "down"), (aggregate.share_up_bits_per_second, "up")];
         let shares = Vec::from_iter(
             shares
                 .iter()
@@ -175,10 +137,7 @@ fn aggregates(info: &SessionInfo) -> String {
             false => format!("{} (full: {})", aggregate.name, shares.join(", ")),
         }
     };
-    let weight = info
-        .aggregates
-        .first()
-        .map(|aggregate| format!("weight {}", aggregate.weight));
+    let weight = info.aggregates.first().map(|aggregate| format!("weight {}", aggregate.weight));
     Vec::from_iter(info.aggregates.iter().map(text).chain(weight)).join(", ")
 }
 
@@ -190,15 +149,10 @@ fn access(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     };
     let speeds = |down: u64, up: u64| nonzero(down | up, |_| down_and_up([down, up].map(speed)));
     // Without an Rx Connect Speed the line is symmetric (RFC 2661 §4.4.4).
-    let up = Some(info.rx_bits_per_second)
-        .filter(|up| *up > 0)
-        .unwrap_or(info.tx_bits_per_second);
+    let up = Some(info.rx_bits_per_second).filter(|up| *up > 0).unwrap_or(info.tx_bits_per_second);
     vec![
         ("line speed", speeds(info.tx_bits_per_second, up)),
-        (
-            "sync rate",
-            speeds(info.line_down_bits_per_second, info.line_up_bits_per_second),
-        ),
+        ("sync rate", speeds(info.line_down_bits_per_second, info.line_up_bits_per_second)),
         ("circuit ID", info.circuit_id.clone()),
         ("remote ID", info.remote_id.clone()),
         ("calling", info.calling_number.clone()),
@@ -232,17 +186,7 @@ mod tests {
     #[test]
     fn rates_have_units() {
         let shown = [0, 100, 512_000, 2_500_000, 100_000_000, 1_000_000_000].map(bit_rate);
-        assert_eq!(
-            shown,
-            [
-                "0 bit/s",
-                "100 bit/s",
-                "512 kbit/s",
-                "2.5 Mbit/s",
-                "100 Mbit/s",
-                "1 Gbit/s"
-            ]
-        );
+        assert_eq!(shown, ["0 bit/s", "100 bit/s", "512 kbit/s", "2.5 Mbit/s", "100 Mbit/s", "1 Gbit/s"]);
     }
 
     #[test]
@@ -258,16 +202,11 @@ mod tests {
             tx_bits_per_second: 100_000_000,
             rate_up_bits_per_second: 512_000,
             mru: 1_492,
-            diagnosis: Some(Diagnosis {
-                dropped: dropped.into(),
-                ..Diagnosis::default()
-            }),
+            diagnosis: Some(Diagnosis { dropped: dropped.into(), ..Diagnosis::default() }),
             ..SessionInfo::default()
         };
-        let shown: Vec<String> = lines(&info)
-            .iter()
-            .map(|(label, value)| format!("{label}: {value}"))
-            .collect();
+        let shown: Vec<String> =
+            lines(&info).iter().map(|(label, value)| format!("{label}: {value}")).collect();
         for wanted in [
             "circuit ID: olt-3 1/2",
             "remote ID: DEU.X.77",
@@ -277,10 +216,7 @@ mod tests {
             "2 packets dropped by the source address check",
             "2 packets dropped by the upstream rate limit",
         ] {
-            assert!(
-                shown.iter().any(|line| line.contains(wanted)),
-                "{wanted}: {shown:?}"
-            );
+            assert!(shown.iter().any(|line| line.contains(wanted)), "{wanted}: {shown:?}");
         }
     }
 }

@@ -9,20 +9,8 @@ pub const AROUND_S: u64 = 900;
 
 /// Describes an event of any kind. The text is not escaped.
 pub fn describe(event: &TimelineEvent) -> String {
-    let TimelineEvent {
-        text,
-        subject,
-        detail,
-        operator,
-        user,
-        ..
-    } = event;
-    let about = Vec::from_iter(
-        [user, subject]
-            .into_iter()
-            .filter(|it| !it.is_empty())
-            .map(String::as_str),
-    );
+    let TimelineEvent { text, subject, detail, operator, user, .. } = event;
+    let about = Vec::from_iter([user, subject].into_iter().filter(|it| !it.is_empty()).map(String::as_str));
     let what = match () {
         () if !detail.is_empty() => detail.clone(),
         () if about.is_empty() => text.clone(),
@@ -45,9 +33,5 @@ pub fn lasted(event: &TimelineEvent) -> String {
 
 /// Returns `outage` or `mass disconnect`, for an event that a call was part of.
 pub fn outage_noun(event: &TimelineEvent) -> &'static str {
-    if event.is(EventKind::MassDisconnect) {
-        "mass disconnect"
-    } else {
-        "outage"
-    }
+    if event.is(EventKind::MassDisconnect) { "mass disconnect" } else { "outage" }
 }

@@ -89,10 +89,7 @@ impl Explanation {
     pub fn new(query: &str, report: WhyReport, clock: LocalTimeFormatter) -> Self {
         let mut summary = summarize(query, &report, clock);
         summary.notes.extend(outage_note(&report, clock));
-        Self {
-            story: summary,
-            report,
-        }
+        Self { story: summary, report }
     }
 }
 
@@ -106,10 +103,7 @@ impl Story {
             own if own.is_empty() || own == remedy => finding.text.clone(),
             own => format!("{} {own}", finding.text),
         };
-        let notes = findings
-            .iter()
-            .filter(|finding| !finding.text.is_empty())
-            .map(note);
+        let notes = findings.iter().filter(|finding| !finding.text.is_empty()).map(note);
         Self {
             headline,
             fault: fault.to_owned(),
@@ -126,11 +120,7 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
     // with the same name takes precedence.
     let is_pseudowire =
         |session: &SessionInfo| session.user.starts_with(holdfast_lns::rows::ethernet::PREFIX);
-    if let Some(wire) = report
-        .pseudowire
-        .as_ref()
-        .filter(|_| report.sessions.iter().all(is_pseudowire))
-    {
+    if let Some(wire) = report.pseudowire.as_ref().filter(|_| report.sessions.iter().all(is_pseudowire)) {
         return pseudowire::summarize(wire, report, clock);
     }
     if has_several_customers(report) {
@@ -145,16 +135,10 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
     };
     if let Some(other) = report.elsewhere.first() {
         let (user, ids) = (quoted(&other.user), ids(other));
-        summary
-            .notes
-            .push(format!("{user} is online now in another session, {ids}."));
+        summary.notes.push(format!("{user} is online now in another session, {ids}."));
     }
-    summary
-        .notes
-        .extend(node_problems(report).map(|finding| finding.text));
-    summary
-        .notes
-        .extend(report.turned_away.iter().map(|lac| refused_lac_note(lac, clock)));
+    summary.notes.extend(node_problems(report).map(|finding| finding.text));
+    summary.notes.extend(report.turned_away.iter().map(|lac| refused_lac_note(lac, clock)));
     summary
 }
 
@@ -173,57 +157,26 @@ pub fn is_online(session: &SessionInfo) -> bool {
 
 fn summarize_several_matches(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
     let at_least = if report.subscribers_more { "At least " } else { "" };
-    let headline = format!(
-        "{at_least}{} subscribers match \"{query}\":",
-        report.subscribers_total
-    );
-    let listed = report
-        .subscribers
-        .iter()
-        .map(|subscriber| subscriber_list_entry(subscriber, clock));
-    let more = report
-        .subscribers_total
-        .saturating_sub(report.subscribers.len() as u64);
+    let headline = format!("{at_least}{} subscribers match \"{query}\":", report.subscribers_total);
+    let listed = report.subscribers.iter().map(|subscriber| subscriber_list_entry(subscriber, clock));
+    let more = report.subscribers_total.saturating_sub(report.subscribers.len() as u64);
     let more = (more > 0).then(|| format!("  and {more} more"));
     let mut findings: Vec<DiagnosisFinding> = listed.chain(more).map(DiagnosisFinding::caveat).collect();
     findings.extend(node_problems(report));
-    findings.extend(
-        report
-            .past
-            .first()
-            .and_then(|newest| outage(newest, report, clock)),
-    );
+    findings.extend(report.past.first().and_then(|newest| outage(newest, report, clock)));
     for session in &report.sessions {
-        let of_tunnels = session
-            .diagnosis
-            .iter()
-            .flat_map(|known| findings::check_tunnels(session, known));
+        let of_tunnels = session.diagnosis.iter().flat_map(|known| findings::check_tunnels(session, known));
         let new: Vec<DiagnosisFinding> = of_tunnels.filter(|finding| !findings.contains(finding)).collect();
         findings.extend(new);
     }
-    Story::new(
-        headline,
-        findings,
-        "not known yet; repeat the command with one full user name",
-    )
+    Story::new(headline, findings, "not known yet; repeat the command with one full user name")
 }
 
 fn subscriber_list_entry(subscriber: &Subscriber, clock: LocalTimeFormatter) -> String {
-    let Subscriber {
-        user,
-        site,
-        calling_number,
-        circuit_id,
-        remote_id,
-        ..
-    } = subscriber;
+    let Subscriber { user, site, calling_number, circuit_id, remote_id, .. } = subscriber;
     let line = [calling_number, circuit_id, remote_id];
     let state = match subscriber.over_unix_s {
-        Some(over) => format!(
-            "offline, last call ended at {}: {}",
-            clock.at(over),
-            subscriber.cause
-        ),
+        Some(over) => format!("offline, last call ended at {}: {}", clock.at(over), subscriber.cause),
         None => subscriber.state.clone(),
     };
     let from = line.into_iter().find(|id| !id.is_empty() && !user.is_empty());
@@ -247,12 +200,7 @@ fn node_problems(report: &WhyReport) -> impl Iterator<Item = DiagnosisFinding> {
 }
 
 fn phase(session: &SessionInfo) -> (&'static str, &'static str) {
-    findings::phase(
-        session
-            .diagnosis
-            .as_ref()
-            .map_or("", |diagnosis| &diagnosis.phase),
-    )
+    findings::phase(session.diagnosis.as_ref().map_or("", |diagnosis| &diagnosis.phase))
 }
 
 fn summarize_no_match(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Story {
@@ -275,11 +223,7 @@ fn summarize_no_match(query: &str, report: &WhyReport, clock: LocalTimeFormatter
 fn refused_lac_note(lac: &PastCall, clock: LocalTimeFormatter) -> String {
     format!(
         "LAC {} ({}) was refused at {}: {}. {} Until this is fixed, its subscribers cannot connect.",
-        if lac.lac.is_empty() {
-            "of unknown name"
-        } else {
-            &lac.lac
-        },
+        if lac.lac.is_empty() { "of unknown name" } else { &lac.lac },
         lac.lac_address,
         clock.at(lac.over_unix_s),
         lac.cause,
@@ -292,11 +236,7 @@ fn ids(session: &SessionInfo) -> String {
 }
 
 fn session_name(session: &SessionInfo) -> String {
-    name(
-        &session.site,
-        &session.user,
-        [&session.calling_number, &session.circuit_id, &session.remote_id],
-    )
+    name(&session.site, &session.user, [&session.calling_number, &session.circuit_id, &session.remote_id])
 }
 
 fn name(site: &str, user: &str, line: [&String; 3]) -> String {

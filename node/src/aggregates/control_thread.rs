@@ -83,20 +83,14 @@ pub fn start(common: RuntimeHandles) -> ControlThread {
         let mut last = Instant::now();
         control.step(STEP_INTERVAL);
         loop {
-            let pause = if control.directions.is_empty() {
-                IDLE_STEP_INTERVAL
-            } else {
-                STEP_INTERVAL
-            };
+            let pause = if control.directions.is_empty() { IDLE_STEP_INTERVAL } else { STEP_INTERVAL };
             if kept.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
                 return;
             }
             control.step(std::mem::replace(&mut last, Instant::now()).elapsed());
         }
     };
-    let spawned = std::thread::Builder::new()
-        .name("aggregates".to_owned())
-        .spawn(run);
+    let spawned = std::thread::Builder::new().name("aggregates".to_owned()).spawn(run);
     spawned.expect("a starting node can create threads");
     ControlThread { _keep: keep }
 }
@@ -111,19 +105,14 @@ impl AggregateController {
         let (others, directory) = (self.peer_reports(), self.common.directory.clone());
         let number_of = |aggregate: &AggregateConfig| directory.aggregates().number(&config, &aggregate.name);
         let keys = Vec::from_iter(
-            config
-                .aggregates
-                .iter()
-                .map(|aggregate| (aggregate.name.clone(), number_of(aggregate))),
+            config.aggregates.iter().map(|aggregate| (aggregate.name.clone(), number_of(aggregate))),
         );
         let mut before = std::mem::take(&mut self.directions);
         let kept = Vec::from_iter(keys.iter().map(|key| before.remove(key)));
         // Lift the limits of removed aggregates, because sessions keep using their numbers until they are
         // reassigned.
         for ((_, number), _) in before {
-            Direction::BOTH
-                .into_iter()
-                .for_each(|direction| self.set_level(number, direction, 0, 0));
+            Direction::BOTH.into_iter().for_each(|direction| self.set_level(number, direction, 0, 0));
         }
         let (mut report, mut status) = (LoadReport::new(), Vec::new());
         for ((aggregate, (name, number)), sides) in config.aggregates.iter().zip(keys).zip(kept) {
@@ -131,18 +120,9 @@ impl AggregateController {
             let loads = Direction::BOTH.map(|direction| {
                 let others = others.as_ref().map_or(PeerLoad::CutOff, |reports| {
                     let loads = reports.iter().filter_map(|report| report.get(&aggregate.name));
-                    PeerLoad::Heard(
-                        loads.map(|loads| loads[direction as usize]).sum(),
-                        reports.len() + 1,
-                    )
+                    PeerLoad::Heard(loads.map(|loads| loads[direction as usize]).sum(), reports.len() + 1)
                 });
-                self.adjust(
-                    (number, aggregate),
-                    direction,
-                    &mut sides[direction as usize],
-                    elapsed,
-                    others,
-                )
+                self.adjust((number, aggregate), direction, &mut sides[direction as usize], elapsed, others)
             });
             if loads.iter().any(|load| load.used > 0.0) {
                 report.insert(aggregate.name.clone(), loads);
@@ -162,10 +142,7 @@ impl AggregateController {
         Direction::BOTH.map(|direction| {
             // Discard the bytes that an earlier aggregate with this number has counted.
             self.take_forwarded_bytes(number, direction);
-            DirectionState {
-                governor: FairShareController::new(nodes),
-                bytes: 0,
-            }
+            DirectionState { governor: FairShareController::new(nodes), bytes: 0 }
         })
     }
 
@@ -184,39 +161,20 @@ impl AggregateController {
             side.governor.load(elapsed, all, held),
             [aggregate.rate_up, aggregate.rate_down][direction as usize],
         );
-        self.set_level(
-            number,
-            direction,
-            side.governor.step(elapsed, rate, own, others),
-            aggregate.overhead,
-        );
+        self.set_level(number, direction, side.governor.step(elapsed, rate, own, others), aggregate.overhead);
         own
     }
 
     /// Returns the bytes that the slow path and the fast path have forwarded since the last call.
     fn take_forwarded_bytes(&mut self, number: u8, direction: Direction) -> AggregateBytes {
-        let mut now = self
-            .common
-            .directory
-            .aggregates()
-            .packets
-            .carried(number, direction);
-        now.all = now
-            .all
-            .wrapping_add(self.xdp.map_or(0, |fast| fast.carried(number, direction)));
+        let mut now = self.common.directory.aggregates().packets.carried(number, direction);
+        now.all = now.all.wrapping_add(self.xdp.map_or(0, |fast| fast.carried(number, direction)));
         let before = std::mem::replace(&mut self.last_bytes[usize::from(number)][direction as usize], now);
-        AggregateBytes {
-            all: now.all.wrapping_sub(before.all),
-            held: now.held.wrapping_sub(before.held),
-        }
+        AggregateBytes { all: now.all.wrapping_sub(before.all), held: now.held.wrapping_sub(before.held) }
     }
 
     fn set_level(&self, number: u8, direction: Direction, level: u64, overhead: u8) {
-        self.common
-            .directory
-            .aggregates()
-            .packets
-            .set(number, direction, level, overhead);
+        self.common.directory.aggregates().packets.set(number, direction, level, overhead);
         if let Some(fast) = self.xdp {
             fast.set(number, direction, level, overhead);
         }
@@ -235,11 +193,7 @@ impl AggregateController {
         let current = reports
             .iter()
             .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_MAX_AGE);
-        Some(
-            current
-                .filter_map(|(_, (_, report))| serde_json::from_slice(report).ok())
-                .collect(),
-        )
+        Some(current.filter_map(|(_, (_, report))| serde_json::from_slice(report).ok()).collect())
     }
 }
 
@@ -250,10 +204,5 @@ fn status_of(aggregate: &AggregateConfig, sides: &[DirectionState; 2], is_cut_of
         share_bits_per_second: side.governor.share(),
         node_bytes: side.bytes,
     });
-    AggregateStatus {
-        name: aggregate.name.clone(),
-        down,
-        up,
-        is_cut_off,
-    }
+    AggregateStatus { name: aggregate.name.clone(), down, up, is_cut_off }
 }

@@ -107,13 +107,7 @@ impl FairShareController {
     pub fn load(&self, elapsed: Duration, bytes: u64, held: u64) -> MeasuredLoad {
         let [used, held] =
             [bytes, held.min(bytes)].map(|bytes| bytes as f64 * 8.0 / elapsed.as_secs_f64().max(1e-6));
-        MeasuredLoad {
-            used,
-            free: used - held,
-            weight: held / self.level,
-            debt: self.debt,
-            nodes: 1.0,
-        }
+        MeasuredLoad { used, free: used - held, weight: held / self.level, debt: self.debt, nodes: 1.0 }
     }
 
     /// Returns the new level for an aggregate that is limited to `rate` bit/s. Rate and level are 0 if the
@@ -255,12 +249,7 @@ mod tests {
     }
 
     fn groups(nodes: [usize; 3]) -> Vec<SimulatedSessions> {
-        let group = |node, sessions, weight, demand| SimulatedSessions {
-            node,
-            sessions,
-            weight,
-            demand,
-        };
+        let group = |node, sessions, weight, demand| SimulatedSessions { node, sessions, weight, demand };
         vec![
             group(nodes[0], 100.0, 1.0, 8e7),
             group(nodes[1], 50.0, 3.0, 1.6e8),
@@ -270,10 +259,7 @@ mod tests {
 
     #[track_caller]
     fn assert_near(found: f64, expected: f64, tolerance: f64) {
-        assert!(
-            (found / expected - 1.0).abs() <= tolerance,
-            "{found} instead of {expected}"
-        );
+        assert!((found / expected - 1.0).abs() <= tolerance, "{found} instead of {expected}");
     }
 
     #[test]
@@ -290,11 +276,7 @@ mod tests {
                     .for_each(|(part, expected)| assert_near(*part, expected, 0.05));
                 assert_near(parts.iter().sum(), 1.0, 0.01);
             }
-            assert_near(
-                cluster.governors[2].share().expect("the aggregate is saturated") as f64,
-                2e7,
-                0.03,
-            );
+            assert_near(cluster.governors[2].share().expect("the aggregate is saturated") as f64, 2e7, 0.03);
         }
     }
 
@@ -302,12 +284,7 @@ mod tests {
     fn burst_of_five_times_the_limit_is_compensated() {
         let mut cluster = SimulatedCluster::new(1);
         cluster.run(5, &[]);
-        let burst = SimulatedSessions {
-            node: 0,
-            sessions: 500.0,
-            weight: 1.0,
-            demand: 1e8,
-        };
+        let burst = SimulatedSessions { node: 0, sessions: 500.0, weight: 1.0, demand: 1e8 };
         assert_near(cluster.run(10, &[burst])[0], 1.0, 0.03);
     }
 

@@ -38,15 +38,8 @@ async fn call(
 ) -> io::Result<Option<TestCallFailure>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let is_over_ip = plan
-        .v3
-        .as_ref()
-        .is_some_and(|dialling| dialling.transport == Transport::Ip);
-    let socket = if is_over_ip {
-        connect_raw(lns)?
-    } else {
-        connect(lns).await?
-    };
+    let is_over_ip = plan.v3.as_ref().is_some_and(|dialling| dialling.transport == Transport::Ip);
+    let socket = if is_over_ip { connect_raw(lns)? } else { connect(lns).await? };
     let started = Instant::now();
     let mut call = TestCall::dial(Duration::ZERO, plan, rand::random::<[u8; 16]>());
     let mut buffer = vec![0; DATAGRAM_MAX];

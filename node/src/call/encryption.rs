@@ -33,13 +33,9 @@ impl MppeCipherState {
 
     /// Decrypts an MPPE frame. Returns `None` if the frame is not MPPE, or if no key decrypts it.
     pub(super) fn decrypt(&mut self, now: Duration, frame: &[u8]) -> Option<Vec<u8>> {
-        let frame = Frame::parse(frame)
-            .ok()
-            .filter(|frame| frame.protocol == protocol::MPPE)?;
+        let frame = Frame::parse(frame).ok().filter(|frame| frame.protocol == protocol::MPPE)?;
         let (mut packet, now_ms) = (frame.information.to_vec(), now.as_millis() as u64);
-        self.receiver
-            .decrypt(now_ms, &mut self.budget, &mut packet, |_| true)
-            .ok()?;
+        self.receiver.decrypt(now_ms, &mut self.budget, &mut packet, |_| true).ok()?;
         Some(packet.split_off(HEADER))
     }
 }

@@ -75,10 +75,7 @@ impl fmt::Display for TestCallFailure {
 impl TestCallFailure {
     /// Returns whether the LNS has terminated PPP. PPP carries no reason code, so the cause is still unknown.
     pub(super) fn is_unexplained(&self) -> bool {
-        matches!(
-            self.reason,
-            FailureReason::Link(ClientFailure::Link(Cause::Terminated(_)))
-        )
+        matches!(self.reason, FailureReason::Link(ClientFailure::Link(Cause::Terminated(_))))
     }
 
     /// Returns troubleshooting advice for the user, or an empty string if there is none.
@@ -144,9 +141,7 @@ impl fmt::Display for FailureReason {
             Self::Call(CallEnd::Peer(Some(cdn))) => {
                 write!(f, "the LNS ended the session: ")?;
                 write_result_code(f, call_result_text(cdn.result.result), &cdn.result)?;
-                cdn.disconnect
-                    .iter()
-                    .try_for_each(|cause| write_ppp_cause(f, cause))
+                cdn.disconnect.iter().try_for_each(|cause| write_ppp_cause(f, cause))
             }
             Self::Call(CallEnd::Local(ours)) if ours.result == v3::UNSUPPORTED_TYPE => {
                 write!(f, "{}", EscapedText(&ours.text))
@@ -158,10 +153,7 @@ impl fmt::Display for FailureReason {
             Self::Call(CallEnd::Replaced) => f.write_str("the LNS reused the session ID for another call"),
             Self::Link(failure) => write_link_failure(f, failure),
             Self::Lost { target, answered } => {
-                write!(
-                    f,
-                    "{target} answered {answered} of {ECHOES_PER_TARGET} echo requests"
-                )
+                write!(f, "{target} answered {answered} of {ECHOES_PER_TARGET} echo requests")
             }
         }
     }
@@ -175,11 +167,7 @@ fn write_tunnel_close(f: &mut fmt::Formatter<'_>, end: &CloseReason, has_secret:
             write_result_code(f, stop_result_text(theirs.result), theirs)
         }
         CloseReason::Local(ours) if is_unauthorized(ours) && has_secret => {
-            write!(
-                f,
-                "the LNS did not prove that it knows the tunnel secret ({})",
-                EscapedText(&ours.text)
-            )
+            write!(f, "the LNS did not prove that it knows the tunnel secret ({})", EscapedText(&ours.text))
         }
         CloseReason::Local(ours) if is_unauthorized(ours) => {
             f.write_str("the LNS requires a tunnel secret, but none was given")
@@ -367,17 +355,9 @@ mod tests {
     #[test]
     fn result_codes_are_shown_as_text() {
         let mut cdn = Cdn::new(ResultCode::with_error(2, 4, "full"));
-        cdn.disconnect.push(DisconnectCause {
-            code: 16,
-            protocol: 0xc023,
-            direction: 1,
-            text: Vec::new(),
-        });
+        cdn.disconnect.push(DisconnectCause { code: 16, protocol: 0xc023, direction: 1, text: Vec::new() });
         assert_eq!(
-            format_failure(
-                TestCallStep::Session,
-                FailureReason::Call(CallEnd::Peer(Some(Box::new(cdn))))
-            ),
+            format_failure(TestCallStep::Session, FailureReason::Call(CallEnd::Peer(Some(Box::new(cdn))))),
             "session failed: the LNS ended the session: general error, not enough resources (result 2, error 4) \"full\", \
              authentication failed (PPP cause 16); check the LNS's log for this call"
         );
@@ -386,19 +366,13 @@ mod tests {
     #[test]
     fn text_from_the_peer_is_escaped() {
         let refused = |text: &[u8]| FailureReason::Link(ClientFailure::Refused(text.to_vec())).to_string();
-        assert_eq!(
-            refused(b"no\x1b[2J\n"),
-            "the LNS rejected the login: \"no\\x{1b}[2J\\x{0a}\""
-        );
+        assert_eq!(refused(b"no\x1b[2J\n"), "the LNS rejected the login: \"no\\x{1b}[2J\\x{0a}\"");
         assert_eq!(refused(b""), "the LNS rejected the login without giving a reason");
         let stop = FailureReason::Tunnel {
             end: CloseReason::Peer(Some(ResultCode::with_error(4, 0, "\r"))),
             has_secret: true,
         };
-        assert_eq!(
-            stop.to_string(),
-            "the LNS ended the tunnel: not authorized (result 4) \"\\x{0d}\""
-        );
+        assert_eq!(stop.to_string(), "the LNS ended the tunnel: not authorized (result 4) \"\\x{0d}\"");
     }
 
     #[test]

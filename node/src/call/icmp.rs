@@ -94,12 +94,7 @@ mod tests {
         packet[22..24].copy_from_slice(&[0, 0]);
         let sum = checksum(&packet[HEADER..]);
         packet[22..24].copy_from_slice(&sum.to_be_bytes());
-        let expected = EchoReply {
-            source: server,
-            destination: client,
-            id: 7,
-            sequence: 9,
-        };
+        let expected = EchoReply { source: server, destination: client, id: 7, sequence: 9 };
         assert_eq!(parse_echo_reply(&packet), Some(expected));
         packet[HEADER + 10] ^= 1;
         assert_eq!(parse_echo_reply(&packet), None, "damaged");

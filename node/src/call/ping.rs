@@ -94,16 +94,9 @@ impl Pinger {
             return Some(PingAction::Done(self.finish(now, target)));
         }
         self.echoes.push((now, None));
-        self.due = now
-            + if sent + 1 == ECHOES_PER_TARGET {
-                LAST_REPLY_TIMEOUT
-            } else {
-                INTERVAL
-            };
+        self.due = now + if sent + 1 == ECHOES_PER_TARGET { LAST_REPLY_TIMEOUT } else { INTERVAL };
         let sequence = self.first_sequence.wrapping_add(sent);
-        Some(PingAction::Send(echo_request(
-            self.own, target, self.id, sequence, PAYLOAD,
-        )))
+        Some(PingAction::Send(echo_request(self.own, target, self.id, sequence, PAYLOAD)))
     }
 
     fn finish(&mut self, now: Duration, target: Ipv4Addr) -> StepOutcome {
@@ -113,11 +106,7 @@ impl Pinger {
         self.due = now;
         let answered = answers.len() as u16;
         let sum: Duration = answers.into_iter().sum();
-        StepOutcome::Ping {
-            target,
-            answered,
-            round_trip: sum.checked_div(answered.into()),
-        }
+        StepOutcome::Ping { target, answered, round_trip: sum.checked_div(answered.into()) }
     }
 }
 
@@ -164,21 +153,11 @@ pub(super) mod tests {
     #[test]
     fn reply_triggers_next_ping_and_unresponsive_target_times_out() {
         let (done, elapsed) = run_pings(&[GATEWAY, UNRESPONSIVE]);
-        let answered = StepOutcome::Ping {
-            target: GATEWAY,
-            answered: 3,
-            round_trip: Some(Duration::from_millis(5)),
-        };
-        let silent = StepOutcome::Ping {
-            target: UNRESPONSIVE,
-            answered: 0,
-            round_trip: None,
-        };
+        let answered =
+            StepOutcome::Ping { target: GATEWAY, answered: 3, round_trip: Some(Duration::from_millis(5)) };
+        let silent = StepOutcome::Ping { target: UNRESPONSIVE, answered: 0, round_trip: None };
         assert_eq!(done, [answered, silent]);
-        assert_eq!(
-            elapsed,
-            START_DELAY + Duration::from_millis(15) + INTERVAL * 2 + LAST_REPLY_TIMEOUT
-        );
+        assert_eq!(elapsed, START_DELAY + Duration::from_millis(15) + INTERVAL * 2 + LAST_REPLY_TIMEOUT);
     }
 
     #[test]
@@ -193,10 +172,7 @@ pub(super) mod tests {
             (OWN, UNRESPONSIVE, 7, 1),
             (UNRESPONSIVE, GATEWAY, 7, 1),
         ] {
-            pings.handle_packet(
-                START_DELAY,
-                &reply_to_echo(echo_request(own, target, id, sequence, 0)),
-            );
+            pings.handle_packet(START_DELAY, &reply_to_echo(echo_request(own, target, id, sequence, 0)));
             assert_eq!(pings.echoes[0].1, None, "{own} {target} {id} {sequence}");
         }
         pings.handle_packet(START_DELAY, &reply_to_echo(packet));

@@ -169,17 +169,11 @@ impl TestCall {
     }
 
     fn transport(&self) -> Transport {
-        self.plan
-            .v3
-            .as_ref()
-            .map_or(Transport::Udp, |dialling| dialling.transport)
+        self.plan.v3.as_ref().map_or(Transport::Udp, |dialling| dialling.transport)
     }
 
     fn handle_v3(&mut self, now: Duration, datagram: &[u8]) {
-        let (transport, own) = (
-            self.transport(),
-            v3::session_id((self.connection.local(), self.session)),
-        );
+        let (transport, own) = (self.transport(), v3::session_id((self.connection.local(), self.session)));
         let format = self.connection.pseudowire(self.session).map(|wire| wire.receive);
         match (transport.session_id(datagram), format) {
             (None, _) => {
@@ -230,15 +224,8 @@ impl TestCall {
     }
 
     fn handle_frame(&mut self, now: Duration, payload: &[u8]) {
-        let decrypted = self
-            .encryption
-            .as_mut()
-            .and_then(|encryption| encryption.decrypt(now, payload));
-        match (
-            Frame::parse(decrypted.as_deref().unwrap_or(payload)),
-            &mut self.client,
-            &mut self.pings,
-        ) {
+        let decrypted = self.encryption.as_mut().and_then(|encryption| encryption.decrypt(now, payload));
+        match (Frame::parse(decrypted.as_deref().unwrap_or(payload)), &mut self.client, &mut self.pings) {
             (Ok(frame), _, Some(pings)) if frame.protocol == protocol::IPV4 => {
                 pings.handle_packet(now, frame.information);
             }
@@ -309,16 +296,12 @@ impl TestCall {
                 self.advance(
                     now,
                     TestCallStep::Session,
-                    Some(StepOutcome::Tunnel {
-                        lns,
-                        is_v3: self.connection.control().is_some(),
-                    }),
+                    Some(StepOutcome::Tunnel { lns, is_v3: self.connection.control().is_some() }),
                 );
                 // This fails if a StopCCN has already arrived. The next event then reports the closed tunnel.
                 let _ = match self.plan.outgoing.clone() {
                     Some(number) => {
-                        self.connection
-                            .place_outgoing_call(now, self.session, self.build_ocrq(number))
+                        self.connection.place_outgoing_call(now, self.session, self.build_ocrq(number))
                     }
                     None => {
                         let random = u128::from_be_bytes(self.random.block()) as u64;
@@ -334,20 +317,14 @@ impl TestCall {
             }
             Event::CallAnswered { peer, .. } => {
                 self.peer = Some(peer);
-                let ids = match self
-                    .connection
-                    .control()
-                    .zip(self.connection.pseudowire(self.session))
-                {
+                let ids = match self.connection.control().zip(self.connection.pseudowire(self.session)) {
                     Some((control, wire)) => {
                         self.data_ns = wire.send.sequencing.then_some(0);
                         Some((control.peer_id, wire.peer_id))
                     }
-                    None => self
-                        .connection
-                        .peer()
-                        .tunnel
-                        .map(|tunnel| (tunnel.get().into(), peer.get().into())),
+                    None => {
+                        self.connection.peer().tunnel.map(|tunnel| (tunnel.get().into(), peer.get().into()))
+                    }
                 };
                 let ids = ids.map(|(tunnel, session)| StepOutcome::Session { tunnel, session });
                 self.advance(now, TestCallStep::Link, ids);
@@ -392,16 +369,8 @@ impl TestCall {
             sub_address: None,
             vendor_avps: Vec::new(),
         };
-        let iccn = Iccn {
-            tx_speed: CONNECT_SPEED,
-            framing_type: framing::SYNCHRONOUS,
-            ..Iccn::default()
-        };
-        Dial {
-            icrq,
-            iccn,
-            random_vector: None,
-        }
+        let iccn = Iccn { tx_speed: CONNECT_SPEED, framing_type: framing::SYNCHRONOUS, ..Iccn::default() };
+        Dial { icrq, iccn, random_vector: None }
     }
 
     /// Handles the end of the session on the LNS. PPP stops without a Terminate-Request, because it has no
@@ -424,18 +393,11 @@ impl TestCall {
                 self.advance(now, TestCallStep::Authentication, None)
             }
             ClientEvent::Authenticated(method) if self.step == TestCallStep::Authentication => {
-                self.advance(
-                    now,
-                    TestCallStep::Address,
-                    Some(StepOutcome::Authentication(method)),
-                );
+                self.advance(now, TestCallStep::Address, Some(StepOutcome::Authentication(method)));
             }
             ClientEvent::Ipv4 { own, server } if self.step == TestCallStep::Address => {
-                self.encryption = self
-                    .client
-                    .as_ref()
-                    .and_then(Client::mppe_keys)
-                    .map(|keys| MppeCipherState::new(&keys));
+                self.encryption =
+                    self.client.as_ref().and_then(Client::mppe_keys).map(|keys| MppeCipherState::new(&keys));
                 let reached = StepOutcome::Address { own, gateway: server };
                 self.advance(now, TestCallStep::Ping, Some(reached));
                 self.start_pings(now, own, server);
@@ -464,22 +426,16 @@ impl TestCall {
         let ids = self.connection.peer().tunnel.zip(self.peer);
         let ns = self.data_ns;
         self.data_ns = ns.map(|ns| ns.wrapping_add(1));
-        let datagram = ids.and_then(
-            |(tunnel, session)| match self.connection.pseudowire(self.session) {
-                Some(wire) => {
-                    let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
-                    wire.is_active()
-                        .then(|| wire.send.message(self.transport(), wire.peer_id, ns, frame))
-                }
-                None => DataHeader {
-                    ns: ns.map(|ns| ns as u16),
-                    ..DataHeader::short(tunnel, session)
-                }
-                .message(frame),
-            },
-        );
-        self.outputs
-            .extend(datagram.map(|datagram| Output::Send(Secret::new(datagram))));
+        let datagram = ids.and_then(|(tunnel, session)| match self.connection.pseudowire(self.session) {
+            Some(wire) => {
+                let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
+                wire.is_active().then(|| wire.send.message(self.transport(), wire.peer_id, ns, frame))
+            }
+            None => {
+                DataHeader { ns: ns.map(|ns| ns as u16), ..DataHeader::short(tunnel, session) }.message(frame)
+            }
+        });
+        self.outputs.extend(datagram.map(|datagram| Output::Send(Secret::new(datagram))));
     }
 
     fn start_pings(&mut self, now: Duration, own: Ipv4Addr, gateway: Option<Ipv4Addr>) {
@@ -531,8 +487,7 @@ impl TestCall {
 
     fn report(&mut self, now: Duration, what: StepOutcome) {
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.since, now));
-        self.outputs
-            .push_back(Output::Done(CompletedStep { what, took: elapsed }));
+        self.outputs.push_back(Output::Done(CompletedStep { what, took: elapsed }));
     }
 
     /// Records the first failure and starts the teardown. Later failures, and failures during the teardown,
@@ -568,8 +523,7 @@ impl TestCall {
         // The session or the tunnel may already be closed.
         let cdn = Cdn::new(ResultCode::new(call_result::LOSS_OF_CARRIER));
         let _ = self.connection.close_call(now, self.session, cdn);
-        self.connection
-            .close(now, ResultCode::new(stop_result::GENERAL_REQUEST));
+        self.connection.close(now, ResultCode::new(stop_result::GENERAL_REQUEST));
     }
 
     fn finish(&mut self) {

@@ -47,11 +47,7 @@ struct LnsBehaviour {
 }
 
 fn working_lns() -> LnsBehaviour {
-    LnsBehaviour {
-        password: "hunter2",
-        alive: Some(GATEWAY),
-        ..LnsBehaviour::default()
-    }
+    LnsBehaviour { password: "hunter2", alive: Some(GATEWAY), ..LnsBehaviour::default() }
 }
 
 struct MockLns {
@@ -66,14 +62,7 @@ struct MockLns {
 
 impl MockLns {
     fn new(behaviour: LnsBehaviour) -> Self {
-        Self {
-            behaviour,
-            tunnel: None,
-            link: None,
-            caller: None,
-            closed: Vec::new(),
-            out: Vec::new(),
-        }
+        Self { behaviour, tunnel: None, link: None, caller: None, closed: Vec::new(), out: Vec::new() }
     }
 
     fn handle_input(&mut self, now: Duration, datagram: &[u8]) {
@@ -90,17 +79,13 @@ impl MockLns {
     }
 
     fn handle_sccrq(&mut self, now: Duration, body: &[u8]) {
-        let context = Context {
-            secret: None,
-            permissive: false,
-        };
+        let context = Context { secret: None, permissive: false };
         let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &context) else {
             panic!("no SCCRQ");
         };
         if self.behaviour.refuses_tunnels {
             let result = ResultCode::with_error(4, 0, "unknown LAC");
-            self.out
-                .push(Refusal::new(TUNNEL, sccrq.assigned_tunnel_id, result).octets);
+            self.out.push(Refusal::new(TUNNEL, sccrq.assigned_tunnel_id, result).octets);
             return;
         }
         let settings = Settings {
@@ -121,12 +106,7 @@ impl MockLns {
             return self.link.as_mut().expect("a link").handle_input(now, payload);
         }
         if Some(&frame.information[16..20])
-            == self
-                .behaviour
-                .alive
-                .map(|alive| alive.octets())
-                .as_ref()
-                .map(|a| &a[..])
+            == self.behaviour.alive.map(|alive| alive.octets()).as_ref().map(|a| &a[..])
         {
             let packet = reply_to_echo(frame.information.to_vec());
             self.send_frame(&frame::encode(protocol::IPV4, &packet));
@@ -151,15 +131,10 @@ impl MockLns {
                 }
                 Event::CallRequested { peer, .. } => {
                     self.caller = Some(peer);
-                    tunnel
-                        .accept_call(now, peer, SESSION)
-                        .expect("the call is pending");
+                    tunnel.accept_call(now, peer, SESSION).expect("the call is pending");
                 }
                 Event::CallConnected { .. } => {
-                    let config = LinkConfig {
-                        auth: vec![AuthMethod::Pap],
-                        ..LinkConfig::default()
-                    };
+                    let config = LinkConfig { auth: vec![AuthMethod::Pap], ..LinkConfig::default() };
                     self.link = Some(Link::start(now, Arc::new(config), None, 9));
                 }
                 Event::CallClosed { .. } => self.closed.push("call"),
@@ -188,19 +163,12 @@ impl MockLns {
                     let password = holdfast_ppp::Secret::new(self.behaviour.password);
                     let verdict = match request.verify(&password) {
                         Some(_) => Verdict::Accept {
-                            ipcp: Some(IpcpConfig {
-                                local: GATEWAY,
-                                peer: ADDRESS,
-                                dns: [None; 2],
-                            }),
+                            ipcp: Some(IpcpConfig { local: GATEWAY, peer: ADDRESS, dns: [None; 2] }),
                             ipv6cp: None,
                             message: Vec::new(),
                             ms_chap_success: None,
                         },
-                        None => Verdict::Reject {
-                            message: b"no such user".to_vec(),
-                            ms_chap_error: None,
-                        },
+                        None => Verdict::Reject { message: b"no such user".to_vec(), ms_chap_error: None },
                     };
                     link.verdict(now, serial, verdict);
                 }
@@ -277,35 +245,16 @@ fn failure(plan: CallOptions, behaviour: LnsBehaviour) -> String {
 fn successful_call_completes_every_step_and_closes_cleanly() {
     let secret = Some(Secret::new("s"));
     let mut world = Fixture::new(
-        CallOptions {
-            secret,
-            ..default_options()
-        },
-        LnsBehaviour {
-            secret: Some("s"),
-            ..working_lns()
-        },
+        CallOptions { secret, ..default_options() },
+        LnsBehaviour { secret: Some("s"), ..working_lns() },
     );
     assert_eq!(world.run_to_end(), None);
     let expected = [
-        StepOutcome::Tunnel {
-            lns: b"lns".to_vec(),
-            is_v3: false,
-        },
-        StepOutcome::Session {
-            tunnel: TUNNEL.get().into(),
-            session: SESSION.get().into(),
-        },
+        StepOutcome::Tunnel { lns: b"lns".to_vec(), is_v3: false },
+        StepOutcome::Session { tunnel: TUNNEL.get().into(), session: SESSION.get().into() },
         StepOutcome::Authentication(Some(AuthMethod::Pap)),
-        StepOutcome::Address {
-            own: ADDRESS,
-            gateway: Some(GATEWAY),
-        },
-        StepOutcome::Ping {
-            target: GATEWAY,
-            answered: ECHOES_PER_TARGET,
-            round_trip: Some(Duration::ZERO),
-        },
+        StepOutcome::Address { own: ADDRESS, gateway: Some(GATEWAY) },
+        StepOutcome::Ping { target: GATEWAY, answered: ECHOES_PER_TARGET, round_trip: Some(Duration::ZERO) },
     ];
     assert_eq!(world.done, expected);
     assert_eq!(world.lns.closed, ["link", "call", "tunnel"]);
@@ -315,57 +264,36 @@ fn successful_call_completes_every_step_and_closes_cleanly() {
 
 #[test]
 fn each_rejection_is_reported_with_its_step() {
-    let with_secret = || CallOptions {
-        secret: Some(Secret::new("s")),
-        ..default_options()
-    };
+    let with_secret = || CallOptions { secret: Some(Secret::new("s")), ..default_options() };
     for (plan, behaviour, expected) in [
         (
             default_options(),
-            LnsBehaviour {
-                refuses_tunnels: true,
-                ..working_lns()
-            },
+            LnsBehaviour { refuses_tunnels: true, ..working_lns() },
             "tunnel failed: the LNS ended the tunnel: not authorized (result 4) \"unknown LAC\"",
         ),
         (
             with_secret(),
-            LnsBehaviour {
-                secret: Some("other"),
-                ..working_lns()
-            },
+            LnsBehaviour { secret: Some("other"), ..working_lns() },
             "tunnel failed: the LNS did not prove that it knows the tunnel secret",
         ),
         (
             default_options(),
-            LnsBehaviour {
-                secret: Some("s"),
-                ..working_lns()
-            },
+            LnsBehaviour { secret: Some("s"), ..working_lns() },
             "tunnel failed: the LNS requires a tunnel secret, but none was given",
         ),
         (
             default_options(),
-            LnsBehaviour {
-                refuses_calls: true,
-                ..working_lns()
-            },
+            LnsBehaviour { refuses_calls: true, ..working_lns() },
             "session failed: the LNS ended the session: general error, not enough resources (result 2, error 4) \"full\"",
         ),
         (
             default_options(),
-            LnsBehaviour {
-                password: "hunter3",
-                ..working_lns()
-            },
+            LnsBehaviour { password: "hunter3", ..working_lns() },
             "authentication failed: the LNS rejected the login: \"no such user\"",
         ),
         (
             default_options(),
-            LnsBehaviour {
-                alive: None,
-                ..working_lns()
-            },
+            LnsBehaviour { alive: None, ..working_lns() },
             "ping failed: 100.64.0.1 answered 0 of 3 echo requests",
         ),
     ] {
@@ -378,28 +306,12 @@ fn each_rejection_is_reported_with_its_step() {
 fn unresponsive_target_fails_the_call_but_others_are_still_pinged() {
     let silent = Ipv4Addr::new(192, 0, 2, 1);
     let targets = vec![silent, GATEWAY];
-    let mut world = Fixture::new(
-        CallOptions {
-            targets,
-            ..default_options()
-        },
-        working_lns(),
-    );
+    let mut world = Fixture::new(CallOptions { targets, ..default_options() }, working_lns());
     let message = world.run_to_end().expect("a failure");
-    assert!(
-        message.starts_with("ping failed: 192.0.2.1 answered 0 of 3"),
-        "{message}"
-    );
+    assert!(message.starts_with("ping failed: 192.0.2.1 answered 0 of 3"), "{message}");
     let last = world.done.last().expect("steps");
     assert!(
-        matches!(
-            last,
-            StepOutcome::Ping {
-                target: GATEWAY,
-                answered: ECHOES_PER_TARGET,
-                ..
-            }
-        ),
+        matches!(last, StepOutcome::Ping { target: GATEWAY, answered: ECHOES_PER_TARGET, .. }),
         "{last:?}"
     );
     assert_eq!(world.lns.closed, ["link", "call", "tunnel"]);
@@ -408,13 +320,7 @@ fn unresponsive_target_fails_the_call_but_others_are_still_pinged() {
 #[test]
 fn interrupted_call_closes_cleanly() {
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    let mut world = Fixture::new(
-        CallOptions {
-            targets,
-            ..default_options()
-        },
-        working_lns(),
-    );
+    let mut world = Fixture::new(CallOptions { targets, ..default_options() }, working_lns());
     world.exchange();
     assert_eq!(world.result, None, "it waits for the echo");
     world.call.hang_up(world.now);
@@ -425,10 +331,7 @@ fn interrupted_call_closes_cleanly() {
 #[test]
 fn call_waits_for_the_cdn_after_the_lns_terminates_ppp() {
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    let plan = CallOptions {
-        targets,
-        ..default_options()
-    };
+    let plan = CallOptions { targets, ..default_options() };
     for gives_reason in [true, false] {
         let mut world = Fixture::new(plan.clone(), working_lns());
         world.exchange();
@@ -481,13 +384,7 @@ fn call_times_out_if_the_lns_stops_responding_at_any_step() {
             match world.call.poll_output() {
                 Some(Output::Over(failure)) => over = Some(failure),
                 Some(Output::Done(done)) => {
-                    was_pinged |= matches!(
-                        done.what,
-                        StepOutcome::Ping {
-                            answered: ECHOES_PER_TARGET,
-                            ..
-                        }
-                    );
+                    was_pinged |= matches!(done.what, StepOutcome::Ping { answered: ECHOES_PER_TARGET, .. });
                 }
                 Some(Output::Send(_)) => {}
                 None => {
@@ -506,33 +403,15 @@ fn call_times_out_if_the_lns_stops_responding_at_any_step() {
 #[test]
 fn unreachable_error_is_fatal_only_before_the_tunnel_is_up() {
     let mut world = Fixture::new(default_options(), working_lns());
-    world
-        .call
-        .handle_unreachable(world.now, "nobody listens".to_owned());
+    world.call.handle_unreachable(world.now, "nobody listens".to_owned());
     let message = world.run_to_end().expect("a failure");
-    assert!(
-        message.starts_with("tunnel failed: nobody listens; check that"),
-        "{message}"
-    );
+    assert!(message.starts_with("tunnel failed: nobody listens; check that"), "{message}");
 
     let targets = vec![Ipv4Addr::new(192, 0, 2, 1)];
-    let mut world = Fixture::new(
-        CallOptions {
-            targets,
-            ..default_options()
-        },
-        working_lns(),
-    );
+    let mut world = Fixture::new(CallOptions { targets, ..default_options() }, working_lns());
     world.exchange();
-    world
-        .call
-        .handle_unreachable(world.now, "nobody listens".to_owned());
-    assert!(
-        world
-            .run_to_end()
-            .expect("a failure")
-            .starts_with("ping failed: 192.0.2.1")
-    );
+    world.call.handle_unreachable(world.now, "nobody listens".to_owned());
+    assert!(world.run_to_end().expect("a failure").starts_with("ping failed: 192.0.2.1"));
 }
 
 proptest! {

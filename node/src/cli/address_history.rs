@@ -14,17 +14,10 @@ use super::{CliError, NodeArgs, request};
 pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Result<(), CliError> {
     let (address, vrf) = holdfast_management::support::split_vrf(address.trim());
     let address: IpAddr = address.parse().map_err(|_| {
-        CliError::Usage(format!(
-            "--at needs an IPv4 or IPv6 address, not \"{}\"",
-            names::printable(address)
-        ))
+        CliError::Usage(format!("--at needs an IPv4 or IPv6 address, not \"{}\"", names::printable(address)))
     })?;
     let lookup = match vrf.map(str::to_owned) {
-        Some(vrf) => Request::HolderInVrf {
-            address,
-            vrf,
-            at_unix_s,
-        },
+        Some(vrf) => Request::HolderInVrf { address, vrf, at_unix_s },
         None => Request::Holder { address, at_unix_s },
     };
     let Reply::Holder(report) = request::request_reply(node, lookup)? else {
@@ -34,9 +27,7 @@ pub fn show(node: &NodeArgs, address: &str, at_unix_s: u64, json: bool) -> Resul
         return output::print_json(&report);
     }
     let mut output = BufferedStdout::new();
-    lines(address, &report, local_offset)
-        .iter()
-        .try_for_each(|line| output.line(names::printable(line)))?;
+    lines(address, &report, local_offset).iter().try_for_each(|line| output.line(names::printable(line)))?;
     output.finish()
 }
 
@@ -53,11 +44,7 @@ fn lines(address: IpAddr, report: &HolderReport, zone: fn(OffsetDateTime) -> Utc
         let local = time.to_offset(zone(time));
         let (hours, minutes, _) = local.offset().as_hms();
         let (hour, minute, second) = local.to_hms();
-        format!(
-            "{} {hour:02}:{minute:02}:{second:02}{hours:+03}:{:02}",
-            local.date(),
-            minutes.abs()
-        )
+        format!("{} {hour:02}:{minute:02}:{second:02}{hours:+03}:{:02}", local.date(), minutes.abs())
     };
     let period = |it: &Tenure| {
         format!(
@@ -67,10 +54,7 @@ fn lines(address: IpAddr, report: &HolderReport, zone: fn(OffsetDateTime) -> Utc
             it.until_unix_s.map_or_else(|| "now".to_owned(), at)
         )
     };
-    let (when, holders) = (
-        at(report.at_unix_s),
-        Vec::from_iter(report.holders.iter().map(name)),
-    );
+    let (when, holders) = (at(report.at_unix_s), Vec::from_iter(report.holders.iter().map(name)));
     let mut lines = vec![match report.since_unix_s {
         _ if !holders.is_empty() => format!("At {when}, {address} belonged to {}.", holders.join(" and ")),
         Some(since) if since <= report.at_unix_s => {
@@ -129,33 +113,18 @@ fn parse(
             .ok_or_else(invalid);
     }
     let text = text.to_ascii_uppercase().replace("UTC", "Z").replace("GMT", "Z");
-    let (date, rest) = match text
-        .split_once(['T', ' '])
-        .filter(|(date, _)| !date.contains(':'))
-    {
+    let (date, rest) = match text.split_once(['T', ' ']).filter(|(date, _)| !date.contains(':')) {
         Some((date, rest)) => (
-            Some(
-                parse_date(date)
-                    .filter(|date| (1970..9999).contains(&date.year()))
-                    .ok_or_else(invalid)?,
-            ),
+            Some(parse_date(date).filter(|date| (1970..9999).contains(&date.year())).ok_or_else(invalid)?),
             rest,
         ),
         None => (None, text.as_str()),
     };
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
-    let offset = (!offset.is_empty())
-        .then(|| parse_offset(offset).ok_or_else(invalid))
-        .transpose()?;
-    let (time, local) = (
-        parse_clock(time.trim()).ok_or_else(invalid)?,
-        now.to_offset(offset.unwrap_or_else(|| zone(now))),
-    );
-    let date = date.or(if time > local.time() {
-        local.date().previous_day()
-    } else {
-        Some(local.date())
-    });
+    let offset = (!offset.is_empty()).then(|| parse_offset(offset).ok_or_else(invalid)).transpose()?;
+    let (time, local) =
+        (parse_clock(time.trim()).ok_or_else(invalid)?, now.to_offset(offset.unwrap_or_else(|| zone(now))));
+    let date = date.or(if time > local.time() { local.date().previous_day() } else { Some(local.date()) });
     let wall = PrimitiveDateTime::new(date.ok_or_else(invalid)?, time);
     if let Some(offset) = offset {
         return Ok(wall.assume_offset(offset));
@@ -163,17 +132,15 @@ fn parse(
     // Around a daylight saving change, a local time can be ambiguous or nonexistent.
     let offsets = [-Duration::DAY, Duration::DAY].map(|shift| zone(wall.assume_utc().saturating_add(shift)));
     let mut moments = Vec::from_iter(
-        offsets
-            .map(|offset| wall.assume_offset(offset))
-            .into_iter()
-            .filter(|it| zone(*it) == it.offset()),
+        offsets.map(|offset| wall.assume_offset(offset)).into_iter().filter(|it| zone(*it) == it.offset()),
     );
     moments.dedup();
     match moments[..] {
         [moment] => Ok(moment),
-        _ => Err(
-            "the clocks were changed at that local time; add the offset from UTC, such as +01:00".to_owned(),
-        ),
+        _ => {
+            Err("the clocks were changed at that local time; add the offset from UTC, such as +01:00"
+                .to_owned())
+        }
     }
 }
 
@@ -191,12 +158,8 @@ mod tests {
     }
 
     fn parsed(text: &str) -> Result<i64, String> {
-        parse(
-            text,
-            OffsetDateTime::from_unix_timestamp(SAMPLE_TIME + 12 * 3_600).unwrap(),
-            berlin,
-        )
-        .map(OffsetDateTime::unix_timestamp)
+        parse(text, OffsetDateTime::from_unix_timestamp(SAMPLE_TIME + 12 * 3_600).unwrap(), berlin)
+            .map(OffsetDateTime::unix_timestamp)
     }
 
     #[test]
@@ -213,14 +176,9 @@ mod tests {
             "2026-12-24 19:00:05 UTC+1",
             "@1798135205",
         ];
-        same.iter()
-            .for_each(|text| assert_eq!(parsed(text), Ok(SAMPLE_TIME), "{text}"));
+        same.iter().for_each(|text| assert_eq!(parsed(text), Ok(SAMPLE_TIME), "{text}"));
         assert_eq!(parsed("2026-10-24 03:00"), Ok(END_OF_DST - 86_400), "summer time");
-        assert!(
-            parsed("2026-10-25 02:30")
-                .unwrap_err()
-                .contains("clocks were changed")
-        );
+        assert!(parsed("2026-10-25 02:30").unwrap_err().contains("clocks were changed"));
         for text in [
             "",
             "yesterday",

@@ -79,18 +79,12 @@ impl FromStr for LnsEndpoint {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let of_address = |address: SocketAddr| (address.ip().to_string(), address.port());
-        let (host, port) = match (
-            text.parse::<IpAddr>(),
-            text.parse::<SocketAddr>(),
-            text.split_once(':'),
-        ) {
+        let (host, port) = match (text.parse::<IpAddr>(), text.parse::<SocketAddr>(), text.split_once(':')) {
             (Ok(address), ..) => (address.to_string(), UDP_PORT),
             (_, Ok(address), _) => of_address(address),
             (.., None) => (text.to_owned(), UDP_PORT),
             (.., Some((host, port))) => {
-                let port = port
-                    .parse()
-                    .map_err(|_| format!("\"{port}\" is not a valid port"))?;
+                let port = port.parse().map_err(|_| format!("\"{port}\" is not a valid port"))?;
                 (host.to_owned(), port)
             }
         };
@@ -157,15 +151,11 @@ pub fn run(args: CallArgs) -> Result<(), CliError> {
 
 fn build_call_options(args: CallArgs) -> Result<CallOptions, CliError> {
     if args.ping.len() > MAX_TARGETS {
-        return Err(CliError::Usage(format!(
-            "--ping can be given at most {MAX_TARGETS} times"
-        )));
+        return Err(CliError::Usage(format!("--ping can be given at most {MAX_TARGETS} times")));
     }
     let secret = password_input::from_file_or_env(args.secret_file.as_deref(), "HOLDFAST_CALL_SECRET")?;
     let has_secret = secret.as_ref().is_some_and(|secret| !secret.is_empty());
-    let v3 = args
-        .v3
-        .into_dial_settings(&args.user, has_secret, args.outgoing.is_some())?;
+    let v3 = args.v3.into_dial_settings(&args.user, has_secret, args.outgoing.is_some())?;
     let password =
         match password_input::from_file_or_env(args.password_file.as_deref(), "HOLDFAST_CALL_PASSWORD")? {
             Some(password) => Some(password),
@@ -225,35 +215,24 @@ fn as_line(done: &CompletedStep) -> String {
     let (name, text) = match &done.what {
         StepOutcome::Tunnel { lns, is_v3 } => {
             let version = if *is_v3 { " in L2TPv3" } else { "" };
-            (
-                "tunnel",
-                format!("established with \"{}\"{version}", EscapedText(lns)),
-            )
+            ("tunnel", format!("established with \"{}\"{version}", EscapedText(lns)))
         }
         StepOutcome::Session { tunnel, session } => ("session", format!("{tunnel}/{session} at the LNS")),
         StepOutcome::Authentication(None) => ("authentication", "not requested by the LNS".to_owned()),
-        StepOutcome::Authentication(Some(method)) => (
-            "authentication",
-            format!("accepted with {}", method_name(*method)),
-        ),
+        StepOutcome::Authentication(Some(method)) => {
+            ("authentication", format!("accepted with {}", method_name(*method)))
+        }
         StepOutcome::Address { own, gateway: None } => {
             ("address", format!("{own}; the LNS did not send its own address"))
         }
-        StepOutcome::Address {
-            own,
-            gateway: Some(gateway),
-        } => ("address", format!("{own}, gateway {gateway}")),
+        StepOutcome::Address { own, gateway: Some(gateway) } => {
+            ("address", format!("{own}, gateway {gateway}"))
+        }
         StepOutcome::Ipv6(own) => ("IPv6", own.to_string()),
-        StepOutcome::Ping {
-            target,
-            answered,
-            round_trip,
-        } => {
+        StepOutcome::Ping { target, answered, round_trip } => {
             let trip = round_trip.map(|trip| format!(", round trip {}", milliseconds(trip)));
-            let text = format!(
-                "{target} answered {answered} of {ECHOES_PER_TARGET}{}",
-                trip.unwrap_or_default()
-            );
+            let text =
+                format!("{target} answered {answered} of {ECHOES_PER_TARGET}{}", trip.unwrap_or_default());
             ("ping", text)
         }
     };
@@ -279,11 +258,7 @@ fn as_json(done: &CompletedStep) -> Value {
             json!({"step": "address", "address": own, "gateway": gateway})
         }
         StepOutcome::Ipv6(own) => json!({"step": "ipv6", "address": own}),
-        StepOutcome::Ping {
-            target,
-            answered,
-            round_trip,
-        } => json!({
+        StepOutcome::Ping { target, answered, round_trip } => json!({
             "step": "ping",
             "address": target,
             "sent": ECHOES_PER_TARGET,
@@ -336,16 +311,10 @@ mod tests {
     #[test]
     fn host_name_from_the_peer_is_escaped() {
         let done = CompletedStep {
-            what: StepOutcome::Tunnel {
-                lns: b"a\n\x1b[2J".to_vec(),
-                is_v3: false,
-            },
+            what: StepOutcome::Tunnel { lns: b"a\n\x1b[2J".to_vec(), is_v3: false },
             took: Duration::from_micros(1500),
         };
-        assert_eq!(
-            as_line(&done),
-            r#"tunnel          established with "a\x{0a}\x{1b}[2J" (1.5 ms)"#
-        );
+        assert_eq!(as_line(&done), r#"tunnel          established with "a\x{0a}\x{1b}[2J" (1.5 ms)"#);
         assert_eq!(
             as_json(&done),
             json!({"step": "tunnel", "lns": "a\n\x1b[2J", "version": 2, "seconds": 0.0015})

@@ -149,10 +149,7 @@ fn revoke(RevokeArgs { certificate, asked }: RevokeArgs) -> Result<(), CliError>
         Ok(fingerprint) => (fingerprint, NodeId::NONE),
         Err(_) => credentials::identify_certificate(Path::new(&certificate)).map_err(CliError::Usage)?,
     };
-    let request = Request::Revoke {
-        certificate: certificate.to_string(),
-        node,
-    };
+    let request = Request::Revoke { certificate: certificate.to_string(), node };
     status_and_changes::send_request(&asked.node, request, asked.json)
 }
 

@@ -13,26 +13,21 @@ use super::{CliError, NodeArgs, output, socket_selection};
 /// Ends all sessions of a user.
 pub fn user(node: &NodeArgs, user: String, json: bool) -> Result<(), CliError> {
     let mut client = socket_selection::connect(node)?;
-    let ended = runtime()?
-        .block_on(paced_bulk_disconnect::user(&mut client, &user))
-        .map_err(failure)?;
+    let ended = runtime()?.block_on(paced_bulk_disconnect::user(&mut client, &user)).map_err(failure)?;
     let user = names::printable(&user);
     match (json, ended) {
         (true, _) => output::print_json(&serde_json::json!({ "sessions": ended })),
         (false, 0) => Err(CliError::Failure(format!("{user} is not online"))),
-        (false, _) => output::print(format_args!(
-            "disconnected {} of {user}",
-            human::count(ended, "session")
-        )),
+        (false, _) => {
+            output::print(format_args!("disconnected {} of {user}", human::count(ended, "session")))
+        }
     }
 }
 
 /// Disconnects the sessions of the LAC that matches `name`, at the given rate.
 pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Result<(), CliError> {
     let (mut client, runtime) = (socket_selection::connect(node)?, runtime()?);
-    let selection = runtime
-        .block_on(LacTunnelsAndSessions::of_lac(&mut client, name))
-        .map_err(failure)?;
+    let selection = runtime.block_on(LacTunnelsAndSessions::of_lac(&mut client, name)).map_err(failure)?;
     let print = |text: String| if json { Ok(()) } else { output::print(text) };
     let total = selection.sessions.len() as u64;
     print(format!(
@@ -68,12 +63,7 @@ pub fn lac(node: &NodeArgs, name: &str, rate: DisconnectRate, json: bool) -> Res
 }
 
 fn report(outcome: &Progress, print: &impl Fn(String) -> Result<(), CliError>) -> Result<(), CliError> {
-    let Progress {
-        sessions,
-        tunnels,
-        left,
-        returned,
-    } = outcome;
+    let Progress { sessions, tunnels, left, returned } = outcome;
     let ended = human::count(*sessions, "session");
     if *left > 0 {
         let left = human::count(*left, "session");
@@ -81,10 +71,7 @@ fn report(outcome: &Progress, print: &impl Fn(String) -> Result<(), CliError>) -
             "interrupted: {ended} disconnected, {left} left; the tunnels stay open"
         )));
     }
-    print(format!(
-        "{ended} disconnected, {} closed",
-        human::count(*tunnels, "tunnel")
-    ))?;
+    print(format!("{ended} disconnected, {} closed", human::count(*tunnels, "tunnel")))?;
     if *returned > 0 {
         output::print_stderr(format_args!("holdfast: {}", reconnect_warning(*returned)));
     }
@@ -102,10 +89,7 @@ fn reconnect_warning(returned: u64) -> String {
 }
 
 fn runtime() -> Result<Runtime, CliError> {
-    Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(signal_handler_error)
+    Builder::new_current_thread().enable_all().build().map_err(signal_handler_error)
 }
 
 fn signal_handler_error(error: std::io::Error) -> CliError {

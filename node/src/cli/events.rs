@@ -38,11 +38,7 @@ pub struct EventsArgs {
 /// Lists the events, the oldest first.
 pub fn list(args: EventsArgs) -> Result<(), CliError> {
     let query = TimelineQuery {
-        since_unix_s: args
-            .at
-            .map(|at| at.saturating_sub(AROUND_S))
-            .or(args.since)
-            .unwrap_or(0),
+        since_unix_s: args.at.map(|at| at.saturating_sub(AROUND_S)).or(args.since).unwrap_or(0),
         until_unix_s: args.at.map(|at| at + AROUND_S).or(args.until),
         kinds: args.kind,
         limit: Some(args.limit),
@@ -72,9 +68,7 @@ pub fn list(args: EventsArgs) -> Result<(), CliError> {
 }
 
 fn parse_time_or_age(text: &str) -> Result<u64, String> {
-    let age = human::parse_period(text)
-        .ok()
-        .map(|age| clock::unix().as_secs().saturating_sub(age));
+    let age = human::parse_period(text).ok().map(|age| clock::unix().as_secs().saturating_sub(age));
     let midnight =
         dates::parse_date(text).and_then(|_| dates::parse_unix_s(text, local_offset)?.try_into().ok());
     match age.or(midnight) {
@@ -89,11 +83,7 @@ fn row(event: &TimelineEvent) -> [String; 5] {
     [
         dates::format_unix_s(event.at_unix_s, local_offset),
         event.kind.clone(),
-        if event.node == 0 {
-            human::dash()
-        } else {
-            event.node.to_string()
-        },
+        if event.node == 0 { human::dash() } else { event.node.to_string() },
         human::or_dash(&timeline::lasted(event)),
         timeline::describe(event),
     ]

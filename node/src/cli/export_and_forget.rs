@@ -11,10 +11,7 @@ use super::{CliError, NodeArgs, output, request};
 
 /// Prints all stored data about one user as JSON, without the limit that `why` has on the number of calls.
 pub fn export(node: &NodeArgs, user: String) -> Result<(), CliError> {
-    let request = Request::Why {
-        who: user.clone(),
-        all: true,
-    };
+    let request = Request::Why { who: user.clone(), all: true };
     let Reply::Why(report) = request::request_reply(node, request)? else {
         return Err(request::unexpected_reply());
     };
@@ -46,11 +43,8 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
             return Err(CliError::Failure("nothing was deleted".to_owned()));
         }
     }
-    let Reply::Forgotten {
-        calls,
-        sessions,
-        missing,
-    } = request::request_reply(node, Request::Forget { user })?
+    let Reply::Forgotten { calls, sessions, missing } =
+        request::request_reply(node, Request::Forget { user })?
     else {
         return Err(request::unexpected_reply());
     };
@@ -58,10 +52,7 @@ pub fn forget(node: &NodeArgs, user: String, yes: bool, json: bool) -> Result<()
         output::print_json(&json!({ "calls": calls, "sessions": sessions, "missing": missing }))?;
         return check_erased(&missing);
     }
-    output::print(format_args!(
-        "{} deleted from the history",
-        human::count(calls, "call")
-    ))?;
+    output::print(format_args!("{} deleted from the history", human::count(calls, "call")))?;
     output::print("The user name is removed from the session table's files on every node within a minute.")?;
     if calls == 0 && sessions == 0 {
         output::print("No record matched. Specify the full user name, as \"holdfast why\" shows it.")?;

@@ -27,12 +27,7 @@ pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         Reply::Lac(info) => Some(*info),
         _ => None,
     };
-    request::list(
-        node,
-        Request::Lacs,
-        ListPrinter::new(format, "LAC", table, row),
-        pick,
-    )
+    request::list(node, Request::Lacs, ListPrinter::new(format, "LAC", table, row), pick)
 }
 
 /// Draws the graph of a LAC or of a `[[lac]]`.
@@ -53,8 +48,7 @@ fn row(info: &LacInfo) -> [String; 9] {
         info.profile.clone(),
         info.sessions.to_string(),
         info.loss_percent.map_or_else(human::dash, human::percent),
-        info.lossy_lines
-            .map_or_else(human::dash, |lines| lines.to_string()),
+        info.lossy_lines.map_or_else(human::dash, |lines| lines.to_string()),
         info.latency_mean_us.map_or_else(human::dash, human::latency),
         info.down_bits_per_second.map_or_else(human::dash, human::speed),
         info.up_bits_per_second.map_or_else(human::dash, human::speed),

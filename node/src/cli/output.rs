@@ -52,16 +52,12 @@ pub fn print(text: impl Display) -> Result<(), CliError> {
 
 /// Prints a value as indented JSON.
 pub fn print_json(value: &impl Serialize) -> Result<(), CliError> {
-    print(escape_for_terminal(
-        &serde_json::to_string_pretty(value).map_err(serialization_error)?,
-    ))
+    print(escape_for_terminal(&serde_json::to_string_pretty(value).map_err(serialization_error)?))
 }
 
 /// Formats a value as JSON on one line.
 pub fn json_line(value: &impl Serialize) -> Result<String, CliError> {
-    Ok(escape_for_terminal(
-        &serde_json::to_string(value).map_err(serialization_error)?,
-    ))
+    Ok(escape_for_terminal(&serde_json::to_string(value).map_err(serialization_error)?))
 }
 
 /// Converts the error for a value that cannot be serialized as JSON.

@@ -27,9 +27,7 @@ pub fn from_file_or_env(file: Option<&Path>, variable: &str) -> Result<Option<Ve
         .and_then(|file| file.take(READ_BYTES_MAX as u64).read_to_end(&mut octets))
         .map_err(|error| invalid(error.to_string()))?;
     if octets.len() == READ_BYTES_MAX {
-        return Err(invalid(
-            "the file is too long to be a password or secret".to_owned(),
-        ));
+        return Err(invalid("the file is too long to be a password or secret".to_owned()));
     }
     Ok(Some(without_line_end(octets)))
 }
@@ -87,10 +85,7 @@ mod tests {
             std::fs::write(&file, text).expect("written");
             from_file_or_env(Some(&file), "HOLDFAST_CALL_UNUSED")
         };
-        assert_eq!(
-            read(b"pass word\r\n").expect("read").as_deref(),
-            Some(&b"pass word"[..])
-        );
+        assert_eq!(read(b"pass word\r\n").expect("read").as_deref(), Some(&b"pass word"[..]));
         assert_eq!(read(b"two\n\n").expect("read").as_deref(), Some(&b"two\n"[..]));
         assert_eq!(read(b"").expect("read").as_deref(), Some(&b""[..]));
         assert!(matches!(read(&[b'x'; READ_BYTES_MAX]), Err(CliError::Usage(_))));

@@ -28,12 +28,7 @@ pub fn pools(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         return Err(request::unexpected_reply());
     };
     let ipv6 = status.prefix_pools.into_iter().map(prefix_pool_row);
-    let rows: Vec<PoolUsageRow> = status
-        .pools
-        .into_iter()
-        .map(address_pool_row)
-        .chain(ipv6)
-        .collect();
+    let rows: Vec<PoolUsageRow> = status.pools.into_iter().map(address_pool_row).chain(ipv6).collect();
     let table = TextTable::new([
         ("POOL", Left),
         ("KIND", Left),
@@ -59,11 +54,7 @@ fn address_pool_row(pool: PoolStatus) -> PoolUsageRow {
 }
 
 fn prefix_pool_row(pool: PrefixPoolStatus) -> PoolUsageRow {
-    let kind = if pool.delegated {
-        "delegated_prefix"
-    } else {
-        "link_prefix"
-    };
+    let kind = if pool.delegated { "delegated_prefix" } else { "link_prefix" };
     PoolUsageRow {
         pool: pool.pool,
         kind: kind.to_owned(),

@@ -21,12 +21,7 @@ pub fn dismiss(
     code: Option<String>,
     format: ListFormat,
 ) -> Result<(), CliError> {
-    print(
-        node,
-        Request::Dismiss { subject, code },
-        format,
-        "dismissed problem",
-    )
+    print(node, Request::Dismiss { subject, code }, format, "dismissed problem")
 }
 
 fn print(node: &NodeArgs, request: Request, format: ListFormat, noun: &'static str) -> Result<(), CliError> {
@@ -48,11 +43,7 @@ fn row(problem: &Condition) -> [String; 5] {
     [
         problem.code.clone(),
         human::or_dash(&problem.subject),
-        if problem.node == 0 {
-            human::dash()
-        } else {
-            problem.node.to_string()
-        },
+        if problem.node == 0 { human::dash() } else { problem.node.to_string() },
         human::duration(clock::unix().as_secs().saturating_sub(problem.since_unix_s)),
         problem.text.clone(),
     ]

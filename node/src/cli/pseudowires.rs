@@ -26,12 +26,7 @@ pub fn list(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         Reply::Pseudowire(info) => Some(*info),
         _ => None,
     };
-    request::list(
-        node,
-        Request::Pseudowires,
-        ListPrinter::new(format, "pseudowire", table, row),
-        pick,
-    )
+    request::list(node, Request::Pseudowires, ListPrinter::new(format, "pseudowire", table, row), pick)
 }
 
 fn row(info: &EthernetInfo) -> [String; 10] {
@@ -39,14 +34,9 @@ fn row(info: &EthernetInfo) -> [String; 10] {
     [
         info.name.clone(),
         info.state.clone(),
-        if info.is_up() {
-            human::duration(info.age_seconds)
-        } else {
-            String::new()
-        },
+        if info.is_up() { human::duration(info.age_seconds) } else { String::new() },
         info.trunk.clone(),
-        info.vlan
-            .map_or_else(|| "all".to_owned(), |vlan| vlan.to_string()),
+        info.vlan.map_or_else(|| "all".to_owned(), |vlan| vlan.to_string()),
         info.peer.clone(),
         of_session(info.owner.to_string()),
         of_session(info.addresses.to_string()),

@@ -100,20 +100,13 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
             "a real login of this user would not reach RADIUS, because {section} takes precedence"
         ));
     }
-    let request = AuthRequest {
-        credential: credential(test, &name)?,
-        name,
-    };
+    let request = AuthRequest { credential: credential(test, &name)?, name };
     let (group, server, bytes) = match send_access_request(
         &config,
         groups,
         build_access_request(&config, test, &request)?,
     )? {
-        RadiusOutcome::Reply {
-            group,
-            server,
-            octets,
-        } => (group, server, octets),
+        RadiusOutcome::Reply { group, server, octets } => (group, server, octets),
         RadiusOutcome::None(why) => {
             let hint = "check the server's address and secret in [[radius]], and that the server lists this \
                 host as a client";
@@ -130,19 +123,13 @@ pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
             policies: &Policies::of(&config),
             settings: &config.aaa.attributes,
             stores_quotas: true,
-            time: WallTime {
-                unix_s: clock::unix().as_secs(),
-                zone: dates::local_offset,
-            },
+            time: WallTime { unix_s: clock::unix().as_secs(), zone: dates::local_offset },
         },
     };
     let packet = Packet::parse(&bytes).expect("the client has parsed it");
     let report = radius_test_report::report(&packet, &info, &config, test.lac.as_deref().unwrap_or_default());
     match test.json {
-        true => output::print_json(&RadiusTestOutput {
-            server: &server,
-            report: &report,
-        })?,
+        true => output::print_json(&RadiusTestOutput { server: &server, report: &report })?,
         false => print(&server, &report)?,
     }
     match report.result {
@@ -164,9 +151,7 @@ struct RadiusTestOutput<'a> {
 /// Returns the RADIUS server groups that a real login would use.
 fn groups<'c>(config: &'c Config, test: &RadiusTestArgs, name: &[u8]) -> Result<&'c [String], CliError> {
     if let Some(lac) = test.lac.as_ref().filter(|name| config.lac_named(name).is_none()) {
-        return Err(CliError::Usage(format!(
-            "the configuration has no [[lac]] section named {lac:?}"
-        )));
+        return Err(CliError::Usage(format!("the configuration has no [[lac]] section named {lac:?}")));
     }
     match config.radius_groups(test.lac.as_deref().unwrap_or_default(), name) {
         [] => Err(CliError::Usage(
@@ -204,9 +189,7 @@ fn credential(test: &RadiusTestArgs, name: &[u8]) -> Result<Credential, CliError
     });
     let challenge: [u8; 16] = rand::random();
     Ok(match test.auth {
-        AuthMethodArg::Pap => Credential::Pap {
-            password: Secret::new(password),
-        },
+        AuthMethodArg::Pap => Credential::Pap { password: Secret::new(password) },
         AuthMethodArg::Chap => Credential::ChapMd5 {
             id: CHAP_ID,
             challenge: challenge.to_vec(),
@@ -230,11 +213,7 @@ fn build_access_request(
 ) -> Result<RequestContent, CliError> {
     let row = SessionRow {
         acct_session_id: format!("test{:016x}", rand::random::<u64>()),
-        calling_number: test
-            .calling_number
-            .as_deref()
-            .map(names::bytes)
-            .unwrap_or_default(),
+        calling_number: test.calling_number.as_deref().map(names::bytes).unwrap_or_default(),
         ..SessionRow::default()
     };
     let facts = ReportedSessionInfo {
@@ -245,10 +224,8 @@ fn build_access_request(
         lac_name: &[],
         own_name: &config.node.host_name,
     };
-    let renamed = AuthRequest {
-        name: config.login.radius_name(&request.name),
-        credential: request.credential.clone(),
-    };
+    let renamed =
+        AuthRequest { name: config.login.radius_name(&request.name), credential: request.credential.clone() };
     RequestContent::access(&renamed, &NasIdentity::of(config), &facts)
         .map_err(|why| CliError::Usage(why.to_string()))
 }
@@ -279,12 +256,8 @@ fn send_access_request(
 fn print(server: &str, report: &Report) -> Result<(), CliError> {
     let mut output = BufferedStdout::new();
     output.line(format!("{} from {server}\n", report.reply))?;
-    let mut table = TextTable::new([
-        ("ATTRIBUTE", Left),
-        ("VALUE", Left),
-        ("ACTION", Left),
-        ("DETAIL", Left),
-    ]);
+    let mut table =
+        TextTable::new([("ATTRIBUTE", Left), ("VALUE", Left), ("ACTION", Left), ("DETAIL", Left)]);
     for line in &report.attributes {
         let cells = [&line.attribute, &line.value, line.action, &line.detail];
         table.row(cells.map(names::printable), &mut output)?;
@@ -310,11 +283,7 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         bits => holdfast_service::human::bit_rate(bits),
     };
     let timeout = |seconds: u32| {
-        if seconds == 0 {
-            String::new()
-        } else {
-            human::duration(seconds.into())
-        }
+        if seconds == 0 { String::new() } else { human::duration(seconds.into()) }
     };
     let mut settings = vec![
         ("LNS", session.switched_to.join(", ")),
@@ -326,27 +295,16 @@ fn settings(session: &GrantedSettings) -> Vec<(&'static str, String)> {
         (
             "multi-line",
             session.line_metric.map_or_else(String::new, |metric| {
-                format!(
-                    "{}, metric {metric}",
-                    if session.is_bonded { "bond" } else { "backup" }
-                )
+                format!("{}, metric {metric}", if session.is_bonded { "bond" } else { "backup" })
             }),
         ),
         ("download", rate(session.rate_down_bits_per_second)),
         ("upload", rate(session.rate_up_bits_per_second)),
         ("session timeout", timeout(session.session_timeout_seconds)),
         ("idle timeout", timeout(session.idle_timeout_seconds)),
-        (
-            "quota",
-            session.quota.as_ref().map_or_else(String::new, quota::text),
-        ),
+        ("quota", session.quota.as_ref().map_or_else(String::new, quota::text)),
         ("filters", session.filters.join(", ")),
     ];
-    settings.extend(
-        session
-            .filter_rules
-            .iter()
-            .map(|rule| ("filter rule", rule.clone())),
-    );
+    settings.extend(session.filter_rules.iter().map(|rule| ("filter rule", rule.clone())));
     settings
 }

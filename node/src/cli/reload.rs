@@ -14,20 +14,14 @@ pub fn reload(node: &NodeArgs, json: bool) -> Result<(), CliError> {
     if json {
         return output::print_json(&report);
     }
-    let ReloadReport {
-        applied,
-        needs_restart,
-        warnings,
-    } = report;
+    let ReloadReport { applied, needs_restart, warnings } = report;
     let mut output = BufferedStdout::new();
     if applied.is_empty() && needs_restart.is_empty() {
         output.line("nothing has changed")?;
     }
-    for (title, texts) in [
-        ("applied:", applied),
-        ("needs a restart:", needs_restart),
-        ("warnings:", warnings),
-    ] {
+    for (title, texts) in
+        [("applied:", applied), ("needs a restart:", needs_restart), ("warnings:", warnings)]
+    {
         if !texts.is_empty() {
             output.line(title)?;
         }

@@ -14,9 +14,8 @@ pub fn list<T: Serialize + DeserializeOwned, const N: usize>(
     mut list: ListPrinter<T, N>,
     pick: impl Fn(Reply) -> Option<T>,
 ) -> Result<(), CliError> {
-    socket_selection::connect(node)?.request(request, |reply| {
-        list.row(&pick(reply).ok_or_else(unexpected_reply)?)
-    })?;
+    socket_selection::connect(node)?
+        .request(request, |reply| list.row(&pick(reply).ok_or_else(unexpected_reply)?))?;
     list.finish()
 }
 

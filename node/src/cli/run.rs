@@ -39,9 +39,7 @@ fn may_be_wrong_clock(error: &CliError) -> bool {
     let CliError::Configuration(LoadError::Mistakes(errors)) = error else {
         return false;
     };
-    errors
-        .iter()
-        .all(|invalid| credentials::depends_on_clock(&invalid.text))
+    errors.iter().all(|invalid| credentials::depends_on_clock(&invalid.text))
 }
 
 fn start(args: RunArgs) -> Result<ExitCode, CliError> {
@@ -50,11 +48,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
     let failure = |error: ParentError| CliError::Failure(error.to_string());
     // Attach to the parent before any slow step, so that this process is not orphaned if the parent exits in
     // the meantime.
-    let parent = args
-        .child_of
-        .map(ParentConnection::take)
-        .transpose()
-        .map_err(failure)?;
+    let parent = args.child_of.map(ParentConnection::take).transpose().map_err(failure)?;
     let _console_port;
     let (config, source): (Config, ConfigSource) = match args.dev {
         false => {
@@ -76,10 +70,7 @@ fn start(args: RunArgs) -> Result<ExitCode, CliError> {
             _console_port = dev_console(&mut config)?;
             let none = "a node started with --dev uses built-in settings and has no configuration file to \
                 reload";
-            let source = ConfigSource {
-                file: None,
-                read: Arc::new(|| Err(none.to_owned())),
-            };
+            let source = ConfigSource { file: None, read: Arc::new(|| Err(none.to_owned())) };
             (config, source)
         }
     };
@@ -111,11 +102,7 @@ pub fn parse_listen(text: &str) -> Result<SocketAddr, String> {
             .parse::<SocketAddr>()
             .map_err(|_| "must be an IP address with an optional port, such as 192.0.2.1:1701".to_owned())?,
     };
-    if address.port() == 0 {
-        Err("the port must not be 0".to_owned())
-    } else {
-        Ok(address)
-    }
+    if address.port() == 0 { Err("the port must not be 0".to_owned()) } else { Ok(address) }
 }
 
 #[cfg(test)]

@@ -42,12 +42,7 @@ pub fn sessions(node: &NodeArgs, which: SessionListArgs, format: ListFormat) -> 
         None => Request::Sessions { user: which.user },
     };
     match which.sort {
-        None => request::list(
-            node,
-            request,
-            ListPrinter::new(format, "session", columns(), row),
-            session,
-        ),
+        None => request::list(node, request, ListPrinter::new(format, "session", columns(), row), session),
         Some(order) => print_sorted(node, request, order, which.top.unwrap_or(20), format),
     }
 }
@@ -64,9 +59,7 @@ fn print_sorted(
         ranking.add(session(reply).ok_or_else(request::unexpected_reply)?);
         Ok(())
     })?;
-    ListPrinter::new(format, "session", columns(), row)
-        .without_count()
-        .all(&ranking.finish())
+    ListPrinter::new(format, "session", columns(), row).without_count().all(&ranking.finish())
 }
 
 fn session(reply: Reply) -> Option<SessionInfo> {

@@ -26,13 +26,7 @@ pub fn print_shared(networks: &[String], output: &mut BufferedStdout) -> Result<
     let list = match networks.len() {
         0 => return Ok(()),
         1..=SHOWN_MAX => networks.join(", "),
-        all => format!(
-            "{} and {} more (see --json)",
-            networks[..SHOWN_MAX].join(", "),
-            all - SHOWN_MAX
-        ),
+        all => format!("{} and {} more (see --json)", networks[..SHOWN_MAX].join(", "), all - SHOWN_MAX),
     };
-    output.line(format_args!(
-        "netmasks   shared by several users, so not routed: {list}"
-    ))
+    output.line(format_args!("netmasks   shared by several users, so not routed: {list}"))
 }

@@ -25,20 +25,11 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
     let sessions = sessions.ok_or_else(unexpected_reply)?;
     if !client.wait_for_end(SHUTDOWN_TIMEOUT) {
         let waited = SHUTDOWN_TIMEOUT.as_secs();
-        return Err(CliError::Failure(format!(
-            "the daemon has not exited after {waited} s; check its log"
-        )));
+        return Err(CliError::Failure(format!("the daemon has not exited after {waited} s; check its log")));
     }
     if json {
         return output::print_json(&serde_json::json!({ "sessions": sessions, "disconnected": disconnect }));
     }
-    let action = if disconnect {
-        "disconnected"
-    } else {
-        "kept for the next start"
-    };
-    output::print(format_args!(
-        "stopped; {} {action}",
-        human::count(sessions, "session")
-    ))
+    let action = if disconnect { "disconnected" } else { "kept for the next start" };
+    output::print(format_args!("stopped; {} {action}", human::count(sessions, "session")))
 }

@@ -25,12 +25,7 @@ pub fn sites(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         Reply::Site(info) => Some(*info),
         _ => None,
     };
-    list(
-        node,
-        Request::Sites,
-        ListPrinter::new(format, "site", table, site_row),
-        pick,
-    )
+    list(node, Request::Sites, ListPrinter::new(format, "site", table, site_row), pick)
 }
 
 fn site_row(info: &SiteInfo) -> [String; 8] {
@@ -39,19 +34,11 @@ fn site_row(info: &SiteInfo) -> [String; 8] {
     [
         info.name.clone(),
         info.state.clone(),
-        if is_up {
-            human::duration(info.age_seconds)
-        } else {
-            String::new()
-        },
+        if is_up { human::duration(info.age_seconds) } else { String::new() },
         info.endpoint.clone(),
         info.address.clone(),
         info.prefix.clone(),
-        if info.session_id > 0 {
-            session
-        } else {
-            String::new()
-        },
+        if info.session_id > 0 { session } else { String::new() },
         info.last_end.clone(),
     ]
 }

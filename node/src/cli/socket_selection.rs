@@ -14,12 +14,9 @@ pub fn connect(args: &NodeArgs) -> Result<Client, CliError> {
 
 /// Returns the user's home directory, for `--dev`.
 pub fn home() -> Result<PathBuf, CliError> {
-    std::env::var_os("HOME")
-        .map(PathBuf::from)
-        .filter(|home| home.is_absolute())
-        .ok_or_else(|| {
-            CliError::Usage("HOME is not set; specify the data directory with --data DIR".to_owned())
-        })
+    std::env::var_os("HOME").map(PathBuf::from).filter(|home| home.is_absolute()).ok_or_else(|| {
+        CliError::Usage("HOME is not set; specify the data directory with --data DIR".to_owned())
+    })
 }
 
 /// Returns the path of the control socket that the arguments name.
@@ -44,11 +41,7 @@ pub fn socket(args: &NodeArgs) -> Result<PathBuf, CliError> {
         // A user who is trying out Holdfast has only the `--dev` node, and should not have to select it.
         Ok(home) => {
             let dev = dev::socket(&dev::data_dir(&home));
-            Ok(if args.dev || dev.exists() {
-                dev
-            } else {
-                standard.to_owned()
-            })
+            Ok(if args.dev || dev.exists() { dev } else { standard.to_owned() })
         }
         Err(error) if args.dev => Err(error),
         Err(_) => Ok(standard.to_owned()),

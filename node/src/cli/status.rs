@@ -58,10 +58,7 @@ fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
         human::octets(table.snapshot_octets)
     ))?;
     super::cluster::finalize::print_pending(report.finalization.as_ref(), output)?;
-    output.line(format_args!(
-        "tun        {}: {}",
-        report.tun.name, report.tun.text
-    ))?;
+    output.line(format_args!("tun        {}: {}", report.tun.name, report.tun.text))?;
     if let Some(fast) = &report.fast_path {
         let interfaces = match fast.interfaces.is_empty() {
             true => String::new(),
@@ -73,32 +70,20 @@ fn print_header(report: &StatusReport, output: &mut BufferedStdout) -> Result<()
         }
     }
     if let Some(ipsec) = &report.ipsec {
-        output.line(format_args!(
-            "ipsec      {}",
-            super::setup::swanctl_config::summary(ipsec)
-        ))?;
+        output.line(format_args!("ipsec      {}", super::setup::swanctl_config::summary(ipsec)))?;
     }
     output.line(format_args!("tunnels    {}", states(&report.tunnels)))?;
     output.line(format_args!("sessions   {}", states(&report.sessions)))?;
     super::shared_networks::print_shared(&report.shared_networks, output)?;
-    report
-        .warnings
-        .iter()
-        .try_for_each(|warning| output.line(format_args!("WARNING    {warning}")))
+    report.warnings.iter().try_for_each(|warning| output.line(format_args!("WARNING    {warning}")))
 }
 
 /// Formats counts by state, such as `20: 19 established, 1 half_open`.
 fn states(counts: &[StateCount]) -> String {
     let total: u64 = counts.iter().map(|state| state.count).sum();
     let present = counts.iter().filter(|state| state.count > 0);
-    let parts: Vec<String> = present
-        .map(|state| format!("{} {}", state.count, state.state))
-        .collect();
-    if parts.is_empty() {
-        "none".to_owned()
-    } else {
-        format!("{total}: {}", parts.join(", "))
-    }
+    let parts: Vec<String> = present.map(|state| format!("{} {}", state.count, state.state)).collect();
+    if parts.is_empty() { "none".to_owned() } else { format!("{total}: {}", parts.join(", ")) }
 }
 
 fn vrfs(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliError> {
@@ -113,15 +98,7 @@ fn vrfs(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), CliErr
             None if vrf.faults.is_empty() => "up".to_owned(),
             None => "down".to_owned(),
         };
-        table.row(
-            [
-                vrf.name.clone(),
-                vrf.id.to_string(),
-                vrf.sessions.to_string(),
-                state,
-            ],
-            output,
-        )?;
+        table.row([vrf.name.clone(), vrf.id.to_string(), vrf.sessions.to_string(), state], output)?;
     }
     table.finish(output)
 }
@@ -172,15 +149,8 @@ fn aggregates(report: &StatusReport, output: &mut BufferedStdout) -> Result<(), 
         ("IN USE", Right),
         ("", Left),
     ]);
-    for row in report
-        .aggregates
-        .iter()
-        .flat_map(holdfast_service::aggregates::rows)
-    {
-        table.row(
-            [row.name, row.direction.to_owned(), row.limit, row.used, row.state],
-            output,
-        )?;
+    for row in report.aggregates.iter().flat_map(holdfast_service::aggregates::rows) {
+        table.row([row.name, row.direction.to_owned(), row.limit, row.used, row.state], output)?;
     }
     table.finish(output)
 }
@@ -198,20 +168,11 @@ fn radius_attributes(report: &StatusReport, output: &mut BufferedStdout) -> Resu
         return Ok(());
     }
     output.line("")?;
-    let mut table = TextTable::new([
-        ("RADIUS ATTRIBUTE", Left),
-        ("ACTION", Left),
-        ("COUNT", Right),
-        ("REASON", Left),
-    ]);
+    let mut table =
+        TextTable::new([("RADIUS ATTRIBUTE", Left), ("ACTION", Left), ("COUNT", Right), ("REASON", Left)]);
     for row in &report.radius_attributes {
         let action = if row.rejected { "rejected" } else { "ignored" };
-        let cells = [
-            row.attribute.clone(),
-            action.to_owned(),
-            row.count.to_string(),
-            row.reason.clone(),
-        ];
+        let cells = [row.attribute.clone(), action.to_owned(), row.count.to_string(), row.reason.clone()];
         table.row(cells, output)?;
     }
     table.finish(output)
@@ -349,11 +310,7 @@ fn limits(report: &StatusReport, all: bool, output: &mut BufferedStdout) -> Resu
             or_dash(limit.current),
             limit.unit.clone(),
             limit.hits.to_string(),
-            if all || limit.hits > 0 {
-                limit.help.clone()
-            } else {
-                String::new()
-            },
+            if all || limit.hits > 0 { limit.help.clone() } else { String::new() },
         ];
         table.row(row, output)?;
     }
@@ -364,25 +321,15 @@ fn counter_table(report: &StatusReport, output: &mut BufferedStdout) -> Result<(
     output.line("")?;
     let mut table = TextTable::new([("COUNTER", Left), ("VALUE", Right), ("", Left)]);
     for counter in &report.counters {
-        table.row(
-            [
-                counter_name(counter),
-                counter.value.to_string(),
-                counter.help.clone(),
-            ],
-            output,
-        )?;
+        table.row([counter_name(counter), counter.value.to_string(), counter.help.clone()], output)?;
     }
     table.finish(output)
 }
 
 /// Formats a counter's name with its labels, such as `name{shard="3"}`.
 fn counter_name(counter: &CounterRow) -> String {
-    let labels: Vec<String> = counter
-        .labels
-        .iter()
-        .map(|(name, value)| format!("{name}=\"{value}\""))
-        .collect();
+    let labels: Vec<String> =
+        counter.labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")).collect();
     match labels.is_empty() {
         true => counter.name.clone(),
         false => format!("{}{{{}}}", counter.name, labels.join(",")),
@@ -395,30 +342,16 @@ mod tests {
 
     #[test]
     fn state_counts_are_shown_with_their_total() {
-        let state = |state: &str, count| StateCount {
-            state: state.to_owned(),
-            count,
-        };
+        let state = |state: &str, count| StateCount { state: state.to_owned(), count };
         assert_eq!(states(&[]), "none");
-        let counts = [
-            state("established", 19),
-            state("half_open", 1),
-            state("closing", 0),
-        ];
+        let counts = [state("established", 19), state("half_open", 1), state("closing", 0)];
         assert_eq!(states(&counts), "20: 19 established, 1 half_open");
     }
 
     #[test]
     fn pool_notes_show_draining_and_removed_prefixes() {
-        let pool = PoolStatus {
-            draining: true,
-            leaving: 3,
-            ..PoolStatus::default()
-        };
-        assert_eq!(
-            pool_notes(&pool),
-            "draining, 3 still in use from removed prefixes"
-        );
+        let pool = PoolStatus { draining: true, leaving: 3, ..PoolStatus::default() };
+        assert_eq!(pool_notes(&pool), "draining, 3 still in use from removed prefixes");
         assert_eq!(pool_notes(&PoolStatus::default()), "");
     }
 

@@ -57,19 +57,9 @@ fn parse_reason(text: &str) -> Result<String, String> {
 
 /// Prints the trace until its time expires or the user interrupts it.
 pub fn trace(args: TraceArgs) -> Result<(), CliError> {
-    let TraceArgs {
-        who,
-        time,
-        pcap,
-        packets,
-        node,
-        json,
-    } = args;
+    let TraceArgs { who, time, pcap, packets, node, json } = args;
     let failed = |error: io::Error| CliError::Failure(format!("cannot write the pcap file: {error}"));
-    let mut capture = pcap
-        .map(|file| PcapWriter::create(&file))
-        .transpose()
-        .map_err(failed)?;
+    let mut capture = pcap.map(|file| PcapWriter::create(&file)).transpose().map_err(failed)?;
     let mut client = socket_selection::connect(&node)?;
     if !json {
         output::print_stderr(format_args!(
@@ -80,11 +70,7 @@ pub fn trace(args: TraceArgs) -> Result<(), CliError> {
     }
     let offset = UtcOffset::current_local_offset().unwrap_or(UtcOffset::UTC);
     let mut lines = 0;
-    let request = Request::Trace {
-        who,
-        seconds: time.as_secs(),
-        packets: packets.unwrap_or_default(),
-    };
+    let request = Request::Trace { who, seconds: time.as_secs(), packets: packets.unwrap_or_default() };
     client.request::<CliError>(request, |reply| {
         let Reply::Traced(line) = reply else {
             return Err(request::unexpected_reply());
@@ -151,9 +137,6 @@ mod tests {
             datagram: "0002".to_owned(),
             ..TraceLine::default()
         };
-        assert_eq!(
-            format_line(&line, UtcOffset::UTC),
-            "08:00:00.123 node 2 ada <- LCP Echo-Request 1"
-        );
+        assert_eq!(format_line(&line, UtcOffset::UTC), "08:00:00.123 node 2 ada <- LCP Echo-Request 1");
     }
 }

@@ -31,12 +31,7 @@ pub fn tunnels(node: &NodeArgs, format: ListFormat) -> Result<(), CliError> {
         Reply::Tunnel(info) => Some(*info),
         _ => None,
     };
-    list(
-        node,
-        Request::Tunnels,
-        ListPrinter::new(format, "tunnel", table, tunnel_row),
-        pick,
-    )
+    list(node, Request::Tunnels, ListPrinter::new(format, "tunnel", table, tunnel_row), pick)
 }
 
 fn tunnel_row(info: &TunnelInfo) -> [String; 14] {
@@ -57,8 +52,6 @@ fn tunnel_row(info: &TunnelInfo) -> [String; 14] {
             (3, transport) => format!("v3/{transport}"),
             _ => "v2".to_owned(),
         },
-        info.ipsec
-            .as_ref()
-            .map_or_else(String::new, |ipsec| ipsec.text.clone()),
+        info.ipsec.as_ref().map_or_else(String::new, |ipsec| ipsec.text.clone()),
     ]
 }

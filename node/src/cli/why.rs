@@ -17,13 +17,7 @@ const CAUSE_MAX: usize = 80;
 
 /// Requests the subscriber's report, and prints a summary that support staff can read out to the customer.
 pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
-    let Reply::Why(report) = request::request_reply(
-        node,
-        Request::Why {
-            who: query.clone(),
-            all: false,
-        },
-    )?
+    let Reply::Why(report) = request::request_reply(node, Request::Why { who: query.clone(), all: false })?
     else {
         return Err(request::unexpected_reply());
     };
@@ -47,10 +41,7 @@ pub fn why(node: &NodeArgs, query: String, json: bool) -> Result<(), CliError> {
         table(&report, clock, &mut output)?;
     }
     if report.past_more > 0 {
-        output.line(format_args!(
-            "{} not shown",
-            human::count(report.past_more, "older call")
-        ))?;
+        output.line(format_args!("{} not shown", human::count(report.past_more, "older call")))?;
     }
     output.finish()
 }
@@ -82,11 +73,7 @@ fn table(report: &WhyReport, clock: LocalTimeFormatter, output: &mut BufferedStd
 
 fn active_session_row(session: &SessionInfo) -> [String; 9] {
     let online = session.connected_seconds;
-    let state = if is_online(session) {
-        "is online"
-    } else {
-        "is negotiating"
-    };
+    let state = if is_online(session) { "is online" } else { "is negotiating" };
     let what = format!("{state}; session {}/{}", session.tunnel_id, session.session_id);
     let address = session.address.as_ref().or(session.link_prefix.as_ref());
     [
@@ -104,11 +91,7 @@ fn active_session_row(session: &SessionInfo) -> [String; 9] {
 
 /// Returns the table row for a past call. `times` is the number of consecutive identical attempts.
 fn past_call_row(call: &PastCall, times: usize, clock: LocalTimeFormatter) -> [String; 9] {
-    let lac = if call.lac.is_empty() {
-        &call.lac_address
-    } else {
-        &call.lac
-    };
+    let lac = if call.lac.is_empty() { &call.lac_address } else { &call.lac };
     let cause = match times {
         1 => call.cause.clone(),
         times => format!("{times} times: {}", call.cause),

@@ -60,10 +60,7 @@ pub async fn should_join(
     loop {
         let boot = rand::random();
         let ours = ConfigDigests::of(config).encode();
-        let fresh = Lineage {
-            generation: 0,
-            fresh: true,
-        };
+        let fresh = Lineage { generation: 0, fresh: true };
         let Some(peers) = PeersConfig::of(config, boot, ours, fresh, metrics.clone()) else {
             return Ok(false);
         };
@@ -217,33 +214,17 @@ mod tests {
         let past = |group: &[u64], known: &[u64]| StoredMembership {
             group: NodeId::each(group.iter().copied()),
             known: NodeId::each(known.iter().copied()),
-            learners: group
-                .iter()
-                .filter(|id| **id > 3)
-                .map(|id| NodeId::new(*id))
-                .collect(),
+            learners: group.iter().filter(|id| **id > 3).map(|id| NodeId::new(*id)).collect(),
         };
-        let reports = reported
-            .iter()
-            .map(|(node, group, known)| (NodeId::new(*node), past(group, known)));
+        let reports = reported.iter().map(|(node, group, known)| (NodeId::new(*node), past(group, known)));
         decide(NodeId::new(me), &others, &reports.collect())
     }
 
     #[test]
     fn bootstraps_when_all_nodes_report_no_existing_cluster() {
-        assert_eq!(
-            decision(&[]),
-            BootstrapDecision::Wait([1, 2].map(NodeId::new).into()),
-            "alone"
-        );
-        assert_eq!(
-            decision(&[(2, &[], &[])]),
-            BootstrapDecision::Wait(vec![NodeId::new(1)])
-        );
-        assert_eq!(
-            decision(&[(1, &[], &[]), (2, &[], &[])]),
-            BootstrapDecision::Bootstrap
-        );
+        assert_eq!(decision(&[]), BootstrapDecision::Wait([1, 2].map(NodeId::new).into()), "alone");
+        assert_eq!(decision(&[(2, &[], &[])]), BootstrapDecision::Wait(vec![NodeId::new(1)]));
+        assert_eq!(decision(&[(1, &[], &[]), (2, &[], &[])]), BootstrapDecision::Bootstrap);
         assert_eq!(
             decision(&[(1, &[1, 2, 3], &[1])]),
             BootstrapDecision::Bootstrap,
@@ -254,25 +235,14 @@ mod tests {
     #[test]
     fn new_removed_or_learner_node_joins() {
         assert_eq!(decision(&[(1, &[1, 2], &[1, 2])]), BootstrapDecision::Join);
-        assert_eq!(
-            decision(&[(1, &[1, 2], &[1, 2, 3])]),
-            BootstrapDecision::Join,
-            "this node was removed"
-        );
+        assert_eq!(decision(&[(1, &[1, 2], &[1, 2, 3])]), BootstrapDecision::Join, "this node was removed");
         let half_in = decision_of_node(4, &[(1, &[1, 2, 4], &[1, 2])]);
-        assert_eq!(
-            half_in,
-            BootstrapDecision::Join,
-            "this node stopped partway through joining"
-        );
+        assert_eq!(half_in, BootstrapDecision::Join, "this node stopped partway through joining");
     }
 
     #[test]
     fn known_member_without_data_is_detected_as_having_lost_its_disk() {
-        assert_eq!(
-            decision(&[(1, &[1, 2, 3], &[1, 2, 3])]),
-            BootstrapDecision::LostDisk
-        );
+        assert_eq!(decision(&[(1, &[1, 2, 3], &[1, 2, 3])]), BootstrapDecision::LostDisk);
         assert_eq!(
             decision(&[(1, &[], &[]), (2, &[1, 2, 3], &[1, 2, 3])]),
             BootstrapDecision::LostDisk,

@@ -211,30 +211,18 @@ mod tests {
     }
 
     fn reports(reported: &[(u64, &[u64], &[u64])]) -> BTreeMap<NodeId, StoredMembership> {
-        reported
-            .iter()
-            .map(|(node, group, known)| (NodeId::new(*node), history(group, known)))
-            .collect()
+        reported.iter().map(|(node, group, known)| (NodeId::new(*node), history(group, known))).collect()
     }
 
     #[test]
     fn empty_data_dir_after_an_earlier_run_is_detected_as_a_lost_disk() {
         let first_start = reports(&[(1, &[1, 2, 3], &[1, 2]), (2, &[1, 2, 3], &[])]);
-        assert_eq!(
-            find_mismatch(NodeId::new(3), LocalRaftLogState::None, &first_start),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(3), LocalRaftLogState::None, &first_start), None);
         let later = reports(&[(1, &[1, 2, 3], &[]), (2, &[1, 2, 3], &[1, 2, 3])]);
         let text = find_mismatch(NodeId::new(3), LocalRaftLogState::None, &later).expect("lost");
-        assert!(
-            text.contains("node 2 reports that node 3 has run before"),
-            "{text}"
-        );
+        assert!(text.contains("node 2 reports that node 3 has run before"), "{text}");
         let behind = history(&[1, 2, 3], &[1, 2]);
-        assert_eq!(
-            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&behind), &later),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&behind), &later), None);
     }
 
     #[test]
@@ -242,15 +230,9 @@ mod tests {
         let member = reports(&[(1, &[1, 2, 4], &[1, 2, 4])]);
         assert!(find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &member).is_some());
         let removed = reports(&[(1, &[1, 2], &[1, 2, 4])]);
-        assert_eq!(
-            find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &removed),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &removed), None);
         let new = reports(&[(1, &[1, 2, 4], &[1, 2])]);
-        assert_eq!(
-            find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &new),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(4), LocalRaftLogState::Joins, &new), None);
     }
 
     #[test]
@@ -259,38 +241,22 @@ mod tests {
         let standalone = history(&[3], &[3]);
         let text =
             find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&standalone), &theirs).expect("two clusters");
-        assert!(
-            text.contains("only node 3") && text.contains("nodes 1, 2, 3"),
-            "{text}"
-        );
+        assert!(text.contains("only node 3") && text.contains("nodes 1, 2, 3"), "{text}");
         // While this node was down, node 4 was added or this node was removed.
         let three = history(&[1, 2, 3], &[1, 2, 3]);
         let added = reports(&[(4, &[1, 2, 3, 4], &[])]);
-        assert_eq!(
-            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&three), &added),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&three), &added), None);
         let removed = reports(&[(1, &[1, 2], &[])]);
-        assert_eq!(
-            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&three), &removed),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&three), &removed), None);
         // A standalone node grows into a cluster by adding empty nodes.
         assert_eq!(
-            find_mismatch(
-                NodeId::new(3),
-                LocalRaftLogState::Of(&standalone),
-                &reports(&[(1, &[], &[])])
-            ),
+            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&standalone), &reports(&[(1, &[], &[])])),
             None
         );
         // This node has removed all other members, and node 1 has not received its removal yet.
         let last = history(&[3], &[1, 2, 3]);
         let unaware = reports(&[(1, &[1, 3], &[1, 2, 3])]);
-        assert_eq!(
-            find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&last), &unaware),
-            None
-        );
+        assert_eq!(find_mismatch(NodeId::new(3), LocalRaftLogState::Of(&last), &unaware), None);
     }
 
     #[test]

@@ -38,10 +38,7 @@ impl ShardSupervisor {
         registry: &Arc<ThreadProgressRegistry>,
         stop: &mpsc::Sender<StopReason>,
     ) -> io::Result<Self> {
-        let arbiters: Vec<_> = inboxes
-            .iter()
-            .map(|_| Arbiter::try_new())
-            .collect::<io::Result<_>>()?;
+        let arbiters: Vec<_> = inboxes.iter().map(|_| Arbiter::try_new()).collect::<io::Result<_>>()?;
         let stopping = Arc::new(AtomicBool::new(false));
         let watchers = inboxes
             .into_iter()
@@ -91,12 +88,7 @@ async fn supervise_shard(
 ) -> io::Result<()> {
     let mut why = RestoreReason::AtStart;
     while !stopping.load(Relaxed) {
-        if shared
-            .table
-            .ask(restore_tunnels(&shared.engine, index, why))
-            .await
-            .is_none()
-        {
+        if shared.table.ask(restore_tunnels(&shared.engine, index, why)).await.is_none() {
             tracing::error!(
                 target: LOG_TARGET,
                 shard = index,

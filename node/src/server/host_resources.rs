@@ -44,9 +44,7 @@ pub fn check_spare_threads() -> io::Result<()> {
     std::thread::scope(|scope| {
         let _closed = gate.write();
         let spawn = |_| std::thread::Builder::new().spawn_scoped(scope, || drop(gate.read()));
-        (0..SPARE_THREADS)
-            .map(spawn)
-            .try_for_each(|thread| thread.map(drop))
+        (0..SPARE_THREADS).map(spawn).try_for_each(|thread| thread.map(drop))
     })
 }
 
@@ -83,10 +81,7 @@ mod tests {
 
     #[test]
     fn default_is_one_shard_per_cpu_up_to_the_number_of_tun_queues() {
-        assert_eq!(
-            [1, 64, 256, 384].map(|cpus| shard_count(0, cpus)),
-            [1, 64, 256, 256]
-        );
+        assert_eq!([1, 64, 256, 384].map(|cpus| shard_count(0, cpus)), [1, 64, 256, 256]);
         assert_eq!(shard_count(8, 384), 8);
     }
 }

@@ -81,9 +81,8 @@ fn log_wait_reason(node: NodeId, waited: Duration, members: Option<&Members>) {
 /// Proposes `Take`, the command that claims the groups, once. Returns the incarnation number, or `None` if
 /// the caller must retry.
 async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Result<Option<u64>, String> {
-    let Some((take, generation)) = table
-        .ask(move |table| (take_command(table, node, in_cluster), table.generation()))
-        .await
+    let Some((take, generation)) =
+        table.ask(move |table| (take_command(table, node, in_cluster), table.generation())).await
     else {
         return Ok(None);
     };

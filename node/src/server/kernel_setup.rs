@@ -38,15 +38,9 @@ pub fn open_tun(
         name: config.tun.name.clone(),
         address: config.gateway(),
         mtu: config.tun.mtu,
-        routes: config
-            .ipv4_pools()
-            .flat_map(|pool| pool.prefixes.clone())
-            .collect(),
+        routes: config.ipv4_pools().flat_map(|pool| pool.prefixes.clone()).collect(),
         routes6: config.prefix_units().map(|(prefix, _)| prefix).collect(),
-        anycast: config
-            .anycast
-            .as_ref()
-            .map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
+        anycast: config.anycast.as_ref().map_or_else(Vec::new, |anycast| anycast.addresses.clone()),
         offload: config.tun.offload,
     };
     let opened = match left {
@@ -62,10 +56,7 @@ pub fn open_tun(
                      sysctl net.ipv4.ip_forward=1"
                 );
             }
-            if config
-                .spaces()
-                .flat_map(|space| space.whole_networks())
-                .any(|net| net.addr().is_ipv6())
+            if config.spaces().flat_map(|space| space.whole_networks()).any(|net| net.addr().is_ipv6())
                 && !host::forwards_ipv6()
             {
                 tracing::warn!(
@@ -135,9 +126,7 @@ pub fn start_routes(
 
 /// Spreads downstream packets over the packet threads. Returns the text for `holdfast status` if that fails.
 pub fn spread_downloads(config: &Config, tun: &Tun) -> Option<String> {
-    let error = tun
-        .spread_by_subscriber(&Vec::from_iter(config.prefix_units()))
-        .err()?;
+    let error = tun.spread_by_subscriber(&Vec::from_iter(config.prefix_units())).err()?;
     let text = format!(
         "each tunnel's downloads use one packet thread, because spreading them needs CAP_BPF: {error}"
     );
@@ -196,11 +185,7 @@ fn l2tp_ports(config: &Config) -> Vec<u16> {
 
 /// Whether the node listens only on loopback addresses, so that no remote LAC can connect.
 pub fn is_loopback_only(config: &Config) -> bool {
-    config
-        .node
-        .listen
-        .iter()
-        .all(|address| address.ip().is_loopback())
+    config.node.listen.iter().all(|address| address.ip().is_loopback())
 }
 
 /// Returns the interfaces that are configured for the fast path. Returns `None` if the fast path is disabled,

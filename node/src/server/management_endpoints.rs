@@ -42,10 +42,7 @@ impl ManagementEndpoints {
         if let Some(group) = &config.api.group {
             listener.give_to(group)?;
         }
-        let pages = Arc::new(HealthPages {
-            waits: waits.clone(),
-            watched: OnceLock::new(),
-        });
+        let pages = Arc::new(HealthPages { waits: waits.clone(), watched: OnceLock::new() });
         let starting = waits.clone();
         let web = config
             .web
@@ -70,24 +67,14 @@ impl ManagementEndpoints {
     }
 
     async fn serve_http(&self, config: &Config, on_tun: bool) -> Result<(), StartError> {
-        let gateways = config
-            .default_space()
-            .pools()
-            .map(|pool| IpAddr::V4(pool.gateway));
-        let anycast = config
-            .anycast
-            .iter()
-            .flat_map(|anycast| anycast.addresses.clone());
+        let gateways = config.default_space().pools().map(|pool| IpAddr::V4(pool.gateway));
+        let anycast = config.anycast.iter().flat_map(|anycast| anycast.addresses.clone());
         let of_tun: Vec<IpAddr> = gateways.chain(anycast).collect();
         let is_due = |address: &SocketAddr| {
             (!address.ip().is_unspecified() && of_tun.contains(&address.ip())) == on_tun
         };
         if let Some((server, web)) = self.web.as_ref().zip(config.web.as_ref()) {
-            web.listen
-                .iter()
-                .copied()
-                .filter(is_due)
-                .try_for_each(|address| server.listen(address))?;
+            web.listen.iter().copied().filter(is_due).try_for_each(|address| server.listen(address))?;
         }
         let mut http = config.http.clone();
         if let Some(http) = &mut http {

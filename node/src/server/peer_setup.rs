@@ -37,16 +37,8 @@ pub fn connect_to_members(
     peers.hello.past = past;
     let agreements = ConfigConsistencyChecker::new(ours, (OLDEST_COMMAND_VERSION, COMMAND_VERSION));
     let peer_state = Arc::new(SharedPeerState::new(agreements));
-    let incoming = PeerDispatcher::new(
-        table.clone(),
-        shards.to_vec(),
-        peer_state.clone(),
-        metrics.clone(),
-    );
-    let incoming = SupersededMarkerWriter {
-        events: incoming,
-        data_dir: config.node.data_dir.clone(),
-    };
+    let incoming = PeerDispatcher::new(table.clone(), shards.to_vec(), peer_state.clone(), metrics.clone());
+    let incoming = SupersededMarkerWriter { events: incoming, data_dir: config.node.data_dir.clone() };
     Ok(Some(Arc::new(Members::new(
         PeerTransport::start(peers, incoming)?,
         witnesses(&config.members),
@@ -66,12 +58,5 @@ pub fn membership(
 ) -> FailureDetector {
     members.set_shortest_timeout(config);
     let (group, lineage) = (replica.members(), replica.lineage());
-    FailureDetector::new(
-        config.node.id,
-        boot,
-        members.clone(),
-        group,
-        lineage,
-        metrics.clone(),
-    )
+    FailureDetector::new(config.node.id, boot, members.clone(), group, lineage, metrics.clone())
 }

@@ -156,9 +156,7 @@ impl RunningNode {
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, mut receivers) = inbound::channels(count);
-        let call = (!is_loopback_only(&config))
-            .then(StartupKeeperConnection::place)
-            .unwrap_or_default();
+        let call = (!is_loopback_only(&config)).then(StartupKeeperConnection::place).unwrap_or_default();
         let promoted = promotion::complete(&config).map_err(StartError::Recovery)?;
         obsolete_data_dir::move_to_backup(&config).map_err(StartError::Recovery)?;
         let log = DiskLog::open(&config.node.data_dir)?;
@@ -198,18 +196,11 @@ impl RunningNode {
             dataplane.trunks().set_lease(Duration::ZERO);
             members.open(dataplane.entrance());
         }
-        kernel_setup::start_fast_path(
-            &config,
-            &dataplane,
-            has_tun,
-            std::mem::take(&mut claim.succession),
-        );
+        kernel_setup::start_fast_path(&config, &dataplane, has_tun, std::mem::take(&mut claim.succession));
         let ipsec = ipsec::Monitor::start(&dataplane, &config)?;
         if ipsec.view().rules != Arc::default() {
             // Discard the datagrams that the packet threads received before they had the IPsec rules.
-            receivers
-                .iter_mut()
-                .for_each(|inbox| while inbox.try_recv().is_ok() {});
+            receivers.iter_mut().for_each(|inbox| while inbox.try_recv().is_ok() {});
         }
         let common = RuntimeHandles {
             ipsec,
@@ -252,10 +243,7 @@ impl RunningNode {
         }
         protected_addresses::install_initial(&common, replica.table()).await;
         let rebuild = || forwarding.rebuild(clock::since_boot(), replica.table());
-        front
-            .serve_during(report_panic(&front, rebuild))
-            .await
-            .inspect_err(&mut record_failure)?;
+        front.serve_during(report_panic(&front, rebuild)).await.inspect_err(&mut record_failure)?;
         promoted.unwrap_or_default().restore(&common.directory);
         let fd_sync = own.map(|own| KeeperDescriptorSync::start(own, claim, dataplane.clone()));
         let fd_sync = fd_sync.transpose().map_err(StartError::Keeper)?;
@@ -270,26 +258,16 @@ impl RunningNode {
             .map(|members| peer_setup::membership(&config, boot, members, &replica, &metrics));
         // Set the interval of RADIUS Interim-Updates first. Otherwise the table's thread would reschedule
         // them all, and answer no other member meanwhile.
-        common
-            .table
-            .published()
-            .accounting
-            .set_interval(interim_interval_s(&config));
+        common.table.published().accounting.set_interval(interim_interval_s(&config));
         // The outage detection needs the logins between the ended calls that the node applies while it starts.
         common.table.published().calls_over.want_logins();
         let table = || TableEngine::new(&table_end, replica, forwarding, inputs);
-        let table = front
-            .serve_during(report_panic(&front, table))
-            .await
-            .inspect_err(&mut record_failure)?;
+        let table = front.serve_during(report_panic(&front, table)).await.inspect_err(&mut record_failure)?;
         let thread = TableThread::start(table_end, table, dataplane.clone(), membership, &registry)?;
         front.waits.allow_promotion(config.clone(), common.table.clone());
         let table_thread = watch_table(thread, stop.clone())?;
         let taking = take_groups(&config, &common.table, members.as_ref(), &front);
-        front
-            .serve_during(timeline.during_wait_for_quorum(taking))
-            .await
-            .inspect_err(record_failure)?;
+        front.serve_during(timeline.during_wait_for_quorum(taking)).await.inspect_err(record_failure)?;
         let routing = Arc::default();
         let protecting = protected_addresses::start(common.clone(), Arc::clone(&routing)).await;
         // Take over from the previous process's XDP program before any actor can change the table, and before
@@ -397,11 +375,7 @@ fn attach_later(
     shared: Arc<NodeHandles>,
     presence: Option<Arc<AnycastService>>,
 ) -> tokio::task::JoinHandle<()> {
-    let withdraw = move |is_held| {
-        presence
-            .iter()
-            .for_each(|presence| presence.hold_withdrawn(is_held))
-    };
+    let withdraw = move |is_held| presence.iter().for_each(|presence| presence.hold_withdrawn(is_held));
     tokio::spawn(xdp_attach_timing::schedule(shared, withdraw))
 }
 
@@ -412,9 +386,7 @@ async fn start_vrfs(common: RuntimeHandles, has_tun: bool) -> std::io::Result<Vr
 async fn take_over_fast_path(fd_sync: Option<Arc<KeeperDescriptorSync>>) -> Result<(), StartError> {
     let Some(fd_sync) = fd_sync else { return Ok(()) };
     let taken = tokio::task::spawn_blocking(move || fd_sync.take_over()).await;
-    taken
-        .unwrap_or_else(|panic| Err(panic.into()))
-        .map_err(StartError::Keeper)
+    taken.unwrap_or_else(|panic| Err(panic.into())).map_err(StartError::Keeper)
 }
 
 /// Makes this process the owner of the tunnel groups (sets of tunnels) that the node owned before the
@@ -457,11 +429,7 @@ fn engine_state(
         clock: Arc::new(SystemClock),
         metrics: common.metrics.clone(),
     };
-    let carries = has_tun
-        || matches!(
-            common.config.load().tun.enabled,
-            TunMode::Never | TunMode::Optional
-        );
+    let carries = has_tun || matches!(common.config.load().tun.enabled, TunMode::Never | TunMode::Optional);
     Arc::new(ControlPlaneState::new(handles, replica.table(), carries))
 }
 
@@ -531,11 +499,7 @@ fn open_table(
                 true => Vec::new(),
                 false => config.members.iter().map(|member| member.id).collect(),
             };
-            let group = ReplicaConfig {
-                node_id: node,
-                members: all,
-                boot,
-            };
+            let group = ReplicaConfig { node_id: node, members: all, boot };
             Replica::open_with(group, log, transport)?
         }
     };
@@ -577,19 +541,16 @@ fn watch_table(
     thread: JoinHandle<Result<(), ReplicaError>>,
     stop: mpsc::Sender<StopReason>,
 ) -> Result<JoinHandle<()>, StartError> {
-    let watcher = std::thread::Builder::new()
-        .name("table-watch".into())
-        .spawn(move || {
-            let why = match thread.join() {
-                Ok(Ok(())) => return,
-                Ok(Err(error)) => error.to_string(),
-                Err(payload) => payload.downcast_ref().map_or_else(
-                    || "the session table thread panicked".to_owned(),
-                    Panic::to_string,
-                ),
-            };
-            // A node that is already stopping needs no second reason.
-            let _ = stop.blocking_send(StopReason::Broken(why));
-        })?;
+    let watcher = std::thread::Builder::new().name("table-watch".into()).spawn(move || {
+        let why = match thread.join() {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => error.to_string(),
+            Err(payload) => payload
+                .downcast_ref()
+                .map_or_else(|| "the session table thread panicked".to_owned(), Panic::to_string),
+        };
+        // A node that is already stopping needs no second reason.
+        let _ = stop.blocking_send(StopReason::Broken(why));
+    })?;
     Ok(watcher)
 }

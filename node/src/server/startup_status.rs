@@ -297,13 +297,7 @@ impl ApiBackend for StartupCommandHandler {
     async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
         match (order, self.0.loaded.get(), self.0.members.get()) {
             (ClusterOperation::Promote { force }, Some((config, table)), Some(members)) => {
-                PromotionCandidate {
-                    config,
-                    members,
-                    table,
-                }
-                .promote(force)
-                .await
+                PromotionCandidate { config, members, table }.promote(force).await
             }
             _ => self.refusal(),
         }

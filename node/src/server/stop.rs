@@ -154,9 +154,6 @@ impl RunningNode {
     fn own_sessions(&self) -> usize {
         let published = self.shared.table.published();
         let sessions = self.shared.directory.all_sessions();
-        sessions
-            .iter()
-            .filter(|(tunnel, _)| published.owns(*tunnel))
-            .count()
+        sessions.iter().filter(|(tunnel, _)| published.owns(*tunnel)).count()
     }
 }

@@ -30,12 +30,8 @@ pub fn local_offset(time: OffsetDateTime) -> UtcOffset {
 
 /// Formats seconds since 1970 as `YYYY-MM-DD HH:MM:SS` in a time zone.
 pub fn format_unix_s(unix_s: u64, zone: impl Fn(OffsetDateTime) -> UtcOffset) -> String {
-    let utc = i64::try_from(unix_s)
-        .ok()
-        .and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
-    let local = utc
-        .and_then(|it| it.checked_to_offset(zone(it)))
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let utc = i64::try_from(unix_s).ok().and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+    let local = utc.and_then(|it| it.checked_to_offset(zone(it))).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let (hour, minute, second) = local.to_hms();
     format!("{} {hour:02}:{minute:02}:{second:02}", local.date())
 }
@@ -45,9 +41,7 @@ pub fn parse_unix_s(text: &str, zone: TimeZoneFn) -> Option<i64> {
     let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00"));
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
-    let wall = parse_date(date)?
-        .with_time(parse_clock(time.trim())?)
-        .assume_utc();
+    let wall = parse_date(date)?.with_time(parse_clock(time.trim())?).assume_utc();
     let offset = match offset {
         // Look up the offset twice, because the first result can be wrong near a daylight saving change.
         "" => zone(wall.saturating_sub(Duration::seconds(zone(wall).whole_seconds().into()))),
@@ -62,12 +56,7 @@ pub fn parse_date(text: &str) -> Option<Date> {
         return None;
     };
     let year = year.parse().ok().filter(|year| (1000..=9999).contains(year))?;
-    Date::from_calendar_date(
-        year,
-        Month::try_from(month.parse::<u8>().ok()?).ok()?,
-        day.parse().ok()?,
-    )
-    .ok()
+    Date::from_calendar_date(year, Month::try_from(month.parse::<u8>().ok()?).ok()?, day.parse().ok()?).ok()
 }
 
 /// Parses `HH:MM[:SS]`, ignoring fractions of a second.
@@ -90,23 +79,9 @@ pub fn parse_offset(text: &str) -> Option<UtcOffset> {
         5 => text.split_at_checked(3)?,
         _ => return None,
     };
-    let (hours, minutes): (i8, i8) = (
-        hours
-            .parse()
-            .ok()
-            .filter(|hours: &i8| (-14..=14).contains(hours))?,
-        minutes.parse().ok()?,
-    );
-    UtcOffset::from_hms(
-        hours,
-        if text.starts_with('-') {
-            minutes.checked_neg()?
-        } else {
-            minutes
-        },
-        0,
-    )
-    .ok()
+    let (hours, minutes): (i8, i8) =
+        (hours.parse().ok().filter(|hours: &i8| (-14..=14).contains(hours))?, minutes.parse().ok()?);
+    UtcOffset::from_hms(hours, if text.starts_with('-') { minutes.checked_neg()? } else { minutes }, 0).ok()
 }
 
 #[cfg(test)]
@@ -127,14 +102,7 @@ mod tests {
             assert_eq!(parse(text), Some(1_798_135_200), "{text}");
         }
         assert_eq!(parse("9999-12-31T23:59:59-01"), Some(253_402_304_399));
-        for wrong in [
-            "",
-            "0",
-            "26-12-24",
-            "2026-02-30T00:00",
-            "2026-12-24T25:00",
-            "2026-12-24T18:00+",
-        ] {
+        for wrong in ["", "0", "26-12-24", "2026-02-30T00:00", "2026-12-24T25:00", "2026-12-24T18:00+"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }

@@ -108,12 +108,7 @@ pub fn counters() -> Vec<CounterRow> {
     let help = "Log lines suppressed by the log rate limit.";
     let dropped = "Log lines dropped because the reader of the log did not keep up.";
     vec![
-        CounterRow::new(
-            "log_suppressed_total",
-            &[],
-            SUPPRESSED.load(Ordering::Relaxed),
-            help,
-        ),
+        CounterRow::new("log_suppressed_total", &[], SUPPRESSED.load(Ordering::Relaxed), help),
         CounterRow::new("log_dropped_total", &[], stderr::dropped(), dropped),
     ]
 }
@@ -160,13 +155,7 @@ mod tests {
     fn untrusted_text_is_escaped_and_truncated() {
         let shown = |octets: &[u8]| EscapedText(octets).to_string();
         assert_eq!(shown(b"lac1.example"), "lac1.example");
-        assert_eq!(
-            shown(b"a\nINFO forged\x1b[2J\xff\\"),
-            r"a\x{0a}INFO forged\x{1b}[2J\x{ff}\"
-        );
-        assert_eq!(
-            shown(&[b'x'; 261]),
-            format!("{}... (6 bytes more)", "x".repeat(255))
-        );
+        assert_eq!(shown(b"a\nINFO forged\x1b[2J\xff\\"), r"a\x{0a}INFO forged\x{1b}[2J\x{ff}\");
+        assert_eq!(shown(&[b'x'; 261]), format!("{}... (6 bytes more)", "x".repeat(255)));
     }
 }

@@ -72,10 +72,7 @@ impl Default for Metrics {
             current: AtomicU64::new(UNSET),
             hits: AtomicU64::new(0),
         });
-        Self {
-            counters: std::array::from_fn(|_| AtomicU64::new(0)),
-            limits,
-        }
+        Self { counters: std::array::from_fn(|_| AtomicU64::new(0)), limits }
     }
 }
 
@@ -102,9 +99,7 @@ impl Metrics {
 
     /// Records the current usage of a limit.
     pub fn set_current(&self, limit: Limit, current: u64) {
-        self.limits[limit as usize]
-            .current
-            .store(current, Ordering::Relaxed);
+        self.limits[limit as usize].current.store(current, Ordering::Relaxed);
     }
 
     /// Records that the limit caused something to be refused or dropped.
@@ -154,25 +149,14 @@ impl Metrics {
 impl CounterRow {
     /// Creates a row for a counter that is kept outside [`Metrics`], for example by a packet thread.
     pub fn new(name: &str, labels: &[(&str, String)], value: u64, help: &str) -> Self {
-        let labels = labels
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), value.clone()))
-            .collect();
-        Self {
-            name: name.to_owned(),
-            labels,
-            value,
-            help: help.to_owned(),
-        }
+        let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        Self { name: name.to_owned(), labels, value, help: help.to_owned() }
     }
 }
 
 impl std::fmt::Debug for Metrics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let moved = Counter::ALL
-            .iter()
-            .map(|c| (c.name(), self.get(*c)))
-            .filter(|(_, value)| *value > 0);
+        let moved = Counter::ALL.iter().map(|c| (c.name(), self.get(*c))).filter(|(_, value)| *value > 0);
         f.debug_map().entries(moved).finish()
     }
 }
@@ -203,10 +187,7 @@ mod tests {
         metrics.set_current(Limit::HalfOpen, 7);
         metrics.hit(Limit::HalfOpen);
         let rows = metrics.limits();
-        assert_eq!(
-            (rows[0].value, rows[0].current, rows[0].hits),
-            (Some(1000), Some(7), 1)
-        );
+        assert_eq!((rows[0].value, rows[0].current, rows[0].hits), (Some(1000), Some(7), 1));
         assert_eq!((rows[1].value, rows[1].current, rows[1].hits), (None, None, 0));
     }
 

@@ -77,14 +77,9 @@ pub fn eq_folded(one: &[u8], other: &[u8]) -> bool {
 /// Whether a character could control a terminal, start a new line, reorder the text around it, or hide in a
 /// name unseen.
 pub fn is_unprintable(character: char) -> bool {
-    let is_line_or_direction = matches!(
-        character,
-        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}'
-    );
-    let is_invisible = matches!(
-        character,
-        '\u{ad}' | '\u{200b}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
-    );
+    let is_line_or_direction =
+        matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}');
+    let is_invisible = matches!(character, '\u{ad}' | '\u{200b}' | '\u{2060}'..='\u{206f}' | '\u{feff}');
     character.is_control() || is_line_or_direction || is_invisible
 }
 
@@ -108,9 +103,7 @@ fn escaped_byte(text: &[u8]) -> Option<u8> {
 pub fn without_realm<'n>(name: &'n [u8], realm: Option<&str>) -> &'n [u8] {
     let user = realm.and_then(|realm| {
         let at = name.iter().position(|byte| *byte == b'@').filter(|at| *at > 0)?;
-        name[at + 1..]
-            .eq_ignore_ascii_case(realm.as_bytes())
-            .then(|| &name[..at])
+        name[at + 1..].eq_ignore_ascii_case(realm.as_bytes()).then(|| &name[..at])
     });
     user.unwrap_or(name)
 }
@@ -137,15 +130,7 @@ mod tests {
     #[test]
     fn ordinary_names_are_unchanged() {
         let long = "x".repeat(253);
-        for name in [
-            "d'arcy",
-            "jürgen",
-            r"CORP\kim",
-            r"CORP\xabier",
-            "\"王\"",
-            r"a\\b\",
-            &long,
-        ] {
+        for name in ["d'arcy", "jürgen", r"CORP\kim", r"CORP\xabier", "\"王\"", r"a\\b\", &long] {
             assert_eq!(text(name.as_bytes()), name);
             assert_eq!(escape_for_display(name.as_bytes()), name);
             assert_eq!(bytes(name), name.as_bytes());
@@ -179,9 +164,7 @@ mod tests {
 
     /// Generates pieces of a name, including parts of escapes, which random bytes would hardly ever form.
     fn part() -> impl Strategy<Value = Vec<u8>> {
-        let pieces = vec![
-            "\\", "\\x{", "x{", "fc", "5C}", "}", "\\x{41}", "ü", "\u{9b}", "\u{202e}",
-        ];
+        let pieces = vec!["\\", "\\x{", "x{", "fc", "5C}", "}", "\\x{41}", "ü", "\u{9b}", "\u{202e}"];
         prop_oneof![
             prop::sample::select(pieces).prop_map(|piece| piece.as_bytes().to_vec()),
             any::<u8>().prop_map(|byte| vec![byte]),

@@ -30,10 +30,7 @@ pub fn mask_addresses(text: &str) -> String {
     let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '.' && c != ':';
     let mask = |part: &str| {
         let word = part.trim_end_matches(is_separator);
-        match [word, word.trim_end_matches(['.', ':'])]
-            .into_iter()
-            .find(|word| is_address(word))
-        {
+        match [word, word.trim_end_matches(['.', ':'])].into_iter().find(|word| is_address(word)) {
             Some(address) => part.replacen(address, PERSONAL, 1),
             None => part.to_owned(),
         }
@@ -48,9 +45,6 @@ mod tests {
     #[test]
     fn addresses_are_masked_in_every_notation() {
         let masked = mask_addresses("2.0.12 at 03:10:00: 192.0.2.1:500, [::1]:4 (2001:db8::/48) 192.0.2.1.");
-        assert_eq!(
-            masked.replace(PERSONAL, "X"),
-            "2.0.12 at 03:10:00: X, [X]:4 (X/48) X."
-        );
+        assert_eq!(masked.replace(PERSONAL, "X"), "2.0.12 at 03:10:00: X, [X]:4 (X/48) X.");
     }
 }

@@ -144,10 +144,7 @@ fn failover_during_an_interim_update_does_not_lower_the_counters() {
     line.hang_up();
     let stops = wait_for_records(&cluster, &mut line, &server, STOP, 1);
     let stop = single_record(&stops);
-    assert!(
-        shown > 0 && stop.octets(INPUT_OCTETS.0, INPUT_OCTETS.1) > shown,
-        "{shown}: {stop:?}"
-    );
+    assert!(shown > 0 && stop.octets(INPUT_OCTETS.0, INPUT_OCTETS.1) > shown, "{shown}: {stop:?}");
     single_record(&server.records(START));
 }
 
@@ -157,9 +154,7 @@ fn failover_during_an_interim_update_does_not_lower_the_counters() {
 fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
     let cluster = TestCluster::new();
     let (server, daemons) = start(&cluster);
-    let Ok([one, two, three]) = <[Process; 3]>::try_from(daemons) else {
-        panic!("three")
-    };
+    let Ok([one, two, three]) = <[Process; 3]>::try_from(daemons) else { panic!("three") };
     let mut line = PingingLac::dial(&cluster, 1, false);
     wait_for_records(&cluster, &mut line, &server, START, 1);
     let disconnect = |node: u8| {
@@ -183,17 +178,7 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
     until_ended(&mut line, one);
     until_ended(&mut line, two);
     let stops = server.records(STOP);
-    assert_eq!(
-        single_record(&stops).number(TERMINATE_CAUSE),
-        Some(11),
-        "NAS Reboot\n{}",
-        cluster.logs()
-    );
+    assert_eq!(single_record(&stops).number(TERMINATE_CAUSE), Some(11), "NAS Reboot\n{}", cluster.logs());
     assert_eq!(server.records(OFF).len(), 1, "{}", cluster.logs());
-    assert_eq!(
-        server.status_sequence().last(),
-        Some(&OFF),
-        "{:?}",
-        server.status_sequence()
-    );
+    assert_eq!(server.status_sequence().last(), Some(&OFF), "{:?}", server.status_sequence());
 }

@@ -56,13 +56,7 @@ impl TwoLacFixture {
             caller.until("the tunnel is up", |caller| caller.lac.established);
             caller
         });
-        Self {
-            lacs,
-            calls: 0,
-            daemons: daemons.map(Some),
-            _radius: radius,
-            cluster,
-        }
+        Self { lacs, calls: 0, daemons: daemons.map(Some), _radius: radius, cluster }
     }
 
     fn place_call(&mut self, lac: usize, user: &str) -> CallRef {
@@ -111,12 +105,7 @@ impl TwoLacFixture {
     /// Asserts that the session table has rejected no address, which would have made a subscriber log in
     /// again.
     fn assert_no_login_was_repeated(&self) {
-        assert_eq!(
-            self.counter_sum("auth_address_refused_total"),
-            0,
-            "{}",
-            self.cluster.logs()
-        );
+        assert_eq!(self.counter_sum("auth_address_refused_total"), 0, "{}", self.cluster.logs());
     }
 }
 
@@ -186,10 +175,7 @@ fn concurrent_conflicting_logins_are_retried_at_most_once() {
     let mut bed = TwoLacFixture::new("replace-same-user");
     for second_lac in [0, 1] {
         let twice = format!("twice+192.0.2.{}", 10 + second_lac);
-        let lines = [
-            bed.place_call(0, &twice),
-            bed.place_call(second_lac, &twice.to_uppercase()),
-        ];
+        let lines = [bed.place_call(0, &twice), bed.place_call(second_lac, &twice.to_uppercase())];
         bed.until("only one session remains", |bed| {
             let [one, other] = lines;
             (bed.is_up(one) && bed.call(other).over) || (bed.is_up(other) && bed.call(one).over)
@@ -201,11 +187,7 @@ fn concurrent_conflicting_logins_are_retried_at_most_once() {
         ];
         bed.until("both have IPv4", |bed| both.iter().all(|line| bed.is_up(*line)));
     }
-    assert!(
-        bed.counter_sum("auth_address_refused_total") <= 2,
-        "{}",
-        bed.cluster.logs()
-    );
+    assert!(bed.counter_sum("auth_address_refused_total") <= 2, "{}", bed.cluster.logs());
     let logs = bed.cluster.logs();
     assert!(!logs.contains("actor restarted"), "{logs}");
     assert_eq!(bed.counter_sum("tunnel_rebirths_total"), 0, "{logs}");

@@ -30,9 +30,7 @@ fn dial(caller: &mut ConnectedLac, call: u16) -> Ipv4Addr {
 }
 
 fn until_up(caller: &mut ConnectedLac, call: SessionId) {
-    caller.until("the subscriber is up", |caller| {
-        caller.lac.line.calls[&call].client.is_up()
-    });
+    caller.until("the subscriber is up", |caller| caller.lac.line.calls[&call].client.is_up());
 }
 
 fn until_cleared(caller: &mut ConnectedLac, call: SessionId) {
@@ -57,9 +55,8 @@ fn set_policy(cluster: &TestCluster, address: Ipv4Addr, policy: &str) {
     for node in 1..=3 {
         cluster.edit(node, |text| {
             let (text, _) = text.split_once("\n[ppp]").expect("the section");
-            let users = cluster
-                .users()
-                .replace(FIRST_USER, &format!("{FIRST_USER}address = \"{address}\"\n"));
+            let users =
+                cluster.users().replace(FIRST_USER, &format!("{FIRST_USER}address = \"{address}\"\n"));
             format!("{text}\n[ppp]\nauth = [\"pap\"]\naddress_conflict = \"{policy}\"\n{users}")
         });
     }
@@ -92,10 +89,7 @@ fn s_153_address_conflict_is_resolved_by_the_configured_policy() {
     refused(2, &mut of_258);
     assert!(counter_sum(&cluster, "auth_address_refused_total") > 0);
     of_258.step();
-    assert!(
-        of_258.lac.line.calls[&old_call].client.is_up(),
-        "the old session is still up"
-    );
+    assert!(of_258.lac.line.calls[&old_call].client.is_up(), "the old session is still up");
 
     set_policy(&cluster, address, "replace");
     let mut of_257 = connected_caller(&cluster, 3);
@@ -104,11 +98,7 @@ fn s_153_address_conflict_is_resolved_by_the_configured_policy() {
     of_257.until("every node has applied the replacement", |_| {
         counter_sum(&cluster, "sessions_replaced_total") >= 3
     });
-    assert_eq!(
-        counter_sum(&cluster, "sessions_replaced_total"),
-        3,
-        "each node counts it once"
-    );
+    assert_eq!(counter_sum(&cluster, "sessions_replaced_total"), 3, "each node counts it once");
 
     // The same user dials again while the old session still responds.
     set_policy(&cluster, address, "refuse");
@@ -128,18 +118,14 @@ fn user_gets_the_same_address_after_a_failover_and_a_cluster_restart() {
     let mut first = connected_caller(&cluster, 1);
     let address = dial(&mut first, 1);
     first.hang_up(1);
-    first.until("the call has ended", |_| {
-        cluster.counter(2, "sessions_closed_total") > 0
-    });
+    first.until("the call has ended", |_| cluster.counter(2, "sessions_closed_total") > 0);
     daemons.remove(0).stop(Signal::SIGKILL);
     cluster.until_all_groups_owned(2, &[2, 3]);
     let mut second = connected_caller(&cluster, 2);
     assert_ne!(dial(&mut second, 9), address, "the address is not reassigned yet");
     assert_eq!(dial(&mut second, 1), address);
     second.hang_up(1);
-    second.until("the call has ended", |_| {
-        cluster.counter(3, "sessions_closed_total") > 1
-    });
+    second.until("the call has ended", |_| cluster.counter(3, "sessions_closed_total") > 1);
     stop_all(daemons, Signal::SIGKILL);
 
     let _daemons = cluster.start_three();
@@ -180,9 +166,7 @@ fn session_over_a_limit_is_refused_and_the_limit_is_named() {
     }
 
     // The per-user limit. The user's first session stays up.
-    cluster.edit(2, |text| {
-        text.replace(FIRST_USER, &format!("{FIRST_USER}max_sessions = 1\n"))
-    });
+    cluster.edit(2, |text| text.replace(FIRST_USER, &format!("{FIRST_USER}max_sessions = 1\n")));
     let mut other = connected_caller(&cluster, 2);
     let call = other.place_call(1);
     until_cleared_with_other(&mut other, call, &mut line);

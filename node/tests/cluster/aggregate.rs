@@ -14,10 +14,7 @@ const AGGREGATE: &str = "[[aggregate]]\nname = 'carrier'\nrate_up = '64k'\n";
 fn upstream(cluster: &TestCluster, node: u8) -> Option<(AggregateUse, bool)> {
     let output = cluster.holdfast(&["status", "--json", "--config", &format!("{node}.toml")]);
     let status: StatusReport = serde_json::from_slice(&output.stdout).ok()?;
-    status
-        .aggregates
-        .first()
-        .map(|aggregate| (aggregate.up, aggregate.is_cut_off))
+    status.aggregates.first().map(|aggregate| (aggregate.up, aggregate.is_cut_off))
 }
 
 /// Sends far more than the aggregate's rate until `done` returns true.
@@ -25,13 +22,8 @@ fn flood_until(caller: &mut ConnectedLac, what: &str, mut done: impl FnMut() -> 
     caller.until(what, |caller| {
         let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;
         for _ in 0..40 {
-            let frame = client.ipv4_frame(&echo_request(
-                client.address(),
-                [100, 64, 0, 1].into(),
-                1,
-                1,
-                1_200,
-            ));
+            let frame =
+                client.ipv4_frame(&echo_request(client.address(), [100, 64, 0, 1].into(), 1, 1, 1_200));
             client.out.push(frame);
         }
         done()
@@ -48,39 +40,24 @@ fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
     (1..=3).for_each(|node| cluster.edit(node, |file| format!("{file}{AGGREGATE}")));
 
-    let shown = |command: &[&str]| {
-        text(
-            &cluster
-                .holdfast(&[command, &["--config", "3.toml"]].concat())
-                .stdout,
-        )
-    };
+    let shown =
+        |command: &[&str]| text(&cluster.holdfast(&[command, &["--config", "3.toml"]].concat()).stdout);
     for (command, expected) in [
         (&["status"][..], "per session of weight 1"),
-        (
-            &["why", "257"],
-            "The aggregate carrier is full upstream, and limits the session to",
-        ),
+        (&["why", "257"], "The aggregate carrier is full upstream, and limits the session to"),
         (&["session", "257"], "carrier (full: "),
     ] {
         flood_until(&mut caller, expected, || shown(command).contains(expected));
     }
     let bytes = [1, 3].map(|node| upstream(&cluster, node).expect("an aggregate").0.node_bytes);
-    assert!(
-        bytes[0] > 0 && bytes[1] == 0,
-        "only node 1 gets packets: {bytes:?}"
-    );
+    assert!(bytes[0] > 0 && bytes[1] == 0, "only node 1 gets packets: {bytes:?}");
 
-    daemons[..2]
-        .iter()
-        .for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
+    daemons[..2].iter().for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
     cluster.until("the node without traffic keeps only a small share", || {
         upstream(&cluster, 3)
             .is_some_and(|(side, is_cut_off)| is_cut_off && side.limit_bits_per_second < 32_000)
     });
-    daemons[..2]
-        .iter()
-        .for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
+    daemons[..2].iter().for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
 
     (1..=3).for_each(|node| cluster.edit(node, |file| file.replace(AGGREGATE, "")));
     caller.until("the aggregate is gone", |_| {

@@ -28,9 +28,7 @@ pub struct CoaClient {
 impl CoaClient {
     pub fn new(cluster: &TestCluster) -> Self {
         let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
-        socket
-            .set_read_timeout(Some(Duration::from_millis(5)))
-            .expect("a timeout");
+        socket.set_read_timeout(Some(Duration::from_millis(5))).expect("a timeout");
         Self { socket, next: 0 }
     }
 
@@ -47,10 +45,7 @@ impl CoaClient {
         let mut builder = Builder::new(code, self.next);
         builder
             .message_authenticator()
-            .u32(
-                attribute::EVENT_TIMESTAMP,
-                u32::try_from(now - age).expect("before 2106"),
-            )
+            .u32(attribute::EVENT_TIMESTAMP, u32::try_from(now - age).expect("before 2106"))
             .text(attribute::NAS_IDENTIFIER, "test");
         fill(&mut builder);
         builder.finish_request(secret.as_bytes()).expect("it fits")
@@ -90,10 +85,7 @@ impl CoaClient {
         let answer = self.answer(cluster, line, node);
         let packet = Packet::parse(&answer).expect("well-formed");
         let cause = packet.first(attribute::ERROR_CAUSE);
-        (
-            packet.code(),
-            cause.map(|cause| cause.u32().expect("four octets")),
-        )
+        (packet.code(), cause.map(|cause| cause.u32().expect("four octets")))
     }
 }
 
@@ -142,8 +134,7 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     let change = |class: &'static str| {
         move |b: &mut Builder| {
             b.text(attribute::USER_NAME, USER);
-            b.text(attribute::CLASS, class)
-                .u32(attribute::SESSION_TIMEOUT, 3600);
+            b.text(attribute::CLASS, class).u32(attribute::SESSION_TIMEOUT, 3600);
         }
     };
     cluster.until("RADIUS receives the Start", || {
@@ -206,10 +197,7 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     });
     let stop = &server.records(STOP)[0];
     assert_eq!(stop.number(attribute::ACCT_TERMINATE_CAUSE), Some(6));
-    let classes = stop
-        .attributes
-        .iter()
-        .filter(|(kind, _)| *kind == attribute::CLASS);
+    let classes = stop.attributes.iter().filter(|(kind, _)| *kind == attribute::CLASS);
     let classes: Vec<_> = classes.map(|(_, value)| value.as_slice()).collect();
     assert_eq!(classes, [b"silver"]);
     let reply = client.ask(&cluster, &mut line, 2, Code::DISCONNECT_REQUEST, end);
@@ -252,9 +240,7 @@ fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
             line.is_cleared() && names.len() == usize::from(owner)
         });
         let stops = server.records(STOP);
-        let causes = stops
-            .iter()
-            .map(|stop| stop.number(attribute::ACCT_TERMINATE_CAUSE));
+        let causes = stops.iter().map(|stop| stop.number(attribute::ACCT_TERMINATE_CAUSE));
         assert!(causes.into_iter().all(|cause| cause == Some(6)), "{stops:?}");
         if owner == 1 {
             daemons.push(cluster.start(1));
@@ -270,8 +256,7 @@ fn request_without_a_quorum_is_answered_only_on_retransmission() {
     let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
     // This timeout ends the session as soon as it is applied, which must not turn the reply into a NAK.
     let request = client.request(Code::COA_REQUEST, 0, SECRET, |b| {
-        b.text(attribute::USER_NAME, USER)
-            .u32(attribute::SESSION_TIMEOUT, 1);
+        b.text(attribute::USER_NAME, USER).u32(attribute::SESSION_TIMEOUT, 1);
     });
     crate::fixture::stop_all(daemons.split_off(1), Signal::SIGKILL);
     cluster.until("the node has noticed", || {
@@ -283,20 +268,11 @@ fn request_without_a_quorum_is_answered_only_on_retransmission() {
         line.poll();
         cluster.counter(1, "coa_unanswered_total") == 1
     });
-    assert!(
-        client.socket.recv_from(&mut [0; 4096]).is_err(),
-        "{}",
-        cluster.logs()
-    );
+    assert!(client.socket.recv_from(&mut [0; 4096]).is_err(), "{}", cluster.logs());
     daemons.push(cluster.start(2));
     cluster.until_all_groups_owned(1, &[1, 2]);
     client.send(&cluster, 1, &request);
-    assert_eq!(
-        client.answer(&cluster, &mut line, 1)[0],
-        Code::COA_ACK.0,
-        "{}",
-        cluster.logs()
-    );
+    assert_eq!(client.answer(&cluster, &mut line, 1)[0], Code::COA_ACK.0, "{}", cluster.logs());
     cluster.until("the timeout ends the session", || {
         line.poll();
         !server.records(STOP).is_empty()
@@ -312,15 +288,11 @@ fn the_next_owner_ends_a_session_at_its_expiry_date() {
     let end = time::OffsetDateTime::now_utc() + Duration::from_secs(5);
     let date = format!("{}T{}Z", end.date(), end.time());
     let reply = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, |b| {
-        b.text(attribute::USER_NAME, USER)
-            .vendor(vendor::WISPR, 9, date.as_bytes());
+        b.text(attribute::USER_NAME, USER).vendor(vendor::WISPR, 9, date.as_bytes());
     });
     assert_eq!(reply, (Code::COA_ACK, None));
     daemons.remove(0).stop(Signal::SIGKILL);
     line.node = l2tp_address(&cluster, 2);
     let stops = crate::accounting::wait_for_records(&cluster, &mut line, &server, STOP, 1);
-    assert_eq!(
-        stops[0].number(attribute::ACCT_TERMINATE_CAUSE),
-        Some(SESSION_TIMEOUT)
-    );
+    assert_eq!(stops[0].number(attribute::ACCT_TERMINATE_CAUSE), Some(SESSION_TIMEOUT));
 }

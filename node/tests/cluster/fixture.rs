@@ -43,15 +43,11 @@ impl TestCluster {
         let network = [0, 0x40, 0x20, 0x60][usize::from(number / CLUSTERS_PER_NETWORK)];
         let cluster = Self {
             dir: tempfile::tempdir().expect("a temporary directory"),
-            addresses: (
-                [127, (high | 0x80) ^ network, low],
-                ADDRESSES * (number % CLUSTERS_PER_NETWORK),
-            ),
+            addresses: ([127, (high | 0x80) ^ network, low], ADDRESSES * (number % CLUSTERS_PER_NETWORK)),
         };
         let dir = cluster.path("pki").display().to_string();
-        let members: Vec<String> = (1..=4)
-            .map(|node| format!("--member={node}={}:1710", cluster.address(node)))
-            .collect();
+        let members: Vec<String> =
+            (1..=4).map(|node| format!("--member={node}={}:1710", cluster.address(node))).collect();
         let mut args = vec!["cluster", "init", &dir, "--install", &dir, "--id", "test"];
         args.extend(members.iter().map(String::as_str));
         let init = cluster.holdfast(&args);
@@ -76,17 +72,11 @@ impl TestCluster {
         let (dir, address) = (self.dir.path().display(), self.address(node));
         let sections =
             fs::read_to_string(self.path(&format!("pki/node-{node}.toml"))).expect("init wrote it");
-        let cluster = sections
-            .split("\n[[member]]")
-            .next()
-            .expect("a part before members");
+        let cluster = sections.split("\n[[member]]").next().expect("a part before members");
         let members: String = members
             .iter()
             .map(|member| {
-                format!(
-                    "[[member]]\nid = {member}\naddress = \"{}:1710\"\n",
-                    self.address(*member)
-                )
+                format!("[[member]]\nid = {member}\naddress = \"{}:1710\"\n", self.address(*member))
             })
             .collect();
         let text = format!(
@@ -118,11 +108,7 @@ impl TestCluster {
 
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
-        command
-            .current_dir(self.dir.path())
-            .env_clear()
-            .env("HOME", self.dir.path())
-            .args(args);
+        command.current_dir(self.dir.path()).env_clear().env("HOME", self.dir.path()).args(args);
         command
     }
 
@@ -215,12 +201,8 @@ impl TestCluster {
     pub fn until_balanced(&self, node: u8, members: &[u8]) {
         self.until("the shares are even", || {
             let status = self.status(node);
-            let serving = members
-                .iter()
-                .filter(|id| member(&status, **id, "witness") != true);
-            let shares: Vec<_> = serving
-                .map(|id| member(&status, *id, "groups").as_u64())
-                .collect();
+            let serving = members.iter().filter(|id| member(&status, **id, "witness") != true);
+            let shares: Vec<_> = serving.map(|id| member(&status, *id, "groups").as_u64()).collect();
             let even = Some(256 / shares.len() as u64)..=Some(256_u64.div_ceil(shares.len() as u64));
             shares.iter().all(|share| even.contains(share))
         });
@@ -234,9 +216,7 @@ impl TestCluster {
     pub fn until_all_groups_owned(&self, node: u8, owners: &[u8]) {
         self.until("all groups have a live owner", || {
             let status = self.status(node);
-            let groups = owners
-                .iter()
-                .map(|owner| member(&status, *owner, "groups").as_u64());
+            let groups = owners.iter().map(|owner| member(&status, *owner, "groups").as_u64());
             let alive = |owner: &u8| member(&status, *owner, "state") == "alive";
             status["leader"].as_u64() > Some(0)
                 && owners.iter().all(alive)
@@ -271,19 +251,13 @@ impl TestCluster {
     pub fn until(&self, what: &str, mut done: impl FnMut() -> bool) {
         let started = Instant::now();
         while !done() {
-            assert!(
-                started.elapsed() < WAIT_TIMEOUT,
-                "in vain: {what}\n{}",
-                self.logs()
-            );
+            assert!(started.elapsed() < WAIT_TIMEOUT, "in vain: {what}\n{}", self.logs());
             std::thread::sleep(Duration::from_millis(50));
         }
     }
 
     pub fn logs(&self) -> String {
-        (1..=4)
-            .map(|node| format!("--- node {node}\n{}", self.log(node)))
-            .collect()
+        (1..=4).map(|node| format!("--- node {node}\n{}", self.log(node))).collect()
     }
 }
 
@@ -300,9 +274,7 @@ pub fn text(octets: &[u8]) -> String {
 /// Builds the `[[user]]` sections. Each user name is `tunnel << 8 | call`.
 fn users() -> String {
     let numbers = (1..=2).flat_map(|tunnel| (1..=CALLS).map(move |call| tunnel << 8 | call));
-    numbers
-        .map(|number: u16| format!("[[user]]\nname = \"{number}\"\npassword = \"pw\"\n"))
-        .collect()
+    numbers.map(|number: u16| format!("[[user]]\nname = \"{number}\"\npassword = \"pw\"\n")).collect()
 }
 
 /// Returns a field of one node's row in a cluster status, or null if it is missing.

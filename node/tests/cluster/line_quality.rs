@@ -57,11 +57,7 @@ fn wait_for_probes(
     more: usize,
 ) {
     let count = || {
-        probes
-            .lock()
-            .unwrap()
-            .get(&call)
-            .map_or(0, |all| all.iter().filter(|from| **from == node).count())
+        probes.lock().unwrap().get(&call).map_or(0, |all| all.iter().filter(|from| **from == node).count())
     };
     let enough = count() + more;
     caller.until("the node probes the line", |_| count() >= enough);
@@ -87,23 +83,15 @@ fn session(
     node: u8,
     user: u16,
 ) -> (SessionInfo, [u64; 3], Option<u64>) {
-    let shown: Value = serde_json::from_str(&run_command(
-        cluster,
-        caller,
-        node,
-        &format!("session {user} --json"),
-    ))
-    .unwrap_or_default();
+    let shown: Value =
+        serde_json::from_str(&run_command(cluster, caller, node, &format!("session {user} --json")))
+            .unwrap_or_default();
     let series: SeriesReport = serde_json::from_value(shown["series"].clone()).unwrap_or_default();
     let add = |[probes, lost, replies]: [u64; 3], bin: &holdfast_management::api::Measurement| {
         [probes + bin.probes, lost + bin.lost, replies + bin.replies]
     };
     let shortest = series.bins.iter().filter_map(|bin| bin.latency_min_us).min();
-    (
-        serde_json::from_value(shown).unwrap_or_default(),
-        series.bins.iter().fold([0; 3], add),
-        shortest,
-    )
+    (serde_json::from_value(shown).unwrap_or_default(), series.bins.iter().fold([0; 3], add), shortest)
 }
 
 #[test]
@@ -111,9 +99,7 @@ fn a_reload_turns_probing_on_for_sessions_that_opened_without_it() {
     let cluster = TestCluster::new();
     cluster.configure(1, &[1, 2, 3], POOL, "[quality]\nprobe_interval = '0s'\n");
     let _nodes = cluster.start_three();
-    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 1, |_, _| {
-        Some(Duration::ZERO)
-    });
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 1, |_, _| Some(Duration::ZERO));
     cluster.configure(1, &[1, 2, 3], POOL, "");
     assert!(run_command(&cluster, &mut caller, 1, "reload").contains("probe_interval"));
     wait_for_probes(&mut caller, &probes, (1, 1), 2);
@@ -156,18 +142,9 @@ fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
     assert!(run_command(&cluster, &mut caller, 1, "why 261").contains("the CPE does not answer LCP echoes"));
     assert_eq!(session(&cluster, &mut caller, 1, 261).1, [0; 3]);
     let graph = run_command(&cluster, &mut caller, 1, "session 257");
-    assert!(
-        graph
-            .lines()
-            .any(|row| row.starts_with("loss ") && row.contains('#')),
-        "{graph}"
-    );
+    assert!(graph.lines().any(|row| row.starts_with("loss ") && row.contains('#')), "{graph}");
     let lacs: Value = serde_json::from_str(&run_command(&cluster, &mut caller, 3, "lacs --json")).unwrap();
-    assert_eq!(
-        (&lacs[0]["sessions"], &lacs[0]["lossy_lines"]),
-        (&5.into(), &3.into()),
-        "{lacs}"
-    );
+    assert_eq!((&lacs[0]["sessions"], &lacs[0]["lossy_lines"]), (&5.into(), &3.into()), "{lacs}");
     for name in ["any", "LAC-1", "127.0.0.1", "lac-1@127.0.0.1"] {
         assert!(
             run_command(&cluster, &mut caller, 1, &format!("lac {name}")).contains("lossy lines"),
@@ -180,38 +157,24 @@ fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
     caller.send_to(&cluster.address(1));
     wait_for_probes(&mut caller, &probes, (4, 1), 6);
     let (info, before, shortest) = session(&cluster, &mut caller, 3, 260);
-    assert!(
-        before[0] >= 25 && before[1] == 0 && shortest >= Some(100_000),
-        "{before:?} {shortest:?}"
-    );
-    assert_eq!(
-        (info.rx_octets, info.tx_octets),
-        (0, 0),
-        "probes are not accounted"
-    );
+    assert!(before[0] >= 25 && before[1] == 0 && shortest >= Some(100_000), "{before:?} {shortest:?}");
+    assert_eq!((info.rx_octets, info.tx_octets), (0, 0), "probes are not accounted");
     let [sent, lost, _] = session(&cluster, &mut caller, 3, 257).1;
     assert!(lost >= 3 && lost <= sent.div_ceil(8) + 1, "{lost} of {sent}");
 
     second.stop(Signal::SIGTERM);
     let second = cluster.start(2);
     let names = |node: u8| {
-        fs::read_dir(cluster.path(&format!("{node}/quality")))
-            .unwrap()
-            .flatten()
-            .map(|file| file.path())
+        fs::read_dir(cluster.path(&format!("{node}/quality"))).unwrap().flatten().map(|file| file.path())
     };
-    caller.until("all files have a copy", |_| {
-        names(2).all(|name| name.extension().unwrap() != "local")
-    });
+    caller.until("all files have a copy", |_| names(2).all(|name| name.extension().unwrap() != "local"));
     second.stop(Signal::SIGKILL);
     fs::remove_dir_all(cluster.path("2")).unwrap();
     cluster.until_all_groups_owned(1, &[1, 3]);
     caller.hang_up(4);
     let id = caller.place_call(9);
     caller.lac.call(id).client.name = b"260".to_vec();
-    caller.until("the series continues", |caller| {
-        session(&cluster, caller, 1, 260).1[2] >= before[2]
-    });
+    caller.until("the series continues", |caller| session(&cluster, caller, 1, 260).1[2] >= before[2]);
 
     let series = |caller: &mut ConnectedLac, user: u16| {
         let export: Value =
@@ -219,9 +182,7 @@ fn loss_and_delay_are_measured_at_the_ingress_node_and_survive_disk_loss() {
         export["series"].as_array().unwrap().len()
     };
     caller.hang_up(1);
-    caller.until("the session has ended", |caller| {
-        session(&cluster, caller, 1, 257).0.user.is_empty()
-    });
+    caller.until("the session has ended", |caller| session(&cluster, caller, 1, 257).0.user.is_empty());
     assert_eq!(series(&mut caller, 257), 2, "fine and hourly");
     run_command(&cluster, &mut caller, 1, "forget 257");
     caller.until("the series are erased", |caller| series(caller, 257) == 0);
@@ -272,9 +233,7 @@ fn only_the_owner_probes_a_sequenced_session() {
     let (mut caller, probes, owner, arrival) = dial_via_non_owner(&cluster, true);
     let taken = |node| cluster.counter(node, "groups_taken_total");
     let before = [1, 2, 3].map(taken);
-    caller.until("the line is measured", |caller| {
-        session(&cluster, caller, arrival, 257).1[0] >= 6
-    });
+    caller.until("the line is measured", |caller| session(&cluster, caller, arrival, 257).1[0] >= 6);
     let has_moved = [1, 2, 3].map(taken) != before;
     assert!(has_moved || probes.lock().unwrap()[&1].iter().all(|node| *node == owner));
     assert!(has_moved || session(&cluster, &mut caller, arrival, 257).1[1] == 0);
@@ -286,11 +245,7 @@ fn probe_replies_keep_a_session_up_if_the_cpe_drops_keepalives() {
     for node in 1..=3 {
         let file = cluster.path(&format!("{node}.toml"));
         let keepalive = "[ppp]\necho_interval = \"2s\"\necho_failures = 4\n";
-        fs::write(
-            &file,
-            fs::read_to_string(&file).unwrap().replace("[ppp]\n", keepalive),
-        )
-        .unwrap();
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("[ppp]\n", keepalive)).unwrap();
     }
     let _nodes = cluster.start_three();
     let (mut caller, probes, _, arrival) = dial_via_non_owner(&cluster, false);
@@ -304,26 +259,16 @@ fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
     let now = || SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     cluster.configure(1, &[1], POOL, "");
     fs::create_dir_all(cluster.path("1/quality")).unwrap();
-    let files = [2, 3, 4, 800].map(|hours| {
-        cluster.path(&format!(
-            "1/quality/{}-1-1.hourly",
-            (now() / 3_600 - hours) * 3_600
-        ))
-    });
-    files
-        .iter()
-        .for_each(|file| fs::write(file, vec![0; 400_000]).unwrap());
+    let files = [2, 3, 4, 800]
+        .map(|hours| cluster.path(&format!("1/quality/{}-1-1.hourly", (now() / 3_600 - hours) * 3_600)));
+    files.iter().for_each(|file| fs::write(file, vec![0; 400_000]).unwrap());
     let _node = cluster.start(1);
     cluster.until_all_groups_owned(1, &[1]);
     let left = || files.each_ref().map(|file| file.exists());
-    cluster.until("the expired file is deleted", || {
-        left() == [true, true, true, false]
-    });
+    cluster.until("the expired file is deleted", || left() == [true, true, true, false]);
     cluster.edit(1, |file| format!("{file}[quality]\nmegabytes = 1\n"));
 
-    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 1, |_, _| {
-        Some(Duration::ZERO)
-    });
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 1, |_, _| Some(Duration::ZERO));
     wait_for_probes(&mut caller, &probes, (1, 1), 3);
     let (address, then) = (session(&cluster, &mut caller, 1, 257).0.address.unwrap(), now());
     wait_for_probes(&mut caller, &probes, (1, 1), 3);
@@ -337,10 +282,7 @@ fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
         output.contains("belonged to \"257\".") && !output.contains("to now")
     });
     let earlier = holder(&mut caller, then - 600);
-    assert!(
-        earlier.starts_with("It is not known") && earlier.contains("After: \"257\""),
-        "{earlier}"
-    );
+    assert!(earlier.starts_with("It is not known") && earlier.contains("After: \"257\""), "{earlier}");
     assert!(holder(&mut caller, then + 600).contains("in the future"));
     cluster.until("the quota is kept", || left() == [true, true, false, false]);
 }

@@ -33,41 +33,22 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     let cluster = TestCluster::new();
     let daemons = cluster.start_three();
     for node in 1..=3 {
-        cluster.edit(node, |file| {
-            file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY
-        });
+        cluster
+            .edit(node, |file| file.replace("name = \"257\"\n", "name = \"257\"\npolicy = 'dsl'\n") + POLICY);
     }
     let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let call = caller.place_call(1);
     caller.until("the call is online", |caller| caller.lac.first().client.is_up());
     // The LAC's ICCN reports 100 Mbit/s.
-    until_rates(
-        &mut caller,
-        &cluster,
-        1,
-        Speeds {
-            tx: 90_000_000,
-            rx: 50_000_000,
-        },
-    );
+    until_rates(&mut caller, &cluster, 1, Speeds { tx: 90_000_000, rx: 50_000_000 });
 
     let report = |caller: &mut ConnectedLac, tx, rx| {
         let connection = &mut caller.lac.line.connection;
-        connection
-            .report_speeds(call, Speeds { tx, rx })
-            .expect("the call is connected");
+        connection.report_speeds(call, Speeds { tx, rx }).expect("the call is connected");
     };
     report(&mut caller, 10_000_000, 2_000_000);
-    until_rates(
-        &mut caller,
-        &cluster,
-        1,
-        Speeds {
-            tx: 9_000_000,
-            rx: 1_000_000,
-        },
-    );
+    until_rates(&mut caller, &cluster, 1, Speeds { tx: 9_000_000, rx: 1_000_000 });
 
     let owner = session(&cluster, 1).owner.get() as u8;
     let other = owner % 3 + 1;
@@ -75,35 +56,19 @@ fn rate_limit_follows_the_lacs_speed_updates_across_a_failover() {
     caller.send_to(&cluster.address(other));
     // The downstream speed of 1 kbit/s counts as unknown, so only the upstream limit changes.
     report(&mut caller, 1_000, 64_000);
-    until_rates(
-        &mut caller,
-        &cluster,
-        other,
-        Speeds {
-            tx: 9_000_000,
-            rx: 32_000,
-        },
-    );
+    until_rates(&mut caller, &cluster, other, Speeds { tx: 9_000_000, rx: 32_000 });
 
     let config = format!("{other}.toml");
     let shown = |command| text(&cluster.holdfast(&[command, "257", "--config", &config]).stdout);
     caller.until("the packet path drops what exceeds the new limit", |caller| {
         let client = &mut caller.lac.call(call).client;
         for _ in 0..20 {
-            let frame = client.ipv4_frame(&echo_request(
-                client.address(),
-                [100, 64, 0, 1].into(),
-                1,
-                1,
-                1_200,
-            ));
+            let frame =
+                client.ipv4_frame(&echo_request(client.address(), [100, 64, 0, 1].into(), 1, 1, 1_200));
             client.out.push(frame);
         }
         session(&cluster, other).drops > 0 && shown("why").contains("which is 50 % of the line's speed of 64")
     });
     let details = shown("session");
-    assert!(
-        details.contains("down (ethernet, 50 bytes of overhead), 50 % of 64"),
-        "{details}"
-    );
+    assert!(details.contains("down (ethernet, 50 bytes of overhead), 50 % of 64"), "{details}");
 }

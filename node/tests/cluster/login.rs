@@ -40,10 +40,7 @@ fn a_second_login_at_another_node_is_rejected_or_replaces_the_first() {
     }
     let _daemons = cluster.start_three();
     let mut first = dial(&cluster, 1, None);
-    assert_eq!(
-        first.lac.line.calls[&CALL].client.address().octets()[..2],
-        [10, 99]
-    );
+    assert_eq!(first.lac.line.calls[&CALL].client.address().octets()[..2], [10, 99]);
     assert!(!is_up(&dial(&cluster, 2, Some(&mut first))));
     assert!(is_up(&first));
 

@@ -37,24 +37,14 @@ pub struct ReceivedAccountingRequest {
 impl ReceivedAccountingRequest {
     fn of(packet: &Packet) -> Self {
         let attributes: Vec<_> = packet.attributes().map(|a| (a.kind, a.value.to_vec())).collect();
-        let status = packet
-            .first(attribute::ACCT_STATUS_TYPE)
-            .expect("the attribute exists");
-        let name = packet
-            .first(attribute::ACCT_SESSION_ID)
-            .expect("the attribute exists");
-        Self {
-            status: status.u32().expect("four octets"),
-            name: name.value.to_vec(),
-            attributes,
-        }
+        let status = packet.first(attribute::ACCT_STATUS_TYPE).expect("the attribute exists");
+        let name = packet.first(attribute::ACCT_SESSION_ID).expect("the attribute exists");
+        Self { status: status.u32().expect("four octets"), name: name.value.to_vec(), attributes }
     }
 
     pub fn number(&self, kind: u8) -> Option<u32> {
         let (_, value) = self.attributes.iter().find(|(found, _)| *found == kind)?;
-        Some(u32::from_be_bytes(
-            value.as_slice().try_into().expect("four octets"),
-        ))
+        Some(u32::from_be_bytes(value.as_slice().try_into().expect("four octets")))
     }
 
     pub fn octets(&self, low: u8, high: u8) -> u64 {
@@ -88,19 +78,12 @@ impl MockRadius {
         let [access, accounting] = [(); 2].map(|()| {
             let socket = UdpSocket::bind((address, 0)).expect("a loopback address");
             let bound = socket.local_addr().expect("it is bound");
-            socket
-                .set_read_timeout(Some(Duration::from_millis(20)))
-                .expect("a timeout");
+            socket.set_read_timeout(Some(Duration::from_millis(20))).expect("a timeout");
             let shared = shared.clone();
             threads.push(std::thread::spawn(move || serve(&socket, &shared)));
             bound
         });
-        Self {
-            access,
-            accounting,
-            shared,
-            threads,
-        }
+        Self { access, accounting, shared, threads }
     }
 
     pub fn set_silent(&self, silent: bool) {
@@ -109,12 +92,7 @@ impl MockRadius {
 
     /// Returns the user names of the Access-Requests, without consecutive duplicates.
     pub fn requested_users(&self) -> Vec<Vec<u8>> {
-        let mut names = self
-            .shared
-            .users
-            .lock()
-            .expect("the lock is not poisoned")
-            .clone();
+        let mut names = self.shared.users.lock().expect("the lock is not poisoned").clone();
         names.dedup();
         names
     }
@@ -122,11 +100,7 @@ impl MockRadius {
     /// Returns the accounting records with this Acct-Status-Type, including retransmissions.
     pub fn records(&self, status: u32) -> Vec<ReceivedAccountingRequest> {
         let received = self.shared.received.lock().expect("the lock is not poisoned");
-        received
-            .iter()
-            .filter(|received| received.status == status)
-            .cloned()
-            .collect()
+        received.iter().filter(|received| received.status == status).cloned().collect()
     }
 
     /// Returns the Acct-Status-Types in the order received, without consecutive duplicates.
@@ -156,15 +130,8 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
         let packet = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the secret is right");
         let reply = match packet.code() {
             Code::ACCESS_REQUEST => {
-                let name = packet
-                    .first(attribute::USER_NAME)
-                    .expect("the attribute exists")
-                    .value;
-                shared
-                    .users
-                    .lock()
-                    .expect("the lock is not poisoned")
-                    .push(name.to_vec());
+                let name = packet.first(attribute::USER_NAME).expect("the attribute exists").value;
+                shared.users.lock().expect("the lock is not poisoned").push(name.to_vec());
                 access_reply(&packet)
             }
             Code::ACCOUNTING_REQUEST => {
@@ -184,26 +151,19 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
 }
 
 fn access_reply(request: &Packet) -> Builder {
-    let user = request
-        .first(attribute::USER_NAME)
-        .expect("the attribute exists")
-        .value;
+    let user = request.first(attribute::USER_NAME).expect("the attribute exists").value;
     if user.starts_with(b"suspended") {
         let mut reply = Builder::new(Code::ACCESS_REJECT, request.id());
-        reply.message_authenticator().octets(
-            attribute::REPLY_MESSAGE,
-            "account suspended\u{1b}[2J: pay first".as_bytes(),
-        );
+        reply
+            .message_authenticator()
+            .octets(attribute::REPLY_MESSAGE, "account suspended\u{1b}[2J: pay first".as_bytes());
         if user.ends_with(b"cause") {
             reply.u32(attribute::ERROR_CAUSE, 501);
         }
         return reply;
     }
     let mut reply = Builder::new(Code::ACCESS_ACCEPT, request.id());
-    reply
-        .message_authenticator()
-        .octets(attribute::CLASS, b"gold")
-        .u32(attribute::ACCT_INTERIM_INTERVAL, 60);
+    reply.message_authenticator().octets(attribute::CLASS, b"gold").u32(attribute::ACCT_INTERIM_INTERVAL, 60);
     if let Some(endpoint) = user.strip_suffix(b"@next.example") {
         // The user name begins with the address of the next LNS.
         let authenticator = request.authenticator();
@@ -226,20 +186,14 @@ fn access_reply(request: &Packet) -> Builder {
             reply.text(attribute::FRAMED_ROUTE, route);
         } else if let Some(policy) = part.strip_prefix("policy=") {
             reply.text(attribute::FILTER_ID, policy);
-        } else if ["holdfast:", "ip:", "lcp:"]
-            .iter()
-            .any(|protocol| part.starts_with(protocol))
-        {
+        } else if ["holdfast:", "ip:", "lcp:"].iter().any(|protocol| part.starts_with(protocol)) {
             reply.vendor(9, 1, part.as_bytes());
         } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {
             let kind = match prefix.prefix_len() {
                 64 => attribute::FRAMED_IPV6_PREFIX,
                 _ => attribute::DELEGATED_IPV6_PREFIX,
             };
-            reply.octets(
-                kind,
-                &[&[0, prefix.prefix_len()][..], &prefix.addr().octets()].concat(),
-            );
+            reply.octets(kind, &[&[0, prefix.prefix_len()][..], &prefix.addr().octets()].concat());
         }
     }
     if user.starts_with(b"twin") {

@@ -41,9 +41,7 @@ fn dial(cluster: &TestCluster) -> ConnectedLac {
 fn ping(caller: &mut ConnectedLac) -> u64 {
     let call = caller.lac.line.calls.values_mut().next().expect("a call");
     assert!(call.client.is_up(), "{call:?}");
-    let frame = call
-        .client
-        .ipv4_frame(&echo_request(call.client.address(), GATEWAY, 1, 1, 1_200));
+    let frame = call.client.ipv4_frame(&echo_request(call.client.address(), GATEWAY, 1, 1, 1_200));
     call.client.out.push(frame);
     call.client.mppe().expect("MS-CHAPv2 was used").1
 }
@@ -65,12 +63,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
     let tunnels = cluster.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
     let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
     let owner = tunnels[0]["owner"].as_u64().expect("an owner") as u8;
-    let others = || {
-        (1..)
-            .zip(&daemons)
-            .filter(|(node, _)| *node != owner)
-            .map(|(_, daemon)| daemon)
-    };
+    let others = || (1..).zip(&daemons).filter(|(node, _)| *node != owner).map(|(_, daemon)| daemon);
     others().for_each(|daemon| daemon.signal(Signal::SIGSTOP).unwrap());
     caller.send_to(&cluster.address(owner));
     let before = ping(&mut caller);
@@ -80,10 +73,7 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
     }
     // The owner may use only keys that it has reserved through Raft, a block at a time. One more reservation
     // may have been in flight when the quorum was lost.
-    assert!(
-        ping(&mut caller) - before <= 2 * BLOCK + 16,
-        "more keys were used than can be reserved"
-    );
+    assert!(ping(&mut caller) - before <= 2 * BLOCK + 16, "more keys were used than can be reserved");
 
     others().for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
     (1..=3).for_each(|node| ping_through(&mut caller, &cluster, node, BLOCK));
@@ -96,9 +86,7 @@ fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
     require_mppe(&cluster);
     let mut trace = cluster.command(&["trace", "257", "--for", "2m", "--config", "2.toml"]);
     let _trace = Process::start(
-        trace
-            .stdout(File::create(cluster.path("trace")).expect("a file"))
-            .stderr(Stdio::null()),
+        trace.stdout(File::create(cluster.path("trace")).expect("a file")).stderr(Stdio::null()),
     );
     let traced = || fs::read_to_string(cluster.path("trace")).unwrap_or_default();
     let mut caller = dial(&cluster);
@@ -111,20 +99,10 @@ fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
     ping_through(&mut caller, &cluster, 2, BLOCK);
 
     let mut shown = traced() + &cluster.logs();
-    for command in [
-        "export 257",
-        "session 257",
-        "why 257",
-        "sessions",
-        "tunnels",
-        "status",
-        "cluster status",
-    ] {
+    for command in ["export 257", "session 257", "why 257", "sessions", "tunnels", "status", "cluster status"]
+    {
         for format in [&[][..], &["--json"]] {
-            let arguments = command
-                .split(' ')
-                .chain(format.iter().copied())
-                .chain(["--config", "1.toml"]);
+            let arguments = command.split(' ').chain(format.iter().copied()).chain(["--config", "1.toml"]);
             shown += &text(&cluster.holdfast(&arguments.collect::<Vec<_>>()).stdout);
         }
     }
@@ -132,17 +110,10 @@ fn mppe_keys_never_appear_in_logs_traces_or_command_output() {
     let shown = shown.to_lowercase().replace([' ', '\n', ':'], "");
     let stored = fs::read(cluster.path(&format!("1/segment-{:020}", 1))).expect("the Raft log");
     for key in caller.lac.first().client.mppe().expect("MS-CHAPv2 was used").0 {
-        assert!(
-            stored.windows(key.len()).any(|part| part == key),
-            "these are not the session's keys"
-        );
+        assert!(stored.windows(key.len()).any(|part| part == key), "these are not the session's keys");
         let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
         let decimal = key.map(|byte| byte.to_string()).join(",");
-        let escaped = key
-            .escape_ascii()
-            .to_string()
-            .to_lowercase()
-            .replace([' ', ':'], "");
+        let escaped = key.escape_ascii().to_string().to_lowercase().replace([' ', ':'], "");
         for form in [hex, decimal, escaped] {
             assert!(!shown.contains(&form), "{form}");
         }

@@ -41,9 +41,7 @@ fn configure(cluster: &TestCluster, joining: &[u8]) -> MockRadius {
 
 fn query_json<T: DeserializeOwned>(cluster: &TestCluster, node: u8, command: &str) -> Option<T> {
     serde_json::from_slice(
-        &cluster
-            .holdfast(&[command, "--json", "--config", &format!("{node}.toml")])
-            .stdout,
+        &cluster.holdfast(&[command, "--json", "--config", &format!("{node}.toml")]).stdout,
     )
     .ok()
 }
@@ -58,19 +56,14 @@ impl<'a> Fixture<'a> {
     fn new(cluster: &'a TestCluster) -> Self {
         let mut caller = connect_lac(&cluster.address(1), 1);
         caller.until("the tunnel is up", |caller| caller.lac.established);
-        Self {
-            cluster,
-            caller,
-            calls: 0,
-        }
+        Self { cluster, caller, calls: 0 }
     }
 
     fn dial(&mut self, user: &str, routes: &[&str]) -> SessionId {
         self.calls += 1;
         let call = self.caller.place_call(self.calls);
         self.caller.lac.call(call).client = Client::new(user, self.calls.into());
-        self.caller
-            .until(user, |caller| caller.lac.call(call).client.is_up());
+        self.caller.until(user, |caller| caller.lac.call(call).client.is_up());
         self.until_routed(user, routes);
         call
     }
@@ -78,10 +71,7 @@ impl<'a> Fixture<'a> {
     /// Makes the network shared: a second user in it logs in and hangs up.
     fn make_shared(&mut self) {
         let bob = self.dial(BOB, &[]);
-        assert!(
-            self.run(&["clear-shared-network", NETWORK])
-                .contains("still online")
-        );
+        assert!(self.run(&["clear-shared-network", NETWORK]).contains("still online"));
         self.caller.hang_up(bob.get());
         self.caller.until("the neighbour is gone", |_| {
             (1..=3).all(|node| session(self.cluster, node, BOB).is_none())
@@ -91,10 +81,7 @@ impl<'a> Fixture<'a> {
 
     fn clear(&mut self) {
         self.caller.until("the network is cleared", |_| {
-            self.cluster
-                .holdfast(&["clear-shared-network", NETWORK, "--config", "2.toml"])
-                .status
-                .success()
+            self.cluster.holdfast(&["clear-shared-network", NETWORK, "--config", "2.toml"]).status.success()
         });
         self.until_listed(&[]);
         self.until_routed(ADA, &[NETWORK]);
@@ -121,22 +108,15 @@ impl<'a> Fixture<'a> {
         let before = count();
         self.caller.until("the packet is counted", |caller| {
             let client = &mut caller.lac.call(call).client;
-            let frame = client.ipv4_frame(&echo_request(
-                [203, 0, 113, 11].into(),
-                [100, 64, 0, 1].into(),
-                1,
-                1,
-                64,
-            ));
+            let frame =
+                client.ipv4_frame(&echo_request([203, 0, 113, 11].into(), [100, 64, 0, 1].into(), 1, 1, 64));
             client.out.push(frame);
             count() > before
         });
     }
 
     fn run(&self, command: &[&str]) -> String {
-        let output = self
-            .cluster
-            .holdfast(&[command, &["--config", "1.toml"]].concat());
+        let output = self.cluster.holdfast(&[command, &["--config", "1.toml"]].concat());
         text(&output.stdout) + &text(&output.stderr)
     }
 
@@ -202,9 +182,7 @@ fn subnet_stays_marked_shared_across_restarts_and_finalization() {
     bed.until_listed(&[NETWORK]);
 
     cluster.retry_on_leader(1, &["finalize"]);
-    bed.caller.until("the network is stored", |_| {
-        cluster.logs().contains("stored shared networks")
-    });
+    bed.caller.until("the network is stored", |_| cluster.logs().contains("stored shared networks"));
     stop_all([first, second, third], Signal::SIGKILL);
     let _daemons = [1, 2, 3].map(|node| cluster.start(node));
     bed.until_listed(&[NETWORK]);

@@ -36,9 +36,7 @@ struct OutgoingCallLac {
 impl OutgoingCallLac {
     fn new(target: String) -> Self {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-        socket
-            .set_read_timeout(Some(Duration::from_millis(2)))
-            .expect("a timeout");
+        socket.set_read_timeout(Some(Duration::from_millis(2))).expect("a timeout");
         let settings = Settings {
             secret: Some(Secret::new(SECRET)),
             bearer: 1,
@@ -63,11 +61,7 @@ impl OutgoingCallLac {
     fn until(&mut self, what: &str, cluster: &TestCluster, mut done: impl FnMut(&Self) -> bool) {
         let start = Instant::now();
         while !done(self) {
-            assert!(
-                start.elapsed() < WAIT_TIMEOUT,
-                "in vain: {what}\n{}",
-                cluster.logs()
-            );
+            assert!(start.elapsed() < WAIT_TIMEOUT, "in vain: {what}\n{}", cluster.logs());
             (0..20).for_each(|_| self.poll());
         }
     }
@@ -75,10 +69,7 @@ impl OutgoingCallLac {
     fn poll(&mut self) {
         let (mut buffer, now) = ([0; 2048], self.started.elapsed());
         if let Ok(length) = self.socket.recv(&mut buffer) {
-            match (
-                header::decode(&buffer[..length]).expect("a node sends L2TP"),
-                &mut self.call,
-            ) {
+            match (header::decode(&buffer[..length]).expect("a node sends L2TP"), &mut self.call) {
                 (Packet::Control(_), _) => _ = self.connection.handle_input(now, &buffer[..length]),
                 (Packet::Data(data), Some((_, link))) => link.handle_input(now, data.payload),
                 (Packet::Data(_), None) => {}
@@ -106,24 +97,15 @@ impl OutgoingCallLac {
     fn dial(&mut self, now: Duration, peer: SessionId, number: Vec<u8>) {
         self.numbers.push(number);
         let local = SessionId::new(self.numbers.len() as u16).expect("not zero");
-        self.connection
-            .accept_outgoing_call(now, peer, local)
-            .expect("requested");
+        self.connection.accept_outgoing_call(now, peer, local).expect("requested");
         if let Some(result) = self.failure {
             return self
                 .connection
                 .close_call(now, local, Cdn::new(ResultCode::new(result)))
                 .expect("accepted");
         }
-        let occn = Occn {
-            tx_speed: 64_000,
-            framing_type: 1,
-            rx_speed: None,
-            sequencing_required: false,
-        };
-        self.connection
-            .connect_outgoing_call(local, occn)
-            .expect("accepted");
+        let occn = Occn { tx_speed: 64_000, framing_type: 1, rx_speed: None, sequencing_required: false };
+        self.connection.connect_outgoing_call(local, occn).expect("accepted");
         let config = LinkConfig {
             auth: vec![AuthMethod::Pap],
             echo_interval: Duration::ZERO,
@@ -176,57 +158,34 @@ fn outgoing_call_survives_a_failover_and_its_end_keeps_the_tunnel() {
         fixture.configure(node, &[1, 2, 3], POOL, SITE);
     }
     let mut cluster = fixture.start_three().map(Some);
-    let ended_with = |text: &str| {
-        first_row(&fixture, 1, "sites")["last_end"]
-            .to_string()
-            .contains(text)
-    };
-    fixture.until("the missing tunnel is named", || {
-        ended_with("no LAC of [[lac]] any has a tunnel")
-    });
+    let ended_with = |text: &str| first_row(&fixture, 1, "sites")["last_end"].to_string().contains(text);
+    fixture.until("the missing tunnel is named", || ended_with("no LAC of [[lac]] any has a tunnel"));
     let mut lac = OutgoingCallLac::new(fixture.address(1));
-    for (result, text) in [
-        (call_result::BUSY, "the number is busy"),
-        (call_result::NO_CARRIER, "no answer"),
-    ] {
+    for (result, text) in [(call_result::BUSY, "the number is busy"), (call_result::NO_CARRIER, "no answer")]
+    {
         lac.failure = Some(result);
         lac.until(text, &fixture, |_| ended_with(text));
     }
     lac.failure = None;
-    lac.until("the site is up", &fixture, |_| {
-        first_row(&fixture, 1, "sites")["address"] == "10.9.0.2"
-    });
+    lac.until("the site is up", &fixture, |_| first_row(&fixture, 1, "sites")["address"] == "10.9.0.2");
     let (before, calls) = (first_row(&fixture, 1, "sites"), lac.numbers.len());
     assert!(lac.numbers.iter().all(|number| number == b"0800"));
 
-    let owner = first_row(&fixture, 1, "tunnels")["owner"]
-        .as_u64()
-        .expect("an owner") as u8;
+    let owner = first_row(&fixture, 1, "tunnels")["owner"].as_u64().expect("an owner") as u8;
     stop_all(cluster[usize::from(owner) - 1].take(), Signal::SIGKILL);
     let survivors = others(owner);
     lac.target = fixture.address(survivors[0]);
     lac.until("another node owns the tunnel", &fixture, |_| {
-        survivors
-            .iter()
-            .any(|node| first_row(&fixture, survivors[0], "tunnels")["owner"] == *node)
+        survivors.iter().any(|node| first_row(&fixture, survivors[0], "tunnels")["owner"] == *node)
     });
     let after = first_row(&fixture, survivors[0], "sites");
-    assert_eq!(
-        (&after["state"], &after["session_id"]),
-        (&before["state"], &before["session_id"])
-    );
+    assert_eq!((&after["state"], &after["session_id"]), (&before["state"], &before["session_id"]));
 
     for node in &survivors {
         fixture.edit(*node, |text| text.replace(SITE, ""));
     }
     lac.until("the call is cleared", &fixture, |lac| lac.call.is_none());
-    assert_eq!(
-        (lac.numbers.len(), lac.connection.state()),
-        (calls, State::Established)
-    );
-    assert_eq!(
-        first_row(&fixture, survivors[0], "tunnels")["state"],
-        "established"
-    );
+    assert_eq!((lac.numbers.len(), lac.connection.state()), (calls, State::Established));
+    assert_eq!(first_row(&fixture, survivors[0], "tunnels")["state"], "established");
     stop_all(cluster.into_iter().flatten(), Signal::SIGTERM);
 }

@@ -54,25 +54,18 @@ fn forget_command_erases_a_user_on_all_members_despite_a_restart() {
     let [_first, _second, third] = cluster.start_three();
     assert!(!call(&cluster, NAME), "the user is unknown");
     for node in 1..=3 {
-        cluster.until("the call is exported", || {
-            exported(&cluster, node, ESCAPED_NAME).len() == 1
-        });
+        cluster.until("the call is exported", || exported(&cluster, node, ESCAPED_NAME).len() == 1);
         assert!(has_name(&cluster.path(&format!("{node}/segment-{:020}", 1))));
     }
 
     let forget = cluster.holdfast(&["forget", ESCAPED_NAME, "--config", "1.toml"]);
-    assert!(
-        text(&forget.stdout).contains("1 call deleted from the history"),
-        "{forget:?}"
-    );
+    assert!(text(&forget.stdout).contains("1 call deleted from the history"), "{forget:?}");
     cluster.until("node 3 has the command", || !has_name(&cluster.path("3/history")));
     third.stop(Signal::SIGKILL);
     let _third = cluster.start(3);
     cluster.until_all_groups_owned(3, &[1, 2, 3]);
     for node in 1..=3 {
-        cluster.until("no file has the name", || {
-            !has_name(&cluster.path(&node.to_string()))
-        });
+        cluster.until("no file has the name", || !has_name(&cluster.path(&node.to_string())));
         assert!(exported(&cluster, node, ESCAPED_NAME).is_empty());
     }
 }

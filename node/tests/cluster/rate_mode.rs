@@ -32,13 +32,7 @@ fn ping_until(caller: &mut ConnectedLac, cluster: &TestCluster, are_dropped: boo
         before = Some((now.rx_packets, now.drops));
         std::thread::sleep(REFILL);
         let client = &mut caller.lac.line.calls.values_mut().next().expect("a call").client;
-        let ping = client.ipv4_frame(&echo_request(
-            client.address(),
-            [100, 64, 0, 1].into(),
-            1,
-            1,
-            1_200,
-        ));
+        let ping = client.ipv4_frame(&echo_request(client.address(), [100, 64, 0, 1].into(), 1, 1, 1_200));
         client.out.extend((0..PINGS).map(|_| ping.clone()));
         false
     });

@@ -46,33 +46,15 @@ fn why_explains_a_refused_login_call_tunnel_or_pseudowire() {
     for (call, number) in [(3, "040-111"), (4, "040-222")] {
         caller.lac.line.calling_number = Some(number.into());
         caller.place_call(call);
-        until_explained(
-            &cluster,
-            &mut caller,
-            number,
-            "session limit of the tunnel reached",
-        );
+        until_explained(&cluster, &mut caller, number, "session limit of the tunnel reached");
     }
 
-    let settings = Settings {
-        host_name: b"far".to_vec(),
-        secret: Some(Secret::new("wrong")),
-        ..Settings::default()
-    };
-    let mut far = ConnectedLac::open(
-        UdpSocket::bind("127.0.0.1:0").unwrap(),
-        caller.target,
-        3,
-        settings,
-    )
-    .unwrap();
+    let settings =
+        Settings { host_name: b"far".to_vec(), secret: Some(Secret::new("wrong")), ..Settings::default() };
+    let mut far =
+        ConnectedLac::open(UdpSocket::bind("127.0.0.1:0").unwrap(), caller.target, 3, settings).unwrap();
     until_explained(&cluster, &mut far, "wire", "secret");
 
     (1..=3).for_each(|node| cluster.edit(node, |file| file.replace("[l2tp]", "[l2tp]\nmax_tunnels = 1")));
-    until_explained(
-        &cluster,
-        &mut connect_lac(&cluster.address(1), 2),
-        "someone",
-        "tunnel limit reached",
-    );
+    until_explained(&cluster, &mut connect_lac(&cluster.address(1), 2), "someone", "tunnel limit reached");
 }

@@ -66,12 +66,7 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
         (1..=3).all(|node| is_up(site_status(&fixture, node)))
     });
     let before = site_status(&fixture, 2);
-    assert!(
-        before["address"]
-            .as_str()
-            .is_some_and(|address| address.starts_with("100.66.0.")),
-        "{before}"
-    );
+    assert!(before["address"].as_str().is_some_and(|address| address.starts_with("100.66.0.")), "{before}");
     let remote = list(&fixture, 4, "sessions");
     assert_eq!(remote[0]["delegated_prefix"], before["prefix"], "{remote}");
 
@@ -80,11 +75,7 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     let tunnels = list(&fixture, 1, "tunnels");
     let own = |row: &&Value| row["profile"] == "berlin" && row["state"] == "established";
     let rows = tunnels.as_array().expect("a list");
-    let owner = rows
-        .iter()
-        .find(own)
-        .and_then(|row| row["owner"].as_u64())
-        .expect("it has one") as usize;
+    let owner = rows.iter().find(own).and_then(|row| row["owner"].as_u64()).expect("it has one") as usize;
     // Without an anycast address, the remote site keeps sending to the address of the node that dialled it.
     // The killed node is therefore restarted below.
     stop_all(cluster[owner - 1].take(), Signal::SIGKILL);
@@ -92,26 +83,15 @@ fn s_212_s_213_site_survives_a_failover_and_redials_a_reset_peer() {
     fixture.until("another node owns it", || {
         let tunnels = list(&fixture, witness, "tunnels");
         let rows = tunnels.as_array().cloned().unwrap_or_default();
-        rows.iter()
-            .filter(own)
-            .any(|row| row["owner"].as_u64() != Some(owner as u64))
+        rows.iter().filter(own).any(|row| row["owner"].as_u64() != Some(owner as u64))
     });
     cluster[owner - 1] = Some(fixture.start(owner as u8));
     // Wait longer than the timeout of three unanswered echoes.
     std::thread::sleep(std::time::Duration::from_secs(13));
     let after = site_status(&fixture, witness);
-    assert_eq!(
-        (&after["state"], ids(&after)),
-        (&before["state"], ids(&before)),
-        "{}",
-        fixture.logs()
-    );
+    assert_eq!((&after["state"], ids(&after)), (&before["state"], ids(&before)), "{}", fixture.logs());
     let remote_now = list(&fixture, 4, "sessions");
-    assert_eq!(
-        ids(&remote[0]),
-        ids(&remote_now[0]),
-        "the remote session is unchanged"
-    );
+    assert_eq!(ids(&remote[0]), ids(&remote_now[0]), "the remote session is unchanged");
     assert_eq!(fixture.counter(4, "ppp_renegotiations_total"), 0);
 
     // The remote site loses its state, and is dialled again.
@@ -137,9 +117,7 @@ fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
     let _far = start_remote_site(&fixture, "");
     fixture.until("the status shows why the site is down", || {
         let row = site_status(&fixture, 1);
-        row["last_end"]
-            .as_str()
-            .is_some_and(|text| text.contains("the remote site rejected the login"))
+        row["last_end"].as_str().is_some_and(|text| text.contains("the remote site rejected the login"))
     });
     for node in 1..=3 {
         fixture.edit(node, |text| text.replace("guessed", "pw"));
@@ -150,12 +128,7 @@ fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
         fixture.address(1)
     );
     fixture.edit(4, |text| text.to_owned() + &back);
-    let both = || {
-        (
-            site_status(&fixture, 1)["state"].clone(),
-            site_status(&fixture, 4)["state"].clone(),
-        )
-    };
+    let both = || (site_status(&fixture, 1)["state"].clone(), site_status(&fixture, 4)["state"].clone());
     let is_one = |both: &(Value, Value)| {
         (both.0 == "up" && both.1 == "called") || (both.0 == "called" && both.1 == "up")
     };
@@ -172,17 +145,10 @@ fn s_211_s_215_wrong_password_is_reported_and_mutual_dials_leave_one_session() {
 fn a_site_is_reached_by_an_outgoing_call_and_a_refusal_is_explained() {
     let fixture = TestCluster::new();
     for node in 1..=3 {
-        fixture.configure(
-            node,
-            &[1, 2, 3],
-            POOL,
-            &site_section(&fixture, "pw", "call_number = \"0900\"\n"),
-        );
+        fixture.configure(node, &[1, 2, 3], POOL, &site_section(&fixture, "pw", "call_number = \"0900\"\n"));
     }
     let _far = start_remote_site(&fixture, "");
-    fixture.edit(4, |text| {
-        text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]")
-    });
+    fixture.edit(4, |text| text.replace("[[user]]", "called_numbers = [\"08*\"]\n[[user]]"));
     let cluster = fixture.start_three();
     fixture.until("the refusal is shown", || {
         let last_end = site_status(&fixture, 1)["last_end"].to_string();

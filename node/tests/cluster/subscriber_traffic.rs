@@ -61,13 +61,8 @@ impl PingingLac {
 
     fn new(cluster: &TestCluster, node: u8, sequencing: bool) -> Self {
         let socket = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
-        socket
-            .set_read_timeout(Some(Duration::from_millis(5)))
-            .expect("a timeout");
-        let settings = Settings {
-            secret: Some(Secret::new(b"hunter2")),
-            ..Settings::default()
-        };
+        socket.set_read_timeout(Some(Duration::from_millis(5))).expect("a timeout");
+        let settings = Settings { secret: Some(Secret::new(b"hunter2")), ..Settings::default() };
         let own = socket.local_addr().expect("it is bound");
         let mut lac = ScriptedLac::new(Duration::ZERO, own, 1, 1, settings);
         lac.line.sequencing = sequencing;
@@ -100,12 +95,7 @@ impl PingingLac {
 
     /// Whether the subscriber's restart timer has expired.
     fn is_overdue(&self) -> bool {
-        let mut timers = self
-            .lac
-            .line
-            .calls
-            .values()
-            .filter_map(|call| call.client.poll_timeout());
+        let mut timers = self.lac.line.calls.values().filter_map(|call| call.client.poll_timeout());
         timers.any(|at| at <= self.started.elapsed())
     }
 
@@ -138,11 +128,7 @@ impl PingingLac {
         if datagram[0] & 0x80 != 0 {
             return self.lac.handle_input(now, datagram);
         }
-        assert_eq!(
-            datagram[0] & 0x08 != 0,
-            self.lac.line.sequencing,
-            "{datagram:02x?}"
-        );
+        assert_eq!(datagram[0] & 0x08 != 0, self.lac.line.sequencing, "{datagram:02x?}");
         let session = u16::from_be_bytes([datagram[4], datagram[5]]);
         let frame = if self.lac.line.sequencing {
             let ns = u16::from_be_bytes([datagram[6], datagram[7]]);
@@ -280,9 +266,7 @@ impl PingingLac {
 }
 
 pub fn l2tp_address(cluster: &TestCluster, node: u8) -> SocketAddr {
-    format!("{}:1701", cluster.address(node))
-        .parse()
-        .expect("an address")
+    format!("{}:1701", cluster.address(node)).parse().expect("an address")
 }
 
 #[test]
@@ -292,32 +276,22 @@ fn data_sequence_numbers_stay_unique_across_nodes_and_failovers() {
     let mut line = PingingLac::dial(&cluster, 1, true);
     line.ping_all(&cluster, &[1, 2, 3]);
     line.assert_unique_ns(3 * PINGS);
-    assert!(
-        line.ns_counts.keys().all(|ns| *ns < 4096),
-        "the first owner's block"
-    );
+    assert!(line.ns_counts.keys().all(|ns| *ns < 4096), "the first owner's block");
     for (dead, alive) in [(1, [2, 3]), (2, [1, 3]), (3, [1, 2])] {
         let before = line.ns_counts.len();
         daemons.remove(dead - 1).stop(Signal::SIGKILL);
-        alive
-            .iter()
-            .for_each(|node| cluster.until_all_groups_owned(*node, &alive));
+        alive.iter().for_each(|node| cluster.until_all_groups_owned(*node, &alive));
         line.node = l2tp_address(&cluster, alive[0]);
         line.ping_all(&cluster, &alive);
         line.assert_unique_ns(before + 2 * PINGS);
         daemons.insert(dead - 1, cluster.start(dead as u8));
         alive.iter().for_each(|node| {
-            cluster.until("it is back", || {
-                member(&cluster.status(*node), dead as u8, "state") == "alive"
-            })
+            cluster.until("it is back", || member(&cluster.status(*node), dead as u8, "state") == "alive")
         });
         line.ping_all(&cluster, &[1, 2, 3]);
         line.assert_unique_ns(before + 5 * PINGS);
     }
-    assert!(
-        line.ns_counts.keys().any(|ns| *ns >= 4096),
-        "a later owner's block"
-    );
+    assert!(line.ns_counts.keys().any(|ns| *ns >= 4096), "a later owner's block");
 }
 
 /// Two of the three nodes are suspended, so there is no failover, and the third node must answer on its own.

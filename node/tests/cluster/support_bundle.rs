@@ -26,32 +26,17 @@ impl Bundle {
             cluster.holdfast(&[&["support-bundle", "--config", "1.toml", "--output", "-"], flags].concat());
         assert!(output.status.success(), "{}", text(&output.stderr));
         let mut files = BTreeMap::from([("stderr".to_owned(), text(&output.stderr))]);
-        for entry in tar::Archive::new(flate2::read::GzDecoder::new(&output.stdout[..]))
-            .entries()
-            .unwrap()
-        {
+        for entry in tar::Archive::new(flate2::read::GzDecoder::new(&output.stdout[..])).entries().unwrap() {
             let (mut entry, mut content) = (entry.unwrap(), String::new());
             entry.read_to_string(&mut content).unwrap();
-            files.insert(
-                text(&entry.path_bytes()).split_once('/').unwrap().1.to_owned(),
-                content,
-            );
+            files.insert(text(&entry.path_bytes()).split_once('/').unwrap().1.to_owned(), content);
         }
-        let (token, password) = (
-            hash_token(SECRET),
-            fs::read_to_string(cluster.path("hash")).unwrap(),
-        );
-        let mut forbidden = vec![
-            SECRET,
-            "PRIVATE KEY",
-            &token[token.len() - 20..],
-            &password[password.len() - 20..],
-        ];
+        let (token, password) = (hash_token(SECRET), fs::read_to_string(cluster.path("hash")).unwrap());
+        let mut forbidden =
+            vec![SECRET, "PRIVATE KEY", &token[token.len() - 20..], &password[password.len() - 20..]];
         forbidden.extend(PERSONAL.iter().filter(|_| flags.is_empty()));
         for (path, content) in &files {
-            let leak = content
-                .lines()
-                .find(|line| forbidden.iter().any(|value| line.contains(value)));
+            let leak = content.lines().find(|line| forbidden.iter().any(|value| line.contains(value)));
             assert_eq!(leak, None, "{path}");
         }
         Self(files)
@@ -59,20 +44,14 @@ impl Bundle {
 
     #[track_caller]
     fn has(&self, path: &str, part: &str) {
-        let content = self
-            .0
-            .get(path)
-            .unwrap_or_else(|| panic!("no {path}: {}", self.0["stderr"]));
+        let content = self.0.get(path).unwrap_or_else(|| panic!("no {path}: {}", self.0["stderr"]));
         assert!(content.contains(part), "{path} lacks {part}: {content}");
     }
 
     #[track_caller]
     fn lacks(&self, path: &str, reason: &str) {
         let manifest: Value = serde_json::from_str(&self.0["manifest.json"]).unwrap();
-        assert!(
-            manifest["missing"][path].to_string().contains(reason),
-            "{manifest:#}"
-        );
+        assert!(manifest["missing"][path].to_string().contains(reason), "{manifest:#}");
     }
 }
 
@@ -82,10 +61,7 @@ fn rewrite(cluster: &TestCluster, node: u8, change: impl Fn(String) -> String) {
 }
 
 fn start_with_planted_values(cluster: &TestCluster, nodes: &[u8]) -> Vec<Process> {
-    let (password, token) = (
-        hash_password(SECRET.as_bytes(), ITERATIONS_IF_RANDOM),
-        hash_token(SECRET),
-    );
+    let (password, token) = (hash_password(SECRET.as_bytes(), ITERATIONS_IF_RANDOM), hash_token(SECRET));
     fs::write(cluster.path("hash"), &password).unwrap();
     fs::write(cluster.path("secret"), format!("{SECRET}-file")).unwrap();
     let unused = cluster.address(4);
@@ -100,15 +76,11 @@ fn start_with_planted_values(cluster: &TestCluster, nodes: &[u8]) -> Vec<Process
          portal = 'http://portal.example/?key={SECRET}'\n"
     );
     let start = |node: &u8| {
-        let web = format!(
-            "[web]\nlisten = ['{}:9702']\ntrusted_proxies = ['{unused}']\n",
-            cluster.address(*node)
-        );
+        let web =
+            format!("[web]\nlisten = ['{}:9702']\ntrusted_proxies = ['{unused}']\n", cluster.address(*node));
         rewrite(cluster, *node, |file| file + &planted + &web);
         let mut command = cluster.command(&["run", "--config", &format!("{node}.toml")]);
-        command
-            .env("HOLDFAST_WEB__SSO_SECRET", SECRET.repeat(5))
-            .env("TOKEN", SECRET);
+        command.env("HOLDFAST_WEB__SSO_SECRET", SECRET.repeat(5)).env("TOKEN", SECRET);
         Process::start(command.stderr(File::create(cluster.path(&format!("{node}.log"))).unwrap()))
     };
     nodes.iter().map(start).collect()
@@ -120,22 +92,14 @@ fn check_with_a_subscriber(cluster: &TestCluster, nodes: &[u8]) {
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let id = caller.place_call(1);
     caller.lac.call(id).client.name = b"private-ada".to_vec();
-    caller.until("the subscriber is up", |caller| {
-        caller.lac.call(id).client.is_up()
-    });
+    caller.until("the subscriber is up", |caller| caller.lac.call(id).client.is_up());
 
-    let (plain, full) = (
-        Bundle::take(cluster, &[]),
-        Bundle::take(cluster, &["--personal-data"]),
-    );
+    let (plain, full) = (Bundle::take(cluster, &[]), Bundle::take(cluster, &["--personal-data"]));
     for node in nodes {
         let path = |name| format!("node-{node}/{name}");
         plain.has(&path("version.txt"), env!("CARGO_PKG_VERSION"));
         plain.has(&path("config.toml"), "runs with these settings");
-        plain.has(
-            &path("config.toml"),
-            "sso_secret = \"<secret>\" # from the environment",
-        );
+        plain.has(&path("config.toml"), "sso_secret = \"<secret>\" # from the environment");
         plain.has(&path("status.json"), "shard_received_total");
         plain.has(&path("metrics.txt"), "holdfast_sessions{lac=\"any\"}");
         plain.has(&path("kernel.txt"), "ostype = Linux");
@@ -143,9 +107,7 @@ fn check_with_a_subscriber(cluster: &TestCluster, nodes: &[u8]) {
         plain.has(&path("routes.txt"), "IPv4 table 255");
         full.has(&path("config.toml"), "private-staff");
         for name in ["config.toml", "status.json", "metrics.txt"] {
-            let unclassified = full.0[&path(name)]
-                .lines()
-                .find(|line| line.contains("<withheld>"));
+            let unclassified = full.0[&path(name)].lines().find(|line| line.contains("<withheld>"));
             assert_eq!(unclassified, None, "{name}");
         }
     }
@@ -165,17 +127,11 @@ fn standalone_node_that_runs_then_has_an_invalid_file_then_hangs_then_is_down() 
         file[..file.find("\n[cluster]").unwrap()].to_owned() + &file[file.find("\n[[pool]]").unwrap()..]
     });
     let daemon = start_with_planted_values(&cluster, &[1]).remove(0);
-    cluster.until("the node is ready", || {
-        cluster
-            .holdfast(&["status", "--config", "1.toml"])
-            .status
-            .success()
-    });
+    cluster
+        .until("the node is ready", || cluster.holdfast(&["status", "--config", "1.toml"]).status.success());
     check_with_a_subscriber(&cluster, &[1]);
 
-    rewrite(&cluster, 1, |file| {
-        file + &format!("{SECRET} = '{SECRET}'\nlogin_duration = '{SECRET}'\n")
-    });
+    rewrite(&cluster, 1, |file| file + &format!("{SECRET} = '{SECRET}'\nlogin_duration = '{SECRET}'\n"));
     let reload = cluster.holdfast(&["reload", "--socket", "1.sock"]);
     assert!(text(&reload.stderr).contains(SECRET), "the error quotes the file");
     rewrite(&cluster, 1, |file| file + &format!("sso_secret = {SECRET}\n"));

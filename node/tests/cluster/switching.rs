@@ -60,12 +60,7 @@ pub fn sessions(cluster: &TestCluster, node: u8) -> Value {
 fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     let fixture = TestCluster::new();
     for node in 1..=3 {
-        fixture.configure(
-            node,
-            &[1, 2, 3],
-            POOL,
-            &forward_section(&fixture, "lacs = [\"any\"]"),
-        );
+        fixture.configure(node, &[1, 2, 3], POOL, &forward_section(&fixture, "lacs = [\"any\"]"));
     }
     let _next = start_next_lns(&fixture, NEXT_POOL);
     let cluster = fixture.start_three();
@@ -85,18 +80,9 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
     assert_eq!(rows.len(), 3, "{remote}");
     for row in rows {
         assert_eq!(row["lac"], "wholesale");
-        assert!(
-            row["address"]
-                .as_str()
-                .is_some_and(|address| address.starts_with("100.66.0.")),
-            "{row}"
-        );
+        assert!(row["address"].as_str().is_some_and(|address| address.starts_with("100.66.0.")), "{row}");
         assert_eq!(row["tx_bits_per_second"], 100_000_000);
-        assert!(
-            row["calling_number"]
-                .as_str()
-                .is_some_and(|number| number.starts_with("030"))
-        );
+        assert!(row["calling_number"].as_str().is_some_and(|number| number.starts_with("030")));
     }
     // The next LNS ends one session, and the LAC receives its result code.
     let ended_user = rows[0]["user"].as_str().expect("a name").to_owned();
@@ -106,10 +92,7 @@ fn s_202_s_203_sessions_of_a_lac_are_served_by_another_lns() {
         .expect("not zero");
     caller.until("the LAC is notified", |caller| caller.lac.call(id).over);
     let end = caller.lac.call(id).end.clone();
-    assert!(
-        matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3)),
-        "{end:?}"
-    );
+    assert!(matches!(&end, Some(CallEnd::Peer(Some(cdn))) if cdn.result == ResultCode::new(3)), "{end:?}");
     // The other subscribers hang up, which clears their calls at the next LNS.
     for call in 1..=3 {
         caller.hang_up(call);
@@ -142,25 +125,15 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
     let call = |user: &str| {
         let target = fixture.address(1);
         let mut command = fixture.command(&["call", &target, "--user", user, "--timeout", "60s"]);
-        let output = command
-            .env("HOLDFAST_CALL_PASSWORD", "pw")
-            .env("HOLDFAST_CALL_SECRET", SECRET)
-            .output();
+        let output = command.env("HOLDFAST_CALL_PASSWORD", "pw").env("HOLDFAST_CALL_SECRET", SECRET).output();
         let output = output.expect("the program runs");
-        (
-            output.status.success(),
-            text(&output.stdout) + &text(&output.stderr),
-        )
+        (output.status.success(), text(&output.stdout) + &text(&output.stderr))
     };
     // Each subscriber pings the gateway address of the next LNS.
     let by_radius = format!("{}@next.example", fixture.address(4));
     for user in ["ada@shop.example", by_radius.as_str()] {
         let (is_up, printed) = call(user);
-        assert!(
-            is_up && printed.contains("100.66.0."),
-            "{user}: {printed}\n{}",
-            fixture.logs()
-        );
+        assert!(is_up && printed.contains("100.66.0."), "{user}: {printed}\n{}", fixture.logs());
     }
     // The switching cluster sends accounting records for both sessions.
     fixture.until("each session has a Start and a Stop with its traffic", || {
@@ -174,10 +147,7 @@ fn s_207_sessions_are_switched_by_realm_and_by_radius() {
             && stops.iter().all(|stop| has_moved(stop) && is_remote(stop))
     });
     let (is_up, printed) = call("257");
-    assert!(
-        is_up && printed.contains("100.64.0."),
-        "a local user is not switched: {printed}"
-    );
+    assert!(is_up && printed.contains("100.64.0."), "a local user is not switched: {printed}");
     // The next LNS rejects an unknown user, and the rejection reaches the caller.
     let (is_up, printed) = call("nobody@shop.example");
     assert!(!is_up, "{printed}");

@@ -15,10 +15,7 @@ fn extend(cluster: &TestCluster) {
     let (mut replica, _) =
         Replica::open(ReplicaConfig::single(NodeId::new(1), 1), log).expect("the log replays");
     let (id, tunnel) = replica.table().tunnels().next().expect("a tunnel");
-    let (session, _) = tunnel
-        .sessions()
-        .find(|(_, row)| row.user() == Some(b"257"))
-        .expect("it was online");
+    let (session, _) = tunnel.sessions().find(|(_, row)| row.user() == Some(b"257")).expect("it was online");
     let change = ChangeTunnel {
         tunnel_id: id.get().into(),
         life: replica.table().current_life(tunnel.row()).get(),
@@ -26,9 +23,7 @@ fn extend(cluster: &TestCluster) {
         ..ChangeTunnel::default()
     };
     let entry = ExtensionChange::set_encoded(9_000, true, Vec::new()).of_session(session);
-    replica
-        .propose_extended(1, ExtendedCommand::from(change).with_extensions(vec![entry]))
-        .expect("room");
+    replica.propose_extended(1, ExtendedCommand::from(change).with_extensions(vec![entry])).expect("room");
     replica.advance().expect("the disk works");
 }
 
@@ -41,30 +36,18 @@ fn undecodable_session_is_reported_and_can_be_disconnected() {
     let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let calls = [1, 2].map(|number| caller.place_call(number));
-    caller.until("both are online", |caller| {
-        calls.iter().all(|call| caller.lac.call(*call).client.is_up())
-    });
+    caller.until("both are online", |caller| calls.iter().all(|call| caller.lac.call(*call).client.is_up()));
     stop_all([daemon], Signal::SIGTERM);
     extend(&cluster);
 
     let _daemon = cluster.start(1);
-    let query = |command: &[&str]| {
-        text(
-            &cluster
-                .holdfast(&[command, &["--config", "1.toml"]].concat())
-                .stdout,
-        )
-    };
+    let query =
+        |command: &[&str]| text(&cluster.holdfast(&[command, &["--config", "1.toml"]].concat()).stdout);
     let finding =
         "Node 1 does not serve the session, because it cannot decode the stored mandatory extension 9000.";
-    caller.until("why names the cause", |_| {
-        query(&["why", "257"]).contains(finding)
-    });
+    caller.until("why names the cause", |_| query(&["why", "257"]).contains(finding));
     let other = query(&["why", "258"]);
-    assert!(
-        other.contains("has been online") && !other.contains("does not serve"),
-        "{other}"
-    );
+    assert!(other.contains("has been online") && !other.contains("does not serve"), "{other}");
     assert!(query(&["status"]).contains("cannot decode 1 row"));
     assert_eq!(cluster.counter(1, "rows_undecodable_total"), 1);
     assert!(cluster.log(1).contains("cannot decode a row"));

@@ -37,10 +37,8 @@ fn unusual_user_names_round_trip_through_output_and_arguments() {
             assert_eq!((&found[0]["user"], &found[1]), (&user.into(), &Value::Null));
         }
         assert_eq!(json(&["session", user])["user"], user);
-        for command in [
-            json(&["why", user]),
-            serde_json::from_str(&query(&["export", user])).expect("JSON"),
-        ] {
+        for command in [json(&["why", user]), serde_json::from_str(&query(&["export", user])).expect("JSON")]
+        {
             assert_eq!(command["sessions"][0]["user"], user);
         }
         caller.step();
@@ -51,10 +49,7 @@ fn unusual_user_names_round_trip_through_output_and_arguments() {
         let shown = ["d'arcy", "jürgen", r"CORP\kim", r"a\x{1b}[2J"];
         assert!(shown.iter().all(|name| list.contains(name)), "{list}");
     }
-    assert!(
-        csv.contains(",'=1+1,") && csv.lines().count() == 1 + users.len(),
-        "{csv}"
-    );
+    assert!(csv.contains(",'=1+1,") && csv.lines().count() == 1 + users.len(), "{csv}");
     for (list, column) in [
         (&["sessions"][..], "user"),
         (&["tunnels"], "host_name"),

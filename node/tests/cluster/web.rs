@@ -68,14 +68,9 @@ struct HttpResponse {
 
 impl HttpClient {
     fn anonymous(cluster: &TestCluster, node: u8) -> Self {
-        let client = Self {
-            origin: format!("http://{}:9702", cluster.address(node)),
-            headers: Vec::new(),
-        };
+        let client = Self { origin: format!("http://{}:9702", cluster.address(node)), headers: Vec::new() };
         cluster.until("the node serves the API", || {
-            client
-                .open("GET", "/login", "")
-                .is_ok_and(|it| it.status() == 200)
+            client.open("GET", "/login", "").is_ok_and(|it| it.status() == 200)
         });
         client
     }
@@ -97,13 +92,8 @@ impl HttpClient {
     }
 
     fn open(&self, method: &str, path: &str, body: &str) -> Result<Response<ureq::Body>, ureq::Error> {
-        let config = ureq::Agent::config_builder()
-            .proxy(None)
-            .http_status_as_error(false)
-            .max_redirects(0);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", self.origin));
+        let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false).max_redirects(0);
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.origin));
         for (name, value) in &self.headers {
             request = request.header(*name, value);
         }
@@ -128,9 +118,7 @@ impl HttpClient {
     }
 
     fn post_form(&self, path: &str, fields: &[(&str, &str)]) -> HttpResponse {
-        let client = self
-            .clone()
-            .with_header("content-type", "application/x-www-form-urlencoded");
+        let client = self.clone().with_header("content-type", "application/x-www-form-urlencoded");
         client.send("POST", path, &serde_urlencoded::to_string(fields).unwrap())
     }
 
@@ -138,9 +126,7 @@ impl HttpClient {
     fn events(&self, method: &str, path: &str, body: &str) -> impl Iterator<Item = Value> + use<> {
         let response = self.open(method, path, body).unwrap();
         assert_eq!(response.headers()["content-type"], "text/event-stream", "{path}");
-        let lines = BufReader::new(response.into_body().into_reader())
-            .lines()
-            .map(Result::unwrap);
+        let lines = BufReader::new(response.into_body().into_reader()).lines().map(Result::unwrap);
         lines.filter_map(|line| Some(serde_json::from_str(line.strip_prefix("data: ")?).unwrap()))
     }
 
@@ -166,10 +152,8 @@ impl HttpResponse {
 
     /// The value of a form's field.
     fn field(&self, name: &str) -> &str {
-        let (_, after) = self
-            .text
-            .split_once(&format!("name=\"{name}\" value=\""))
-            .unwrap_or_else(|| panic!("{self:?}"));
+        let (_, after) =
+            self.text.split_once(&format!("name=\"{name}\" value=\"")).unwrap_or_else(|| panic!("{self:?}"));
         after.split('"').next().unwrap()
     }
 }
@@ -189,10 +173,8 @@ type LacTask = Box<dyn FnOnce(&mut ConnectedLac) + Send>;
 
 impl LacThread {
     fn new(cluster: &TestCluster, node: u8, tunnel: u16) -> Self {
-        let (mut caller, (sender, steps)) = (
-            connect_lac(&cluster.address(node), tunnel),
-            mpsc::channel::<LacTask>(),
-        );
+        let (mut caller, (sender, steps)) =
+            (connect_lac(&cluster.address(node), tunnel), mpsc::channel::<LacTask>());
         caller.until("the tunnel is up", |caller| caller.lac.established);
         thread::spawn(move || {
             loop {
@@ -208,12 +190,8 @@ impl LacThread {
 
     fn with<T: Send + 'static>(&self, step: impl FnOnce(&mut ConnectedLac) -> T + Send + 'static) -> T {
         let (sender, result) = mpsc::channel();
-        self.0
-            .send(Box::new(move |caller| _ = sender.send(step(caller))))
-            .unwrap();
-        result
-            .recv_timeout(WAIT_TIMEOUT + Duration::from_secs(1))
-            .unwrap()
+        self.0.send(Box::new(move |caller| _ = sender.send(step(caller)))).unwrap();
+        result.recv_timeout(WAIT_TIMEOUT + Duration::from_secs(1)).unwrap()
     }
 
     fn dial(&self, call: u16, user: &str) {

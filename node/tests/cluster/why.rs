@@ -57,16 +57,7 @@ struct WhyCommandFixture {
 impl WhyCommandFixture {
     fn call(&self, user: &str, password: &str, secret: &str, host_name: &str) -> Output {
         let target = self.cluster.address(1);
-        let args = [
-            "call",
-            &target,
-            "--user",
-            user,
-            "--host-name",
-            host_name,
-            "--timeout",
-            "60s",
-        ];
+        let args = ["call", &target, "--user", user, "--host-name", host_name, "--timeout", "60s"];
         let mut command = self.cluster.command(&args);
         command
             .args(["--calling-number", &format!("030-{user}")])
@@ -77,9 +68,7 @@ impl WhyCommandFixture {
 
     /// Starts a trace on node 2, and dials at node 1 until the trace contains all of `wanted`.
     fn assert_trace_contains(&self, query: &str, more: &[&str], wanted: &[&str], dial: impl Fn()) {
-        let mut trace = self
-            .cluster
-            .command(&["trace", query, "--for", "2m", "--config", "2.toml"]);
+        let mut trace = self.cluster.command(&["trace", query, "--for", "2m", "--config", "2.toml"]);
         trace.args(more);
         let mut trace = Process::start(trace.stdout(Stdio::piped()).stderr(Stdio::null()));
         let out = trace.child.stdout.take().expect("it is piped");
@@ -118,9 +107,7 @@ impl WhyCommandFixture {
 
 fn online(caller: &mut ConnectedLac, call: u16) -> SessionId {
     let call = caller.place_call(call);
-    caller.until("the subscriber is online", |caller| {
-        caller.lac.call(call).client.is_up()
-    });
+    caller.until("the subscriber is online", |caller| caller.lac.call(call).client.is_up());
     call
 }
 
@@ -134,9 +121,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         let file = cluster.path(&format!("{node}.toml"));
         let written = fs::read_to_string(&file).expect("written");
         let short_timeout = "[ppp]\nsetup_timeout = \"5s\"\n";
-        let written = written
-            .replace("[ppp]\n", short_timeout)
-            .replace(UNPAID_USER, &held);
+        let written = written.replace("[ppp]\n", short_timeout).replace(UNPAID_USER, &held);
         // Append this pool after the one that all other users get.
         fs::write(&file, written + TINY_POOL).expect("written");
     }
@@ -156,42 +141,25 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     let _ = fixture.call("early", "pw", SECRET, "bng-1");
     refused("late", "pw");
     assert!(!fixture.call("ada", "pw", SECRET, "stranger-9").status.success());
-    assert!(
-        !fixture
-            .call("ada", "pw", "another secret", "bng-2")
-            .status
-            .success()
-    );
+    assert!(!fixture.call("ada", "pw", "another secret", "bng-2").status.success());
 
     let mut caller = connect_lac(&fixture.cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     let stalled = caller.place_call(100);
-    caller.until("it authenticates", |caller| {
-        caller.lac.call(stalled).client.pap_requests > 0
-    });
+    caller.until("it authenticates", |caller| caller.lac.call(stalled).client.pap_requests > 0);
     caller.silent = Some(stalled);
     for call in 1..=LINES {
         online(&mut caller, call);
     }
-    fixture.until_why_contains(
-        2,
-        &(1 << 8 | 1).to_string(),
-        &["has been online since", "100.64.0."],
-    );
+    fixture.until_why_contains(2, &(1 << 8 | 1).to_string(), &["has been online since", "100.64.0."]);
     fixture.until_why_contains(
         3,
         "258",
-        &[
-            "has been online",
-            "walled garden because of the policy unpaid",
-            "walled-garden",
-        ],
+        &["has been online", "walled garden because of the policy unpaid", "walled-garden"],
     );
     refused("twin@isp.example", "pw");
     let query = |command: &[&str]| {
-        let output = fixture
-            .cluster
-            .holdfast(&[command, &["--config", "2.toml"]].concat());
+        let output = fixture.cluster.holdfast(&[command, &["--config", "2.toml"]].concat());
         assert!(output.status.success(), "{}", text(&output.stderr));
         text(&output.stdout)
     };
@@ -201,10 +169,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     let unpaid = query(&["sessions", "--find", "100.64.0.77"]);
     let id = unpaid.lines().nth(1).and_then(|line| line.split(' ').next());
     let whole = query(&["session", id.expect("the session exists")]);
-    assert!(
-        whole.contains("unpaid") && whole.contains("lac-1 at 127."),
-        "{whole}"
-    );
+    assert!(whole.contains("unpaid") && whole.contains("lac-1 at 127."), "{whole}");
     let last = online(&mut caller, LINES + 1);
     let last_user = (1 << 8 | (LINES + 1)).to_string();
     fixture.until_why_contains(2, &last_user, &["has been online"]);
@@ -220,18 +185,12 @@ fn every_node_explains_why_a_subscriber_is_offline() {
     ];
     fixture.assert_trace_contains("twin", &[], &wanted, || refused("twin@isp.example", "pw"));
     let with_packets = ["--packets", "ticket 4711"];
-    let wanted = [
-        "LCP Configure-Request",
-        "<- ICMP echo request",
-        "-> ICMP echo reply",
-    ];
+    let wanted = ["LCP Configure-Request", "<- ICMP echo request", "-> ICMP echo reply"];
     fixture.assert_trace_contains("grace", &with_packets, &wanted, || {
         fixture.call("grace", "pw", SECRET, "bng-1");
     });
     assert!(fixture.cluster.log(2).contains("ticket 4711"));
-    caller.until("the stalled call times out", |caller| {
-        caller.lac.call(stalled).over
-    });
+    caller.until("the stalled call times out", |caller| caller.lac.call(stalled).over);
     for call in 1..=LINES {
         caller.hang_up(call);
     }
@@ -249,42 +208,19 @@ fn every_node_explains_why_a_subscriber_is_offline() {
                 "router, line or carrier",
             ],
         ),
-        (
-            "ada",
-            &[
-                "ada failed to connect",
-                "wrong password",
-                "Enter the right password",
-            ],
-        ),
+        ("ada", &["ada failed to connect", "wrong password", "Enter the right password"]),
         ("030-nobody", &["unknown user name", "the subscriber's account"]),
-        (
-            "SUSPENDED",
-            &["rejected by RADIUS: account suspended", "pay first"],
-        ),
-        (
-            "dead.example",
-            &["no RADIUS server answered", "the provider's network"],
-        ),
+        ("SUSPENDED", &["rejected by RADIUS: account suspended", "pay first"]),
+        ("dead.example", &["no RADIUS server answered", "the provider's network"]),
         ("late", &["the address pool is exhausted", "the pool \"full\""]),
         ("twin", &["the address is in use", "100.64.0.77", "\"258\""]),
-        (
-            "stranger-9",
-            &["no [[lac]] section allows this LAC", "Add a [[lac]] section"],
-        ),
+        ("stranger-9", &["no [[lac]] section allows this LAC", "Add a [[lac]] section"]),
         ("bng-2", &["the LAC uses a different tunnel secret"]),
         (
             "never-seen",
-            &[
-                "No session or past call matches \"never-seen\"",
-                "LAC stranger-9",
-                "was refused at",
-            ],
+            &["No session or past call matches \"never-seen\"", "LAC stranger-9", "was refused at"],
         ),
-        (
-            "lac-1",
-            &["6 lines of LAC lac-1 went down in the same minute", "the carrier"],
-        ),
+        ("lac-1", &["6 lines of LAC lac-1 went down in the same minute", "the carrier"]),
         (&(1 << 8 | 100).to_string(), &["did not agree on addresses"]),
     ];
     for (search, words) in printed {
@@ -308,12 +244,7 @@ fn every_node_explains_why_a_subscriber_is_offline() {
         fixture.until_why_contains(node, "ada", &["ada@dead.example"]);
         fixture.until_why_contains(node, "030-ada", &["ada@dead.example"]);
     }
-    assert!(
-        fixture
-            .cluster
-            .log(2)
-            .contains("an operator deleted the call history of a user")
-    );
+    assert!(fixture.cluster.log(2).contains("an operator deleted the call history of a user"));
 }
 
 /// Places a call of this user from a line with a circuit ID and a remote ID.
@@ -325,10 +256,7 @@ fn dial(caller: &mut ConnectedLac, call: u16, user: &str) -> SessionId {
     };
     let (id, now) = (SessionId::new(call).expect("not zero"), caller.now());
     let line = &mut caller.lac.line;
-    line.vendor_avps = vec![
-        avp(1, format!("olt-3 pon 1/{call}")),
-        avp(2, format!("DEU.X.{call}")),
-    ];
+    line.vendor_avps = vec![avp(1, format!("olt-3 pon 1/{call}")), avp(2, format!("DEU.X.{call}"))];
     assert!(line.place_call(now, id, call.into(), Client::new(user, call.into())));
     caller.step();
     id
@@ -351,9 +279,7 @@ fn answer_unsigned(server: &UdpSocket) -> bool {
 fn why_command_includes_diagnostics_from_other_nodes() {
     let cluster = TestCluster::new();
     let server = UdpSocket::bind((cluster.address(0), 0)).expect("a loopback address");
-    server
-        .set_read_timeout(Some(Duration::from_millis(2)))
-        .expect("a timeout");
+    server.set_read_timeout(Some(Duration::from_millis(2))).expect("a timeout");
     let (address, port) = (cluster.address(0), server.local_addr().expect("bound").port());
     let users = ["ann@a", "ann@b", "joanna@a"]
         .map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n"));
@@ -375,11 +301,7 @@ fn why_command_includes_diagnostics_from_other_nodes() {
     fixture.until_why_contains(
         2,
         "ann",
-        &[
-            "2 subscribers match",
-            "ann@a (line 0301) is online",
-            "ann@b (line 0302) is offline",
-        ],
+        &["2 subscribers match", "ann@a (line 0301) is online", "ann@b (line 0302) is offline"],
     );
     fixture.until_why_contains(2, "olt-3 pon 1/2", &["ann@b has been offline"]);
     fixture.until_why_contains(2, "DEU.X.3", &["joanna@a has been online", "no DNS server"]);
@@ -393,12 +315,7 @@ fn why_command_includes_diagnostics_from_other_nodes() {
     caller.step();
     caller.send_to(&fixture.cluster.address(1));
     fixture.until_why_contains(2, "ann@a", &["1 packet dropped by the source address check"]);
-    let shown = text(
-        &fixture
-            .cluster
-            .holdfast(&["session", "ann@a", "--config", "2.toml"])
-            .stdout,
-    );
+    let shown = text(&fixture.cluster.holdfast(&["session", "ann@a", "--config", "2.toml"]).stdout);
     for wanted in ["olt-3 pon 1/1", "DEU.X.1", "100 Mbit/s down", "(source_address)"] {
         assert!(shown.contains(wanted), "{shown}");
     }
@@ -408,28 +325,18 @@ fn why_command_includes_diagnostics_from_other_nodes() {
     fixture.until_why_contains(
         2,
         "zoe",
-        &[
-            "zoe is not online yet",
-            "waiting for RADIUS",
-            "discarded as unsigned",
-        ],
+        &["zoe is not online yet", "waiting for RADIUS", "discarded as unsigned"],
     );
     caller.hang_up(4);
     fixture.until_why_contains(
         2,
         "zoe",
-        &[
-            "zoe failed to connect",
-            "discarded as unsigned",
-            "require_message_authenticator",
-        ],
+        &["zoe failed to connect", "discarded as unsigned", "require_message_authenticator"],
     );
 
     // This CPE authenticates, and then stops responding for long enough to be considered stuck.
     let stuck = dial(&mut caller, 6, "ann@b");
-    caller.until("it authenticates", |caller| {
-        caller.lac.call(stuck).client.pap_requests > 0
-    });
+    caller.until("it authenticates", |caller| caller.lac.call(stuck).client.pap_requests > 0);
     caller.silent = Some(stuck);
     fixture.until_why_contains(2, "ann@b", &["phase: IPCP"]);
     let since = std::time::Instant::now();

@@ -101,11 +101,7 @@ fn packet(subscriber: u8, v6: bool, protocol: u8, count: usize) -> Vec<u8> {
 }
 
 fn set_transport_checksum(packet: &mut [u8], protocol: u8) {
-    let (start, addresses) = if packet[0] >> 4 == 6 {
-        (40, 8..40)
-    } else {
-        (20, 12..20)
-    };
+    let (start, addresses) = if packet[0] >> 4 == 6 { (40, 8..40) } else { (20, 12..20) };
     let at = start + if protocol == UDP { 6 } else { 16 };
     let length = (packet.len() - start) as u32;
     let words = [&packet[addresses], &[0, protocol], &packet[start..]].concat();
@@ -151,10 +147,7 @@ fn written_to_tun() -> usize {
     let text = ip("-statistics link show dev hf0");
     let (_, after) = text.split_once("RX:").expect("a line of headings");
     let numbers = after.lines().nth(1).expect("a line of numbers");
-    let packets = numbers
-        .split_whitespace()
-        .nth(1)
-        .and_then(|number| number.parse().ok());
+    let packets = numbers.split_whitespace().nth(1).and_then(|number| number.parse().ok());
     packets.expect("a packet count follows the bytes")
 }
 
@@ -168,10 +161,7 @@ fn lns_of_two_tunnels() -> (Lns, Lac) {
         entry.routes = vec![prefix.parse().expect("a prefix")];
         lns.update(TableUpdate::Session(entry));
     }
-    assert_ne!(
-        tunnel_id(TUNNEL).shard(SHARDS),
-        tunnel_id(OTHER_TUNNEL).shard(SHARDS)
-    );
+    assert_ne!(tunnel_id(TUNNEL).shard(SHARDS), tunnel_id(OTHER_TUNNEL).shard(SHARDS));
     (lns, lac)
 }
 

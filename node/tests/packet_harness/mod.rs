@@ -58,15 +58,9 @@ impl Lns {
         let listen: SocketAddr = listen.parse().expect("an address");
         let sockets = SocketGroup::open(&[listen], shards).expect("the address is free");
         let (senders, inbound) = inbound::channels(shards);
-        let dataplane = Dataplane::start(
-            OWN,
-            sockets,
-            tun,
-            senders,
-            transport,
-            &ThreadProgressRegistry::default(),
-        )
-        .expect("threads start");
+        let dataplane =
+            Dataplane::start(OWN, sockets, tun, senders, transport, &ThreadProgressRegistry::default())
+                .expect("threads start");
         Self { dataplane, inbound }
     }
 
@@ -122,10 +116,7 @@ impl Lns {
             filters: 0,
             limits: holdfast_dataplane::rate::RateLimits::default(),
             magics: MAGICS,
-            shared: Arc::new(SharedSessionState::new(
-                self.dataplane.shards(),
-                SendSequence::default(),
-            )),
+            shared: Arc::new(SharedSessionState::new(self.dataplane.shards(), SendSequence::default())),
         }
     }
 
@@ -170,10 +161,7 @@ impl Lns {
             if let Ok(message) = self.inbound[shard].try_recv() {
                 return message;
             }
-            assert!(
-                Instant::now() < deadline,
-                "nothing for the control side of shard {shard}"
-            );
+            assert!(Instant::now() < deadline, "nothing for the control side of shard {shard}");
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -220,14 +208,11 @@ impl Lac {
         let fd = self.socket.as_raw_fd();
         let message = recvmsg::<SockaddrStorage>(fd, &mut slices, Some(&mut control), MsgFlags::empty())
             .expect("a datagram arrives");
-        let tos = message
-            .cmsgs()
-            .expect("whole control messages")
-            .find_map(|message| match message {
-                ControlMessageOwned::Ipv4Tos(tos) => Some(tos),
-                ControlMessageOwned::Ipv6TClass(class) => Some(class as u8),
-                _ => None,
-            });
+        let tos = message.cmsgs().expect("whole control messages").find_map(|message| match message {
+            ControlMessageOwned::Ipv4Tos(tos) => Some(tos),
+            ControlMessageOwned::Ipv6TClass(class) => Some(class as u8),
+            _ => None,
+        });
         let (length, tos) = (message.bytes, tos.expect("the kernel reports the TOS"));
         (buffer[..length].to_vec(), tos)
     }
@@ -237,13 +222,7 @@ impl Lac {
         let slices = [IoSlice::new(datagrams)];
         let control = [ControlMessage::UdpGsoSegments(&size)];
         let to = SockaddrStorage::from(to);
-        let sent = sendmsg(
-            self.socket.as_raw_fd(),
-            &slices,
-            &control,
-            MsgFlags::empty(),
-            Some(&to),
-        );
+        let sent = sendmsg(self.socket.as_raw_fd(), &slices, &control, MsgFlags::empty(), Some(&to));
         assert_eq!(sent, Ok(datagrams.len()));
     }
 }
@@ -280,9 +259,7 @@ pub fn ping(from: [u8; 4], to: Ipv4Addr, sequence: u16, payload: usize, tos: u8)
 
 /// Recomputes the checksum of an IPv4 header without options.
 pub fn set_checksum(packet: &mut [u8]) {
-    let header = etherparse::Ipv4HeaderSlice::from_slice(packet)
-        .expect("well formed")
-        .to_header();
+    let header = etherparse::Ipv4HeaderSlice::from_slice(packet).expect("well formed").to_header();
     packet[10..12].copy_from_slice(&header.calc_header_checksum().to_be_bytes());
 }
 

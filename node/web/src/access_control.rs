@@ -113,11 +113,7 @@ impl WebState {
         if access.is_logged {
             entry.accepted();
         }
-        let queue = if is_query {
-            &self.limits.queries
-        } else {
-            &self.limits.commands
-        };
+        let queue = if is_query { &self.limits.queries } else { &self.limits.commands };
         let name = caller.account.name.clone();
         parts.extensions.insert(caller);
         parts.extensions.insert(entry);
@@ -149,11 +145,9 @@ impl WebState {
         }
         let cookie = cookie(headers, LOGIN_COOKIE).unwrap_or_default();
         match self.keyring.verify::<LoginCookie>(&config, cookie) {
-            Some((account, login)) if login.logouts >= self.keyring.logouts(&account.name) => Ok(caller(
-                account,
-                Credential::Login(login),
-                credentials::sha256(cookie),
-            )),
+            Some((account, login)) if login.logouts >= self.keyring.logouts(&account.name) => {
+                Ok(caller(account, Credential::Login(login), credentials::sha256(cookie)))
+            }
             _ => single_sign_on::authenticate(&config, headers)?.ok_or_else(|| {
                 refusal("log in, or send a token in the header \"Authorization: Bearer TOKEN\"")
             }),
@@ -191,9 +185,9 @@ impl WebState {
             (None, ClientKind::Browser) if parts.method == Method::POST && parts.uri.path() == "/login" => {
                 return Ok(());
             }
-            (None, ClientKind::Browser) => AnonymousRequest::Page {
-                last_account: self.last_account_of_browser(&parts.headers),
-            },
+            (None, ClientKind::Browser) => {
+                AnonymousRequest::Page { last_account: self.last_account_of_browser(&parts.headers) }
+            }
         };
         self.limit_unauthenticated(connection(parts).client, kind)
     }
@@ -212,29 +206,15 @@ impl WebState {
 
 /// Returns the connection on which a request arrived.
 pub fn connection(parts: &Parts) -> Connection {
-    parts
-        .extensions
-        .get::<Connection>()
-        .expect("the server adds it to every request")
-        .clone()
+    parts.extensions.get::<Connection>().expect("the server adds it to every request").clone()
 }
 
 /// Returns the value of the cookie `name`.
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     // Another application on this host may have set a cookie that is not ASCII.
-    let pairs = headers
-        .get_all(COOKIE)
-        .iter()
-        .flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
-    pairs
-        .filter_map(|pair| {
-            str::from_utf8(pair)
-                .ok()?
-                .trim()
-                .strip_prefix(name)?
-                .strip_prefix('=')
-        })
-        .next()
+    let pairs =
+        headers.get_all(COOKIE).iter().flat_map(|header| header.as_bytes().split(|byte| *byte == b';'));
+    pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().strip_prefix(name)?.strip_prefix('=')).next()
 }
 
 /// Decodes a URL-encoded query or form.
@@ -244,11 +224,6 @@ pub fn fields(encoded: &[u8]) -> Vec<(String, String)> {
 
 /// Other schemes are ignored, because a proxy with Basic or Kerberos authentication passes its header on.
 fn bearer_token(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers
-        .get(AUTHORIZATION)?
-        .as_bytes()
-        .split_at_checked("bearer ".len())?;
-    scheme
-        .eq_ignore_ascii_case(b"bearer ")
-        .then(|| str::from_utf8(token).unwrap_or_default().trim())
+    let (scheme, token) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| str::from_utf8(token).unwrap_or_default().trim())
 }

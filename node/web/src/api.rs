@@ -64,32 +64,18 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         timeline::routes(),
     ];
     let routes = routes.into_iter().fold(ApiRouter::new(), ApiRouter::merge);
-    let (router, description) = ApiRouter::with_openapi(OpenApiDocument::openapi())
-        .nest(PREFIX, routes)
-        .split_for_parts();
+    let (router, description) =
+        ApiRouter::with_openapi(OpenApiDocument::openapi()).nest(PREFIX, routes).split_for_parts();
     let mut description = json!(description);
     let mut rules = complete_description(&mut description);
-    let (own_path, text) = (
-        format!("{PREFIX}/openapi.json"),
-        axum::body::Bytes::from(description.to_string()),
-    );
-    let public = AccessRule {
-        role: None,
-        is_logged: false,
-        client: ClientKind::Program,
-    };
+    let (own_path, text) =
+        (format!("{PREFIX}/openapi.json"), axum::body::Bytes::from(description.to_string()));
+    let public = AccessRule { role: None, is_logged: false, client: ClientKind::Program };
     rules.insert((Method::GET, own_path.clone()), (public, true));
     let (web, rules) = (web.clone(), Arc::new(rules));
     let guard = move |path: MatchedPath, request: Request, next: Next| {
-        let method = if request.method() == Method::HEAD {
-            Method::GET
-        } else {
-            request.method().clone()
-        };
-        let (web, access) = (
-            web.clone(),
-            rules.get(&(method, path.as_str().to_owned())).copied(),
-        );
+        let method = if request.method() == Method::HEAD { Method::GET } else { request.method().clone() };
+        let (web, access) = (web.clone(), rules.get(&(method, path.as_str().to_owned())).copied());
         let is_described = rules.keys().any(|(_, described)| described == path.as_str());
         async move {
             if !is_described {
@@ -103,31 +89,21 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
             };
             // Reject unexpected parameters, because the caller may rely on them as a filter.
             if !takes_query && request.uri().query().is_some_and(|query| !query.is_empty()) {
-                return Err(RequestFailure::bad_request(
-                    "this route takes no parameters in its query",
-                ));
+                return Err(RequestFailure::bad_request("this route takes no parameters in its query"));
             }
             web.admit(access, request, next).await
         }
     };
     let wrong_method = async || {
-        let error = ApiError::new(
-            ErrorCode::BadRequest,
-            "this route has other methods; see the header Allow",
-        );
+        let error =
+            ApiError::new(ErrorCode::BadRequest, "this route has other methods; see the header Allow");
         (StatusCode::METHOD_NOT_ALLOWED, Json(error))
     };
     let unknown = async || {
-        RequestFailure::new(
-            ErrorCode::NotFound,
-            format!("there is no such route; see {PREFIX}/openapi.json"),
-        )
+        RequestFailure::new(ErrorCode::NotFound, format!("there is no such route; see {PREFIX}/openapi.json"))
     };
     router
-        .route(
-            &own_path,
-            get(async move || ([(CONTENT_TYPE, "application/json")], text).into_response()),
-        )
+        .route(&own_path, get(async move || ([(CONTENT_TYPE, "application/json")], text).into_response()))
         .route_layer(middleware::from_fn(guard))
         .method_not_allowed_fallback(wrong_method)
         .route("/api/{*rest}", any(unknown))
@@ -144,10 +120,7 @@ fn complete_description(description: &mut Value) -> HashMap<(Method, String), (A
     let mut rules = HashMap::new();
     for (path, methods) in description["paths"].as_object_mut().into_iter().flatten() {
         for (method, operation) in methods.as_object_mut().into_iter().flatten() {
-            let method: Method = method
-                .to_uppercase()
-                .parse()
-                .expect("a path item has only operations");
+            let method: Method = method.to_uppercase().parse().expect("a path item has only operations");
             let role = match &operation["security"][0] {
                 Value::Object(schemes) if schemes.is_empty() => None,
                 schemes => Some(
@@ -159,25 +132,11 @@ fn complete_description(description: &mut Value) -> HashMap<(Method, String), (A
             };
             let is_logged = method != Method::GET || operation["tags"][0] == SUBSCRIBERS;
             operation["responses"]["default"] = error.clone();
-            let client = if role.is_some() {
-                ClientKind::Program
-            } else {
-                ClientKind::Customer
-            };
+            let client = if role.is_some() { ClientKind::Program } else { ClientKind::Customer };
             let mut parameters = operation["parameters"].as_array().into_iter().flatten();
             // Signed links accept any query string, because a customer portal may add one to bypass a cache.
             let takes_query = role.is_none() || parameters.any(|parameter| parameter["in"] == "query");
-            rules.insert(
-                (method, path.clone()),
-                (
-                    AccessRule {
-                        role,
-                        is_logged,
-                        client,
-                    },
-                    takes_query,
-                ),
-            );
+            rules.insert((method, path.clone()), (AccessRule { role, is_logged, client }, takes_query));
         }
     }
     rules

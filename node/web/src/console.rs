@@ -36,36 +36,15 @@ type Audit = axum::Extension<crate::audit::AuditRecord>;
 
 /// The path, the media type and the content of each static file.
 const ASSETS: [(&str, &str, &str); 3] = [
-    (
-        "/assets/console.css",
-        "text/css; charset=utf-8",
-        include_str!("console/console.css"),
-    ),
-    (
-        "/assets/console.js",
-        "text/javascript; charset=utf-8",
-        include_str!("console/console.js"),
-    ),
-    (
-        "/assets/icon.svg",
-        "image/svg+xml",
-        include_str!("console/icon.svg"),
-    ),
+    ("/assets/console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
+    ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("console/console.js")),
+    ("/assets/icon.svg", "image/svg+xml", include_str!("console/icon.svg")),
 ];
 
 pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
     let guarded = |role, is_logged, route: MethodRouter<Arc<WebState>>| {
-        let (web, access) = (
-            web.clone(),
-            AccessRule {
-                role,
-                is_logged,
-                client: ClientKind::Browser,
-            },
-        );
-        route.layer(middleware::from_fn(move |request, next| {
-            admit(web.clone(), access, request, next)
-        }))
+        let (web, access) = (web.clone(), AccessRule { role, is_logged, client: ClientKind::Browser });
+        route.layer(middleware::from_fn(move |request, next| admit(web.clone(), access, request, next)))
     };
     let (read, support) = (Some(Role::Read), Some(Role::Support));
     let unknown = async || RequestFailure::new(ErrorCode::NotFound, "there is no such page");
@@ -77,15 +56,9 @@ pub fn router(web: &Arc<WebState>) -> Router<Arc<WebState>> {
         .route("/lac", guarded(read, true, get(lacs::page)))
         .route("/timeline", guarded(read, true, get(timeline::page)))
         .route("/disconnect", guarded(support, true, post(line::disconnect)))
-        .route(
-            "/dismiss",
-            guarded(Some(Role::Operate), true, post(problems::dismiss)),
-        )
+        .route("/dismiss", guarded(Some(Role::Operate), true, post(problems::dismiss)))
         .route("/logout", guarded(read, true, post(login::log_out)))
-        .route(
-            "/login",
-            guarded(None, false, get(login::page).post(login::log_in)),
-        )
+        .route("/login", guarded(None, false, get(login::page).post(login::log_in)))
         .fallback_service(guarded(None, false, axum::routing::any(unknown)).with_state(web.clone()));
     ASSETS.into_iter().fold(pages, |pages, (path, kind, content)| {
         // Caching is safe, because the URLs in the pages contain a digest of the files.
@@ -103,11 +76,7 @@ async fn admit(web: Arc<WebState>, access: AccessRule, request: Request, next: N
     let cookie = viewer.and_then(|it| cookies::for_new_browser(&web, request.headers(), it));
     let frame = PageLayout::new(&web, request.headers(), caller);
     let wanted = match *request.method() {
-        Method::GET => request
-            .uri()
-            .path_and_query()
-            .map_or("/", |it| it.as_str())
-            .to_owned(),
+        Method::GET => request.uri().path_and_query().map_or("/", |it| it.as_str()).to_owned(),
         _ => "/".to_owned(),
     };
     let response = web.admit(access, request, next).await.into_response();
@@ -132,13 +101,7 @@ fn url(path: &str, parameters: &[(&str, &str)]) -> String {
 /// Returns the URL of the page for all lines of a user. For a call without a user name, the line's ID is
 /// used.
 fn user_url(names: [&str; 2], ids: [&str; 3]) -> String {
-    url(
-        "/line",
-        &[(
-            "who",
-            first_non_empty(&[names[1], names[0], first_non_empty(&ids)]),
-        )],
-    )
+    url("/line", &[("who", first_non_empty(&[names[1], names[0], first_non_empty(&ids)]))])
 }
 
 /// Returns the URL of the page for one access line of a user. `names` are the user name and, for a
@@ -152,9 +115,5 @@ fn line_url(names: [&str; 2], ids: [&str; 3]) -> String {
 }
 
 fn first_non_empty<'a>(texts: &[&'a str]) -> &'a str {
-    texts
-        .iter()
-        .copied()
-        .find(|text| !text.is_empty())
-        .unwrap_or_default()
+    texts.iter().copied().find(|text| !text.is_empty()).unwrap_or_default()
 }

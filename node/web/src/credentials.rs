@@ -42,18 +42,13 @@ pub(super) fn by_token<'a>(accounts: &'a [AccountConfig], token: &str) -> Option
         let stored = hash.expose().rsplit(|byte| *byte == b':').next();
         stored.unwrap_or_default().ct_eq(digest.as_bytes()).into()
     };
-    accounts
-        .iter()
-        .find(|account| account.token_hash.as_ref().is_some_and(is_match))
+    accounts.iter().find(|account| account.token_hash.as_ref().is_some_and(is_match))
 }
 
 /// Checks a password against `hash`. Without a hash it takes about as long, so that timing does not reveal
 /// which accounts exist. Blocks.
 pub(super) fn verify_password(hash: Option<&Secret>, password: &[u8]) -> bool {
-    let absent = PasswordHash {
-        iterations: ITERATIONS,
-        salt: "none",
-    };
+    let absent = PasswordHash { iterations: ITERATIONS, salt: "none" };
     let derived = derive(password, hash.and_then(PasswordHash::parse).unwrap_or(absent));
     hash.is_some_and(|hash| hash.expose().ct_eq(derived.as_bytes()).into())
 }
@@ -68,13 +63,7 @@ pub(super) fn hmac_sha256(key: &Secret, text: &str) -> String {
 
 fn derive(password: &[u8], PasswordHash { iterations, salt }: PasswordHash<'_>) -> String {
     let mut derived = [0; digest::SHA256_OUTPUT_LEN];
-    pbkdf2::derive(
-        pbkdf2::PBKDF2_HMAC_SHA256,
-        iterations,
-        salt.as_bytes(),
-        password,
-        &mut derived,
-    );
+    pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, salt.as_bytes(), password, &mut derived);
     format!("{PASSWORD_SCHEME}:{iterations}:{salt}:{}", hexadecimal(&derived))
 }
 

@@ -33,10 +33,7 @@ impl RequestFailure {
         let wait = Duration::from_secs(wait.as_secs() + 1);
         Self {
             retry_after: Some(wait),
-            ..Self::new(
-                ErrorCode::RateLimited,
-                format!("{what}; try again in {} s", wait.as_secs()),
-            )
+            ..Self::new(ErrorCode::RateLimited, format!("{what}; try again in {} s", wait.as_secs()))
         }
     }
 
@@ -59,9 +56,7 @@ impl RequestFailure {
             response.headers_mut().insert(RETRY_AFTER, wait.as_secs().into());
         }
         if status == StatusCode::UNAUTHORIZED {
-            response
-                .headers_mut()
-                .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         response
     }
@@ -113,9 +108,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
     type Rejection = RequestFailure;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self> {
-        let path = extract::Path::from_request_parts(parts, state)
-            .await
-            .map_err(invalid)?;
+        let path = extract::Path::from_request_parts(parts, state).await.map_err(invalid)?;
         Ok(Self(path.0))
     }
 }
@@ -126,9 +119,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     /// The content type is not checked, because `curl -d` does not label its body as JSON. CSRF protection
     /// needs no such check: another website cannot forge a request with a bearer token.
     async fn from_request(request: Request, state: &S) -> Result<Self> {
-        let bytes = axum::body::Bytes::from_request(request, state)
-            .await
-            .map_err(invalid)?;
+        let bytes = axum::body::Bytes::from_request(request, state).await.map_err(invalid)?;
         let json = axum::Json::from_bytes(if bytes.is_empty() { b"{}" } else { &bytes });
         Ok(Self(json.map_err(invalid)?.0))
     }
@@ -138,12 +129,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Form<T> {
     type Rejection = RequestFailure;
 
     async fn from_request(request: Request, state: &S) -> Result<Self> {
-        Ok(Self(
-            extract::Form::from_request(request, state)
-                .await
-                .map_err(invalid)?
-                .0,
-        ))
+        Ok(Self(extract::Form::from_request(request, state).await.map_err(invalid)?.0))
     }
 }
 

@@ -71,21 +71,15 @@ struct GraphPanel {
 /// Draws the graph of a line or a LAC as inline SVG. It covers the last `seconds`, or the part of them that
 /// was measured.
 pub fn quality(report: &SeriesReport, clock: LocalTimeFormatter, seconds: u64, marks: Marks<'_>) -> Markup {
-    let times = report
-        .bins
-        .iter()
-        .map(|bin| bin.from_unix_s)
-        .chain(marks.0.iter().map(|mark| mark.at_unix_s));
+    let times =
+        report.bins.iter().map(|bin| bin.from_unix_s).chain(marks.0.iter().map(|mark| mark.at_unix_s));
     let timeline = TimeAxis::new(clock, seconds, report.bin_seconds, times);
     let columns = timeline.group(&report.bins, |bin| bin.from_unix_s, Measurement::sum);
     let values = |of: fn(&Measurement) -> Option<f64>| -> ColumnValues {
         columns.iter().map(|it| of(it.as_ref()?)).collect()
     };
     let panels = [loss(&values), latency(&values), throughput(&values)];
-    let tips = columns
-        .iter()
-        .map(|column| column.as_ref().map(summary))
-        .collect();
+    let tips = columns.iter().map(|column| column.as_ref().map(summary)).collect();
     let label = format!(
         "Loss, latency and throughput since {}: {}",
         clock.at(timeline.start()),
@@ -101,10 +95,7 @@ pub fn image(
     seconds: u64,
     events: &[TimelineEvent],
 ) -> String {
-    let (width, height) = (
-        SCALES + IMAGE_WIDTH + 2 * IMAGE_MARGIN,
-        height(3, row_height(events)),
-    );
+    let (width, height) = (SCALES + IMAGE_WIDTH + 2 * IMAGE_MARGIN, height(3, row_height(events)));
     let image = html! {
         svg xmlns="http://www.w3.org/2000/svg" width=(width) height=(height) viewBox={ "0 0 " (width) " " (height) } {
             rect width="100%" height="100%" fill="#fff" {}
@@ -143,10 +134,7 @@ fn latency(values: SeriesSelector<'_>) -> GraphPanel {
 }
 
 fn throughput(values: SeriesSelector<'_>) -> GraphPanel {
-    let (down, up) = (
-        values(|it| Some(it.rates()[0] as f64)),
-        values(|it| Some(it.rates()[1] as f64)),
-    );
+    let (down, up) = (values(|it| Some(it.rates()[0] as f64)), values(|it| Some(it.rates()[1] as f64)));
     let limited = values(|it| (it.down_drops > 0 || it.up_drops > 0).then_some(1.0));
     rates(&down, &up, &limited)
 }
@@ -154,13 +142,7 @@ fn throughput(values: SeriesSelector<'_>) -> GraphPanel {
 fn rates(down: &[Option<f64>], up: &[Option<f64>], limited: &[Option<f64>]) -> GraphPanel {
     let top = round_up(highest(down).max(highest(up)).max(10e3));
     let mut legend = vec![("Download", GREEN), ("Upload", VIOLET)];
-    legend.extend(
-        limited
-            .iter()
-            .flatten()
-            .next()
-            .map(|_| ("At the rate limit", AMBER)),
-    );
+    legend.extend(limited.iter().flatten().next().map(|_| ("At the rate limit", AMBER)));
     GraphPanel {
         legend,
         top,
@@ -174,17 +156,12 @@ fn rates(down: &[Option<f64>], up: &[Option<f64>], limited: &[Option<f64>]) -> G
 
 fn summary(measured: &Measurement) -> String {
     let [down, up] = measured.rates().map(human::throughput);
-    let loss = measured.loss_percent().map_or_else(
-        || "loss not measured".to_owned(),
-        |loss| format!("loss {}", human::percent(loss)),
-    );
+    let loss = measured
+        .loss_percent()
+        .map_or_else(|| "loss not measured".to_owned(), |loss| format!("loss {}", human::percent(loss)));
     let latency = measured.latency_mean_us.zip(measured.latency_max_us);
     let latency = latency.map(|(mean, worst)| {
-        format!(
-            ", latency {} (at most {})",
-            human::latency(mean),
-            human::latency(worst)
-        )
+        format!(", latency {} (at most {})", human::latency(mean), human::latency(worst))
     });
     format!("{loss}{}, {down} down, {up} up", latency.unwrap_or_default())
 }
@@ -204,10 +181,7 @@ fn draw(
     (marks, events): Marks<'_>,
     label: &str,
 ) -> Markup {
-    let marks: Vec<_> = marks
-        .iter()
-        .filter(|mark| mark.at_unix_s >= timeline.start())
-        .collect();
+    let marks: Vec<_> = marks.iter().filter(|mark| mark.at_unix_s >= timeline.start()).collect();
     let bottom = panels.len() as u32 * (TITLE + PLOT);
     let height = height(panels.len(), row_height(&marks) + row_height(events));
     let ticks = timeline.ticks();
@@ -278,22 +252,10 @@ fn bars(
     opacity: f32,
 ) -> Markup {
     let mut path = String::new();
-    for (column, to) in to
-        .iter()
-        .enumerate()
-        .filter_map(|(column, to)| Some((column, (*to)?)))
-    {
-        let from = from
-            .get(column)
-            .copied()
-            .flatten()
-            .map_or(100.0, |from| y(from, top));
+    for (column, to) in to.iter().enumerate().filter_map(|(column, to)| Some((column, (*to)?))) {
+        let from = from.get(column).copied().flatten().map_or(100.0, |from| y(from, top));
         if to > 0.0 {
-            let _ = write!(
-                path,
-                "M{column} {from:.1}V{:.1}h1V{from:.1}z",
-                y(to, top).min(from - 1.0)
-            );
+            let _ = write!(path, "M{column} {from:.1}V{:.1}h1V{from:.1}z", y(to, top).min(from - 1.0));
         }
     }
     html! { path.fill.(class) d=(PreEscaped(path)) fill=(colour) fill-opacity=(opacity) {} }
@@ -343,22 +305,13 @@ mod tests {
             bins: vec![bin(9_000, 0), bin(9_100, 10), bin(9_900, 5)],
             ..SeriesReport::default()
         };
-        let clock = LocalTimeFormatter {
-            now_unix_s: 9_950,
-            offset: UtcOffset::UTC,
-        };
+        let clock = LocalTimeFormatter { now_unix_s: 9_950, offset: UtcOffset::UTC };
         let drawn = quality(&report, clock, 3_600, (&[], &[])).into_string();
         assert!(
             drawn.contains(r#"class="fill loss" d="M1 100.0V1.0h1V100.0zM9 100.0V50.0h1V100.0z""#),
             "{drawn}"
         );
-        assert!(
-            drawn.contains(r#"class="line measured" d="M0 99.0h1V99.0h1M9 99.0h1""#),
-            "{drawn}"
-        );
-        assert!(
-            drawn.contains("since 02:30: loss 5 %") && drawn.contains(">10 %<"),
-            "{drawn}"
-        );
+        assert!(drawn.contains(r#"class="line measured" d="M0 99.0h1V99.0h1M9 99.0h1""#), "{drawn}");
+        assert!(drawn.contains("since 02:30: loss 5 %") && drawn.contains(">10 %<"), "{drawn}");
     }
 }

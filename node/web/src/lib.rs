@@ -54,10 +54,7 @@ impl WebState {
         });
         api::router(&web)
             .merge(console::router(&web))
-            .layer(axum::middleware::map_request_with_state(
-                web.clone(),
-                reverse_proxy::apply_headers,
-            ))
+            .layer(axum::middleware::map_request_with_state(web.clone(), reverse_proxy::apply_headers))
             .with_state(web)
     }
 
@@ -83,10 +80,7 @@ fn with_security_headers(mut response: Response) -> Response {
         (CACHE_CONTROL, "no-store"),
     ];
     for (name, value) in headers {
-        response
-            .headers_mut()
-            .entry(name)
-            .or_insert(HeaderValue::from_static(value));
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
 }

@@ -61,16 +61,9 @@ impl Keyring {
     pub fn start(common: RuntimeHandles) -> Arc<Self> {
         let node = common.config.load().node.clone();
         let stored = load(&node.data_dir.join(FILE));
-        let mut keys = KeyringContents {
-            version: VERSION,
-            ..stored.clone()
-        };
+        let mut keys = KeyringContents { version: VERSION, ..stored.clone() };
         keys.keys.entry(node.id.get()).or_insert_with(rand::random);
-        let keyring = Arc::new(Self {
-            common,
-            keys: Mutex::new(keys),
-            changed: Notify::new(),
-        });
+        let keyring = Arc::new(Self { common, keys: Mutex::new(keys), changed: Notify::new() });
         if let Some(members) = &keyring.common.members {
             members.topics().listen(Topic::Keyring, keyring.clone());
         }
@@ -114,9 +107,7 @@ impl Keyring {
                 keys.clone()
             };
             if let Some(members) = &self.common.members {
-                members
-                    .peers()
-                    .order_all(&Topic::Keyring.encode(json!(keys).to_string().as_bytes()));
+                members.peers().order_all(&Topic::Keyring.encode(json!(keys).to_string().as_bytes()));
             }
             if keys != stored {
                 let (file, text) = (config.node.data_dir.join(FILE), json!(keys).to_string());
@@ -171,17 +162,9 @@ impl KeyringContents {
         let (signer, name, expires_unix_s, claim): SignedPayload<T> =
             serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()?;
         let is_member = config.node.id.get() == signer || config.has_member(NodeId::new(signer));
-        let (account, key) = (
-            config.account(&name)?,
-            self.keys.get(&signer).filter(|_| is_member)?,
-        );
+        let (account, key) = (config.account(&name)?, self.keys.get(&signer).filter(|_| is_member)?);
         let key = hmac::Key::new(hmac::HMAC_SHA256, key);
-        hmac::verify(
-            &key,
-            &bytes_to_sign::<T>(account, payload),
-            &BASE64.decode(signature).ok()?,
-        )
-        .ok()?;
+        hmac::verify(&key, &bytes_to_sign::<T>(account, payload), &BASE64.decode(signature).ok()?).ok()?;
         (now_s < expires_unix_s.min(account.limits.end_unix_s())).then_some((account, claim))
     }
 
@@ -267,27 +250,16 @@ mod tests {
         let (keys, same) = (keys(&[(1, 1), (2, 2)]), config("a"));
         let text = keys.sign(1, &same.accounts[0], 100, &TestClaim::<true>(7));
         let claim = |config: &Config, now_s, text: &str| {
-            keys.verify::<TestClaim<true>>(config, now_s, text)
-                .map(|it| it.1.0)
+            keys.verify::<TestClaim<true>>(config, now_s, text).map(|it| it.1.0)
         };
         assert_eq!(claim(&same, 99, &text), Some(7));
         assert_eq!(claim(&same, 100, &text), None);
         let mut expiring = same.clone();
         expiring.accounts[0].limits.expires = "1970-01-01T00:01".parse().ok();
-        assert_eq!(
-            [59, 60].map(|now_s| claim(&expiring, now_s, &text)),
-            [Some(7), None]
-        );
+        assert_eq!([59, 60].map(|now_s| claim(&expiring, now_s, &text)), [Some(7), None]);
         assert_eq!(claim(&config("b"), 99, &text), None);
         assert!(keys.verify::<TestClaim<false>>(&same, 99, &text).is_none());
-        assert_eq!(
-            claim(
-                &same,
-                99,
-                &keys.sign(2, &same.accounts[0], 100, &TestClaim::<true>(7))
-            ),
-            None
-        );
+        assert_eq!(claim(&same, 99, &keys.sign(2, &same.accounts[0], 100, &TestClaim::<true>(7))), None);
         for at in 0..text.len() {
             let mut changed = text.clone();
             changed.replace_range(at..=at, if &text[at..=at] == "A" { "B" } else { "A" });
@@ -306,10 +278,7 @@ mod tests {
     #[test]
     fn key_file_of_version_1_loads() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let text = format!(
-            r#"{{"version":1,"keys":{{"2":{:?}}},"logouts":{{"ann":3}}}}"#,
-            [5; 32]
-        );
+        let text = format!(r#"{{"version":1,"keys":{{"2":{:?}}},"logouts":{{"ann":3}}}}"#, [5; 32]);
         store(file.path(), &text).unwrap();
         let loaded = load(file.path());
         assert_eq!((loaded.keys[&2], loaded.logouts["ann"]), ([5; 32], 3));

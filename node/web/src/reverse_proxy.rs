@@ -39,10 +39,7 @@ impl Scheme {
 pub async fn apply_headers(State(web): State<Arc<WebState>>, request: Request) -> Request {
     let ((mut parts, body), config) = (request.into_parts(), web.config());
     let trusted = config.web.as_ref().map_or(&[][..], |web| &web.trusted_proxies);
-    let connection = parts
-        .extensions
-        .get_mut::<Connection>()
-        .expect("the server adds it to every request");
+    let connection = parts.extensions.get_mut::<Connection>().expect("the server adds it to every request");
     let headers = &mut parts.headers;
     let (client, scheme) = if is_trusted(trusted, connection.client) {
         (forwarded_client(trusted, headers), forwarded_scheme(headers))
@@ -52,8 +49,7 @@ pub async fn apply_headers(State(web): State<Arc<WebState>>, request: Request) -
     };
     let is_ignored = (client.is_none() && headers.contains_key(FOR_HEADER))
         || (scheme.is_none() && headers.contains_key(PROTO_HEADER));
-    web.metrics()
-        .add(Counter::WebProxyHeadersIgnored, is_ignored.into());
+    web.metrics().add(Counter::WebProxyHeadersIgnored, is_ignored.into());
     connection.client = client.unwrap_or(connection.client);
     connection.scheme = scheme.unwrap_or(connection.scheme);
     Request::from_parts(parts, body)
@@ -80,9 +76,7 @@ fn forwarded_client(trusted: &[IpNet], headers: &HeaderMap) -> Option<IpAddr> {
 
 fn forwarded_scheme(headers: &HeaderMap) -> Option<Scheme> {
     let last = items_from_last(headers, PROTO_HEADER).next()?;
-    [Scheme::Http, Scheme::Https]
-        .into_iter()
-        .find(|scheme| last.eq_ignore_ascii_case(scheme.name()))
+    [Scheme::Http, Scheme::Https].into_iter().find(|scheme| last.eq_ignore_ascii_case(scheme.name()))
 }
 
 /// Decodes each item separately, so that a client's invalid bytes cannot hide the item of the proxy.

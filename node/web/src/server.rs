@@ -74,10 +74,7 @@ impl Server {
         metrics: Arc<Metrics>,
         starting: impl Fn() -> String + Send + Sync + 'static,
     ) -> Result<Self, StartError> {
-        let certificate = config
-            .tls
-            .clone()
-            .map(|files| ReloadingCertificate::read("[web]", files));
+        let certificate = config.tls.clone().map(|files| ReloadingCertificate::read("[web]", files));
         let certificate = certificate.transpose().map_err(StartError::Certificate)?;
         let runtime = Builder::new_current_thread()
             .enable_all()
@@ -104,23 +101,12 @@ impl Server {
         let _on_own_thread = self.runtime.enter();
         let listener = connections::listen(address).map_err(|error| StartError::Listen(address, error))?;
         let handler = self.handler.clone();
-        let scheme = if self.certificate.is_some() {
-            Scheme::Https
-        } else {
-            Scheme::Http
-        };
+        let scheme = if self.certificate.is_some() { Scheme::Https } else { Scheme::Http };
         let serve = move |stream, client: SocketAddr, slot| {
             let client = client.ip().to_canonical();
-            handler
-                .clone()
-                .serve_connection(stream, Connection { client, scheme, slot })
+            handler.clone().serve_connection(stream, Connection { client, scheme, slot })
         };
-        tokio::spawn(connections::accept(
-            listener,
-            self.certificate.clone(),
-            self.slots.clone(),
-            serve,
-        ));
+        tokio::spawn(connections::accept(listener, self.certificate.clone(), self.slots.clone(), serve));
         tracing::info!(target: LOG_TARGET, %address, tls = self.certificate.is_some(), "serving the console and the HTTP API");
         Ok(())
     }
@@ -128,8 +114,7 @@ impl Server {
     /// Enables the routes. Call it when the node is ready.
     pub fn hand_over(&self, members: Arc<MemberRpc>) {
         let handler = self.handler.clone();
-        self.runtime
-            .spawn(async move { _ = handler.router.set(WebState::start(members)) });
+        self.runtime.spawn(async move { _ = handler.router.set(WebState::start(members)) });
     }
 }
 
@@ -139,10 +124,7 @@ impl RequestHandler {
             request.extensions_mut().insert(connection.clone());
             async { Ok::<_, Infallible>(with_security_headers(self.handle_request(request).await)) }
         });
-        if let Err(error) = connections::http1()
-            .serve_connection(TokioIo::new(stream), service)
-            .await
-        {
+        if let Err(error) = connections::http1().serve_connection(TokioIo::new(stream), service).await {
             tracing::debug!(target: LOG_TARGET, %error, "an HTTP connection ended early");
         }
     }

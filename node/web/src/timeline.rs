@@ -40,8 +40,7 @@ impl WebState {
     }
 
     pub(crate) async fn disconnect(&self, audit: &AuditRecord, id: TunnelOrSessionId) -> Result<u64> {
-        self.recorded(audit, Request::Disconnect { id }, self.backend().disconnect(id))
-            .await
+        self.recorded(audit, Request::Disconnect { id }, self.backend().disconnect(id)).await
     }
 
     pub(crate) async fn dismiss(
@@ -50,12 +49,8 @@ impl WebState {
         subject: String,
         code: Option<String>,
     ) -> Result<Vec<Condition>> {
-        let request = Request::Dismiss {
-            subject: subject.clone(),
-            code: code.clone(),
-        };
-        self.recorded(audit, request, self.backend().dismiss(&subject, code.as_deref()))
-            .await
+        let request = Request::Dismiss { subject: subject.clone(), code: code.clone() };
+        self.recorded(audit, request, self.backend().dismiss(&subject, code.as_deref())).await
     }
 
     /// Returns the events of the last `seconds` that may explain the graph of a LAC or of one of its lines. They
@@ -70,10 +65,7 @@ impl WebState {
         let includes = |name: &str, full: &str| {
             name == full
                 || full.rsplit_once('@').is_some_and(|(host, address)| {
-                    let profile = address
-                        .parse()
-                        .ok()
-                        .and_then(|it| config.lac(&names::bytes(host), it));
+                    let profile = address.parse().ok().and_then(|it| config.lac(&names::bytes(host), it));
                     host.eq_ignore_ascii_case(name)
                         || address == name
                         || profile.is_some_and(|it| it.name == name)

@@ -47,9 +47,7 @@ impl Throttle {
 
     /// Takes a token, or returns the time until one is available.
     pub fn take(&self, now: Duration, key: impl Hash, rate: Rate) -> Result<(), Duration> {
-        self.with_bucket(Some(now), key, |bucket| {
-            bucket.take(now, rate.burst, rate.interval)
-        })
+        self.with_bucket(Some(now), key, |bucket| bucket.take(now, rate.burst, rate.interval))
     }
 
     /// Puts a token back into the bucket.
@@ -97,10 +95,7 @@ mod tests {
     #[test]
     fn throttle_allows_a_burst_and_then_one_event_per_interval() {
         let (throttle, at) = (Throttle::default(), Duration::from_secs);
-        let rate = Rate {
-            interval: at(10),
-            burst: 2,
-        };
+        let rate = Rate { interval: at(10), burst: 2 };
         let take = |second| throttle.take(at(second), "key", rate);
         assert_eq!(
             [100, 100, 100, 109, 110, 110].map(take),
@@ -108,10 +103,6 @@ mod tests {
         );
         throttle.refund("key", rate);
         assert_eq!(take(110), Ok(()));
-        assert_eq!(
-            [900; 3].map(take),
-            [Ok(()), Ok(()), Err(at(10))],
-            "idle time is not saved up"
-        );
+        assert_eq!([900; 3].map(take), [Ok(()), Ok(()), Err(at(10))], "idle time is not saved up");
     }
 }

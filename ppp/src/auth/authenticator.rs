@@ -95,14 +95,7 @@ impl Authenticator {
     /// reply remains to be sent.
     pub(crate) fn proxied(method: AuthMethod, id: u8) -> Self {
         let state = AuthState::Verifying { id };
-        Self {
-            method,
-            id,
-            challenge: [0; 16],
-            state,
-            periods_left: 0,
-            deadline: None,
-        }
+        Self { method, id, challenge: [0; 16], state, periods_left: 0, deadline: None }
     }
 
     /// Creates the state for an open link, which only answers retransmissions. `answered` is `None` if the
@@ -111,17 +104,10 @@ impl Authenticator {
     pub(crate) fn for_open_link(method: AuthMethod, answered: Option<SentAuthReply>) -> Option<Self> {
         let answered = match (method, answered) {
             (_, Some(answered)) => answered,
-            (AuthMethod::Pap, None) => SentAuthReply {
-                id: 0,
-                good: true,
-                message: Vec::new(),
-            },
+            (AuthMethod::Pap, None) => SentAuthReply { id: 0, good: true, message: Vec::new() },
             (AuthMethod::ChapMd5 | AuthMethod::MsChapV2, None) => return None,
         };
-        Some(Self {
-            state: AuthState::Answered(answered),
-            ..Self::proxied(method, 0)
-        })
+        Some(Self { state: AuthState::Answered(answered), ..Self::proxied(method, 0) })
     }
 
     /// Returns the sent reply, which is the only state that an open link keeps.
@@ -181,9 +167,7 @@ impl Authenticator {
             }
             AuthState::Answered(answered) => {
                 answered.id = packet.id;
-                return self
-                    .repeat_answer()
-                    .map_or(AuthPacketOutcome::Nothing, AuthPacketOutcome::Repeat);
+                return self.repeat_answer().map_or(AuthPacketOutcome::Nothing, AuthPacketOutcome::Repeat);
             }
         }
         let Some(request) = self.read_request(packet) else {
@@ -197,31 +181,17 @@ impl Authenticator {
     fn read_request(&self, packet: &Packet<'_>) -> Option<AuthRequest> {
         if self.method == AuthMethod::Pap {
             let (name, password) = parse_pap_request(packet.data)?;
-            return Some(AuthRequest {
-                name: name.to_vec(),
-                credential: Credential::Pap { password },
-            });
+            return Some(AuthRequest { name: name.to_vec(), credential: Credential::Pap { password } });
         }
         let (value, name) = parse_chap_value(packet.data).filter(|_| packet.id == self.id)?;
         let credential = if self.method == AuthMethod::ChapMd5 {
             let challenge = self.challenge.to_vec();
-            Credential::ChapMd5 {
-                id: self.id,
-                challenge,
-                response: value.try_into().ok()?,
-            }
+            Credential::ChapMd5 { id: self.id, challenge, response: value.try_into().ok()? }
         } else {
             let response = value.try_into().ok()?;
-            Credential::MsChapV2 {
-                id: self.id,
-                challenge: self.challenge,
-                response,
-            }
+            Credential::MsChapV2 { id: self.id, challenge: self.challenge, response }
         };
-        Some(AuthRequest {
-            name: name.to_vec(),
-            credential,
-        })
+        Some(AuthRequest { name: name.to_vec(), credential })
     }
 
     /// Returns the reply packet for `verdict`, and whether authentication succeeded. An MS-CHAPv2 peer
@@ -233,35 +203,16 @@ impl Authenticator {
             AuthState::Waiting => unreachable!("a result follows a request"),
         };
         let (good, data) = match (self.method, verdict) {
-            (
-                AuthMethod::MsChapV2,
-                Verdict::Accept {
-                    ms_chap_success: Some(proof),
-                    message,
-                    ..
-                },
-            ) => {
-                let text = if message.is_empty() {
-                    Vec::new()
-                } else {
-                    [b" M=", &message[..]].concat()
-                };
+            (AuthMethod::MsChapV2, Verdict::Accept { ms_chap_success: Some(proof), message, .. }) => {
+                let text = if message.is_empty() { Vec::new() } else { [b" M=", &message[..]].concat() };
                 (true, [&proof[..], &text].concat())
             }
-            (
-                AuthMethod::MsChapV2,
-                Verdict::Accept {
-                    ms_chap_success: None,
-                    ..
-                },
-            ) => (false, self.ms_chap_failure(None, b"")),
-            (
-                AuthMethod::MsChapV2,
-                Verdict::Reject {
-                    message,
-                    ms_chap_error,
-                },
-            ) => (false, self.ms_chap_failure(*ms_chap_error, message)),
+            (AuthMethod::MsChapV2, Verdict::Accept { ms_chap_success: None, .. }) => {
+                (false, self.ms_chap_failure(None, b""))
+            }
+            (AuthMethod::MsChapV2, Verdict::Reject { message, ms_chap_error }) => {
+                (false, self.ms_chap_failure(*ms_chap_error, message))
+            }
             (AuthMethod::MsChapV2, Verdict::Unavailable { message }) => {
                 (false, self.ms_chap_failure(None, message))
             }
@@ -273,11 +224,7 @@ impl Authenticator {
                 Verdict::Reject { message, .. } | Verdict::Unavailable { message },
             ) => (false, message.clone()),
         };
-        let answered = SentAuthReply {
-            id,
-            good,
-            message: chap_message(&data).to_vec(),
-        };
+        let answered = SentAuthReply { id, good, message: chap_message(&data).to_vec() };
         let reply = self.encode_answer(&answered);
         self.state = AuthState::Answered(answered);
         (reply, good)
@@ -294,30 +241,12 @@ impl Authenticator {
         let (id, good) = (*id, *good);
         match self.method {
             AuthMethod::Pap => {
-                let code = if good {
-                    pap_code::AUTHENTICATE_ACK
-                } else {
-                    pap_code::AUTHENTICATE_NAK
-                };
-                Packet {
-                    code,
-                    id,
-                    data: &pap_message(message),
-                }
-                .encode()
+                let code = if good { pap_code::AUTHENTICATE_ACK } else { pap_code::AUTHENTICATE_NAK };
+                Packet { code, id, data: &pap_message(message) }.encode()
             }
             AuthMethod::ChapMd5 | AuthMethod::MsChapV2 => {
-                let code = if good {
-                    chap_code::SUCCESS
-                } else {
-                    chap_code::FAILURE
-                };
-                Packet {
-                    code,
-                    id,
-                    data: chap_message(message),
-                }
-                .encode()
+                let code = if good { chap_code::SUCCESS } else { chap_code::FAILURE };
+                Packet { code, id, data: chap_message(message) }.encode()
             }
         }
     }
@@ -343,12 +272,7 @@ impl Authenticator {
             AuthMethod::ChapMd5 | AuthMethod::MsChapV2 => {
                 let data = chap_value(&self.challenge, &config.local_name);
                 AuthTimeoutAction::Send(
-                    Packet {
-                        code: chap_code::CHALLENGE,
-                        id: self.id,
-                        data: &data,
-                    }
-                    .encode(),
+                    Packet { code: chap_code::CHALLENGE, id: self.id, data: &data }.encode(),
                 )
             }
         }

@@ -25,10 +25,7 @@ impl<'a> Response<'a> {
     pub fn new(value: &'a [u8; 49]) -> Self {
         let peer_challenge = value[..16].try_into().expect("16 octets");
         let nt_response = value[24..48].try_into().expect("24 octets");
-        Self {
-            peer_challenge,
-            nt_response,
-        }
+        Self { peer_challenge, nt_response }
     }
 }
 
@@ -56,24 +53,15 @@ pub fn response(
     let hash = nt_password_hash(password)?;
     let mut value = [0; 49];
     value[..16].copy_from_slice(peer_challenge);
-    value[24..48].copy_from_slice(&nt_response(
-        &challenge_hash(peer_challenge, challenge, name),
-        &hash,
-    ));
+    value[24..48].copy_from_slice(&nt_response(&challenge_hash(peer_challenge, challenge, name), &hash));
     Some(value)
 }
 
 /// Computes the RFC's ChallengeHash, using the user name without its domain.
 pub fn challenge_hash(peer_challenge: &[u8; 16], challenge: &[u8; 16], name: &[u8]) -> [u8; 8] {
-    let user = name
-        .iter()
-        .position(|octet| *octet == b'\\')
-        .map_or(name, |at| &name[at + 1..]);
-    let digest = Sha1::new()
-        .chain_update(peer_challenge)
-        .chain_update(challenge)
-        .chain_update(user)
-        .finalize();
+    let user = name.iter().position(|octet| *octet == b'\\').map_or(name, |at| &name[at + 1..]);
+    let digest =
+        Sha1::new().chain_update(peer_challenge).chain_update(challenge).chain_update(user).finalize();
     digest[..8].try_into().expect("8 octets")
 }
 
@@ -115,22 +103,11 @@ fn des_block(key: &[u8; 7], clear: &[u8; 8]) -> [u8; 8] {
 /// Computes the RFC's GenerateAuthenticatorResponse.
 fn authenticator_response(hash: &[u8; 16], nt_response: &[u8; 24], challenge: &[u8; 8]) -> Vec<u8> {
     let hash_hash = Zeroizing::new(<[u8; 16]>::from(Md4::digest(hash)));
-    let first = Sha1::new()
-        .chain_update(*hash_hash)
-        .chain_update(nt_response)
-        .chain_update(SIGNING)
-        .finalize();
-    let second = Sha1::new()
-        .chain_update(first)
-        .chain_update(challenge)
-        .chain_update(PADDING)
-        .finalize();
+    let first =
+        Sha1::new().chain_update(*hash_hash).chain_update(nt_response).chain_update(SIGNING).finalize();
+    let second = Sha1::new().chain_update(first).chain_update(challenge).chain_update(PADDING).finalize();
     let mut text = b"S=".to_vec();
-    text.extend(
-        second
-            .iter()
-            .flat_map(|octet| format!("{octet:02X}").into_bytes()),
-    );
+    text.extend(second.iter().flat_map(|octet| format!("{octet:02X}").into_bytes()));
     text
 }
 
@@ -138,11 +115,7 @@ fn authenticator_response(hash: &[u8; 16], nt_response: &[u8; 24], challenge: &[
 /// field.
 pub(crate) fn failure_message(error: u16, challenge: &[u8], text: &[u8]) -> Vec<u8> {
     let mut message = format!("E={error} R=0 C=").into_bytes();
-    message.extend(
-        challenge
-            .iter()
-            .flat_map(|octet| format!("{octet:02X}").into_bytes()),
-    );
+    message.extend(challenge.iter().flat_map(|octet| format!("{octet:02X}").into_bytes()));
     message.extend_from_slice(b" V=3 M=");
     message.extend_from_slice(text);
     message
@@ -179,10 +152,7 @@ mod tests {
         let response = response(&CHALLENGE, &PEER_CHALLENGE, NAME, PASSWORD);
         assert_eq!(response, Some(rfc_response()));
         let success = b"S=407A5589115FD0D6209F510FE9C04566932CDA56";
-        assert_eq!(
-            verify(&CHALLENGE, &rfc_response(), NAME, PASSWORD).unwrap(),
-            success
-        );
+        assert_eq!(verify(&CHALLENGE, &rfc_response(), NAME, PASSWORD).unwrap(), success);
     }
 
     #[test]

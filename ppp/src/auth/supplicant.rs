@@ -134,12 +134,11 @@ impl Supplicant {
             }
             (AuthMethod::Pap, _) => SupplicantOutcome::Nothing,
             (_, chap_code::CHALLENGE) => {
-                self.respond(packet, random)
-                    .map_or(SupplicantOutcome::Nothing, |sent| {
-                        self.id = packet.id;
-                        self.sent = Some(sent);
-                        SupplicantOutcome::Send
-                    })
+                self.respond(packet, random).map_or(SupplicantOutcome::Nothing, |sent| {
+                    self.id = packet.id;
+                    self.sent = Some(sent);
+                    SupplicantOutcome::Send
+                })
             }
             (_, chap_code::SUCCESS) if is_answer && packet.data.starts_with(&self.proof) => self.accepted(),
             (_, chap_code::SUCCESS) if is_answer => SupplicantOutcome::Unproven,
@@ -220,10 +219,7 @@ mod tests {
                 message: Vec::new(),
                 ms_chap_success: accepted.ms_chap_success,
             },
-            None => Verdict::Reject {
-                message: b"no".to_vec(),
-                ms_chap_error: None,
-            },
+            None => Verdict::Reject { message: b"no".to_vec(), ms_chap_error: None },
         };
         let (answer, _) = server.answer(&verdict);
         client.handle_packet(&Packet::parse(&answer).expect("an answer"), [9; 16])
@@ -265,14 +261,7 @@ mod tests {
         let mut client = supplicant(AuthMethod::Pap);
         assert_eq!(client.handle_timeout(NOW), SupplicantOutcome::Nothing);
         let steps = [1, 2, 3].map(|period| client.handle_timeout(NOW + MAX_RESTART_PERIOD * period));
-        assert_eq!(
-            steps,
-            [
-                SupplicantOutcome::Send,
-                SupplicantOutcome::Send,
-                SupplicantOutcome::GiveUp
-            ]
-        );
+        assert_eq!(steps, [SupplicantOutcome::Send, SupplicantOutcome::Send, SupplicantOutcome::GiveUp]);
         assert_eq!(client.deadline(), None);
     }
 

@@ -18,26 +18,16 @@ impl AuthRequest {
     /// absent.
     pub fn verify(&self, password: &Secret) -> Option<Accepted> {
         let password = password.expose();
-        let plain = |right: bool| {
-            right.then_some(Accepted {
-                ms_chap_success: None,
-            })
-        };
+        let plain = |right: bool| right.then_some(Accepted { ms_chap_success: None });
         match &self.credential {
             Credential::None => None,
             Credential::Pap { password: presented } => plain(presented.expose().ct_eq(password).into()),
-            Credential::ChapMd5 {
-                id,
-                challenge,
-                response,
-            } => plain(chap_md5(*id, password, challenge).ct_eq(response).into()),
-            Credential::MsChapV2 {
-                challenge, response, ..
-            } => {
+            Credential::ChapMd5 { id, challenge, response } => {
+                plain(chap_md5(*id, password, challenge).ct_eq(response).into())
+            }
+            Credential::MsChapV2 { challenge, response, .. } => {
                 let success = ms_chap::verify(challenge, response, &self.name, password)?;
-                Some(Accepted {
-                    ms_chap_success: Some(success),
-                })
+                Some(Accepted { ms_chap_success: Some(success) })
             }
         }
     }
@@ -45,12 +35,7 @@ impl AuthRequest {
 
 /// The response of CHAP with MD5 (RFC 1994 §4.1).
 pub(super) fn chap_md5(id: u8, secret: &[u8], challenge: &[u8]) -> [u8; 16] {
-    Md5::new()
-        .chain_update([id])
-        .chain_update(secret)
-        .chain_update(challenge)
-        .finalize()
-        .into()
+    Md5::new().chain_update([id]).chain_update(secret).chain_update(challenge).finalize().into()
 }
 
 #[cfg(test)]
@@ -58,17 +43,12 @@ mod tests {
     use super::*;
 
     fn request(credential: Credential) -> AuthRequest {
-        AuthRequest {
-            name: b"user".to_vec(),
-            credential,
-        }
+        AuthRequest { name: b"user".to_vec(), credential }
     }
 
     #[test]
     fn pap_compares_the_password() {
-        let request = request(Credential::Pap {
-            password: Secret::new(*b"secret"),
-        });
+        let request = request(Credential::Pap { password: Secret::new(*b"secret") });
         assert!(request.verify(&Secret::new(*b"secret")).is_some());
         assert!(request.verify(&Secret::new(*b"secreT")).is_none());
         assert!(request.verify(&Secret::new(*b"")).is_none());
@@ -92,11 +72,7 @@ mod tests {
 
     #[test]
     fn a_credential_does_not_show_in_debug_output() {
-        let request = request(Credential::ChapMd5 {
-            id: 7,
-            challenge: vec![1],
-            response: [0x5a; 16],
-        });
+        let request = request(Credential::ChapMd5 { id: 7, challenge: vec![1], response: [0x5a; 16] });
         let text = format!("{request:?}");
         assert!(text.contains("ChapMd5") && !text.contains("90"), "{text}");
     }

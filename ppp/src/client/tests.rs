@@ -32,10 +32,7 @@ struct ClientServerPair {
 
 impl ClientServerPair {
     fn new(auth: &[AuthMethod], password: &str, with_ipv6: bool) -> Self {
-        let config = LinkConfig {
-            auth: auth.to_vec(),
-            ..LinkConfig::default()
-        };
+        let config = LinkConfig { auth: auth.to_vec(), ..LinkConfig::default() };
         Self {
             now: START,
             server: Link::start(START, Arc::new(config), None, 2),
@@ -81,17 +78,10 @@ impl ClientServerPair {
     fn check_credentials(&self, request: &AuthRequest) -> Verdict {
         let accepted = request.verify(&self.password);
         if accepted.is_none() && request.credential != crate::Credential::None {
-            return Verdict::Reject {
-                message: b"no".to_vec(),
-                ms_chap_error: None,
-            };
+            return Verdict::Reject { message: b"no".to_vec(), ms_chap_error: None };
         }
         Verdict::Accept {
-            ipcp: Some(IpcpConfig {
-                local: GATEWAY,
-                peer: ADDRESS,
-                dns: [None; 2],
-            }),
+            ipcp: Some(IpcpConfig { local: GATEWAY, peer: ADDRESS, dns: [None; 2] }),
             ipv6cp: self.with_ipv6.then_some(Ipv6cpConfig {
                 local: [0, 0, 0, 0, 0, 0, 0, 1],
                 peer: [7; 8],
@@ -103,20 +93,13 @@ impl ClientServerPair {
     }
 }
 
-const IPV4: ClientEvent = ClientEvent::Ipv4 {
-    own: ADDRESS,
-    server: Some(GATEWAY),
-};
+const IPV4: ClientEvent = ClientEvent::Ipv4 { own: ADDRESS, server: Some(GATEWAY) };
 
 #[test]
 fn client_authenticates_with_every_method_and_hangs_up() {
     for method in [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2] {
         let mut line = ClientServerPair::new(&[method], "hunter2", false);
-        let expected = [
-            ClientEvent::LinkUp,
-            ClientEvent::Authenticated(Some(method)),
-            IPV4,
-        ];
+        let expected = [ClientEvent::LinkUp, ClientEvent::Authenticated(Some(method)), IPV4];
         assert_eq!(line.run_until_idle(), expected);
         assert!(line.server.row().is_some(), "open at the server too");
         line.events.clear();
@@ -131,14 +114,8 @@ fn client_authenticates_with_every_method_and_hangs_up() {
 fn client_opens_ipv4_and_ipv6_without_authentication() {
     let mut line = ClientServerPair::new(&[], "", true);
     let events = line.run_until_idle();
-    assert_eq!(
-        events[..2],
-        [ClientEvent::LinkUp, ClientEvent::Authenticated(None)]
-    );
-    assert!(
-        events[2..].contains(&IPV4) && events[2..].contains(&ClientEvent::Ipv6([7; 8])),
-        "{events:?}"
-    );
+    assert_eq!(events[..2], [ClientEvent::LinkUp, ClientEvent::Authenticated(None)]);
+    assert!(events[2..].contains(&IPV4) && events[2..].contains(&ClientEvent::Ipv6([7; 8])), "{events:?}");
 }
 
 #[test]
@@ -147,9 +124,7 @@ fn wrong_password_fails_and_reports_the_server_message() {
     let refused = ClientEvent::Failed(ClientFailure::Refused(b"no".to_vec()));
     let events = line.run_until_idle();
     assert_eq!(events[..2], [ClientEvent::LinkUp, refused]);
-    let failures = events
-        .iter()
-        .filter(|event| matches!(event, ClientEvent::Failed(_)));
+    let failures = events.iter().filter(|event| matches!(event, ClientEvent::Failed(_)));
     assert_eq!(failures.count(), 1, "reported once: {events:?}");
 }
 
@@ -175,8 +150,7 @@ fn no_password_shows_in_debug_output() {
         let Some(Output::Frame(frame)) = line.server.poll_output() else {
             panic!("the server sent nothing");
         };
-        line.client
-            .handle_frame(START, &Frame::parse(&frame).expect("whole"));
+        line.client.handle_frame(START, &Frame::parse(&frame).expect("whole"));
         shown = format!("{:?}", line.client);
         if let Some(ClientEvent::Frame(frame)) = line.client.poll_event() {
             line.server.handle_input(START, frame.expose());

@@ -54,10 +54,7 @@ impl Keepalive {
 
     /// Stops the echoes when the link is no longer open.
     pub(crate) fn stop(&mut self) {
-        *self = Self {
-            refused: self.refused,
-            ..Self::default()
-        };
+        *self = Self { refused: self.refused, ..Self::default() };
     }
 
     /// Disables the echoes, because the peer rejects Echo-Request.
@@ -74,11 +71,7 @@ impl Keepalive {
     /// Starts an immediate liveness check with the given timeout. The caller sends the first Echo-Request.
     pub(crate) fn probe(&mut self, now: Duration, timeout: Duration) {
         let pause = timeout / PROBE_ECHOES;
-        self.probe.get_or_insert(LivenessProbe {
-            until: now + timeout,
-            again: now + pause,
-            pause,
-        });
+        self.probe.get_or_insert(LivenessProbe { until: now + timeout, again: now + pause, pause });
     }
 
     /// Records a received frame. Any frame shows that the peer is alive.
@@ -104,11 +97,7 @@ impl Keepalive {
             Some(_) | None => return KeepaliveAction::Nothing,
         }
         // Postpone the echo if a frame arrived within the last interval.
-        if let Some(last_rx) = self
-            .last_rx
-            .take()
-            .filter(|last_rx| now < *last_rx + config.echo_interval)
-        {
+        if let Some(last_rx) = self.last_rx.take().filter(|last_rx| now < *last_rx + config.echo_interval) {
             self.due = Some(last_rx + config.echo_interval);
             return KeepaliveAction::Nothing;
         }
@@ -131,11 +120,7 @@ mod tests {
     }
 
     fn config() -> LinkConfig {
-        LinkConfig {
-            echo_interval: seconds(20),
-            echo_failures: 3,
-            ..LinkConfig::default()
-        }
+        LinkConfig { echo_interval: seconds(20), echo_failures: 3, ..LinkConfig::default() }
     }
 
     #[test]
@@ -181,10 +166,7 @@ mod tests {
         keepalive.note_received(due - seconds(15));
         assert_eq!(keepalive.handle_timeout(due, &config), KeepaliveAction::Nothing);
         assert_eq!(keepalive.deadline(), Some(due + seconds(5)));
-        assert_eq!(
-            keepalive.handle_timeout(due + seconds(5), &config),
-            KeepaliveAction::SendEcho
-        );
+        assert_eq!(keepalive.handle_timeout(due + seconds(5), &config), KeepaliveAction::SendEcho);
     }
 
     #[test]
@@ -192,10 +174,7 @@ mod tests {
         let mut keepalive = Keepalive::default();
         keepalive.start(
             seconds(0),
-            &LinkConfig {
-                echo_interval: Duration::ZERO,
-                ..config()
-            },
+            &LinkConfig { echo_interval: Duration::ZERO, ..config() },
             &mut Random::new(1),
         );
         assert_eq!(keepalive.deadline(), None);
@@ -221,10 +200,7 @@ mod tests {
         keepalive.note_received(seconds(0));
         assert_eq!(keepalive.deadline(), Some(due), "the deadline is unchanged");
         keepalive.probe(seconds(0), seconds(0));
-        assert_eq!(
-            keepalive.handle_timeout(seconds(0), &config),
-            KeepaliveAction::Dead
-        );
+        assert_eq!(keepalive.handle_timeout(seconds(0), &config), KeepaliveAction::Dead);
         assert_eq!(keepalive.deadline(), None);
     }
 }

@@ -37,13 +37,7 @@ pub(crate) struct LcpParams {
 
 impl Default for LcpParams {
     fn default() -> Self {
-        Self {
-            mru: DEFAULT_MRU,
-            magic: 0,
-            pfc: false,
-            acfc: false,
-            auth: None,
-        }
+        Self { mru: DEFAULT_MRU, magic: 0, pfc: false, acfc: false, auth: None }
     }
 }
 
@@ -67,11 +61,7 @@ impl LcpOptions {
     /// Options for a negotiation from scratch.
     pub(crate) fn new(config: &LinkConfig, mut random: Random) -> Self {
         let magic = random.magic();
-        let ours = LcpParams {
-            mru: config.mru,
-            magic,
-            ..LcpParams::default()
-        };
+        let ours = LcpParams { mru: config.mru, magic, ..LcpParams::default() };
         Self {
             random,
             ours,
@@ -92,12 +82,7 @@ impl LcpOptions {
         auth: Option<AuthMethod>,
     ) -> Self {
         let auth = auth.into_iter().collect();
-        Self {
-            ours,
-            peer,
-            auth,
-            ..Self::new(config, random)
-        }
+        Self { ours, peer, auth, ..Self::new(config, random) }
     }
 
     /// Discards the negotiated values and picks a new magic number, to prepare a renegotiation.
@@ -166,19 +151,13 @@ impl LcpOptions {
             return Ok(());
         };
         self.auth.remove(0);
-        let wanted = proposals.iter().find_map(|proposal| {
-            self.auth
-                .iter()
-                .position(|method| method.lcp_value() == proposal.value)
-        });
+        let wanted = proposals
+            .iter()
+            .find_map(|proposal| self.auth.iter().position(|method| method.lcp_value() == proposal.value));
         if let Some(at) = wanted {
             self.auth[..=at].rotate_right(1);
         }
-        if self.auth.is_empty() {
-            Err(Cause::AuthUnacceptable(refused))
-        } else {
-            Ok(())
-        }
+        if self.auth.is_empty() { Err(Cause::AuthUnacceptable(refused)) } else { Ok(()) }
     }
 }
 
@@ -196,13 +175,7 @@ fn nak(kind: u8, value: impl Into<Vec<u8>>) -> OptionReply {
 impl LcpOptions {
     /// Rebuilds the options of the peer's Configure-Request from the negotiated values.
     pub(crate) fn peer_request(&self) -> Vec<ConfigOption> {
-        let LcpParams {
-            mru,
-            magic,
-            pfc,
-            acfc,
-            auth: _,
-        } = self.peer;
+        let LcpParams { mru, magic, pfc, acfc, auth: _ } = self.peer;
         let mut options = Vec::new();
         if mru != DEFAULT_MRU {
             options.push(ConfigOption::new(lcp_option::MRU, mru.to_be_bytes()));
@@ -223,16 +196,10 @@ impl OptionHandling for LcpOptions {
             options.push(ConfigOption::new(lcp_option::MRU, self.ours.mru.to_be_bytes()));
         }
         if let Some(method) = self.auth() {
-            options.push(ConfigOption::new(
-                lcp_option::AUTHENTICATION_PROTOCOL,
-                method.lcp_value(),
-            ));
+            options.push(ConfigOption::new(lcp_option::AUTHENTICATION_PROTOCOL, method.lcp_value()));
         }
         if self.ours.magic != 0 {
-            options.push(ConfigOption::new(
-                lcp_option::MAGIC_NUMBER,
-                self.ours.magic.to_be_bytes(),
-            ));
+            options.push(ConfigOption::new(lcp_option::MAGIC_NUMBER, self.ours.magic.to_be_bytes()));
         }
         options
     }

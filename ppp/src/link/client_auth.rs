@@ -43,18 +43,10 @@ impl PhaseStateMachine {
             return shared.outputs.count(Counter::WrongPhase);
         };
         let random = shared.random.block();
-        let mut proof = self
-            .supplicant
-            .take()
-            .or_else(|| new_supplicant(method, now, shared));
+        let mut proof = self.supplicant.take().or_else(|| new_supplicant(method, now, shared));
         let progress = proof.as_mut().map(|proof| proof.handle_packet(&packet, random));
         self.supplicant = proof;
-        self.handle_auth_outcome(
-            now,
-            method,
-            progress.unwrap_or(SupplicantOutcome::Nothing),
-            shared,
-        );
+        self.handle_auth_outcome(now, method, progress.unwrap_or(SupplicantOutcome::Nothing), shared);
     }
 
     pub(super) fn client_auth_timeout(&mut self, now: Duration, shared: &mut BaseLinkState) {
@@ -107,11 +99,5 @@ impl PhaseStateMachine {
 fn new_supplicant(method: AuthMethod, now: Duration, shared: &mut BaseLinkState) -> Option<Supplicant> {
     let login = shared.config.calling.as_ref()?.login.clone();
     let periods = shared.config.max_configure;
-    Some(Supplicant::start(
-        method,
-        login,
-        now,
-        shared.random.octet(),
-        periods,
-    ))
+    Some(Supplicant::start(method, login, now, shared.random.octet(), periods))
 }

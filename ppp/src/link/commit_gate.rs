@@ -68,10 +68,7 @@ impl PhaseStateMachine {
                 if desired.is_some() && self.release_ncp(now, shared) {
                     continue;
                 }
-                if desired
-                    .as_ref()
-                    .is_some_and(|row| self.awaits_second_ncp(now, row))
-                {
+                if desired.as_ref().is_some_and(|row| self.awaits_second_ncp(now, row)) {
                     return;
                 }
                 return self.commit(desired.map(Box::new), shared);
@@ -98,10 +95,7 @@ impl PhaseStateMachine {
         self.commit_delay = FirstCommitDelay::No;
         let serial = shared.next_serial();
         let leave = Transition::Leave {
-            ending: self
-                .deferred
-                .as_ref()
-                .and_then(|leaving| self.termination_cause(leaving)),
+            ending: self.deferred.as_ref().and_then(|leaving| self.termination_cause(leaving)),
         };
         let transition = row.clone().map_or(leave, Transition::Open);
         shared.outputs.push(Output::Commit { serial, transition });

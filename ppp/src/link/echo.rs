@@ -30,16 +30,9 @@ impl Link {
         };
         let magic = u32::from_be_bytes(*magic);
         match packet.code {
-            code::ECHO_REQUEST => self.answer_echo(
-                now,
-                EchoRequest {
-                    id: packet.id,
-                    magic,
-                    data,
-                },
-                ours,
-                peer,
-            ),
+            code::ECHO_REQUEST => {
+                self.answer_echo(now, EchoRequest { id: packet.id, magic, data }, ours, peer)
+            }
             code::ECHO_REPLY => {
                 // Any reply shows that the peer is alive. Some routers always reply with a stale, mirrored or
                 // arbitrary magic number.
@@ -65,12 +58,7 @@ impl Link {
         self.shared.keepalive.note_received(now);
         let max_len = usize::from(peer.mru).saturating_sub(HEADER + MAGIC_LEN);
         let reply = [&ours.magic.to_be_bytes(), &data[..data.len().min(max_len)]].concat();
-        let packet = Packet {
-            code: code::ECHO_REPLY,
-            id,
-            data: &reply,
-        }
-        .encode();
+        let packet = Packet { code: code::ECHO_REPLY, id, data: &reply }.encode();
         self.shared.outputs.send(protocol::LCP, &packet);
     }
 
@@ -114,11 +102,7 @@ impl Link {
 impl OpenLink {
     /// Returns the local and the peer's LCP parameters.
     pub(super) fn lcp_params(&self) -> (LcpParams, LcpParams) {
-        let ours = LcpParams {
-            mru: self.local_mru,
-            magic: self.local_magic,
-            ..LcpParams::default()
-        };
+        let ours = LcpParams { mru: self.local_mru, magic: self.local_magic, ..LcpParams::default() };
         let peer = LcpParams {
             mru: self.peer_mru,
             magic: self.peer_magic,

@@ -51,18 +51,10 @@ impl Link {
     /// Makes the link negotiate MPPE after the next [`Self::verdict`] that accepts the peer. A link in the
     /// client role derives the keys from its own MS-CHAPv2 Response and ignores `keys`.
     pub fn request_mppe(&mut self, mode: Mode, keys: Option<Keys>) {
-        let supplicant = self
-            .machine
-            .as_ref()
-            .and_then(|machine| machine.supplicant.as_ref());
+        let supplicant = self.machine.as_ref().and_then(|machine| machine.supplicant.as_ref());
         let keys = supplicant.map_or(keys, Supplicant::mppe_keys);
-        self.shared.encryption = (mode != Mode::Off).then(|| {
-            Box::new(MppeState {
-                mode,
-                keys,
-                ..MppeState::default()
-            })
-        });
+        self.shared.encryption =
+            (mode != Mode::Off).then(|| Box::new(MppeState { mode, keys, ..MppeState::default() }));
     }
 
     /// Marks a link from [`Self::resume`] as having negotiated MPPE.
@@ -78,24 +70,17 @@ impl Link {
     /// The keys, if this link has negotiated MPPE. A resumed link does not have them.
     pub fn mppe_keys(&self) -> Option<&Keys> {
         let encryption = self.shared.encryption.as_ref()?;
-        encryption
-            .keys
-            .as_ref()
-            .filter(|_| encryption.status == Status::On)
+        encryption.keys.as_ref().filter(|_| encryption.status == Status::On)
     }
 }
 
 impl BaseLinkState {
     pub(super) fn mppe_status(&self) -> Status {
-        self.encryption
-            .as_ref()
-            .map_or(Status::Off, |encryption| encryption.status)
+        self.encryption.as_ref().map_or(Status::Off, |encryption| encryption.status)
     }
 
     fn requires_mppe(&self) -> bool {
-        self.encryption
-            .as_ref()
-            .is_some_and(|encryption| encryption.mode == Mode::Required)
+        self.encryption.as_ref().is_some_and(|encryption| encryption.mode == Mode::Required)
     }
 
     fn set_mppe_status(&mut self, status: Status) {
@@ -132,11 +117,7 @@ impl PhaseStateMachine {
             ccp_received: false,
             idle_periods: 0,
         });
-        if shared
-            .encryption
-            .as_ref()
-            .is_none_or(|encryption| encryption.keys.is_none())
-        {
+        if shared.encryption.as_ref().is_none_or(|encryption| encryption.keys.is_none()) {
             return self.give_up_mppe(now, Status::NoKeys, shared);
         }
         shared.set_mppe_status(Status::Negotiating);
@@ -200,16 +181,9 @@ impl PhaseStateMachine {
     }
 
     fn handle_open_ccp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut BaseLinkState) {
-        let is_recent = shared
-            .encryption
-            .as_ref()
-            .is_some_and(|encryption| now < encryption.copies_until);
+        let is_recent = shared.encryption.as_ref().is_some_and(|encryption| now < encryption.copies_until);
         let mut answer = |code, data| {
-            let answer = Packet {
-                code,
-                id: packet.id,
-                data,
-            };
+            let answer = Packet { code, id: packet.id, data };
             shared.outputs.send(protocol::CCP, &answer.encode());
         };
         match packet.code {
@@ -261,10 +235,7 @@ impl PhaseStateMachine {
         let Some(ccp) = &mut self.ccp else { return };
         // Use the longest restart timer, so that a slow line causes no retransmission: pppd hangs up if a
         // retransmitted request arrives after its CCP has opened.
-        let config = LinkConfig {
-            restart: MAX_RESTART_PERIOD,
-            ..LinkConfig::clone(&shared.config)
-        };
+        let config = LinkConfig { restart: MAX_RESTART_PERIOD, ..LinkConfig::clone(&shared.config) };
         let mut run = NegotiationContext {
             now,
             config: &config,

@@ -149,11 +149,7 @@ impl NcpLayer {
             return None;
         }
         if let (State::Opened, Some((request_id, request_hash))) = (self.state(), self.acknowledged) {
-            return Some(OpenNcp {
-                config: self.options.agreed(),
-                request_id,
-                request_hash,
-            });
+            return Some(OpenNcp { config: self.options.agreed(), request_id, request_hash });
         }
         match &self.withheld {
             Some(withheld) if self.state() == State::AckRcvd => Some(self.entry_after_ack(withheld)),
@@ -168,19 +164,13 @@ impl NcpLayer {
     /// Returns the row entry that applies once `withheld` is acknowledged. The local options may have changed
     /// since the request arrived.
     fn entry_after_ack(&self, withheld: &RequestAwaitingCommit) -> OpenNcp {
-        OpenNcp {
-            config: self.options.agreed(),
-            ..withheld.open
-        }
+        OpenNcp { config: self.options.agreed(), ..withheld.open }
     }
 
     /// Removes and returns the withheld request, if it matches the committed entry `accepted` and may be
     /// acknowledged.
     fn take_released(&mut self, accepted: Option<OpenNcp>) -> Option<RequestAwaitingCommit> {
-        let opening = self
-            .withheld
-            .as_ref()
-            .map(|withheld| self.entry_after_ack(withheld))?;
+        let opening = self.withheld.as_ref().map(|withheld| self.entry_after_ack(withheld))?;
         if self.state() != State::AckRcvd || Some(opening) != accepted {
             return None;
         }
@@ -206,9 +196,7 @@ impl PhaseStateMachine {
             self.ncps.push(NcpLayer::new(config, negotiator, &shared.config));
         }
         for at in 0..self.ncps.len() {
-            self.run_ncp(now, at, shared, |layer, run| {
-                layer.negotiator.start(&layer.options, run)
-            });
+            self.run_ncp(now, at, shared, |layer, run| layer.negotiator.start(&layer.options, run));
         }
     }
 
@@ -266,15 +254,10 @@ impl PhaseStateMachine {
         let repeats = packet.code == code::CONFIGURE_REQUEST
             && !shared.data_seen
             && layer.held.is_none()
-            && shared
-                .open_ncp(layer.ncp)
-                .is_some_and(|open| open.is_request(packet));
+            && shared.open_ncp(layer.ncp).is_some_and(|open| open.is_request(packet));
         if repeats {
             shared.outputs.count(Counter::RequestRepeated);
-            let ack = Packet {
-                code: code::CONFIGURE_ACK,
-                ..*packet
-            };
+            let ack = Packet { code: code::CONFIGURE_ACK, ..*packet };
             shared.outputs.send(layer.ncp.protocol(), &ack.encode());
         } else {
             layer.held = Some(DeferredNcpEvent::Packet(packet.encode()));
@@ -291,25 +274,17 @@ impl PhaseStateMachine {
         if layer.withheld.is_some() && layer.refused.contains(packet) {
             return shared.outputs.count(Counter::RequestRepeated);
         }
-        let evaluated = layer
-            .negotiator
-            .evaluate_request(packet, &mut layer.options, &shared.config);
+        let evaluated = layer.negotiator.evaluate_request(packet, &mut layer.options, &shared.config);
         match evaluated {
             Ok(answer @ ConfigureReply::Ack) if shared.config.calling.is_some() => {
                 layer.acknowledged = Some((packet.id, request_hash(packet.data)));
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer
-                        .negotiator
-                        .reply_to_request(packet, &answer, &layer.options, run);
+                    layer.negotiator.reply_to_request(packet, &answer, &layer.options, run);
                 });
             }
             Ok(ConfigureReply::Ack) if layer.is_active() => {
                 let request_hash = request_hash(packet.data);
-                let open = OpenNcp {
-                    config: layer.options.agreed(),
-                    request_id: packet.id,
-                    request_hash,
-                };
+                let open = OpenNcp { config: layer.options.agreed(), request_id: packet.id, request_hash };
                 layer.withheld = Some(RequestAwaitingCommit {
                     octets: packet.encode(),
                     open,
@@ -320,9 +295,7 @@ impl PhaseStateMachine {
                 layer.withheld = None;
                 layer.refused.insert(packet);
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer
-                        .negotiator
-                        .reply_to_request(packet, &answer, &layer.options, run);
+                    layer.negotiator.reply_to_request(packet, &answer, &layer.options, run);
                 });
             }
             Err(error) => self.handle_ncp_error(at, error, shared),
@@ -356,26 +329,18 @@ impl PhaseStateMachine {
             return;
         }
         self.run_ncp(now, at, shared, |layer, run| {
-            layer
-                .negotiator
-                .handle_event(Event::FatalReject, &layer.options, run);
+            layer.negotiator.handle_event(Event::FatalReject, &layer.options, run);
         });
     }
 
     pub(super) fn ncp_timeouts(&mut self, now: Duration, shared: &mut BaseLinkState) {
         for at in 0..self.ncps.len() {
             self.ncps[at].refused.handle_timeout(now);
-            if self.ncps[at]
-                .withheld
-                .as_ref()
-                .is_some_and(|withheld| now >= withheld.until)
-            {
+            if self.ncps[at].withheld.as_ref().is_some_and(|withheld| now >= withheld.until) {
                 self.ncps[at].withheld = None;
                 shared.outputs.count(Counter::WithheldDropped);
             }
-            self.run_ncp(now, at, shared, |layer, run| {
-                layer.negotiator.handle_timeout(&layer.options, run)
-            });
+            self.run_ncp(now, at, shared, |layer, run| layer.negotiator.handle_timeout(&layer.options, run));
         }
     }
 
@@ -394,9 +359,7 @@ impl PhaseStateMachine {
             if let Some(withheld) = layer.take_released(accepted) {
                 let packet = Packet::parse(&withheld.octets).expect("it was parsed on receipt");
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer
-                        .negotiator
-                        .reply_to_request(&packet, &ConfigureReply::Ack, &layer.options, run);
+                    layer.negotiator.reply_to_request(&packet, &ConfigureReply::Ack, &layer.options, run);
                 });
                 return true;
             }
@@ -425,9 +388,7 @@ impl PhaseStateMachine {
             }
             DeferredNcpEvent::Rejected => {
                 self.run_ncp(now, at, shared, |layer, run| {
-                    layer
-                        .negotiator
-                        .handle_event(Event::FatalReject, &layer.options, run);
+                    layer.negotiator.handle_event(Event::FatalReject, &layer.options, run);
                 });
             }
             DeferredNcpEvent::Packet(octets) => {
@@ -450,9 +411,7 @@ impl PhaseStateMachine {
         layer.options = NcpOptions::new(&layer.options.agreed(), shared.config.calling.as_ref());
         layer.failure = None;
         layer.refused = RefusedRequests::default();
-        self.run_ncp(now, at, shared, |layer, run| {
-            layer.negotiator.restart(&layer.options, run)
-        });
+        self.run_ncp(now, at, shared, |layer, run| layer.negotiator.restart(&layer.options, run));
     }
 
     fn run_ncp(
@@ -489,11 +448,7 @@ impl PhaseStateMachine {
                 }
                 NegotiatorOutput::Down => shared.outputs.push(Output::Down(ncp)),
                 NegotiatorOutput::Finished { timed_out } => {
-                    let cause = if timed_out {
-                        Cause::NcpTimeout(ncp)
-                    } else {
-                        Cause::NoNcp(Some(ncp))
-                    };
+                    let cause = if timed_out { Cause::NcpTimeout(ncp) } else { Cause::NoNcp(Some(ncp)) };
                     self.ncps[at].failure.get_or_insert(cause);
                     self.ncps[at].withheld = None;
                     self.close_if_no_active_ncp(now, shared);

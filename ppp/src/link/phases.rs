@@ -110,11 +110,8 @@ impl PhaseStateMachine {
             if proxy.is_some() {
                 shared.outputs.count(Counter::ProxyLcpRefused);
             }
-            let mut machine = Self::new(
-                Phase::Establish,
-                Negotiator::new(id),
-                LcpOptions::new(&config, random),
-            );
+            let mut machine =
+                Self::new(Phase::Establish, Negotiator::new(id), LcpOptions::new(&config, random));
             machine.setup_deadline = Some(now + config.setup_timeout);
             machine.run_lcp(now, shared, |lcp, options, run| lcp.start(options, run));
             return machine;
@@ -128,10 +125,7 @@ impl PhaseStateMachine {
 
     /// Rebuilds the state machine of an open link from its row.
     pub(super) fn from_row(shared: &mut BaseLinkState) -> Self {
-        let row = shared
-            .row
-            .as_ref()
-            .expect("a link without a state machine is open or dead");
+        let row = shared.row.as_ref().expect("a link without a state machine is open or dead");
         let (ours, mut peer) = row.lcp_params();
         let config = shared.config.clone();
         let mut auth = row.auth;
@@ -145,15 +139,10 @@ impl PhaseStateMachine {
         machine.user.clone_from(&row.user);
         let answered = shared.answered.take().map(|answered| *answered);
         machine.auth = auth.and_then(|method| Authenticator::for_open_link(method, answered));
-        let open = row
-            .ncps
-            .iter()
-            .map(|open| NcpLayer::opened(open, &mut shared.random, &config));
+        let open = row.ncps.iter().map(|open| NcpLayer::opened(open, &mut shared.random, &config));
         machine.ncps = open.collect();
-        let waiting = row
-            .granted
-            .iter()
-            .map(|granted| NcpLayer::waiting(granted, &mut shared.random, &config));
+        let waiting =
+            row.granted.iter().map(|granted| NcpLayer::waiting(granted, &mut shared.random, &config));
         machine.ncps.extend(waiting);
         machine
     }
@@ -171,18 +160,12 @@ impl PhaseStateMachine {
 
     /// Returns the local and the peer's LCP parameters, if LCP is open.
     pub(super) fn lcp_params(&self) -> Option<(LcpParams, LcpParams)> {
-        self.lcp
-            .answers_echoes()
-            .then(|| (self.options.ours(), self.options.peer()))
+        self.lcp.answers_echoes().then(|| (self.options.ours(), self.options.peer()))
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        let own = [
-            self.lcp.deadline(),
-            self.setup_deadline,
-            self.close_deadline,
-            self.commit_delay.deadline(),
-        ];
+        let own =
+            [self.lcp.deadline(), self.setup_deadline, self.close_deadline, self.commit_delay.deadline()];
         let auth = self.auth.as_ref().and_then(Authenticator::deadline);
         let proof = self.supplicant.as_ref().and_then(Supplicant::deadline);
         own.into_iter()
@@ -214,10 +197,9 @@ impl PhaseStateMachine {
         let cause = match self.phase {
             Phase::Establish | Phase::Terminate => self.lcp_timeout_cause(),
             Phase::Authenticate => Cause::AuthTimeout(self.options.auth()),
-            Phase::Network => self
-                .ncps
-                .first()
-                .map_or(Cause::NoNcp(None), |layer| Cause::NcpTimeout(layer.ncp())),
+            Phase::Network => {
+                self.ncps.first().map_or(Cause::NoNcp(None), |layer| Cause::NcpTimeout(layer.ncp()))
+            }
         };
         if shared.row.is_some() || self.in_flight.is_some() {
             self.abandon(cause, shared);
@@ -256,10 +238,7 @@ impl PhaseStateMachine {
                 self.handle_ncp(now, ncp, frame.information, shared);
             }
             (_, Some(ncp))
-                if self
-                    .ccp
-                    .as_mut()
-                    .is_some_and(|ccp| ccp.buffer_ncp_request(ncp, frame.information)) => {}
+                if self.ccp.as_mut().is_some_and(|ccp| ccp.buffer_ncp_request(ncp, frame.information)) => {}
             (protocol::CCP, _) if shared.mppe_status() != Status::Off => {
                 self.handle_ccp(now, frame.information, shared);
             }
@@ -370,17 +349,13 @@ impl PhaseStateMachine {
             }
             DeferredLcpEvent::Close => {
                 self.phase = Phase::Terminate;
-                self.run_lcp(now, shared, |lcp, options, run| {
-                    lcp.handle_event(Event::Close, options, run)
-                });
+                self.run_lcp(now, shared, |lcp, options, run| lcp.handle_event(Event::Close, options, run));
             }
         }
     }
 
     fn feed_lcp(&mut self, now: Duration, packet: &Packet<'_>, shared: &mut BaseLinkState) {
-        let fed = self.run_lcp(now, shared, |lcp, options, run| {
-            lcp.handle_packet(packet, options, run)
-        });
+        let fed = self.run_lcp(now, shared, |lcp, options, run| lcp.handle_packet(packet, options, run));
         match fed {
             Ok(()) => {}
             Err(NegotiationError::Discard) => shared.outputs.count(Counter::Discarded),
@@ -417,12 +392,7 @@ impl PhaseStateMachine {
     ) -> R {
         let config = shared.config.clone();
         let peer_mru = self.options.peer().mru;
-        let mut run = NegotiationContext {
-            now,
-            config: &config,
-            peer_mru,
-            effects: Vec::new(),
-        };
+        let mut run = NegotiationContext { now, config: &config, peer_mru, effects: Vec::new() };
         let result = act(&mut self.lcp, &mut self.options, &mut run);
         for effect in run.effects {
             match effect {
@@ -430,11 +400,7 @@ impl PhaseStateMachine {
                 NegotiatorOutput::Up => self.authenticate(now, shared),
                 NegotiatorOutput::Down => self.lcp_down(now, shared),
                 NegotiatorOutput::Finished { timed_out } => {
-                    let cause = if timed_out {
-                        self.lcp_timeout_cause()
-                    } else {
-                        Cause::NoLcp
-                    };
+                    let cause = if timed_out { self.lcp_timeout_cause() } else { Cause::NoLcp };
                     shared.finish(self.ending.unwrap_or(cause));
                 }
             }

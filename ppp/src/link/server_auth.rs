@@ -67,11 +67,7 @@ impl PhaseStateMachine {
         let Ok(packet) = Packet::parse(frame.information) else {
             return shared.outputs.count(Counter::MalformedPacket);
         };
-        let Some(auth) = self
-            .auth
-            .as_mut()
-            .filter(|auth| auth.method().protocol() == frame.protocol)
-        else {
+        let Some(auth) = self.auth.as_mut().filter(|auth| auth.method().protocol() == frame.protocol) else {
             return shared.outputs.count(Counter::WrongPhase);
         };
         match auth.handle_packet(&packet) {

@@ -7,11 +7,7 @@ use md5::{Digest, Md5};
 use crate::fixture::*;
 
 fn config(method: AuthMethod) -> LinkConfig {
-    LinkConfig {
-        auth: vec![method],
-        local_name: b"lns".to_vec(),
-        ..LinkConfig::default()
-    }
+    LinkConfig { auth: vec![method], local_name: b"lns".to_vec(), ..LinkConfig::default() }
 }
 
 /// Returns a link in the authentication phase, and its outputs on entering that phase.
@@ -32,11 +28,7 @@ fn challenge_in(output: &[LinkOutput]) -> (u8, [u8; 16]) {
 }
 
 fn md5_response(id: u8, password: &[u8], challenge: &[u8; 16]) -> Vec<u8> {
-    let value = Md5::new()
-        .chain_update([id])
-        .chain_update(password)
-        .chain_update(challenge)
-        .finalize();
+    let value = Md5::new().chain_update([id]).chain_update(password).chain_update(challenge).finalize();
     [&[16], &value[..], b"user"].concat()
 }
 
@@ -55,20 +47,11 @@ fn pap_success_starts_ipcp() {
     let (mut bench, output) = authenticating(AuthMethod::Pap);
     assert_eq!(output, []);
     let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(request.name, b"user");
     assert!(request.verify(&Secret::new(*b"secret")).is_some());
-    let Verdict::Accept { ipcp, .. } = accept() else {
-        unreachable!()
-    };
-    let verdict = Verdict::Accept {
-        ipcp,
-        ipv6cp: None,
-        message: b"hi".to_vec(),
-        ms_chap_success: None,
-    };
+    let Verdict::Accept { ipcp, .. } = accept() else { unreachable!() };
+    let verdict = Verdict::Accept { ipcp, ipv6cp: None, message: b"hi".to_vec(), ms_chap_success: None };
     let output = bench.verdict(*serial, verdict);
     assert_eq!(output[0], packet(PAP, 2, 4, b"\x02hi"));
     assert_eq!(last_request(&output, IPCP).1, [3, 6, 10, 0, 0, 1]);
@@ -78,9 +61,7 @@ fn pap_success_starts_ipcp() {
 fn s_127_retransmitted_pap_request_is_verified_only_once() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     assert_eq!(bench.input(PAP, 1, 4, b"\x04user\x06secret"), []);
     // A retransmission may have a new identifier. The reply uses the latest one.
     assert_eq!(bench.input(PAP, 1, 5, b"\x04user\x06secret"), []);
@@ -88,29 +69,19 @@ fn s_127_retransmitted_pap_request_is_verified_only_once() {
     let output = bench.verdict(serial, accept());
     assert_eq!(output[0], packet(PAP, 2, 5, b"\0"));
     // In the network phase, a retransmission still gets the same reply.
-    assert_eq!(
-        bench.input(PAP, 1, 6, b"\x04user\x06secret"),
-        [packet(PAP, 2, 6, b"\0")]
-    );
+    assert_eq!(bench.input(PAP, 1, 6, b"\x04user\x06secret"), [packet(PAP, 2, 6, b"\0")]);
 }
 
 #[test]
 fn a_pap_nak_ends_the_link() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let output = bench.input(PAP, 1, 4, b"\x04user\x05wrong");
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.verdict(serial, reject(b"no"));
     assert_eq!(output[0], packet(PAP, 3, 4, b"\x02no"));
-    let [_, LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [_, LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else { panic!("{output:?}") };
     let cause = Cause::AuthFailed(Some(AuthMethod::Pap));
-    assert_eq!(
-        bench.input(LCP, TERMINATE_ACK, id, &[]),
-        [LinkOutput::Finished(cause)]
-    );
+    assert_eq!(bench.input(LCP, TERMINATE_ACK, id, &[]), [LinkOutput::Finished(cause)]);
     assert_eq!((cause.code(), cause.protocol()), (16, PAP));
 }
 
@@ -120,20 +91,12 @@ fn chap_retransmits_the_same_challenge_until_the_timeout() {
     let challenge = challenge_in(&output);
     for repeat in 1..10 {
         let output = bench.next_timer();
-        assert_eq!(
-            (challenge_in(&output), bench.now),
-            (challenge, seconds(3 * repeat))
-        );
+        assert_eq!((challenge_in(&output), bench.now), (challenge, seconds(3 * repeat)));
     }
     let output = bench.next_timer();
     assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
     let output = bench.run_until(seconds(40));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::AuthTimeout(Some(
-            AuthMethod::ChapMd5
-        ))))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(Some(AuthMethod::ChapMd5)))));
 }
 
 #[test]
@@ -143,9 +106,7 @@ fn s_128_wrong_response_id_is_dropped_and_duplicate_gets_same_reply() {
     let response = md5_response(id, b"secret", &challenge);
     assert_eq!(bench.input(CHAP, 2, id.wrapping_sub(1), &response), []);
     let output = bench.input(CHAP, 2, id, &response);
-    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     assert!(matches!(&request.credential, Credential::ChapMd5 { id: with, .. } if *with == id));
     assert!(request.verify(&Secret::new(*b"secret")).is_some());
     assert_eq!(bench.input(CHAP, 2, id, &response), []);
@@ -161,9 +122,7 @@ fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
     let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
     let (id, challenge) = challenge_in(&output);
     let output = bench.input(CHAP, 2, id, &md5_response(id, b"secret", &challenge));
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.verdict(serial, accept());
     (bench, output)
 }
@@ -171,13 +130,7 @@ fn link_after_chap_success() -> (LinkFixture, Vec<LinkOutput>) {
 #[test]
 fn auth_success_is_resent_until_the_peer_starts_an_ncp() {
     let (mut bench, output) = link_after_chap_success();
-    assert!(matches!(
-        output[..],
-        [
-            LinkOutput::Packet(CHAP, 3, ..),
-            LinkOutput::Packet(IPCP, REQUEST, ..)
-        ]
-    ));
+    assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 3, ..), LinkOutput::Packet(IPCP, REQUEST, ..)]));
     for _ in 0..3 {
         assert_eq!(bench.next_timer(), output);
     }
@@ -197,18 +150,14 @@ fn open(bench: &mut LinkFixture, output: &[LinkOutput]) {
     let (id, options) = last_request(output, IPCP);
     bench.input(IPCP, ACK, id, &options);
     let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [LinkOutput::Open(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
     bench.accept_commit(serial);
 }
 
 #[test]
 fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
     let (mut bench, output) = link_after_chap_success();
-    let [LinkOutput::Packet(CHAP, 3, id, _), ..] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Packet(CHAP, 3, id, _), ..] = output[..] else { panic!("{output:?}") };
     open(&mut bench, &output);
     for _ in 0..2 {
         assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), [packet(CHAP, 3, id, b"")]);
@@ -224,10 +173,7 @@ fn s_128_a_response_repeated_on_an_open_link_gets_the_same_answer() {
     let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
     let output = bench.accept_commit(expect_leave_commit(&output));
     let (request, options) = last_request(&output, LCP);
-    assert!(matches!(
-        bench.input(LCP, ACK, request, &options)[..],
-        [LinkOutput::Packet(CHAP, 1, ..)]
-    ));
+    assert!(matches!(bench.input(LCP, ACK, request, &options)[..], [LinkOutput::Packet(CHAP, 1, ..)]));
     assert_eq!(bench.input(CHAP, 2, id, &[16; 21]), []);
 }
 
@@ -237,9 +183,7 @@ fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
     let (id, challenge) = challenge_in(&output);
     let response = ms_chap_response(&challenge);
     let output = bench.input(CHAP, 2, id, &response);
-    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
     let verdict = Verdict::Accept {
         ipcp: Some(ipcp_config()),
@@ -256,9 +200,7 @@ fn s_128_ms_chap_v2_success_is_resent_on_an_open_link() {
 fn duplicate_pap_request_on_an_open_or_restored_link_is_acknowledged() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.verdict(serial, accept());
     open(&mut bench, &output);
     let row = bench.link.row().unwrap().clone();
@@ -273,9 +215,7 @@ fn duplicate_pap_request_on_an_open_or_restored_link_is_acknowledged() {
 #[test]
 fn looped_back_challenge_is_dropped() {
     let (mut bench, output) = authenticating(AuthMethod::ChapMd5);
-    let [LinkOutput::Packet(CHAP, 1, id, data)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Packet(CHAP, 1, id, data)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(bench.input(CHAP, 1, *id, data), []);
     assert_eq!(bench.counts, [Counter::Discarded]);
 }
@@ -285,9 +225,7 @@ fn ms_chap_v2_authenticates_both_sides() {
     let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&output);
     let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, request)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, request)] = &output[..] else { panic!("{output:?}") };
     assert!(request.verify(&Secret::new(*b"other")).is_none());
     let accepted = request.verify(&Secret::new(*b"clientPass")).unwrap();
     let proof = accepted.ms_chap_success.clone().unwrap();
@@ -299,10 +237,7 @@ fn ms_chap_v2_authenticates_both_sides() {
         ms_chap_success: accepted.ms_chap_success,
     };
     let output = bench.verdict(*serial, verdict);
-    assert_eq!(
-        output[0],
-        packet(CHAP, 3, id, &[&proof[..], b" M=welcome"].concat())
-    );
+    assert_eq!(output[0], packet(CHAP, 3, id, &[&proof[..], b" M=welcome"].concat()));
 }
 
 #[test]
@@ -310,18 +245,11 @@ fn ms_chap_v2_fails_without_a_retry() {
     let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&output);
     let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.verdict(serial, reject(b"no"));
-    let LinkOutput::Packet(CHAP, 4, _, message) = &output[0] else {
-        panic!("{output:?}")
-    };
+    let LinkOutput::Packet(CHAP, 4, _, message) = &output[0] else { panic!("{output:?}") };
     let text = String::from_utf8(message.clone()).unwrap();
-    assert!(
-        text.starts_with("E=691 R=0 C=") && text.ends_with(" V=3 M=no") && text.len() == 53,
-        "{text}"
-    );
+    assert!(text.starts_with("E=691 R=0 C=") && text.ends_with(" V=3 M=no") && text.len() == 53, "{text}");
     assert!(matches!(output[1], LinkOutput::Packet(LCP, TERMINATE, ..)));
 }
 
@@ -330,17 +258,9 @@ fn ms_chap_v2_accept_without_authenticator_response_fails() {
     let (mut bench, output) = authenticating(AuthMethod::MsChapV2);
     let (id, challenge) = challenge_in(&output);
     let output = bench.input(CHAP, 2, id, &ms_chap_response(&challenge));
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     let output = bench.verdict(serial, accept());
-    assert!(matches!(
-        output[..],
-        [
-            LinkOutput::Packet(CHAP, 4, ..),
-            LinkOutput::Packet(LCP, TERMINATE, ..)
-        ]
-    ));
+    assert!(matches!(output[..], [LinkOutput::Packet(CHAP, 4, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]));
 }
 
 #[test]
@@ -356,22 +276,15 @@ fn s_129_user_name_is_passed_to_the_application_unchanged() {
 fn result_of_an_abandoned_authentication_is_ignored() {
     let (mut bench, _) = authenticating(AuthMethod::Pap);
     let output = bench.input(PAP, 1, 4, b"\x04user\x06secret");
-    let [LinkOutput::Authenticate(old, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(old, _)] = output[..] else { panic!("{output:?}") };
     // The peer renegotiates LCP and sends a different user name.
     let output = bench.input(LCP, REQUEST, 2, &PEER_OPTIONS);
     let (id, options) = last_request(&output, LCP);
     bench.input(LCP, ACK, id, &options);
     let output = bench.input(PAP, 1, 4, b"\x05other\x05wrong");
-    let [LinkOutput::Authenticate(new, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(new, _)] = output[..] else { panic!("{output:?}") };
     assert_eq!(bench.verdict(old, accept()), []);
-    assert!(matches!(
-        bench.verdict(new, reject(b""))[..],
-        [LinkOutput::Packet(PAP, 3, ..), ..]
-    ));
+    assert!(matches!(bench.verdict(new, reject(b""))[..], [LinkOutput::Packet(PAP, 3, ..), ..]));
 }
 
 #[test]
@@ -385,22 +298,10 @@ fn auth_protocol_that_was_not_negotiated_is_dropped() {
 fn without_a_network_protocol_the_link_ends() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     let output = bench.open_lcp(&output);
-    let [LinkOutput::Authenticate(serial, ref request)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, ref request)] = output[..] else { panic!("{output:?}") };
     assert_eq!(request.credential, Credential::None);
-    let nothing = Verdict::Accept {
-        ipcp: None,
-        ipv6cp: None,
-        message: Vec::new(),
-        ms_chap_success: None,
-    };
+    let nothing = Verdict::Accept { ipcp: None, ipv6cp: None, message: Vec::new(), ms_chap_success: None };
     let output = bench.verdict(serial, nothing);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else {
-        panic!("{output:?}")
-    };
-    assert_eq!(
-        bench.input(LCP, TERMINATE_ACK, id, &[]),
-        [LinkOutput::Finished(Cause::NoNcp(None))]
-    );
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else { panic!("{output:?}") };
+    assert_eq!(bench.input(LCP, TERMINATE_ACK, id, &[]), [LinkOutput::Finished(Cause::NoNcp(None))]);
 }

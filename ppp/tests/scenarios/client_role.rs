@@ -28,15 +28,7 @@ struct LinkEndpoint {
 
 impl LinkEndpoint {
     fn new(link: Link, grant: Verdict) -> Self {
-        Self {
-            link,
-            row: None,
-            finished: None,
-            refused: None,
-            grant,
-            password: None,
-            opened: 0,
-        }
+        Self { link, row: None, finished: None, refused: None, grant, password: None, opened: 0 }
     }
 
     /// Handles the link's outputs, and returns the frames to send.
@@ -46,29 +38,18 @@ impl LinkEndpoint {
             match output {
                 Output::Frame(frame) => frames.push(frame),
                 Output::Authenticate { serial, request } => {
-                    let accepted = self
-                        .password
-                        .map(|password| request.verify(&Secret::new(password)));
+                    let accepted = self.password.map(|password| request.verify(&Secret::new(password)));
                     let verdict = match (accepted, &self.grant) {
                         (None, grant) => grant.clone(),
-                        (
-                            Some(Some(accepted)),
+                        (Some(Some(accepted)), Verdict::Accept { ipcp, ipv6cp, message, .. }) => {
                             Verdict::Accept {
-                                ipcp,
-                                ipv6cp,
-                                message,
-                                ..
-                            },
-                        ) => Verdict::Accept {
-                            ipcp: *ipcp,
-                            ipv6cp: *ipv6cp,
-                            message: message.clone(),
-                            ms_chap_success: accepted.ms_chap_success,
-                        },
-                        _ => Verdict::Reject {
-                            message: b"no such line".to_vec(),
-                            ms_chap_error: None,
-                        },
+                                ipcp: *ipcp,
+                                ipv6cp: *ipv6cp,
+                                message: message.clone(),
+                                ms_chap_success: accepted.ms_chap_success,
+                            }
+                        }
+                        _ => Verdict::Reject { message: b"no such line".to_vec(), ms_chap_error: None },
                     };
                     self.link.verdict(now, serial, verdict);
                 }
@@ -110,45 +91,25 @@ fn caller_config(password: &str, address: Option<Ipv4Addr>) -> Arc<LinkConfig> {
 }
 
 fn accept_verdict(ipcp: IpcpConfig, ipv6cp: Ipv6cpConfig) -> Verdict {
-    Verdict::Accept {
-        ipcp: Some(ipcp),
-        ipv6cp: Some(ipv6cp),
-        message: Vec::new(),
-        ms_chap_success: None,
-    }
+    Verdict::Accept { ipcp: Some(ipcp), ipv6cp: Some(ipv6cp), message: Vec::new(), ms_chap_success: None }
 }
 
 /// Returns the client's network configuration, which accepts any assigned address.
 fn client_verdict() -> Verdict {
     let none = Ipv4Addr::UNSPECIFIED;
-    let ipcp = IpcpConfig {
-        local: none,
-        peer: none,
-        dns: [None; 2],
-    };
-    let ipv6cp = Ipv6cpConfig {
-        local: PEER_ID,
-        peer: [9; 8],
-        fixed: false,
-    };
+    let ipcp = IpcpConfig { local: none, peer: none, dns: [None; 2] };
+    let ipv6cp = Ipv6cpConfig { local: PEER_ID, peer: [9; 8], fixed: false };
     accept_verdict(ipcp, ipv6cp)
 }
 
 fn server_verdict() -> Verdict {
-    let ipcp = IpcpConfig {
-        local: LOCAL,
-        peer: PEER,
-        dns: [None; 2],
-    };
+    let ipcp = IpcpConfig { local: LOCAL, peer: PEER, dns: [None; 2] };
     accept_verdict(ipcp, ipv6cp_config())
 }
 
 impl LinkPair {
     fn new(auth: &[AuthMethod], caller: Arc<LinkConfig>) -> Self {
-        let server = Arc::new(LinkConfig {
-            auth: auth.to_vec(),
-            ..LinkConfig::default()
-        });
+        let server = Arc::new(LinkConfig { auth: auth.to_vec(), ..LinkConfig::default() });
         let server = Link::start(Duration::ZERO, server, None, 1);
         Self {
             now: Duration::ZERO,
@@ -163,10 +124,7 @@ impl LinkPair {
 
     fn run_until_idle(&mut self) {
         loop {
-            let (up, down) = (
-                self.caller.handle_outputs(self.now),
-                self.server.handle_outputs(self.now),
-            );
+            let (up, down) = (self.caller.handle_outputs(self.now), self.server.handle_outputs(self.now));
             if up.is_empty() && down.is_empty() {
                 return;
             }
@@ -182,13 +140,8 @@ impl LinkPair {
     fn run_for(&mut self, time: Duration) {
         let end = self.now + time;
         self.run_until_idle();
-        while let Some(next) = self
-            .caller
-            .link
-            .poll_timeout()
-            .into_iter()
-            .chain(self.server.link.poll_timeout())
-            .min()
+        while let Some(next) =
+            self.caller.link.poll_timeout().into_iter().chain(self.server.link.poll_timeout()).min()
             && next <= end
         {
             self.now = self.now.max(next);
@@ -219,10 +172,7 @@ fn client_connects_with_every_auth_method_and_stays_up() {
         let mut world = LinkPair::new(methods, caller_config("open sesame", None));
         world.run_for(seconds(600));
         world.assert_up();
-        assert_eq!(
-            world.caller.row.as_ref().and_then(|row| row.auth),
-            methods.first().copied()
-        );
+        assert_eq!(world.caller.row.as_ref().and_then(|row| row.auth), methods.first().copied());
         assert_eq!((world.caller.opened, world.server.opened), (2, 2), "once each");
     }
 }
@@ -254,10 +204,7 @@ fn s_211_rejected_client_reports_the_server_message() {
         world.run_for(seconds(30));
         let refused = world.caller.refused.as_deref().unwrap_or_default();
         assert!(refused.ends_with(b"no such line"), "{method:?}: {refused:?}");
-        assert!(
-            matches!(world.caller.finished, Some(Cause::AuthFailed(_))),
-            "{method:?}"
-        );
+        assert!(matches!(world.caller.finished, Some(Cause::AuthFailed(_))), "{method:?}");
     }
 }
 
@@ -268,20 +215,11 @@ fn s_209_client_answers_a_new_challenge_on_an_open_link() {
     world.assert_up();
     // Inject a CHAP challenge on the open link.
     let challenge = [&[16][..], &[7; 16], b"lns"].concat();
-    world
-        .caller
-        .link
-        .handle_input(world.now, &encode(0xc223, 1, 77, &challenge));
+    world.caller.link.handle_input(world.now, &encode(0xc223, 1, 77, &challenge));
     let answers = world.caller.handle_outputs(world.now);
     let answer = holdfast_ppp::frame::Frame::parse(&answers[0]).expect("whole");
-    assert_eq!(
-        (answer.protocol, answer.information[..2].to_vec()),
-        (0xc223, vec![2, 77])
-    );
-    world
-        .caller
-        .link
-        .handle_input(world.now, &encode(0xc223, 3, 77, b""));
+    assert_eq!((answer.protocol, answer.information[..2].to_vec()), (0xc223, vec![2, 77]));
+    world.caller.link.handle_input(world.now, &encode(0xc223, 3, 77, b""));
     world.run_for(seconds(300));
     world.assert_up();
     assert_eq!(world.caller.opened, 2);
@@ -295,20 +233,11 @@ fn s_210_client_accepts_a_new_address_when_the_server_renegotiates() {
     // The client is restored after a crash, and the server assigns it a new address.
     let config = caller_config("", None);
     world.caller.link = Link::resume(world.now, config, &row, 5);
-    let server = Arc::new(LinkConfig {
-        auth: Vec::new(),
-        ..LinkConfig::default()
-    });
+    let server = Arc::new(LinkConfig { auth: Vec::new(), ..LinkConfig::default() });
     let other = Ipv4Addr::new(100, 64, 9, 9);
-    let grant = IpcpConfig {
-        local: LOCAL,
-        peer: other,
-        dns: [None; 2],
-    };
-    world.server = LinkEndpoint::new(
-        Link::start(world.now, server, None, 7),
-        accept_verdict(grant, ipv6cp_config()),
-    );
+    let grant = IpcpConfig { local: LOCAL, peer: other, dns: [None; 2] };
+    world.server =
+        LinkEndpoint::new(Link::start(world.now, server, None, 7), accept_verdict(grant, ipv6cp_config()));
     world.run_for(seconds(30));
     let row = world.caller.row.expect("open again");
     let has = |open: &holdfast_ppp::OpenNcp| matches!(open.config, NcpConfig::Ipcp(config) if config.local == other);

@@ -7,17 +7,11 @@ use crate::fixture::*;
 #[test]
 fn stored_link_state_contains_the_negotiated_parameters() {
     let (_, row) = LinkFixture::open(config_without_auth());
-    assert_eq!(
-        (row.peer_magic, row.peer_mru, row.local_mru),
-        (PEER_MAGIC, 1492, 1456)
-    );
+    assert_eq!((row.peer_magic, row.peer_mru, row.local_mru), (PEER_MAGIC, 1492, 1456));
     assert_ne!(row.local_magic, 0);
     assert_eq!((row.auth, &row.user[..]), (None, &b""[..]));
     assert_eq!(row.ncps.len(), 1);
-    assert_eq!(
-        (row.ncps[0].config, row.ncps[0].request_id),
-        (NcpConfig::Ipcp(ipcp_config()), 7)
-    );
+    assert_eq!((row.ncps[0].config, row.ncps[0].request_id), (NcpConfig::Ipcp(ipcp_config()), 7));
 }
 
 #[test]
@@ -25,17 +19,12 @@ fn configure_ack_waits_for_the_peer_ack_and_the_commit() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
     // Neither a retransmission nor a commit with another serial releases the Ack.
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.accept_commit(serial + 1), []);
     let output = bench.accept_commit(serial);
-    assert_eq!(
-        output,
-        [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
-    );
+    assert_eq!(output, [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
 }
 
 #[test]
@@ -43,12 +32,7 @@ fn deferred_configure_request_expires_unanswered() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let output = bench.run_until(seconds(3));
-    assert!(
-        output
-            .iter()
-            .all(|output| *output == packet(IPCP, REQUEST, id, &options)),
-        "{output:?}"
-    );
+    assert!(output.iter().all(|output| *output == packet(IPCP, REQUEST, id, &options)), "{output:?}");
     assert_eq!(bench.counts, [Counter::WithheldDropped]);
     assert_eq!(bench.input(IPCP, ACK, id, &options), []);
 }
@@ -59,21 +43,14 @@ fn latest_configure_request_replaces_the_deferred_one() {
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     bench.input(IPCP, REQUEST, 8, &GOOD_IPCP);
     let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, row)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(row.ncps[0].request_id, 8);
     // A newer request that arrives while the commit is pending needs its own commit.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &GOOD_IPCP), []);
     let output = bench.accept_commit(*serial);
-    let [LinkOutput::Open(serial, row)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(row.ncps[0].request_id, 9);
-    assert_eq!(
-        bench.accept_commit(*serial),
-        [packet(IPCP, ACK, 9, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
-    );
+    assert_eq!(bench.accept_commit(*serial), [packet(IPCP, ACK, 9, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
 }
 
 #[test]
@@ -82,10 +59,7 @@ fn duplicate_request_after_open_is_acknowledged_and_link_stays_up() {
     let resumed = LinkFixture::resume(config_without_auth(), &row, seconds(1), 5);
     for mut bench in [bench, resumed] {
         for _ in 0..3 {
-            assert_eq!(
-                bench.input(IPCP, REQUEST, 7, &GOOD_IPCP),
-                [packet(IPCP, ACK, 7, &GOOD_IPCP)]
-            );
+            assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), [packet(IPCP, ACK, 7, &GOOD_IPCP)]);
         }
         assert_eq!(bench.link.row(), Some(&row));
     }
@@ -99,21 +73,13 @@ fn configure_request_repeated_after_data_traffic_renegotiates_ipcp() {
     let output = bench.accept_commit(expect_leave_commit(&output));
     // IPCP goes down, the link sends its own request, and the peer's request is withheld again.
     assert!(
-        matches!(
-            output[..],
-            [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]
-        ),
+        matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..)]),
         "{output:?}"
     );
     let (id, options) = last_request(&output, IPCP);
     let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
-    assert_eq!(
-        bench.accept_commit(serial),
-        [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
-    );
+    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
+    assert_eq!(bench.accept_commit(serial), [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
 }
 
 #[test]
@@ -123,17 +89,9 @@ fn ipcp_renegotiation_waits_for_the_commit() {
     let serial = expect_leave_commit(&output);
     // Only the latest request is held, and echoes are still answered.
     assert_eq!(bench.input(IPCP, REQUEST, 9, &[3, 6, 0, 0, 0, 0]), []);
-    assert!(matches!(
-        bench.input(LCP, ECHO, 1, &[0; 4])[..],
-        [LinkOutput::Packet(LCP, ECHO_REPLY, ..)]
-    ));
+    assert!(matches!(bench.input(LCP, ECHO, 1, &[0; 4])[..], [LinkOutput::Packet(LCP, ECHO_REPLY, ..)]));
     let output = bench.accept_commit(serial);
-    let [
-        LinkOutput::Down(Ncp::Ipcp),
-        LinkOutput::Packet(IPCP, REQUEST, ..),
-        nak,
-    ] = &output[..]
-    else {
+    let [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, REQUEST, ..), nak] = &output[..] else {
         panic!("{output:?}")
     };
     assert_eq!(*nak, packet(IPCP, NAK, 9, &GOOD_IPCP));
@@ -150,9 +108,7 @@ fn open_at_the_second_attempt() -> LinkFixture {
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), [nak]);
     let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-    let [LinkOutput::Open(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
     bench.accept_commit(serial);
     bench
 }
@@ -186,22 +142,14 @@ fn duplicate_of_a_refused_request_does_not_replace_the_deferred_one() {
     let nak = packet(IPCP, NAK, 6, &GOOD_IPCP);
     // The Nak may have been lost, so a retransmission gets it again.
     for _ in 0..2 {
-        assert_eq!(
-            bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST),
-            std::slice::from_ref(&nak)
-        );
+        assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), std::slice::from_ref(&nak));
     }
     assert_eq!(bench.input(IPCP, REQUEST, 7, &GOOD_IPCP), []);
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
     let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, _)] = output[..] else { panic!("{output:?}") };
     assert_eq!(bench.input(IPCP, REQUEST, 6, &ZERO_ADDRESS_REQUEST), []);
-    assert_eq!(
-        bench.accept_commit(serial),
-        [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
-    );
+    assert_eq!(bench.accept_commit(serial), [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
 }
 
 #[test]
@@ -209,16 +157,10 @@ fn ipcp_terminate_waits_for_the_commit_and_ends_the_link() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     let output = bench.input(IPCP, TERMINATE, 8, &[]);
     let output = bench.accept_commit(expect_leave_commit(&output));
-    assert_eq!(
-        output,
-        [LinkOutput::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]
-    );
+    assert_eq!(output, [LinkOutput::Down(Ncp::Ipcp), packet(IPCP, TERMINATE_ACK, 8, &[])]);
     let output = bench.run_until(seconds(20));
     assert!(matches!(output[0], LinkOutput::Packet(LCP, TERMINATE, ..)));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp))))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
 }
 
 #[test]
@@ -227,20 +169,11 @@ fn s_122_protocol_reject_of_open_ipcp_waits_for_the_commit() {
     let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1]);
     let output = bench.accept_commit(expect_leave_commit(&output));
     assert!(
-        matches!(
-            output[..],
-            [
-                LinkOutput::Down(Ncp::Ipcp),
-                LinkOutput::Packet(IPCP, TERMINATE, ..)
-            ]
-        ),
+        matches!(output[..], [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(IPCP, TERMINATE, ..)]),
         "{output:?}"
     );
     let output = bench.run_until(seconds(20));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp))))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))));
 }
 
 #[test]
@@ -260,19 +193,12 @@ fn s_123_lcp_renegotiation_waits_for_the_commit_and_reauthenticates() {
         0
     );
     let output = bench.accept_commit(serial);
-    let [
-        LinkOutput::Down(Ncp::Ipcp),
-        LinkOutput::Packet(LCP, REQUEST, id, options),
-        ack,
-    ] = &output[..]
+    let [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(LCP, REQUEST, id, options), ack] = &output[..]
     else {
         panic!("{output:?}")
     };
     assert_eq!(*ack, packet(LCP, ACK, 2, &fresh));
-    assert!(
-        !options.ends_with(&row.local_magic.to_be_bytes()),
-        "a new negotiation has a new magic number"
-    );
+    assert!(!options.ends_with(&row.local_magic.to_be_bytes()), "a new negotiation has a new magic number");
     let output = bench.input(LCP, ACK, *id, options);
     assert!(matches!(output[..], [LinkOutput::Authenticate(..)]));
 }
@@ -282,14 +208,8 @@ fn s_124_terminate_ack_on_an_open_link_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     let output = bench.input(LCP, TERMINATE, 9, &[]);
     let output = bench.accept_commit(expect_leave_commit(&output));
-    assert_eq!(
-        output,
-        [LinkOutput::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]
-    );
-    assert_eq!(
-        bench.next_timer(),
-        [LinkOutput::Finished(Cause::Terminated(Direction::Peer))]
-    );
+    assert_eq!(output, [LinkOutput::Down(Ncp::Ipcp), packet(LCP, TERMINATE_ACK, 9, &[])]);
+    assert_eq!(bench.next_timer(), [LinkOutput::Finished(Cause::Terminated(Direction::Peer))]);
 }
 
 #[test]
@@ -297,22 +217,12 @@ fn local_close_waits_for_the_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     let output = bench.close(Cause::Administrative);
     let output = bench.accept_commit(expect_leave_commit(&output));
-    let [
-        LinkOutput::Down(Ncp::Ipcp),
-        LinkOutput::Packet(LCP, TERMINATE, id, _),
-    ] = output[..]
-    else {
+    let [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Packet(LCP, TERMINATE, id, _)] = output[..] else {
         panic!("{output:?}")
     };
-    assert_eq!(
-        bench.input(LCP, TERMINATE_ACK, id, &[]),
-        [LinkOutput::Finished(Cause::Administrative)]
-    );
+    assert_eq!(bench.input(LCP, TERMINATE_ACK, id, &[]), [LinkOutput::Finished(Cause::Administrative)]);
     assert_eq!(bench.close(Cause::Administrative), []);
-    assert_eq!(
-        (bench.link.is_finished(), bench.link.poll_timeout()),
-        (true, None)
-    );
+    assert_eq!((bench.link.is_finished(), bench.link.poll_timeout()), (true, None));
 }
 
 #[test]
@@ -325,10 +235,7 @@ fn leaving_the_open_state_records_a_cause_only_if_the_link_ends() {
         }
     };
     let peer = Some(Cause::Terminated(Direction::Peer));
-    assert_eq!(
-        left(|bench| bench.close(Cause::IdleTimeout)),
-        Some(Cause::IdleTimeout)
-    );
+    assert_eq!(left(|bench| bench.close(Cause::IdleTimeout)), Some(Cause::IdleTimeout));
     assert_eq!(left(|bench| bench.input(LCP, TERMINATE, 9, &[])), peer);
     assert_eq!(left(|bench| bench.input(LCP, REQUEST, 9, &PEER_OPTIONS)), None);
     assert_eq!(left(|bench| bench.input(IPCP, TERMINATE, 9, &[])), None);
@@ -350,17 +257,9 @@ fn close_times_out_silently_without_a_commit() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
     expect_leave_commit(&bench.close(Cause::Administrative));
     let output = bench.run_until(seconds(10));
-    let rest: Vec<_> = output
-        .iter()
-        .filter(|output| !matches!(output, LinkOutput::Packet(LCP, ECHO, ..)))
-        .collect();
-    assert_eq!(
-        rest,
-        [
-            &LinkOutput::Down(Ncp::Ipcp),
-            &LinkOutput::Finished(Cause::Administrative)
-        ]
-    );
+    let rest: Vec<_> =
+        output.iter().filter(|output| !matches!(output, LinkOutput::Packet(LCP, ECHO, ..))).collect();
+    assert_eq!(rest, [&LinkOutput::Down(Ncp::Ipcp), &LinkOutput::Finished(Cause::Administrative)]);
 }
 
 #[test]
@@ -368,9 +267,7 @@ fn terminate_while_opening_waits_for_the_open_and_close_commits() {
     let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
     bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
     let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(open, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(open, _)] = output[..] else { panic!("{output:?}") };
     assert_eq!(bench.input(LCP, TERMINATE, 9, &[]), []);
     let leave = expect_leave_commit(&bench.accept_commit(open));
     // IPCP never opened, so it does not go down.
@@ -395,10 +292,7 @@ fn setup_times_out_silently_without_a_commit() {
             }
         }
     }
-    assert_eq!(
-        (finished, bench.now),
-        (Some(Cause::NcpTimeout(Ncp::Ipcp)), seconds(60))
-    );
+    assert_eq!((finished, bench.now), (Some(Cause::NcpTimeout(Ncp::Ipcp)), seconds(60)));
 }
 
 #[test]
@@ -411,9 +305,7 @@ fn open_link_uses_less_than_400_bytes() {
 
 #[test]
 fn idle_open_link_has_only_the_echo_timer() {
-    let (bench, _) = LinkFixture::open(holdfast_ppp::LinkConfig {
-        echo_interval: seconds(0),
-        ..config_without_auth()
-    });
+    let (bench, _) =
+        LinkFixture::open(holdfast_ppp::LinkConfig { echo_interval: seconds(0), ..config_without_auth() });
     assert_eq!(bench.link.poll_timeout(), None);
 }

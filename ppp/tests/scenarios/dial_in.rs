@@ -11,10 +11,7 @@ use crate::simulation::Simulation;
 const METHODS: [AuthMethod; 3] = [AuthMethod::Pap, AuthMethod::ChapMd5, AuthMethod::MsChapV2];
 
 fn config(method: AuthMethod) -> LinkConfig {
-    LinkConfig {
-        auth: vec![method],
-        ..LinkConfig::default()
-    }
+    LinkConfig { auth: vec![method], ..LinkConfig::default() }
 }
 
 /// Whether this frame is a Configure-Request of LCP from the server.
@@ -38,10 +35,7 @@ fn client_connects_with_every_auth_method() {
         world.dial_in();
         assert!(world.now <= seconds(1), "{method:?}");
         let row = world.row.clone().unwrap();
-        assert_eq!(
-            (row.auth, &row.user[..], world.authentications),
-            (Some(method), &b"User"[..], 1)
-        );
+        assert_eq!((row.auth, &row.user[..], world.authentications), (Some(method), &b"User"[..], 1));
         assert_stays_up(&mut world);
     }
 }
@@ -103,10 +97,7 @@ fn setup_succeeds_despite_random_frame_loss() {
         });
         world.client.dial(world.now);
         world.run_for(seconds(40));
-        assert!(
-            world.client.is_up() || world.finished.is_some() || world.row.is_none(),
-            "seed {seed}"
-        );
+        assert!(world.client.is_up() || world.finished.is_some() || world.row.is_none(), "seed {seed}");
         world.lose = Box::new(|_| false);
         world.run_for(seconds(30));
         if world.finished.is_none() {
@@ -133,11 +124,7 @@ fn client_does_not_come_up_without_a_commit() {
     world.client.dial(world.now);
     world.run_for(seconds(70));
     assert_eq!(world.client.ups, 0);
-    assert!(
-        matches!(world.finished, Some(Cause::NcpTimeout(_))),
-        "{:?}",
-        world.finished
-    );
+    assert!(matches!(world.finished, Some(Cause::NcpTimeout(_))), "{:?}", world.finished);
 }
 
 #[test]
@@ -185,10 +172,7 @@ fn setup_succeeds_despite_a_restart_at_any_moment() {
         world.run_for(Duration::from_millis(millis));
         world.restart_link();
         world.run_for(seconds(30));
-        assert!(
-            world.client.is_up() && world.up && world.finished.is_none(),
-            "restored at {millis} ms"
-        );
+        assert!(world.client.is_up() && world.up && world.finished.is_none(), "restored at {millis} ms");
         assert_stays_up(&mut world);
     }
 }
@@ -267,10 +251,7 @@ fn s_124_client_hangup_ends_the_link_and_removes_its_stored_state() {
     world.dial_in();
     world.client.hang_up(world.now);
     world.run_for(seconds(5));
-    assert_eq!(
-        (world.finished, world.row.is_some()),
-        (Some(Cause::Terminated(Direction::Peer)), false)
-    );
+    assert_eq!((world.finished, world.row.is_some()), (Some(Cause::Terminated(Direction::Peer)), false));
 }
 
 #[test]
@@ -306,12 +287,9 @@ fn retransmission_crossing_the_ack_does_not_take_the_client_down() {
 fn stray_frames_on_an_open_link_change_nothing() {
     let mut world = Simulation::new(config(AuthMethod::Pap));
     world.dial_in();
-    for frame in [
-        encode(LCP, 2, 9, &[]),
-        encode(LCP, 3, 9, &[]),
-        encode(LCP, 4, 9, &[]),
-        encode(0x8057, 1, 1, &[]),
-    ] {
+    for frame in
+        [encode(LCP, 2, 9, &[]), encode(LCP, 3, 9, &[]), encode(LCP, 4, 9, &[]), encode(0x8057, 1, 1, &[])]
+    {
         world.link.handle_input(world.now, &frame);
     }
     assert_stays_up(&mut world);

@@ -57,16 +57,10 @@ fn each_ncp_opens_with_its_own_commit_in_either_order() {
     for (first, second) in [(0, 1), (1, 0)] {
         let (mut bench, requests) = authorized_link();
         let (serial, row) = negotiate_ncp(&mut bench, first, &requests[first]);
-        assert_eq!(
-            open_and_granted_ncps(&row),
-            (vec![BOTH_NCPS[first].0], vec![BOTH_NCPS[second].0])
-        );
+        assert_eq!(open_and_granted_ncps(&row), (vec![BOTH_NCPS[first].0], vec![BOTH_NCPS[second].0]));
         assert_eq!(bench.accept_commit(serial), outputs_on_open(first));
         let (serial, row) = negotiate_ncp(&mut bench, second, &requests[second]);
-        assert_eq!(
-            open_and_granted_ncps(&row),
-            (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
-        );
+        assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
         assert_eq!(bench.accept_commit(serial), outputs_on_open(second));
         assert_eq!(bench.link.row(), Some(&row));
     }
@@ -96,10 +90,7 @@ fn waiting_for_second(first: usize) -> LinkFixture {
     for ((_, protocol, _), (id, options)) in BOTH_NCPS.into_iter().zip(&requests) {
         assert_eq!(bench.input(protocol, ACK, *id, options), []);
     }
-    assert_eq!(
-        bench.input(BOTH_NCPS[first].1, REQUEST, 7, BOTH_NCPS[first].2),
-        []
-    );
+    assert_eq!(bench.input(BOTH_NCPS[first].1, REQUEST, 7, BOTH_NCPS[first].2), []);
     bench
 }
 
@@ -109,10 +100,7 @@ fn both_ncps_can_open_with_a_single_commit() {
         let mut bench = waiting_for_second(first);
         let (serial, row) =
             expect_open_commit(&bench.input(BOTH_NCPS[second].1, REQUEST, 7, BOTH_NCPS[second].2));
-        assert_eq!(
-            open_and_granted_ncps(&row),
-            (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
-        );
+        assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
         let expected: Vec<_> = [0, 1].into_iter().flat_map(outputs_on_open).collect();
         assert_eq!(bench.accept_commit(serial), expected);
     }
@@ -178,10 +166,7 @@ fn protocol_reject_of_one_ncp_does_not_affect_the_other() {
         let (mut bench, _) = open();
         let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[high, low, 1]);
         let (serial, row) = expect_open_commit(&output);
-        assert_eq!(
-            open_and_granted_ncps(&row),
-            (vec![BOTH_NCPS[1 - at].0], vec![BOTH_NCPS[at].0])
-        );
+        assert_eq!(open_and_granted_ncps(&row), (vec![BOTH_NCPS[1 - at].0], vec![BOTH_NCPS[at].0]));
         let output = bench.accept_commit(serial);
         assert_eq!(output[0], LinkOutput::Down(BOTH_NCPS[at].0));
         assert_eq!(bench.link.row(), Some(&row));
@@ -195,10 +180,7 @@ fn failed_negotiation_of_one_ncp_does_not_affect_the_other() {
         bench.input(IPV6CP, REQUEST, id, &[]);
     }
     let output = bench.input(IPV6CP, REQUEST, 3, &[]);
-    assert!(
-        matches!(output[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]),
-        "{output:?}"
-    );
+    assert!(matches!(output[..], [LinkOutput::Packet(IPV6CP, TERMINATE, ..)]), "{output:?}");
     assert_eq!(bench.link.row(), Some(&row));
 }
 
@@ -212,10 +194,7 @@ fn peer_can_close_and_reopen_one_ncp() {
     assert!(output.len() == 1);
     assert_eq!(
         bench.accept_commit(serial),
-        [
-            LinkOutput::Down(Ncp::Ipv6cp),
-            packet(IPV6CP, TERMINATE_ACK, 9, &[])
-        ]
+        [LinkOutput::Down(Ncp::Ipv6cp), packet(IPV6CP, TERMINATE_ACK, 9, &[])]
     );
     bench.run_until(bench.now + seconds(4));
     let output = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
@@ -238,10 +217,7 @@ fn closing_the_last_ncp_ends_the_link() {
         bench.accept_commit(serial);
     }
     let output = bench.run_until(seconds(20));
-    assert!(
-        matches!(output.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_))))),
-        "{output:?}"
-    );
+    assert!(matches!(output.last(), Some(LinkOutput::Finished(Cause::NoNcp(Some(_))))), "{output:?}");
 }
 
 #[test]
@@ -277,10 +253,7 @@ fn restored_link_keeps_open_ncps_and_can_open_the_second() {
     assert_eq!(options[2..], LOCAL_ID);
     let output = again.input(IPV6CP, ACK, id, &options);
     let (serial, row) = expect_open_commit(&output);
-    assert_eq!(
-        open_and_granted_ncps(&row),
-        (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![])
-    );
+    assert_eq!(open_and_granted_ncps(&row), (vec![Ncp::Ipcp, Ncp::Ipv6cp], vec![]));
     assert_eq!(again.accept_commit(serial), outputs_on_open(1));
 }
 
@@ -288,10 +261,7 @@ fn restored_link_keeps_open_ncps_and_can_open_the_second() {
 fn duplicate_request_of_either_ncp_is_acknowledged_again() {
     let (mut bench, row) = open();
     for (_, protocol, good) in BOTH_NCPS {
-        assert_eq!(
-            bench.input(protocol, REQUEST, 7, good),
-            [packet(protocol, ACK, 7, good)]
-        );
+        assert_eq!(bench.input(protocol, REQUEST, 7, good), [packet(protocol, ACK, 7, good)]);
     }
     assert_eq!((bench.link.row(), bench.counts.len()), (Some(&row), 2));
     assert_eq!(bench.counts[0], Counter::RequestRepeated);
@@ -304,10 +274,6 @@ fn lcp_terminate_takes_both_ncps_down() {
     let output = bench.accept_commit(expect_leave_commit(&output));
     assert_eq!(
         output,
-        [
-            LinkOutput::Down(Ncp::Ipcp),
-            LinkOutput::Down(Ncp::Ipv6cp),
-            packet(LCP, TERMINATE_ACK, 9, &[])
-        ]
+        [LinkOutput::Down(Ncp::Ipcp), LinkOutput::Down(Ncp::Ipv6cp), packet(LCP, TERMINATE_ACK, 9, &[])]
     );
 }

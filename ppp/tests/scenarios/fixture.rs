@@ -68,26 +68,15 @@ pub const fn seconds(n: u64) -> Duration {
 
 /// Returns a configuration without authentication, for tests of the other phases.
 pub fn config_without_auth() -> LinkConfig {
-    LinkConfig {
-        auth: Vec::new(),
-        ..LinkConfig::default()
-    }
+    LinkConfig { auth: Vec::new(), ..LinkConfig::default() }
 }
 
 pub fn ipcp_config() -> IpcpConfig {
-    IpcpConfig {
-        local: LOCAL,
-        peer: PEER,
-        dns: [Some(DNS), None],
-    }
+    IpcpConfig { local: LOCAL, peer: PEER, dns: [Some(DNS), None] }
 }
 
 pub fn ipv6cp_config() -> Ipv6cpConfig {
-    Ipv6cpConfig {
-        local: LOCAL_ID,
-        peer: PEER_ID,
-        fixed: false,
-    }
+    Ipv6cpConfig { local: LOCAL_ID, peer: PEER_ID, fixed: false }
 }
 
 pub fn accept() -> Verdict {
@@ -100,19 +89,11 @@ pub fn accept_dual_stack() -> Verdict {
 }
 
 pub fn accept_with(ipcp: Option<IpcpConfig>, ipv6cp: Option<Ipv6cpConfig>) -> Verdict {
-    Verdict::Accept {
-        ipcp,
-        ipv6cp,
-        message: Vec::new(),
-        ms_chap_success: None,
-    }
+    Verdict::Accept { ipcp, ipv6cp, message: Vec::new(), ms_chap_success: None }
 }
 
 pub fn reject(message: &[u8]) -> Verdict {
-    Verdict::Reject {
-        message: message.to_vec(),
-        ms_chap_error: None,
-    }
+    Verdict::Reject { message: message.to_vec(), ms_chap_error: None }
 }
 
 pub fn encode(protocol: u16, code: u8, id: u8, data: &[u8]) -> Vec<u8> {
@@ -133,22 +114,14 @@ impl LinkFixture {
 
     pub fn start_with(config: LinkConfig, proxy: Option<&Proxy>) -> (Self, Vec<LinkOutput>) {
         let link = Link::start(Duration::ZERO, Arc::new(config), proxy, 1);
-        let mut bench = Self {
-            link,
-            now: Duration::ZERO,
-            counts: Vec::new(),
-        };
+        let mut bench = Self { link, now: Duration::ZERO, counts: Vec::new() };
         let output = bench.drain();
         (bench, output)
     }
 
     pub fn resume(config: LinkConfig, row: &OpenLink, now: Duration, seed: u64) -> Self {
         let link = Link::resume(now, Arc::new(config), row, seed);
-        Self {
-            link,
-            now,
-            counts: Vec::new(),
-        }
+        Self { link, now, counts: Vec::new() }
     }
 
     pub fn drain(&mut self) -> Vec<LinkOutput> {
@@ -162,14 +135,12 @@ impl LinkFixture {
                     LinkOutput::Packet(frame.protocol, packet.code, packet.id, packet.data.to_vec())
                 }
                 Output::Authenticate { serial, request } => LinkOutput::Authenticate(serial, *request),
-                Output::Commit {
-                    serial,
-                    transition: Transition::Open(row),
-                } => LinkOutput::Open(serial, *row),
-                Output::Commit {
-                    serial,
-                    transition: Transition::Leave { ending },
-                } => LinkOutput::Leave(serial, ending),
+                Output::Commit { serial, transition: Transition::Open(row) } => {
+                    LinkOutput::Open(serial, *row)
+                }
+                Output::Commit { serial, transition: Transition::Leave { ending } } => {
+                    LinkOutput::Leave(serial, ending)
+                }
                 Output::Up(ncp) => LinkOutput::Up(ncp),
                 Output::Down(ncp) => LinkOutput::Down(ncp),
                 Output::Finished(cause) => LinkOutput::Finished(cause),
@@ -250,9 +221,7 @@ impl LinkFixture {
     pub fn authorized(config: LinkConfig, verdict: Verdict) -> (Self, Vec<LinkOutput>) {
         let (mut bench, output) = Self::start(config);
         let output = bench.open_lcp(&output);
-        let [LinkOutput::Authenticate(serial, _)] = &output[..] else {
-            panic!("{output:?}")
-        };
+        let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
         let output = bench.verdict(*serial, verdict);
         (bench, output)
     }
@@ -267,14 +236,9 @@ impl LinkFixture {
         let (mut bench, id, options) = Self::in_network_with(config, verdict);
         assert_eq!(bench.input(IPCP, ACK, id, &options), []);
         let output = bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
-        let [LinkOutput::Open(serial, row)] = &output[..] else {
-            panic!("{output:?}")
-        };
+        let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
         let output = bench.accept_commit(*serial);
-        assert_eq!(
-            output,
-            [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]
-        );
+        assert_eq!(output, [packet(IPCP, ACK, 7, &GOOD_IPCP), LinkOutput::Up(Ncp::Ipcp)]);
         (bench, row.clone())
     }
 }

@@ -11,10 +11,7 @@ fn s_130_zero_or_wrong_address_gets_a_nak_with_the_assigned_one() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     for address in [[0, 0, 0, 0], [192, 168, 1, 1]] {
         let request = [&[3, 6], &address[..]].concat();
-        assert_eq!(
-            bench.input(IPCP, REQUEST, 1, &request),
-            [packet(IPCP, NAK, 1, &GOOD_IPCP)]
-        );
+        assert_eq!(bench.input(IPCP, REQUEST, 1, &request), [packet(IPCP, NAK, 1, &GOOD_IPCP)]);
     }
 }
 
@@ -22,27 +19,18 @@ fn s_130_zero_or_wrong_address_gets_a_nak_with_the_assigned_one() {
 fn s_130_missing_address_gets_two_naks_and_then_ends_the_link() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     for id in 1..3 {
-        assert_eq!(
-            bench.input(IPCP, REQUEST, id, &[]),
-            [packet(IPCP, NAK, id, &GOOD_IPCP)]
-        );
+        assert_eq!(bench.input(IPCP, REQUEST, id, &[]), [packet(IPCP, NAK, id, &GOOD_IPCP)]);
     }
     let output = bench.input(IPCP, REQUEST, 3, &[]);
     assert!(
         matches!(
             output[..],
-            [
-                LinkOutput::Packet(IPCP, TERMINATE, ..),
-                LinkOutput::Packet(LCP, TERMINATE, ..)
-            ]
+            [LinkOutput::Packet(IPCP, TERMINATE, ..), LinkOutput::Packet(LCP, TERMINATE, ..)]
         ),
         "{output:?}"
     );
     let cause = Cause::NoAgreement(Ncp::Ipcp, Direction::Local);
-    assert_eq!(
-        bench.run_until(seconds(10)).last(),
-        Some(&LinkOutput::Finished(cause))
-    );
+    assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
     assert_eq!((cause.code(), cause.protocol()), (19, IPCP));
 }
 
@@ -51,52 +39,31 @@ fn s_117_s_130_a_peer_that_insists_on_its_address_is_refused() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let foreign = [3, 6, 192, 168, 1, 1];
     for id in 0..5 {
-        assert_eq!(
-            bench.input(IPCP, REQUEST, id, &foreign),
-            [packet(IPCP, NAK, id, &GOOD_IPCP)]
-        );
+        assert_eq!(bench.input(IPCP, REQUEST, id, &foreign), [packet(IPCP, NAK, id, &GOOD_IPCP)]);
     }
-    assert_eq!(
-        bench.input(IPCP, REQUEST, 5, &foreign),
-        [packet(IPCP, REJECT, 5, &foreign)]
-    );
+    assert_eq!(bench.input(IPCP, REQUEST, 5, &foreign), [packet(IPCP, REJECT, 5, &foreign)]);
     bench.input(IPCP, REQUEST, 6, &foreign);
     let output = bench.run_until(seconds(20));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipcp)))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipcp))));
 }
 
 #[test]
 fn dns_server_is_offered_if_configured_and_otherwise_rejected() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let primary = [&GOOD_IPCP[..], &[129, 6, 0, 0, 0, 0]].concat();
-    assert_eq!(
-        bench.input(IPCP, REQUEST, 1, &primary),
-        [packet(IPCP, NAK, 1, &[129, 6, 9, 9, 9, 9])]
-    );
+    assert_eq!(bench.input(IPCP, REQUEST, 1, &primary), [packet(IPCP, NAK, 1, &[129, 6, 9, 9, 9, 9])]);
     let both = [&primary[..], &[131, 6, 0, 0, 0, 0]].concat();
-    assert_eq!(
-        bench.input(IPCP, REQUEST, 2, &both),
-        [packet(IPCP, REJECT, 2, &[131, 6, 0, 0, 0, 0])]
-    );
+    assert_eq!(bench.input(IPCP, REQUEST, 2, &both), [packet(IPCP, REJECT, 2, &[131, 6, 0, 0, 0, 0])]);
 }
 
 #[test]
 fn compression_nbns_and_ip_addresses_options_are_rejected() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
-    for option in [
-        &VJ_COMPRESSION[..],
-        &[130, 6, 0, 0, 0, 0],
-        &[132, 6, 0, 0, 0, 0],
-        &[1, 10, 0, 0, 0, 0, 0, 0, 0, 0],
-    ] {
+    for option in
+        [&VJ_COMPRESSION[..], &[130, 6, 0, 0, 0, 0], &[132, 6, 0, 0, 0, 0], &[1, 10, 0, 0, 0, 0, 0, 0, 0, 0]]
+    {
         let request = [&GOOD_IPCP[..], option].concat();
-        assert_eq!(
-            bench.input(IPCP, REQUEST, 1, &request),
-            [packet(IPCP, REJECT, 1, option)]
-        );
+        assert_eq!(bench.input(IPCP, REQUEST, 1, &request), [packet(IPCP, REJECT, 1, option)]);
     }
 }
 
@@ -107,10 +74,7 @@ fn local_address_is_omitted_after_a_reject() {
     let (id, options) = last_request(&output, IPCP);
     assert_eq!(options, []);
     assert_eq!(bench.input(IPCP, ACK, id, &[]), []);
-    assert!(matches!(
-        bench.input(IPCP, REQUEST, 1, &GOOD_IPCP)[..],
-        [LinkOutput::Open(..)]
-    ));
+    assert!(matches!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP)[..], [LinkOutput::Open(..)]));
 }
 
 #[test]
@@ -132,20 +96,12 @@ fn repeated_naks_of_the_local_address_end_the_link() {
 fn ipcp_without_an_answer_ends_the_link() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let output = bench.run_until(seconds(27));
-    let requests = output
-        .iter()
-        .filter(|output| matches!(output, LinkOutput::Packet(IPCP, REQUEST, ..)))
-        .count();
+    let requests =
+        output.iter().filter(|output| matches!(output, LinkOutput::Packet(IPCP, REQUEST, ..))).count();
     assert_eq!(requests, 9);
-    assert!(matches!(
-        output.last(),
-        Some(LinkOutput::Packet(LCP, TERMINATE, ..))
-    ));
+    assert!(matches!(output.last(), Some(LinkOutput::Packet(LCP, TERMINATE, ..))));
     let output = bench.run_until(seconds(40));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::NcpTimeout(Ncp::Ipcp)))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NcpTimeout(Ncp::Ipcp))));
 }
 
 #[test]

@@ -47,19 +47,11 @@ fn identifier_chosen_by_the_peer_is_accepted_and_stored() {
     let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
     assert_eq!(bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), []);
     let output = bench.input(IPV6CP, ACK, id, &options);
-    let [LinkOutput::Open(serial, row)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(negotiated_config(row).peer, GOOD_IPV6CP[2..]);
-    assert_eq!(
-        (negotiated_config(row).local, &row.granted[..]),
-        (LOCAL_ID, &[][..])
-    );
+    assert_eq!((negotiated_config(row).local, &row.granted[..]), (LOCAL_ID, &[][..]));
     let output = bench.accept_commit(*serial);
-    assert_eq!(
-        output,
-        [packet(IPV6CP, ACK, 7, &GOOD_IPV6CP), LinkOutput::Up(Ncp::Ipv6cp)]
-    );
+    assert_eq!(output, [packet(IPV6CP, ACK, 7, &GOOD_IPV6CP), LinkOutput::Up(Ncp::Ipv6cp)]);
 }
 
 #[test]
@@ -67,21 +59,14 @@ fn s_131_zero_or_colliding_id_gets_a_nak_or_a_reject_if_both_are_zero() {
     let kept = (NAK, option(PEER_ID));
     assert_eq!(reply_to_options(ipv6cp_config(), &option(ZERO)), kept);
     assert_eq!(reply_to_options(ipv6cp_config(), &option(LOCAL_ID)), kept);
-    let none = Ipv6cpConfig {
-        local: ZERO,
-        peer: ZERO,
-        fixed: false,
-    };
+    let none = Ipv6cpConfig { local: ZERO, peer: ZERO, fixed: false };
     assert_eq!(reply_to_options(none, &option(ZERO)), (REJECT, option(ZERO)));
 }
 
 #[test]
 fn s_131_suggested_id_is_nonzero_distinct_and_has_the_u_bit_clear() {
     for peer in [ZERO, LOCAL_ID] {
-        let config = Ipv6cpConfig {
-            peer,
-            ..ipv6cp_config()
-        };
+        let config = Ipv6cpConfig { peer, ..ipv6cp_config() };
         let (code, options) = reply_to_options(config, &option(ZERO));
         let id: [u8; 8] = options[2..].try_into().expect("eight octets");
         assert_eq!(code, NAK);
@@ -91,10 +76,7 @@ fn s_131_suggested_id_is_nonzero_distinct_and_has_the_u_bit_clear() {
 
 #[test]
 fn peer_gets_a_nak_until_it_uses_its_configured_interface_id() {
-    let config = Ipv6cpConfig {
-        fixed: true,
-        ..ipv6cp_config()
-    };
+    let config = Ipv6cpConfig { fixed: true, ..ipv6cp_config() };
     assert_eq!(reply_to_options(config, &GOOD_IPV6CP), (NAK, option(PEER_ID)));
     let (mut bench, id, options) = ipv6_only_link(config);
     bench.input(IPV6CP, ACK, id, &options);
@@ -109,10 +91,7 @@ fn peer_gets_a_nak_until_it_uses_its_configured_interface_id() {
 fn compression_a_second_identifier_and_unknown_options_are_rejected() {
     for bad in [&[2, 4, 0, 0x4f][..], &option(PEER_ID), &[77, 2]] {
         let request = [&GOOD_IPV6CP[..], bad].concat();
-        assert_eq!(
-            reply_to_options(ipv6cp_config(), &request),
-            (REJECT, bad.to_vec())
-        );
+        assert_eq!(reply_to_options(ipv6cp_config(), &request), (REJECT, bad.to_vec()));
     }
     assert_eq!(
         reply_to_options(ipv6cp_config(), &[1, 6, 1, 2, 3, 4]),
@@ -125,17 +104,11 @@ fn compression_a_second_identifier_and_unknown_options_are_rejected() {
 fn missing_identifier_gets_two_naks_and_then_ends_the_protocol() {
     let (mut bench, _, _) = ipv6_only_link(ipv6cp_config());
     for id in 1..3 {
-        assert_eq!(
-            bench.input(IPV6CP, REQUEST, id, &[]),
-            [packet(IPV6CP, NAK, id, &option(PEER_ID))]
-        );
+        assert_eq!(bench.input(IPV6CP, REQUEST, id, &[]), [packet(IPV6CP, NAK, id, &option(PEER_ID))]);
     }
     bench.input(IPV6CP, REQUEST, 3, &[]);
     let cause = Cause::NoAgreement(Ncp::Ipv6cp, Direction::Local);
-    assert_eq!(
-        bench.run_until(seconds(10)).last(),
-        Some(&LinkOutput::Finished(cause))
-    );
+    assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
 }
 
 #[test]
@@ -147,16 +120,10 @@ fn s_117_s_131_peer_that_insists_on_a_zero_interface_id_is_refused() {
             [packet(IPV6CP, NAK, id, &option(PEER_ID))]
         );
     }
-    assert_eq!(
-        bench.input(IPV6CP, REQUEST, 5, &option(ZERO)),
-        [packet(IPV6CP, REJECT, 5, &option(ZERO))]
-    );
+    assert_eq!(bench.input(IPV6CP, REQUEST, 5, &option(ZERO)), [packet(IPV6CP, REJECT, 5, &option(ZERO))]);
     bench.input(IPV6CP, REQUEST, 6, &option(ZERO));
     let output = bench.run_until(seconds(20));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipv6cp)))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipv6cp))));
 }
 
 #[test]
@@ -183,9 +150,7 @@ fn negotiated_local_interface_id_is_stored() {
     let output = bench.input(IPV6CP, NAK, id, &option(wanted));
     let (id, options) = last_request(&output, IPV6CP);
     let output = bench.input(IPV6CP, ACK, id, &options);
-    let [LinkOutput::Open(serial, row)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, row)] = &output[..] else { panic!("{output:?}") };
     assert_eq!(negotiated_config(row).local, wanted);
     assert_eq!(
         bench.accept_commit(*serial),
@@ -200,10 +165,7 @@ fn local_identifier_is_omitted_after_a_reject() {
     let (id, options) = last_request(&output, IPV6CP);
     assert_eq!(options, []);
     assert_eq!(bench.input(IPV6CP, ACK, id, &[]), []);
-    assert!(matches!(
-        bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP)[..],
-        [LinkOutput::Open(..)]
-    ));
+    assert!(matches!(bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP)[..], [LinkOutput::Open(..)]));
 }
 
 #[test]
@@ -215,10 +177,7 @@ fn repeated_naks_of_the_local_identifier_end_the_protocol() {
     }
     bench.input(IPV6CP, NAK, id, &option(ZERO));
     let cause = Cause::NoAgreement(Ncp::Ipv6cp, Direction::Peer);
-    assert_eq!(
-        bench.run_until(seconds(10)).last(),
-        Some(&LinkOutput::Finished(cause))
-    );
+    assert_eq!(bench.run_until(seconds(10)).last(), Some(&LinkOutput::Finished(cause)));
 }
 
 #[test]
@@ -227,17 +186,11 @@ fn unauthorized_ncp_gets_a_protocol_reject_and_the_link_stays_up() {
     let output = bench.input(IPV6CP, REQUEST, 1, &GOOD_IPV6CP);
     let rejected = [&[0x80, 0x57, 1, 1, 0, 14][..], &GOOD_IPV6CP].concat();
     assert!(matches!(&output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, _, data)] if *data == rejected));
-    assert_eq!(
-        (bench.link.row(), &bench.counts[..]),
-        (Some(&row), &[Counter::UnknownProtocol][..])
-    );
+    assert_eq!((bench.link.row(), &bench.counts[..]), (Some(&row), &[Counter::UnknownProtocol][..]));
     // Likewise, an IPv6-only link rejects IPCP.
     let (mut bench, _, _) = ipv6_only_link(ipv6cp_config());
     let output = bench.input(IPCP, REQUEST, 1, &GOOD_IPCP);
-    assert!(
-        matches!(output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, ..)]),
-        "{output:?}"
-    );
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, PROTOCOL_REJECT, ..)]), "{output:?}");
 }
 
 #[test]
@@ -245,14 +198,9 @@ fn ipv6_only_link_is_restored_from_its_stored_state() {
     let (mut bench, id, options) = ipv6_only_link(ipv6cp_config());
     bench.input(IPV6CP, ACK, id, &options);
     let output = bench.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP);
-    let [LinkOutput::Open(_, row)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(_, row)] = &output[..] else { panic!("{output:?}") };
     let mut again = LinkFixture::resume(LinkConfig::default(), row, seconds(1), 5);
     assert_eq!(again.link.row(), Some(row));
     // The peer retransmits because the Configure-Ack was lost.
-    assert_eq!(
-        again.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP),
-        [packet(IPV6CP, ACK, 7, &GOOD_IPV6CP)]
-    );
+    assert_eq!(again.input(IPV6CP, REQUEST, 7, &GOOD_IPV6CP), [packet(IPV6CP, ACK, 7, &GOOD_IPV6CP)]);
 }

@@ -6,10 +6,7 @@ use crate::fixture::*;
 
 /// The magic number in a list of LCP options.
 fn magic_of(options: &[u8]) -> Vec<u8> {
-    let at = options
-        .windows(2)
-        .position(|pair| pair == [5, 6])
-        .expect("a magic number");
+    let at = options.windows(2).position(|pair| pair == [5, 6]).expect("a magic number");
     options[at + 2..at + 6].to_vec()
 }
 
@@ -28,13 +25,7 @@ fn s_92_s_110_s_111_malformed_input_is_dropped_without_an_answer() {
         assert_eq!(bench.input_raw(octets), [], "{octets:02x?}");
     }
     use Counter::{Discarded, MalformedFrame, MalformedPacket};
-    let counted = [
-        MalformedFrame,
-        MalformedFrame,
-        MalformedFrame,
-        MalformedPacket,
-        MalformedPacket,
-    ];
+    let counted = [MalformedFrame, MalformedFrame, MalformedFrame, MalformedPacket, MalformedPacket];
     assert_eq!(bench.counts, [&counted[..], &[Discarded, Discarded]].concat());
 }
 
@@ -77,13 +68,8 @@ fn s_112_looped_back_requests_end_the_link() {
         (id, options) = next;
     }
     let output = bench.input(LCP, REQUEST, id, &options);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else {
-        panic!("{output:?}")
-    };
-    assert_eq!(
-        bench.input(LCP, TERMINATE_ACK, *id, &[]),
-        [LinkOutput::Finished(Cause::Loop)]
-    );
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else { panic!("{output:?}") };
+    assert_eq!(bench.input(LCP, TERMINATE_ACK, *id, &[]), [LinkOutput::Finished(Cause::Loop)]);
 }
 
 #[test]
@@ -92,10 +78,7 @@ fn accidental_magic_number_collision_is_resolved_by_a_nak() {
     let (_, options) = last_request(&output, LCP);
     let output = bench.input(LCP, REQUEST, 9, &options);
     assert!(matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 9, _)]));
-    assert_eq!(
-        bench.input(LCP, REQUEST, 10, &PEER_OPTIONS),
-        [packet(LCP, ACK, 10, &PEER_OPTIONS)]
-    );
+    assert_eq!(bench.input(LCP, REQUEST, 10, &PEER_OPTIONS), [packet(LCP, ACK, 10, &PEER_OPTIONS)]);
 }
 
 #[test]
@@ -136,10 +119,7 @@ fn s_114_reject_with_unrequested_or_reordered_options_is_dropped() {
 
 #[test]
 fn s_115_reject_of_authentication_ends_the_link() {
-    let config = LinkConfig {
-        auth: vec![AuthMethod::ChapMd5],
-        ..LinkConfig::default()
-    };
+    let config = LinkConfig { auth: vec![AuthMethod::ChapMd5], ..LinkConfig::default() };
     let (mut bench, output) = LinkFixture::start(config);
     let (id, options) = last_request(&output, LCP);
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
@@ -148,10 +128,7 @@ fn s_115_reject_of_authentication_ends_the_link() {
     let output = bench.run_until(seconds(10));
     let cause = Cause::AuthUnacceptable(AuthMethod::ChapMd5);
     assert_eq!(output.last(), Some(&LinkOutput::Finished(cause)));
-    assert_eq!(
-        (cause.code(), cause.protocol(), cause.direction()),
-        (15, CHAP, Direction::Peer)
-    );
+    assert_eq!((cause.code(), cause.protocol(), cause.direction()), (15, CHAP, Direction::Peer));
     assert_eq!(cause.cdn_result(), 3);
 }
 
@@ -167,10 +144,7 @@ fn s_115_reject_of_mru_or_magic_drops_the_option() {
     assert_eq!(left, []);
     assert_eq!(bench.input(LCP, ACK, id, &[]), []);
     let output = bench.input(LCP, REQUEST, 1, &PEER_OPTIONS);
-    assert!(matches!(
-        output[..],
-        [LinkOutput::Packet(LCP, ACK, 1, _), LinkOutput::Authenticate(..)]
-    ));
+    assert!(matches!(output[..], [LinkOutput::Packet(LCP, ACK, 1, _), LinkOutput::Authenticate(..)]));
 }
 
 #[test]
@@ -192,14 +166,9 @@ fn s_116_nak_of_authentication_selects_the_next_allowed_method() {
     assert_eq!(options[4..9], [3, 5, 0xc2, 0x23, 5]);
     // The list is exhausted.
     let output = bench.input(LCP, NAK, id, &[3, 4, 0xc2, 0x27]);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else { panic!("{output:?}") };
     let output = bench.input(LCP, TERMINATE_ACK, *id, &[]);
-    assert_eq!(
-        output,
-        [LinkOutput::Finished(Cause::AuthUnacceptable(AuthMethod::ChapMd5))]
-    );
+    assert_eq!(output, [LinkOutput::Finished(Cause::AuthUnacceptable(AuthMethod::ChapMd5))]);
 }
 
 /// RFC 1661 §5.3: a Nak may list an option several times, and one of the values is to be chosen.
@@ -222,10 +191,7 @@ fn s_116_first_allowed_of_several_proposed_methods_is_selected() {
 
 #[test]
 fn s_116_pap_is_not_offered_when_only_chap_is_allowed() {
-    let config = LinkConfig {
-        auth: vec![AuthMethod::ChapMd5],
-        ..LinkConfig::default()
-    };
+    let config = LinkConfig { auth: vec![AuthMethod::ChapMd5], ..LinkConfig::default() };
     let (mut bench, output) = LinkFixture::start(config);
     let (id, _) = last_request(&output, LCP);
     let output = bench.input(LCP, NAK, id, &[3, 4, 0xc0, 0x23]);
@@ -237,19 +203,10 @@ fn s_117_unacceptable_option_is_rejected_after_five_naks() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     let tiny = [1, 4, 0, 64];
     for id in 0..5 {
-        assert_eq!(
-            bench.input(LCP, REQUEST, id, &tiny),
-            [packet(LCP, NAK, id, &[1, 4, 0, 128])]
-        );
+        assert_eq!(bench.input(LCP, REQUEST, id, &tiny), [packet(LCP, NAK, id, &[1, 4, 0, 128])]);
     }
-    assert_eq!(
-        bench.input(LCP, REQUEST, 5, &tiny),
-        [packet(LCP, REJECT, 5, &tiny)]
-    );
-    assert_eq!(
-        bench.input(LCP, REQUEST, 6, &PEER_OPTIONS),
-        [packet(LCP, ACK, 6, &PEER_OPTIONS)]
-    );
+    assert_eq!(bench.input(LCP, REQUEST, 5, &tiny), [packet(LCP, REJECT, 5, &tiny)]);
+    assert_eq!(bench.input(LCP, REQUEST, 6, &PEER_OPTIONS), [packet(LCP, ACK, 6, &PEER_OPTIONS)]);
 }
 
 #[test]
@@ -294,10 +251,7 @@ fn s_118_lcp_that_never_converges_times_out() {
 
 #[test]
 fn s_119_ipcp_before_authentication_is_dropped() {
-    let config = LinkConfig {
-        auth: vec![AuthMethod::Pap],
-        ..LinkConfig::default()
-    };
+    let config = LinkConfig { auth: vec![AuthMethod::Pap], ..LinkConfig::default() };
     let (mut bench, output) = LinkFixture::start(config);
     assert_eq!(bench.input(IPCP, REQUEST, 1, &GOOD_IPCP), []);
     bench.open_lcp(&output);
@@ -313,9 +267,7 @@ fn s_119_s_120_unknown_protocol_is_rejected_only_in_the_network_phase() {
     let output = bench.open_lcp(&output);
     assert_eq!(bench.input(0x8281, REQUEST, 1, &[1, 2]), []);
     assert_eq!(bench.counts, [Counter::WrongPhase; 2]);
-    let [LinkOutput::Authenticate(serial, _)] = output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = output[..] else { panic!("{output:?}") };
     bench.verdict(serial, accept());
     let first = bench.input(0x8281, REQUEST, 1, &[1, 2]);
     let second = bench.input(0x8281, REQUEST, 1, &[1, 2]);
@@ -348,9 +300,7 @@ fn s_122_protocol_reject_of_lcp_is_fatal() {
 fn s_122_protocol_reject_of_ipcp_ends_an_ipv4_only_link() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let output = bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x21, 1, 1, 0, 4]);
-    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Packet(LCP, TERMINATE, id, _)] = &output[..] else { panic!("{output:?}") };
     let output = bench.input(LCP, TERMINATE_ACK, *id, &[]);
     assert_eq!(output, [LinkOutput::Finished(Cause::NoNcp(Some(Ncp::Ipcp)))]);
 }
@@ -358,10 +308,7 @@ fn s_122_protocol_reject_of_ipcp_ends_an_ipv4_only_link() {
 #[test]
 fn protocol_reject_of_something_we_never_sent_changes_nothing() {
     let (mut bench, _) = LinkFixture::open(config_without_auth());
-    assert_eq!(
-        bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x57, 1, 1, 0, 4]),
-        []
-    );
+    assert_eq!(bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0x57, 1, 1, 0, 4]), []);
     assert_eq!(bench.counts, [Counter::ProtocolRejected]);
 }
 
@@ -369,36 +316,21 @@ fn protocol_reject_of_something_we_never_sent_changes_nothing() {
 fn s_124_terminate_request_is_acked_and_ends_the_link_after_a_timeout() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     bench.open_lcp(&output);
-    assert_eq!(
-        bench.input(LCP, TERMINATE, 9, b"bye"),
-        [packet(LCP, TERMINATE_ACK, 9, &[])]
-    );
-    assert_eq!(
-        bench.input(LCP, TERMINATE, 10, b"bye"),
-        [packet(LCP, TERMINATE_ACK, 10, &[])]
-    );
+    assert_eq!(bench.input(LCP, TERMINATE, 9, b"bye"), [packet(LCP, TERMINATE_ACK, 9, &[])]);
+    assert_eq!(bench.input(LCP, TERMINATE, 10, b"bye"), [packet(LCP, TERMINATE_ACK, 10, &[])]);
     let cause = Cause::Terminated(Direction::Peer);
     let output = bench.run_until(seconds(3));
     assert_eq!(output, [LinkOutput::Finished(cause)]);
-    assert_eq!(
-        (cause.code(), cause.direction(), cause.cdn_result()),
-        (3, Direction::Peer, 3)
-    );
+    assert_eq!((cause.code(), cause.direction(), cause.cdn_result()), (3, Direction::Peer, 3));
     assert_eq!(bench.input(LCP, REQUEST, 1, &PEER_OPTIONS), []);
 }
 
 #[test]
 fn terminate_request_before_lcp_opens_becomes_the_disconnect_cause() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
-    assert_eq!(
-        bench.input(LCP, TERMINATE, 9, &[]),
-        [packet(LCP, TERMINATE_ACK, 9, &[])]
-    );
+    assert_eq!(bench.input(LCP, TERMINATE, 9, &[]), [packet(LCP, TERMINATE_ACK, 9, &[])]);
     let output = bench.run_until(seconds(60));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::Terminated(Direction::Peer)))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::Terminated(Direction::Peer))));
 }
 
 #[test]
@@ -406,41 +338,23 @@ fn s_135_multilink_options_are_rejected() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     let multilink = [17, 4, 0x05, 0xdc, 18, 2, 19, 3, 0];
     let request = [&PEER_OPTIONS[..], &multilink].concat();
-    assert_eq!(
-        bench.input(LCP, REQUEST, 1, &request),
-        [packet(LCP, REJECT, 1, &multilink)]
-    );
+    assert_eq!(bench.input(LCP, REQUEST, 1, &request), [packet(LCP, REJECT, 1, &multilink)]);
 }
 
 #[test]
 fn unsupported_options_are_rejected_and_harmless_ones_acknowledged() {
     let (mut bench, _) = LinkFixture::start(config_without_auth());
     let harmless = [2, 6, 0, 0x0a, 0, 0, 5, 6, 1, 2, 3, 4, 7, 2, 8, 2];
-    assert_eq!(
-        bench.input(LCP, REQUEST, 1, &harmless),
-        [packet(LCP, ACK, 1, &harmless)]
-    );
-    for option in [
-        &[3, 4, 0xc0, 0x23][..],
-        &[4, 8, 0xc0, 0x25, 0, 0, 0, 1],
-        &[9, 3, 1],
-        &[13, 3, 6],
-        &[15, 2],
-    ] {
-        assert_eq!(
-            bench.input(LCP, REQUEST, 2, option),
-            [packet(LCP, REJECT, 2, option)]
-        );
+    assert_eq!(bench.input(LCP, REQUEST, 1, &harmless), [packet(LCP, ACK, 1, &harmless)]);
+    for option in
+        [&[3, 4, 0xc0, 0x23][..], &[4, 8, 0xc0, 0x25, 0, 0, 0, 1], &[9, 3, 1], &[13, 3, 6], &[15, 2]]
+    {
+        assert_eq!(bench.input(LCP, REQUEST, 2, option), [packet(LCP, REJECT, 2, option)]);
     }
     // Invalid lengths and values get a Nak.
-    for (option, wanted) in [
-        (&[2, 4, 0, 0][..], &[2, 6, 0, 0, 0, 0][..]),
-        (&[1, 3, 9], &[1, 4, 0x05, 0xdc]),
-    ] {
-        assert_eq!(
-            bench.input(LCP, REQUEST, 3, option),
-            [packet(LCP, NAK, 3, wanted)]
-        );
+    for (option, wanted) in [(&[2, 4, 0, 0][..], &[2, 6, 0, 0, 0, 0][..]), (&[1, 3, 9], &[1, 4, 0x05, 0xdc])]
+    {
+        assert_eq!(bench.input(LCP, REQUEST, 3, option), [packet(LCP, NAK, 3, wanted)]);
     }
     let output = bench.input(LCP, REQUEST, 4, &[5, 6, 0, 0, 0, 0]);
     assert!(matches!(&output[..], [LinkOutput::Packet(LCP, NAK, 4, wanted)] if magic_of(wanted) != [0; 4]));
@@ -478,8 +392,5 @@ fn setup_timeout_ends_a_link_stuck_in_authentication() {
     let output = bench.run_until(seconds(60));
     assert!(matches!(output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]));
     let output = bench.run_until(seconds(70));
-    assert_eq!(
-        output.last(),
-        Some(&LinkOutput::Finished(Cause::AuthTimeout(None)))
-    );
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AuthTimeout(None))));
 }

@@ -14,9 +14,7 @@ const STATELESS_128: [u8; 6] = [18, 6, 1, 0, 0, 0x40];
 fn authenticated_link(mode: Mode, keys: Option<Keys>) -> (LinkFixture, Vec<LinkOutput>) {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     let output = bench.open_lcp(&output);
-    let [LinkOutput::Authenticate(serial, _)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
     bench.link.request_mppe(mode, keys);
     let output = bench.verdict(*serial, accept());
     (bench, output)
@@ -40,18 +38,14 @@ fn open() -> LinkFixture {
     assert_eq!(output[0], packet(CCP, ACK, 1, &STATELESS_128));
     let (id, options) = last_request(&output, IPCP);
     let output = bench.input(IPCP, ACK, id, &options);
-    let [LinkOutput::Open(serial, _)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Open(serial, _)] = &output[..] else { panic!("{output:?}") };
     bench.accept_commit(*serial);
     assert_eq!(bench.link.mppe_keys(), Some(&Keys::new([1; 16], [2; 16])));
     bench
 }
 
 fn contains_packet(output: &[LinkOutput], protocol: u16, code: u8) -> bool {
-    output
-        .iter()
-        .any(|output| matches!(output, LinkOutput::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
+    output.iter().any(|output| matches!(output, LinkOutput::Packet(p, c, ..) if (*p, *c) == (protocol, code)))
 }
 
 #[test]
@@ -63,10 +57,7 @@ fn weaker_modes_get_a_nak_and_compression_gets_a_reject() {
         assert_eq!(output, [packet(CCP, NAK, 1, &STATELESS_128)]);
     }
     let (mut bench, _) = negotiating(Mode::Required);
-    assert_eq!(
-        bench.input(CCP, REQUEST, 1, &[]),
-        [packet(CCP, NAK, 1, &STATELESS_128)]
-    );
+    assert_eq!(bench.input(CCP, REQUEST, 1, &[]), [packet(CCP, NAK, 1, &STATELESS_128)]);
     let deflate = [26, 4, 0x78, 0];
     let output = bench.input(CCP, REQUEST, 2, &[&STATELESS_128[..], &deflate].concat());
     assert_eq!(output, [packet(CCP, REJECT, 2, &deflate)]);
@@ -81,11 +72,7 @@ fn peer_refusing_mppe_ends_the_link_only_if_mppe_is_required() {
         |bench, id| bench.input(CCP, REJECT, id, &STATELESS_128),
         |bench, _| bench.input(CCP, TERMINATE, 1, &[]),
         |bench, _| bench.input(LCP, PROTOCOL_REJECT, 1, &[0x80, 0xfd, 1, 1, 0, 4]),
-        |bench, _| {
-            (0..20)
-                .flat_map(|id| bench.input(CCP, REQUEST, id, &[18, 6, 1, 0, 0, 0x20]))
-                .collect()
-        },
+        |bench, _| (0..20).flat_map(|id| bench.input(CCP, REQUEST, id, &[18, 6, 1, 0, 0, 0x20])).collect(),
         |bench, _| {
             bench.input(IPCP, REQUEST, 7, &GOOD_IPCP);
             bench.run_until(seconds(120))
@@ -95,15 +82,8 @@ fn peer_refusing_mppe_ends_the_link_only_if_mppe_is_required() {
         for (mode, continues) in [(Mode::Required, false), (Mode::Optional, true)] {
             let (mut bench, id) = negotiating(mode);
             let output = refuse(&mut bench, id);
-            assert_eq!(
-                contains_packet(&output, IPCP, REQUEST),
-                continues,
-                "{number}: {output:?}"
-            );
-            assert!(
-                continues || contains_packet(&output, LCP, TERMINATE),
-                "{number}: {output:?}"
-            );
+            assert_eq!(contains_packet(&output, IPCP, REQUEST), continues, "{number}: {output:?}");
+            assert!(continues || contains_packet(&output, LCP, TERMINATE), "{number}: {output:?}");
             assert_eq!(bench.link.mppe_status() == Status::Off, continues, "{number}");
         }
     }
@@ -113,9 +93,7 @@ fn peer_refusing_mppe_ends_the_link_only_if_mppe_is_required() {
 fn closing_link_no_longer_waits_for_the_auth_result() {
     let (mut bench, output) = LinkFixture::start(config_without_auth());
     let output = bench.open_lcp(&output);
-    let [LinkOutput::Authenticate(serial, _)] = &output[..] else {
-        panic!("{output:?}")
-    };
+    let [LinkOutput::Authenticate(serial, _)] = &output[..] else { panic!("{output:?}") };
     assert!(bench.link.awaits_verdict(*serial) && !bench.link.awaits_verdict(serial + 1));
     bench.close(holdfast_ppp::Cause::Administrative);
     assert!(!bench.link.awaits_verdict(*serial));
@@ -124,29 +102,17 @@ fn closing_link_no_longer_waits_for_the_auth_result() {
 #[test]
 fn without_keys_ccp_does_not_start() {
     let (bench, output) = authenticated_link(Mode::Required, None);
-    assert!(
-        matches!(&output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]),
-        "{output:?}"
-    );
+    assert!(matches!(&output[..], [LinkOutput::Packet(LCP, TERMINATE, ..)]), "{output:?}");
     assert_eq!(bench.link.mppe_status(), Status::NoKeys);
     let (_, output) = authenticated_link(Mode::Optional, None);
-    assert!(
-        matches!(&output[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]),
-        "{output:?}"
-    );
+    assert!(matches!(&output[..], [LinkOutput::Packet(IPCP, REQUEST, ..)]), "{output:?}");
 }
 
 #[test]
 fn ccp_reset_and_duplicate_request_are_acked_and_mppe_stays_on() {
     let mut bench = open();
-    assert_eq!(
-        bench.input(CCP, RESET_REQUEST, 9, &[]),
-        [packet(CCP, RESET_ACK, 9, &[])]
-    );
-    assert_eq!(
-        bench.input(CCP, REQUEST, 1, &STATELESS_128),
-        [packet(CCP, ACK, 1, &STATELESS_128)]
-    );
+    assert_eq!(bench.input(CCP, RESET_REQUEST, 9, &[]), [packet(CCP, RESET_ACK, 9, &[])]);
+    assert_eq!(bench.input(CCP, REQUEST, 1, &STATELESS_128), [packet(CCP, ACK, 1, &STATELESS_128)]);
     assert_eq!(bench.link.mppe_status(), Status::On);
 }
 
@@ -158,10 +124,7 @@ fn stopping_or_restarting_ccp_ends_the_link_even_after_a_failover() {
         bench.link.resume_mppe();
         bench.link.set_data_seen();
         let output = bench.input(CCP, code, 2, data);
-        assert!(
-            matches!(&output[..], [LinkOutput::Leave(_, Some(_))]),
-            "{output:?}"
-        );
+        assert!(matches!(&output[..], [LinkOutput::Leave(_, Some(_))]), "{output:?}");
         assert_eq!(bench.link.mppe_status(), Status::Interrupted);
     }
 }

@@ -33,14 +33,7 @@ enum RandomAction {
 }
 
 fn step() -> impl Strategy<Value = RandomAction> {
-    let protocol = prop_oneof![
-        Just(LCP),
-        Just(IPCP),
-        Just(IPV6CP),
-        Just(PAP),
-        Just(CHAP),
-        Just(0x80fd)
-    ];
+    let protocol = prop_oneof![Just(LCP), Just(IPCP), Just(IPV6CP), Just(PAP), Just(CHAP), Just(0x80fd)];
     prop_oneof![
         1 => vec(any::<u8>(), 0..40).prop_map(RandomAction::Raw),
         3 => (protocol, 0..16u8, any::<u8>(), vec(any::<u8>(), 0..20))
@@ -106,9 +99,9 @@ impl ModelCheckedLink {
                 None => Vec::new(),
             },
             RandomAction::Verdict(good) => match self.authentication.take() {
-                Some(serial) => self
-                    .bench
-                    .verdict(serial, if good { accept_dual_stack() } else { reject(b"") }),
+                Some(serial) => {
+                    self.bench.verdict(serial, if good { accept_dual_stack() } else { reject(b"") })
+                }
                 None => Vec::new(),
             },
             RandomAction::Wait(millis) => {

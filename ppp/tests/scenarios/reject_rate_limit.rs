@@ -17,11 +17,9 @@ fn count_rejects(bench: &mut LinkFixture, protocol: u16, code: u8, frames: u32, 
 
 #[test]
 fn rejects_are_rate_limited() {
-    for (protocol, code, answer) in [
-        (0x8281, REQUEST, PROTOCOL_REJECT),
-        (LCP, 99, CODE_REJECT),
-        (IPCP, 99, CODE_REJECT),
-    ] {
+    for (protocol, code, answer) in
+        [(0x8281, REQUEST, PROTOCOL_REJECT), (LCP, 99, CODE_REJECT), (IPCP, 99, CODE_REJECT)]
+    {
         let (mut bench, _) = LinkFixture::open(config_without_auth());
         assert_eq!(count_rejects(&mut bench, protocol, code, 100, answer), 8);
         assert_eq!(count_rejects(&mut bench, protocol, code, 100, answer), 0);

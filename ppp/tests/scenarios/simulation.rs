@@ -88,11 +88,7 @@ impl Simulation {
             Some(row) => Link::resume(self.now, self.config.clone(), row, self.seeds),
             None => Link::start(self.now, self.config.clone(), None, self.seeds),
         };
-        let open = |ncp| {
-            self.row
-                .as_ref()
-                .is_some_and(|row| row.ncps.iter().any(|open| open.ncp() == ncp))
-        };
+        let open = |ncp| self.row.as_ref().is_some_and(|row| row.ncps.iter().any(|open| open.ncp() == ncp));
         (self.up, self.up6) = (open(Ncp::Ipcp), open(Ncp::Ipv6cp));
         self.exchange();
     }
@@ -116,11 +112,7 @@ impl Simulation {
     }
 
     fn step(&mut self) {
-        while let Some(first) = self
-            .events
-            .first_entry()
-            .filter(|first| first.key().0 <= self.now)
-        {
+        while let Some(first) = self.events.first_entry().filter(|first| first.key().0 <= self.now) {
             match first.remove() {
                 ScheduledEvent::ToServer(octets) => self.link.handle_input(self.now, &octets),
                 ScheduledEvent::ToClient(octets) => self.client.handle_input(self.now, &octets),
@@ -179,10 +171,7 @@ impl Simulation {
                         message: Vec::new(),
                         ms_chap_success: None,
                     },
-                    (None, Some(_)) => Verdict::Reject {
-                        message: Vec::new(),
-                        ms_chap_error: None,
-                    },
+                    (None, Some(_)) => Verdict::Reject { message: Vec::new(), ms_chap_error: None },
                 };
                 self.schedule(RADIUS_DELAY, ScheduledEvent::Verdict(serial, verdict));
             }
@@ -211,14 +200,8 @@ impl Simulation {
             parse_options(packet.data).unwrap();
         }
         if matches!((frame.protocol, packet.code), (IPCP | IPV6CP, ACK)) {
-            let row = self
-                .row
-                .as_ref()
-                .expect("a Configure-Ack was sent without a committed row");
-            let ncp = row
-                .ncps
-                .iter()
-                .find(|open| open.ncp().protocol() == frame.protocol);
+            let row = self.row.as_ref().expect("a Configure-Ack was sent without a committed row");
+            let ncp = row.ncps.iter().find(|open| open.ncp().protocol() == frame.protocol);
             assert_eq!(
                 ncp.map(|open| open.request_id),
                 Some(packet.id),

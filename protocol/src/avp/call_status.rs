@@ -64,10 +64,7 @@ impl Accm {
     }
 
     pub(crate) fn from_value(value: &[u8]) -> Option<Self> {
-        Some(Self {
-            send: dword(value, 2)?,
-            receive: dword(value, 6)?,
-        })
+        Some(Self { send: dword(value, 2)?, receive: dword(value, 6)? })
     }
 }
 

@@ -22,11 +22,7 @@ impl Q931Cause {
 
     pub(crate) fn from_value(value: &[u8]) -> Option<Self> {
         let (head, text) = value.split_first_chunk::<3>()?;
-        Some(Self {
-            cause: u16::from_be_bytes([head[0], head[1]]),
-            message: head[2],
-            text: text.to_vec(),
-        })
+        Some(Self { cause: u16::from_be_bytes([head[0], head[1]]), message: head[2], text: text.to_vec() })
     }
 }
 

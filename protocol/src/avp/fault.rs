@@ -116,10 +116,7 @@ impl Fault {
                 return ResultCode::with_error(stop_result::VERSION_UNSUPPORTED, 1, self.kind.to_string());
             }
             FaultKind::Truncated | FaultKind::Length { .. } => error_code::WRONG_LENGTH,
-            FaultKind::Hidden {
-                reason: HidingError::Length,
-                ..
-            } => error_code::WRONG_LENGTH,
+            FaultKind::Hidden { reason: HidingError::Length, .. } => error_code::WRONG_LENGTH,
             FaultKind::NoMessageType
             | FaultKind::Value { .. }
             | FaultKind::HiddenForbidden { .. }

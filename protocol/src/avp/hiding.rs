@@ -48,13 +48,7 @@ pub fn hide(attribute: u16, value: &[u8], padding: usize, secret: &Secret, rando
     octets.extend_from_slice(&(value.len() as u16).to_be_bytes());
     octets.extend_from_slice(value);
     octets.resize(2 + value.len() + padding, 0);
-    cipher(
-        &mut octets,
-        attribute,
-        secret,
-        random_vector,
-        HidingOperation::Hide,
-    );
+    cipher(&mut octets, attribute, secret, random_vector, HidingOperation::Hide);
     octets
 }
 
@@ -66,19 +60,10 @@ pub fn unhide(
     random_vector: &[u8],
 ) -> Result<Vec<u8>, HidingError> {
     let mut octets = hidden.to_vec();
-    cipher(
-        &mut octets,
-        attribute,
-        secret,
-        random_vector,
-        HidingOperation::Unhide,
-    );
+    cipher(&mut octets, attribute, secret, random_vector, HidingOperation::Unhide);
     let (length, padded) = octets.split_first_chunk::<2>().ok_or(HidingError::Length)?;
     let length = usize::from(u16::from_be_bytes(*length));
-    padded
-        .get(..length)
-        .map(<[u8]>::to_vec)
-        .ok_or(HidingError::Length)
+    padded.get(..length).map(<[u8]>::to_vec).ok_or(HidingError::Length)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -119,15 +104,11 @@ fn cipher(
 mod tests {
     use super::*;
 
-    const RANDOM_VECTOR: [u8; 16] = [
-        0xa0, 0xa1, 0xa2, 0xa3, 0xa4, 0xa5, 0xa6, 0xa7, 0xa8, 0xa9, 0xaa, 0xab, 0xac, 0xad, 0xae, 0xaf,
-    ];
+    const RANDOM_VECTOR: [u8; 16] =
+        [0xa0, 0xa1, 0xa2, 0xa3, 0xa4, 0xa5, 0xa6, 0xa7, 0xa8, 0xa9, 0xaa, 0xab, 0xac, 0xad, 0xae, 0xaf];
 
     fn octets(hex: &str) -> Vec<u8> {
-        (0..hex.len())
-            .step_by(2)
-            .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex"))
-            .collect()
+        (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hex")).collect()
     }
 
     #[test]
@@ -136,11 +117,7 @@ mod tests {
         let cases = [
             (9, octets("1234"), "d69c0280"),
             (9, octets("1234"), "d69c0280a416fe803a6b9eed32237980"),
-            (
-                30,
-                b"user@example.net".to_vec(),
-                "5f29b6f617a7c468f2419a69b0a32eebe2db",
-            ),
+            (30, b"user@example.net".to_vec(), "5f29b6f617a7c468f2419a69b0a32eebe2db"),
             (
                 33,
                 b"correct horse battery staple".to_vec(),
@@ -148,20 +125,14 @@ mod tests {
             ),
         ];
         for (attribute, clear, hidden) in cases {
-            assert_eq!(
-                unhide(attribute, &octets(hidden), &secret, &RANDOM_VECTOR),
-                Ok(clear)
-            );
+            assert_eq!(unhide(attribute, &octets(hidden), &secret, &RANDOM_VECTOR), Ok(clear));
         }
     }
 
     #[test]
     fn hiding_without_padding_matches_the_test_vectors() {
         let secret = Secret::new("tunnel-secret");
-        assert_eq!(
-            hide(9, &[0x12, 0x34], 0, &secret, &RANDOM_VECTOR),
-            octets("d69c0280")
-        );
+        assert_eq!(hide(9, &[0x12, 0x34], 0, &secret, &RANDOM_VECTOR), octets("d69c0280"));
         assert_eq!(
             hide(30, b"user@example.net", 0, &secret, &RANDOM_VECTOR),
             octets("5f29b6f617a7c468f2419a69b0a32eebe2db")
@@ -182,13 +153,7 @@ mod tests {
     #[test]
     fn s_63_wrong_secret_is_detected_by_an_invalid_length() {
         let hidden = hide(9, &[0x12, 0x34], 0, &Secret::new("one"), &RANDOM_VECTOR);
-        assert_eq!(
-            unhide(9, &hidden, &Secret::new("two"), &RANDOM_VECTOR),
-            Err(HidingError::Length)
-        );
-        assert_eq!(
-            unhide(9, &[7], &Secret::new("one"), &RANDOM_VECTOR),
-            Err(HidingError::Length)
-        );
+        assert_eq!(unhide(9, &hidden, &Secret::new("two"), &RANDOM_VECTOR), Err(HidingError::Length));
+        assert_eq!(unhide(9, &[7], &Secret::new("one"), &RANDOM_VECTOR), Err(HidingError::Length));
     }
 }

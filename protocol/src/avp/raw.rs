@@ -59,11 +59,7 @@ impl<'a> Iterator for Avps<'a> {
         let Some((avp, rest)) = split(self.rest) else {
             let leftover = self.rest.len() < AVP_HEADER_LEN;
             self.rest = &[];
-            return Some(Err(if leftover {
-                Truncated::Leftover
-            } else {
-                Truncated::Length
-            }));
+            return Some(Err(if leftover { Truncated::Leftover } else { Truncated::Length }));
         };
         self.rest = rest;
         Some(Ok(avp))
@@ -93,16 +89,9 @@ impl Avp<'_> {
     /// # Panics
     /// If the value exceeds [`MAX_VALUE_LEN`].
     pub fn encode(&self, out: &mut Vec<u8>) {
-        assert!(
-            self.value.len() <= MAX_VALUE_LEN,
-            "an AVP's value is truncated before it is encoded"
-        );
+        assert!(self.value.len() <= MAX_VALUE_LEN, "an AVP's value is truncated before it is encoded");
         let mut first = (AVP_HEADER_LEN + self.value.len()) as u16;
-        for (set, flag) in [
-            (self.mandatory, MANDATORY),
-            (self.hidden, HIDDEN),
-            (self.reserved, RESERVED),
-        ] {
+        for (set, flag) in [(self.mandatory, MANDATORY), (self.hidden, HIDDEN), (self.reserved, RESERVED)] {
             if set {
                 first |= flag;
             }

@@ -17,20 +17,12 @@ pub struct ResultCode {
 impl ResultCode {
     /// A result without an error code.
     pub fn new(result: u16) -> Self {
-        Self {
-            result,
-            error: None,
-            text: Vec::new(),
-        }
+        Self { result, error: None, text: Vec::new() }
     }
 
     /// A result with an error code and a text, which may be empty.
     pub fn with_error(result: u16, error: u16, text: impl Into<Vec<u8>>) -> Self {
-        Self {
-            result,
-            error: Some(error),
-            text: text.into(),
-        }
+        Self { result, error: Some(error), text: text.into() }
     }
 
     pub(crate) fn value(&self) -> Vec<u8> {

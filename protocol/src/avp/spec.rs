@@ -52,12 +52,7 @@ pub(crate) struct AvpSpec {
 }
 
 const fn row(attribute: u16, m: u8, h: char, shape: ValueFormat) -> AvpSpec {
-    AvpSpec {
-        attribute,
-        mandatory: m == 1,
-        hideable: h == 'y',
-        shape,
-    }
+    AvpSpec { attribute, mandatory: m == 1, hideable: h == 'y', shape }
 }
 
 use ValueFormat::{AtLeast, Exactly, NonZero, ResultCode};
@@ -134,17 +129,12 @@ const V3_TABLE: &[AvpSpec] = {
 
 /// Returns the rules for an attribute in an L2TPv3 message. Peers also send L2TPv2 attributes there.
 pub(crate) fn v3_spec(attribute: u16) -> Option<&'static AvpSpec> {
-    V3_TABLE
-        .iter()
-        .find(|spec| spec.attribute == attribute)
-        .or_else(|| spec(attribute))
+    V3_TABLE.iter().find(|spec| spec.attribute == attribute).or_else(|| spec(attribute))
 }
 
 /// Returns the rules for an attribute of vendor 0.
 pub(crate) fn spec(attribute: u16) -> Option<&'static AvpSpec> {
-    let row = TABLE
-        .binary_search_by_key(&attribute, |spec| spec.attribute)
-        .ok()?;
+    let row = TABLE.binary_search_by_key(&attribute, |spec| spec.attribute).ok()?;
     Some(&TABLE[row])
 }
 
@@ -163,11 +153,7 @@ mod tests {
 
     #[test]
     fn s_64_avp_table_marks_the_attributes_that_must_not_be_hidden() {
-        let open: Vec<_> = TABLE
-            .iter()
-            .filter(|spec| !spec.hideable)
-            .map(|spec| spec.attribute)
-            .collect();
+        let open: Vec<_> = TABLE.iter().filter(|spec| !spec.hideable).map(|spec| spec.attribute).collect();
         assert_eq!(open, [0, 1, 2, 5, 7, 10, 12, 36, 39]);
     }
 }

@@ -37,24 +37,14 @@ pub(crate) struct ValidatedAvps<'a> {
 
 /// Reads the Message Type AVP of a body. Returns its value and its M bit.
 pub(crate) fn message_type(body: &[u8]) -> Result<(u16, bool), Fault> {
-    let fault = |kind| Fault {
-        message: None,
-        kind,
-        assigned_tunnel: None,
-        assigned_session: None,
-    };
+    let fault = |kind| Fault { message: None, kind, assigned_tunnel: None, assigned_session: None };
     let first = match Avps::new(body).next() {
         Some(Ok(avp)) => avp,
         Some(Err(_)) => return Err(fault(FaultKind::Truncated)),
         None => return Err(fault(FaultKind::NoMessageType)),
     };
     let open = !first.hidden && !first.reserved;
-    match (
-        first.vendor,
-        first.attribute,
-        open,
-        <[u8; 2]>::try_from(first.value),
-    ) {
+    match (first.vendor, first.attribute, open, <[u8; 2]>::try_from(first.value)) {
         (VENDOR_IETF, MESSAGE_TYPE, true, Ok(value)) => Ok((u16::from_be_bytes(value), first.mandatory)),
         _ => Err(fault(FaultKind::NoMessageType)),
     }
@@ -68,10 +58,7 @@ impl<'a> ValidatedAvps<'a> {
 
     /// Validates and collects the AVPs of an L2TPv3 message, in which framing and speeds are optional.
     pub(crate) fn collect_v3(message: MessageType, body: &'a [u8], context: &Context<'_>) -> Self {
-        Self {
-            permissive: true,
-            ..Self::collect_version(message, body, context, true)
-        }
+        Self { permissive: true, ..Self::collect_version(message, body, context, true) }
     }
 
     fn collect_version(message: MessageType, body: &'a [u8], context: &Context<'_>, is_v3: bool) -> Self {
@@ -104,10 +91,7 @@ impl<'a> ValidatedAvps<'a> {
 
     /// Validates and stores one AVP. An invalid AVP is an error only if its M bit is set.
     fn add(&mut self, avp: &Avp<'a>, context: &Context<'_>) -> Result<(), FaultKind> {
-        let unknown = FaultKind::UnknownMandatory {
-            vendor: avp.vendor,
-            attribute: avp.attribute,
-        };
+        let unknown = FaultKind::UnknownMandatory { vendor: avp.vendor, attribute: avp.attribute };
         let known = match (avp.vendor, avp.attribute) {
             (VENDOR_IETF, attribute) if self.is_v3 => v3_spec(attribute),
             (VENDOR_CISCO, cisco::DRAFT_VERSION | cisco::INTERFACE_MTU) if self.is_v3 => return Ok(()),
@@ -156,18 +140,12 @@ impl<'a> ValidatedAvps<'a> {
     }
 
     fn add_vendor(&mut self, avp: &Avp<'a>, context: &Context<'_>) -> Result<(), FaultKind> {
-        let Avp {
-            vendor, attribute, ..
-        } = *avp;
+        let Avp { vendor, attribute, .. } = *avp;
         match self.unhide_value(avp, context) {
             Err(_) => fail_if_mandatory(avp.mandatory, FaultKind::UnknownMandatory { vendor, attribute }),
             Ok(value) => {
                 if self.vendor.len() < MAX_VENDOR_AVPS {
-                    self.vendor.push(VendorAvp {
-                        vendor,
-                        attribute,
-                        value: value.into_owned(),
-                    });
+                    self.vendor.push(VendorAvp { vendor, attribute, value: value.into_owned() });
                 }
                 Ok(())
             }
@@ -201,11 +179,7 @@ impl<'a> ValidatedAvps<'a> {
     /// Builds the error for a missing required attribute. If the body has trailing octets, the error is a
     /// truncation. Trailing octets are tolerated if nothing required is missing.
     pub(crate) fn missing(&self, attribute: u16) -> Fault {
-        self.fault(if self.leftover {
-            FaultKind::Truncated
-        } else {
-            FaultKind::Missing { attribute }
-        })
+        self.fault(if self.leftover { FaultKind::Truncated } else { FaultKind::Missing { attribute } })
     }
 
     /// Sets or replaces an attribute. Used to translate an L2TPv3 message into its L2TPv2 form.

@@ -20,11 +20,7 @@ pub(crate) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(header: ControlHeader, message: MessageType, hiding: Option<&'a Hiding>) -> Self {
-        let mut writer = Self {
-            header,
-            out: vec![0; CONTROL_HEADER_LEN],
-            hiding,
-        };
+        let mut writer = Self { header, out: vec![0; CONTROL_HEADER_LEN], hiding };
         writer.u16(MESSAGE_TYPE, message.wire());
         if let Some(hiding) = hiding {
             writer.octets(RANDOM_VECTOR, &hiding.random_vector);
@@ -34,18 +30,12 @@ impl<'a> Writer<'a> {
 
     pub(crate) fn octets(&mut self, attribute: u16, value: &[u8]) {
         let spec = spec(attribute).expect("only attributes of the table are written");
-        let hiding = self
-            .hiding
-            .filter(|hiding| spec.hideable && hiding.attributes.contains(&attribute));
+        let hiding = self.hiding.filter(|hiding| spec.hideable && hiding.attributes.contains(&attribute));
         let value = match hiding {
             None => Cow::Borrowed(&value[..value.len().min(MAX_VALUE_LEN)]),
-            Some(hiding) => Cow::Owned(hide(
-                attribute,
-                value,
-                hiding.padding,
-                &hiding.secret,
-                &hiding.random_vector,
-            )),
+            Some(hiding) => {
+                Cow::Owned(hide(attribute, value, hiding.padding, &hiding.secret, &hiding.random_vector))
+            }
         };
         let avp = Avp {
             mandatory: spec.mandatory,

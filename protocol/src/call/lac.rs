@@ -91,36 +91,15 @@ mod tests {
         let none = (Nothing, Idle);
         assert_eq!(
             row(Idle),
-            [
-                none,
-                none,
-                clean,
-                clean,
-                clean,
-                clean,
-                clean,
-                none,
-                (Nothing, WaitTunnel),
-                none
-            ]
+            [none, none, clean, clean, clean, clean, clean, none, (Nothing, WaitTunnel), none]
         );
     }
 
     #[test]
     fn transitions_from_wait_tunnel() {
         let none = (Nothing, WaitTunnel);
-        let expected = [
-            none,
-            none,
-            none,
-            none,
-            none,
-            none,
-            none,
-            (CleanUp, Idle),
-            none,
-            (SendRequest, WaitReply),
-        ];
+        let expected =
+            [none, none, none, none, none, none, none, (CleanUp, Idle), none, (SendRequest, WaitReply)];
         assert_eq!(row(WaitTunnel), expected);
     }
 
@@ -129,18 +108,7 @@ mod tests {
         let cdn = (SendCdn, Idle);
         let clean = (CleanUp, Idle);
         let none = (Nothing, WaitReply);
-        let expected = [
-            cdn,
-            cdn,
-            (SendConnected, Established),
-            cdn,
-            clean,
-            clean,
-            clean,
-            cdn,
-            none,
-            none,
-        ];
+        let expected = [cdn, cdn, (SendConnected, Established), cdn, clean, clean, clean, cdn, none, none];
         assert_eq!(row(WaitReply), expected);
     }
 
@@ -148,10 +116,7 @@ mod tests {
     fn transitions_from_established() {
         let cdn = (SendCdn, Idle);
         let none = (Nothing, Established);
-        assert_eq!(
-            row(Established),
-            [cdn, cdn, cdn, cdn, cdn, cdn, (CleanUp, Idle), cdn, none, none]
-        );
+        assert_eq!(row(Established), [cdn, cdn, cdn, cdn, cdn, cdn, (CleanUp, Idle), cdn, none, none]);
     }
 
     #[test]

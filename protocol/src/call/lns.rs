@@ -69,18 +69,7 @@ mod tests {
         let none = (Nothing, Idle);
         assert_eq!(
             row(Idle),
-            [
-                (SendReply, WaitConnect),
-                cdn,
-                cdn,
-                cdn,
-                clean,
-                clean,
-                clean,
-                none,
-                none,
-                none
-            ]
+            [(SendReply, WaitConnect), cdn, cdn, cdn, clean, clean, clean, none, none, none]
         );
     }
 
@@ -90,18 +79,7 @@ mod tests {
         let none = (Nothing, WaitConnect);
         assert_eq!(
             row(WaitConnect),
-            [
-                cdn,
-                cdn,
-                cdn,
-                cdn,
-                (Connect, Established),
-                cdn,
-                (CleanUp, Idle),
-                cdn,
-                none,
-                none
-            ]
+            [cdn, cdn, cdn, cdn, (Connect, Established), cdn, (CleanUp, Idle), cdn, none, none]
         );
     }
 
@@ -109,10 +87,7 @@ mod tests {
     fn transitions_from_established() {
         let cdn = (SendCdn, Idle);
         let none = (Nothing, Established);
-        assert_eq!(
-            row(Established),
-            [cdn, cdn, cdn, cdn, cdn, cdn, (CleanUp, Idle), cdn, none, none]
-        );
+        assert_eq!(row(Established), [cdn, cdn, cdn, cdn, cdn, cdn, (CleanUp, Idle), cdn, none, none]);
     }
 
     #[test]

@@ -90,18 +90,8 @@ mod tests {
     #[test]
     fn lac_transitions_match_the_table() {
         use {Action::*, State::*};
-        assert_row(
-            lac_transition,
-            Idle,
-            b">DDDccc----",
-            Some((SendReply, WaitConnect)),
-        );
-        assert_row(
-            lac_transition,
-            WaitConnect,
-            b"DDDDDDcD-->",
-            Some((SendConnected, Established)),
-        );
+        assert_row(lac_transition, Idle, b">DDDccc----", Some((SendReply, WaitConnect)));
+        assert_row(lac_transition, WaitConnect, b"DDDDDDcD-->", Some((SendConnected, Established)));
         assert_row(lac_transition, Established, b"DDDDDDcD---", None);
         assert_row(lac_transition, WaitTunnel, b"ccccccccccc", None);
         assert_row(lac_transition, WaitReply, b"ccccccccccc", None);
@@ -111,24 +101,9 @@ mod tests {
     fn lns_transitions_match_the_table() {
         use {Action::*, State::*};
         assert_row(lns_transition, Idle, b"--ccccc->--", Some((Nothing, WaitTunnel)));
-        assert_row(
-            lns_transition,
-            WaitTunnel,
-            b"-------c->-",
-            Some((SendRequest, WaitReply)),
-        );
-        assert_row(
-            lns_transition,
-            WaitReply,
-            b"DD>DDDcD---",
-            Some((Nothing, WaitConnect)),
-        );
-        assert_row(
-            lns_transition,
-            WaitConnect,
-            b"DDDD>DcD---",
-            Some((Connect, Established)),
-        );
+        assert_row(lns_transition, WaitTunnel, b"-------c->-", Some((SendRequest, WaitReply)));
+        assert_row(lns_transition, WaitReply, b"DD>DDDcD---", Some((Nothing, WaitConnect)));
+        assert_row(lns_transition, WaitConnect, b"DDDD>DcD---", Some((Connect, Established)));
         assert_row(lns_transition, Established, b"DDDDDDcD---", None);
     }
 }

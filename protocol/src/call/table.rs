@@ -66,19 +66,11 @@ impl CallTable {
     pub(crate) fn free_id(&self) -> Option<SessionId> {
         let highest = self.by_local.last_key_value().map_or(0, |(local, _)| local.get());
         let next = highest.checked_add(1).and_then(SessionId::new);
-        next.or_else(|| {
-            (1..=u16::MAX)
-                .filter_map(SessionId::new)
-                .find(|id| !self.by_local.contains_key(id))
-        })
+        next.or_else(|| (1..=u16::MAX).filter_map(SessionId::new).find(|id| !self.by_local.contains_key(id)))
     }
 
     pub(crate) fn in_state(&self, state: CallState) -> Vec<SessionId> {
-        self.by_local
-            .iter()
-            .filter(|(_, call)| call.state == state)
-            .map(|(local, _)| *local)
-            .collect()
+        self.by_local.iter().filter(|(_, call)| call.state == state).map(|(local, _)| *local).collect()
     }
 
     pub(crate) fn add_request(&mut self, peer: SessionId, direction: Direction) {
@@ -101,10 +93,7 @@ impl CallTable {
 
     /// Returns a call whose deadline has passed.
     pub(crate) fn expired(&self, now: Duration) -> Option<SessionId> {
-        self.deadlines
-            .first()
-            .filter(|(deadline, _)| *deadline <= now)
-            .map(|(_, local)| *local)
+        self.deadlines.first().filter(|(deadline, _)| *deadline <= now).map(|(_, local)| *local)
     }
 
     pub(crate) fn clear(&mut self) {

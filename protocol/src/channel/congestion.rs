@@ -18,12 +18,7 @@ impl CongestionWindow {
     /// Begins slow start, up to the peer's window of `limit` messages.
     pub(super) fn new(limit: u16) -> Self {
         let limit = limit.max(1);
-        Self {
-            window: 1,
-            threshold: limit,
-            limit,
-            credit: 0,
-        }
+        Self { window: 1, threshold: limit, limit, credit: 0 }
     }
 
     /// Sets the peer's advertised window. The congestion window is kept, but capped at the new limit.

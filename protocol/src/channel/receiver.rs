@@ -66,21 +66,14 @@ impl Receiver {
         let ahead = distance(ns, self.received);
         // A correct peer stays within the window, which starts at the highest Nr that it can have seen.
         if distance(ns, self.window_start) >= self.window {
-            return Err(DropReason::OutOfWindow {
-                ns,
-                expected: self.received,
-            });
+            return Err(DropReason::OutOfWindow { ns, expected: self.received });
         }
         if ahead == 0 {
             self.received = self.received.wrapping_add(1);
             return Ok(ArrivalOrder::Deliver);
         }
         if self.early.iter().all(|early| early.ns != ns) {
-            self.early.push(OutOfOrderMessage {
-                ns,
-                session,
-                body: body.into(),
-            });
+            self.early.push(OutOfOrderMessage { ns, session, body: body.into() });
         }
         Ok(ArrivalOrder::Early)
     }

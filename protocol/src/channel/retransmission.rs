@@ -17,9 +17,7 @@ pub(crate) struct RetransmitTiming {
 impl RetransmitTiming {
     /// Returns the delay that follows the given number of retransmissions.
     pub(super) fn interval(&self, retransmissions: u32) -> Duration {
-        self.first
-            .saturating_mul(2u32.saturating_pow(retransmissions))
-            .min(self.cap.max(self.first))
+        self.first.saturating_mul(2u32.saturating_pow(retransmissions)).min(self.cap.max(self.first))
     }
 }
 

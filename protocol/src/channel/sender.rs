@@ -55,14 +55,7 @@ impl Sender {
     pub(super) fn restore(peer_window: u16, oldest: u16, messages: impl Iterator<Item = Box<[u8]>>) -> Self {
         let queue: VecDeque<_> = messages.collect();
         let end = oldest.wrapping_add(queue.len() as u16);
-        Self {
-            oldest,
-            next: oldest,
-            highest: end,
-            released: end,
-            queue,
-            ..Self::new(peer_window)
-        }
+        Self { oldest, next: oldest, highest: end, released: end, queue, ..Self::new(peer_window) }
     }
 
     pub(super) fn oldest(&self) -> u16 {
@@ -96,11 +89,7 @@ impl Sender {
     }
 
     pub(super) fn amend_first(&mut self, amend: impl FnOnce(&mut Vec<u8>)) {
-        if let Some(first) = self
-            .queue
-            .front_mut()
-            .filter(|_| (self.oldest, self.released) == (0, 0))
-        {
+        if let Some(first) = self.queue.front_mut().filter(|_| (self.oldest, self.released) == (0, 0)) {
             let mut message = std::mem::take(first).into_vec();
             amend(&mut message);
             *first = message.into_boxed_slice();
@@ -170,8 +159,7 @@ impl Sender {
         }
         self.next = self.next.wrapping_add(1);
         let retransmissions = self.retransmissions;
-        self.due
-            .get_or_insert_with(|| now + timing.interval(retransmissions));
+        self.due.get_or_insert_with(|| now + timing.interval(retransmissions));
         Some(octets)
     }
 
@@ -179,9 +167,7 @@ impl Sender {
     /// some peers keep only the newest message that they have received, and would miss the OCRP.
     fn is_occn_with_unacked_ocrp(&self, index: usize) -> bool {
         session_of(MessageType::Occn, &self.queue[index]).is_some_and(|session| {
-            self.queue
-                .range(..index)
-                .any(|earlier| session_of(MessageType::Ocrp, earlier) == Some(session))
+            self.queue.range(..index).any(|earlier| session_of(MessageType::Ocrp, earlier) == Some(session))
         })
     }
 

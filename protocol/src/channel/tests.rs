@@ -6,11 +6,8 @@ use super::*;
 use crate::header::{ControlPacket, Packet, decode};
 use crate::message::Message;
 
-const TIMING: RetransmitTiming = RetransmitTiming {
-    first: Duration::from_secs(1),
-    cap: Duration::from_secs(8),
-    max_retransmits: 5,
-};
+const TIMING: RetransmitTiming =
+    RetransmitTiming { first: Duration::from_secs(1), cap: Duration::from_secs(8), max_retransmits: 5 };
 const START: Duration = Duration::from_secs(1000);
 
 fn channel(own_window: u16, peer_window: u16) -> Channel {
@@ -19,16 +16,9 @@ fn channel(own_window: u16, peer_window: u16) -> Channel {
 
 /// Returns a channel that has received and committed `received` messages.
 fn channel_after_receiving(received: u16) -> Channel {
-    let progress = Progress {
-        received,
-        queued: 0,
-        acknowledged: 0,
-    };
+    let progress = Progress { received, queued: 0, acknowledged: 0 };
     let mut channel = Channel::restore(TIMING, 4, 4, progress, std::iter::empty());
-    assert!(
-        channel.poll_transmit(START, None).is_some(),
-        "the repeated acknowledgement"
-    );
+    assert!(channel.poll_transmit(START, None).is_some(), "the repeated acknowledgement");
     channel
 }
 
@@ -39,15 +29,7 @@ fn queue(channel: &mut Channel, count: u16) {
 }
 
 fn hello(ns: u16) -> Vec<u8> {
-    Message::Hello.encode(
-        ControlHeader {
-            tunnel: TunnelId::new(7),
-            session: None,
-            ns,
-            nr: 0,
-        },
-        None,
-    )
+    Message::Hello.encode(ControlHeader { tunnel: TunnelId::new(7), session: None, ns, nr: 0 }, None)
 }
 
 fn commit_progress(channel: &mut Channel) {
@@ -102,10 +84,7 @@ fn s_31_out_of_order_messages_within_the_window_are_reordered() {
 fn s_32_ns_beyond_the_window_is_dropped_unacknowledged() {
     let mut channel = channel_after_receiving(10);
     for ns in [14, 1010] {
-        assert_eq!(
-            receive(&mut channel, ns),
-            Err(DropReason::OutOfWindow { ns, expected: 10 })
-        );
+        assert_eq!(receive(&mut channel, ns), Err(DropReason::OutOfWindow { ns, expected: 10 }));
     }
     assert_eq!(sent(&mut channel, START), []);
 }
@@ -120,11 +99,7 @@ fn s_33_ns_and_nr_wrap() {
     assert_eq!(receive(&mut channel, 65535), Ok(ArrivalOrder::Duplicate));
     assert_eq!(channel.progress().received, 2);
 
-    let progress = Progress {
-        received: 0,
-        queued: 65535,
-        acknowledged: 65535,
-    };
+    let progress = Progress { received: 0, queued: 65535, acknowledged: 65535 };
     let mut channel = Channel::restore(TIMING, 4, 4, progress, std::iter::empty());
     queue(&mut channel, 2);
     commit_progress(&mut channel);
@@ -132,14 +107,7 @@ fn s_33_ns_and_nr_wrap() {
     assert!(channel.acknowledge(START, 0));
     assert_eq!(sent(&mut channel, START), [(0, 0, false)]);
     assert!(channel.acknowledge(START, 1));
-    assert_eq!(
-        channel.progress(),
-        Progress {
-            received: 0,
-            queued: 1,
-            acknowledged: 1
-        }
-    );
+    assert_eq!(channel.progress(), Progress { received: 0, queued: 1, acknowledged: 1 });
 }
 
 #[test]
@@ -188,10 +156,7 @@ fn s_38_full_send_queue_accepts_only_the_closing_message() {
     queue(&mut channel, sender::SEND_QUEUE_MESSAGES as u16);
     assert_eq!(channel.queue(hello), Err(QueueFull));
     channel.queue_last(hello);
-    assert_eq!(
-        usize::from(channel.progress().queued),
-        sender::SEND_QUEUE_MESSAGES + 1
-    );
+    assert_eq!(usize::from(channel.progress().queued), sender::SEND_QUEUE_MESSAGES + 1);
 }
 
 #[test]
@@ -221,9 +186,7 @@ fn an_acknowledgement_resets_the_backoff_and_stops_the_timer() {
     commit_progress(&mut channel);
     sent(&mut channel, START);
     let late = START + Duration::from_secs(3);
-    channel
-        .handle_timeout(START + Duration::from_secs(1))
-        .expect("not the last");
+    channel.handle_timeout(START + Duration::from_secs(1)).expect("not the last");
     sent(&mut channel, late);
     assert!(channel.acknowledge(late, 1));
     assert_eq!(channel.poll_timeout(), None, "nothing is in flight");
@@ -301,29 +264,13 @@ fn receive_window_limits_uncommitted_messages() {
 fn commit_ignores_invalid_or_outdated_sequence_numbers() {
     let mut channel = channel_after_receiving(10);
     queue(&mut channel, 2);
-    channel.accept(Progress {
-        received: 12,
-        queued: 3,
-        acknowledged: 0,
-    });
+    channel.accept(Progress { received: 12, queued: 3, acknowledged: 0 });
     assert_eq!(sent(&mut channel, START), []);
-    channel.accept(Progress {
-        received: 9,
-        queued: 65535,
-        acknowledged: 0,
-    });
+    channel.accept(Progress { received: 9, queued: 65535, acknowledged: 0 });
     assert_eq!(sent(&mut channel, START), []);
     commit_progress(&mut channel);
-    channel.accept(Progress {
-        received: 10,
-        queued: 0,
-        acknowledged: 0,
-    });
-    assert_eq!(
-        sent(&mut channel, START),
-        [(0, 10, false)],
-        "a release cannot be undone"
-    );
+    channel.accept(Progress { received: 10, queued: 0, acknowledged: 0 });
+    assert_eq!(sent(&mut channel, START), [(0, 10, false)], "a release cannot be undone");
 }
 
 #[test]
@@ -342,11 +289,7 @@ fn queued_messages_can_be_listed_starting_at_a_given_ns() {
 #[test]
 fn restored_channel_retransmits_and_accepts_acks_for_earlier_sends() {
     let messages = (5..8).map(|ns| hello(ns).into_boxed_slice());
-    let progress = Progress {
-        received: 9,
-        queued: 8,
-        acknowledged: 5,
-    };
+    let progress = Progress { received: 9, queued: 8, acknowledged: 5 };
     let mut channel = Channel::restore(TIMING, 4, 4, progress, messages);
     assert_eq!(channel.progress(), progress);
     assert_eq!(sent(&mut channel, START), [(5, 9, false)]);

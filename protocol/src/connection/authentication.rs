@@ -24,10 +24,6 @@ impl Connection {
             Some(_) => "wrong challenge response",
             None => "challenge response missing",
         };
-        Err(ResultCode::with_error(
-            stop_result::NOT_AUTHORIZED,
-            error_code::NONE,
-            text,
-        ))
+        Err(ResultCode::with_error(stop_result::NOT_AUTHORIZED, error_code::NONE, text))
     }
 }

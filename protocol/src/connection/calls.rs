@@ -19,9 +19,7 @@ use crate::v3::Pseudowire;
 impl Connection {
     /// LNS: accepts the call with the peer's session ID `peer`, and assigns it the session ID `local`.
     pub fn accept_call(&mut self, now: Duration, peer: SessionId, local: SessionId) -> Result<(), CallError> {
-        let icrp = Message::Icrp(Icrp {
-            assigned_session_id: local,
-        });
+        let icrp = Message::Icrp(Icrp { assigned_session_id: local });
         self.accept_request(now, (Direction::Incoming, CallRole::Lns), (peer, local), &icrp)
     }
 
@@ -66,13 +64,7 @@ impl Connection {
         let (action, _) = call.transition(CallInput::Close);
         let peer = call.peer;
         if action == CallAction::SendCdn {
-            self.send(
-                peer,
-                &Message::Cdn(Cdn {
-                    assigned_session_id: Some(local),
-                    ..cdn
-                }),
-            )?;
+            self.send(peer, &Message::Cdn(Cdn { assigned_session_id: Some(local), ..cdn }))?;
         }
         self.calls.remove(local);
         Ok(())
@@ -81,15 +73,7 @@ impl Connection {
     /// LAC: requests an incoming call, as soon as the tunnel is open.
     pub fn place_call(&mut self, now: Duration, local: SessionId, dial: Dial) -> Result<(), CallError> {
         let remote_end_id = dial.icrq.call_serial.to_be_bytes().to_vec();
-        self.place_pseudowire(
-            now,
-            local,
-            dial,
-            Pseudowire {
-                remote_end_id,
-                ..Pseudowire::default()
-            },
-        )
+        self.place_pseudowire(now, local, dial, Pseudowire { remote_end_id, ..Pseudowire::default() })
     }
 
     pub(super) fn request_call(
@@ -110,10 +94,7 @@ impl Connection {
             CallRequest::Outgoing(_) if self.v3.is_some() => return Err(CallError::NotOpen),
             CallRequest::Outgoing(_) => (Direction::Outgoing, CallRole::Lns),
         };
-        let call = Call {
-            request: Some(Box::new(request)),
-            ..Call::new(machine, CallInput::Dial)
-        };
+        let call = Call { request: Some(Box::new(request)), ..Call::new(machine, CallInput::Dial) };
         self.calls.insert(local, call);
         if self.state == State::Established {
             self.step_call(now, local, CallInput::TunnelOpen, CallEnd::Peer(None));
@@ -136,15 +117,11 @@ impl Connection {
     /// Returns the peer's session ID of an established call. Fails in L2TPv3, whose WEN and SLI have
     /// different AVPs.
     fn connected_in_v2(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
-        self.connected(local)
-            .and_then(|peer| self.v3.is_none().then_some(peer).ok_or(CallError::Unknown))
+        self.connected(local).and_then(|peer| self.v3.is_none().then_some(peer).ok_or(CallError::Unknown))
     }
 
     pub(super) fn connected(&self, local: SessionId) -> Result<Option<SessionId>, CallError> {
-        let call = self
-            .calls
-            .get(local)
-            .filter(|call| call.state == CallState::Established);
+        let call = self.calls.get(local).filter(|call| call.state == CallState::Established);
         call.map(|call| call.peer).ok_or(CallError::Unknown)
     }
 }
@@ -155,10 +132,7 @@ impl Connection {
         let peer = icrq.assigned_session_id;
         self.close_call_with_reused_id(now, peer);
         self.calls.add_request(peer, Direction::Incoming);
-        self.push_event(Event::CallRequested {
-            peer,
-            icrq: Box::new(icrq),
-        });
+        self.push_event(Event::CallRequested { peer, icrq: Box::new(icrq) });
     }
 
     /// Handles an ICRP or OCRP, in which the peer assigns the session ID `peer`.
@@ -261,11 +235,7 @@ impl Connection {
         let Some(local) = self.existing_session(session) else {
             return;
         };
-        if self
-            .calls
-            .get(local)
-            .is_some_and(|call| call.role == CallRole::Lac)
-        {
+        if self.calls.get(local).is_some_and(|call| call.role == CallRole::Lac) {
             self.push_event(Event::SetLinkInfo { local, accm });
         }
     }
@@ -341,15 +311,11 @@ impl Connection {
             CallEnd::Peer(_) => (peer, ResultCode::new(call_result::ADMINISTRATIVE)),
             // The peer has reused its session ID, so putting that ID in the header would clear the new call.
             // Send 0 instead: the Assigned Session ID AVP identifies the old call.
-            CallEnd::Replaced => (
-                None,
-                general_call_error(error_code::INVALID_SESSION, "session ID reused for a new call"),
-            ),
+            CallEnd::Replaced => {
+                (None, general_call_error(error_code::INVALID_SESSION, "session ID reused for a new call"))
+            }
         };
-        let cdn = Cdn {
-            assigned_session_id: Some(local),
-            ..Cdn::new(result)
-        };
+        let cdn = Cdn { assigned_session_id: Some(local), ..Cdn::new(result) };
         self.send_or_close(now, session, &Message::Cdn(cdn));
     }
 
@@ -397,12 +363,7 @@ impl Connection {
             attributes: vec![attribute::PROXY_AUTHEN_RESPONSE],
             padding: 0,
         });
-        self.send_hidden_or_close(
-            now,
-            Some(peer),
-            &Message::Iccn(Box::new(dial.iccn)),
-            hiding.as_ref(),
-        );
+        self.send_hidden_or_close(now, Some(peer), &Message::Iccn(Box::new(dial.iccn)), hiding.as_ref());
     }
 
     /// Closes any call or request that uses the session ID `peer`. The peer has reused that ID, so it has
@@ -433,17 +394,11 @@ impl Connection {
     /// Builds the CDN that refuses a request. A CDN must carry a local session ID, so any unused one is
     /// taken.
     fn refusal(&self, cdn: Cdn) -> Message {
-        let (action, _) = transition(
-            (Direction::Incoming, CallRole::Lns),
-            CallState::Idle,
-            CallInput::RequestRefused,
-        );
+        let (action, _) =
+            transition((Direction::Incoming, CallRole::Lns), CallState::Idle, CallInput::RequestRefused);
         debug_assert_eq!(action, CallAction::SendCdn);
         let assigned_session_id = cdn.assigned_session_id.or_else(|| self.calls.free_id());
-        Message::Cdn(Cdn {
-            assigned_session_id,
-            ..cdn
-        })
+        Message::Cdn(Cdn { assigned_session_id, ..cdn })
     }
 
     /// Builds the close reason to use if the message is unexpected in the call's state.

@@ -83,11 +83,7 @@ impl Connection {
 
     fn on_sccrp(&mut self, now: Duration, sccrp: &Sccrp) {
         if self.state != State::WaitCtlReply {
-            self.step(
-                now,
-                Input::SccrpAcceptable,
-                self.unexpected_message(Some(MessageType::Sccrp)),
-            );
+            self.step(now, Input::SccrpAcceptable, self.unexpected_message(Some(MessageType::Sccrp)));
             return;
         }
         // Store the peer's tunnel ID first, because a StopCCN needs it too.
@@ -103,11 +99,7 @@ impl Connection {
         }
         self.channel.set_peer_window(sccrp.receive_window);
         self.peer_challenge = sccrp.challenge.clone();
-        self.step(
-            now,
-            Input::SccrpAcceptable,
-            self.unexpected_message(Some(MessageType::Sccrp)),
-        );
+        self.step(now, Input::SccrpAcceptable, self.unexpected_message(Some(MessageType::Sccrp)));
     }
 
     fn on_scccn(&mut self, now: Duration, scccn: &Scccn) {
@@ -116,11 +108,9 @@ impl Connection {
             State::Idle | State::WaitCtlReply | State::Established | State::Closing | State::Closed => Ok(()),
         };
         match verdict {
-            Ok(()) => self.step(
-                now,
-                Input::ScccnAcceptable,
-                self.unexpected_message(Some(MessageType::Scccn)),
-            ),
+            Ok(()) => {
+                self.step(now, Input::ScccnAcceptable, self.unexpected_message(Some(MessageType::Scccn)))
+            }
             Err(result) => self.step(now, Input::ScccnRefused, CloseReason::Local(result)),
         }
     }
@@ -168,10 +158,6 @@ impl Connection {
             Some(message) => format!("unexpected {message} in state {state}"),
             None => format!("unexpected message in state {state}"),
         };
-        CloseReason::Local(ResultCode::with_error(
-            stop_result::STATE_MACHINE_ERROR,
-            error_code::NONE,
-            text,
-        ))
+        CloseReason::Local(ResultCode::with_error(stop_result::STATE_MACHINE_ERROR, error_code::NONE, text))
     }
 }

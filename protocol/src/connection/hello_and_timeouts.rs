@@ -21,12 +21,8 @@ impl Connection {
         if self.is_finished() {
             return None;
         }
-        let timers = [
-            self.channel.poll_timeout(),
-            self.deadline,
-            self.hello_due(),
-            self.calls.next_deadline(),
-        ];
+        let timers =
+            [self.channel.poll_timeout(), self.deadline, self.hello_due(), self.calls.next_deadline()];
         timers.into_iter().flatten().min()
     }
 

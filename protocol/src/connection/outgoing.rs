@@ -44,10 +44,7 @@ impl Connection {
         peer: SessionId,
         local: SessionId,
     ) -> Result<(), CallError> {
-        let ocrp = Message::Ocrp(Ocrp {
-            assigned_session_id: local,
-            physical_channel: None,
-        });
+        let ocrp = Message::Ocrp(Ocrp { assigned_session_id: local, physical_channel: None });
         self.accept_request(now, (Direction::Outgoing, CallRole::Lac), (peer, local), &ocrp)
     }
 
@@ -73,14 +70,12 @@ impl Connection {
         }
         self.calls.add_request(peer, Direction::Outgoing);
         let ocrq = Box::new(ocrq);
-        self.events
-            .push_back(ExtendedEvent::OutgoingCallRequested { peer, ocrq });
+        self.events.push_back(ExtendedEvent::OutgoingCallRequested { peer, ocrq });
     }
 
     pub(super) fn on_occn(&mut self, now: Duration, session: Option<SessionId>, occn: Occn) {
         if let Some((local, peer)) = self.on_connected(now, session, MessageType::Occn) {
-            self.events
-                .push_back(ExtendedEvent::OutgoingCallConnected { local, peer, occn });
+            self.events.push_back(ExtendedEvent::OutgoingCallConnected { local, peer, occn });
         }
     }
 

@@ -20,20 +20,9 @@ impl Refusal {
     /// Refuses the tunnel with the peer's tunnel ID `peer`. `local` can be any ID: a StopCCN just has to
     /// carry one.
     pub fn new(local: TunnelId, peer: TunnelId, result: ResultCode) -> Self {
-        let stop = StopCcn {
-            assigned_tunnel_id: Some(local),
-            result: result.clone(),
-        };
-        let header = ControlHeader {
-            tunnel: Some(peer),
-            session: None,
-            ns: 0,
-            nr: 1,
-        };
-        Self {
-            result,
-            octets: Message::StopCcn(stop).encode(header, None),
-        }
+        let stop = StopCcn { assigned_tunnel_id: Some(local), result: result.clone() };
+        let header = ControlHeader { tunnel: Some(peer), session: None, ns: 0, nr: 1 };
+        Self { result, octets: Message::StopCcn(stop).encode(header, None) }
     }
 
     /// Builds the refusal of an invalid SCCRQ. Returns `None` if the SCCRQ must be dropped without a reply.

@@ -27,17 +27,14 @@ impl Connection {
     /// same Ns as duplicates. This method queues a HELLO for each missing sequence number, and returns how
     /// many. The peer's first acknowledgement after [`Self::accept`] covers them all.
     pub fn catch_up(&mut self, datagram: &[u8]) -> u16 {
-        let Some(header) = self
-            .acknowledger()
-            .and_then(|tunnel| tunnel.validated_header(datagram))
-        else {
+        let Some(header) = self.acknowledger().and_then(|tunnel| tunnel.validated_header(datagram)) else {
             return 0;
         };
         self.channel.assume_sent(header.nr);
         match distance(header.nr, self.channel.progress().queued) {
-            lost @ ..=LOST_MESSAGES_MAX => (0..lost)
-                .map_while(|_| self.send(None, &Message::Hello).ok())
-                .count() as u16,
+            lost @ ..=LOST_MESSAGES_MAX => {
+                (0..lost).map_while(|_| self.send(None, &Message::Hello).ok()).count() as u16
+            }
             _ => 0,
         }
     }

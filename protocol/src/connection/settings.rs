@@ -81,10 +81,7 @@ impl Settings {
     }
 
     pub(super) fn context(&self) -> Context<'_> {
-        Context {
-            secret: self.secret.as_ref(),
-            permissive: self.permissive,
-        }
+        Context { secret: self.secret.as_ref(), permissive: self.permissive }
     }
 
     pub(super) fn sccrq(&self, local: TunnelId) -> Sccrq {

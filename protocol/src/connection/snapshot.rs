@@ -59,10 +59,7 @@ impl Connection {
     /// Restores a connection from a snapshot. It immediately repeats the last acknowledgement, and
     /// retransmits unacknowledged messages as slow start allows.
     pub fn restore(settings: Settings, now: Duration, snapshot: &Snapshot) -> Self {
-        let settings = Settings {
-            challenge: snapshot.challenge,
-            ..settings
-        };
+        let settings = Settings { challenge: snapshot.challenge, ..settings };
         let count = snapshot.unacknowledged.len() as u16;
         let progress = Progress {
             received: snapshot.nr,
@@ -74,10 +71,7 @@ impl Connection {
             settings.receive_window,
             snapshot.peer.receive_window,
             progress,
-            snapshot
-                .unacknowledged
-                .iter()
-                .map(|(_, octets)| octets.as_slice().into()),
+            snapshot.unacknowledged.iter().map(|(_, octets)| octets.as_slice().into()),
         );
         let mut calls = CallTable::default();
         for call in &snapshot.calls {

@@ -32,18 +32,10 @@ impl Connection {
         let peer = self.connected(local)?.ok_or(CallError::Unknown)?;
         let narrow = |speed| u32::try_from(speed).unwrap_or(u32::MAX).to_be_bytes();
         let value = match self.pseudowire(local) {
-            Some(wire) => [
-                &wire.peer_id.to_be_bytes()[..],
-                &speeds.tx.to_be_bytes(),
-                &speeds.rx.to_be_bytes(),
-            ]
-            .concat(),
-            None => [
-                u32::from(peer.get()).to_be_bytes(),
-                narrow(speeds.tx),
-                narrow(speeds.rx),
-            ]
-            .concat(),
+            Some(wire) => {
+                [&wire.peer_id.to_be_bytes()[..], &speeds.tx.to_be_bytes(), &speeds.rx.to_be_bytes()].concat()
+            }
+            None => [u32::from(peer.get()).to_be_bytes(), narrow(speeds.tx), narrow(speeds.rx)].concat(),
         };
         let header = ControlHeader {
             tunnel: self.peer.tunnel,
@@ -52,10 +44,7 @@ impl Connection {
             nr: 0,
         };
         let mut message = header.encode(0).to_vec();
-        for (attribute, value) in [
-            (MESSAGE_TYPE, &CSUN.to_be_bytes()[..]),
-            (CONNECT_SPEED_UPDATE, &value),
-        ] {
+        for (attribute, value) in [(MESSAGE_TYPE, &CSUN.to_be_bytes()[..]), (CONNECT_SPEED_UPDATE, &value)] {
             let avp = Avp {
                 mandatory: false,
                 hidden: false,
@@ -88,9 +77,8 @@ impl Connection {
             };
             match update {
                 Ok((id, speeds)) => {
-                    let event = self
-                        .answered_call(id)
-                        .map(|local| ExtendedEvent::SpeedsChanged { local, speeds });
+                    let event =
+                        self.answered_call(id).map(|local| ExtendedEvent::SpeedsChanged { local, speeds });
                     self.events.extend(event);
                 }
                 Err(kind) => self.push_event(Event::Fault(Fault {
@@ -109,12 +97,7 @@ impl Connection {
         let open = || {
             let secret = self.v3.as_ref().map_or(&self.settings.secret, |v3| &v3.hiding);
             let secret = secret.as_ref().ok_or(HidingError::NoSecret)?;
-            unhide(
-                attribute,
-                avp.value,
-                secret,
-                random_vector.ok_or(HidingError::NoRandomVector)?,
-            )
+            unhide(attribute, avp.value, secret, random_vector.ok_or(HidingError::NoRandomVector)?)
         };
         let value = match avp.hidden {
             true => Cow::Owned(open().map_err(|reason| FaultKind::Hidden { attribute, reason })?),
@@ -124,11 +107,7 @@ impl Connection {
         let (id, speeds) = (value.split_first_chunk())
             .filter(|(_, speeds)| speeds.len() == 2 * width)
             .ok_or(FaultKind::Length { attribute })?;
-        let number = |bytes: &[u8]| {
-            bytes
-                .iter()
-                .fold(0, |number, byte| number << 8 | u64::from(*byte))
-        };
+        let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
         let (tx, rx) = (number(&speeds[..width]), number(&speeds[width..]));
         Ok((u32::from_be_bytes(*id), Speeds { tx, rx }))
     }

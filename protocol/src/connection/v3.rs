@@ -50,12 +50,7 @@ pub(super) struct ValidatedMessage<'a> {
 
 impl V3State {
     fn new(control: Control, secrets: Secrets) -> Box<Self> {
-        Box::new(Self {
-            control,
-            secrets,
-            hiding: None,
-            wires: PseudowireTable::default(),
-        })
+        Box::new(Self { control, secrets, hiding: None, wires: PseudowireTable::default() })
     }
 
     pub(super) fn seal(&self, message: Vec<u8>) -> Vec<u8> {
@@ -77,13 +72,8 @@ impl Connection {
     ) -> Result<Self, Refusal> {
         let (mut control, sccrq) = (request.control(local), &request.sccrq);
         control.has_secret = control.is_authenticated() && settings.secret.is_some();
-        let secrets = Secrets {
-            current: settings.secret.clone(),
-            previous,
-        };
-        settings
-            .challenge
-            .take_if(|_| control.is_authenticated() || settings.secret.is_none());
+        let secrets = Secrets { current: settings.secret.clone(), previous };
+        settings.challenge.take_if(|_| control.is_authenticated() || settings.secret.is_none());
         let refusal = match (&sccrq.challenge, &settings.secret) {
             (Some(_), None) => Some(no_secret()),
             (None, Some(_)) if settings.challenge.is_some() => Some(ResultCode::with_error(
@@ -110,13 +100,8 @@ impl Connection {
         offer: Offer,
     ) -> Self {
         let control = Control::offering(local, offer, settings.secret.is_some());
-        settings
-            .challenge
-            .take_if(|_| control.is_authenticated() && !offer.fallback);
-        let secrets = Secrets {
-            current: settings.secret.clone(),
-            previous: None,
-        };
+        settings.challenge.take_if(|_| control.is_authenticated() && !offer.fallback);
+        let secrets = Secrets { current: settings.secret.clone(), previous: None };
         let mut connection = Self::new(settings, now, tunnel, Peer::default());
         connection.v3 = Some(V3State::new(control, secrets));
         connection.step(now, Input::LocalOpen, CloseReason::NoAnswer);
@@ -133,13 +118,7 @@ impl Connection {
         mut wire_of: impl FnMut(SessionId) -> Pseudowire,
     ) -> Self {
         snapshot.peer.tunnel = (control.peer_id != 0).then_some(v3::PEER_HANDLE);
-        let mut v3 = V3State::new(
-            control,
-            Secrets {
-                current: settings.secret.clone(),
-                previous: None,
-            },
-        );
+        let mut v3 = V3State::new(control, Secrets { current: settings.secret.clone(), previous: None });
         for call in &mut snapshot.calls {
             call.peer = None;
             match wire_of(call.local) {
@@ -147,10 +126,7 @@ impl Connection {
                 wire => call.peer = v3.wires.put(wire),
             }
         }
-        Self {
-            v3: Some(v3),
-            ..Self::restore(settings, now, &snapshot)
-        }
+        Self { v3: Some(v3), ..Self::restore(settings, now, &snapshot) }
     }
 
     /// Replaces the secrets of an L2TPv3 connection, which needs them for message digests throughout its
@@ -169,10 +145,7 @@ impl Connection {
     /// The pseudowire of a call.
     pub fn pseudowire(&self, local: SessionId) -> Option<&Pseudowire> {
         let wires = &self.v3.as_ref()?.wires;
-        self.calls
-            .get(local)?
-            .peer
-            .map_or(wires.placed(local), |handle| wires.get(handle))
+        self.calls.get(local)?.peer.map_or(wires.placed(local), |handle| wires.get(handle))
     }
 
     /// The pseudowire that the peer has requested with this handle. Check its type before you accept the
@@ -213,10 +186,7 @@ impl Connection {
     /// Reports the [`circuit_status`](iana::circuit_status) of a connected call to the peer, in an SLI.
     pub fn send_circuit_status(&mut self, local: SessionId, status: u16) -> Result<(), CallError> {
         self.connected(local)?;
-        let (control, wire) = self
-            .control()
-            .zip(self.pseudowire(local))
-            .ok_or(CallError::Unknown)?;
+        let (control, wire) = self.control().zip(self.pseudowire(local)).ok_or(CallError::Unknown)?;
         let ns = self.channel.progress().queued;
         let message = Encoder::new(control, self.local).encode_link_info(ns, local, wire, status);
         Ok(self.channel.queue(|_| message)?)
@@ -285,25 +255,14 @@ impl Connection {
         }
         let body = if kind == Some(ACK) { &[] } else { header.body() };
         v3.control.may_fall_back &= body.is_empty();
-        Ok(Some(ValidatedMessage {
-            ns: header.ns,
-            nr: header.nr,
-            session: None,
-            body,
-        }))
+        Ok(Some(ValidatedMessage { ns: header.ns, nr: header.nr, session: None, body }))
     }
 
     pub(super) fn deliver_v3(&mut self, now: Duration, body: &[u8]) {
         let Some(v3) = &mut self.v3 else { return };
         let key = v3.hiding.clone();
-        let context = Context {
-            secret: key.as_ref(),
-            permissive: self.settings.permissive,
-        };
-        let Some(kind) = message_type(body)
-            .ok()
-            .and_then(|(wire, _)| MessageType::from_wire(wire))
-        else {
+        let context = Context { secret: key.as_ref(), permissive: self.settings.permissive };
+        let Some(kind) = message_type(body).ok().and_then(|(wire, _)| MessageType::from_wire(wire)) else {
             return self.handle_decoded(now, None, Message::decode(body, &context));
         };
         if matches!(kind, MessageType::Sccrq | MessageType::Sccrp) {
@@ -371,8 +330,7 @@ impl Connection {
         v3.wires.sweep(&self.calls);
         let Some(handle) = v3.wires.put(wire) else { return };
         if let (Err(result), Ok(())) = (validated, attributes.check()) {
-            self.events
-                .push_back(ExtendedEvent::PseudowireRefused(result.clone()));
+            self.events.push_back(ExtendedEvent::PseudowireRefused(result.clone()));
             self.close_call_with_reused_id(now, handle);
             return self.refuse(now, handle, result);
         }
@@ -386,11 +344,7 @@ impl Connection {
     /// Resolves a collision between the peer's request and a local one for the same circuit
     /// (RFC 3931 §5.4.4).
     fn resolve_session_tie(&mut self, now: Duration, theirs: &Pseudowire) -> Result<(), ResultCode> {
-        let is_waiting = |local| {
-            self.calls
-                .get(local)
-                .is_some_and(|call| call.state == CallState::WaitReply)
-        };
+        let is_waiting = |local| self.calls.get(local).is_some_and(|call| call.state == CallState::WaitReply);
         let crossing = |v3: &V3State| {
             let mut placed = v3.wires.all_placed();
             let found =
@@ -421,36 +375,23 @@ impl Connection {
         attributes: &ValidatedAvps<'_>,
         handle: &mut Option<SessionId>,
     ) -> Result<(), ResultCode> {
-        let is_waiting = self
-            .calls
-            .get(local)
-            .is_some_and(|call| call.state == CallState::WaitReply);
+        let is_waiting = self.calls.get(local).is_some_and(|call| call.state == CallState::WaitReply);
         let Some(v3) = self.v3.as_mut().filter(|_| is_waiting) else {
             return Ok(());
         };
         let invalid = |text| general_call_error(error_code::INVALID_SESSION, text);
         let peer_id =
             nonzero_id(attributes, LOCAL_SESSION_ID).ok_or_else(|| invalid("no Local Session ID"))?;
-        if v3
-            .wires
-            .find(peer_id)
-            .is_some_and(|other| self.calls.by_peer(other).is_some())
-        {
+        if v3.wires.find(peer_id).is_some_and(|other| self.calls.by_peer(other).is_some()) {
             return Err(invalid("session ID already in use"));
         }
-        let mut wire = Pseudowire {
-            peer_id,
-            ..v3.wires.take_placed(local).unwrap_or_default()
-        };
-        let learnt = wire
-            .learn_cookie(attributes)
-            .and_then(|()| wire.learn_format(attributes));
+        let mut wire = Pseudowire { peer_id, ..v3.wires.take_placed(local).unwrap_or_default() };
+        let learnt = wire.learn_cookie(attributes).and_then(|()| wire.learn_format(attributes));
         // Some peers need the same format in both directions, and the ICCN can still request it.
         wire.receive.sublayer |= wire.send.sublayer;
         wire.receive.sequencing |= wire.send.sequencing;
         *handle = v3.wires.put(wire);
-        self.calls
-            .learn_peer(local, handle.ok_or_else(|| invalid("too many sessions"))?);
+        self.calls.learn_peer(local, handle.ok_or_else(|| invalid("too many sessions"))?);
         learnt
     }
 
@@ -507,16 +448,10 @@ fn validate_session_request(
 ) -> Result<(), ResultCode> {
     let refuse = |result, text: &str| Err(ResultCode::with_error(result, error_code::NONE, text));
     if kind == MessageType::Ocrq {
-        return refuse(
-            call_result::NO_FACILITIES_PERMANENT,
-            "outgoing calls are not supported in L2TPv3",
-        );
+        return refuse(call_result::NO_FACILITIES_PERMANENT, "outgoing calls are not supported in L2TPv3");
     }
     if wire.peer_id == 0 {
-        return Err(general_call_error(
-            error_code::INVALID_SESSION,
-            "no Local Session ID",
-        ));
+        return Err(general_call_error(error_code::INVALID_SESSION, "no Local Session ID"));
     }
     if !pseudowire_type::SUPPORTED.contains(&wire.kind) {
         return refuse(

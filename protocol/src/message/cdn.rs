@@ -25,19 +25,12 @@ pub struct Cdn {
 impl Cdn {
     /// Creates a CDN with only a result code. The connection fills in the session ID.
     pub fn new(result: ResultCode) -> Self {
-        Self {
-            result,
-            assigned_session_id: None,
-            q931: None,
-            disconnect: Vec::new(),
-        }
+        Self { result, assigned_session_id: None, q931: None, disconnect: Vec::new() }
     }
 
     pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let result = attributes.get(RESULT_CODE).and_then(ResultCode::from_value);
-        let causes = attributes
-            .all(PPP_DISCONNECT_CAUSE)
-            .filter_map(DisconnectCause::from_value);
+        let causes = attributes.all(PPP_DISCONNECT_CAUSE).filter_map(DisconnectCause::from_value);
         Ok(Self {
             result: attributes.required(RESULT_CODE, result)?,
             assigned_session_id: attributes.session_id(),

@@ -62,15 +62,9 @@ impl Proxy {
 
 impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self
-            .authen_name
-            .as_ref()
-            .map(|name| name.escape_ascii().to_string());
+        let name = self.authen_name.as_ref().map(|name| name.escape_ascii().to_string());
         f.debug_struct("Proxy")
-            .field(
-                "lcp",
-                &(self.last_sent_confreq.is_some() && self.last_received_confreq.is_some()),
-            )
+            .field("lcp", &(self.last_sent_confreq.is_some() && self.last_received_confreq.is_some()))
             .field("authen_type", &self.authen_type)
             .field("authen_name", &name)
             .finish_non_exhaustive()
@@ -108,10 +102,7 @@ impl Iccn {
         writer.u32(TX_CONNECT_SPEED, self.tx_speed);
         writer.u32(FRAMING_TYPE, self.framing_type);
         let proxy = &self.proxy;
-        writer.optional_octets(
-            INITIAL_RECEIVED_CONFREQ,
-            proxy.initial_received_confreq.as_deref(),
-        );
+        writer.optional_octets(INITIAL_RECEIVED_CONFREQ, proxy.initial_received_confreq.as_deref());
         writer.optional_octets(LAST_SENT_CONFREQ, proxy.last_sent_confreq.as_deref());
         writer.optional_octets(LAST_RECEIVED_CONFREQ, proxy.last_received_confreq.as_deref());
         writer.optional_u16(PROXY_AUTHEN_TYPE, proxy.authen_type);

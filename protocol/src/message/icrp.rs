@@ -17,9 +17,7 @@ pub struct Icrp {
 
 impl Icrp {
     pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
-        Ok(Self {
-            assigned_session_id: attributes.required_session_id()?,
-        })
+        Ok(Self { assigned_session_id: attributes.required_session_id()? })
     }
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) {

@@ -17,9 +17,7 @@ pub struct Scccn {
 
 impl Scccn {
     pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Self {
-        Self {
-            response: attributes.array(CHALLENGE_RESPONSE),
-        }
+        Self { response: attributes.array(CHALLENGE_RESPONSE) }
     }
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) {

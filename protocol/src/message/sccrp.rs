@@ -46,9 +46,7 @@ impl Sccrp {
             host_name: attributes.required(HOST_NAME, attributes.octets(HOST_NAME))?,
             vendor_name: attributes.octets(VENDOR_NAME),
             assigned_tunnel_id,
-            receive_window: attributes
-                .u16(RECEIVE_WINDOW_SIZE)
-                .unwrap_or(DEFAULT_RECEIVE_WINDOW),
+            receive_window: attributes.u16(RECEIVE_WINDOW_SIZE).unwrap_or(DEFAULT_RECEIVE_WINDOW),
             response: attributes.array(CHALLENGE_RESPONSE),
             challenge: attributes.octets(CHALLENGE),
         })

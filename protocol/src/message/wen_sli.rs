@@ -18,9 +18,7 @@ pub struct Wen {
 impl Wen {
     pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let errors = attributes.get(CALL_ERRORS).and_then(CallErrors::from_value);
-        Ok(Self {
-            errors: attributes.required(CALL_ERRORS, errors)?,
-        })
+        Ok(Self { errors: attributes.required(CALL_ERRORS, errors)? })
     }
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) {
@@ -38,9 +36,7 @@ pub struct Sli {
 impl Sli {
     pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         let accm = attributes.get(ACCM).and_then(Accm::from_value);
-        Ok(Self {
-            accm: attributes.required(ACCM, accm)?,
-        })
+        Ok(Self { accm: attributes.required(ACCM, accm)? })
     }
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) {

@@ -88,20 +88,11 @@ impl<'a> AnyVersionHeader<'a> {
     /// message.
     pub(crate) fn decode(datagram: &'a [u8]) -> Result<Option<Self>, HeaderError> {
         let version = datagram.get(1).map_or(0, |byte| u16::from(byte & 0x0f));
-        let as_version = if version == VERSION {
-            VERSION
-        } else {
-            header::VERSION
-        };
+        let as_version = if version == VERSION { VERSION } else { header::VERSION };
         let Packet::Control(packet) = header::decode_version(datagram, as_version)? else {
             return Ok(None);
         };
-        let ControlHeader {
-            tunnel,
-            session,
-            ns,
-            nr,
-        } = packet.header;
+        let ControlHeader { tunnel, session, ns, nr } = packet.header;
         Ok(Some(Self {
             version,
             id: u32::from(tunnel.map_or(0, TunnelId::get)) << u16::BITS
@@ -124,8 +115,7 @@ impl<'a> AnyVersionHeader<'a> {
     pub(crate) fn peek(&self, attribute: u16) -> Option<&'a [u8]> {
         let find = |wanted: (u16, u16)| {
             let mut avps = Avps::new(self.body()).map_while(Result::ok);
-            avps.find(|avp| (avp.vendor, avp.attribute) == wanted && !avp.hidden)
-                .map(|avp| avp.value)
+            avps.find(|avp| (avp.vendor, avp.attribute) == wanted && !avp.hidden).map(|avp| avp.value)
         };
         find((VENDOR_IETF, attribute))
             .or_else(|| find((VENDOR_CISCO, super::iana::cisco::from_standard(attribute)?)))
@@ -150,11 +140,7 @@ impl Control {
             router_id: local.router_id,
             id_suffix: local.id_suffix,
             digest: offer.digest,
-            nonce: if has_secret && offer.digest.is_some() {
-                local.nonce.to_vec()
-            } else {
-                Vec::new()
-            },
+            nonce: if has_secret && offer.digest.is_some() { local.nonce.to_vec() } else { Vec::new() },
             has_secret: has_secret && offer.digest.is_some(),
             may_fall_back: offer.fallback,
             ..Self::default()
@@ -176,17 +162,8 @@ impl Control {
         self.peer_id = nonzero_id(attributes, ASSIGNED_CONNECTION_ID).unwrap_or(0);
         self.peer_nonce = attributes.octets(NONCE).unwrap_or_default();
         self.is_cisco = attributes.has_cisco();
-        let types = attributes
-            .get(PSEUDOWIRE_CAPABILITIES)
-            .unwrap_or_default()
-            .as_chunks()
-            .0;
-        self.peer_types = types
-            .iter()
-            .take(TYPES_MAX)
-            .copied()
-            .map(u16::from_be_bytes)
-            .collect();
+        let types = attributes.get(PSEUDOWIRE_CAPABILITIES).unwrap_or_default().as_chunks().0;
+        self.peer_types = types.iter().take(TYPES_MAX).copied().map(u16::from_be_bytes).collect();
     }
 
     /// Prepares a message for sending: converts a ZLB to L2TPv3, and adds the digests if they are enabled.
@@ -217,10 +194,7 @@ impl Control {
             true => [&[], &[]],
             false => [&self.nonce, &self.peer_nonce],
         };
-        let style = DigestFormat {
-            algorithm,
-            is_cisco: self.has_cisco_digest,
-        };
+        let style = DigestFormat { algorithm, is_cisco: self.has_cisco_digest };
         digest::sign(&message, style, self.secrets(secrets), nonces)
     }
 
@@ -255,15 +229,8 @@ impl Control {
 
     /// Returns the secrets for digests. Digests that are only checksums use the empty secret.
     fn secrets<'a>(&self, configured: &'a Secrets) -> &'a Secrets {
-        const EMPTY: &Secrets = &Secrets {
-            current: None,
-            previous: None,
-        };
-        if self.is_authenticated() {
-            configured
-        } else {
-            EMPTY
-        }
+        const EMPTY: &Secrets = &Secrets { current: None, previous: None };
+        if self.is_authenticated() { configured } else { EMPTY }
     }
 }
 

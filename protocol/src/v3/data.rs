@@ -135,9 +135,8 @@ impl Format {
         let (cookie, sublayer) = rest.split_at_mut(self.cookie.length.into());
         cookie.copy_from_slice(self.cookie.as_bytes());
         if self.sublayer {
-            let word = sequence.map_or(0, |number| {
-                (u32::from(HAS_SEQUENCE) << 24) | (number % SEQUENCE_NUMBERS)
-            });
+            let word =
+                sequence.map_or(0, |number| (u32::from(HAS_SEQUENCE) << 24) | (number % SEQUENCE_NUMBERS));
             sublayer.copy_from_slice(&word.to_be_bytes());
         }
     }
@@ -161,9 +160,7 @@ impl Format {
     #[inline]
     pub fn read(&self, transport: Transport, datagram: &[u8]) -> Result<Option<u32>, DataError> {
         let header = datagram.get(transport.lead()..self.header_len(transport));
-        let (cookie, sublayer) = header
-            .ok_or(DataError::TooShort)?
-            .split_at(self.cookie.length.into());
+        let (cookie, sublayer) = header.ok_or(DataError::TooShort)?.split_at(self.cookie.length.into());
         // Comparing a whole word at once keeps the timing from revealing how many bytes match.
         if Cookie::new(cookie)
             .is_none_or(|given| u64::from_ne_bytes(given.bytes) != u64::from_ne_bytes(self.cookie.bytes))

@@ -100,12 +100,7 @@ impl Algorithm {
     fn hmac(self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         fn with<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
             let mac = <M as KeyInit>::new_from_slice(key).expect("HMAC takes a key of any length");
-            parts
-                .iter()
-                .fold(mac, Mac::chain_update)
-                .finalize()
-                .into_bytes()
-                .to_vec()
+            parts.iter().fold(mac, Mac::chain_update).finalize().into_bytes().to_vec()
         }
         match self {
             Self::Md5 => with::<Hmac<Md5>>(key, parts),
@@ -114,19 +109,14 @@ impl Algorithm {
     }
 
     fn digest(self, secret: &[u8], [sender, receiver]: Nonces<'_>, message: &[u8]) -> Vec<u8> {
-        self.hmac(
-            derive_key(secret, DIGEST_KEY_LABEL).expose(),
-            &[sender, receiver, message],
-        )
+        self.hmac(derive_key(secret, DIGEST_KEY_LABEL).expose(), &[sender, receiver, message])
     }
 }
 
 impl Secrets {
     fn each(&self) -> impl Iterator<Item = &[u8]> + Clone {
         let current = self.current.as_ref().map_or(&[][..], Secret::expose);
-        [current]
-            .into_iter()
-            .chain(self.previous.as_ref().map(Secret::expose))
+        [current].into_iter().chain(self.previous.as_ref().map(Secret::expose))
     }
 }
 
@@ -156,10 +146,8 @@ pub(crate) fn sign(message: &[u8], style: DigestFormat, secrets: &Secrets, nonce
     secrets.each().for_each(|_| avp.encode(&mut signed));
     signed.extend_from_slice(&message[FIRST_DIGEST_OFFSET..]);
     super::AnyVersionHeader::patch_length(&mut signed);
-    let digests: Vec<_> = secrets
-        .each()
-        .map(|secret| style.algorithm.digest(secret, nonces, &signed))
-        .collect();
+    let digests: Vec<_> =
+        secrets.each().map(|secret| style.algorithm.digest(secret, nonces, &signed)).collect();
     let avps = signed[FIRST_DIGEST_OFFSET..].chunks_mut(AVP_HEADER_LEN + value.len());
     for (avp, digest) in avps.zip(digests) {
         avp[AVP_HEADER_LEN + 1..].copy_from_slice(&digest);
@@ -170,26 +158,18 @@ pub(crate) fn sign(message: &[u8], style: DigestFormat, secrets: &Secrets, nonce
 /// Returns the digest AVPs of a message, each with the offset of its value.
 fn digests(message: &[u8]) -> impl Iterator<Item = (usize, Avp<'_>)> {
     let is_digest = |avp: &Avp<'_>| {
-        matches!(
-            (avp.vendor, avp.attribute),
-            (VENDOR_IETF, MESSAGE_DIGEST) | (VENDOR_CISCO, cisco::DIGEST)
-        )
+        matches!((avp.vendor, avp.attribute), (VENDOR_IETF, MESSAGE_DIGEST) | (VENDOR_CISCO, cisco::DIGEST))
     };
     let avps = Avps::new(message.get(FIRST_DIGEST_OFFSET..).unwrap_or_default()).map_while(Result::ok);
-    avps.take_while(is_digest)
-        .take(DIGESTS_MAX)
-        .scan(FIRST_DIGEST_OFFSET, |at, avp| {
-            *at += AVP_HEADER_LEN + avp.value.len();
-            Some((*at - avp.value.len(), avp))
-        })
+    avps.take_while(is_digest).take(DIGESTS_MAX).scan(FIRST_DIGEST_OFFSET, |at, avp| {
+        *at += AVP_HEADER_LEN + avp.value.len();
+        Some((*at - avp.value.len(), avp))
+    })
 }
 
 fn format_of_digest_avp(avp: &Avp<'_>) -> Option<DigestFormat> {
     let algorithm = Algorithm::from_wire(*avp.value.first()?)?;
-    Some(DigestFormat {
-        algorithm,
-        is_cisco: avp.vendor == VENDOR_CISCO,
-    })
+    Some(DigestFormat { algorithm, is_cisco: avp.vendor == VENDOR_CISCO })
 }
 
 /// Returns the format of a message's digest, without verifying it.
@@ -207,29 +187,17 @@ pub(crate) fn verify(
     let mut zeroed = message.to_vec();
     let mut error = DigestError::Missing;
     for (at, avp) in digests(message) {
-        zeroed[at..at + avp.value.len()]
-            .iter_mut()
-            .skip(1)
-            .for_each(|byte| *byte = 0);
+        zeroed[at..at + avp.value.len()].iter_mut().skip(1).for_each(|byte| *byte = 0);
         error = DigestError::Wrong;
     }
     let fits = |secret: &&[u8]| {
         digests(message).any(|(_, avp)| {
             let is_right = |style: DigestFormat, nonces| {
-                bool::from(
-                    style
-                        .algorithm
-                        .digest(secret, nonces, &zeroed)
-                        .ct_eq(&avp.value[1..]),
-                )
+                bool::from(style.algorithm.digest(secret, nonces, &zeroed).ct_eq(&avp.value[1..]))
             };
             format_of_digest_avp(&avp)
                 .is_some_and(|style| nonces.iter().any(|nonces| is_right(style, *nonces)))
         })
     };
-    secrets
-        .each()
-        .find(fits)
-        .map(|secret| derive_key(secret, HIDING_KEY_LABEL))
-        .ok_or(error)
+    secrets.each().find(fits).map(|secret| derive_key(secret, HIDING_KEY_LABEL)).ok_or(error)
 }

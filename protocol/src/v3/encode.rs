@@ -14,13 +14,8 @@ use crate::message::{Cdn, Message};
 const SEQUENCE_ALL: u16 = 2;
 
 /// The attributes that are sent without the M bit.
-const NON_MANDATORY_AVPS: [u16; 5] = [
-    VENDOR_NAME,
-    CALL_SERIAL_NUMBER,
-    CALLING_NUMBER,
-    PPP_DISCONNECT_CAUSE,
-    TX_SPEED,
-];
+const NON_MANDATORY_AVPS: [u16; 5] =
+    [VENDOR_NAME, CALL_SERIAL_NUMBER, CALLING_NUMBER, PPP_DISCONNECT_CAUSE, TX_SPEED];
 
 /// Encodes one message, without its digest.
 pub(crate) struct Encoder<'a> {
@@ -31,11 +26,7 @@ pub(crate) struct Encoder<'a> {
 
 impl<'a> Encoder<'a> {
     pub(crate) fn new(control: &'a Control, tunnel: TunnelId) -> Self {
-        Self {
-            control,
-            tunnel,
-            out: Vec::new(),
-        }
+        Self { control, tunnel, out: Vec::new() }
     }
 
     /// Encodes `message`. For a session message, `local` and `wire` describe the session, if they are known.
@@ -97,10 +88,7 @@ impl<'a> Encoder<'a> {
             Message::Scccn(scccn) => self.put_if_some(CHALLENGE_RESPONSE, scccn.response),
             Message::StopCcn(stop) => {
                 self.put(RESULT_CODE, stop.result.value());
-                self.put(
-                    ASSIGNED_CONNECTION_ID,
-                    self.control.local_id(self.tunnel).to_be_bytes(),
-                );
+                self.put(ASSIGNED_CONNECTION_ID, self.control.local_id(self.tunnel).to_be_bytes());
             }
             _ => {}
         }
@@ -147,10 +135,7 @@ impl<'a> Encoder<'a> {
     fn put_identity_avps(&mut self) {
         let control = self.control;
         self.put(ROUTER_ID, control.router_id.to_be_bytes());
-        self.put(
-            ASSIGNED_CONNECTION_ID,
-            control.local_id(self.tunnel).to_be_bytes(),
-        );
+        self.put(ASSIGNED_CONNECTION_ID, control.local_id(self.tunnel).to_be_bytes());
         let types = pseudowire_type::SUPPORTED.map(u16::to_be_bytes);
         self.put(PSEUDOWIRE_CAPABILITIES, types.as_flattened());
         self.put_if_some(NONCE, control.is_authenticated().then_some(&control.nonce));
@@ -166,23 +151,14 @@ impl<'a> Encoder<'a> {
     }
 
     fn put_circuit_avps(&mut self, wanted: &Format) {
-        self.put(
-            CIRCUIT_STATUS,
-            (circuit_status::ACTIVE | circuit_status::NEW).to_be_bytes(),
-        );
-        self.put_if_some(
-            ASSIGNED_COOKIE,
-            Some(wanted.cookie.as_bytes()).filter(|cookie| !cookie.is_empty()),
-        );
+        self.put(CIRCUIT_STATUS, (circuit_status::ACTIVE | circuit_status::NEW).to_be_bytes());
+        self.put_if_some(ASSIGNED_COOKIE, Some(wanted.cookie.as_bytes()).filter(|cookie| !cookie.is_empty()));
         self.put_sublayer_avps(wanted);
     }
 
     fn put_sublayer_avps(&mut self, wanted: &Format) {
         self.put_if_some(SUBLAYER, wanted.sublayer.then_some(1_u16.to_be_bytes()));
-        self.put_if_some(
-            DATA_SEQUENCING,
-            wanted.sequencing.then_some(SEQUENCE_ALL.to_be_bytes()),
-        );
+        self.put_if_some(DATA_SEQUENCING, wanted.sequencing.then_some(SEQUENCE_ALL.to_be_bytes()));
     }
 
     fn put_result_avps(&mut self, cdn: &Cdn) {
@@ -190,18 +166,8 @@ impl<'a> Encoder<'a> {
             call_result::NOT_ESTABLISHED_IN_TIME => call_result::STATE_MACHINE_ERROR,
             result => result,
         };
-        self.put(
-            RESULT_CODE,
-            ResultCode {
-                result,
-                ..cdn.result.clone()
-            }
-            .value(),
-        );
-        self.put_if_some(
-            PPP_DISCONNECT_CAUSE,
-            cdn.disconnect.first().map(|cause| cause.value()),
-        );
+        self.put(RESULT_CODE, ResultCode { result, ..cdn.result.clone() }.value());
+        self.put_if_some(PPP_DISCONNECT_CAUSE, cdn.disconnect.first().map(|cause| cause.value()));
     }
 
     fn put_if_some(&mut self, attribute: u16, value: Option<impl AsRef<[u8]>>) {
@@ -231,23 +197,10 @@ impl<'a> Encoder<'a> {
 
     fn put_raw_avp(&mut self, mandatory: bool, (vendor, attribute): (u16, u16), value: &[u8]) {
         let value = &value[..value.len().min(MAX_VALUE_LEN)];
-        Avp {
-            mandatory,
-            hidden: false,
-            reserved: false,
-            vendor,
-            attribute,
-            value,
-        }
-        .encode(&mut self.out);
+        Avp { mandatory, hidden: false, reserved: false, vendor, attribute, value }.encode(&mut self.out);
     }
 }
 
 const fn header(ns: u16) -> ControlHeader {
-    ControlHeader {
-        tunnel: None,
-        session: None,
-        ns,
-        nr: 0,
-    }
+    ControlHeader { tunnel: None, session: None, ns, nr: 0 }
 }

@@ -91,16 +91,10 @@ pub(crate) mod cisco {
     ];
 
     pub(crate) fn to_standard(cisco: u16) -> Option<u16> {
-        STANDARD_EQUIVALENTS
-            .iter()
-            .find(|twin| twin.0 == cisco)
-            .map(|twin| twin.1)
+        STANDARD_EQUIVALENTS.iter().find(|twin| twin.0 == cisco).map(|twin| twin.1)
     }
 
     pub(crate) fn from_standard(standard: u16) -> Option<u16> {
-        STANDARD_EQUIVALENTS
-            .iter()
-            .find(|twin| twin.1 == standard)
-            .map(|twin| twin.0)
+        STANDARD_EQUIVALENTS.iter().find(|twin| twin.1 == standard).map(|twin| twin.0)
     }
 }

@@ -55,9 +55,7 @@ impl<'a> Opening<'a> {
     /// Recognizes the first message of an L2TPv3 peer. Returns `None` for any other datagram, including an
     /// SCCRQ that offers only L2TPv2.
     pub fn of(datagram: &'a [u8]) -> Option<Self> {
-        let header = AnyVersionHeader::decode(datagram)
-            .ok()?
-            .filter(|header| header.id == 0)?;
+        let header = AnyVersionHeader::decode(datagram).ok()?.filter(|header| header.id == 0)?;
         let is_offer = header.message_type() == Some(MessageType::Sccrq.wire())
             && header.peek(ASSIGNED_CONNECTION_ID).is_some();
         (header.version == VERSION || is_offer).then_some(Self { header })
@@ -71,18 +69,9 @@ impl<'a> Opening<'a> {
     /// Returns the name for looking up the peer's secret: the Host Name, or else the Router ID in dotted
     /// form.
     pub fn host_name(&self) -> Option<Vec<u8>> {
-        let router = || {
-            Some(
-                Ipv4Addr::from(*self.header.peek(ROUTER_ID)?.first_chunk()?)
-                    .to_string()
-                    .into_bytes(),
-            )
-        };
-        self.header
-            .peek(HOST_NAME)
-            .filter(|name| !name.is_empty())
-            .map(<[u8]>::to_vec)
-            .or_else(router)
+        let router =
+            || Some(Ipv4Addr::from(*self.header.peek(ROUTER_ID)?.first_chunk()?).to_string().into_bytes());
+        self.header.peek(HOST_NAME).filter(|name| !name.is_empty()).map(<[u8]>::to_vec).or_else(router)
     }
 
     /// Verifies the digest and decodes the message. `local` is an arbitrary tunnel ID, used only in a
@@ -102,20 +91,15 @@ impl<'a> Opening<'a> {
         {
             return Err(Rejection::Digest(DigestError::Missing));
         }
-        let key = control
-            .verify(&self.header, secrets, false)
-            .map_err(Rejection::Digest)?;
-        let context = Context {
-            secret: key.as_ref(),
-            permissive,
-        };
+        let key = control.verify(&self.header, secrets, false).map_err(Rejection::Digest)?;
+        let context = Context { secret: key.as_ref(), permissive };
         match read_opening(MessageType::Sccrq, self.header.body(), &context, &mut control) {
             Ok(Message::Sccrq(sccrq)) => Ok(First::Request(Box::new(Request { sccrq, control }))),
             Ok(_) => Err(Rejection::Unreadable),
             Err(fault) => match fault.reaction() {
-                Reaction::StopTunnel(result) => Err(Rejection::Refused(build_refusal(
-                    &control, local, secrets, result,
-                ))),
+                Reaction::StopTunnel(result) => {
+                    Err(Rejection::Refused(build_refusal(&control, local, secrets, result)))
+                }
                 _ => Err(Rejection::Unreadable),
             },
         }
@@ -169,11 +153,7 @@ impl Request {
         Control {
             router_id: local.router_id,
             id_suffix: local.id_suffix,
-            nonce: if self.control.is_authenticated() {
-                local.nonce.to_vec()
-            } else {
-                Vec::new()
-            },
+            nonce: if self.control.is_authenticated() { local.nonce.to_vec() } else { Vec::new() },
             ..self.control.clone()
         }
     }
@@ -182,18 +162,9 @@ impl Request {
 /// Builds a StopCCN in reply to an SCCRQ. The peer never receives a local nonce, so the digest includes
 /// neither nonce.
 fn build_refusal(control: &Control, local: TunnelId, secrets: &Secrets, result: ResultCode) -> Refusal {
-    let control = Control {
-        peer_nonce: Vec::new(),
-        ..control.clone()
-    };
-    let stop = Message::StopCcn(StopCcn {
-        assigned_tunnel_id: Some(local),
-        result: result.clone(),
-    });
+    let control = Control { peer_nonce: Vec::new(), ..control.clone() };
+    let stop = Message::StopCcn(StopCcn { assigned_tunnel_id: Some(local), result: result.clone() });
     let mut message = Encoder::new(&control, local).encode(0, &stop, None, None);
     crate::header::ControlHeader::patch_nr(&mut message, 1);
-    Refusal {
-        result,
-        octets: control.seal(message, secrets),
-    }
+    Refusal { result, octets: control.seal(message, secrets) }
 }

@@ -63,9 +63,8 @@ impl PseudowireTable {
 
     fn free_handle(&mut self) -> Option<SessionId> {
         let after_last = (1..=u16::MAX).map(|step| self.last_handle.wrapping_add(step));
-        let handle = after_last
-            .filter_map(SessionId::new)
-            .find(|handle| !self.by_handle.contains_key(handle))?;
+        let handle =
+            after_last.filter_map(SessionId::new).find(|handle| !self.by_handle.contains_key(handle))?;
         self.last_handle = handle.get();
         Some(handle)
     }
@@ -77,10 +76,8 @@ impl PseudowireTable {
         }
         self.by_handle
             .retain(|handle, _| calls.by_peer(*handle).is_some() || calls.request(*handle).is_some());
-        self.handles
-            .retain(|_, handle| self.by_handle.contains_key(handle));
-        self.placed
-            .retain(|local, _| calls.get(*local).is_some_and(|call| call.peer.is_none()));
+        self.handles.retain(|_, handle| self.by_handle.contains_key(handle));
+        self.placed.retain(|local, _| calls.get(*local).is_some_and(|call| call.peer.is_none()));
         self.sweep_at =
             (2 * (self.by_handle.len() + self.placed.len()) + SWEEP_SLACK).min(usize::from(u16::MAX));
     }

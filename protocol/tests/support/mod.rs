@@ -48,16 +48,8 @@ pub struct NetworkConditions {
     pub delay_ms: (u64, u64),
 }
 
-pub const CLEAN: NetworkConditions = NetworkConditions {
-    loss: 0,
-    duplicates: 0,
-    delay_ms: (5, 5),
-};
-pub const LOSSY: NetworkConditions = NetworkConditions {
-    loss: 5,
-    duplicates: 2,
-    delay_ms: (1, 60),
-};
+pub const CLEAN: NetworkConditions = NetworkConditions { loss: 0, duplicates: 0, delay_ms: (5, 5) };
+pub const LOSSY: NetworkConditions = NetworkConditions { loss: 5, duplicates: 2, delay_ms: (1, 60) };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
@@ -112,11 +104,7 @@ pub fn dial(serial: u32) -> Dial {
             sub_address: None,
             vendor_avps: Vec::new(),
         },
-        iccn: Iccn {
-            tx_speed: 100_000_000,
-            framing_type: 1,
-            ..Iccn::default()
-        },
+        iccn: Iccn { tx_speed: 100_000_000, framing_type: 1, ..Iccn::default() },
         random_vector: None,
     }
 }
@@ -175,10 +163,7 @@ impl ConnectionPair {
     fn next_time(&self) -> Option<Duration> {
         let arrival = self.in_flight.keys().next().map(|(at, _)| *at);
         let lns = self.lns.as_ref().and_then(Connection::poll_timeout);
-        [arrival, self.lac.poll_timeout(), lns]
-            .into_iter()
-            .flatten()
-            .min()
+        [arrival, self.lac.poll_timeout(), lns].into_iter().flatten().min()
     }
 
     fn deliver(&mut self, to: Side, octets: &[u8]) {
@@ -206,9 +191,7 @@ impl ConnectionPair {
         let Some(connection) = connection else { return };
         while let Some(event) = connection.poll_event() {
             if let (Event::CallRequested { peer, .. }, true) = (&event, self.takes_calls) {
-                connection
-                    .accept_call(now, *peer, lns_session_id(*peer))
-                    .expect("the call is new");
+                connection.accept_call(now, *peer, lns_session_id(*peer)).expect("the call is new");
             }
             self.events.push((now, side, event));
         }
@@ -228,17 +211,12 @@ impl ConnectionPair {
         if self.random.chance(self.path.loss) {
             return;
         }
-        let copies = if self.random.chance(self.path.duplicates) {
-            2
-        } else {
-            1
-        };
+        let copies = if self.random.chance(self.path.duplicates) { 2 } else { 1 };
         for _ in 0..copies {
             let (least, most) = self.path.delay_ms;
             let delay = Duration::from_millis(least + self.random.below(most - least + 1));
             self.sent += 1;
-            self.in_flight
-                .insert((self.now + delay, self.sent), (to, octets.clone()));
+            self.in_flight.insert((self.now + delay, self.sent), (to, octets.clone()));
         }
     }
 

@@ -32,18 +32,11 @@ pub fn secret() -> Secret {
 }
 
 pub fn settings_without_secret() -> Settings {
-    Settings {
-        setup_timeout: Duration::from_secs(60),
-        ..Settings::default()
-    }
+    Settings { setup_timeout: Duration::from_secs(60), ..Settings::default() }
 }
 
 pub fn settings_with_challenge() -> Settings {
-    Settings {
-        secret: Some(secret()),
-        challenge: Some([0x5a; 16]),
-        ..settings_without_secret()
-    }
+    Settings { secret: Some(secret()), challenge: Some([0x5a; 16]), ..settings_without_secret() }
 }
 
 pub fn sccrq() -> Sccrq {
@@ -61,25 +54,15 @@ pub fn sccrq() -> Sccrq {
 }
 
 pub fn icrq(id: u16) -> Message {
-    Message::Icrq(Icrq {
-        assigned_session_id: session(id),
-        ..dial(1).icrq
-    })
+    Message::Icrq(Icrq { assigned_session_id: session(id), ..dial(1).icrq })
 }
 
 pub fn iccn() -> Message {
-    Message::Iccn(Box::new(Iccn {
-        tx_speed: 1000,
-        framing_type: 1,
-        ..Iccn::default()
-    }))
+    Message::Iccn(Box::new(Iccn { tx_speed: 1000, framing_type: 1, ..Iccn::default() }))
 }
 
 pub fn cdn(assigned: Option<u16>) -> Message {
-    Message::Cdn(Cdn {
-        assigned_session_id: assigned.map(session),
-        ..Cdn::new(ResultCode::new(3))
-    })
+    Message::Cdn(Cdn { assigned_session_id: assigned.map(session), ..Cdn::new(ResultCode::new(3)) })
 }
 
 /// Encodes a message body from a message type and AVPs, given as (M bit, vendor, attribute, value).
@@ -88,15 +71,7 @@ pub fn body(message_type: u16, avps: &[(bool, u16, u16, &[u8])]) -> Vec<u8> {
     let mut out = Vec::new();
     let first = (true, 0, 0, &message_type[..]);
     for (mandatory, vendor, attribute, value) in [first].iter().chain(avps).copied() {
-        Avp {
-            mandatory,
-            hidden: false,
-            reserved: false,
-            vendor,
-            attribute,
-            value,
-        }
-        .encode(&mut out);
+        Avp { mandatory, hidden: false, reserved: false, vendor, attribute, value }.encode(&mut out);
     }
     out
 }
@@ -106,24 +81,14 @@ impl ScriptedPeer {
     pub fn lns(settings: Settings, sccrq: &Sccrq) -> Result<Self, Refusal> {
         let now = Duration::from_secs(1000);
         let connection = Connection::respond(settings, now, tunnel(0x2002), sccrq)?;
-        Ok(Self {
-            now,
-            connection,
-            ns: 1,
-            nr: 0,
-        })
+        Ok(Self { now, connection, ns: 1, nr: 0 })
     }
 
     /// A LAC that has sent its SCCRQ.
     pub fn lac(settings: Settings) -> Self {
         let now = Duration::from_secs(1000);
         let connection = Connection::initiate(settings, now, tunnel(0x1001));
-        Self {
-            now,
-            connection,
-            ns: 0,
-            nr: 0,
-        }
+        Self { now, connection, ns: 0, nr: 0 }
     }
 
     /// An LNS with an open tunnel and no authentication.
@@ -155,9 +120,7 @@ impl ScriptedPeer {
     pub fn request_call(&mut self, peer: u16, local: u16) -> Vec<SentMessage> {
         self.send(None, &icrq(peer));
         self.events();
-        self.connection
-            .accept_call(self.now, session(peer), session(local))
-            .expect("offered");
+        self.connection.accept_call(self.now, session(peer), session(local)).expect("offered");
         self.drain()
     }
 
@@ -171,15 +134,7 @@ impl ScriptedPeer {
     }
 
     pub fn send(&mut self, session: Option<u16>, message: &Message) -> Vec<SentMessage> {
-        let encoded = message.encode(
-            ControlHeader {
-                tunnel: None,
-                session: None,
-                ns: 0,
-                nr: 0,
-            },
-            None,
-        );
+        let encoded = message.encode(ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 }, None);
         self.send_body(session, &encoded[header::CONTROL_HEADER_LEN..])
     }
 
@@ -199,9 +154,7 @@ impl ScriptedPeer {
         };
         let mut datagram = header.encode(body.len()).to_vec();
         datagram.extend_from_slice(body);
-        self.connection
-            .handle_input(self.now, &datagram)
-            .expect("a valid message");
+        self.connection.handle_input(self.now, &datagram).expect("a valid message");
         self.drain()
     }
 
@@ -236,10 +189,7 @@ impl ScriptedPeer {
             if message.is_some() {
                 self.nr = packet.header.ns.wrapping_add(1);
             }
-            out.push(SentMessage {
-                header: packet.header,
-                message,
-            });
+            out.push(SentMessage { header: packet.header, message });
         }
         out
     }
@@ -273,13 +223,7 @@ pub fn response_to(sent: &[SentMessage], secret: &Secret) -> Scccn {
 
 /// Returns the result and error codes of the StopCCN, which must be the only message in `sent`.
 pub fn expect_stopccn(sent: &[SentMessage]) -> (u16, Option<u16>) {
-    let [
-        SentMessage {
-            message: Some(Message::StopCcn(StopCcn { result, .. })),
-            ..
-        },
-    ] = sent
-    else {
+    let [SentMessage { message: Some(Message::StopCcn(StopCcn { result, .. })), .. }] = sent else {
         panic!("one StopCCN expected: {sent:?}")
     };
     (result.result, result.error)
@@ -288,20 +232,10 @@ pub fn expect_stopccn(sent: &[SentMessage]) -> (u16, Option<u16>) {
 /// Returns the header's session ID and the result and error codes of the CDN, which must be the only message
 /// in `sent`.
 pub fn expect_cdn(sent: &[SentMessage]) -> (u16, u16, Option<u16>) {
-    let [
-        SentMessage {
-            header,
-            message: Some(Message::Cdn(cdn)),
-        },
-    ] = sent
-    else {
+    let [SentMessage { header, message: Some(Message::Cdn(cdn)) }] = sent else {
         panic!("one CDN expected: {sent:?}")
     };
-    (
-        header.session.map_or(0, SessionId::get),
-        cdn.result.result,
-        cdn.result.error,
-    )
+    (header.session.map_or(0, SessionId::get), cdn.result.result, cdn.result.error)
 }
 
 /// Returns whether `sent` is a single ZLB with this Nr.
@@ -311,10 +245,9 @@ pub fn only_acknowledged(sent: &[SentMessage], nr: u16) -> bool {
 
 pub fn icrp_id(sent: &[SentMessage]) -> Option<(u16, u16)> {
     sent.iter().find_map(|sent| match &sent.message {
-        Some(Message::Icrp(Icrp { assigned_session_id })) => Some((
-            sent.header.session.map_or(0, SessionId::get),
-            assigned_session_id.get(),
-        )),
+        Some(Message::Icrp(Icrp { assigned_session_id })) => {
+            Some((sent.header.session.map_or(0, SessionId::get), assigned_session_id.get()))
+        }
         _ => None,
     })
 }
@@ -327,9 +260,5 @@ pub fn decode_refusal(refusal: &Refusal) -> (TunnelId, u16, Option<u16>) {
         panic!("a StopCCN")
     };
     assert_eq!(stop.result, refusal.result);
-    (
-        packet.header.tunnel.expect("addressed"),
-        stop.result.result,
-        stop.result.error,
-    )
+    (packet.header.tunnel.expect("addressed"), stop.result.result, stop.result.error)
 }

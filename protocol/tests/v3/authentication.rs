@@ -42,12 +42,7 @@ fn setup_messages(digests: [&str; 4]) -> [Vec<u8>; 4] {
     };
     [
         message(0, (0, 0), 1, &opening(sccrq, "a", 1, THEIR_CONNECTION, 0xa0)),
-        message(
-            THEIR_CONNECTION,
-            (0, 1),
-            2,
-            &opening(sccrp, "b", 2, OUR_CONNECTION, 0xb0),
-        ),
+        message(THEIR_CONNECTION, (0, 1), 2, &opening(sccrp, "b", 2, OUR_CONNECTION, 0xb0)),
         message(OUR_CONNECTION, (1, 1), 3, &[scccn]),
         message(THEIR_CONNECTION, (1, 2), 20, &[ack]),
     ]
@@ -82,12 +77,7 @@ fn nonces(first: u8, second: u8) -> Vec<u8> {
 
 fn from_peer(kind: u16, avps: &[Vec<u8>]) -> Vec<u8> {
     signed(
-        message(
-            OUR_CONNECTION,
-            (2, 1),
-            kind,
-            &[&[avp(59, [0; 17])], avps].concat(),
-        ),
+        message(OUR_CONNECTION, (2, 1), kind, &[&[avp(59, [0; 17])], avps].concat()),
         "holdfast",
         &nonces(0xa0, 0xb0),
     )
@@ -99,24 +89,15 @@ fn v_13_both_roles_produce_the_known_digests() {
         let [sccrq, sccrp, scccn, ack] = setup_messages(digests);
         let mut answering = Peer::open(&sccrq, SECRET).expect("authentic");
         assert_eq!(
-            answering
-                .drain()
-                .iter()
-                .map(SentMessage::kind)
-                .collect::<Vec<_>>(),
+            answering.drain().iter().map(SentMessage::kind).collect::<Vec<_>>(),
             [2],
             "V-15: no ACK comes first"
         );
         assert_eq!(answering.input(&scccn), [SentMessage(ack)]);
         assert_eq!(answering.connection.state(), State::Established);
 
-        let (own, offer) = (
-            TunnelId::new(0x1111).expect("not zero"),
-            Offer {
-                digest: Some(algorithm),
-                fallback: false,
-            },
-        );
+        let (own, offer) =
+            (TunnelId::new(0x1111).expect("not zero"), Offer { digest: Some(algorithm), fallback: false });
         let mut dialling = Peer::of(Connection::initiate_v3(
             settings(SECRET),
             NOW,
@@ -152,33 +133,16 @@ fn v_10_v_12_a_message_without_the_right_digest_has_no_effect() {
         changed[at] ^= 2;
         changed
     };
-    let late = message(
-        OUR_CONNECTION,
-        (2, 1),
-        6,
-        &[avp(36, [0; 16]), hello[20..].to_vec()],
-    );
+    let late = message(OUR_CONNECTION, (2, 1), 6, &[avp(36, [0; 16]), hello[20..].to_vec()]);
     let short = message(OUR_CONNECTION, (2, 1), 6, &[avp(59, [0; 9])]);
     let zlb = hex("c803 000c 22222222 0002 0001");
-    for wrong in [
-        changed(11),
-        changed(26),
-        changed(42),
-        message(OUR_CONNECTION, (2, 1), 6, &[]),
-        late,
-        short,
-        zlb,
-    ] {
+    for wrong in
+        [changed(11), changed(26), changed(42), message(OUR_CONNECTION, (2, 1), 6, &[]), late, short, zlb]
+    {
         let mut peer = established();
         let before = peer.connection.progress();
-        assert_eq!(
-            (peer.input(&wrong), peer.connection.progress()),
-            (Vec::new(), before)
-        );
-        assert!(matches!(
-            peer.events.last(),
-            Some(ExtendedEvent::DigestRefused(_))
-        ));
+        assert_eq!((peer.input(&wrong), peer.connection.progress()), (Vec::new(), before));
+        assert!(matches!(peer.events.last(), Some(ExtendedEvent::DigestRefused(_))));
         assert_eq!(peer.input(&[&hello[..], b"padding"].concat()).len(), 1);
     }
     for secret in [Some("another"), None] {
@@ -196,11 +160,7 @@ fn v_11_digest_uses_an_empty_secret_if_none_is_configured() {
         let mut peer = Peer::open(&signed(message(0, (0, 0), 1, &setup_avps(&first)), "", &[]), None)
             .expect("acceptable");
         let sccrp = peer.drain().remove(0);
-        let used = if nonce.is_some() {
-            nonces(0xb0, 0xa0)
-        } else {
-            Vec::new()
-        };
+        let used = if nonce.is_some() { nonces(0xb0, 0xa0) } else { Vec::new() };
         assert_eq!(
             (sccrp.get(0, 73).is_some(), signed(sccrp.0.clone(), "", &used)),
             (nonce.is_some(), sccrp.0)
@@ -224,10 +184,7 @@ fn v_15_a_refusal_is_signed_without_nonces() {
 fn v_16_restored_connection_signs_retransmissions_with_the_new_nr() {
     let mut peer = established();
     let first = peer.input(&from_peer(10, &icrq(&[]))).remove(0);
-    let (control, wire) = (
-        peer.connection.control().cloned(),
-        peer.connection.pseudowire(SESSION).cloned(),
-    );
+    let (control, wire) = (peer.connection.control().cloned(), peer.connection.pseudowire(SESSION).cloned());
     let wire_of = |_| wire.clone().unwrap_or_else(Pseudowire::default);
     let mut restored = Peer::of(Connection::restore_v3(
         settings(SECRET),
@@ -250,16 +207,8 @@ fn v_16_restored_connection_signs_retransmissions_with_the_new_nr() {
 
 #[test]
 fn v_17_one_valid_digest_of_two_is_enough() {
-    let digests = [
-        "00 56b5bba9666a883e31ac8c9a79f732ca",
-        "01 23a133e1dc4348c262c0812a6be4b372e3436ad3",
-    ];
-    let hello = message(
-        OUR_CONNECTION,
-        (2, 1),
-        6,
-        &digests.map(|digest| avp(59, hex(digest))),
-    );
+    let digests = ["00 56b5bba9666a883e31ac8c9a79f732ca", "01 23a133e1dc4348c262c0812a6be4b372e3436ad3"];
+    let hello = message(OUR_CONNECTION, (2, 1), 6, &digests.map(|digest| avp(59, hex(digest))));
     for (current, previous, length) in [
         ("holdfast", None, Some(43)),
         ("next", None, Some(43)),
@@ -268,11 +217,7 @@ fn v_17_one_valid_digest_of_two_is_enough() {
     ] {
         let mut peer = established();
         peer.connection.set_secrets(secrets(Some(current), previous));
-        assert_eq!(
-            peer.input(&hello).first().map(|ack| ack.0.len()),
-            length,
-            "{current}"
-        );
+        assert_eq!(peer.input(&hello).first().map(|ack| ack.0.len()), length, "{current}");
     }
 }
 
@@ -280,14 +225,8 @@ fn v_17_one_valid_digest_of_two_is_enough() {
 fn removed_secret_is_not_treated_as_an_empty_secret() {
     let mut peer = established();
     peer.connection.set_secrets(secrets(None, None));
-    assert_eq!(
-        peer.input(&signed(from_peer(6, &[]), "", &nonces(0xa0, 0xb0))),
-        []
-    );
-    assert_eq!(
-        peer.events.last(),
-        Some(&ExtendedEvent::DigestRefused(DigestError::NoSecret))
-    );
+    assert_eq!(peer.input(&signed(from_peer(6, &[]), "", &nonces(0xa0, 0xb0))), []);
+    assert_eq!(peer.events.last(), Some(&ExtendedEvent::DigestRefused(DigestError::NoSecret)));
 }
 
 #[test]
@@ -298,14 +237,8 @@ fn v_20_challenge_gets_a_response_and_a_counter_challenge() {
         let mut peer =
             Peer::open(&message(0, (0, 0), 1, &setup_avps(&[avp(11, [9; 16])])), SECRET).expect("acceptable");
         let sccrp = peer.drain().remove(0);
-        assert_eq!(
-            sccrp.get(0, 13),
-            Some(&challenge::response(MessageType::Sccrp, &secret, &[9; 16])[..])
-        );
-        assert_eq!(
-            (sccrp.get(0, 11), sccrp.get(0, 59)),
-            (Some(&[0x5a; 16][..]), None)
-        );
+        assert_eq!(sccrp.get(0, 13), Some(&challenge::response(MessageType::Sccrp, &secret, &[9; 16])[..]));
+        assert_eq!((sccrp.get(0, 11), sccrp.get(0, 59)), (Some(&[0x5a; 16][..]), None));
         peer.send(3, &[avp(13, response)]);
         assert_eq!(peer.connection.state(), state);
     }
@@ -317,13 +250,7 @@ fn v_21_hidden_avps_need_authentication_and_a_vector() {
     let both = [avp(36, local_params(0, 0xc0).nonce), hidden.clone()];
     let mut peer = established();
     peer.input(&from_peer(10, &icrq(&both)));
-    assert_eq!(
-        peer.connection.pseudowire(SESSION).expect("a call").remote_end_id,
-        b"circuit-0123456789"
-    );
-    assert_eq!(
-        established().input(&from_peer(10, &icrq(&[hidden])))[0].kind(),
-        14
-    );
+    assert_eq!(peer.connection.pseudowire(SESSION).expect("a call").remote_end_id, b"circuit-0123456789");
+    assert_eq!(established().input(&from_peer(10, &icrq(&[hidden])))[0].kind(), 14);
     assert_eq!(Peer::established().send(10, &icrq(&both))[0].kind(), 14);
 }

@@ -30,10 +30,7 @@ pub struct Peer {
 
 pub fn hex(text: &str) -> Vec<u8> {
     let text: String = text.split_whitespace().collect();
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex"))
-        .collect()
+    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("hex")).collect()
 }
 
 /// Encodes an AVP. `flags` holds the M and H bits.
@@ -48,70 +45,37 @@ pub fn avp(number: u16, value: impl AsRef<[u8]>) -> Vec<u8> {
 
 pub fn message(id: u32, (ns, nr): (u16, u16), kind: u16, avps: &[Vec<u8>]) -> Vec<u8> {
     let body = [avp(0, kind.to_be_bytes()), avps.concat()].concat();
-    let head = [
-        0xc803,
-        12 + body.len() as u16,
-        (id >> 16) as u16,
-        id as u16,
-        ns,
-        nr,
-    ];
+    let head = [0xc803, 12 + body.len() as u16, (id >> 16) as u16, id as u16, ns, nr];
     [head.map(u16::to_be_bytes).concat(), body].concat()
 }
 
 /// Returns `first`, followed by the AVPs that an SCCRQ or SCCRP requires. An AVP in `first` overrides a later
 /// one of the same type.
 pub fn setup_avps(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    [
-        first,
-        &[
-            avp(7, "a"),
-            avp(60, [0; 4]),
-            avp(61, THEIR_CONNECTION.to_be_bytes()),
-            avp(62, [0, 7]),
-        ],
-    ]
-    .concat()
+    [first, &[avp(7, "a"), avp(60, [0; 4]), avp(61, THEIR_CONNECTION.to_be_bytes()), avp(62, [0, 7])]]
+        .concat()
 }
 
 pub fn session_id_avps(ours: u32, first: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    [
-        first,
-        &[avp(63, THEIR_SESSION.to_be_bytes()), avp(64, ours.to_be_bytes())],
-    ]
-    .concat()
+    [first, &[avp(63, THEIR_SESSION.to_be_bytes()), avp(64, ours.to_be_bytes())]].concat()
 }
 
 pub fn icrq(first: &[Vec<u8>]) -> Vec<Vec<u8>> {
-    [
-        session_id_avps(0, first),
-        vec![avp(15, [0; 4]), avp(68, [0, 7]), avp(66, "line"), avp(71, [0, 3])],
-    ]
-    .concat()
+    [session_id_avps(0, first), vec![avp(15, [0; 4]), avp(68, [0, 7]), avp(66, "line"), avp(71, [0, 3])]]
+        .concat()
 }
 
 /// Returns local parameters whose nonce bytes count up from `first`.
 pub fn local_params(id_suffix: u16, first: u8) -> Local {
-    Local {
-        router_id: 2,
-        id_suffix,
-        nonce: std::array::from_fn(|at| first + at as u8),
-    }
+    Local { router_id: 2, id_suffix, nonce: std::array::from_fn(|at| first + at as u8) }
 }
 
 pub fn secrets(current: Option<&str>, previous: Option<&str>) -> Secrets {
-    Secrets {
-        current: current.map(Secret::new),
-        previous: previous.map(Secret::new),
-    }
+    Secrets { current: current.map(Secret::new), previous: previous.map(Secret::new) }
 }
 
 pub fn settings(secret: Option<&str>) -> Settings {
-    Settings {
-        secret: secret.map(Secret::new),
-        challenge: Some([0x5a; 16]),
-        ..Settings::default()
-    }
+    Settings { secret: secret.map(Secret::new), challenge: Some([0x5a; 16]), ..Settings::default() }
 }
 
 impl SentMessage {
@@ -122,16 +86,11 @@ impl SentMessage {
 
     pub fn get(&self, vendor: u16, number: u16) -> Option<&[u8]> {
         let mut avps = Avps::new(&self.0[12..]).map(|avp| avp.expect("well formed"));
-        avps.find(|avp| (avp.vendor, avp.attribute) == (vendor, number))
-            .map(|avp| avp.value)
+        avps.find(|avp| (avp.vendor, avp.attribute) == (vendor, number)).map(|avp| avp.value)
     }
 
     pub fn integer_avp(&self, number: u16) -> Option<u32> {
-        Some(
-            self.get(0, number)?
-                .iter()
-                .fold(0, |sum, byte| sum << 8 | u32::from(*byte)),
-        )
+        Some(self.get(0, number)?.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 
     /// The message type, the result and the error.
@@ -143,20 +102,13 @@ impl SentMessage {
 
 impl Peer {
     pub fn of(connection: Connection) -> Self {
-        Self {
-            connection,
-            ns: 0,
-            nr: 0,
-            events: Vec::new(),
-        }
+        Self { connection, ns: 0, nr: 0, events: Vec::new() }
     }
 
     /// Creates the connection under test from an SCCRQ.
     pub fn open(sccrq: &[u8], secret: Option<&str>) -> Result<Self, Rejection> {
         let First::Request(request) =
-            Opening::of(sccrq)
-                .expect("version 3")
-                .read(TUNNEL, &secrets(secret, None), false)?
+            Opening::of(sccrq).expect("version 3").read(TUNNEL, &secrets(secret, None), false)?
         else {
             panic!("not an SCCRQ");
         };
@@ -167,10 +119,7 @@ impl Peer {
             (TUNNEL, local_params(0x2222, 0xb0)),
             &request,
         );
-        Ok(Self {
-            ns: 1,
-            ..Self::of(connection.map_err(Rejection::Refused)?)
-        })
+        Ok(Self { ns: 1, ..Self::of(connection.map_err(Rejection::Refused)?) })
     }
 
     /// Creates an established connection without a secret.
@@ -203,16 +152,13 @@ impl Peer {
     pub fn drain(&mut self) -> Vec<SentMessage> {
         while let Some(event) = self.connection.poll_extended_event() {
             if let ExtendedEvent::Basic(Event::CallRequested { peer, .. }) = event {
-                self.connection
-                    .accept_pseudowire(NOW, peer, SESSION, Format::default())
-                    .expect("a free ID");
+                self.connection.accept_pseudowire(NOW, peer, SESSION, Format::default()).expect("a free ID");
             }
             self.events.push(event);
         }
         self.connection.accept(NOW, self.connection.progress());
-        let sent: Vec<_> = std::iter::from_fn(|| self.connection.poll_transmit(NOW))
-            .map(SentMessage)
-            .collect();
+        let sent: Vec<_> =
+            std::iter::from_fn(|| self.connection.poll_transmit(NOW)).map(SentMessage).collect();
         self.nr += sent.iter().filter(|sent| !matches!(sent.kind(), 0 | 20)).count() as u16;
         sent
     }

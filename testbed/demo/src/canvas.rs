@@ -151,11 +151,7 @@ impl LiveChart {
 
     fn plain_line(&self, report: &SimulatorReport, view: &ParsedClusterStatus) -> String {
         let (bars, _) = self.bars(PLAIN_WIDTH);
-        let groups: Vec<_> = view
-            .nodes
-            .iter()
-            .map(|member| member.groups.to_string())
-            .collect();
+        let groups: Vec<_> = view.nodes.iter().map(|member| member.groups.to_string()).collect();
         format!(
             "{bars}  {} sessions up, {} lost, {} renegotiated; groups per node: {}",
             report.sessions_open,
@@ -211,10 +207,7 @@ fn write(text: &str) {
 }
 
 fn count(report: &SimulatorReport) -> PingReplyCount {
-    PingReplyCount {
-        at_ms: report.at_ms,
-        answered: report.pings_answered,
-    }
+    PingReplyCount { at_ms: report.at_ms, answered: report.pings_answered }
 }
 
 /// Appends `item`, keeping at most `limit` items.
@@ -255,11 +248,7 @@ mod tests {
         for sample in samples {
             let at_ms = (sample + 1) * 20;
             let answered = (1..=at_ms).filter(|at| !silence.contains(at)).count() as u64;
-            let report = SimulatorReport {
-                at_ms,
-                pings_answered: answered,
-                ..SimulatorReport::default()
-            };
+            let report = SimulatorReport { at_ms, pings_answered: answered, ..SimulatorReport::default() };
             canvas.sample(&report, &ParsedClusterStatus::default());
         }
     }

@@ -93,9 +93,7 @@ impl ClusterDemo {
             ..Default::default()
         })?;
         let tunnels = setting.tunnels;
-        chart.print_message(&format!(
-            "connecting {sessions} subscribers over {tunnels} L2TP tunnels"
-        ));
+        chart.print_message(&format!("connecting {sessions} subscribers over {tunnels} L2TP tunnels"));
         let mut fixture = ChaosFixture::open(bed, setting, None)?;
         fixture.begin()?;
         fixture.simulator.request(&Command::Ping {
@@ -115,12 +113,7 @@ impl ClusterDemo {
             "the bars show ping replies; tunnels are divided into groups, and one node owns each group",
         );
         let view = Mutex::new(fixture.bed.cluster_view()?);
-        Ok(Self {
-            fixture,
-            chart,
-            view,
-            ping_interval_ms: interval_ms,
-        })
+        Ok(Self { fixture, chart, view, ping_interval_ms: interval_ms })
     }
 
     /// Runs all steps and appends their results to `seen`.
@@ -148,9 +141,8 @@ impl ClusterDemo {
             poll_status(bed, view, outage)
         })?;
         let remaining = &self.fixture.bed.node(last)?.run_cli(&["status"])?["ride_through_remaining_seconds"];
-        let remaining = remaining
-            .as_u64()
-            .ok_or_else(|| Error::Unmet(format!("node {last} does not ride through")))?;
+        let remaining =
+            remaining.as_u64().ok_or_else(|| Error::Unmet(format!("node {last} does not ride through")))?;
         self.chart.print_message(&format!(
             "node {last} has no quorum: it takes no new calls, but keeps its subscribers online for another {remaining} s"
         ));
@@ -172,8 +164,7 @@ impl ClusterDemo {
             poll_status(bed, view, dead)
         })?;
         let left: Vec<_> = self.view().nodes.iter().map(owned).collect();
-        self.chart
-            .print_message(&format!("tunnel groups after the failover: {}", left.join(", ")));
+        self.chart.print_message(&format!("tunnel groups after the failover: {}", left.join(", ")));
         self.report_gaps("kill", node)
     }
 
@@ -240,9 +231,7 @@ impl ClusterDemo {
         &mut self,
         work: impl FnOnce(&mut ChaosLab, &Mutex<ParsedClusterStatus>) -> Result<()> + Send,
     ) -> Result<()> {
-        let Self {
-            fixture, chart, view, ..
-        } = self;
+        let Self { fixture, chart, view, .. } = self;
         let ChaosFixture { simulator, bed, .. } = fixture;
         let view = &*view;
         std::thread::scope(|scope| {
@@ -254,8 +243,7 @@ impl ClusterDemo {
                 next = (next + SAMPLE_INTERVAL).max(Instant::now());
                 sleep(next.saturating_duration_since(Instant::now()));
             }
-            work.join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            work.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 
@@ -331,10 +319,7 @@ fn since_mark(report: &SimulatorReport) -> Result<OutageReport> {
 
 fn groups(view: &ParsedClusterStatus, node: u8) -> u32 {
     let members = view.nodes.iter();
-    members
-        .filter(|member| member.id == node)
-        .map(|member| member.groups)
-        .sum()
+    members.filter(|member| member.id == node).map(|member| member.groups).sum()
 }
 
 fn owned(member: &cluster::MemberStatus) -> String {
@@ -355,10 +340,7 @@ fn summary(sessions: u32, report: &SimulatorReport, verdict: &ScenarioResult, se
             println!("    {bars}");
         }
     }
-    println!(
-        "  pings answered         {} of {}",
-        report.pings_answered, report.pings_sent
-    );
+    println!("  pings answered         {} of {}", report.pings_answered, report.pings_sent);
     println!("  sessions up            {}", report.sessions_open);
     println!("  sessions unresponsive  {}", verdict.sessions_silent);
     println!("  control channels stuck {}", verdict.control_channels_stuck);

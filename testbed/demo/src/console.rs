@@ -38,10 +38,7 @@ struct Ports {
 pub fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrinter) -> Result<bool> {
     let dir = cleanup::temporary_dir("holdfast-demo-")?;
     let ports: Vec<Ports> = NODES.into_iter().map(Ports::of).collect::<io::Result<_>>()?;
-    let (password, token) = (
-        Alphanumeric.sample_string(&mut rand::rng(), 12),
-        credentials::new_token(),
-    );
+    let (password, token) = (Alphanumeric.sample_string(&mut rand::rng(), 12), credentials::new_token());
     let mut nodes = configure(program, dir.path(), &ports, &accounts(&password, &token))?;
     nodes.iter_mut().try_for_each(Daemon::spawn)?;
     nodes.iter_mut().try_for_each(Daemon::wait_listening)?;
@@ -50,15 +47,9 @@ pub fn run_demo(program: &Path, time: Option<Duration>, screen: &TimestampedPrin
     for (index, lac) in LACS.iter().enumerate() {
         subscribers::start(index, lac, routes.clone())?;
     }
-    let expected = subscribers::all()
-        .filter(|name| ![FLAPPING, REFUSED].contains(&name.as_str()))
-        .count();
-    let are_online = || {
-        poll(START_TIMEOUT, || {
-            online(&url, &token).filter(|count| *count >= expected)
-        })
-        .is_some()
-    };
+    let expected = subscribers::all().filter(|name| ![FLAPPING, REFUSED].contains(&name.as_str())).count();
+    let are_online =
+        || poll(START_TIMEOUT, || online(&url, &token).filter(|count| *count >= expected)).is_some();
     if !are_online() {
         return Err(format!("the subscribers did not come online:\n{}", nodes[0].tail()).into());
     }
@@ -100,10 +91,8 @@ fn accounts(password: &str, token: &str) -> String {
 
 fn configure(program: &Path, dir: &Path, ports: &[Ports], accounts: &str) -> Result<Vec<Daemon>> {
     let pki = dir.join("pki");
-    let members = NODES
-        .iter()
-        .zip(ports)
-        .map(|(node, ports)| format!("--member={node}=127.0.0.1:{}", ports.members));
+    let members =
+        NODES.iter().zip(ports).map(|(node, ports)| format!("--member={node}=127.0.0.1:{}", ports.members));
     run(Command::new(program)
         .args(["cluster", "init", "--id", "demo", "--install"])
         .args([&pki, &pki])
@@ -119,16 +108,11 @@ fn configure(program: &Path, dir: &Path, ports: &[Ports], accounts: &str) -> Res
     for name in subscribers::all() {
         // The simulated CPEs all send "pw".
         let password = if name == REFUSED { "changed" } else { "pw" };
-        writeln!(
-            common,
-            "[[user]]\nname = '{name}'\npassword = '{password}'\npolicy = 'fibre-100'"
-        )?;
+        writeln!(common, "[[user]]\nname = '{name}'\npassword = '{password}'\npolicy = 'fibre-100'")?;
     }
     let daemon = |(node, Ports { l2tp, web, .. }): (u8, &Ports)| -> Result<Daemon> {
-        let (own, cluster) = (
-            dir.join(node.to_string()),
-            fs::read_to_string(pki.join(format!("node-{node}.toml")))?,
-        );
+        let (own, cluster) =
+            (dir.join(node.to_string()), fs::read_to_string(pki.join(format!("node-{node}.toml")))?);
         let (file, data) = (own.with_extension("toml"), own.display());
         let text = format!(
             "[node]\nid = {node}\nname = 'lns-{node}'\ndata_dir = '{data}'\nlisten = ['127.0.0.1:{l2tp}']\nshards = 1\n\
@@ -155,20 +139,11 @@ fn online(url: &str, token: &str) -> Option<usize> {
         .header("Authorization", format!("Bearer {token}"));
     let page: serde_json::Value =
         serde_json::from_reader(request.call().ok()?.into_body().into_reader()).ok()?;
-    Some(
-        page["items"]
-            .as_array()?
-            .iter()
-            .filter(|session| session["state"] == "open")
-            .count(),
-    )
+    Some(page["items"].as_array()?.iter().filter(|session| session["state"] == "open").count())
 }
 
 fn print_instructions(ports: &[Ports], nodes: &[Daemon], password: &str, token: &str) {
-    let urls: Vec<String> = ports
-        .iter()
-        .map(|ports| format!("http://127.0.0.1:{}/", ports.web))
-        .collect();
+    let urls: Vec<String> = ports.iter().map(|ports| format!("http://127.0.0.1:{}/", ports.web)).collect();
     println!(
         "
 Console: {}

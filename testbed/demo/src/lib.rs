@@ -108,10 +108,6 @@ impl Options {
                 format!("{error}\n(`demo --one` uses a standalone node and needs no network namespaces)")
             })?
         };
-        Ok(if unnoticed {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if unnoticed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }

@@ -12,9 +12,7 @@ pub struct TimestampedPrinter {
 
 impl TimestampedPrinter {
     pub fn new() -> Self {
-        Self {
-            start: Instant::now(),
-        }
+        Self { start: Instant::now() }
     }
 
     pub fn print_message(&self, text: &str) {
@@ -43,18 +41,9 @@ impl TimestampedPrinter {
         println!("  sessions lost          {}", report.sessions_lost);
         println!("  sessions renegotiated  {}", report.sessions_renegotiated);
         println!("  sessions unresponsive  {}", checked.sessions_silent());
-        println!(
-            "  control channels stuck {}",
-            checked.control_channels_stuck(report)
-        );
-        println!(
-            "  pings answered         {} of {}",
-            report.pings_answered, report.pings_sent
-        );
-        println!(
-            "  longest traffic gap    {:.1} s",
-            report.longest_gap_ms as f64 / 1000.0
-        );
+        println!("  control channels stuck {}", checked.control_channels_stuck(report));
+        println!("  pings answered         {} of {}", report.pings_answered, report.pings_sent);
+        println!("  longest traffic gap    {:.1} s", report.longest_gap_ms as f64 / 1000.0);
         for (reason, count) in report.losses.iter().chain(&report.failures) {
             println!("  {count} x {reason}");
         }

@@ -59,14 +59,7 @@ impl Demo {
         let port = unused_port()?;
         let address = std::net::SocketAddr::from(([127, 0, 0, 1], port));
         let data = dir.path().join("data");
-        let arguments = [
-            "run",
-            "--dev",
-            "--port",
-            &port.to_string(),
-            "--data",
-            &data.display().to_string(),
-        ];
+        let arguments = ["run", "--dev", "--port", &port.to_string(), "--data", &data.display().to_string()];
         let arguments = arguments.map(str::to_owned).to_vec();
         let mut node = Daemon::new(program, arguments, address, dir.path().join("log"));
         node.start()?;
@@ -84,38 +77,29 @@ impl Demo {
         };
         let testbed = std::env::current_exe()?;
         let simulator = Simulator::spawn(&testbed, &plan)?;
-        Ok(Self {
-            node,
-            dir,
-            simulator,
-            screen,
-        })
+        Ok(Self { node, dir, simulator, screen })
     }
 
     fn dial(&mut self, sessions: u32) -> Result<(), Error> {
         self.simulator.dial(sessions, None)?;
         let all = u64::from(sessions);
-        let report = self
-            .simulator
-            .wait_until("all sessions up", DIAL_TIMEOUT, |report| {
-                report.sessions_open + report.sessions_failed == all
-            })?;
+        let report = self.simulator.wait_until("all sessions up", DIAL_TIMEOUT, |report| {
+            report.sessions_open + report.sessions_failed == all
+        })?;
         self.screen.print_message(&format!(
             "{} of {sessions} subscribers are online over {} tunnels; median setup time {:.0} ms",
             report.sessions_open, report.tunnels_open, report.setup_p50_ms
         ));
         for (reason, count) in &report.failures {
-            self.screen
-                .print_message(&format!("  {count} calls failed: {reason}"));
+            self.screen.print_message(&format!("  {count} calls failed: {reason}"));
         }
         let interval_ms = u64::try_from(PING_INTERVAL.as_millis()).expect("short");
-        self.simulator
-            .request(&holdfast_lab::load_generator::Command::Ping {
-                interval_ms,
-                host: None,
-                fast_sessions: 0,
-                fast_interval_us: 0,
-            })?;
+        self.simulator.request(&holdfast_lab::load_generator::Command::Ping {
+            interval_ms,
+            host: None,
+            fast_sessions: 0,
+            fast_interval_us: 0,
+        })?;
         self.screen
             .print_message("each subscriber pings the node through its PPP session 10 times per second");
         Ok(())
@@ -137,8 +121,7 @@ impl Demo {
     fn restart(&mut self, dead: Duration) -> Result<(), Error> {
         let pid = self.node.pid().unwrap_or_default();
         self.node.kill()?;
-        self.screen
-            .print_message(&format!("kill -9 {pid}: the node is down"));
+        self.screen.print_message(&format!("kill -9 {pid}: the node is down"));
         self.watch(dead)?;
         let start = Instant::now();
         self.node.start()?;
@@ -168,10 +151,8 @@ impl Demo {
             "the node keeps running: PID {pid}, log file {}",
             dir.join("log").display()
         ));
-        self.screen.print_message(&format!(
-            "to stop the node, run \"kill {pid}\"; then remove {}",
-            dir.display()
-        ));
+        self.screen
+            .print_message(&format!("to stop the node, run \"kill {pid}\"; then remove {}", dir.display()));
         for line in dial_in_instructions(&printed) {
             self.screen.print_message(line);
         }
@@ -182,9 +163,7 @@ impl Demo {
 /// Returns the dial-in instructions that the node printed at its last start.
 fn dial_in_instructions(printed: &str) -> impl Iterator<Item = &str> {
     let start = printed.rfind("Development mode").unwrap_or(printed.len());
-    printed[start..]
-        .lines()
-        .take_while(|line| !line.contains(" INFO ") && !line.contains(" WARN "))
+    printed[start..].lines().take_while(|line| !line.contains(" INFO ") && !line.contains(" WARN "))
 }
 
 #[cfg(test)]

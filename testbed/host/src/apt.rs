@@ -17,9 +17,7 @@ static UPDATE: Once = Once::new();
 pub fn host_release() -> &'static str {
     static OS_RELEASE: LazyLock<String> =
         LazyLock::new(|| fs::read_to_string("/etc/os-release").unwrap_or_default());
-    let name = OS_RELEASE
-        .lines()
-        .find_map(|line| line.strip_prefix("VERSION_CODENAME="));
+    let name = OS_RELEASE.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
     name.unwrap_or("unknown")
 }
 
@@ -35,21 +33,15 @@ pub fn update() {
 
 /// Installs the packages whose program is not on the path; `wanted` pairs programs with packages.
 pub fn install_missing(wanted: &[(&str, &str)]) -> Result<()> {
-    let missing: Vec<_> = wanted
-        .iter()
-        .filter(|(program, _)| !on_path(program))
-        .map(|(_, package)| *package)
-        .collect();
+    let missing: Vec<_> =
+        wanted.iter().filter(|(program, _)| !on_path(program)).map(|(_, package)| *package).collect();
     if missing.is_empty() {
         return Ok(());
     }
     let _lock = lock_apt()?;
     update();
     println!("apt-get install {}", missing.join(" "));
-    run(apt_get()
-        .args(["-qq", "-y", "--no-install-recommends", "install"])
-        .args(&missing))
-    .map(drop)
+    run(apt_get().args(["-qq", "-y", "--no-install-recommends", "install"]).args(&missing)).map(drop)
 }
 
 /// Takes a file lock that serializes the use of apt. Suites run in parallel, and apt fails if another
@@ -71,17 +63,10 @@ pub fn apt_get() -> Command {
 /// Returns the directory of the host's release in `HOLDFAST_LAB_CACHE`, or else in `holdfast-lab` in the
 /// user's cache directory. Programs that were unpacked before an upgrade of the host would lack libraries.
 pub fn cache_dir() -> PathBuf {
-    let variable = |name| {
-        std::env::var_os(name)
-            .filter(|value| !value.is_empty())
-            .map(PathBuf::from)
-    };
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let user_cache =
         || variable("XDG_CACHE_HOME").or_else(|| variable("HOME").map(|home| home.join(".cache")));
-    let cache = variable("HOLDFAST_LAB_CACHE").unwrap_or_else(|| {
-        user_cache()
-            .unwrap_or_else(std::env::temp_dir)
-            .join("holdfast-lab")
-    });
+    let cache = variable("HOLDFAST_LAB_CACHE")
+        .unwrap_or_else(|| user_cache().unwrap_or_else(std::env::temp_dir).join("holdfast-lab"));
     cache.join(host_release())
 }

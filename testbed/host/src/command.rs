@@ -8,32 +8,20 @@ use crate::{Error, Result};
 /// Runs a command to completion and returns its standard output.
 pub fn run(command: &mut Command) -> Result<String> {
     let line = describe(command);
-    let output = command
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|source| Error::Io {
-            what: line.clone(),
-            source,
-        })?;
+    let output =
+        command.stdin(Stdio::null()).output().map_err(|source| Error::Io { what: line.clone(), source })?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         return Ok(stdout);
     }
     let output_text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    Err(Error::Command {
-        command: line,
-        status: output.status,
-        output: output_text,
-    })
+    Err(Error::Command { command: line, status: output.status, output: output_text })
 }
 
 /// Formats a command line for error messages.
 pub fn describe(command: &Command) -> String {
     let words = std::iter::once(command.get_program()).chain(command.get_args());
-    words
-        .map(|word| word.to_string_lossy().into_owned())
-        .collect::<Vec<_>>()
-        .join(" ")
+    words.map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether a program of this name is on the path.

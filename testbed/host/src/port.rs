@@ -24,7 +24,5 @@ pub fn unused_port() -> io::Result<u16> {
         Ok(port)
     };
     let mut attempts = (0..PORT_ATTEMPTS).map(|_| claim(rand::random_range(PORTS)));
-    attempts
-        .find(io::Result::is_ok)
-        .unwrap_or_else(|| Err(io::Error::other("no free loopback port")))
+    attempts.find(io::Result::is_ok).unwrap_or_else(|| Err(io::Error::other("no free loopback port")))
 }

@@ -16,11 +16,9 @@ const PACKAGE_ENV_PREFIXES: [&str; 3] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO
 /// package variables, so that the environment matches a call from the shell.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    std::env::vars_os()
-        .filter(|(name, _)| is_package_variable(name))
-        .for_each(|(name, _)| {
-            command.env_remove(name);
-        });
+    std::env::vars_os().filter(|(name, _)| is_package_variable(name)).for_each(|(name, _)| {
+        command.env_remove(name);
+    });
     command
 }
 

@@ -45,11 +45,7 @@ impl DebianRelease {
             let format = "--showformat=${db:Status-Status} ${Package}\n";
             let states = run(Command::new("dpkg-query").args(["--show", format]))?;
             let installed = states.lines().filter_map(|line| line.strip_prefix("installed "));
-            unpack(
-                &self.download_with_libraries(packages, &installed.collect())?,
-                tree,
-                &[],
-            )
+            unpack(&self.download_with_libraries(packages, &installed.collect())?, tree, &[])
         })
     }
 
@@ -60,11 +56,7 @@ impl DebianRelease {
 
     /// Creates a root file system with the packages and all their libraries.
     pub fn unpack_root(self, packages: &[&str], root: &Path) -> Result<()> {
-        unpack(
-            &self.download_with_libraries(packages, &BTreeSet::new())?,
-            root,
-            NOT_IN_GUESTS,
-        )
+        unpack(&self.download_with_libraries(packages, &BTreeSet::new())?, root, NOT_IN_GUESTS)
     }
 
     /// Returns a field of a package's control file.
@@ -102,12 +94,7 @@ impl DebianRelease {
         self.with_lists(packages[0], || {
             let listing = run(self
                 .apt("apt-cache")
-                .args([
-                    "depends",
-                    "--recurse",
-                    "--important",
-                    "-oAPT::Cache::ShowOnlyFirstOr=true",
-                ])
+                .args(["depends", "--recurse", "--important", "-oAPT::Cache::ShowOnlyFirstOr=true"])
                 .args(packages))?;
             self.download(&with_libraries(packages, &listing, present)?)
         })
@@ -130,16 +117,9 @@ impl DebianRelease {
     /// Downloads the packages that the cache lacks, and returns the files of all.
     fn download(self, packages: &[&str]) -> Result<Vec<PathBuf>> {
         let directory = self.directory();
-        let missing: Vec<_> = packages
-            .iter()
-            .filter(|package| find(&directory, package).is_none())
-            .collect();
+        let missing: Vec<_> = packages.iter().filter(|package| find(&directory, package).is_none()).collect();
         if !missing.is_empty() {
-            run(self
-                .apt("apt-get")
-                .args(["-qq", "download"])
-                .args(missing)
-                .current_dir(&directory))?;
+            run(self.apt("apt-get").args(["-qq", "download"]).args(missing).current_dir(&directory))?;
         }
         let file = |package: &&str| {
             find(&directory, package)
@@ -154,22 +134,11 @@ impl DebianRelease {
             return Ok(());
         }
         let codename = format!("Codename: {}", host_release());
-        let query = [
-            "indextargets",
-            "--format",
-            "$(REPO_URI)",
-            "Origin: Debian",
-            &codename,
-        ];
+        let query = ["indextargets", "--format", "$(REPO_URI)", "Origin: Debian", &codename];
         let mirrors = run(apt_get().args(query))?;
-        let mirror = mirrors
-            .lines()
-            .next()
-            .ok_or_else(|| Error::unmet("apt has no Debian mirror"))?;
-        let (directory, line) = (
-            self.directory(),
-            format!("deb [signed-by={KEYRING}] {mirror} {} main\n", self.0),
-        );
+        let mirror = mirrors.lines().next().ok_or_else(|| Error::unmet("apt has no Debian mirror"))?;
+        let (directory, line) =
+            (self.directory(), format!("deb [signed-by={KEYRING}] {mirror} {} main\n", self.0));
         fs::create_dir_all(directory.join("lists/partial"))
             .and_then(|()| fs::write(directory.join("sources.list"), line))
             .map_err(|source| Error::io(&directory, source))?;
@@ -207,9 +176,7 @@ impl DebianRelease {
 pub fn library_path(tree: &Path, private: &[&str]) -> String {
     let shared = format!("usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     let directories = private.iter().copied().chain([shared.as_str()]);
-    let paths: Vec<_> = directories
-        .map(|directory| tree.join(directory).display().to_string())
-        .collect();
+    let paths: Vec<_> = directories.map(|directory| tree.join(directory).display().to_string()).collect();
     paths.join(":")
 }
 
@@ -229,9 +196,8 @@ fn with_libraries<'a>(
     }
     let (mut all, mut next) = (packages.to_vec(), 0);
     while let Some(package) = all.get(next).copied() {
-        let needed = dependencies
-            .get(package)
-            .ok_or_else(|| Error::unmet(format!("apt has no package {package}")))?;
+        let needed =
+            dependencies.get(package).ok_or_else(|| Error::unmet(format!("apt has no package {package}")))?;
         for name in needed {
             if (is_library(name) || *name == OPENSSL_LEGACY) && !present.contains(name) && !all.contains(name)
             {
@@ -259,11 +225,7 @@ fn unpack(files: &[PathBuf], tree: &Path, tar_options: &[&str]) -> Result<()> {
             .map_err(|source| Error::io(tree, source))?;
     }
     for file in files {
-        run(Command::new("bash")
-            .args(["-c", UNPACK])
-            .arg(file)
-            .arg(tree)
-            .args(tar_options))?;
+        run(Command::new("bash").args(["-c", UNPACK]).arg(file).arg(tree).args(tar_options))?;
     }
     Ok(())
 }
@@ -271,9 +233,7 @@ fn unpack(files: &[PathBuf], tree: &Path, tar_options: &[&str]) -> Result<()> {
 fn find(directory: &Path, package: &str) -> Option<PathBuf> {
     let start = format!("{package}_");
     let mut files = fs::read_dir(directory).ok()?.flatten();
-    files
-        .find(|file| file.file_name().to_string_lossy().starts_with(&start))
-        .map(|file| file.path())
+    files.find(|file| file.file_name().to_string_lossy().starts_with(&start)).map(|file| file.path())
 }
 
 #[cfg(test)]
@@ -300,10 +260,7 @@ libgcc-s1
     fn only_missing_libraries_are_added() {
         let resolve =
             |present| with_libraries(&["l2tpns"], LISTING, &BTreeSet::from([present])).expect("listed");
-        assert_eq!(
-            resolve("l2tpns"),
-            ["l2tpns", "libcli1.10t64", "libc6", "libgcc-s1"]
-        );
+        assert_eq!(resolve("l2tpns"), ["l2tpns", "libcli1.10t64", "libc6", "libgcc-s1"]);
         assert_eq!(resolve("libc6"), ["l2tpns", "libcli1.10t64"]);
     }
 

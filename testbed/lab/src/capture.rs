@@ -30,16 +30,11 @@ impl Capture {
         let create = |path| File::create(path).map_err(|source| Error::io(path, source));
         let mut dumpcap = namespace.command("dumpcap");
         dumpcap.args(["-q", "-i", interface, "-f", filter, "-w", "-"]);
-        dumpcap
-            .stdin(Stdio::null())
-            .stdout(create(&file)?)
-            .stderr(create(&log)?);
+        dumpcap.stdin(Stdio::null()).stdout(create(&file)?).stderr(create(&log)?);
         let _process = ProcessGroup::spawn(&mut dumpcap)?;
         let read_log = || fs::read_to_string(&log).unwrap_or_default();
         retry(|| {
-            expect_that(read_log().contains("File:"), || {
-                format!("dumpcap does not start: {}", read_log())
-            })
+            expect_that(read_log().contains("File:"), || format!("dumpcap does not start: {}", read_log()))
         })?;
         Ok(Self { file, _process })
     }
@@ -52,10 +47,7 @@ impl Capture {
     /// Like [`Self::fields`], with a different tshark preference.
     pub fn fields_with(&self, preference: &str, fields: &[&str]) -> Result<String> {
         let mut tshark = Command::new("tshark");
-        tshark
-            .arg("-r")
-            .arg(&self.file)
-            .args(["-o", preference, "-T", "fields"]);
+        tshark.arg("-r").arg(&self.file).args(["-o", preference, "-T", "fields"]);
         run(tshark.args(fields.iter().flat_map(|field| ["-e", field])))
     }
 }

@@ -29,9 +29,5 @@ pub use scenario_result::{MedianAndMax, ScenarioResult, Summary};
 pub use topology::{ANYCAST, CORE, ChaosLab, ChaosLabSettings};
 
 /// Required programs and their Debian packages.
-pub const CHAOS_PROGRAMS: &[(&str, &str)] = &[
-    ("ip", "iproute2"),
-    ("bird", "bird2"),
-    ("cc", "gcc"),
-    ("ethtool", "ethtool"),
-];
+pub const CHAOS_PROGRAMS: &[(&str, &str)] =
+    &[("ip", "iproute2"), ("bird", "bird2"), ("cc", "gcc"), ("ethtool", "ethtool")];

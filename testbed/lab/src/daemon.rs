@@ -26,17 +26,9 @@ pub enum Error {
     #[error(transparent)]
     Process(#[from] holdfast_host::Error),
     #[error("the node ended with {status}; its log {log} ends:\n{tail}")]
-    Ended {
-        status: ExitStatus,
-        log: PathBuf,
-        tail: String,
-    },
+    Ended { status: ExitStatus, log: PathBuf, tail: String },
     #[error("the node does not listen on {address} after {} s; its log {log} ends:\n{tail}", START_TIMEOUT.as_secs())]
-    NotListening {
-        address: SocketAddr,
-        log: PathBuf,
-        tail: String,
-    },
+    NotListening { address: SocketAddr, log: PathBuf, tail: String },
     #[error("the node ignores SIGTERM for {} s", STOP_TIMEOUT.as_secs())]
     NotStopping,
     #[error("the node does not run")]
@@ -60,14 +52,9 @@ impl MemoryUsage {
         let field = |name: &str| {
             let line = rollup.lines().find_map(|line| line.strip_prefix(name));
             let kilobytes = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-            kilobytes
-                .map(|kilobytes| kilobytes * 1024)
-                .ok_or_else(|| io::Error::other(format!("no {name}")))
+            kilobytes.map(|kilobytes| kilobytes * 1024).ok_or_else(|| io::Error::other(format!("no {name}")))
         };
-        Ok(Self {
-            rss: field("Rss:")?,
-            pss: field("Pss:")?,
-        })
+        Ok(Self { rss: field("Rss:")?, pss: field("Pss:")? })
     }
 }
 
@@ -149,9 +136,7 @@ impl Daemon {
     pub fn wait_listening(&mut self) -> Result<(), Error> {
         let result = poll(START_TIMEOUT, || match is_bound(self.address, self.pid()) {
             true => Some(Ok(())),
-            false => self
-                .wait_end(Duration::ZERO)
-                .map(|status| Err(self.ended(status))),
+            false => self.wait_end(Duration::ZERO).map(|status| Err(self.ended(status))),
         });
         result.ok_or_else(|| Error::NotListening {
             address: self.address,
@@ -221,9 +206,7 @@ impl Daemon {
 
     /// Returns the current memory use of the process.
     pub fn memory(&self) -> io::Result<MemoryUsage> {
-        let pid = self
-            .pid()
-            .ok_or_else(|| io::Error::other("the node does not run"))?;
+        let pid = self.pid().ok_or_else(|| io::Error::other("the node does not run"))?;
         MemoryUsage::of(pid)
     }
 
@@ -233,17 +216,11 @@ impl Daemon {
 
     /// Takes the process out of this daemon, and off the list of processes that an interrupt kills.
     fn release(&mut self) -> Option<Process> {
-        self.process
-            .take()
-            .inspect(|process| cleanup::forget_process(process.child.id()))
+        self.process.take().inspect(|process| cleanup::forget_process(process.child.id()))
     }
 
     fn ended(&self, status: ExitStatus) -> Error {
-        Error::Ended {
-            status,
-            log: self.log.clone(),
-            tail: self.tail(),
-        }
+        Error::Ended { status, log: self.log.clone(), tail: self.tail() }
     }
 
     /// The last lines of what the node has printed.
@@ -274,11 +251,10 @@ fn is_bound(address: SocketAddr, pid: Option<u32>) -> bool {
 /// Whether the text of a `/proc/*/net/udp` names the local port.
 fn lists_port(sockets: &str, port: u16) -> bool {
     let port = format!(":{port:04X}");
-    sockets.lines().skip(1).any(|line| {
-        line.split_whitespace()
-            .nth(1)
-            .is_some_and(|local| local.ends_with(&port))
-    })
+    sockets
+        .lines()
+        .skip(1)
+        .any(|line| line.split_whitespace().nth(1).is_some_and(|local| local.ends_with(&port)))
 }
 
 #[cfg(test)]
@@ -321,12 +297,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], unused_port().unwrap()));
         let arguments = vec!["60".into()];
-        let mut daemon = Daemon::new(
-            Path::new("/bin/sleep"),
-            arguments,
-            address,
-            dir.path().join("log"),
-        );
+        let mut daemon = Daemon::new(Path::new("/bin/sleep"), arguments, address, dir.path().join("log"));
         for _ in 0..2 {
             daemon.spawn().unwrap();
             assert!(daemon.memory().unwrap().pss > 0);

@@ -84,16 +84,9 @@ impl DebianDiskImage {
 fn make(root: &Path, disk: &Path, image: &Image) -> Result<()> {
     install_missing(&[("mmdebstrap", "mmdebstrap"), ("mkfs.ext4", "e2fsprogs")])?;
     run(Command::new("mmdebstrap")
-        .args([
-            "--variant=minbase",
-            &format!("--include={PACKAGES}"),
-            host_release(),
-        ])
+        .args(["--variant=minbase", &format!("--include={PACKAGES}"), host_release()])
         .arg(root))?;
-    run(Command::new("cp")
-        .arg("-a")
-        .arg(image.modules())
-        .arg(root.join("usr/lib/")))?;
+    run(Command::new("cp").arg("-a").arg(image.modules()).arg(root.join("usr/lib/")))?;
     let units = root.join("etc/systemd/system");
     for unit in MASKED_UNITS {
         let masked = units.join(unit);

@@ -26,9 +26,7 @@ pub fn global_address(guest: &Guest, interface: &str) -> Result<Ipv6Addr> {
          ip -6 addr >&2; ip -6 route >&2; cat /share/dhcp6c.log >&2; exit 1"
     ))?;
     let first = text.split_whitespace().next().unwrap_or_default();
-    first
-        .parse()
-        .map_err(|_| Error::unmet(format!("{text:?} is not an IPv6 address")))
+    first.parse().map_err(|_| Error::unmet(format!("{text:?} is not an IPv6 address")))
 }
 
 /// Starts the client, which puts an address of a delegated prefix on eth0.
@@ -47,22 +45,14 @@ pub fn start_dhcp6c(guest: &Guest) -> Result<()> {
 /// configured.
 pub fn dns_servers(guest: &Guest) -> Result<Vec<Ipv6Addr>> {
     guest
-        .wait_for(
-            "the script of the DHCPv6 client",
-            SCRIPT_TIMEOUT,
-            0,
-            parse_dns_servers,
-        )
+        .wait_for("the script of the DHCPv6 client", SCRIPT_TIMEOUT, 0, parse_dns_servers)
         .map_err(|error| Error::unmet(format!("{error}\n{}", guest.read("dhcp6c.log"))))
 }
 
 /// Parses an output line of the hook script.
 fn parse_dns_servers(line: &str) -> Option<Vec<Ipv6Addr>> {
     let servers = line.strip_prefix("dhcp6 told")?;
-    servers
-        .split_whitespace()
-        .map(|server| server.parse().ok())
-        .collect()
+    servers.split_whitespace().map(|server| server.parse().ok()).collect()
 }
 
 #[cfg(test)]

@@ -73,10 +73,7 @@ impl<'a> Xl2tpdClient<'a> {
     pub fn start(guest: &'a Guest, dialup: &DialupSettings) -> Result<Self> {
         guest.write("xl2tpd.conf", &tunnel_configuration(guest.address, dialup))?;
         guest.write("ppp.options", &ppp_options(dialup))?;
-        guest.write(
-            "l2tp-secrets",
-            &format!("* * {}\n", dialup.secret.as_deref().unwrap_or_default()),
-        )?;
+        guest.write("l2tp-secrets", &format!("* * {}\n", dialup.secret.as_deref().unwrap_or_default()))?;
         guest.check(&format!(
             "printf '%s\\n' '\"{}\" * \"{}\" *' >/etc/ppp/chap-secrets; cp /etc/ppp/chap-secrets /etc/ppp/pap-secrets\n\
              chmod 600 /etc/ppp/*-secrets; rm -f /run/xl2tpd/control\n\
@@ -98,9 +95,7 @@ impl<'a> Xl2tpdClient<'a> {
     /// Tells xl2tpd to dial.
     pub fn dial(&mut self) -> Result<()> {
         self.since = self.guest.journal_length();
-        self.guest
-            .check("echo 'c holdfast' >/run/xl2tpd/control")
-            .map(drop)
+        self.guest.check("echo 'c holdfast' >/run/xl2tpd/control").map(drop)
     }
 
     /// Tells xl2tpd to request an outgoing call to a number.
@@ -117,12 +112,9 @@ impl<'a> Xl2tpdClient<'a> {
     /// Waits until the interface of the last call is up.
     pub fn wait_up(&self) -> Result<PppInterface> {
         self.guest
-            .wait_for(
-                "the client's PPP interface",
-                INTERFACE_UP_TIMEOUT,
-                self.since,
-                |line| parse_interface_event(line, "up"),
-            )
+            .wait_for("the client's PPP interface", INTERFACE_UP_TIMEOUT, self.since, |line| {
+                parse_interface_event(line, "up")
+            })
             .map_err(|error| Error::unmet(format!("{error}\n{}", self.logs())))
     }
 
@@ -151,9 +143,7 @@ impl<'a> Xl2tpdClient<'a> {
         self.guest.check("echo 'd holdfast' >/run/xl2tpd/control")?;
         self.wait_down(HANG_UP_TIMEOUT)?;
         // pppd reports the interface as down before it exits, and the next call needs it to have exited.
-        self.guest
-            .check("while pidof pppd >/dev/null; do sleep 0.05; done")
-            .map(drop)
+        self.guest.check("while pidof pppd >/dev/null; do sleep 0.05; done").map(drop)
     }
 
     /// Fails unless the interface came up exactly once since the last dial and stayed up.
@@ -180,12 +170,8 @@ impl<'a> Xl2tpdClient<'a> {
 
     /// Returns the interface index, which changes if the interface is recreated.
     pub fn interface_index(&self, interface: &PppInterface) -> Result<u32> {
-        let text = self
-            .guest
-            .check(&format!("cat /sys/class/net/{}/ifindex", interface.name))?;
-        text.trim()
-            .parse()
-            .map_err(|_| Error::unmet(format!("{text:?} is not an interface index")))
+        let text = self.guest.check(&format!("cat /sys/class/net/{}/ifindex", interface.name))?;
+        text.trim().parse().map_err(|_| Error::unmet(format!("{text:?} is not an interface index")))
     }
 
     /// Returns the last lines of the client's logs, for failure reports.
@@ -195,11 +181,7 @@ impl<'a> Xl2tpdClient<'a> {
             let lines: Vec<_> = text.lines().collect();
             lines[lines.len().saturating_sub(60)..].join("\n")
         };
-        format!(
-            "-- pppd.log\n{}\n-- xl2tpd.log\n{}",
-            tail("pppd.log"),
-            tail("xl2tpd.log")
-        )
+        format!("-- pppd.log\n{}\n-- xl2tpd.log\n{}", tail("pppd.log"), tail("xl2tpd.log"))
     }
 }
 
@@ -207,11 +189,7 @@ impl<'a> Xl2tpdClient<'a> {
 fn parse_interface_event(line: &str, event: &str) -> Option<PppInterface> {
     let mut words = line.strip_prefix("ppp ")?.strip_prefix(event)?.split_whitespace();
     let name = words.next()?.to_owned();
-    Some(PppInterface {
-        name,
-        local: words.next()?.parse().ok()?,
-        peer: words.next()?.parse().ok()?,
-    })
+    Some(PppInterface { name, local: words.next()?.parse().ok()?, peer: words.next()?.parse().ok()? })
 }
 
 fn tunnel_configuration(own: Ipv4Addr, dialup: &DialupSettings) -> String {
@@ -233,9 +211,7 @@ fn tunnel_configuration(own: Ipv4Addr, dialup: &DialupSettings) -> String {
 }
 
 fn ppp_options(dialup: &DialupSettings) -> String {
-    let DialupSettings {
-        user, password, mru, ..
-    } = dialup;
+    let DialupSettings { user, password, mru, .. } = dialup;
     let mut text = format!(
         "debug\nlogfile /share/pppd.log\nipparam client\nnoauth\nnoipdefault\nipcp-accept-local\nipcp-accept-remote\n\
          user \"{user}\"\npassword \"{password}\"\nmtu {mru}\nmru {mru}\nlcp-restart 1\nipcp-restart 1\n\

@@ -59,11 +59,7 @@ impl VlanPort {
 
     /// Sends a frame with the port's VLAN tag. Errors count as packet loss.
     pub fn send(&self, frame: &[u8]) {
-        let _ = self.socket.send(
-            &self
-                .vlan
-                .map_or_else(|| frame.to_vec(), |vlan| tagged(frame, vlan)),
-        );
+        let _ = self.socket.send(&self.vlan.map_or_else(|| frame.to_vec(), |vlan| tagged(frame, vlan)));
     }
 
     /// The next frame, without the port's tag.
@@ -117,17 +113,14 @@ pub fn start_qemu(
         "hubport,id=h1,hubid=0,netdev=l".to_owned(),
     ];
     let mut qemu = namespace.command("qemu-system-x86_64");
-    qemu.args("-M none -nodefaults -display none".split(' '))
-        .stderr(Stdio::null());
+    qemu.args("-M none -nodefaults -display none".split(' ')).stderr(Stdio::null());
     ProcessGroup::spawn(qemu.args(netdevs.iter().flat_map(|netdev| ["-netdev", netdev])))
 }
 
 /// Fails unless the pseudowire with this name is up, or is down with `reason` in its text.
 pub fn expect_state(all: &[EthernetInfo], name: &str, reason: Option<&str>) -> Result<()> {
     let matches = |wire: &EthernetInfo| {
-        reason.map_or(wire.is_up(), |reason| {
-            !wire.is_up() && wire.reason.contains(reason)
-        })
+        reason.map_or(wire.is_up(), |reason| !wire.is_up() && wire.reason.contains(reason))
     };
     expect_that(all.iter().any(|wire| wire.name == name && matches(wire)), || {
         format!("{name} is not {}: {all:?}", reason.unwrap_or("up"))

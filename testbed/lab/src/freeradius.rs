@@ -30,13 +30,8 @@ pub use certificates::{SERVER_NAME, TlsFiles};
 pub const SECRET: &str = "lab-s3cret";
 
 /// The server, its configuration and its test tools.
-pub const PACKAGES: &[&str] = &[
-    "freeradius",
-    "freeradius-config",
-    "freeradius-common",
-    "freeradius-utils",
-    "libfreeradius3",
-];
+pub const PACKAGES: &[&str] =
+    &["freeradius", "freeradius-config", "freeradius-common", "freeradius-utils", "libfreeradius3"];
 /// Path of the default configuration within the packages.
 const DEFAULT_CONFIG_DIR: &str = "etc/freeradius/3.0";
 const READY: &str = "Ready to process requests";
@@ -60,9 +55,7 @@ pub struct FreeRadius {
 impl FreeRadius {
     /// Starts a server on free loopback ports. `users` is the text of its `users` file.
     pub fn start(users: &str) -> Result<Self> {
-        Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, |_, _| {
-            Ok(ExtraConfig::default())
-        })
+        Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, |_, _| Ok(ExtraConfig::default()))
     }
 
     /// Starts a server on a namespace's loopback, on the standard ports.
@@ -87,12 +80,7 @@ impl FreeRadius {
         let sites = format!(
             "client old {{\n  ipaddr = {client}\n  secret = {SECRET}\n  require_message_authenticator = no\n}}"
         );
-        let more = |_: &Path, _: &Path| {
-            Ok(ExtraConfig {
-                sites,
-                ..ExtraConfig::default()
-            })
-        };
+        let more = |_: &Path, _: &Path| Ok(ExtraConfig { sites, ..ExtraConfig::default() });
         Self::start_at(Some(namespace), (address, STANDARD_PORTS), users, more)
     }
 
@@ -100,43 +88,25 @@ impl FreeRadius {
     /// accounting, counts their sessions, and leases them addresses from `leases` as the pool `sql`.
     pub fn start_with_database(namespace: &Namespace, users: &str, leases: &[Ipv4Addr]) -> Result<Self> {
         let more = |tree: &Path, dir: &Path| database::prepare(tree, dir, leases);
-        Self::start_at(
-            Some(namespace),
-            (Ipv4Addr::LOCALHOST, STANDARD_PORTS),
-            users,
-            more,
-        )
+        Self::start_at(Some(namespace), (Ipv4Addr::LOCALHOST, STANDARD_PORTS), users, more)
     }
 
     /// Like [`Self::start`], with SQL accounting for users whose names begin with `q`. `sqlcounter` deducts their
     /// traffic from the check attribute Max-Volume, and the reply has the rest as a quota.
     pub fn start_with_sqlcounter(users: &str) -> Result<Self> {
-        Self::start_at(
-            None,
-            (Ipv4Addr::LOCALHOST, unused_ports()?),
-            users,
-            sqlcounter::prepare,
-        )
+        Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, sqlcounter::prepare)
     }
 
     /// Starts a server that also listens for RadSec, with certificates from FreeRADIUS's own scripts.
     pub fn start_with_tls(users: &str) -> Result<(Self, TlsFiles)> {
         let port = holdfast_host::port::unused_port().map_err(|source| Error::io("FreeRADIUS", source))?;
         let mut files = None;
-        let server = Self::start_at(
-            None,
-            (Ipv4Addr::LOCALHOST, unused_ports()?),
-            users,
-            |tree, dir| {
-                let generated = certificates::make(tree, dir, port)?;
-                let sites = certificates::site(&generated);
-                files = Some(generated);
-                Ok(ExtraConfig {
-                    sites,
-                    ..ExtraConfig::default()
-                })
-            },
-        )?;
+        let server = Self::start_at(None, (Ipv4Addr::LOCALHOST, unused_ports()?), users, |tree, dir| {
+            let generated = certificates::make(tree, dir, port)?;
+            let sites = certificates::site(&generated);
+            files = Some(generated);
+            Ok(ExtraConfig { sites, ..ExtraConfig::default() })
+        })?;
         let files = files.expect("they were made before the server started");
         Ok((server, files))
     }
@@ -152,10 +122,7 @@ impl FreeRadius {
     /// its `post-auth` section.
     pub fn start_as_shipped(users: &str, lines: &str) -> Result<Self> {
         let io = |source| Error::io("FreeRADIUS", source);
-        let (tree, dir) = (
-            unpacked()?,
-            cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?,
-        );
+        let (tree, dir) = (unpacked()?, cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?);
         let ports = unused_ports()?;
         stock::prepare(&tree, dir.path(), ports, users, lines)?;
         Self::run(&tree, None, dir, ports)
@@ -188,16 +155,8 @@ impl FreeRadius {
         let log = fs::File::create(dir.path().join("log")).map_err(io)?;
         let mut command = program(tree, "usr/sbin/freeradius", namespace);
         command.args(["-f", "-l", "stdout", "-d"]).arg(dir.path());
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().map_err(io)?)
-            .stderr(log);
-        let mut server = Self {
-            process: ProcessGroup::spawn(&mut command)?,
-            dir,
-            auth_port,
-            acct_port,
-        };
+        command.stdin(Stdio::null()).stdout(log.try_clone().map_err(io)?).stderr(log);
+        let mut server = Self { process: ProcessGroup::spawn(&mut command)?, dir, auth_port, acct_port };
         server.wait_ready()?;
         Ok(server)
     }
@@ -213,9 +172,7 @@ impl FreeRadius {
                 return Err(Error::unmet(format!("FreeRADIUS: {status}\n{printed}")));
             }
             if Instant::now() > deadline {
-                return Err(Error::unmet(format!(
-                    "FreeRADIUS does not become ready:\n{printed}"
-                )));
+                return Err(Error::unmet(format!("FreeRADIUS does not become ready:\n{printed}")));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -246,9 +203,7 @@ impl FreeRadius {
                 .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
                 .collect::<AccountingRecord>()
         });
-        blocks
-            .filter(|record| record.contains_key("Acct-Status-Type"))
-            .collect()
+        blocks.filter(|record| record.contains_key("Acct-Status-Type")).collect()
     }
 
     /// Returns the unparsed accounting detail log.
@@ -275,10 +230,7 @@ fn program(tree: &Path, path: &str, namespace: Option<&Namespace>) -> Command {
         Some(namespace) => namespace.command(program),
         None => Command::new(program),
     };
-    command
-        .env("LD_LIBRARY_PATH", libraries)
-        .arg("-D")
-        .arg(tree.join("usr/share/freeradius"));
+    command.env("LD_LIBRARY_PATH", libraries).arg("-D").arg(tree.join("usr/share/freeradius"));
     command
 }
 

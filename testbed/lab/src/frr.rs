@@ -92,10 +92,7 @@ fn spawn(namespace: &Namespace, tree: &Path, dir: &Path, daemon: &str, text: &st
     if daemon == "bfdd" && DebianRelease::host() == DebianRelease::DEBIAN_12 {
         command.arg("--bfdctl").arg(dir.join("bfdd.socket"));
     }
-    command
-        .stdin(Stdio::null())
-        .stdout(log.try_clone().map_err(io)?)
-        .stderr(log);
+    command.stdin(Stdio::null()).stdout(log.try_clone().map_err(io)?).stderr(log);
     let ready = match daemon {
         "zebra" => socket(dir),
         _ => dir.join(format!("{daemon}.vty")),

@@ -65,13 +65,9 @@ impl Guest {
         let [.., host] = address.octets();
         let mut command = place.command("env");
         command.arg(format!("LD_PRELOAD={}", image.xstate().display()));
-        command
-            .arg(format!("TMPDIR={}", memory_dir(dir).display()))
-            .arg(image.kernel());
+        command.arg(format!("TMPDIR={}", memory_dir(dir).display())).arg(image.kernel());
         command.arg(format!("mem={}", system.memory));
-        command
-            .args(["umid=guest", "noreboot", "panic=1"])
-            .args(&system.arguments);
+        command.args(["umid=guest", "noreboot", "panic=1"]).args(&system.arguments);
         command.arg(format!("uml_dir={}/", dir.display()));
         command.arg(format!(
             "vec0:transport=tap,ifname={tap},depth=128,gro=1,mtu={ACCESS_MTU},mac=02:00:0a:47:00:{host:02x}"
@@ -88,11 +84,7 @@ impl Guest {
         drop(command); // it holds the guest's end of the serial line
 
         let journal = Arc::new(SerialConsoleLog::default());
-        let lines = BufReader::new(
-            serial
-                .try_clone()
-                .map_err(|source| Error::io("serial line", source))?,
-        );
+        let lines = BufReader::new(serial.try_clone().map_err(|source| Error::io("serial line", source))?);
         let reader = Arc::clone(&journal);
         thread::spawn(move || reader.fill_from(lines));
         let guest = Self {
@@ -129,9 +121,7 @@ impl Guest {
     /// Copies a file into the shared directory.
     pub fn put(&self, file: &Path) -> Result<()> {
         let to = self.share.join(file.file_name().unwrap_or_default());
-        fs::copy(file, &to)
-            .map(drop)
-            .map_err(|source| Error::io(file, source))
+        fs::copy(file, &to).map(drop).map_err(|source| Error::io(file, source))
     }
 
     /// Starts a shell script.
@@ -145,19 +135,10 @@ impl Guest {
     /// Waits for a script's end.
     pub fn finish(&self, job: RunningCommand, limit: Duration) -> Result<Output> {
         let prefix = format!("done {} ", job.number);
-        let what = || {
-            format!(
-                "end of `{}`",
-                self.read(&format!("run/{}.sh", job.number)).trim_end()
-            )
-        };
+        let what = || format!("end of `{}`", self.read(&format!("run/{}.sh", job.number)).trim_end());
         let status = self.wait_for(&what(), limit, 0, |line| line.strip_prefix(&prefix)?.parse().ok())?;
         let text = |kind| self.read(&format!("run/{}.{kind}", job.number));
-        Ok(Output {
-            status,
-            stdout: text("out"),
-            stderr: text("err"),
-        })
+        Ok(Output { status, stdout: text("out"), stderr: text("err") })
     }
 
     /// Runs a shell script to its end.
@@ -172,31 +153,19 @@ impl Guest {
             0 => Ok(output.stdout),
             status => {
                 let Output { stdout, stderr, .. } = output;
-                Err(Error::unmet(format!(
-                    "`{script}` ended with {status} in the guest\n{stdout}{stderr}"
-                )))
+                Err(Error::unmet(format!("`{script}` ended with {status} in the guest\n{stdout}{stderr}")))
             }
         }
     }
 
     /// How many lines the guest has sent so far.
     pub fn journal_length(&self) -> usize {
-        self.journal
-            .lines
-            .lock()
-            .expect("no panic while the journal is locked")
-            .0
-            .len()
+        self.journal.lines.lock().expect("no panic while the journal is locked").0.len()
     }
 
     /// Returns the lines of the guest's serial output from index `from` on.
     pub fn journal_since(&self, from: usize) -> Vec<String> {
-        self.journal
-            .lines
-            .lock()
-            .expect("no panic while the journal is locked")
-            .0[from..]
-            .to_vec()
+        self.journal.lines.lock().expect("no panic while the journal is locked").0[from..].to_vec()
     }
 
     /// Waits for a line of serial output, from index `from` on, for which `pick` returns a value.
@@ -212,9 +181,7 @@ impl Guest {
 
     /// Takes over the address of another guest, which must have stopped.
     pub fn take_address(&mut self, address: Ipv4Addr) -> Result<()> {
-        self.check(&format!(
-            "ip addr flush dev eth0; ip addr add {address}/24 dev eth0"
-        ))?;
+        self.check(&format!("ip addr flush dev eth0; ip addr add {address}/24 dev eth0"))?;
         self.address = address;
         Ok(())
     }
@@ -245,15 +212,9 @@ fn memory_dir(dir: &Path) -> PathBuf {
     let fields = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     let usable = mounts.lines().map(fields).any(|field| {
         field.get(1).is_some_and(|place| place == "/dev/shm")
-            && field
-                .get(3)
-                .is_some_and(|options| !options.split(',').any(|option| option == "noexec"))
+            && field.get(3).is_some_and(|options| !options.split(',').any(|option| option == "noexec"))
     });
-    if usable {
-        PathBuf::from("/dev/shm")
-    } else {
-        dir.to_path_buf()
-    }
+    if usable { PathBuf::from("/dev/shm") } else { dir.to_path_buf() }
 }
 
 /// All lines from the guest's serial line, and whether it has ended.
@@ -294,16 +255,10 @@ impl SerialConsoleLog {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(Error::Timeout {
-                    what: what.to_owned(),
-                    after: limit,
-                });
+                return Err(Error::Timeout { what: what.to_owned(), after: limit });
             }
-            journal = self
-                .changed
-                .wait_timeout(journal, left)
-                .expect("no panic while the journal is locked")
-                .0;
+            journal =
+                self.changed.wait_timeout(journal, left).expect("no panic while the journal is locked").0;
         }
     }
 }

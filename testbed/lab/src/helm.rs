@@ -73,14 +73,7 @@ pub fn programs() -> Result<PathBuf> {
 fn pip(dir: &Path, package: &str) -> Result<()> {
     let mut command = Command::new("python3");
     command
-        .args([
-            "-m",
-            "pip",
-            "--disable-pip-version-check",
-            "install",
-            "--quiet",
-            "--target",
-        ])
+        .args(["-m", "pip", "--disable-pip-version-check", "install", "--quiet", "--target"])
         .arg(dir)
         .arg(package);
     run(&mut command).map(drop)

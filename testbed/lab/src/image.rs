@@ -19,14 +19,8 @@ use super::apt::DebianRelease;
 
 /// Packages of the root file system. They come from the host's release, because Holdfast runs in some guests
 /// and needs the C library with which it was built.
-const ROOT_PACKAGES: &[&str] = &[
-    "busybox-static",
-    "dash",
-    "iputils-ping",
-    "ppp",
-    "wide-dhcpv6-client",
-    "xl2tpd",
-];
+const ROOT_PACKAGES: &[&str] =
+    &["busybox-static", "dash", "iputils-ping", "ppp", "wide-dhcpv6-client", "xl2tpd"];
 /// Additional packages of the IPsec image. Libreswan's package conflicts with strongSwan's, but the unpacked
 /// files do not.
 const IPSEC_PACKAGES: &[&str] = &[
@@ -42,13 +36,8 @@ const IPSEC_PACKAGES: &[&str] = &[
 ];
 const KERNEL_PACKAGE: &str = "user-mode-linux";
 /// Programs that the tests run. The root file system must contain all their libraries.
-const PROGRAMS: &[&str] = &[
-    "/usr/sbin/pppd",
-    "/usr/sbin/xl2tpd",
-    "/usr/sbin/dhcp6c",
-    "/usr/bin/ping",
-    "/usr/bin/dash",
-];
+const PROGRAMS: &[&str] =
+    &["/usr/sbin/pppd", "/usr/sbin/xl2tpd", "/usr/sbin/dhcp6c", "/usr/bin/ping", "/usr/bin/dash"];
 
 /// Testbed scripts to install in the root file system, as (path, contents).
 const GUEST_SCRIPTS: &[(&str, &str)] = &[
@@ -152,34 +141,23 @@ fn recipe_hash() -> String {
 pub fn hash_of<'a>(recipe: impl Iterator<Item = &'a str>) -> String {
     let mut hash = Md5::new();
     recipe.for_each(|text| hash.update(text));
-    hash.finalize()
-        .iter()
-        .take(6)
-        .map(|octet| format!("{octet:02x}"))
-        .collect()
+    hash.finalize().iter().take(6).map(|octet| format!("{octet:02x}")).collect()
 }
 
 /// Builds an image in `dir`.
 fn build(more_packages: &[&str], dir: &Path) -> Result<()> {
-    println!(
-        "making the image of the real clients in {}",
-        dir.parent().unwrap_or(dir).display()
-    );
+    println!("making the image of the real clients in {}", dir.parent().unwrap_or(dir).display());
     let root = dir.join("root");
     let attempt = |result: io::Result<()>| result.map_err(|source| Error::io(&root, source));
     DebianRelease::host().unpack_root(&[ROOT_PACKAGES, more_packages].concat(), &root)?;
-    for name in [
-        "proc", "sys", "dev", "tmp", "run", "var", "share", "root", "etc/ppp",
-    ] {
+    for name in ["proc", "sys", "dev", "tmp", "run", "var", "share", "root", "etc/ppp"] {
         attempt(fs::create_dir_all(root.join(name)))?;
     }
     attempt(fs::remove_dir_all(root.join("var")).and_then(|()| fs::create_dir(root.join("var"))))?;
     link_busybox_applets(&root)?;
-    for (name, text) in [
-        ("passwd", "root:x:0:0:root:/root:/bin/sh\n"),
-        ("group", "root:x:0:\n"),
-        ("ppp/options", ""),
-    ] {
+    for (name, text) in
+        [("passwd", "root:x:0:0:root:/root:/bin/sh\n"), ("group", "root:x:0:\n"), ("ppp/options", "")]
+    {
         attempt(fs::write(root.join("etc").join(name), text))?;
     }
     for (dest, text) in GUEST_SCRIPTS {
@@ -211,9 +189,7 @@ fn link_busybox_applets(root: &Path) -> Result<()> {
 /// Checks with the image's dynamic loader that each program finds its libraries.
 fn check_libraries(root: &Path) -> Result<()> {
     for program in PROGRAMS {
-        run(Command::new("chroot")
-            .arg(root)
-            .args(["/lib64/ld-linux-x86-64.so.2", "--list", program]))?;
+        run(Command::new("chroot").arg(root).args(["/lib64/ld-linux-x86-64.so.2", "--list", program]))?;
     }
     Ok(())
 }
@@ -221,17 +197,13 @@ fn check_libraries(root: &Path) -> Result<()> {
 /// Places the kernel next to the root file system, and its modules inside it.
 fn add_kernel(dir: &Path, root: &Path) -> Result<()> {
     let unpacked = DebianRelease::host().unpacked(&[KERNEL_PACKAGE])?;
-    for (from, to) in [
-        ("usr/bin/linux.uml", dir.join("linux")),
-        ("usr/lib/uml/modules", root.join("usr/lib/modules")),
-    ] {
+    for (from, to) in
+        [("usr/bin/linux.uml", dir.join("linux")), ("usr/lib/uml/modules", root.join("usr/lib/modules"))]
+    {
         run(Command::new("cp").arg("-aT").arg(unpacked.join(from)).arg(to))?;
     }
     let modules = root.join("usr/lib/modules");
-    for version in fs::read_dir(&modules)
-        .map_err(|source| Error::io(&modules, source))?
-        .flatten()
-    {
+    for version in fs::read_dir(&modules).map_err(|source| Error::io(&modules, source))?.flatten() {
         let mut depmod = Command::new(root.join("usr/bin/busybox"));
         run(depmod.args(["depmod", "-b"]).arg(root).arg(version.file_name()))?;
     }
@@ -242,9 +214,6 @@ fn compile_xstate(dir: &Path) -> Result<()> {
     let source = dir.join("xstate.c");
     fs::write(&source, XSTATE_SOURCE).map_err(|error| Error::io(&source, error))?;
     let mut compiler = Command::new("cc");
-    compiler
-        .args(["-O2", "-Wall", "-shared", "-fPIC", "-o"])
-        .arg(dir.join("xstate.so"))
-        .arg(&source);
+    compiler.args(["-O2", "-Wall", "-shared", "-fPIC", "-o"]).arg(dir.join("xstate.so")).arg(&source);
     run(&mut compiler).map(drop)
 }

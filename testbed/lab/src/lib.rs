@@ -87,10 +87,8 @@ impl Lab {
         let behind = Namespace::create("behind")?;
         lns.ip("link add access type bridge")?;
         lns.bring_up("access", format!("{LNS_ADDRESS}/24"))?;
-        Veth::create([(&lns, "core"), (&behind, "eth0")], "")?.up([
-            format!("{LNS_CORE_ADDRESS}/24"),
-            format!("{CORE_HOST_ADDRESS}/24"),
-        ])?;
+        Veth::create([(&lns, "core"), (&behind, "eth0")], "")?
+            .up([format!("{LNS_CORE_ADDRESS}/24"), format!("{CORE_HOST_ADDRESS}/24")])?;
         behind.ip(&format!("route add default via {LNS_CORE_ADDRESS}"))?;
         lns.ip("-6 addr add 2001:db8:ff::1/64 dev core nodad")?;
         behind.ip(&format!("-6 addr add {CORE_HOST_ADDRESS6}/64 dev eth0 nodad"))?;
@@ -100,13 +98,7 @@ impl Lab {
 
         let directory = std::env::temp_dir().join(lns.name());
         fs::create_dir_all(&directory).map_err(|source| Error::io(&directory, source))?;
-        Ok(Self {
-            lns,
-            behind,
-            directory,
-            image: image.clone(),
-            guests: AtomicU8::new(0),
-        })
+        Ok(Self { lns, behind, directory, image: image.clone(), guests: AtomicU8::new(0) })
     }
 
     /// Returns the directory for configurations, logs and the guests' shared files. It is removed on drop.
@@ -123,8 +115,7 @@ impl Lab {
     pub fn boot_system(&self, system: &BootSettings) -> Result<Guest> {
         let number = self.guests.fetch_add(1, Ordering::Relaxed);
         self.lns.ip(&format!("tuntap add tap{number} mode tap"))?;
-        self.lns
-            .ip(&format!("link set tap{number} mtu {ACCESS_MTU} master access up"))?;
+        self.lns.ip(&format!("link set tap{number} mtu {ACCESS_MTU} master access up"))?;
         self.boot(system, number)
     }
 
@@ -133,9 +124,7 @@ impl Lab {
         let dir = self.directory.join(format!("guest{number}"));
         let tap = format!("tap{number}");
         let guest = Guest::boot(&self.image, system, &self.lns, &tap, &dir, address)?;
-        guest.check(&format!(
-            "ip link set eth0 mtu {ACCESS_MTU}; ip addr add {address}/24 dev eth0"
-        ))?;
+        guest.check(&format!("ip link set eth0 mtu {ACCESS_MTU}; ip addr add {address}/24 dev eth0"))?;
         Ok(guest)
     }
 }

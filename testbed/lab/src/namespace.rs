@@ -47,9 +47,7 @@ impl Namespace {
 
     /// Runs `ip` in the namespace. `arguments` is split at whitespace.
     pub fn ip(&self, arguments: &str) -> Result<String> {
-        run(Command::new("ip")
-            .args(["-n", &self.name])
-            .args(arguments.split_whitespace()))
+        run(Command::new("ip").args(["-n", &self.name]).args(arguments.split_whitespace()))
     }
 
     /// Returns a command that runs in the namespace. `ip` execs the program, so the child's PID is the
@@ -80,9 +78,7 @@ impl Namespace {
                 setns(handle, CloneFlags::CLONE_NEWNET).map_err(|error| Error::io(&path, error.into()))?;
                 Ok(work())
             });
-            thread
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 }
@@ -98,11 +94,7 @@ impl Drop for Namespace {
 fn remove(name: &str) {
     let own = std::process::id() as i32;
     let pids = run(Command::new("ip").args(["netns", "pids", name])).unwrap_or_default();
-    for pid in pids
-        .lines()
-        .filter_map(|line| line.trim().parse::<i32>().ok())
-        .filter(|pid| *pid != own)
-    {
+    for pid in pids.lines().filter_map(|line| line.trim().parse::<i32>().ok()).filter(|pid| *pid != own) {
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
     }
     let _ = run(Command::new("ip").args(["netns", "del", name]));
@@ -120,10 +112,7 @@ pub fn remove_leftovers() {
 
 fn remove_where(should_remove: impl Fn(u32) -> bool) {
     let matching_in = |dir: &Path| {
-        names_in(dir)
-            .into_iter()
-            .filter(|(_, owner)| should_remove(*owner))
-            .map(|(name, _)| name)
+        names_in(dir).into_iter().filter(|(_, owner)| should_remove(*owner)).map(|(name, _)| name)
     };
     matching_in(Path::new(NETNS_DIR)).for_each(|name| remove(&name));
     let temp_dir = std::env::temp_dir();
@@ -137,12 +126,8 @@ fn names_in(dir: &Path) -> Vec<(String, u32)> {
     let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
     };
-    let names = entries
-        .flatten()
-        .filter_map(|entry| entry.file_name().into_string().ok());
-    names
-        .filter_map(|name| owner_of(&name).map(|owner| (name, owner)))
-        .collect()
+    let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter_map(|name| owner_of(&name).map(|owner| (name, owner))).collect()
 }
 
 /// Extracts the PID from a name of the form `hf-PID-...`.

@@ -69,15 +69,8 @@ fn tunnel_id(tunnel: u16) -> TunnelId {
 
 /// Returns the non-zero error counters and limit hits, by name.
 pub fn error_counters(status: &StatusReport) -> BTreeMap<String, u64> {
-    const KINDS: [&str; 7] = [
-        "dropped",
-        "refused",
-        "repeated",
-        "retransmitted",
-        "duplicate",
-        "timeout",
-        "unknown",
-    ];
+    const KINDS: [&str; 7] =
+        ["dropped", "refused", "repeated", "retransmitted", "duplicate", "timeout", "unknown"];
     let mut errors = BTreeMap::new();
     let counters = status.counters.iter();
     for row in counters.filter(|row| KINDS.iter().any(|kind| row.name.contains(kind))) {

@@ -90,18 +90,9 @@ impl Default for Settings {
 impl Settings {
     /// Returns settings with the daemon's default SCCRQ limits.
     pub fn with_default_admission() -> Self {
-        let L2tpConfig {
-            half_open,
-            half_open_per_source,
-            sccrq_rate,
-            ..
-        } = L2tpConfig::default();
+        let L2tpConfig { half_open, half_open_per_source, sccrq_rate, .. } = L2tpConfig::default();
         let count = |limit: usize| u32::try_from(limit).expect("limits are small");
-        Self {
-            half_open: (count(half_open), count(half_open_per_source)),
-            sccrq_rate,
-            ..Self::default()
-        }
+        Self { half_open: (count(half_open), count(half_open_per_source)), sccrq_rate, ..Self::default() }
     }
 }
 
@@ -119,10 +110,7 @@ impl NodeUnderTest {
             None => SocketAddr::from(([127, 0, 0, 1], unused_port()?)),
         };
         let file = dir.path().join("holdfast.toml");
-        let data_dir = settings
-            .data_dir
-            .clone()
-            .unwrap_or_else(|| dir.path().join("data"));
+        let data_dir = settings.data_dir.clone().unwrap_or_else(|| dir.path().join("data"));
         write(&file, &config(dir.path(), &data_dir, address, settings))?;
         Ok(Self {
             daemon: Daemon::with_config(settings.launcher.clone(), program, &file, address),
@@ -206,23 +194,9 @@ pub fn config(dir: &Path, data_dir: &Path, address: SocketAddr, settings: &Setti
     let (dir, data_dir) = (dir.display(), data_dir.display());
     let (half_open, half_open_per_source) = settings.half_open;
     let Settings {
-        shards,
-        tun,
-        sccrq_rate,
-        pool,
-        pool_lines,
-        lac,
-        id,
-        tun_lines,
-        l2tp_lines,
-        sections,
-        ..
+        shards, tun, sccrq_rate, pool, pool_lines, lac, id, tun_lines, l2tp_lines, sections, ..
     } = settings;
-    let max_sessions = if *tun == "never" {
-        1_000_000
-    } else {
-        settings.max_sessions
-    };
+    let max_sessions = if *tun == "never" { 1_000_000 } else { settings.max_sessions };
     format!(
         r#"[node]
 name = "testbed"

@@ -16,13 +16,8 @@ pub const RELEASE_0_2: &str = "05707f7";
 pub const FIRST_RELEASE: &str = "8cfcd63";
 
 /// The `quick` profile for earlier releases, because the first one does not define it.
-const QUICK_PROFILE: [&str; 5] = [
-    "inherits='release'",
-    "opt-level=1",
-    "lto='off'",
-    "debug=false",
-    "incremental=false",
-];
+const QUICK_PROFILE: [&str; 5] =
+    ["inherits='release'", "opt-level=1", "lto='off'", "debug=false", "incremental=false"];
 
 /// Returns `given`, or else builds the daemon from this workspace with the running executable's profile.
 pub fn find_or_build(given: Option<&Path>) -> io::Result<PathBuf> {

@@ -62,10 +62,7 @@ impl DerefMut for ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         self.kill();
-        GROUPS
-            .lock()
-            .expect("no panic while the set of groups is locked")
-            .remove(&self.pid().as_raw());
+        GROUPS.lock().expect("no panic while the set of groups is locked").remove(&self.pid().as_raw());
     }
 }
 
@@ -74,9 +71,8 @@ pub fn kill_all_for_exit() {
     let groups = GROUPS.lock().expect("no panic while the set of groups is locked");
     // Child testbed processes get SIGTERM first, so that they can kill their own groups.
     let testbeds = groups.iter().filter(|group| is_testbed(group.cast_unsigned()));
-    let testbeds: Vec<_> = testbeds
-        .filter(|group| kill(Pid::from_raw(**group), Signal::SIGTERM).is_ok())
-        .collect();
+    let testbeds: Vec<_> =
+        testbeds.filter(|group| kill(Pid::from_raw(**group), Signal::SIGTERM).is_ok()).collect();
     let until = Instant::now() + CLEANUP_TIMEOUT;
     while testbeds.iter().any(|group| is_testbed(group.cast_unsigned())) && Instant::now() < until {
         std::thread::sleep(POLL);

@@ -20,12 +20,7 @@ use super::error::expect_that;
 const CLOUD_KERNEL: &str = "linux-image-cloud-amd64";
 const FULL_KERNEL: &str = "linux-image-amd64";
 /// The QEMU for igb NICs. It uses the libraries of the installed QEMU.
-const QEMU_PACKAGES: &[&str] = &[
-    "qemu-system-x86",
-    "qemu-system-common",
-    "qemu-system-data",
-    "seabios",
-];
+const QEMU_PACKAGES: &[&str] = &["qemu-system-x86", "qemu-system-common", "qemu-system-data", "seabios"];
 /// For SR-IOV, an igb in slot N also reserves the slots N + 16 and N + 17 of its bus, which has 32.
 const NICS_PER_BUS: u8 = 6;
 /// Loaded before [`MODULES`]. The cloud kernel has the first one built in.
@@ -121,16 +116,11 @@ impl EmulatedIgbNics {
         for nic in 0..2 * self.cables {
             let (bus, slot) = (nic / NICS_PER_BUS, nic % NICS_PER_BUS);
             if slot == 0 {
-                command.args([
-                    "-device",
-                    &format!("pci-bridge,id=b{bus},chassis_nr={},shpc=off", bus + 1),
-                ]);
+                command.args(["-device", &format!("pci-bridge,id=b{bus},chassis_nr={},shpc=off", bus + 1)]);
             }
             command.args(["-netdev", &format!("hubport,id=n{nic},hubid={}", nic / 2)]);
-            command.args([
-                "-device",
-                &format!("igb,bus=b{bus},addr={:x},netdev=n{nic},romfile=", 2 * slot + 1),
-            ]);
+            command
+                .args(["-device", &format!("igb,bus=b{bus},addr={:x},netdev=n{nic},romfile=", 2 * slot + 1)]);
         }
         command
     }
@@ -175,10 +165,7 @@ impl BootFiles {
 
     /// Gives the machine one CPU, whose instructions are its clock. Timers then hold on a busy host.
     pub fn with_virtual_time(self) -> Self {
-        Self {
-            has_virtual_time: true,
-            ..self
-        }
+        Self { has_virtual_time: true, ..self }
     }
 
     /// As [`Self::command`], for a shell script.
@@ -218,14 +205,7 @@ impl BootFiles {
         // Allow plenty of memory, because the kernel frees the BPF maps of a finished test only some time
         // later.
         match self.has_virtual_time {
-            true => plain.args([
-                "-cpu",
-                "qemu64,+rdrand",
-                "-m",
-                "2G",
-                "-icount",
-                "shift=0,sleep=off",
-            ]),
+            true => plain.args(["-cpu", "qemu64,+rdrand", "-m", "2G", "-icount", "shift=0,sleep=off"]),
             false => plain.args(["-smp", "2", "-m", "4G"]),
         };
         let mut command = self.igb.as_ref().map_or(plain, EmulatedIgbNics::emulator);
@@ -255,24 +235,13 @@ impl BootFiles {
         let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
         let written = fs::create_dir_all(&modules)
             .and_then(|()| fs::create_dir_all(own.join("usr/bin")))
-            .and_then(|()| {
-                of_igb
-                    .chain(MODULES)
-                    .chain(self.more_modules)
-                    .enumerate()
-                    .try_for_each(take)
-            })
+            .and_then(|()| of_igb.chain(MODULES).chain(self.more_modules).enumerate().try_for_each(take))
             .and_then(|()| fs::write(&init, INIT))
             .and_then(|()| fs::set_permissions(&init, Permissions::from_mode(0o755)));
         written.map_err(|source| Error::io(&own, source))?;
-        let others = self
-            .programs
-            .iter()
-            .map(|(name, from)| (own.join("usr/bin").join(name), &**from));
+        let others = self.programs.iter().map(|(name, from)| (own.join("usr/bin").join(name), &**from));
         for (to, from) in others.chain([(own.join("program"), program)]) {
-            run(Command::new("strip")
-                .args(["--strip-debug", "-o"])
-                .args([&to, from]))?;
+            run(Command::new("strip").args(["--strip-debug", "-o"]).args([&to, from]))?;
         }
         let initramfs = dir.join("initramfs");
         for tree in [&self.root, &own] {

@@ -19,14 +19,7 @@ pub fn send_request(
     attributes: &str,
     secret: &str,
 ) -> Result<String> {
-    send(
-        freeradius::radclient(namespace)?,
-        ("3", 1),
-        target,
-        kind,
-        attributes,
-        secret,
-    )
+    send(freeradius::radclient(namespace)?, ("3", 1), target, kind, attributes, secret)
 }
 
 /// Like [`send_request`], but sends the identical packet every second, up to `times` times, until it is answered.
@@ -53,10 +46,7 @@ fn send(
     let failed = |error| Error::io("radclient", error);
     command.args(["-x", "-t", seconds, "-r", &tries.to_string()]);
     command.args([&target.to_string(), kind, secret]);
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut radclient = command.spawn().map_err(failed)?;
     let mut input = radclient.stdin.take().expect("stdin is piped");
     // Make each request unique. `radclient` picks random Identifiers, so one in 256 equal requests within a

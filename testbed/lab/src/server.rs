@@ -86,11 +86,7 @@ impl<'a> Server<'a> {
         let path = configuration_path(lab);
         crate::node_config::write(&path, &configuration(lab, settings))
             .map_err(|source| Error::io(&path, source))?;
-        let mut server = Self {
-            lab,
-            process: None,
-            log: lab.directory().join("holdfast.log"),
-        };
+        let mut server = Self { lab, process: None, log: lab.directory().join("holdfast.log") };
         server.resume()?;
         Ok(server)
     }
@@ -98,19 +94,10 @@ impl<'a> Server<'a> {
     /// Starts the daemon with its existing data directory.
     pub fn resume(&mut self) -> Result<()> {
         let failed = |source| Error::io(&self.log, source);
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(&self.log)
-            .map_err(failed)?;
+        let log = File::options().create(true).append(true).open(&self.log).map_err(failed)?;
         let mut command = self.lab.lns.command(program());
-        command
-            .args(["run", "--config"])
-            .arg(configuration_path(self.lab));
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().map_err(failed)?)
-            .stderr(log);
+        command.args(["run", "--config"]).arg(configuration_path(self.lab));
+        command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
         self.process = Some(ProcessGroup::spawn(&mut command)?);
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
@@ -123,10 +110,7 @@ impl<'a> Server<'a> {
             match self.run_json(&["status", "--json"]) {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() >= deadline => {
-                    return Err(Error::unmet(format!(
-                        "holdfast does not answer: {error}\n{}",
-                        self.log()
-                    )));
+                    return Err(Error::unmet(format!("holdfast does not answer: {error}\n{}", self.log())));
                 }
                 Err(_) => std::thread::sleep(POLL),
             }
@@ -142,23 +126,15 @@ impl<'a> Server<'a> {
 
     /// Sends SIGTERM and returns the exit status.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
-        let mut process = self
-            .process
-            .take()
-            .ok_or_else(|| Error::unmet("holdfast is not running"))?;
+        let mut process = self.process.take().ok_or_else(|| Error::unmet("holdfast is not running"))?;
         process.signal(Signal::SIGTERM)?;
-        process
-            .wait(STOP_TIMEOUT)
-            .map_err(|error| Error::unmet(format!("{error}\n{}", self.log())))
+        process.wait(STOP_TIMEOUT).map_err(|error| Error::unmet(format!("{error}\n{}", self.log())))
     }
 
     /// Runs a `holdfast` command and parses its output. `arguments` must include `--json`.
     pub fn run_json(&self, arguments: &[&str]) -> Result<Value> {
         let mut command = self.lab.lns.command(program());
-        let text = run(command
-            .args(arguments)
-            .arg("--config")
-            .arg(configuration_path(self.lab)))?;
+        let text = run(command.args(arguments).arg("--config").arg(configuration_path(self.lab)))?;
         serde_json::from_str(&text)
             .map_err(|error| Error::unmet(format!("`holdfast {}`: {error} in {text:?}", arguments.join(" "))))
     }
@@ -222,22 +198,13 @@ host_name = "*"
 {lac}
 "#,
         lac = settings.lac,
-        keepalives = if settings.keepalives {
-            ""
-        } else {
-            "echo_interval = '0s'\n[l2tp]\nhello_interval = '0s'"
-        },
+        keepalives =
+            if settings.keepalives { "" } else { "echo_interval = '0s'\n[l2tp]\nhello_interval = '0s'" },
         mru = settings.mru,
         fast_path = if settings.fast_path { "" } else { "fast_path = []" },
         auth = settings.auth,
-        dns = settings
-            .dns
-            .map_or_else(String::new, |dns| format!("dns = [\"{dns}\"]")),
-        dns6 = if settings.ipv6 {
-            format!("dns6 = [{DNS6:?}]\n")
-        } else {
-            String::new()
-        },
+        dns = settings.dns.map_or_else(String::new, |dns| format!("dns = [\"{dns}\"]")),
+        dns6 = if settings.ipv6 { format!("dns6 = [{DNS6:?}]\n") } else { String::new() },
         prefixes = if settings.ipv6 {
             format!("link_prefixes = [{LINK_POOL:?}]\ndelegated_prefixes = [{DELEGATED_POOL:?}]\n")
         } else {
@@ -253,11 +220,8 @@ host_name = "*"
             .expect("writing to a string cannot fail");
     }
     writeln!(text, "address = \"{FIXED_ADDRESS}\"").expect("writing to a string cannot fail");
-    writeln!(
-        text,
-        "\n[[user]]\nname = {IPV6_USER:?}\npassword = {PASSWORD:?}\nipv4 = false"
-    )
-    .expect("writing to a string cannot fail");
+    writeln!(text, "\n[[user]]\nname = {IPV6_USER:?}\npassword = {PASSWORD:?}\nipv4 = false")
+        .expect("writing to a string cannot fail");
     text.push_str(&settings.sections);
     text
 }

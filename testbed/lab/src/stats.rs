@@ -9,8 +9,7 @@ pub struct DurationSamples {
 impl DurationSamples {
     /// Adds a duration, capped at 71 minutes.
     pub fn record(&mut self, duration: std::time::Duration) {
-        self.micros
-            .push(u32::try_from(duration.as_micros()).unwrap_or(u32::MAX));
+        self.micros.push(u32::try_from(duration.as_micros()).unwrap_or(u32::MAX));
     }
 
     /// How many durations were recorded.

@@ -57,9 +57,7 @@ impl TransferServer {
         lab: &Lab,
         work: impl FnOnce(TcpStream) -> std::io::Result<String> + Send + 'static,
     ) -> Result<Self> {
-        let bound = lab
-            .behind
-            .enter(|| TcpListener::bind(SocketAddrV4::new(CORE_HOST_ADDRESS, 0)))?;
+        let bound = lab.behind.enter(|| TcpListener::bind(SocketAddrV4::new(CORE_HOST_ADDRESS, 0)))?;
         let failed = |source| Error::io("service behind the LNS", source);
         let listener = bound.map_err(failed)?;
         let port = listener.local_addr().map_err(failed)?.port();
@@ -76,10 +74,7 @@ impl TransferServer {
 
     /// Waits for the connection to end, and returns the MD5 sum of the data sent or received.
     pub fn checksum(self) -> Result<String> {
-        let result = self
-            .thread
-            .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        let result = self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         result.map_err(|source| Error::io("service behind the LNS", source))
     }
 }

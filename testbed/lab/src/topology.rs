@@ -16,9 +16,7 @@ impl<'a> Veth<'a> {
     pub fn create(ends: [(&'a Namespace, &'a str); 2], options: &str) -> Result<Self> {
         let [(near, name), (far, peer)] = ends;
         let far = far.name();
-        near.ip(&format!(
-            "link add {name} {options} type veth peer name {peer} {options} netns {far}"
-        ))?;
+        near.ip(&format!("link add {name} {options} type veth peer name {peer} {options} netns {far}"))?;
         Ok(Self(ends))
     }
 
@@ -47,9 +45,7 @@ impl<'a> Veth<'a> {
 
     /// Runs `ethtool -K` on both ends.
     pub fn offload(self, features: &str) -> Result<()> {
-        self.0
-            .iter()
-            .try_for_each(|(end, name)| end.offload(name, features))
+        self.0.iter().try_for_each(|(end, name)| end.offload(name, features))
     }
 }
 
@@ -66,8 +62,7 @@ impl Namespace {
     /// Writes a setting below `/proc/sys/net`.
     pub fn sysctl(&self, name: &str, value: u8) -> Result<()> {
         let path = format!("/proc/sys/net/{name}");
-        self.enter(|| std::fs::write(&path, value.to_string()))?
-            .map_err(|source| Error::io(&path, source))
+        self.enter(|| std::fs::write(&path, value.to_string()))?.map_err(|source| Error::io(&path, source))
     }
 
     /// Gives an interface an address, and brings it up.

@@ -199,10 +199,7 @@ impl Client {
     pub fn dial(&mut self, now: Duration) {
         self.take_down(DownReason::Wanted);
         self.mppe = None;
-        self.lcp = NegotiationState {
-            id: self.lcp.id.wrapping_add(1),
-            ..NegotiationState::default()
-        };
+        self.lcp = NegotiationState { id: self.lcp.id.wrapping_add(1), ..NegotiationState::default() };
         let compression: &[u8] = if self.is_full { &[7, 2, 8, 2] } else { &[] };
         let options = [&[1, 4, 5, 0xd4, 5, 6][..], &self.magic.to_be_bytes(), compression].concat();
         self.send_request(now, LCP, self.lcp.id, &options);
@@ -255,11 +252,7 @@ impl Client {
 
     fn send_until_answered(&mut self, now: Duration, frame: Vec<u8>) {
         self.out.push(frame.clone());
-        self.pending = PendingRequest {
-            frame,
-            again_at: Some(now + RETRANSMIT_INTERVAL),
-            tries: 1,
-        };
+        self.pending = PendingRequest { frame, again_at: Some(now + RETRANSMIT_INTERVAL), tries: 1 };
     }
 
     fn send_once(&mut self, protocol: u16, code: u8, id: u8, data: &[u8]) {
@@ -278,8 +271,7 @@ impl Client {
 
     fn ping(&mut self, now: Duration) {
         let own = self.address();
-        self.out
-            .extend(self.mppe.as_mut().map(|encrypted| encrypted.ping(now, own)));
+        self.out.extend(self.mppe.as_mut().map(|encrypted| encrypted.ping(now, own)));
     }
 
     /// Sends a ping that is due, and retransmits the pending request.
@@ -307,8 +299,7 @@ impl Client {
         self.pending.tries += 1;
         self.pending.again_at = Some(now + RETRANSMIT_INTERVAL);
         self.out.push(self.pending.frame.clone());
-        self.out
-            .extend(self.mppe.as_ref().and_then(|encrypted| encrypted.mppe.request()));
+        self.out.extend(self.mppe.as_ref().and_then(|encrypted| encrypted.mppe.request()));
     }
 
     /// Handles a frame from the server.
@@ -330,16 +321,11 @@ impl Client {
                 self.handle_chap(now, &packet)
             }
             CCP if self.authenticated => {
-                let answers = self
-                    .mppe
-                    .as_mut()
-                    .map(|encrypted| encrypted.mppe.handle_ccp(frame.information));
+                let answers =
+                    self.mppe.as_mut().map(|encrypted| encrypted.mppe.handle_ccp(frame.information));
                 self.out.extend(answers.unwrap_or_default());
             }
-            IPCP if self
-                .mppe
-                .as_ref()
-                .is_some_and(|encrypted| !encrypted.mppe.is_open()) => {}
+            IPCP if self.mppe.as_ref().is_some_and(|encrypted| !encrypted.mppe.is_open()) => {}
             IPCP if self.authenticated => self.handle_ipcp(now, &packet),
             IPV6CP if self.authenticated && self.wants_ipv6 => self.handle_ipv6cp(now, &packet),
             IPV6CP if self.authenticated && self.is_full => {
@@ -362,9 +348,7 @@ impl Client {
                 let challenge: &[u8; 16] = packet.data[1..].first_chunk().expect("a challenge has 16 bytes");
                 let value = match self.method[2] {
                     MD5 => Md5::digest([&[packet.id], self.password.as_bytes(), challenge].concat()).to_vec(),
-                    _ => mschap::answer(challenge, &[9; 16], &self.name, self.password)
-                        .response
-                        .into(),
+                    _ => mschap::answer(challenge, &[9; 16], &self.name, self.password).response.into(),
                 };
                 let data = [&[value.len() as u8], &value[..], &self.name].concat();
                 self.send_once(CHAP, RESPONSE, packet.id, &data);
@@ -437,10 +421,7 @@ impl Client {
             return;
         }
         self.authenticated = false;
-        self.ipcp = NegotiationState {
-            id: self.ipcp.id,
-            ..NegotiationState::default()
-        };
+        self.ipcp = NegotiationState { id: self.ipcp.id, ..NegotiationState::default() };
         (self.ipv6cp.acked, self.ipv6cp.acking, self.ipv6cp_retry_at) = (false, false, None);
         match self.method.first_chunk().copied().map(u16::from_be_bytes) {
             // The server sends the Challenge.
@@ -452,11 +433,7 @@ impl Client {
 
     fn ask_pap(&mut self, now: Duration) {
         self.pap_requests += 1;
-        let id = if self.is_full {
-            self.pap_requests as u8
-        } else {
-            self.lcp.id
-        };
+        let id = if self.is_full { self.pap_requests as u8 } else { self.lcp.id };
         let fields =
             [&self.name, self.password.as_bytes()].map(|field| [&[field.len() as u8], field].concat());
         self.send_request(now, PAP, id, &fields.concat());
@@ -473,15 +450,8 @@ impl Client {
     }
 
     fn ask_ipv6cp(&mut self, now: Duration) {
-        let id = if self.is_full {
-            self.ipv6cp.id.wrapping_add(1)
-        } else {
-            self.ipcp.id
-        };
-        self.ipv6cp = NegotiationState {
-            id,
-            ..NegotiationState::default()
-        };
+        let id = if self.is_full { self.ipv6cp.id.wrapping_add(1) } else { self.ipcp.id };
+        self.ipv6cp = NegotiationState { id, ..NegotiationState::default() };
         self.send_ipv6cp_request(now);
     }
 

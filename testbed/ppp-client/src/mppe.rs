@@ -56,11 +56,7 @@ impl MppeClientState {
                 "On the client side, this is the {client} key; on the server side, it is the {server} key."
             );
             let start = padded_sha(&master, text.as_bytes());
-            OneWayKeyState {
-                start,
-                key: padded_sha(&start, &start),
-                packets: 0,
-            }
+            OneWayKeyState { start, key: padded_sha(&start, &start), packets: 0 }
         };
         Self {
             send: direction("send", "receive"),
@@ -86,14 +82,8 @@ impl MppeClientState {
         match Packet::parse(information).filter(|packet| packet.data == OPTION) {
             Some(request) if request.code == packet::CONFIGURE_REQUEST => {
                 self.theirs_acknowledged = true;
-                let ack = Packet {
-                    code: packet::CONFIGURE_ACK,
-                    ..request
-                };
-                [ack.to_frame(packet::PROTOCOL_CCP)]
-                    .into_iter()
-                    .chain(self.request())
-                    .collect()
+                let ack = Packet { code: packet::CONFIGURE_ACK, ..request };
+                [ack.to_frame(packet::PROTOCOL_CCP)].into_iter().chain(self.request()).collect()
             }
             Some(answer) => {
                 self.ours_acknowledged |= (answer.code, answer.id) == (packet::CONFIGURE_ACK, REQUEST_ID);
@@ -105,13 +95,8 @@ impl MppeClientState {
 
     /// The Configure-Request, while it is unanswered.
     pub fn request(&self) -> Option<Vec<u8>> {
-        let request = Packet {
-            code: packet::CONFIGURE_REQUEST,
-            id: REQUEST_ID,
-            data: &OPTION,
-        };
-        self.is_negotiating()
-            .then(|| request.to_frame(packet::PROTOCOL_CCP))
+        let request = Packet { code: packet::CONFIGURE_REQUEST, id: REQUEST_ID, data: &OPTION };
+        self.is_negotiating().then(|| request.to_frame(packet::PROTOCOL_CCP))
     }
 
     /// Whether CCP has begun and is not open. Like pppd, a client must not open IPCP meanwhile.
@@ -140,11 +125,7 @@ impl MppeClientState {
         if ahead >= COHERENCY_COUNT_MODULUS / 2 {
             let number = (self.receive.packets + ahead).wrapping_sub(COHERENCY_COUNT_MODULUS);
             let is_reused = self.seen.get(&number).is_some_and(|seen| *seen != digest);
-            return if is_reused {
-                Err(MppeViolation::KeyReused)
-            } else {
-                Ok(None)
-            };
+            return if is_reused { Err(MppeViolation::KeyReused) } else { Ok(None) };
         }
         (0..ahead).for_each(|_| drop(self.receive.step()));
         self.seen.insert(self.receive.packets, digest);

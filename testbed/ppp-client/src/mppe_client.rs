@@ -49,11 +49,7 @@ impl MppeClient {
     }
 
     pub(super) fn handle_data(&mut self, frame: &[u8]) -> Result<(), MppeViolation> {
-        if self
-            .mppe
-            .decrypt(packet::split(frame).ok_or(MppeViolation::Garbled)?)?
-            .is_some()
-        {
+        if self.mppe.decrypt(packet::split(frame).ok_or(MppeViolation::Garbled)?)?.is_some() {
             (self.unanswered, self.received) = (0, self.received + 1);
         }
         Ok(())
@@ -69,9 +65,7 @@ impl MppeClient {
 fn echo_request(source: Ipv4Addr) -> Vec<u8> {
     let start = [0x45, 0, 0, 36, 0, 1, 0, 0, 64, 1, 0, 0];
     let mut header = [&start[..], &source.octets(), &[203, 0, 113, 9]].concat();
-    let words = header
-        .chunks(2)
-        .map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
+    let words = header.chunks(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1]));
     let checksum = (0xffff - words.sum::<u32>() % 0xffff) % 0xffff;
     header[10..12].copy_from_slice(&checksum.to_be_bytes()[2..]);
     [&header[..], &[8, 0, 0xf7, 0xfd, 0, 1, 0, 1], &[0; 8]].concat()

@@ -25,11 +25,7 @@ pub fn answer(
     password: &str,
 ) -> ChallengeResponse {
     let name = user.rsplit(|&octet| octet == b'\\').next().unwrap_or(user);
-    let hash = Sha1::new()
-        .chain_update(peer_challenge)
-        .chain_update(challenge)
-        .chain_update(name)
-        .finalize();
+    let hash = Sha1::new().chain_update(peer_challenge).chain_update(challenge).chain_update(name).finalize();
     let short: [u8; 8] = hash[..8].try_into().expect("the slice has 8 bytes");
     let unicode: Vec<u8> = password.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let secret = Md4::digest(&unicode);
@@ -44,16 +40,9 @@ pub fn answer(
         .chain_update(nt_response)
         .chain_update(MAGIC_1)
         .finalize();
-    let second = Sha1::new()
-        .chain_update(first)
-        .chain_update(short)
-        .chain_update(MAGIC_2)
-        .finalize();
+    let second = Sha1::new().chain_update(first).chain_update(short).chain_update(MAGIC_2).finalize();
     let digits: String = second.iter().map(|octet| format!("{octet:02X}")).collect();
-    ChallengeResponse {
-        response,
-        proof: format!("S={digits}"),
-    }
+    ChallengeResponse { response, proof: format!("S={digits}") }
 }
 
 /// Three DES encryptions under the password's hash, padded to 21 octets.
@@ -72,9 +61,7 @@ fn encrypt(secret: &[u8], clear: [u8; 8]) -> [u8; 24] {
 
 /// Spreads 56 key bits over eight octets; the lowest bit of each is parity, which DES ignores.
 fn expand_des_key(key: [u8; 7]) -> [u8; 8] {
-    let bits = key
-        .iter()
-        .fold(0_u64, |bits, &octet| bits << 8 | u64::from(octet));
+    let bits = key.iter().fold(0_u64, |bits, &octet| bits << 8 | u64::from(octet));
     std::array::from_fn(|index| ((bits >> (49 - 7 * index)) as u8 & 0x7f) << 1)
 }
 

@@ -31,14 +31,10 @@ pub struct Frame<'a> {
 pub fn split(frame: &[u8]) -> Option<Frame<'_>> {
     let frame = frame.strip_prefix(&[0xff, 0x03]).unwrap_or(frame);
     match *frame {
-        [low, ref information @ ..] if low & 1 == 1 => Some(Frame {
-            protocol: u16::from(low),
-            information,
-        }),
-        [high, low, ref information @ ..] => Some(Frame {
-            protocol: u16::from_be_bytes([high, low]),
-            information,
-        }),
+        [low, ref information @ ..] if low & 1 == 1 => Some(Frame { protocol: u16::from(low), information }),
+        [high, low, ref information @ ..] => {
+            Some(Frame { protocol: u16::from_be_bytes([high, low]), information })
+        }
         _ => None,
     }
 }
@@ -108,12 +104,7 @@ mod tests {
 
     #[test]
     fn frames_parse_with_and_without_header_compression() {
-        let ipv4 = |information| {
-            Some(Frame {
-                protocol: PROTOCOL_IPV4,
-                information,
-            })
-        };
+        let ipv4 = |information| Some(Frame { protocol: PROTOCOL_IPV4, information });
         assert_eq!(split(&[0xff, 0x03, 0x00, 0x21, 0x45]), ipv4(&[0x45][..]));
         assert_eq!(split(&[0x00, 0x21, 0x45]), ipv4(&[0x45][..]));
         assert_eq!(split(&[0x21, 0x45]), ipv4(&[0x45][..]));
@@ -123,22 +114,10 @@ mod tests {
 
     #[test]
     fn a_packet_survives_the_round_trip() {
-        let octets = Packet {
-            code: 9,
-            id: 7,
-            data: &[1, 2, 3, 4],
-        }
-        .to_frame(PROTOCOL_LCP);
+        let octets = Packet { code: 9, id: 7, data: &[1, 2, 3, 4] }.to_frame(PROTOCOL_LCP);
         assert_eq!(octets, [0xff, 0x03, 0xc0, 0x21, 9, 7, 0, 8, 1, 2, 3, 4]);
         let frame = split(&octets).unwrap();
-        assert_eq!(
-            Packet::parse(frame.information),
-            Some(Packet {
-                code: 9,
-                id: 7,
-                data: &[1, 2, 3, 4]
-            })
-        );
+        assert_eq!(Packet::parse(frame.information), Some(Packet { code: 9, id: 7, data: &[1, 2, 3, 4] }));
     }
 
     #[test]

@@ -80,11 +80,8 @@ pub fn cluster(setting: &BenchParams, all: u32) -> Result<ClusterBenchResult, Bo
         bfd_ms: BFD_MS,
         ..Default::default()
     })?;
-    let plan = LoadGeneratorConfig {
-        tunnels: setting.tunnels,
-        sessions: setting.sessions.max(all),
-        ..bed.plan()
-    };
+    let plan =
+        LoadGeneratorConfig { tunnels: setting.tunnels, sessions: setting.sessions.max(all), ..bed.plan() };
     let mut simulator = Simulator::spawn_by(bed.lac.command(&setting.testbed), &plan)?;
     open_tunnels(&mut simulator, setting.tunnels)?;
     let setup = setup::measure(&mut simulator, setting)?;

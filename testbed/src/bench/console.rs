@@ -65,17 +65,8 @@ pub struct PageLoadTime {
 
 impl fmt::Display for ConsoleBenchResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "console: {} lines on one node; median and longest of {ROUNDS} requests",
-            self.sessions
-        )?;
-        for PageLoadTime {
-            page,
-            median_ms,
-            longest_ms,
-        } in &self.pages
-        {
+        writeln!(f, "console: {} lines on one node; median and longest of {ROUNDS} requests", self.sessions)?;
+        for PageLoadTime { page, median_ms, longest_ms } in &self.pages {
             writeln!(f, "  {page:<26}{median_ms:>6.0} ms{longest_ms:>6.0} ms")?;
         }
         let [quiet, flooded] = self.cpu_percent;
@@ -95,10 +86,7 @@ pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleBenchResul
         let request = agent
             .get(format!("http://127.0.0.1:{port}{path}"))
             .header("Authorization", format!("Bearer {token}"));
-        request
-            .call()
-            .and_then(|response| response.into_body().read_to_vec())
-            .map_err(io::Error::other)
+        request.call().and_then(|response| response.into_body().read_to_vec()).map_err(io::Error::other)
     };
     let cpu_percent = |work: &dyn Fn()| {
         let ran = || cpu::process_cpu_time(node.daemon.pid().unwrap_or_default()).map_err(io::Error::other);
@@ -107,17 +95,11 @@ pub fn console(setting: &BenchParams, sessions: u32) -> Result<ConsoleBenchResul
         io::Result::Ok(100.0 * (ran()? - before).as_secs_f64() / started.elapsed().as_secs_f64())
     };
     let quiet = cpu_percent(&|| thread::sleep(WARM_UP))?;
-    let pages = PAGES
-        .iter()
-        .map(|(page, path)| time_page(page, || get(path)))
-        .collect::<io::Result<_>>()?;
+    let pages = PAGES.iter().map(|(page, path)| time_page(page, || get(path))).collect::<io::Result<_>>()?;
     let (answered, until) = (AtomicU64::new(0), Instant::now() + FLOOD);
     let flood = || {
         let paths = PAGES.iter().cycle().take_while(|_| Instant::now() < until);
-        answered.fetch_add(
-            paths.filter(|(_, path)| get(path).is_ok()).count() as u64,
-            Relaxed,
-        );
+        answered.fetch_add(paths.filter(|(_, path)| get(path).is_ok()).count() as u64, Relaxed);
     };
     let flooded =
         cpu_percent(&|| thread::scope(|scope| (0..FLOOD_CLIENTS).for_each(|_| _ = scope.spawn(flood))))?;
@@ -141,15 +123,9 @@ fn start(
         "[web]\nlisten = ['127.0.0.1:{port}']\n[[account]]\nname = 'bench'\nrole = 'support'\ntoken_hash = '{hash}'\n"
     );
     (0..sessions).for_each(|number| {
-        _ = writeln!(
-            sections,
-            "[[user]]\nname = 'user{number}@isp.example'\npassword = 'pw'"
-        )
+        _ = writeln!(sections, "[[user]]\nname = 'user{number}@isp.example'\npassword = 'pw'")
     });
-    let settings = Settings {
-        sections,
-        ..Settings::default()
-    };
+    let settings = Settings { sections, ..Settings::default() };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
     write_history(&node.data_dir().join("history"), sessions)?;
     node.daemon.start()?;
@@ -171,9 +147,7 @@ fn start(
 }
 
 fn write_history(dir: &Path, subscribers: u32) -> io::Result<()> {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_err(io::Error::other)?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
     let mut disk = HistoryFiles::open(dir)?;
     for age in (1..=PAST_CALLS).rev() {
         let start_ms = now.as_millis() as u64 - age * PAST_CALL_MS;
@@ -186,9 +160,7 @@ fn write_history(dir: &Path, subscribers: u32) -> io::Result<()> {
             circuit_id: format!("dslam{} eth 1/1/{}:7", number / 500, number % 500).into(),
             lac: format!("lac{}", number % 10).into(),
             lac_address: vec![192, 0, 2, (number % 10) as u8],
-            address: (u32::from_be_bytes([100, 64, 0, 0]) + number)
-                .to_be_bytes()
-                .into(),
+            address: (u32::from_be_bytes([100, 64, 0, 0]) + number).to_be_bytes().into(),
             rx_octets: 1 << 28,
             tx_octets: 1 << 32,
             session: format!("{age:08x}{number:08x}"),
@@ -211,9 +183,5 @@ fn time_page(page: &'static str, get: impl Fn() -> io::Result<Vec<u8>>) -> io::R
         thread::sleep(Duration::from_millis(100));
     }
     times.sort_by(f64::total_cmp);
-    Ok(PageLoadTime {
-        page,
-        median_ms: times[ROUNDS / 2],
-        longest_ms: times[ROUNDS - 1],
-    })
+    Ok(PageLoadTime { page, median_ms: times[ROUNDS / 2], longest_ms: times[ROUNDS - 1] })
 }

@@ -170,18 +170,10 @@ impl fmt::Display for OutageResult {
 /// Reconnects a tenth of `sessions` and then all of them, each time on a new node. `lacs` is the number of
 /// LACs in the full run; by default it follows from the number of tunnels.
 pub fn outage(setting: &BenchParams, sessions: u32, lacs: Option<u32>) -> Result<OutageResult, Error> {
-    let tenth = measure_reconnect(
-        setting,
-        (sessions / 10).max(1),
-        lacs.map(|lacs| lacs.div_ceil(10)),
-    )?;
+    let tenth = measure_reconnect(setting, (sessions / 10).max(1), lacs.map(|lacs| lacs.div_ceil(10)))?;
     let all = measure_reconnect(setting, sessions, lacs)?;
     let rate_ratio = all.sessions_per_second / tenth.sessions_per_second.max(f64::MIN_POSITIVE);
-    Ok(OutageResult {
-        tenth,
-        all,
-        rate_ratio,
-    })
+    Ok(OutageResult { tenth, all, rate_ratio })
 }
 
 fn measure_reconnect(
@@ -310,10 +302,7 @@ fn wait(simulators: &mut [Simulator]) -> Result<Vec<SimulatorReport>, Error> {
     let deadline = Instant::now() + SETUP_TIMEOUT;
     loop {
         sleep(POLL_INTERVAL);
-        let reports = simulators
-            .iter_mut()
-            .map(Simulator::report)
-            .collect::<Result<Vec<_>, _>>()?;
+        let reports = simulators.iter_mut().map(Simulator::report).collect::<Result<Vec<_>, _>>()?;
         let over = |report: &SimulatorReport| report.sessions_pending == 0 && report.calls_to_place == 0;
         // Sessions that are not up by the deadline are missing from the total.
         if reports.iter().all(over) || Instant::now() >= deadline {

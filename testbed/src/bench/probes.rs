@@ -51,11 +51,8 @@ impl fmt::Display for ProbeBenchResult {
         let per_line = |bytes: u64| bytes / u64::from(self.sessions.max(1));
         writeln!(f, "probes: {} idle lines on one node", self.sessions)?;
         for (name, phase) in [("off", self.off), ("on", self.on)] {
-            let (rate, cpu, memory) = (
-                phase.probes_per_second,
-                phase.cpu_percent,
-                per_line(phase.memory_bytes),
-            );
+            let (rate, cpu, memory) =
+                (phase.probes_per_second, phase.cpu_percent, per_line(phase.memory_bytes));
             writeln!(
                 f,
                 "  {name:<4}{rate:>8.0} probes/s, {cpu:>5.1} % of a core, {memory} bytes of memory per line"
@@ -71,30 +68,20 @@ impl fmt::Display for ProbeBenchResult {
 }
 
 pub fn probes(setting: &BenchParams, sessions: u32) -> Result<ProbeBenchResult, Error> {
-    let settings = Settings {
-        sections: OFF.to_owned(),
-        ..Settings::default()
-    };
+    let settings = Settings { sections: OFF.to_owned(), ..Settings::default() };
     let mut node = NodeUnderTest::with(&setting.program, &settings)?;
     node.daemon.start()?;
     let mut simulator = start_simulator(setting, &node, sessions)?;
     open_tunnels(&mut simulator, setting.tunnels)?;
     dial_up_to(&mut simulator, setting, sessions)?;
     let off = measure(&node, TIME_OFF)?;
-    node.reload(|text| text.replace(OFF, ON))
-        .map_err(io::Error::other)?;
+    node.reload(|text| text.replace(OFF, ON)).map_err(io::Error::other)?;
     std::thread::sleep(WARM_UP);
     let on = measure(&node, TIME_ON)?;
-    let lacs = node_api::send_request(&node.socket(), Request::Lacs)
-        .map_err(io::Error::other)?
-        .into_iter();
-    let losses = Vec::from_iter(lacs.filter_map(|reply| {
-        if let Reply::Lac(lac) = reply {
-            lac.loss_percent
-        } else {
-            None
-        }
-    }));
+    let lacs = node_api::send_request(&node.socket(), Request::Lacs).map_err(io::Error::other)?.into_iter();
+    let losses = Vec::from_iter(
+        lacs.filter_map(|reply| if let Reply::Lac(lac) = reply { lac.loss_percent } else { None }),
+    );
     let parts = fs::read_dir(node.data_dir().join("quality"))?.flatten();
     Ok(ProbeBenchResult {
         sessions,

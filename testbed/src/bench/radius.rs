@@ -67,18 +67,13 @@ impl MockRadiusServer {
         let shared = Arc::new(ServerState::default());
         let (mut threads, mut ports) = (Vec::new(), [0; 2]);
         for (socket, port) in sockets.into_iter().zip(&mut ports) {
-            let prepared = socket
-                .set_read_timeout(Some(STOP_POLL_INTERVAL))
-                .and_then(|()| socket.local_addr());
+            let prepared =
+                socket.set_read_timeout(Some(STOP_POLL_INTERVAL)).and_then(|()| socket.local_addr());
             *port = prepared.map_err(|source| Error::io("RADIUS", source))?.port();
             let shared = shared.clone();
             threads.push(std::thread::spawn(move || answer_all(&socket, first, &shared)));
         }
-        Ok(Self {
-            shared,
-            threads,
-            ports,
-        })
+        Ok(Self { shared, threads, ports })
     }
 
     /// The number of sessions whose accounting Start has arrived.
@@ -177,9 +172,7 @@ fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
             (None, None) => {}
         }
     }
-    reply
-        .finish_reply(SECRET.as_bytes(), &request.authenticator())
-        .ok()
+    reply.finish_reply(SECRET.as_bytes(), &request.authenticator()).ok()
 }
 
 #[cfg(test)]
@@ -195,9 +188,7 @@ mod tests {
         let octets = answer(&request, Some(Ipv4Addr::new(100, 64, 0, 2))).expect("a valid request");
         let reply = Packet::parse(&octets).expect("well formed");
         assert_eq!((reply.code(), reply.id()), (Code::ACCESS_ACCEPT, 7));
-        let address = reply
-            .first(attribute::FRAMED_IP_ADDRESS)
-            .expect("the reply has an address");
+        let address = reply.first(attribute::FRAMED_IP_ADDRESS).expect("the reply has an address");
         assert_eq!(address.ipv4(), Ok(Ipv4Addr::new(100, 64, 0, 2)));
         assert!(verify_reply(&octets, SECRET.as_bytes(), &[0xab; 16], true).is_ok());
     }

@@ -55,28 +55,16 @@ pub struct Measurement {
 
 impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let decimals = if self.value < 100.0 && self.value.fract() != 0.0 {
-            2
-        } else {
-            0
-        };
+        let decimals = if self.value < 100.0 && self.value.fract() != 0.0 { 2 } else { 0 };
         write!(f, "  {:<64}{:>9.decimals$} {}", self.name, self.value, self.unit)
     }
 }
 
 impl fmt::Display for ScaleResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} sessions in {} tunnels on three nodes",
-            self.sessions, self.tunnels
-        )?;
-        self.figures
-            .iter()
-            .try_for_each(|metric| write!(f, "\n{metric}"))?;
-        self.violations
-            .iter()
-            .try_for_each(|text| write!(f, "\n  FAILED: {text}"))
+        write!(f, "{} sessions in {} tunnels on three nodes", self.sessions, self.tunnels)?;
+        self.figures.iter().try_for_each(|metric| write!(f, "\n{metric}"))?;
+        self.violations.iter().try_for_each(|text| write!(f, "\n  FAILED: {text}"))
     }
 }
 
@@ -118,15 +106,9 @@ impl ScaleFixture {
         for node in bed.nodes.values() {
             node.reconfigure(|text| text.split_inclusive('\n').filter(is_kept).collect())?;
         }
-        let servers = bed
-            .nodes
-            .values()
-            .map(|node| MockRadiusServer::start_in(&node.namespace, None));
+        let servers = bed.nodes.values().map(|node| MockRadiusServer::start_in(&node.namespace, None));
         let servers = servers.collect::<std::result::Result<_, _>>()?;
-        bed.lac.ip(&format!(
-            "route add local {}/24 dev lo",
-            Ipv4Addr::from(FIRST_LAC.to_bits() - 1)
-        ))?;
+        bed.lac.ip(&format!("route add local {}/24 dev lo", Ipv4Addr::from(FIRST_LAC.to_bits() - 1)))?;
         let plan = LoadGeneratorConfig {
             lacs: LACS,
             source: FIRST_LAC.into(),
@@ -154,29 +136,19 @@ impl ScaleFixture {
             log_ends: bed.log_ends(),
             fixture: ChaosFixture::open(bed, watched, None)?,
             token,
-            result: ScaleResult {
-                sessions,
-                tunnels,
-                ..Default::default()
-            },
+            result: ScaleResult { sessions, tunnels, ..Default::default() },
         })
     }
 
     /// Records a result, and prints it as progress because a run takes minutes.
     fn record(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        let metric = Measurement {
-            name: name.into(),
-            value,
-            unit,
-        };
+        let metric = Measurement { name: name.into(), value, unit };
         eprintln!("{metric}");
         self.result.figures.push(metric);
     }
 
     fn expect_none(&mut self, count: u64, what: &str) {
-        self.result
-            .violations
-            .extend((count > 0).then(|| format!("{count} {what}")));
+        self.result.violations.extend((count > 0).then(|| format!("{count} {what}")));
     }
 
     /// Measures the small simulator's gaps for at least `time`. An unanswered HELLO is a violation.
@@ -192,14 +164,8 @@ impl ScaleFixture {
     fn expect_no_withdrawal(&mut self, event: &str) {
         let log_ends = std::mem::replace(&mut self.log_ends, self.fixture.bed.log_ends());
         let logs = self.fixture.bed.nodes.values().zip(&log_ends);
-        let demotions: usize = logs
-            .map(|(node, end)| node.log_since(*end).0.matches(DEMOTION).count())
-            .sum();
-        self.record(
-            format!("{event}: routes demoted to last resort"),
-            demotions as f64,
-            "times",
-        );
+        let demotions: usize = logs.map(|(node, end)| node.log_since(*end).0.matches(DEMOTION).count()).sum();
+        self.record(format!("{event}: routes demoted to last resort"), demotions as f64, "times");
         for withdrawal in self.fixture.bed.withdrawals(log_ends) {
             self.result.violations.push(format!("{event}: {withdrawal}"));
         }
@@ -223,13 +189,7 @@ impl ScaleFixture {
         let open = self.bulk.report()?.sessions_open + self.fixture.simulator.report()?.sessions_open;
         let start = Instant::now();
         self.fixture.bed.node(id)?.spawn()?;
-        while !self
-            .fixture
-            .bed
-            .router(1)
-            .nodes_for(&ANYCAST.to_string())?
-            .contains(&id)
-        {
+        while !self.fixture.bed.router(1).nodes_for(&ANYCAST.to_string())?.contains(&id) {
             if start.elapsed() > STEP_TIMEOUT {
                 return Err(format!("node {id} was not announced again").into());
             }
@@ -241,10 +201,7 @@ impl ScaleFixture {
             "s",
         );
         let fast = &self.fixture.bed.node(id)?.run_cli(&["status"])?["fast_path"];
-        let offloaded = fast["sessions"]
-            .as_u64()
-            .filter(|_| fast["on"] == true)
-            .unwrap_or(0);
+        let offloaded = fast["sessions"].as_u64().filter(|_| fast["on"] == true).unwrap_or(0);
         self.expect_none(
             open.saturating_sub(offloaded),
             "sessions were not on the fast path of an announced node",
@@ -254,17 +211,11 @@ impl ScaleFixture {
 
     fn finish(mut self) -> Result<ScaleResult> {
         let report = self.bulk.report()?;
-        self.expect_none(
-            report.sessions_lost,
-            &format!("sessions lost: {:?}", report.losses),
-        );
+        self.expect_none(report.sessions_lost, &format!("sessions lost: {:?}", report.losses));
         self.expect_none(report.sessions_renegotiated, "sessions renegotiated");
         self.expect_none(report.addresses_duplicated, "addresses assigned twice");
         let watched = self.fixture.simulator.report()?;
-        self.expect_none(
-            watched.sessions_lost + watched.sessions_renegotiated,
-            "watched sessions disturbed",
-        );
+        self.expect_none(watched.sessions_lost + watched.sessions_renegotiated, "watched sessions disturbed");
         Ok(self.result)
     }
 }

@@ -85,21 +85,13 @@ impl MinMedianMax {
         } else {
             values[middle]
         };
-        Self {
-            minimum: values[0],
-            median,
-            maximum: values[values.len() - 1],
-        }
+        Self { minimum: values[0], median, maximum: values[values.len() - 1] }
     }
 }
 
 impl fmt::Display for MinMedianMax {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "median {:.2} (range {:.2} to {:.2})",
-            self.median, self.minimum, self.maximum
-        )
+        write!(f, "median {:.2} (range {:.2} to {:.2})", self.median, self.minimum, self.maximum)
     }
 }
 
@@ -133,17 +125,10 @@ impl fmt::Display for SessionMemoryResult {
             (0, self.memory_after_release),
         ] {
             let (pss, rss) = (mebibytes(memory.pss), mebibytes(memory.rss));
-            writeln!(
-                f,
-                "  {sessions:>7} sessions: {pss:.1} MiB (PSS), {rss:.1} MiB (RSS)"
-            )?;
+            writeln!(f, "  {sessions:>7} sessions: {pss:.1} MiB (PSS), {rss:.1} MiB (RSS)")?;
         }
         writeln!(f, "  memory per session: {:.0} bytes", self.bytes_per_session)?;
-        writeln!(
-            f,
-            "  CPU with idle sessions: {:.1} % of one core",
-            self.cpu_percent_held
-        )?;
+        writeln!(f, "  CPU with idle sessions: {:.1} % of one core", self.cpu_percent_held)?;
         for round in &self.rounds {
             writeln!(f, "  after releasing all sessions: {}", round.after_release)?;
             writeln!(f, "  on a newly started node:      {}", round.fresh)?;
@@ -209,11 +194,7 @@ fn node_cpu_seconds(node: &NodeUnderTest) -> Result<f64, Error> {
 /// Measures the setup rate on `released` and on a new node, in alternating order.
 fn compare(setting: &BenchParams, released: &NodeUnderTest) -> Result<Vec<SetupRateComparison>, Error> {
     let round = |number: usize| {
-        let early = if number.is_multiple_of(2) {
-            None
-        } else {
-            Some(setup::setup(setting, false)?)
-        };
+        let early = if number.is_multiple_of(2) { None } else { Some(setup::setup(setting, false)?) };
         let after_release = setup::measure_on_node(setting, released)?;
         let fresh = early.map_or_else(|| setup::setup(setting, false), Ok)?;
         Ok(SetupRateComparison { after_release, fresh })
@@ -226,9 +207,8 @@ pub(super) fn dial_up_to(simulator: &mut Simulator, setting: &BenchParams, total
     let open = simulator.report()?.sessions_open;
     let missing = total.saturating_sub(u32::try_from(open).unwrap_or(u32::MAX));
     simulator.dial(missing, Some(setting.concurrency))?;
-    simulator.wait_until("all sessions up", SETUP_TIMEOUT, |report| {
-        report.sessions_open == u64::from(total)
-    })?;
+    simulator
+        .wait_until("all sessions up", SETUP_TIMEOUT, |report| report.sessions_open == u64::from(total))?;
     std::thread::sleep(SETTLE_TIME);
     Ok(())
 }

@@ -71,11 +71,8 @@ impl fmt::Display for SessionSetupResult {
 
 /// Measures the setup of `setting.sessions` sessions on a new node, optionally with RADIUS.
 pub fn setup(setting: &BenchParams, with_radius: bool) -> Result<SessionSetupResult, Error> {
-    let radius = if with_radius {
-        Some(MockRadiusServer::start().map_err(std::io::Error::other)?)
-    } else {
-        None
-    };
+    let radius =
+        if with_radius { Some(MockRadiusServer::start().map_err(std::io::Error::other)?) } else { None };
     let settings = Settings {
         sections: radius.as_ref().map(MockRadiusServer::section).unwrap_or_default(),
         ..Settings::default()
@@ -102,9 +99,8 @@ pub(super) fn measure(simulator: &mut Simulator, setting: &BenchParams) -> Resul
     let before = simulator.report()?;
     simulator.dial(setting.sessions, Some(setting.concurrency))?;
     let all = u64::from(setting.sessions);
-    let report = simulator.wait_until("call setup to finish", SETUP_TIMEOUT, |report| {
-        is_over(report, &before, all)
-    })?;
+    let report = simulator
+        .wait_until("call setup to finish", SETUP_TIMEOUT, |report| is_over(report, &before, all))?;
     let checked = simulator.check(CHECK_TIMEOUT)?;
     Ok(SessionSetupResult {
         sessions: setting.sessions,

@@ -27,9 +27,7 @@ pub struct UnauthorizedTlsClient {
 impl UnauthorizedTlsClient {
     pub fn without_certificate() -> io::Result<Self> {
         let config = builder()?.with_no_client_auth();
-        Ok(Self {
-            config: Arc::new(config),
-        })
+        Ok(Self { config: Arc::new(config) })
     }
 
     /// Uses the certificate of a member of another cluster, from the directory that `holdfast cluster init`
@@ -38,12 +36,8 @@ impl UnauthorizedTlsClient {
         let file = |end: &str| dir.join(format!("node-{node}.{end}"));
         let certificate = CertificateDer::from_pem_file(file("pem")).map_err(io::Error::other)?;
         let key = PrivateKeyDer::from_pem_file(file("key")).map_err(io::Error::other)?;
-        let config = builder()?
-            .with_client_auth_cert(vec![certificate], key)
-            .map_err(io::Error::other)?;
-        Ok(Self {
-            config: Arc::new(config),
-        })
+        let config = builder()?.with_client_auth_cert(vec![certificate], key).map_err(io::Error::other)?;
+        Ok(Self { config: Arc::new(config) })
     }
 
     /// Connects and sends data. Returns whether the node replied with application data.
@@ -65,9 +59,7 @@ fn builder() -> io::Result<rustls::ConfigBuilder<ClientConfig, rustls::client::W
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(io::Error::other)?;
-    Ok(builder
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer)))
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyServer)))
 }
 
 /// Accepts every server certificate.
@@ -105,8 +97,6 @@ impl ServerCertVerifier for AcceptAnyServer {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        ring::default_provider()
-            .signature_verification_algorithms
-            .supported_schemes()
+        ring::default_provider().signature_verification_algorithms.supported_schemes()
     }
 }

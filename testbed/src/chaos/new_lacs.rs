@@ -50,10 +50,7 @@ impl NewLacBatch {
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let report = self.simulator.report()?;
         let counts = [
-            (
-                report.sessions_failed + report.sessions_pending,
-                "calls did not come up",
-            ),
+            (report.sessions_failed + report.sessions_pending, "calls did not come up"),
             (report.sessions_lost, "sessions lost"),
             (report.sessions_renegotiated, "sessions renegotiated"),
             (checked.control_channels_stuck(&report), "control channels stuck"),

@@ -30,10 +30,7 @@ const LABELS: &[(&[&str], &str)] = &[
     (&["pool_prefixes"], "pool, use"),
     (&["pool_"], "pool"),
     (&["problem"], "code"),
-    (
-        &["pseudowire_bytes_", "pseudowire_frames_"],
-        "direction, pseudowire",
-    ),
+    (&["pseudowire_bytes_", "pseudowire_frames_"], "direction, pseudowire"),
     (&["pseudowire_"], "pseudowire"),
     (&["vrf_up", "vrf_sessions"], "id, vrf"),
     (&["radius_attribute_"], "attribute"),
@@ -45,10 +42,7 @@ const LABELS: &[(&[&str], &str)] = &[
 
 /// Returns the path and the current text of both pages.
 pub fn pages() -> io::Result<[(&'static str, String); 2]> {
-    Ok([
-        ("docs/metrics.md", metrics_page()?),
-        ("docs/alerts.md", alerts_page()?),
-    ])
+    Ok([("docs/metrics.md", metrics_page()?), ("docs/alerts.md", alerts_page()?)])
 }
 
 /// Checks that the reference has every series of a scrape, with the same labels.
@@ -56,10 +50,7 @@ pub fn check_scrape(scrape: &str) -> Result<(), String> {
     let page = metrics_page().map_err(|error| error.to_string())?;
     for series in scrape.lines().filter_map(|line| line.strip_prefix("holdfast_")) {
         let (name, rest) = series.split_once(['{', ' ']).unwrap_or_default();
-        let mut labels: Vec<_> = rest
-            .split("\",")
-            .filter_map(|pair| Some(pair.split_once('=')?.0))
-            .collect();
+        let mut labels: Vec<_> = rest.split("\",").filter_map(|pair| Some(pair.split_once('=')?.0)).collect();
         labels.sort_unstable();
         if !page.contains(&format!("| `{name}` | {} |", labels.join(", "))) {
             return Err(format!("docs/metrics.md lacks {series}; see {}", file!()));
@@ -70,36 +61,21 @@ pub fn check_scrape(scrape: &str) -> Result<(), String> {
 
 fn metrics_page() -> io::Result<String> {
     let row = |name: &str, labels: &str, help: &str| format!("| `{name}` | {labels} | {help} |\n");
-    let mut rows: BTreeSet<_> = Counter::ALL
-        .iter()
-        .map(|counter| row(counter.name(), "", counter.help()))
-        .collect();
-    for path in crate_sources(workspace(), "node")
-        .iter()
-        .filter(|path| !is_tests(path))
-    {
+    let mut rows: BTreeSet<_> =
+        Counter::ALL.iter().map(|counter| row(counter.name(), "", counter.help())).collect();
+    for path in crate_sources(workspace(), "node").iter().filter(|path| !is_tests(path)) {
         let source = without_tests(&fs::read_to_string(path)?);
-        if ![".gauge(", ".counter(", "CounterRow::new("]
-            .iter()
-            .any(|call| source.contains(call))
-        {
+        if ![".gauge(", ".counter(", "CounterRow::new("].iter().any(|call| source.contains(call)) {
             continue;
         }
-        for (name, help) in source
-            .match_indices('(')
-            .filter_map(|(at, _)| metric_at(&source, at))
-        {
-            let labels = LABELS
-                .iter()
-                .find(|(starts, _)| starts.iter().any(|start| name.starts_with(start)));
+        for (name, help) in source.match_indices('(').filter_map(|(at, _)| metric_at(&source, at)) {
+            let labels = LABELS.iter().find(|(starts, _)| starts.iter().any(|start| name.starts_with(start)));
             rows.insert(row(name, labels.map_or("", |(_, labels)| labels), &help));
         }
     }
     let (counters, gauges): (String, String) = rows.into_iter().partition(|row| row.contains("_total` |"));
-    let limits: String = Limit::ALL
-        .iter()
-        .map(|limit| row(limit.name(), limit.unit(), limit.help()))
-        .collect();
+    let limits: String =
+        Limit::ALL.iter().map(|limit| row(limit.name(), limit.unit(), limit.help())).collect();
     let header = "| Name | Labels | Meaning |\n|---|---|---|";
     Ok(format!(
         "# Metrics\n\n\
@@ -115,14 +91,8 @@ fn metrics_page() -> io::Result<String> {
 /// The name comes first. The help text is a later element: a literal sentence, or a variable or constant that
 /// holds one.
 fn metric_at(source: &str, open: usize) -> Option<(&str, String)> {
-    let (name, rest) = source[open + 1..]
-        .trim_start()
-        .strip_prefix('"')?
-        .split_once("\",")?;
-    if !name
-        .chars()
-        .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
-    {
+    let (name, rest) = source[open + 1..].trim_start().strip_prefix('"')?.split_once("\",")?;
+    if !name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_') {
         return None;
     }
     let mut depth = 0;
@@ -130,26 +100,15 @@ fn metric_at(source: &str, open: usize) -> Option<(&str, String)> {
         depth += i32::from(c == '(') - i32::from(c == ')');
         depth < 0
     })?;
-    let sentence = |code| {
-        string_literals(code)
-            .into_iter()
-            .find(|text| text.ends_with(".\""))
-    };
+    let sentence = |code| string_literals(code).into_iter().find(|text| text.ends_with(".\""));
     let definition = |word: &str| {
-        let forms = [
-            format!("let {word} ="),
-            format!(" {word}) ="),
-            format!("const {word}:"),
-        ];
+        let forms = [format!("let {word} ="), format!(" {word}) ="), format!("const {word}:")];
         let at = forms.iter().filter_map(|form| source[..open].rfind(form)).max()?;
         sentence(source[at..open].split_once(";\n")?.0)
     };
     let help =
         sentence(&rest[..end]).or_else(|| rest[..end].split(',').map(str::trim).find_map(definition))?;
-    let help: String = help[1..help.len() - 1]
-        .split("\\\n")
-        .map(str::trim_start)
-        .collect();
+    let help: String = help[1..help.len() - 1].split("\\\n").map(str::trim_start).collect();
     Some((name, help.replace("\\\"", "\"")))
 }
 
@@ -164,11 +123,7 @@ fn alerts_page() -> io::Result<String> {
         let [expression, delay, labels, summary, remedy] =
             ["expr", "for", "labels", "summary", "description"].map(|key| field(rule, key));
         let severity = labels.trim_matches(['{', '}']);
-        let delay = if delay.is_empty() {
-            "at once".to_owned()
-        } else {
-            format!("after {delay}")
-        };
+        let delay = if delay.is_empty() { "at once".to_owned() } else { format!("after {delay}") };
         page += &format!(
             "\n## {name}\n\n{summary} ({severity}, fires {delay}).\n{remedy}\n\n```text\n{expression}\n```\n"
         );
@@ -186,10 +141,7 @@ fn field(rule: &str, key: &str) -> String {
     let (_, rest) = rule.split_once(&format!("  {key}: ")).unwrap_or_default();
     let mut lines = rest.lines();
     match lines.next().unwrap_or_default() {
-        ">-" => lines
-            .map_while(|line| line.strip_prefix("          "))
-            .collect::<Vec<_>>()
-            .join("\n"),
+        ">-" => lines.map_while(|line| line.strip_prefix("          ")).collect::<Vec<_>>().join("\n"),
         value => serde_json::from_str(value).unwrap_or_else(|_| value.to_owned()),
     }
 }
@@ -208,10 +160,7 @@ mod tests {
 
     #[test]
     fn a_scrape_with_an_undocumented_metric_or_label_fails() {
-        assert_eq!(
-            check_scrape("holdfast_ready 1\nholdfast_limit{unit=\"s\",limit=\"a\"} 1"),
-            Ok(())
-        );
+        assert_eq!(check_scrape("holdfast_ready 1\nholdfast_limit{unit=\"s\",limit=\"a\"} 1"), Ok(()));
         assert!(check_scrape("holdfast_unknown 1").is_err());
         assert!(check_scrape("holdfast_ready{lac=\"a\"} 1").is_err());
     }

@@ -6,10 +6,7 @@ use serde_json::{Map, Value, json};
 pub fn text() -> String {
     let mut schema = chart();
     schema["properties"]["config"] = holdfast_config::generated_docs::chart_schema();
-    schema["required"]
-        .as_array_mut()
-        .expect("the schema root is an object")
-        .push("config".into());
+    schema["required"].as_array_mut().expect("the schema root is an object").push("config".into());
     format!("{schema:#}\n")
 }
 
@@ -25,15 +22,8 @@ fn chart() -> Value {
         let keys = properties.as_object().into_iter().flat_map(Map::keys);
         let required: Vec<&String> = keys
             .filter(|key| {
-                ![
-                    "global",
-                    "group",
-                    "lostNodes",
-                    "fastPathInterfaces",
-                    "web",
-                    "serviceType",
-                ]
-                .contains(&key.as_str())
+                !["global", "group", "lostNodes", "fastPathInterfaces", "web", "serviceType"]
+                    .contains(&key.as_str())
             })
             .collect();
         json!({

@@ -18,12 +18,7 @@ pub fn sccrq(assigned: TunnelId) -> Vec<u8> {
         receive_window: 4,
         challenge: None,
     };
-    let header = ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: 0,
-        nr: 0,
-    };
+    let header = ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 };
     Message::Sccrq(sccrq).encode(header, None)
 }
 
@@ -56,9 +51,7 @@ pub fn hostile(tunnel: u16, session: u16) -> Vec<Vec<u8>> {
         // IP packets that are empty, truncated, or have a spoofed source.
         data(&[0xff, 0x03, 0x00, 0x21]),
         data(&[0xff, 0x03, 0x00, 0x21, 0x45, 0, 0, 20]),
-        data(&[
-            0xff, 0x03, 0x00, 0x21, 0x45, 0, 0, 20, 0, 0, 0, 0, 64, 17, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2,
-        ]),
+        data(&[0xff, 0x03, 0x00, 0x21, 0x45, 0, 0, 20, 0, 0, 0, 0, 64, 17, 0, 0, 192, 0, 2, 1, 192, 0, 2, 2]),
         // Control messages with an excessive length, a truncated header and an unknown version.
         control(0xff, [0, 0], [0, 0], &[]),
         control(12, [0, 0], [0, 0], &[])[..10].to_vec(),

@@ -29,10 +29,7 @@ pub fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     in_mount_namespace(|| {
         let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let _disk = SmallDisk::mount(dir.path(), DISK_MIB)?;
-        let settings = Settings {
-            data_dir: Some(dir.path().join("data")),
-            ..Settings::default()
-        };
+        let settings = Settings { data_dir: Some(dir.path().join("data")), ..Settings::default() };
         let mut fixture = NodeFixture::start(setting, &settings)?;
         let plan = fixture.plan(TUNNELS, SESSIONS + 20);
         let mut simulator = fixture.dial(&plan, SESSIONS)?;
@@ -47,9 +44,7 @@ pub fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
         fixture.restart()?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;
         fs::remove_file(&filler)?;
-        fixture.wait("calls again after space was freed", |status| {
-            !reports_disk_full(status)
-        })?;
+        fixture.wait("calls again after space was freed", |status| !reports_disk_full(status))?;
         simulator.dial(20, None)?;
         simulator.wait_until("calls after space was freed", REACTION_TIMEOUT, |report| {
             report.sessions_open == u64::from(SESSIONS + 20)
@@ -88,29 +83,19 @@ fn fill(filler: &Path) -> Result<(), Error> {
 
 /// Sets up and clears calls until the log needs its reserve.
 fn churn(fixture: &mut NodeFixture) -> Result<(), Error> {
-    let plan = LoadGeneratorConfig {
-        ping_interval_ms: 0,
-        ..fixture.plan(TUNNELS, CHURN)
-    };
+    let plan = LoadGeneratorConfig { ping_interval_ms: 0, ..fixture.plan(TUNNELS, CHURN) };
     let mut simulator = fixture.simulate(&plan)?;
     let deadline = Instant::now() + FILL_TIMEOUT;
     loop {
         simulator.dial(CHURN, Some(200))?;
-        simulator.wait_until("calls up or refused", REACTION_TIMEOUT, |report| {
-            report.sessions_pending == 0
-        })?;
+        simulator
+            .wait_until("calls up or refused", REACTION_TIMEOUT, |report| report.sessions_pending == 0)?;
         if reports_disk_full(&fixture.status()?) {
             return Ok(());
         }
-        simulator.request(&Command::HangUp {
-            from: 0,
-            sessions: None,
-            by: Default::default(),
-        })?;
+        simulator.request(&Command::HangUp { from: 0, sessions: None, by: Default::default() })?;
         simulator.check(REACTION_TIMEOUT)?;
-        ensure(Instant::now() < deadline, || {
-            "the full disk is not noticed".into()
-        })?;
+        ensure(Instant::now() < deadline, || "the full disk is not noticed".into())?;
     }
 }
 
@@ -131,9 +116,8 @@ fn new_tunnel_refused(fixture: &mut NodeFixture) -> Result<(), Error> {
     let plan = fixture.plan(1, 1);
     let mut simulator = fixture.simulate(&plan)?;
     simulator.dial(1, None)?;
-    let report = simulator.wait_until("the refusal", REACTION_TIMEOUT, |report| {
-        report.sessions_failed == 1
-    })?;
+    let report =
+        simulator.wait_until("the refusal", REACTION_TIMEOUT, |report| report.sessions_failed == 1)?;
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
     ensure_contains(&reason, &["StopCCN", "disk full"])
 }
@@ -145,10 +129,7 @@ pub fn read_only(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error>
         let dir = cleanup::temporary_dir("holdfast-testbed-disk-")?;
         let disk = SmallDisk::mount(dir.path(), DISK_MIB)?;
         let data = dir.path().join("data");
-        let settings = Settings {
-            data_dir: Some(data.clone()),
-            ..Settings::default()
-        };
+        let settings = Settings { data_dir: Some(data.clone()), ..Settings::default() };
         let mut fixture = NodeFixture::start(setting, &settings)?;
         let plan = fixture.plan(TUNNELS, SESSIONS);
         let mut simulator = fixture.dial(&plan, SESSIONS)?;
@@ -157,11 +138,7 @@ pub fn read_only(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error>
         let output = fixture.expect_start_failure()?;
         ensure_contains(
             &output,
-            &[
-                &data.display().to_string(),
-                "Read-only file system",
-                "another directory",
-            ],
+            &[&data.display().to_string(), "Read-only file system", "another directory"],
         )?;
         disk.set_read_only(false)?;
         fixture.node().daemon.start()?;

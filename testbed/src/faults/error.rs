@@ -30,17 +30,11 @@ pub enum Error {
 
 /// Returns a violation unless `holds` is true.
 pub fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Error> {
-    if holds {
-        Ok(())
-    } else {
-        Err(Error::Violation(violation()))
-    }
+    if holds { Ok(()) } else { Err(Error::Violation(violation())) }
 }
 
 /// Returns a violation unless `text` contains every string in `wanted`.
 pub fn ensure_contains(text: &str, wanted: &[&str]) -> Result<(), Error> {
     let missing: Vec<_> = wanted.iter().filter(|part| !text.contains(**part)).collect();
-    ensure(missing.is_empty(), || {
-        format!("the output lacks {missing:?}:\n{text}")
-    })
+    ensure(missing.is_empty(), || format!("the output lacks {missing:?}:\n{text}"))
 }

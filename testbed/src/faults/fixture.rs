@@ -31,10 +31,7 @@ impl NodeFixture {
     /// Writes the configuration; starts nothing yet.
     pub fn new(setting: &ScenarioRunOptions, settings: &Settings) -> Result<Self, Error> {
         let node = NodeUnderTest::with(&setting.program, settings)?;
-        Ok(Self {
-            node: Some(node),
-            setting: setting.clone(),
-        })
+        Ok(Self { node: Some(node), setting: setting.clone() })
     }
 
     /// As [`Self::new`], and starts the node.
@@ -55,10 +52,7 @@ impl NodeFixture {
     }
 
     pub fn socket(&self) -> PathBuf {
-        self.node
-            .as_ref()
-            .expect("set until the fixture is dropped")
-            .socket()
+        self.node.as_ref().expect("set until the fixture is dropped").socket()
     }
 
     /// Returns a simulator plan for this node, with one LAC and one ping per second.
@@ -135,9 +129,7 @@ impl NodeFixture {
         daemon.spawn()?;
         let Some(status) = daemon.wait_end(REACTION_TIMEOUT) else {
             daemon.kill()?;
-            return Err(Error::Violation(
-                "the node started although it should have failed".into(),
-            ));
+            return Err(Error::Violation("the node started although it should have failed".into()));
         };
         let output = self.printed()?.split_off(before);
         ensure(status.code().is_some_and(|code| code != 0), || {
@@ -149,11 +141,7 @@ impl NodeFixture {
 
 impl Drop for NodeFixture {
     fn drop(&mut self) {
-        let kept = self
-            .node
-            .take()
-            .filter(|_| self.setting.keep)
-            .map(NodeUnderTest::preserve_files);
+        let kept = self.node.take().filter(|_| self.setting.keep).map(NodeUnderTest::preserve_files);
         if let Some(Ok(dir)) = kept {
             println!("     data and log are kept in {}", dir.display());
         }
@@ -170,10 +158,7 @@ pub fn ensure_undisturbed(simulator: &mut Simulator, open: u32) -> Result<(), Er
         (checked.sessions_silent(), "sessions silent"),
         (checked.control_channels_stuck(&report), "control channels stuck"),
         (report.addresses_duplicated, "addresses assigned twice"),
-        (
-            u64::from(open).abs_diff(report.sessions_open),
-            "missing or extra sessions",
-        ),
+        (u64::from(open).abs_diff(report.sessions_open), "missing or extra sessions"),
     ];
     let found: Vec<_> = found
         .into_iter()
@@ -181,11 +166,6 @@ pub fn ensure_undisturbed(simulator: &mut Simulator, open: u32) -> Result<(), Er
         .map(|(count, what)| format!("{count} {what}"))
         .collect();
     ensure(found.is_empty(), || {
-        format!(
-            "{}; losses {:?}, failures {:?}",
-            found.join(", "),
-            report.losses,
-            report.failures
-        )
+        format!("{}; losses {:?}, failures {:?}", found.join(", "), report.losses, report.failures)
     })
 }

@@ -40,9 +40,7 @@ struct SccrqFlood {
 impl SccrqFlood {
     /// Starts the flood, round-robin from one socket per loopback address in `sources`.
     fn start(target: SocketAddr, sources: impl Iterator<Item = Ipv4Addr>) -> Result<Self, Error> {
-        let sockets: Vec<_> = sources
-            .map(|source| UdpSocket::bind((source, 0)))
-            .collect::<Result<_, _>>()?;
+        let sockets: Vec<_> = sources.map(|source| UdpSocket::bind((source, 0))).collect::<Result<_, _>>()?;
         let stop = Arc::new(AtomicBool::new(false));
         let sent = Arc::new(AtomicU64::new(0));
         let (stopped, count) = (stop.clone(), sent.clone());
@@ -60,11 +58,7 @@ impl SccrqFlood {
                 }
             }
         });
-        Ok(Self {
-            stop,
-            sent,
-            thread: Some(thread),
-        })
+        Ok(Self { stop, sent, thread: Some(thread) })
     }
 
     /// Stops the flood and returns the number of SCCRQs sent.
@@ -94,10 +88,8 @@ pub fn one_source(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
     let mut established = fixture.dial(&plan, SESSIONS)?;
     let flood = SccrqFlood::start(plan.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     std::thread::sleep(FLOOD_TIME);
-    let new_lac = LoadGeneratorConfig {
-        source: Ipv4Addr::new(127, 0, 0, 3).into(),
-        ..fixture.plan(5, CALLS)
-    };
+    let new_lac =
+        LoadGeneratorConfig { source: Ipv4Addr::new(127, 0, 0, 3).into(), ..fixture.plan(5, CALLS) };
     let mut new_lacs = fixture.dial(&new_lac, CALLS)?;
     established.dial(CALLS, None)?;
     established.wait_until("calls in old tunnels", REACTION_TIMEOUT, |report| {
@@ -124,16 +116,11 @@ pub fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
     let sources = (1..=100).map(|last| Ipv4Addr::new(127, 0, 2, last));
     let flood = SccrqFlood::start(plan.target, sources)?;
     fixture.wait("the cap of half-open tunnels", |status| {
-        status
-            .limits
-            .iter()
-            .any(|limit| limit.name == "half_open" && limit.hits > 0)
+        status.limits.iter().any(|limit| limit.name == "half_open" && limit.hits > 0)
     })?;
     std::thread::sleep(FLOOD_TIME);
-    let new_lac = LoadGeneratorConfig {
-        source: Ipv4Addr::new(127, 0, 0, 3).into(),
-        ..fixture.plan(1, CALLS)
-    };
+    let new_lac =
+        LoadGeneratorConfig { source: Ipv4Addr::new(127, 0, 0, 3).into(), ..fixture.plan(1, CALLS) };
     let mut new_lacs = fixture.simulate(&new_lac)?;
     new_lacs.dial(CALLS, None)?;
     established.dial(CALLS, None)?;
@@ -142,11 +129,9 @@ pub fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
     })?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let sent = flood.stop();
-    new_lacs.wait_until(
-        "a new tunnel after the flood",
-        HALF_OPEN + REACTION_TIMEOUT,
-        |report| report.sessions_open == u64::from(CALLS),
-    )?;
+    new_lacs.wait_until("a new tunnel after the flood", HALF_OPEN + REACTION_TIMEOUT, |report| {
+        report.sessions_open == u64::from(CALLS)
+    })?;
     ensure_undisturbed(&mut new_lacs, CALLS)?;
     ensure_undisturbed(&mut established, SESSIONS + CALLS)?;
     let dropped = dropped(&fixture)?;
@@ -159,10 +144,7 @@ pub fn many_sources(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
 /// The flood spoofs the address of a LAC, which must still be able to open a tunnel.
 pub fn forged_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::with_default_admission())?;
-    let lac = LoadGeneratorConfig {
-        source: Ipv4Addr::new(127, 0, 0, 2).into(),
-        ..fixture.plan(1, CALLS)
-    };
+    let lac = LoadGeneratorConfig { source: Ipv4Addr::new(127, 0, 0, 2).into(), ..fixture.plan(1, CALLS) };
     let flood = SccrqFlood::start(lac.target, [Ipv4Addr::new(127, 0, 0, 2)].into_iter())?;
     // Wait until the first half-open tunnels have been evicted and replaced.
     fixture.wait("eviction of half-open tunnels", |status| {
@@ -171,11 +153,10 @@ pub fn forged_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
     std::thread::sleep(FLOOD_TIME);
     let mut calls = fixture.simulate(&lac)?;
     calls.dial(CALLS, None)?;
-    let report = calls.wait_until(
-        "the tunnel of the LAC whose address is forged",
-        REACTION_TIMEOUT,
-        |report| report.sessions_open == u64::from(CALLS),
-    )?;
+    let report =
+        calls.wait_until("the tunnel of the LAC whose address is forged", REACTION_TIMEOUT, |report| {
+            report.sessions_open == u64::from(CALLS)
+        })?;
     ensure(report.retransmitted <= MAX_RETRANSMISSIONS, || {
         format!("the LAC had to retransmit {} messages", report.retransmitted)
     })?;
@@ -193,16 +174,10 @@ pub fn forged_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
 /// Returns the number of SCCRQs that admission control dropped or queued.
 fn dropped(fixture: &NodeFixture) -> Result<u64, Error> {
     let status = fixture.status()?;
-    let dropped = [
-        "sccrq_rate_dropped_total",
-        "sccrq_half_open_dropped_total",
-        "sccrq_waited_total",
-    ]
-    .map(|name| node_api::counter(&status, name))
-    .iter()
-    .sum();
-    ensure(dropped > 1000, || {
-        format!("only {dropped} SCCRQs were dropped or waited")
-    })?;
+    let dropped = ["sccrq_rate_dropped_total", "sccrq_half_open_dropped_total", "sccrq_waited_total"]
+        .map(|name| node_api::counter(&status, name))
+        .iter()
+        .sum();
+    ensure(dropped > 1000, || format!("only {dropped} SCCRQs were dropped or waited"))?;
     Ok(dropped)
 }

@@ -26,9 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Freezes and resumes both processes twice, then restarts the daemon, then stops the watch process.
 pub fn with_its_parent(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     if !nix::unistd::geteuid().is_root() {
-        return Ok(ScenarioOutcome::Skipped(
-            "creating a network namespace needs root",
-        ));
+        return Ok(ScenarioOutcome::Skipped("creating a network namespace needs root"));
     }
     // Only this thread and its child processes use the namespace, which disappears with them.
     std::thread::scope(|scope| {
@@ -53,27 +51,19 @@ fn run_in_namespace(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
     let dir = fixture.node().directory().to_owned();
     let config = dir.join("holdfast.toml").display().to_string();
     let arguments = ["anycast", "watch", "--config", &config].map(str::to_owned);
-    let mut watch = Daemon::new(
-        &setting.program,
-        arguments.into(),
-        (ANYCAST, 1701).into(),
-        dir.join("watch"),
-    );
+    let mut watch =
+        Daemon::new(&setting.program, arguments.into(), (ANYCAST, 1701).into(), dir.join("watch"));
     watch.spawn()?;
     fixture.node().daemon.start()?;
     wait_until(&watch, "the node announces", announces)?;
-    wait_until(
-        &watch,
-        "the watch process receives the server's heartbeats",
-        || has_logged(&watch, "receiving heartbeats", 1),
-    )?;
+    wait_until(&watch, "the watch process receives the server's heartbeats", || {
+        has_logged(&watch, "receiving heartbeats", 1)
+    })?;
     for round in 1..=ROUNDS {
         let processes = processes(&fixture.node().daemon)?;
         // The parent is stopped first, so that it cannot detect its child hanging.
         signal(&processes, Signal::SIGSTOP)?;
-        wait_until(&watch, "the link of a frozen server is down", || {
-            Ok(!is_up()? && !announces()?)
-        })?;
+        wait_until(&watch, "the link of a frozen server is down", || Ok(!is_up()? && !announces()?))?;
         signal(&processes, Signal::SIGCONT)?;
         wait_until(&watch, "a resumed server announces again", || {
             Ok(is_up()? && announces()? && has_logged(&watch, "heartbeats resumed", round)?)
@@ -84,20 +74,13 @@ fn run_in_namespace(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
     let exited = fixture.node().daemon.wait_gone(REACTION_TIMEOUT);
     ensure(exited, || "the parent process outlives its child".into())?;
     fixture.node().daemon.start()?;
-    wait_until(
-        &watch,
-        "the watch process receives the next server's heartbeats",
-        || Ok(announces()? && has_logged(&watch, "receiving heartbeats", 2)?),
-    )?;
-    let status = watch.terminate()?;
-    ensure(status.success(), || {
-        format!("the watch process exited with {status} on SIGTERM")
+    wait_until(&watch, "the watch process receives the next server's heartbeats", || {
+        Ok(announces()? && has_logged(&watch, "receiving heartbeats", 2)?)
     })?;
+    let status = watch.terminate()?;
+    ensure(status.success(), || format!("the watch process exited with {status} on SIGTERM"))?;
     wait_until(&watch, "a node without a watch process announces", announces)?;
-    ensure_contains(
-        &watch.printed()?,
-        &["waiting for heartbeats", "silent for", DEVICE],
-    )?;
+    ensure_contains(&watch.printed()?, &["waiting for heartbeats", "silent for", DEVICE])?;
     Ok(ScenarioOutcome::Held(format!(
         "the link went down and came back {ROUNDS} times; the next server's heartbeats arrived too"
     )))
@@ -123,9 +106,7 @@ fn signal(processes: &[Pid], signal: Signal) -> Result<(), Error> {
 fn announces() -> Result<bool, Error> {
     // The table does not exist until it has had a route.
     let routes = ip(&format!("route show table {TABLE}")).unwrap_or_default();
-    Ok(routes
-        .lines()
-        .any(|route| route.starts_with(&ANYCAST.to_string())))
+    Ok(routes.lines().any(|route| route.starts_with(&ANYCAST.to_string())))
 }
 
 fn is_up() -> Result<bool, Error> {

@@ -26,9 +26,7 @@ fn killed_node(setting: &ScenarioRunOptions) -> Result<(NodeFixture, Simulator, 
     fixture.node().daemon.kill()?;
     let segment = last_segment(fixture.node().data_dir())?;
     let used = used_bytes(&segment)?;
-    ensure(used > 2 * FRAMES_OFFSET, || {
-        format!("{} has only {used} bytes", segment.display())
-    })?;
+    ensure(used > 2 * FRAMES_OFFSET, || format!("{} has only {used} bytes", segment.display()))?;
     Ok((fixture, simulator, segment, used))
 }
 
@@ -48,10 +46,7 @@ fn last_segment(dir: &Path) -> Result<PathBuf, Error> {
 /// Returns the segment's length without the preallocated zeros, including padding.
 fn used_bytes(segment: &Path) -> Result<u64, Error> {
     let octets = fs::read(segment)?;
-    let used = octets
-        .iter()
-        .rposition(|octet| *octet != 0)
-        .map_or(0, |last| last + 1);
+    let used = octets.iter().rposition(|octet| *octet != 0).map_or(0, |last| last + 1);
     Ok(used.next_multiple_of(8) as u64)
 }
 

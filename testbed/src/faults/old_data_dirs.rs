@@ -26,36 +26,11 @@ struct ArchivedDataDir {
 }
 
 const STORED: &[ArchivedDataDir] = &[
-    ArchivedDataDir {
-        version: 5,
-        archive: include_bytes!("../../stored/5.tgz"),
-        sessions: 61,
-        records: 0,
-    },
-    ArchivedDataDir {
-        version: 6,
-        archive: include_bytes!("../../stored/6.tgz"),
-        sessions: 20,
-        records: 40,
-    },
-    ArchivedDataDir {
-        version: 7,
-        archive: include_bytes!("../../stored/7.tgz"),
-        sessions: 20,
-        records: 50,
-    },
-    ArchivedDataDir {
-        version: 8,
-        archive: include_bytes!("../../stored/8.tgz"),
-        sessions: 20,
-        records: 50,
-    },
-    ArchivedDataDir {
-        version: 9,
-        archive: include_bytes!("../../stored/9.tgz"),
-        sessions: 20,
-        records: 50,
-    },
+    ArchivedDataDir { version: 5, archive: include_bytes!("../../stored/5.tgz"), sessions: 61, records: 0 },
+    ArchivedDataDir { version: 6, archive: include_bytes!("../../stored/6.tgz"), sessions: 20, records: 40 },
+    ArchivedDataDir { version: 7, archive: include_bytes!("../../stored/7.tgz"), sessions: 20, records: 50 },
+    ArchivedDataDir { version: 8, archive: include_bytes!("../../stored/8.tgz"), sessions: 20, records: 50 },
+    ArchivedDataDir { version: 9, archive: include_bytes!("../../stored/9.tgz"), sessions: 20, records: 50 },
     ArchivedDataDir {
         version: 10,
         archive: include_bytes!("../../stored/10.tgz"),
@@ -95,20 +70,14 @@ pub fn earlier_releases(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome,
 }
 
 fn expect_loads(setting: &ScenarioRunOptions, stored: &ArchivedDataDir) -> Result<(), Error> {
-    let settings = Settings {
-        sections: RADIUS.to_owned(),
-        ..Settings::default()
-    };
+    let settings = Settings { sections: RADIUS.to_owned(), ..Settings::default() };
     let mut fixture = NodeFixture::new(setting, &settings)?;
     unpack(stored.archive, fixture.node().data_dir())?;
     fixture.node().daemon.start()?;
     // The first start reads the old release's files, and the second reads what this release has written.
     for time in ["first", "second"] {
         let pending = |status: &StatusReport| {
-            let outbox = status
-                .limits
-                .iter()
-                .find(|limit| limit.name == "accounting_outbox");
+            let outbox = status.limits.iter().find(|limit| limit.name == "accounting_outbox");
             outbox.and_then(|limit| limit.current) == Some(stored.records)
         };
         let what = format!(
@@ -132,11 +101,6 @@ fn unpack(archive: &[u8], dir: &Path) -> Result<(), Error> {
     fs::create_dir_all(dir)?;
     let file = dir.with_extension("tgz");
     fs::write(&file, archive)?;
-    let unpacked = Command::new("tar")
-        .arg("-xzf")
-        .arg(&file)
-        .arg("-C")
-        .arg(dir)
-        .status()?;
+    let unpacked = Command::new("tar").arg("-xzf").arg(&file).arg("-C").arg(dir).status()?;
     ensure(unpacked.success(), || format!("tar: {unpacked}"))
 }

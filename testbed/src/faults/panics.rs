@@ -53,26 +53,11 @@ pub fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
     let victim = node_api::sessions(&fixture.socket())?.swap_remove(SESSIONS as usize / 2);
     let tunnel = node_api::tunnels(&fixture.socket())?.swap_remove(TUNNELS as usize / 2);
 
-    inject(
-        &fixture,
-        node_api::session_panic(&victim),
-        "session_actor_restarts_total",
-        PANICS,
-    )?;
+    inject(&fixture, node_api::session_panic(&victim), "session_actor_restarts_total", PANICS)?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    inject(
-        &fixture,
-        node_api::tunnel_panic(tunnel.tunnel_id),
-        "tunnel_actor_restarts_total",
-        PANICS,
-    )?;
+    inject(&fixture, node_api::tunnel_panic(tunnel.tunnel_id), "tunnel_actor_restarts_total", PANICS)?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
-    inject(
-        &fixture,
-        InjectedFault::ShardPanic(0),
-        "arbiter_restarts_total",
-        PANICS,
-    )?;
+    inject(&fixture, InjectedFault::ShardPanic(0), "arbiter_restarts_total", PANICS)?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
 
     simulator.dial(20, None)?;
@@ -89,9 +74,7 @@ pub fn twenty_each(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
         .iter()
         .find(|session| session.pings_sent > session.pings_answered + UNANSWERED_PINGS_MAX)
     {
-        ensure(std::time::Instant::now() < deadline, || {
-            format!("pings were lost: {session:?}")
-        })?;
+        ensure(std::time::Instant::now() < deadline, || format!("pings were lost: {session:?}"))?;
         std::thread::sleep(Duration::from_millis(200));
     }
     let gap = simulator.report()?.longest_gap_ms;
@@ -109,9 +92,8 @@ pub fn panic_loop(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
     let mut simulator = fixture.dial(&plan, 100)?;
     let victim = node_api::sessions(&fixture.socket())?.swap_remove(0);
     inject_until_closed(&fixture, node_api::session_panic(&victim), 1)?;
-    let report = simulator.wait_until("the session's end", REACTION_TIMEOUT, |report| {
-        report.sessions_lost == 1
-    })?;
+    let report =
+        simulator.wait_until("the session's end", REACTION_TIMEOUT, |report| report.sessions_lost == 1)?;
     let reason = report.losses.keys().next().cloned().unwrap_or_default();
     ensure_contains(&reason, &["LCP Terminate-Request"])?;
 
@@ -121,12 +103,9 @@ pub fn panic_loop(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
         .expect("one of ten tunnels");
     inject_until_closed(&fixture, node_api::tunnel_panic(tunnel.tunnel_id), 2)?;
     let lost = u64::from(1 + tunnel.sessions);
-    let report = simulator.wait_until("the tunnel's end", REACTION_TIMEOUT, |report| {
-        report.sessions_lost == lost
-    })?;
-    ensure(report.sessions_renegotiated == 0, || {
-        "others were renegotiated".into()
-    })?;
+    let report =
+        simulator.wait_until("the tunnel's end", REACTION_TIMEOUT, |report| report.sessions_lost == lost)?;
+    ensure(report.sessions_renegotiated == 0, || "others were renegotiated".into())?;
     let checked = simulator.check(REACTION_TIMEOUT)?;
     ensure(checked.sessions_silent() == 0, || {
         format!("{} other sessions are unresponsive", checked.sessions_silent())
@@ -147,7 +126,5 @@ fn inject_until_closed(fixture: &NodeFixture, target: InjectedFault, loops: u64)
         let _ = node_api::inject(&fixture.socket(), target);
         std::thread::sleep(Duration::from_millis(10));
     }
-    Err(Error::Violation(format!(
-        "{target:?} keeps panicking and is not closed"
-    )))
+    Err(Error::Violation(format!("{target:?} keeps panicking and is not closed")))
 }

@@ -19,23 +19,13 @@ const WITH_SECRET: &str = "host_name = \"*\"\nsecret = \"right\"\nrequire_challe
 
 /// The LAC's secret differs from its profile's.
 pub fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let settings = Settings {
-        lac: WITH_SECRET,
-        ..Settings::default()
-    };
+    let settings = Settings { lac: WITH_SECRET, ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
-    let right = LoadGeneratorConfig {
-        secret: Some("right".into()),
-        ..fixture.plan(1, 20)
-    };
+    let right = LoadGeneratorConfig { secret: Some("right".into()), ..fixture.plan(1, 20) };
     let mut good = fixture.dial(&right, 20)?;
     // Three cases: the node detects the mismatch, the LAC detects it, and the LAC has no secret.
     for (secret, trusting) in [(Some("wrong"), true), (Some("wrong"), false), (None, false)] {
-        let wrong = LoadGeneratorConfig {
-            secret: secret.map(str::to_owned),
-            trusting,
-            ..fixture.plan(1, 1)
-        };
+        let wrong = LoadGeneratorConfig { secret: secret.map(str::to_owned), trusting, ..fixture.plan(1, 1) };
         let mut bad = fixture.simulate(&wrong)?;
         bad.dial(1, None)?;
         bad.wait_until("the refusal", REACTION_TIMEOUT, |report| {
@@ -55,34 +45,21 @@ pub fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
 
 /// No profile matches the LAC's host name.
 pub fn unknown_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let settings = Settings {
-        lac: r#"host_name = "lac0""#,
-        ..Settings::default()
-    };
+    let settings = Settings { lac: r#"host_name = "lac0""#, ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
     let known = fixture.plan(1, 20);
     let mut good = fixture.dial(&known, 20)?;
-    let unknown_lac = LoadGeneratorConfig {
-        host_name: "stranger".into(),
-        ..fixture.plan(1, 1)
-    };
+    let unknown_lac = LoadGeneratorConfig { host_name: "stranger".into(), ..fixture.plan(1, 1) };
     let mut bad = fixture.simulate(&unknown_lac)?;
     bad.dial(1, None)?;
-    let report = bad.wait_until("the refusal", REACTION_TIMEOUT, |report| {
-        report.sessions_failed == 1
-    })?;
+    let report = bad.wait_until("the refusal", REACTION_TIMEOUT, |report| report.sessions_failed == 1)?;
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
     ensure_contains(&reason, &["StopCCN", "unknown LAC"])?;
-    ensure_contains(
-        &fixture.printed()?,
-        &["unknown LAC", "stranger", "[[lac]]", "127.0.0.1"],
-    )?;
+    ensure_contains(&fixture.printed()?, &["unknown LAC", "stranger", "[[lac]]", "127.0.0.1"])?;
     let counted = fixture.counter("lac_refused_total")?;
     ensure(counted == 1, || format!("lac_refused_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
-    Ok(ScenarioOutcome::Held(format!(
-        "refused by {reason}; the log names it and the remedy"
-    )))
+    Ok(ScenarioOutcome::Held(format!("refused by {reason}; the log names it and the remedy")))
 }
 
 /// Sends malformed packets from the address and port of established tunnels, some with valid IDs.
@@ -93,17 +70,11 @@ pub fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut sent = 0;
     for session in node_api::sessions(&fixture.socket())? {
         for octets in datagrams::hostile(session.tunnel_id, session.session_id) {
-            simulator.request(&Command::Inject {
-                lac: 0,
-                octets: datagrams::hexadecimal(&octets),
-            })?;
+            simulator.request(&Command::Inject { lac: 0, octets: datagrams::hexadecimal(&octets) })?;
             sent += 1;
         }
     }
-    simulator.request(&Command::InjectGarbage {
-        count: GARBAGE,
-        seed: setting.seed,
-    })?;
+    simulator.request(&Command::InjectGarbage { count: GARBAGE, seed: setting.seed })?;
     ensure_undisturbed(&mut simulator, SESSIONS)?;
     simulator.dial(20, None)?;
     simulator.wait_until("new calls", REACTION_TIMEOUT, |report| {
@@ -111,20 +82,14 @@ pub fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     })?;
     ensure_undisturbed(&mut simulator, SESSIONS + 20)?;
     let status = fixture.status()?;
-    let counted = [
-        "control_malformed_total",
-        "control_dropped_total",
-        "shard_drops_total",
-    ]
-    .map(|name| node_api::counter(&status, name));
+    let counted = ["control_malformed_total", "control_dropped_total", "shard_drops_total"]
+        .map(|name| node_api::counter(&status, name));
     ensure(counted.iter().sum::<u64>() > u64::from(GARBAGE) / 2, || {
         format!("too few malformed packets are counted: {counted:?}")
     })?;
     let lines = fixture.printed()?.lines().count();
     // Logging is rate-limited to a few lines per second and call site.
-    ensure(lines < 2_000, || {
-        format!("the malformed packets caused {lines} log lines")
-    })?;
+    ensure(lines < 2_000, || format!("the malformed packets caused {lines} log lines"))?;
     Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} sessions were unaffected by {} datagrams; {lines} log lines",
         sent + GARBAGE
@@ -133,10 +98,7 @@ pub fn garbage(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
 
 /// More subscribers than addresses.
 pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let settings = Settings {
-        pool: "100.64.0.0/28",
-        ..Settings::default()
-    };
+    let settings = Settings { pool: "100.64.0.0/28", ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
     let size = fixture.status()?.pools.first().map_or(0, |pool| pool.size);
     let size = u32::try_from(size).unwrap_or(0);
@@ -144,25 +106,18 @@ pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error>
     let plan = fixture.plan(1, size + 10);
     let mut simulator = fixture.dial(&plan, size)?;
     simulator.dial(10, None)?;
-    let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
-        report.sessions_failed == 10
-    })?;
+    let report =
+        simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| report.sessions_failed == 10)?;
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
     ensure_contains(&reasons.join(", "), &["No address available"])?;
     ensure_undisturbed(&mut simulator, size)?;
-    ensure_contains(
-        &fixture.printed()?,
-        &["subscriber refused", "pool \"default\"", "prefix"],
-    )?;
+    ensure_contains(&fixture.printed()?, &["subscriber refused", "pool \"default\"", "prefix"])?;
     let counted = fixture.counter("pool_exhausted_total")?;
     ensure(counted >= 10, || format!("pool_exhausted_total is {counted}"))?;
 
     let shown = fixture.status()?.pools.first().map_or(0, |pool| pool.exhausted);
     ensure(shown >= 10, || "status does not show the exhausted pool".into())?;
-    Ok(ScenarioOutcome::Held(format!(
-        "{size} sessions stay, 10 were refused: {}",
-        reasons.join(", ")
-    )))
+    Ok(ScenarioOutcome::Held(format!("{size} sessions stay, 10 were refused: {}", reasons.join(", "))))
 }
 
 /// Makes the pools treat used addresses as free. The session table must reject those, and the new subscribers
@@ -170,15 +125,9 @@ pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error>
 pub fn address_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     const BEFORE: u32 = 8;
     const FORGOTTEN: usize = 3;
-    let settings = Settings {
-        pool: "100.64.0.0/28",
-        ..Settings::default()
-    };
+    let settings = Settings { pool: "100.64.0.0/28", ..Settings::default() };
     let mut fixture = NodeFixture::new(setting, &settings)?;
-    fixture
-        .node()
-        .daemon
-        .set_environment("HOLDFAST_FAULT_INJECTION", "1");
+    fixture.node().daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
     fixture.node().daemon.start()?;
     let size = fixture.status()?.pools.first().map_or(0, |pool| pool.size);
     let size = u32::try_from(size).unwrap_or(0);
@@ -190,24 +139,17 @@ pub fn address_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, E
         node_api::inject(&fixture.socket(), InjectedFault::ForgetAddress(address))?;
     }
     simulator.dial(size - BEFORE, None)?;
-    simulator.wait_until("the newcomers", REACTION_TIMEOUT, |report| {
-        report.sessions_open == u64::from(size)
-    })?;
+    simulator
+        .wait_until("the newcomers", REACTION_TIMEOUT, |report| report.sessions_open == u64::from(size))?;
     // For the last call, the pool can offer only the addresses that it wrongly considers free, so the call
     // must be refused.
     simulator.dial(1, None)?;
-    simulator.wait_until("the last one's refusal", REACTION_TIMEOUT, |report| {
-        report.sessions_failed == 1
-    })?;
+    simulator.wait_until("the last one's refusal", REACTION_TIMEOUT, |report| report.sessions_failed == 1)?;
     ensure_undisturbed(&mut simulator, size)?;
     let refused = fixture.counter("auth_address_refused_total")?;
-    ensure(refused >= FORGOTTEN as u64, || {
-        format!("auth_address_refused_total is {refused}")
-    })?;
-    let mut addresses: Vec<_> = node_api::sessions(&fixture.socket())?
-        .into_iter()
-        .filter_map(|session| session.address)
-        .collect();
+    ensure(refused >= FORGOTTEN as u64, || format!("auth_address_refused_total is {refused}"))?;
+    let mut addresses: Vec<_> =
+        node_api::sessions(&fixture.socket())?.into_iter().filter_map(|session| session.address).collect();
     addresses.sort_unstable();
     addresses.dedup();
     ensure(addresses.len() == size as usize, || {

@@ -37,14 +37,8 @@ impl<'a> SmallDisk<'a> {
     /// Mounts a tmpfs of `mebibytes` on the directory `at`.
     pub fn mount(at: &'a Path, mebibytes: u32) -> Result<Self, Error> {
         let size = format!("size={mebibytes}m");
-        mount(
-            Some("tmpfs"),
-            at,
-            Some("tmpfs"),
-            MsFlags::empty(),
-            Some(size.as_str()),
-        )
-        .map_err(std::io::Error::from)?;
+        mount(Some("tmpfs"), at, Some("tmpfs"), MsFlags::empty(), Some(size.as_str()))
+            .map_err(std::io::Error::from)?;
         Ok(Self(at))
     }
 

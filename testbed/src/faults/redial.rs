@@ -36,29 +36,22 @@ const OTHER_SUBSCRIBERS: u32 = 50;
 pub fn endless(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let mut fixture = NodeFixture::start(setting, &Settings::default())?;
     let others = fixture.plan(5, OTHER_SUBSCRIBERS);
-    let plan = LoadGeneratorConfig {
-        user: "mistyped".into(),
-        ..fixture.plan(1, 1)
-    };
+    let plan = LoadGeneratorConfig { user: "mistyped".into(), ..fixture.plan(1, 1) };
     let mut broken = fixture.simulate(&plan)?;
     let mut neighbours = fixture.simulate(&others)?;
     let (start, mut calls) = (Instant::now(), 0);
     while start.elapsed() < REDIAL_DURATION {
         calls += 1;
         broken.dial(1, None)?;
-        broken.wait_until("the CPE is refused", REACTION_TIMEOUT, |report| {
-            report.sessions_failed == calls
-        })?;
+        broken
+            .wait_until("the CPE is refused", REACTION_TIMEOUT, |report| report.sessions_failed == calls)?;
         if calls == u64::from(LOGIN_BURST) {
             neighbours.dial(OTHER_SUBSCRIBERS, None)?;
         }
     }
     let intervals = start.elapsed().as_secs() / LOGIN_INTERVAL.as_secs();
     let most = u64::from(LOGIN_BURST) + intervals + 1;
-    let (rejected, held) = (
-        fixture.counter("auth_rejected_total")?,
-        fixture.counter("redials_held_total")?,
-    );
+    let (rejected, held) = (fixture.counter("auth_rejected_total")?, fixture.counter("redials_held_total")?);
     ensure(rejected <= most, || {
         format!("the CPE caused {rejected} authentication attempts; at most {most} are allowed")
     })?;
@@ -97,9 +90,7 @@ pub fn waves(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
         lacs.request(&Command::Close)?;
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
         while wave < WAVES && fixture.status()?.tunnels.iter().any(|state| state.count > 0) {
-            ensure(Instant::now() < deadline, || {
-                "closed tunnels stay in the table".to_owned()
-            })?;
+            ensure(Instant::now() < deadline, || "closed tunnels stay in the table".to_owned())?;
             std::thread::sleep(Duration::from_millis(200));
         }
         sent_again = lacs.report()?.retransmitted;

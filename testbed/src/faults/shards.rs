@@ -18,15 +18,10 @@ const TRAFFIC_DURATION: Duration = Duration::from_secs(4);
 
 /// Checks that 100 tunnels with traffic in both directions spread evenly over 4 shards.
 pub fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let settings = Settings {
-        shards: SHARDS,
-        ..Settings::default()
-    };
+    let settings = Settings { shards: SHARDS, ..Settings::default() };
     let mut fixture = NodeFixture::start(setting, &settings)?;
-    let plan = holdfast_lab::load_generator::LoadGeneratorConfig {
-        lacs: 10,
-        ..fixture.plan(TUNNELS, SESSIONS)
-    };
+    let plan =
+        holdfast_lab::load_generator::LoadGeneratorConfig { lacs: 10, ..fixture.plan(TUNNELS, SESSIONS) };
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let before = fixture.status()?;
     simulator.request(&Command::Ping {
@@ -41,9 +36,7 @@ pub fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
 
     let tunnels: Vec<_> = after.shards.iter().map(|shard| shard.tunnels).collect();
     let even = u64::from(TUNNELS) / SHARDS as u64;
-    ensure(tunnels == vec![even; SHARDS], || {
-        format!("tunnels of the shards: {tunnels:?}")
-    })?;
+    ensure(tunnels == vec![even; SHARDS], || format!("tunnels of the shards: {tunnels:?}"))?;
     let handed_over = node_api::counter(&after, "shard_handed_over_total")
         - node_api::counter(&before, "shard_handed_over_total");
     ensure(handed_over == 0, || {
@@ -53,10 +46,7 @@ pub fn spread(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let received = |index: usize| after.shards[index].rx_packets - before.shards[index].rx_packets;
     let all: u64 = (0..SHARDS).map(received).sum();
     for index in 0..SHARDS {
-        let (of_shard, fair) = (
-            received(index),
-            all * after.shards[index].sessions / u64::from(SESSIONS),
-        );
+        let (of_shard, fair) = (received(index), all * after.shards[index].sessions / u64::from(SESSIONS));
         ensure(of_shard.abs_diff(fair) <= fair / 20, || {
             format!("shard {index} received {of_shard} datagrams of {all}, its sessions sent about {fair}")
         })?;

@@ -36,19 +36,14 @@ pub fn sigterm_storm(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
         let start = std::time::Instant::now();
         let status = fixture.node().daemon.terminate()?;
         slowest = slowest.max(start.elapsed());
-        ensure(status.success(), || {
-            format!("SIGTERM ended the node with {status}")
-        })?;
+        ensure(status.success(), || format!("SIGTERM ended the node with {status}"))?;
         std::thread::sleep(Duration::from_millis(random.random_range(0..500)));
         fixture.node().daemon.start()?;
     }
-    let report = simulator.wait_until("call setup to finish", SETTLE, |report| {
-        report.sessions_pending == 0
-    })?;
+    let report =
+        simulator.wait_until("call setup to finish", SETTLE, |report| report.sessions_pending == 0)?;
     let open = u32::try_from(report.sessions_open).unwrap_or(u32::MAX);
-    ensure(open >= SESSIONS, || {
-        format!("only {open} sessions are open: {:?}", report.losses)
-    })?;
+    ensure(open >= SESSIONS, || format!("only {open} sessions are open: {:?}", report.losses))?;
     ensure_undisturbed(&mut simulator, open)?;
     Ok(ScenarioOutcome::Held(format!(
         "{ROUNDS} times, {SESSIONS} sessions lost nothing, {} calls failed meanwhile; slowest stop {:.2} s",
@@ -68,11 +63,7 @@ fn expect_command(
     order: &[&str],
     expected: &str,
 ) -> Result<(), Error> {
-    let output = Process::new(&setting.program)
-        .args(order)
-        .arg("--socket")
-        .arg(socket)
-        .output()?;
+    let output = Process::new(&setting.program).args(order).arg("--socket").arg(socket).output()?;
     ensure(output.status.success(), || {
         format!("{order:?} failed: {}", String::from_utf8_lossy(&output.stderr))
     })?;
@@ -87,21 +78,12 @@ pub fn disconnect(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
     let mut simulator = fixture.dial(&plan, SESSIONS)?;
     let socket = fixture.socket();
     let tunnels = node_api::tunnels(&socket)?;
-    let first = tunnels
-        .first()
-        .ok_or_else(|| Error::Violation("there is no tunnel".into()))?;
+    let first = tunnels.first().ok_or_else(|| Error::Violation("there is no tunnel".into()))?;
     let (id, session_count) = (first.tunnel_id.to_string(), u64::from(first.sessions));
-    expect_command(
-        setting,
-        &socket,
-        &["disconnect", &id],
-        &format!("{session_count} sessions"),
-    )?;
-    simulator.wait_until(
-        "the tunnel's subscribers are notified",
-        REACTION_TIMEOUT,
-        |report| report.losses.get(LCP_TERMINATED) == Some(&session_count),
-    )?;
+    expect_command(setting, &socket, &["disconnect", &id], &format!("{session_count} sessions"))?;
+    simulator.wait_until("the tunnel's subscribers are notified", REACTION_TIMEOUT, |report| {
+        report.losses.get(LCP_TERMINATED) == Some(&session_count)
+    })?;
     let rest = u64::from(SESSIONS) - session_count;
     expect_command(
         setting,
@@ -110,31 +92,23 @@ pub fn disconnect(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
         &format!("{rest} sessions disconnected"),
     )?;
     let ended = fixture.node().daemon.wait_end(REACTION_TIMEOUT);
-    ensure(ended.is_some_and(|status| status.success()), || {
-        format!("the node ended with {ended:?}")
-    })?;
+    ensure(ended.is_some_and(|status| status.success()), || format!("the node ended with {ended:?}"))?;
     let all = u64::from(SESSIONS);
-    let report = simulator.wait_until("all LACs are notified", REACTION_TIMEOUT, |report| {
-        report.sessions_lost == all
-    })?;
+    let report = simulator
+        .wait_until("all LACs are notified", REACTION_TIMEOUT, |report| report.sessions_lost == all)?;
     ensure(report.losses.get(LCP_TERMINATED) == Some(&all), || {
         format!("sessions ended otherwise: {:?}", report.losses)
     })?;
-    ensure(report.control_channels_stuck == 0, || {
-        "a control channel is stuck".into()
-    })?;
+    ensure(report.control_channels_stuck == 0, || "a control channel is stuck".into())?;
 
     fixture.node().daemon.start()?;
     fixture.status()?;
     let left = node_api::sessions(&socket)?;
-    ensure(left.is_empty(), || {
-        format!("{} sessions are left in the data directory", left.len())
-    })?;
+    ensure(left.is_empty(), || format!("{} sessions are left in the data directory", left.len()))?;
     simulator.request(&Command::ResetMeasurements)?;
     simulator.dial(SESSIONS, Some(200))?;
-    simulator.wait_until("all sessions up again", Duration::from_secs(30), |report| {
-        report.sessions_open == all
-    })?;
+    simulator
+        .wait_until("all sessions up again", Duration::from_secs(30), |report| report.sessions_open == all)?;
     Ok(ScenarioOutcome::Held(format!(
         "{SESSIONS} subscribers notified by LCP, no session left in the data directory; all redialled"
     )))

@@ -45,9 +45,7 @@ pub fn discards_backlog(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome,
     }
     let status = fixture.status()?;
     let handled = drops(&status, "unknown_tunnel");
-    ensure(handled == 0, || {
-        format!("{handled} datagrams were handled that had waited through a stall")
-    })?;
+    ensure(handled == 0, || format!("{handled} datagrams were handled that had waited through a stall"))?;
     Ok(ScenarioOutcome::Held(format!(
         "{ROUNDS} times, {} datagrams discarded in {} stalls of packet threads; {SESSIONS} sessions \
          undisturbed",

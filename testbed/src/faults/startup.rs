@@ -13,10 +13,7 @@ use super::fixture::{NodeFixture, REACTION_TIMEOUT, ensure_undisturbed};
 pub fn port_in_use(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let taken = UdpSocket::bind("127.0.0.1:0")?;
     let address = taken.local_addr()?;
-    let settings = Settings {
-        listen: Some(address),
-        ..Settings::default()
-    };
+    let settings = Settings { listen: Some(address), ..Settings::default() };
     let mut fixture = NodeFixture::new(setting, &settings)?;
     let output = fixture.expect_start_failure()?;
     ensure_contains(&output, &[&address.to_string(), "in use", "listen"])?;
@@ -33,9 +30,7 @@ pub fn without_core_dumps(setting: &ScenarioRunOptions) -> Result<ScenarioOutcom
     ensure(matches!(core[..], [.., "0" | "1", "0" | "1", "bytes"]), || {
         format!("a core dump is possible: {core:?}")
     })?;
-    Ok(ScenarioOutcome::Held(
-        "the kernel writes no core dump, nor pipes one".into(),
-    ))
+    Ok(ScenarioOutcome::Held("the kernel writes no core dump, nor pipes one".into()))
 }
 
 /// Starts a second node on the same data directory, then on the same port. Both must fail without disturbing
@@ -46,20 +41,11 @@ pub fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
     let mut simulator = first.dial(&plan, 20)?;
     let data = first.node().data_dir().to_owned();
     let pid = first.node().daemon.pid().unwrap_or_default().to_string();
-    let same_data = Settings {
-        data_dir: Some(data.clone()),
-        ..Settings::default()
-    };
+    let same_data = Settings { data_dir: Some(data.clone()), ..Settings::default() };
     let output = NodeFixture::new(setting, &same_data)?.expect_start_failure()?;
-    ensure_contains(
-        &output,
-        &[&data.display().to_string(), "in use", &pid, "another directory"],
-    )?;
+    ensure_contains(&output, &[&data.display().to_string(), "in use", &pid, "another directory"])?;
     let address = first.node().daemon.address();
-    let same_port = Settings {
-        listen: Some(address),
-        ..Settings::default()
-    };
+    let same_port = Settings { listen: Some(address), ..Settings::default() };
     let other = NodeFixture::new(setting, &same_port)?.expect_start_failure()?;
     ensure_contains(&other, &[&address.to_string(), "in use"])?;
     ensure_undisturbed(&mut simulator, 20)?;
@@ -69,13 +55,7 @@ pub fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
 /// The process lacks the capability to create a TUN device.
 pub fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
-        &[
-            "setpriv",
-            "--bounding-set",
-            "-net_admin",
-            "--inh-caps",
-            "-net_admin",
-        ]
+        &["setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin"]
     } else {
         &[]
     };
@@ -84,14 +64,7 @@ pub fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error
 
 /// `/dev/net/tun` does not exist.
 pub fn tun_missing(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
-    let hide = [
-        "unshare",
-        "--mount",
-        "sh",
-        "-c",
-        "mount -t tmpfs none /dev/net && exec \"$@\"",
-        "hide",
-    ];
+    let hide = ["unshare", "--mount", "sh", "-c", "mount -t tmpfs none /dev/net && exec \"$@\"", "hide"];
     if !Path::new("/dev/net/tun").exists() {
         return without_tun(setting, &[], "/dev/net/tun is missing");
     }
@@ -116,9 +89,8 @@ fn without_tun(setting: &ScenarioRunOptions, launcher: &[&str], why: &str) -> Re
     let plan = fixture.plan(2, 20);
     let mut simulator = fixture.simulate(&plan)?;
     simulator.dial(20, None)?;
-    let report = simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| {
-        report.sessions_failed == 20
-    })?;
+    let report =
+        simulator.wait_until("the refusals", REACTION_TIMEOUT, |report| report.sessions_failed == 20)?;
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
     ensure_contains(&reasons.join(", "), &["no route to the core"])?;
     let printed = fixture.printed()?;

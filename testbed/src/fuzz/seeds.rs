@@ -8,9 +8,7 @@ use super::targets::Target;
 
 /// Each line of `NAME.hex` is one seed, and so is each file in the directory `NAME`.
 pub fn of(target: Target) -> Result<Vec<Vec<u8>>, String> {
-    let directory = toolchain::workspace()
-        .join("testbed/fuzz/seeds")
-        .join(target.name);
+    let directory = toolchain::workspace().join("testbed/fuzz/seeds").join(target.name);
     let path = directory.with_extension("hex");
     let mut seeds = Vec::new();
     for (number, line) in fs::read_to_string(&path).unwrap_or_default().lines().enumerate() {
@@ -40,10 +38,7 @@ fn parse_hex(line: &str) -> Option<Vec<u8>> {
         .map(|c| c.to_digit(16).map(|d| d as u8))
         .collect::<Option<_>>()?;
     let pairs = digits.chunks_exact(2);
-    pairs
-        .remainder()
-        .is_empty()
-        .then(|| pairs.map(|pair| pair[0] << 4 | pair[1]).collect())
+    pairs.remainder().is_empty().then(|| pairs.map(|pair| pair[0] << 4 | pair[1]).collect())
 }
 
 #[cfg(test)]

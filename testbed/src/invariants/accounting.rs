@@ -35,26 +35,13 @@ impl Invariant for AccountingInvariant {
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
             ObservedEvent::Effect {
-                effect:
-                    Effect::SessionChanged {
-                        tunnel,
-                        session,
-                        row,
-                        after_open: true,
-                        ..
-                    },
+                effect: Effect::SessionChanged { tunnel, session, row, after_open: true, .. },
                 ..
             } => self.check_opened(identity(*tunnel, *session, row), row),
-            ObservedEvent::Effect {
-                node,
-                effect: Effect::AccountingOwed { sequence },
-            } => self.check_pending(world, *node, *sequence),
-            ObservedEvent::Accounted {
-                sequence,
-                kind,
-                id,
-                octets,
-            } => {
+            ObservedEvent::Effect { node, effect: Effect::AccountingOwed { sequence } } => {
+                self.check_pending(world, *node, *sequence)
+            }
+            ObservedEvent::Accounted { sequence, kind, id, octets } => {
                 self.received.insert(*sequence);
                 match kind {
                     AccountingKind::Start => Ok(()),
@@ -69,10 +56,7 @@ impl Invariant for AccountingInvariant {
 
 impl AccountingInvariant {
     fn check_opened(&mut self, session: UniqueSessionKey, row: &SessionRow) -> Result<(), String> {
-        let id = self
-            .opened
-            .entry(session)
-            .or_insert_with(|| row.acct_session_id.clone());
+        let id = self.opened.entry(session).or_insert_with(|| row.acct_session_id.clone());
         match *id == row.acct_session_id {
             true => Ok(()),
             false => Err(format!(
@@ -105,10 +89,7 @@ impl AccountingInvariant {
             return Ok(());
         };
         self.outstanding.insert((node, process.boot(), sequence));
-        let what = (
-            record.kind == AccountingKind::Start,
-            record.session.acct_session_id.clone(),
-        );
+        let what = (record.kind == AccountingKind::Start, record.session.acct_session_id.clone());
         match self.sequences.insert(what.clone(), sequence) {
             Some(other) if other != sequence => Err(format!(
                 "{:?} of {} is queued twice, as records {other} and {sequence}",
@@ -152,9 +133,7 @@ impl AccountingInvariant {
             .filter_map(|machine| machine.process())
             .flat_map(|process| process.replica().table().tunnels())
             .flat_map(|(tunnel, found)| {
-                found
-                    .sessions()
-                    .map(move |(session, row)| identity(tunnel, session, row))
+                found.sessions().map(move |(session, row)| identity(tunnel, session, row))
             })
             .collect();
         let received = |start: bool, id: &str| {

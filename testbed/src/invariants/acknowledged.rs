@@ -14,10 +14,7 @@ impl Invariant for StoredBeforeSentInvariant {
     const NAME: &'static str = "acknowledged";
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
-        let ObservedEvent::Control {
-            node, tunnel, octets, ..
-        } = event
-        else {
+        let ObservedEvent::Control { node, tunnel, octets, .. } = event else {
             return Ok(());
         };
         let Ok(Packet::Control(packet)) = header::decode(octets) else {
@@ -25,10 +22,7 @@ impl Invariant for StoredBeforeSentInvariant {
         };
         let table = world.process(*node).map(|process| process.replica().table());
         // The tunnel was removed in the same step. Its earlier messages have been checked.
-        let Some(row) = table
-            .and_then(|table| table.tunnel(*tunnel))
-            .map(|found| found.row())
-        else {
+        let Some(row) = table.and_then(|table| table.tunnel(*tunnel)).map(|found| found.row()) else {
             return Ok(());
         };
         let reached = |number: u16, limit: u32| (limit as u16).wrapping_sub(number) < 0x8000;
@@ -44,10 +38,7 @@ impl Invariant for StoredBeforeSentInvariant {
                 packet.header.ns, row.ns
             ));
         }
-        let queued = row
-            .unacknowledged
-            .iter()
-            .find(|message| message.ns == u32::from(packet.header.ns));
+        let queued = row.unacknowledged.iter().find(|message| message.ns == u32::from(packet.header.ns));
         match queued {
             Some(queued)
                 if !packet.is_zlb()

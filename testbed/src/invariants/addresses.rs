@@ -58,12 +58,8 @@ impl Invariant for AddressReuseInvariant {
                 check_active_line(world, *node, shared)?;
             }
         }
-        let ObservedEvent::Effect {
-            node,
-            effect: Effect::SessionChanged {
-                tunnel, session, row, ..
-            },
-        } = event
+        let ObservedEvent::Effect { node, effect: Effect::SessionChanged { tunnel, session, row, .. } } =
+            event
         else {
             return Ok(());
         };
@@ -96,11 +92,8 @@ impl AddressReuseInvariant {
         row: &SessionRow,
         address: Ipv4Addr,
     ) -> Result<(), String> {
-        let holder = AddressHolder {
-            key,
-            created_ms: row.created_ms,
-            user: row.user().unwrap_or_default().to_vec(),
-        };
+        let holder =
+            AddressHolder { key, created_ms: row.created_ms, user: row.user().unwrap_or_default().to_vec() };
         let Some(before) = self.holders.insert(address, holder) else {
             return Ok(());
         };
@@ -125,9 +118,7 @@ impl AddressReuseInvariant {
 
 /// Whether the configuration lets this session's user share the address that the session has.
 fn is_line(row: &SessionRow) -> bool {
-    let user = row
-        .user()
-        .and_then(|name| str::from_utf8(name).ok()?.parse::<usize>().ok());
+    let user = row.user().and_then(|name| str::from_utf8(name).ok()?.parse::<usize>().ok());
     user.is_some_and(|user| user & 0xff == 0 && address(row) == Some(shared_address(user >> 8)))
 }
 
@@ -146,9 +137,9 @@ fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), S
         }
     }
     match (ranks.iter().min(), process.use_of(shared)) {
-        (Some(&(.., best)), found) if found != (Some(best), true) => Err(format!(
-            "node {node} has {found:?} for {shared}, but its lines are {ranks:?}"
-        )),
+        (Some(&(.., best)), found) if found != (Some(best), true) => {
+            Err(format!("node {node} has {found:?} for {shared}, but its lines are {ranks:?}"))
+        }
         _ => Ok(()),
     }
 }
@@ -158,11 +149,9 @@ fn other_holder(table: &Table, key: SessionIds, wanted: Ipv4Addr) -> Option<Sess
     if table.session(key.0, key.1).and_then(|row| address(row)) != Some(wanted) {
         return None;
     }
-    let sessions = table.tunnels().flat_map(|(tunnel, found)| {
-        found
-            .sessions()
-            .map(move |(session, row)| ((tunnel, session), row))
-    });
+    let sessions = table
+        .tunnels()
+        .flat_map(|(tunnel, found)| found.sessions().map(move |(session, row)| ((tunnel, session), row)));
     let mut others = sessions.filter(|(other, row)| *other != key && address(row) == Some(wanted));
     others.next().map(|(other, _)| other)
 }

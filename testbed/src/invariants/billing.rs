@@ -63,11 +63,9 @@ impl Invariant for BillingInvariant {
         match event {
             ObservedEvent::Billing { node, event: what } => self.handle_event(world, *node, what)?,
             ObservedEvent::Members { applied, .. } => self.members_since = self.members_since.max(*applied),
-            ObservedEvent::Accounted {
-                id,
-                octets: Some(octets),
-                ..
-            } => self.stops.remove(&(id.clone(), *octets)).unwrap_or(Ok(()))?,
+            ObservedEvent::Accounted { id, octets: Some(octets), .. } => {
+                self.stops.remove(&(id.clone(), *octets)).unwrap_or(Ok(()))?
+            }
             _ => {}
         }
         Ok(())
@@ -78,11 +76,8 @@ impl BillingInvariant {
     fn handle_event(&mut self, world: &World, node: u64, what: &BillingEvent) -> Result<(), String> {
         match what {
             BillingEvent::Started => {
-                self.processes
-                    .extend(world.process(node).map(|process| (node, process.boot())));
-                self.accounts
-                    .values_mut()
-                    .for_each(|account| account.restart(node));
+                self.processes.extend(world.process(node).map(|process| (node, process.boot())));
+                self.accounts.values_mut().for_each(|account| account.restart(node));
             }
             BillingEvent::Forwarded { id, octets } => {
                 let account = self.account(id);
@@ -105,20 +100,11 @@ impl BillingInvariant {
                     self.queries.insert((node, id.clone(), *is_for_stop), query);
                 }
             }
-            BillingEvent::Interim {
-                id,
-                octets,
-                responders,
-            } => {
+            BillingEvent::Interim { id, octets, responders } => {
                 let record = self.check_record(world, (node, id.clone(), false), *octets, responders)?;
                 self.account(id).last = Some(record);
             }
-            BillingEvent::Stop {
-                id,
-                octets,
-                responders,
-                closed,
-            } => {
+            BillingEvent::Stop { id, octets, responders, closed } => {
                 let key = (node, id.clone(), true);
                 let verdict = self
                     .check_record(world, key.clone(), *octets, responders)
@@ -148,9 +134,7 @@ impl BillingInvariant {
         let (query, (node, id, _)) = (&self.queries[&key], &key);
         let forwarded = self.accounts[id].forwarded;
         if octets > forwarded {
-            return Err(format!(
-                "node {node} bills {octets} bytes for {id}, which has sent {forwarded}"
-            ));
+            return Err(format!("node {node} bills {octets} bytes for {id}, which has sent {forwarded}"));
         }
         let mut record = LastAccountingRecord {
             octets,
@@ -159,30 +143,18 @@ impl BillingInvariant {
             members_since: query.members_since,
         };
         record.responders.retain(|node, boot| {
-            responders.contains(node)
-                && world
-                    .process(*node)
-                    .is_some_and(|process| process.boot() == *boot)
+            responders.contains(node) && world.process(*node).is_some_and(|process| process.boot() == *boot)
         });
         // Each record has the counts of a majority, and two majorities overlap. But their common member may
         // have restarted and lost its in-memory counters, which excuses a lower count.
         let is_remembered = |last: &LastAccountingRecord| {
             (&last.processes, last.members_since) == (&self.processes, self.members_since)
-                || last
-                    .responders
-                    .iter()
-                    .any(|(node, boot)| record.responders.get(node) == Some(boot))
+                || last.responders.iter().any(|(node, boot)| record.responders.get(node) == Some(boot))
         };
-        match query
-            .account
-            .last
-            .as_ref()
-            .filter(|last| last.octets > octets && is_remembered(last))
-        {
-            Some(last) => Err(format!(
-                "node {node} bills {octets} bytes for {id}, after a record with {}",
-                last.octets
-            )),
+        match query.account.last.as_ref().filter(|last| last.octets > octets && is_remembered(last)) {
+            Some(last) => {
+                Err(format!("node {node} bills {octets} bytes for {id}, after a record with {}", last.octets))
+            }
             None => Ok(record),
         }
     }
@@ -206,10 +178,8 @@ impl SessionByteCounts {
         let mut running = self.running.clone();
         running.retain(|node, _| responders.contains_key(node) && closed.contains(node));
         let mut due = running.clone();
-        for ((origin, _), stored) in self
-            .stored
-            .iter()
-            .filter(|((_, holder), _)| responders.contains_key(holder))
+        for ((origin, _), stored) in
+            self.stored.iter().filter(|((_, holder), _)| responders.contains_key(holder))
         {
             let least = stored.now.max(stored.before + running.get(origin).unwrap_or(&0));
             let due = due.entry(*origin).or_default();

@@ -22,11 +22,7 @@ impl Invariant for MonotonicCountersInvariant {
     const NAME: &'static str = "counters";
 
     fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
-        if let ObservedEvent::Effect {
-            node,
-            effect: Effect::SessionRemoved { row, .. },
-        } = event
-        {
+        if let ObservedEvent::Effect { node, effect: Effect::SessionRemoved { row, .. } } = event {
             self.shown.remove(&(*node, row.acct_session_id.clone()));
         }
         let ObservedEvent::Counted { node, id, octets } = event else {
@@ -35,9 +31,9 @@ impl Invariant for MonotonicCountersInvariant {
         let before = self.shown.insert((*node, id.clone()), *octets);
         match before.filter(|before| before > octets) {
             None => Ok(()),
-            Some(before) => Err(format!(
-                "node {node} shows {octets} bytes for session {id}, and has shown {before}"
-            )),
+            Some(before) => {
+                Err(format!("node {node} shows {octets} bytes for session {id}, and has shown {before}"))
+            }
         }
     }
 }

@@ -80,11 +80,7 @@ impl DurabilityInvariant {
     fn record_membership(&mut self, now: Duration, applied: u64, members: &Members) {
         let is_new = self.members.back().is_none_or(|known| known.members != *members);
         if applied >= self.reported && is_new {
-            self.members.push_back(MembershipRecord {
-                since: now,
-                applied,
-                members: members.clone(),
-            });
+            self.members.push_back(MembershipRecord { since: now, applied, members: members.clone() });
         }
         self.reported = self.reported.max(applied);
     }

@@ -11,13 +11,9 @@ impl Invariant for FrameDeliveryInvariant {
 
     fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
-            ObservedEvent::FrameAtLac {
-                lac,
-                serial,
-                intended,
-            } if serial != intended => Err(format!(
-                "LAC {lac} got a frame for call {intended} and delivers it to call {serial}"
-            )),
+            ObservedEvent::FrameAtLac { lac, serial, intended } if serial != intended => {
+                Err(format!("LAC {lac} got a frame for call {intended} and delivers it to call {serial}"))
+            }
             _ => Ok(()),
         }
     }

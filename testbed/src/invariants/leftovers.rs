@@ -12,21 +12,11 @@ use crate::sim::{Machine, World};
 pub fn check(world: &World, pool: &[ipnet::Ipv4Net]) -> Result<(), Violation> {
     let members = world.members();
     let left = |machine: &Machine| {
-        let process = machine
-            .process()
-            .filter(|_| members.contains(NodeId::new(machine.id())))?;
+        let process = machine.process().filter(|_| members.contains(NodeId::new(machine.id())))?;
         let what = leftover(world, process.replica().table(), pool)?;
-        Some(format!(
-            "all LACs have left, but node {} still has {what}",
-            machine.id()
-        ))
+        Some(format!("all LACs have left, but node {} still has {what}", machine.id()))
     };
-    world.machines().find_map(left).map_or(Ok(()), |what| {
-        Err(Violation {
-            invariant: "leftovers",
-            what,
-        })
-    })
+    world.machines().find_map(left).map_or(Ok(()), |what| Err(Violation { invariant: "leftovers", what }))
 }
 
 fn leftover(world: &World, table: &Table, pool: &[ipnet::Ipv4Net]) -> Option<String> {
@@ -41,13 +31,8 @@ fn leftover(world: &World, table: &Table, pool: &[ipnet::Ipv4Net]) -> Option<Str
             return Some(format!("tunnel {id} with {} sessions", tunnel.session_count()));
         }
     }
-    let held = pool
-        .iter()
-        .flat_map(ipnet::Ipv4Net::hosts)
-        .find(|address| table.holder((*address).into()).is_some());
-    let record = table
-        .outbox()
-        .next()
-        .map(|pending| format!("record {}", pending.sequence));
+    let held =
+        pool.iter().flat_map(ipnet::Ipv4Net::hosts).find(|address| table.holder((*address).into()).is_some());
+    let record = table.outbox().next().map(|pending| format!("record {}", pending.sequence));
     held.map(|address| format!("the address {address}")).or(record)
 }

@@ -29,10 +29,7 @@ impl Invariant for MppeKeyUseInvariant {
 
 impl MppeKeyUseInvariant {
     fn add(&mut self, from: &KeyChain, until: u64) -> Result<(), String> {
-        let (used, new) = (
-            self.0.entry(from.to_bytes()[..16].to_vec()).or_default(),
-            from.next()..until,
-        );
+        let (used, new) = (self.0.entry(from.to_bytes()[..16].to_vec()).or_default(), from.next()..until);
         if let Some(old) = used.iter().find(|old| old.start < new.end && new.start < old.end) {
             return Err(format!("the keys {new:?} are used again after {old:?}"));
         }

@@ -54,36 +54,23 @@ impl Invariant for NoOneSidedSessionInvariant {
             .collect();
         let passed = if world.is_calm() { passed } else { Duration::ZERO };
         let halves = open.symmetric_difference(&online).map(|key| {
-            let generation = table
-                .tunnel(key.0)
-                .map_or_else(Life::default, |found| table.current_life(found.row()));
+            let generation =
+                table.tunnel(key.0).map_or_else(Life::default, |found| table.current_life(found.row()));
             let known = self.one_sided.get(key).filter(|(known, _)| *known == generation);
-            (
-                *key,
-                (
-                    generation,
-                    known.map_or(Duration::ZERO, |(_, time)| *time) + passed,
-                ),
-            )
+            (*key, (generation, known.map_or(Duration::ZERO, |(_, time)| *time) + passed))
         });
         self.one_sided = halves.collect();
         let longest = |ids: &SessionIds| {
             MAX_ONE_SIDED_TIME + AUDIT_DURATION * u32::from(world.discarded().contains(&ids.0))
         };
-        match self
-            .one_sided
-            .iter()
-            .find(|(ids, (_, time))| *time > longest(ids))
-        {
+        match self.one_sided.iter().find(|(ids, (_, time))| *time > longest(ids)) {
             None => Ok(()),
             Some(((tunnel, session), _)) => {
                 let side = match open.contains(&(*tunnel, *session)) {
                     true => "its row is open but its subscriber is offline",
                     false => "its subscriber is online and has no open row",
                 };
-                Err(format!(
-                    "session {tunnel}/{session} is one-sided for {MAX_ONE_SIDED_TIME:?}: {side}"
-                ))
+                Err(format!("session {tunnel}/{session} is one-sided for {MAX_ONE_SIDED_TIME:?}: {side}"))
             }
         }
     }

@@ -24,23 +24,12 @@ impl Invariant for OpenSessionStoredInvariant {
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
-            ObservedEvent::Granted {
-                tunnel,
-                session,
-                address,
-            } => {
+            ObservedEvent::Granted { tunnel, session, address } => {
                 self.granted.insert(((*tunnel, *session), *address));
                 Ok(())
             }
             ObservedEvent::Effect {
-                effect:
-                    Effect::SessionChanged {
-                        tunnel,
-                        session,
-                        row,
-                        after_open: true,
-                        ..
-                    },
+                effect: Effect::SessionChanged { tunnel, session, row, after_open: true, .. },
                 ..
             } => match SessionKind::of(row) {
                 SessionKind::Terminated => self.check_open_row((*tunnel, *session), row),
@@ -48,18 +37,14 @@ impl Invariant for OpenSessionStoredInvariant {
             },
             // A switched session gets its address from the next LNS.
             ObservedEvent::ClientUp { lac, .. } if world.next_lns(*lac).is_some() => Ok(()),
-            ObservedEvent::ClientUp {
-                tunnel,
-                session,
-                address,
-                serial,
-                ..
-            } => match self.opened.get(&(*tunnel, *session)) {
-                Some(known) if known == address => Ok(()),
-                known => Err(format!(
-                    "call {serial} is up with {address}, its row {tunnel}/{session} was open with {known:?}"
-                )),
-            },
+            ObservedEvent::ClientUp { tunnel, session, address, serial, .. } => {
+                match self.opened.get(&(*tunnel, *session)) {
+                    Some(known) if known == address => Ok(()),
+                    known => Err(format!(
+                        "call {serial} is up with {address}, its row {tunnel}/{session} was open with {known:?}"
+                    )),
+                }
+            }
             _ => Ok(()),
         }
     }
@@ -67,24 +52,17 @@ impl Invariant for OpenSessionStoredInvariant {
 
 impl OpenSessionStoredInvariant {
     fn check_open_row(&mut self, key: SessionIds, row: &SessionRow) -> Result<(), String> {
-        let address = row
-            .ppp
-            .as_ref()
-            .and_then(|ppp| ppp.addresses.first())
-            .and_then(|prefix| {
-                let octets: [u8; 4] = prefix.address.as_slice().try_into().ok()?;
-                Some(Ipv4Addr::from(octets))
-            });
+        let address = row.ppp.as_ref().and_then(|ppp| ppp.addresses.first()).and_then(|prefix| {
+            let octets: [u8; 4] = prefix.address.as_slice().try_into().ok()?;
+            Some(Ipv4Addr::from(octets))
+        });
         let Some(address) = address else {
             return Err(format!("row {}/{} is open without an address", key.0, key.1));
         };
         self.opened.insert(key, address);
         match self.granted.contains(&(key, address)) {
             true => Ok(()),
-            false => Err(format!(
-                "row {}/{} opens with {address}, which was never assigned",
-                key.0, key.1
-            )),
+            false => Err(format!("row {}/{} opens with {address}, which was never assigned", key.0, key.1)),
         }
     }
 }

@@ -24,12 +24,7 @@ impl Invariant for IdenticalRetransmitInvariant {
 
     fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
-            ObservedEvent::Control {
-                node,
-                tunnel,
-                to,
-                octets,
-            } => {
+            ObservedEvent::Control { node, tunnel, to, octets } => {
                 let Ok(Packet::Control(packet)) = header::decode(octets) else {
                     return Ok(());
                 };
@@ -38,10 +33,8 @@ impl Invariant for IdenticalRetransmitInvariant {
                 }
                 let mut content = octets.clone();
                 content[NR].fill(0);
-                let before = self
-                    .sent
-                    .entry((*tunnel, *to, packet.header.ns))
-                    .or_insert_with(|| content.clone());
+                let before =
+                    self.sent.entry((*tunnel, *to, packet.header.ns)).or_insert_with(|| content.clone());
                 match *before == content {
                     true => Ok(()),
                     false => Err(format!(
@@ -50,10 +43,7 @@ impl Invariant for IdenticalRetransmitInvariant {
                     )),
                 }
             }
-            ObservedEvent::Effect {
-                effect: Effect::TunnelRemoved { tunnel, .. },
-                ..
-            } => {
+            ObservedEvent::Effect { effect: Effect::TunnelRemoved { tunnel, .. }, .. } => {
                 self.sent.retain(|(known, _, _), _| known != tunnel);
                 Ok(())
             }

@@ -37,14 +37,7 @@ impl Invariant for PppNegotiationInvariant {
                 self.record_row(effect);
                 Ok(())
             }
-            ObservedEvent::Frame {
-                node,
-                tunnel,
-                session,
-                row,
-                known,
-                octets,
-            } => {
+            ObservedEvent::Frame { node, tunnel, session, row, known, octets } => {
                 let Ok(frame) = Frame::parse(octets) else {
                     return Err(format!("node {node} sent an invalid PPP frame"));
                 };
@@ -76,9 +69,7 @@ impl Invariant for PppNegotiationInvariant {
 impl PppNegotiationInvariant {
     fn record_row(&mut self, effect: &Effect) {
         match effect {
-            Effect::SessionChanged {
-                tunnel, session, row, ..
-            } => {
+            Effect::SessionChanged { tunnel, session, row, .. } => {
                 let past = self.past.entry((*tunnel, *session)).or_default();
                 if past.last() != Some(row) {
                     past.push(row.clone());

@@ -29,13 +29,9 @@ impl Invariant for RadiusAuthorizationInvariant {
                 self.accepts.insert(class.clone(), (user.clone(), None));
                 Ok(())
             }
-            ObservedEvent::Effect {
-                effect:
-                    Effect::SessionChanged {
-                        tunnel, session, row, ..
-                    },
-                ..
-            } if row.is_open() && SessionKind::of(row).has_subscriber() => {
+            ObservedEvent::Effect { effect: Effect::SessionChanged { tunnel, session, row, .. }, .. }
+                if row.is_open() && SessionKind::of(row).has_subscriber() =>
+            {
                 let identity = (*tunnel, *session, row.created_ms, row.call_serial);
                 self.check_open_session(world, identity, row)
             }
@@ -57,15 +53,11 @@ impl RadiusAuthorizationInvariant {
         if !(world.has_radius() && is_radius_user(&ppp.user)) {
             return match classes.is_empty() {
                 true => Ok(()),
-                false => Err(format!(
-                    "session {tunnel}/{id} is a local user's and has {classes:?}"
-                )),
+                false => Err(format!("session {tunnel}/{id} is a local user's and has {classes:?}")),
             };
         }
         let [class] = &classes[..] else {
-            return Err(format!(
-                "session {tunnel}/{id} is online with the classes {classes:?}"
-            ));
+            return Err(format!("session {tunnel}/{id} is online with the classes {classes:?}"));
         };
         let identity = ppp.identity.clone().unwrap_or_default();
         if identity.chargeable_user != *class || identity.server_group.is_empty() {

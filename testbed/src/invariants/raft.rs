@@ -31,10 +31,7 @@ impl Invariant for RaftSafetyInvariant {
         if leadership.is_self {
             let leader = *self.leaders.entry(leadership.term).or_insert(*node);
             if leader != *node {
-                return Err(format!(
-                    "nodes {leader} and {node} both lead in term {}",
-                    leadership.term
-                ));
+                return Err(format!("nodes {leader} and {node} both lead in term {}", leadership.term));
             }
         }
         let table = process.replica().table();
@@ -50,9 +47,7 @@ impl Invariant for RaftSafetyInvariant {
         }
         match digest == expected {
             true => Ok(()),
-            false => Err(format!(
-                "the tables of nodes {other} and {node} differ at index {applied}"
-            )),
+            false => Err(format!("the tables of nodes {other} and {node} differ at index {applied}")),
         }
     }
 }

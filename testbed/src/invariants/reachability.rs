@@ -88,24 +88,18 @@ impl DegradedNodeHandoverInvariant {
             let term = world.process(leader)?.replica().leadership().term;
             Some((leader, term))
         });
-        let known = self
-            .leader
-            .filter(|(leader, term, _)| leads == Some((*leader, *term)));
+        let known = self.leader.filter(|(leader, term, _)| leads == Some((*leader, *term)));
         self.leader = known.or(leads.map(|(leader, term)| (leader, term, world.now())));
     }
 
     fn track_tunnels(&mut self, world: &World) {
-        let mut tunnels = world
-            .furthest_table()
-            .into_iter()
-            .flat_map(|table| table.tunnels());
+        let mut tunnels = world.furthest_table().into_iter().flat_map(|table| table.tunnels());
         let has_tunnels = tunnels.any(|(_, tunnel)| tunnel.row().state() == TunnelState::Established);
         self.tunnels_since = has_tunnels.then(|| self.tunnels_since.unwrap_or(world.now()));
     }
 
     fn has_lasting_tunnels(&self, now: Duration) -> bool {
-        self.tunnels_since
-            .is_some_and(|since| since + MIN_TUNNEL_TIME < now)
+        self.tunnels_since.is_some_and(|since| since + MIN_TUNNEL_TIME < now)
     }
 
     /// Returns the degraded nodes that should have handed over, each with a description of what it still
@@ -134,9 +128,7 @@ impl DegradedNodeHandoverInvariant {
                 let is_stable = world
                     .has_both_routes_since(machine.id())
                     .is_some_and(|since| since + RELIABLE_AFTER < now);
-                let is_ready = machine
-                    .process()
-                    .is_some_and(|process| process.route_preference().is_some());
+                let is_ready = machine.process().is_some_and(|process| process.route_preference().is_some());
                 let is_member = members.voters.contains(&NodeId::new(machine.id()));
                 is_stable && is_ready && is_member && in_touch(leader, machine.id())
             })
@@ -148,11 +140,8 @@ impl DegradedNodeHandoverInvariant {
             let of = |group| table.is_some_and(|table| table.ownership(group).owner == NodeId::new(node));
             Group::all().any(of)
         };
-        let lacking = owners().filter(|machine| {
-            world
-                .route_missing_since(machine)
-                .is_some_and(|since| since < now)
-        });
+        let lacking =
+            owners().filter(|machine| world.route_missing_since(machine).is_some_and(|since| since < now));
         let does = lacking.filter_map(|machine| {
             let node = machine.id();
             let what = match () {
@@ -187,9 +176,7 @@ impl DegradedNodeHandoverInvariant {
         let (worst, _) = world.reachability_bounds(from, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN);
         let no_better = |target: &&u64| {
             is_steady(target)
-                && world
-                    .reachability_bounds(**target, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN)
-                    .1
+                && world.reachability_bounds(**target, MAX_REPORT_AGE, ROUTE_LOST_AFTER, ROUTE_HOLD_DOWN).1
                     <= worst
         };
         match targets.iter().find(no_better) {

@@ -22,12 +22,7 @@ impl Invariant for AckNeverUndoneInvariant {
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
-            ObservedEvent::ControlAtLac {
-                lac,
-                attempt,
-                tunnel,
-                nr,
-            } => {
+            ObservedEvent::ControlAtLac { lac, attempt, tunnel, nr } => {
                 let seen = self.seen.entry(*tunnel).or_insert((*lac, *attempt, *nr));
                 if (seen.0, seen.1) != (*lac, *attempt) {
                     *seen = (*lac, *attempt, *nr);
@@ -36,10 +31,7 @@ impl Invariant for AckNeverUndoneInvariant {
                 }
                 Ok(())
             }
-            ObservedEvent::Effect {
-                effect: Effect::TunnelRemoved { tunnel, .. },
-                ..
-            } => {
+            ObservedEvent::Effect { effect: Effect::TunnelRemoved { tunnel, .. }, .. } => {
                 self.seen.remove(tunnel);
                 Ok(())
             }

@@ -47,43 +47,27 @@ impl Invariant for RideThroughInvariant {
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
-            ObservedEvent::RideThroughReply {
-                node,
-                octets,
-                is_in_time,
-            } => match header::decode(octets) {
+            ObservedEvent::RideThroughReply { node, octets, is_in_time } => match header::decode(octets) {
                 Ok(Packet::Control(packet)) if packet.is_zlb() && *is_in_time => Ok(()),
-                _ => Err(format!(
-                    "node {node} replies with a sequenced message, or after its isolation limit"
-                )),
+                _ => {
+                    Err(format!("node {node} replies with a sequenced message, or after its isolation limit"))
+                }
             },
             // The tunnel's own Nr lags behind what ride-through has acknowledged, so at xl2tpd this message
             // would undo an acknowledgement.
             ObservedEvent::Control { node, tunnel, .. }
                 if world.process(*node).is_some_and(|process| process.is_riding()) =>
             {
-                Err(format!(
-                    "tunnel {tunnel} sends while its node {node} rides through"
-                ))
+                Err(format!("tunnel {tunnel} sends while its node {node} rides through"))
             }
             ObservedEvent::Skipped { tunnel } if !world.discarded().contains(tunnel) => {
                 self.check_false_skip(world, *tunnel)
             }
-            ObservedEvent::Effect {
-                effect:
-                    Effect::SessionChanged {
-                        tunnel, session, row, ..
-                    },
-                ..
-            } => self.check_once((*tunnel, *session), row),
-            ObservedEvent::Effect {
-                effect: Effect::TunnelChanged { tunnel, row },
-                ..
-            } => {
-                self.tunnels
-                    .entry(*tunnel)
-                    .or_default()
-                    .track_row(world.now(), row);
+            ObservedEvent::Effect { effect: Effect::SessionChanged { tunnel, session, row, .. }, .. } => {
+                self.check_once((*tunnel, *session), row)
+            }
+            ObservedEvent::Effect { effect: Effect::TunnelChanged { tunnel, row }, .. } => {
+                self.tunnels.entry(*tunnel).or_default().track_row(world.now(), row);
                 Ok(())
             }
             _ => Ok(()),
@@ -95,15 +79,9 @@ impl RideThroughInvariant {
     fn check_once(&mut self, ids: SessionIds, row: &SessionRow) -> Result<(), String> {
         if SessionKind::of(row).has_subscriber()
             && SessionKind::of(row).is_listed()
-            && let Some(first) = self
-                .calls
-                .insert(row.call_serial, ids)
-                .filter(|first| *first != ids)
+            && let Some(first) = self.calls.insert(row.call_serial, ids).filter(|first| *first != ids)
         {
-            return Err(format!(
-                "call {} has created the sessions {first:?} and {ids:?}",
-                row.call_serial
-            ));
+            return Err(format!("call {} has created the sessions {first:?} and {ids:?}", row.call_serial));
         }
         Ok(())
     }
@@ -115,13 +93,8 @@ impl RideThroughInvariant {
         let Some((lac, tunnel)) = lac.zip(self.tunnels.get(&id)).filter(|_| world.has_outages()) else {
             return Ok(());
         };
-        if lac
-            .waiting_since()
-            .is_none_or(|since| world.now() < since + FIRST_RETRANSMISSION)
-        {
-            return Err(format!(
-                "tunnel {id} skips a message that its LAC has not retransmitted yet"
-            ));
+        if lac.waiting_since().is_none_or(|since| world.now() < since + FIRST_RETRANSMISSION) {
+            return Err(format!("tunnel {id} skips a message that its LAC has not retransmitted yet"));
         }
         let from = tunnel.in_order_at.saturating_sub(2 * DOUBT_TIMEOUT);
         match tunnel.restored_at >= from || !world.was_calm(from, world.now()) {

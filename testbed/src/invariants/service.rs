@@ -71,9 +71,7 @@ pub fn rows_match_subscribers(world: &World) -> Result<(), Violation> {
         .flat_map(|lac| lac.online().map(|(tunnel, session, _)| (tunnel, session)))
         .collect();
     let members = world.members();
-    let in_group = world
-        .machines()
-        .filter(|machine| members.contains(NodeId::new(machine.id())));
+    let in_group = world.machines().filter(|machine| members.contains(NodeId::new(machine.id())));
     for process in in_group.filter_map(|machine| machine.process()) {
         let table = process.replica().table();
         let open: BTreeSet<_> = table
@@ -101,11 +99,8 @@ pub fn rows_match_subscribers(world: &World) -> Result<(), Violation> {
 /// # Errors
 /// A node with a pending request.
 pub fn no_pending_coa(world: &World) -> Result<(), Violation> {
-    let waits = |machine: &&Machine| {
-        machine
-            .process()
-            .is_some_and(|process| process.pending_coa_requests() > 0)
-    };
+    let waits =
+        |machine: &&Machine| machine.process().is_some_and(|process| process.pending_coa_requests() > 0);
     match world.machines().find(waits) {
         None => Ok(()),
         Some(machine) => Err(Violation {

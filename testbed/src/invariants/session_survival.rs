@@ -62,9 +62,7 @@ impl DelayedRequests {
     }
 
     fn may_reach(&self, now: Duration, call: CallNumber) -> bool {
-        self.released_at
-            .get(&call)
-            .is_some_and(|at| now < *at + ROUND_TRIP)
+        self.released_at.get(&call).is_some_and(|at| now < *at + ROUND_TRIP)
     }
 }
 
@@ -72,9 +70,8 @@ impl SessionSurvivalInvariant {
     fn may_give_up(&self, world: &World) -> bool {
         // A node skips the Ns gap of discarded messages only after three copies of the next message, and a
         // fault may have left the peer fewer retransmissions.
-        let needs_skip = self
-            .discarded_at
-            .is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * RETRANSMIT_CYCLE);
+        let needs_skip =
+            self.discarded_at.is_some_and(|at| world.now() < at + LONGEST_HELLO + 2 * RETRANSMIT_CYCLE);
         let enough = match () {
             () if needs_skip => RETRANSMIT_CYCLE,
             () if world.is_lossy() => FAULT_FREE_TIME_LOSSY,
@@ -107,8 +104,7 @@ impl Invariant for SessionSurvivalInvariant {
         match event {
             ObservedEvent::TunnelPanicked { tunnel } => {
                 let peer = peer_awaiting_skip(world, *tunnel);
-                self.skip_interrupted_at
-                    .extend(peer.map(|peer| (peer, world.now())));
+                self.skip_interrupted_at.extend(peer.map(|peer| (peer, world.now())));
                 Ok(())
             }
             ObservedEvent::TunnelLost { lac, loss, .. } | ObservedEvent::ClientDown { lac, loss, .. }
@@ -116,13 +112,10 @@ impl Invariant for SessionSurvivalInvariant {
             {
                 Ok(())
             }
-            ObservedEvent::Effect {
-                effect: Effect::TunnelChanged { row, .. },
-                ..
-            } if row.state() != TunnelState::Established && self.may_give_up(world) => {
-                lac_of(row)
-                    .into_iter()
-                    .for_each(|lac| self.note_given_up(lac, world.now()));
+            ObservedEvent::Effect { effect: Effect::TunnelChanged { row, .. }, .. }
+                if row.state() != TunnelState::Established && self.may_give_up(world) =>
+            {
+                lac_of(row).into_iter().for_each(|lac| self.note_given_up(lac, world.now()));
                 Ok(())
             }
             ObservedEvent::EchoesLost { line } if each_echo_met_a_fault(world) => {
@@ -134,32 +127,18 @@ impl Invariant for SessionSurvivalInvariant {
             ObservedEvent::RemoteTimedOut { line }
                 if self.may_give_up(world) || self.was_skip_interrupted(world, remote_lns_index(*line)) =>
             {
-                self.note_given_up(
-                    remote_lns_index(*line),
-                    world.now() + remote_lns::CLOSED_TUNNEL_LINGER,
-                );
+                self.note_given_up(remote_lns_index(*line), world.now() + remote_lns::CLOSED_TUNNEL_LINGER);
                 Ok(())
             }
-            ObservedEvent::TunnelLost {
-                lac,
-                loss: LossReason::TimedOut,
-                ..
-            } if world.lacs()[*lac]
-                .tunnel()
-                .is_some_and(|tunnel| world.protects(tunnel)) =>
+            ObservedEvent::TunnelLost { lac, loss: LossReason::TimedOut, .. }
+                if world.lacs()[*lac].tunnel().is_some_and(|tunnel| world.protects(tunnel)) =>
             {
-                Err(format!(
-                    "LAC {lac} gave up a tunnel that ride-through must keep alive"
-                ))
+                Err(format!("LAC {lac} gave up a tunnel that ride-through must keep alive"))
             }
             ObservedEvent::RideThroughReply { .. } => {
                 self.discarded_at = Some(world.now());
                 // A partitioned minority keeps answering for a tunnel that the majority has given up.
-                for at in self
-                    .given_up
-                    .values_mut()
-                    .filter(|at| may_be_unnoticed(**at, world))
-                {
+                for at in self.given_up.values_mut().filter(|at| may_be_unnoticed(**at, world)) {
                     *at = world.now().max(*at);
                 }
                 Ok(())
@@ -191,13 +170,11 @@ impl Invariant for SessionSurvivalInvariant {
             {
                 Err(format!("site-to-site tunnel {line} is lost: {loss:?}"))
             }
-            ObservedEvent::TunnelLost {
-                lac,
-                loss: LossReason::TimedOut,
-                ..
-            } if !self.may_give_up(world) && !is_excused(lac) => Err(format!(
-                "LAC {lac} got no answer for {RETRANSMIT_CYCLE:?}, although no fault was active"
-            )),
+            ObservedEvent::TunnelLost { lac, loss: LossReason::TimedOut, .. }
+                if !self.may_give_up(world) && !is_excused(lac) =>
+            {
+                Err(format!("LAC {lac} got no answer for {RETRANSMIT_CYCLE:?}, although no fault was active"))
+            }
             _ => Ok(()),
         }
     }

@@ -39,11 +39,9 @@ impl Invariant for TrunkOwnershipInvariant {
                 .try_for_each(|vlan| self.check_vlan(world, vlan)),
             // A replaced session is no loss: two nodes can each create one for a pseudowire before either
             // sees the other's.
-            ObservedEvent::Effect {
-                effect: Effect::SessionRemoved { row, reason, .. },
-                ..
-            } if row.ethernet().is_some()
-                && reason.as_ref().is_none_or(|reason| reason.why() != Why::Replaced) =>
+            ObservedEvent::Effect { effect: Effect::SessionRemoved { row, reason, .. }, .. }
+                if row.ethernet().is_some()
+                    && reason.as_ref().is_none_or(|reason| reason.why() != Why::Replaced) =>
             {
                 Err(format!("a pseudowire has lost its session: {reason:?}"))
             }
@@ -55,10 +53,8 @@ impl Invariant for TrunkOwnershipInvariant {
 impl TrunkOwnershipInvariant {
     fn check_vlan(&mut self, world: &World, vlan: Vlan) -> Result<(), String> {
         let now = world.now();
-        let mut users = world
-            .machines()
-            .filter(|machine| machine.uses_vlan(vlan, now))
-            .map(|machine| machine.id());
+        let mut users =
+            world.machines().filter(|machine| machine.uses_vlan(vlan, now)).map(|machine| machine.id());
         let user = users.next();
         if let Some((one, other)) = user.zip(users.next()) {
             return Err(format!("the nodes {one} and {other} both use {vlan:?}"));
@@ -74,9 +70,7 @@ impl TrunkOwnershipInvariant {
             *served = now;
         }
         match now - *served > GAP_MAX && world.longest_calm(RECOVERY) >= RECOVERY {
-            true => Err(format!(
-                "no node with a trunk has served {vlan:?} since {served:?}"
-            )),
+            true => Err(format!("no node with a trunk has served {vlan:?} since {served:?}")),
             false => Ok(()),
         }
     }

@@ -21,23 +21,14 @@ impl Invariant for UniqueAddressAndIdInvariant {
 
     fn check(&mut self, _: &World, event: &ObservedEvent) -> Result<(), String> {
         match event {
-            ObservedEvent::ClientUp {
-                serial,
-                tunnel,
-                session,
-                address,
-                lac,
-                ..
-            } => {
+            ObservedEvent::ClientUp { serial, tunnel, session, address, lac, .. } => {
                 if let Some(other) = self.addresses.insert(*address, *serial)
                     && *address != shared_address(*lac)
                 {
                     return Err(format!("calls {other} and {serial} both have {address}"));
                 }
                 if let Some(other) = self.sessions.insert((*tunnel, *session), *serial) {
-                    return Err(format!(
-                        "calls {other} and {serial} are both session {tunnel}/{session}"
-                    ));
+                    return Err(format!("calls {other} and {serial} are both session {tunnel}/{session}"));
                 }
                 Ok(())
             }

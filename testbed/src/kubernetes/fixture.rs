@@ -75,16 +75,10 @@ impl HelmChartFixture {
         simulator.dial(sessions, Some(50)).map_err(Error::unmet)?;
         let all = u64::from(sessions);
         simulator
-            .wait_until("all sessions up", DIAL_TIMEOUT, |report| {
-                report.sessions_open == all
-            })
+            .wait_until("all sessions up", DIAL_TIMEOUT, |report| report.sessions_open == all)
             .map_err(Error::unmet)?;
-        let ping = Command::Ping {
-            interval_ms: PING_MS,
-            host: Some(CORE),
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        };
+        let ping =
+            Command::Ping { interval_ms: PING_MS, host: Some(CORE), fast_sessions: 0, fast_interval_us: 0 };
         simulator.request(&ping).map_err(Error::unmet)?;
         let mut fixture = Self {
             simulator,
@@ -94,10 +88,7 @@ impl HelmChartFixture {
             before: (0, 0),
             seen: Vec::new(),
         };
-        println!(
-            "installed, and {sessions} subscribers are online: {} s",
-            start.elapsed().as_secs()
-        );
+        println!("installed, and {sessions} subscribers are online: {} s", start.elapsed().as_secs());
         fixture.measure("nothing, for comparison", |_| {
             std::thread::sleep(OBSERVATION_TIME);
             Ok(())

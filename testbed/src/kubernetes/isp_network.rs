@@ -43,10 +43,7 @@ impl IspNetwork {
             let gateway = Ipv4Addr::from(u32::from(address) & !0xff | 1);
             // Remove the link that a killed run may have left.
             let _ = run_on_router(router, &format!("ip link del {host}"));
-            let peer = format!(
-                "ip link add {host} type veth peer name eth0 netns {}",
-                namespace.name()
-            );
+            let peer = format!("ip link add {host} type veth peer name eth0 netns {}", namespace.name());
             run_on_router(router, &peer)?;
             run_on_router(router, &format!("ip address add {gateway}/24 dev {host}"))?;
             run_on_router(router, &format!("ip link set {host} up"))?;
@@ -62,11 +59,7 @@ impl IspNetwork {
             .map_err(|source| Error::io("temporary directory", source))?;
         let file = dir.path().join("bird.conf");
         fs::write(&file, bird_config(own, nodes)).map_err(|source| Error::io(&file, source))?;
-        let bird = format!(
-            "bird -f -c {} -s {}",
-            file.display(),
-            dir.path().join("bird.ctl").display()
-        );
+        let bird = format!("bird -f -c {} -s {}", file.display(), dir.path().join("bird.ctl").display());
         Ok(Self {
             bird: ProcessGroup::spawn(&mut command(router, &bird))?,
             lac,

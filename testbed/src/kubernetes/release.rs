@@ -65,10 +65,7 @@ impl HelmRelease {
         let dir = holdfast_lab::cleanup::temporary_dir("holdfast-kubernetes-")
             .map_err(|source| Error::io("temporary directory", source))?;
         let previous = previous.map(|previous| (PREVIOUS_TAG, previous));
-        for (tag, program) in [("test-1", program), ("test-2", program)]
-            .into_iter()
-            .chain(previous)
-        {
+        for (tag, program) in [("test-1", program), ("test-2", program)].into_iter().chain(previous) {
             let file = dir.path().join(format!("{tag}.tar"));
             image::build(program, &format!("holdfast:{tag}"), &file)?;
             let mut load = super::isp_network::command("", &access.load);
@@ -99,12 +96,8 @@ impl HelmRelease {
             let name = node["metadata"]["name"].as_str()?.to_owned();
             Some((name, own["address"].as_str()?.parse().ok()?))
         };
-        let found: BTreeMap<_, _> = nodes["items"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(address)
-            .collect();
+        let found: BTreeMap<_, _> =
+            nodes["items"].as_array().into_iter().flatten().filter_map(address).collect();
         match found.len() {
             0..3 => Err(Error::unmet(format!(
                 "{} nodes of the context {} are labelled {LABEL}; three are needed at least",
@@ -123,10 +116,8 @@ impl HelmRelease {
             self.clear(namespace)?;
         }
         self.kubectl(&["create", "namespace", &self.namespace])?;
-        let (password, secret) = (
-            format!("--from-literal=password={PASSWORD}"),
-            format!("--from-literal=carrier={SECRET}"),
-        );
+        let (password, secret) =
+            (format!("--from-literal=password={PASSWORD}"), format!("--from-literal=carrier={SECRET}"));
         self.kubectl(&["create", "secret", "generic", "secrets", &password, &secret])?;
         Ok(())
     }
@@ -142,8 +133,7 @@ impl HelmRelease {
             "--namespace",
             namespace,
         ]);
-        self.kubectl(&["delete", "namespace", namespace, "--wait=false"])
-            .map(drop)
+        self.kubectl(&["delete", "namespace", namespace, "--wait=false"]).map(drop)
     }
 
     /// Runs `helm install` with the values that a user must set. `router` is the nodes' BGP neighbour.
@@ -190,8 +180,7 @@ impl HelmRelease {
 
     fn helm_command(&self, order: &str) -> Command {
         let mut helm = self.program("helm");
-        helm.args(["--kube-context", &self.context, "--namespace", &self.namespace])
-            .args([order, NAME]);
+        helm.args(["--kube-context", &self.context, "--namespace", &self.namespace]).args([order, NAME]);
         helm
     }
 

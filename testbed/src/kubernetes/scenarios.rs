@@ -27,55 +27,34 @@ pub const ALL: &[Scenario] = &[
         about: "`helm test` places a call from inside the cluster",
         play: |stage| stage.measure("`helm test`", |stage| stage.release.test()),
     },
-    Scenario {
-        name: "image",
-        about: "`helm upgrade` to another image",
-        play: image,
-    },
+    Scenario { name: "image", about: "`helm upgrade` to another image", play: image },
     Scenario {
         name: "rollback",
         about: "`helm rollback` to the previous release",
         play: |stage| {
-            stage.measure("rollback", |stage| {
-                stage.release.roll_back().and_then(|()| stage.release.settle(3))
-            })
+            stage
+                .measure("rollback", |stage| stage.release.roll_back().and_then(|()| stage.release.settle(3)))
         },
     },
-    Scenario {
-        name: "pod",
-        about: "delete a pod, once gracefully and once by force",
-        play: pods,
-    },
+    Scenario { name: "pod", about: "delete a pod, once gracefully and once by force", play: pods },
     Scenario {
         name: "configuration",
         about: "`helm upgrade` with a changed pool (reload), then with a key that needs a restart",
         play: configuration,
     },
-    Scenario {
-        name: "secret",
-        about: "change a subscriber's password in the Secret",
-        play: secret,
-    },
+    Scenario { name: "secret", about: "change a subscriber's password in the Secret", play: secret },
     Scenario {
         name: "drain",
         about: "drain each Kubernetes node that runs a member, one at a time",
         play: drain,
     },
-    Scenario {
-        name: "grow",
-        about: "scale from three members to five and back",
-        play: grow,
-    },
+    Scenario { name: "grow", about: "scale from three members to five and back", play: grow },
     Scenario {
         name: "node",
         about: "lose a Kubernetes node and its disk permanently, then replace the node",
         play: node,
     },
-    Scenario {
-        name: "witness",
-        about: "turn the last member into a witness and back",
-        play: witness,
-    },
+    Scenario { name: "witness", about: "turn the last member into a witness and back", play: witness },
 ];
 
 /// Returns the named scenarios, or all of them if `names` is empty.
@@ -93,35 +72,26 @@ pub fn named(names: &[String]) -> std::result::Result<Vec<&'static Scenario>, St
 /// Upgrades an installation of the previous release, rolls it back, upgrades it again and finalizes the upgrade.
 pub fn upgrade_from_previous_release(fixture: &mut HelmChartFixture) -> Result<()> {
     let upgrade = |fixture: &mut HelmChartFixture| {
-        fixture
-            .release
-            .upgrade(|values| values["image"]["tag"] = "test-1".into())?;
+        fixture.release.upgrade(|values| values["image"]["tag"] = "test-1".into())?;
         fixture.release.settle(3)
     };
     fixture.measure("upgrade from the previous release", upgrade)?;
     fixture.measure("rollback to the previous release", |fixture| {
-        fixture
-            .release
-            .roll_back()
-            .and_then(|()| fixture.release.settle(3))
+        fixture.release.roll_back().and_then(|()| fixture.release.settle(3))
     })?;
     fixture.measure("second upgrade and finalization", |fixture| {
         upgrade(fixture)?;
         let exec = ["exec", &pod(1), "--container=holdfast", "--", "holdfast"];
+        fixture.release.kubectl(&[&exec[..], &["cluster", "finalize"]].concat())?;
         fixture
             .release
-            .kubectl(&[&exec[..], &["cluster", "finalize"]].concat())?;
-        fixture.release.wait_for(2, &["cluster", "status"], |status| {
-            status["table_version"] == COMMAND_VERSION
-        })
+            .wait_for(2, &["cluster", "status"], |status| status["table_version"] == COMMAND_VERSION)
     })
 }
 
 fn image(fixture: &mut HelmChartFixture) -> Result<()> {
     fixture.measure("upgrade to another image", |fixture| {
-        fixture
-            .release
-            .upgrade(|values| values["image"]["tag"] = "test-2".into())?;
+        fixture.release.upgrade(|values| values["image"]["tag"] = "test-2".into())?;
         fixture.release.settle(3)
     })
 }
@@ -132,20 +102,14 @@ fn pods(fixture: &mut HelmChartFixture) -> Result<()> {
         fixture.release.settle(3)
     })?;
     fixture.measure("a pod is deleted by force", |fixture| {
-        fixture
-            .release
-            .kubectl(&["delete", "pod", &pod(3), "--grace-period=0", "--force"])?;
+        fixture.release.kubectl(&["delete", "pod", &pod(3), "--grace-period=0", "--force"])?;
         fixture.release.settle(3)
     })
 }
 
 fn configuration(fixture: &mut HelmChartFixture) -> Result<()> {
     let started = |release: &HelmRelease| {
-        release.kubectl(&[
-            "get",
-            "pods",
-            "--output=jsonpath={..containerStatuses[*].containerID}",
-        ])
+        release.kubectl(&["get", "pods", "--output=jsonpath={..containerStatuses[*].containerID}"])
     };
     fixture.measure("another pool", |fixture| {
         let before = started(&fixture.release)?;
@@ -156,22 +120,15 @@ fn configuration(fixture: &mut HelmChartFixture) -> Result<()> {
         })?;
         for member in 1..=3 {
             let is_more = |pool: &Value| pool["name"] == "more";
-            let has_pool = |status: &Value| {
-                status["pools"]
-                    .as_array()
-                    .is_some_and(|pools| pools.iter().any(is_more))
-            };
+            let has_pool =
+                |status: &Value| status["pools"].as_array().is_some_and(|pools| pools.iter().any(is_more));
             fixture.release.wait_for(member, &["status"], has_pool)?;
         }
         let after = started(&fixture.release)?;
-        expect_that(before == after, || {
-            format!("a pod was restarted for a pool: {before} became {after}")
-        })
+        expect_that(before == after, || format!("a pod was restarted for a pool: {before} became {after}"))
     })?;
     fixture.measure("a key that needs restarts", |fixture| {
-        fixture
-            .release
-            .upgrade(|values| values["config"]["tun"] = json!({ "mtu": 1480 }))?;
+        fixture.release.upgrade(|values| values["config"]["tun"] = json!({ "mtu": 1480 }))?;
         fixture.release.settle(3)
     })
 }
@@ -181,9 +138,7 @@ fn configuration(fixture: &mut HelmChartFixture) -> Result<()> {
 fn secret(fixture: &mut HelmChartFixture) -> Result<()> {
     fixture.measure("another password in the Secret", |fixture| {
         let patch = json!({ "stringData": { "password": "another one" } }).to_string();
-        fixture
-            .release
-            .kubectl(&["patch", "secret", "secrets", "--patch", &patch])?;
+        fixture.release.kubectl(&["patch", "secret", "secrets", "--patch", &patch])?;
         let until = Instant::now() + Duration::from_secs(240);
         while let Err(error) = fixture.release.test() {
             if Instant::now() > until {
@@ -196,15 +151,11 @@ fn secret(fixture: &mut HelmChartFixture) -> Result<()> {
 
 fn witness(fixture: &mut HelmChartFixture) -> Result<()> {
     fixture.measure("a member becomes a witness", |fixture| {
-        fixture
-            .release
-            .upgrade(|values| values["witnesses"] = json!([3]))?;
+        fixture.release.upgrade(|values| values["witnesses"] = json!([3]))?;
         fixture.release.settle_with(3, Some(3))
     })?;
     fixture.measure("it serves again", |fixture| {
-        fixture
-            .release
-            .upgrade(|values| values["witnesses"] = json!([]))?;
+        fixture.release.upgrade(|values| values["witnesses"] = json!([]))?;
         fixture.release.settle(3)
     })
 }
@@ -225,9 +176,7 @@ fn drain(fixture: &mut HelmChartFixture) -> Result<()> {
 fn grow(fixture: &mut HelmChartFixture) -> Result<()> {
     for members in [5, 3] {
         fixture.measure(&format!("{members} members"), |fixture| {
-            fixture
-                .release
-                .upgrade(|values| values["replicas"] = members.into())?;
+            fixture.release.upgrade(|values| values["replicas"] = members.into())?;
             fixture.release.settle(members)
         })?;
     }
@@ -242,9 +191,7 @@ fn node(fixture: &mut HelmChartFixture) -> Result<()> {
     fixture.measure("a node is lost permanently", |fixture| {
         let node = fixture.release.node_of(2)?;
         run(&mut isp_network::command(&destroy, &node))?;
-        fixture
-            .release
-            .upgrade(|values| values["lostNodes"] = json!([node]))?;
+        fixture.release.upgrade(|values| values["lostNodes"] = json!([node]))?;
         fixture.release.settle(3)
     })
 }

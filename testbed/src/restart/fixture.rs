@@ -87,9 +87,7 @@ impl RestartFixture {
         };
         simulator.dial(setting.sessions, Some(200))?;
         let all = u64::from(setting.sessions);
-        simulator.wait_until("all sessions up", DIAL_TIMEOUT, |report| {
-            report.sessions_open == all
-        })?;
+        simulator.wait_until("all sessions up", DIAL_TIMEOUT, |report| report.sessions_open == all)?;
         let rng = StdRng::seed_from_u64(setting.seed);
         Ok(Self {
             node,
@@ -104,10 +102,7 @@ impl RestartFixture {
 
     /// Returns the node's PID.
     pub fn pid(&self) -> u32 {
-        self.node
-            .daemon
-            .pid()
-            .expect("a scenario queries the node only while it runs")
+        self.node.daemon.pid().expect("a scenario queries the node only while it runs")
     }
 
     pub fn kill(&mut self) -> Result<(), Error> {
@@ -158,10 +153,9 @@ impl RestartFixture {
 
     /// Waits until the node has acknowledged overdue messages, so that no LAC times out.
     pub fn wait_for_acknowledgements(&mut self) -> Result<(), Error> {
-        self.simulator
-            .wait_until("an acknowledgement", CHECK_TIMEOUT, |report| {
-                report.longest_unacknowledged_ms < MAX_UNACKNOWLEDGED_MS
-            })?;
+        self.simulator.wait_until("an acknowledgement", CHECK_TIMEOUT, |report| {
+            report.longest_unacknowledged_ms < MAX_UNACKNOWLEDGED_MS
+        })?;
         Ok(())
     }
 
@@ -169,9 +163,8 @@ impl RestartFixture {
     pub fn wait_for_setups(&mut self) -> Result<bool, Error> {
         match self
             .simulator
-            .wait_until("call setup to finish", SETTLE_TIMEOUT, |report| {
-                report.sessions_pending == 0
-            }) {
+            .wait_until("call setup to finish", SETTLE_TIMEOUT, |report| report.sessions_pending == 0)
+        {
             Ok(_) => Ok(true),
             Err(load_generator::Error::Timeout { .. }) => Ok(false),
             Err(error) => Err(error.into()),

@@ -101,18 +101,12 @@ mod tests {
 
     #[test]
     fn lost_session_fails_the_scenario_but_failed_call_setups_do_not() {
-        let mut verdict = RestartResult {
-            calls_failed: 3,
-            ..RestartResult::default()
-        };
+        let mut verdict = RestartResult { calls_failed: 3, ..RestartResult::default() };
         assert!(verdict.passed());
         verdict.sessions_lost = 1;
         verdict.losses.insert("StopCCN 1".into(), 1);
         assert!(!verdict.passed());
         let text = verdict.to_string();
-        assert!(
-            text.contains("1 established sessions lost") && text.contains("1 x StopCCN 1"),
-            "{text}"
-        );
+        assert!(text.contains("1 established sessions lost") && text.contains("1 x StopCCN 1"), "{text}");
     }
 }

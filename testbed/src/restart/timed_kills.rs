@@ -72,54 +72,36 @@ pub fn run_timed_kills(moment: KillPoint, setting: &RestartParams) -> Result<Res
 }
 
 fn kill_unacknowledged(fixture: &mut RestartFixture) -> Result<(), Error> {
-    let (count, delay) = (
-        fixture.rng.random_range(1..=u64::from(FEW_CALLS)),
-        random_micros(fixture, 1500),
-    );
+    let (count, delay) = (fixture.rng.random_range(1..=u64::from(FEW_CALLS)), random_micros(fixture, 1500));
     arm(fixture, ProtocolMilestone::ControlSent, count, delay)?;
     fixture.simulator.dial(FEW_CALLS, None)?;
     fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
 fn kill_after_hello(fixture: &mut RestartFixture, tunnels: u32) -> Result<(), Error> {
-    let (count, delay) = (
-        fixture.rng.random_range(1..=u64::from(tunnels)),
-        random_micros(fixture, 300),
-    );
+    let (count, delay) = (fixture.rng.random_range(1..=u64::from(tunnels)), random_micros(fixture, 300));
     arm(fixture, ProtocolMilestone::HelloAcknowledged, count, delay)?;
     fixture.simulator.request(&Command::Hello)?;
     fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
 fn kill_in_burst(fixture: &mut RestartFixture) -> Result<(), Error> {
-    let (count, delay) = (
-        fixture.rng.random_range(1..=u64::from(EXTRA_SUBSCRIBERS)),
-        random_micros(fixture, 30_000),
-    );
+    let (count, delay) =
+        (fixture.rng.random_range(1..=u64::from(EXTRA_SUBSCRIBERS)), random_micros(fixture, 30_000));
     arm(fixture, ProtocolMilestone::ControlSent, count, delay)?;
-    fixture
-        .simulator
-        .dial_paced(EXTRA_SUBSCRIBERS, f64::from(EXTRA_SUBSCRIBERS) / 0.1)?;
+    fixture.simulator.dial_paced(EXTRA_SUBSCRIBERS, f64::from(EXTRA_SUBSCRIBERS) / 0.1)?;
     fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
 fn kill_while_client_holds(fixture: &mut RestartFixture) -> Result<(), Error> {
     fixture.simulator.request(&Command::Hold { on: true })?;
-    arm(
-        fixture,
-        ProtocolMilestone::Held,
-        u64::from(FEW_CALLS),
-        Duration::ZERO,
-    )?;
+    arm(fixture, ProtocolMilestone::Held, u64::from(FEW_CALLS), Duration::ZERO)?;
     fixture.simulator.dial(FEW_CALLS, None)?;
     fixture.await_kill(TRIGGER_TIMEOUT)
 }
 
 fn kill_while_node_holds(fixture: &mut RestartFixture) -> Result<(), Error> {
-    let (count, delay) = (
-        fixture.rng.random_range(1..=u64::from(FEW_CALLS)),
-        random_micros(fixture, 1000),
-    );
+    let (count, delay) = (fixture.rng.random_range(1..=u64::from(FEW_CALLS)), random_micros(fixture, 1000));
     arm(fixture, ProtocolMilestone::AddressAcknowledged, count, delay)?;
     fixture.simulator.dial(FEW_CALLS, None)?;
     fixture.await_kill(TRIGGER_TIMEOUT)

@@ -48,10 +48,7 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn Error>> {
         let first = self.seed.unwrap_or_else(|| rand::random::<u64>() >> 24);
         let minutes = self.minutes;
-        println!(
-            "{} seeds from {first} on, {minutes} minutes of faults each",
-            self.seeds
-        );
+        println!("{} seeds from {first} on, {minutes} minutes of faults each", self.seeds);
         let start = Instant::now();
         let runs = self.run_all(first, start);
         let virtual_time: Duration = runs.iter().map(|run| run.time).sum();
@@ -64,10 +61,7 @@ impl Options {
             runs.iter().map(|run| run.steps).sum::<u64>(),
             runs.iter().map(|run| run.member_changes).sum::<u64>(),
         );
-        let failed = runs
-            .iter()
-            .filter(|run| run.failure.is_some())
-            .min_by_key(|run| run.seed);
+        let failed = runs.iter().filter(|run| run.failure.is_some()).min_by_key(|run| run.seed);
         let Some(failed) = failed else {
             return Ok(ExitCode::SUCCESS);
         };
@@ -93,9 +87,7 @@ impl Options {
             if run.failure.is_some() {
                 failed.store(true, Ordering::Relaxed);
             }
-            runs.lock()
-                .expect("a run reports its panic as a failure")
-                .push(run);
+            runs.lock().expect("a run reports its panic as a failure").push(run);
         };
         std::thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
@@ -112,9 +104,7 @@ impl Options {
         failure.trail.iter().for_each(|line| println!("  {line}"));
         let bug = self.bug.and_then(|bug| clap::ValueEnum::to_possible_value(&bug));
         let bug = bug.map_or_else(String::new, |bug| format!(" --bug {}", bug.get_name()));
-        let nodes = self
-            .nodes
-            .map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
+        let nodes = self.nodes.map_or_else(String::new, |nodes| format!(" --nodes {nodes}"));
         let outages = if self.outages { " --outages" } else { "" };
         println!(
             "repeat: cargo testbed sim --seeds 1 --seed {} --minutes {}{nodes}{outages}{bug}",
@@ -124,13 +114,9 @@ impl Options {
 }
 
 fn parse_trace(text: &str) -> Result<Range<Duration>, String> {
-    let (from, to) = text
-        .split_once('-')
-        .ok_or("expected a range of seconds, such as 35-41")?;
+    let (from, to) = text.split_once('-').ok_or("expected a range of seconds, such as 35-41")?;
     let seconds = |text: &str| {
-        let seconds: f64 = text
-            .parse()
-            .map_err(|_| format!("{text:?} is not a number of seconds"))?;
+        let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of seconds"))?;
         Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
     };
     Ok(seconds(from)?..seconds(to)?)

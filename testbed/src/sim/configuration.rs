@@ -45,10 +45,7 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
         section("[aaa]", "local = 'first'\npatience = '8s'");
         for address in ["192.0.2.10", "192.0.2.11"] {
             let timers = "timeout = '500ms'\ntries = 2\ndead_time = '10s'";
-            section(
-                "[[radius]]",
-                &format!("address = '{address}'\nsecret = '{RADIUS_SECRET}'\n{timers}"),
-            );
+            section("[[radius]]", &format!("address = '{address}'\nsecret = '{RADIUS_SECRET}'\n{timers}"));
         }
     }
     if setup.switching {
@@ -72,16 +69,10 @@ pub fn for_setup(setup: &SimulationParams) -> Config {
         let peer = format!(
             "signalling = 'static'\npeer = '203.0.113.{vlan}'\nsend_session_id = 1\nreceive_session_id = 1"
         );
-        section(
-            "[[pseudowire]]",
-            &format!("name = 'w{vlan}'\ntrunk = '{TRUNK}'\nvlan = {vlan}\n{peer}"),
-        );
+        section("[[pseudowire]]", &format!("name = 'w{vlan}'\ntrunk = '{TRUNK}'\nvlan = {vlan}\n{peer}"));
     }
     for metric in (0..2).filter(|_| setup.backup_lines) {
-        section(
-            "[[policy]]",
-            &format!("name = 'metric{metric}'\nmulti_line = 'backup'\nmetric = {metric}"),
-        );
+        section("[[policy]]", &format!("name = 'metric{metric}'\nmulti_line = 'backup'\nmetric = {metric}"));
     }
     // One more LAC dials when the faults are over.
     for lac in 0..=setup.lacs as u32 {

@@ -11,10 +11,7 @@ pub struct EventQueue<T> {
 
 impl<T> Default for EventQueue<T> {
     fn default() -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            next: 0,
-        }
+        Self { entries: BTreeMap::new(), next: 0 }
     }
 }
 

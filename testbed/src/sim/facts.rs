@@ -93,12 +93,7 @@ pub enum BillingEvent {
 #[derive(Debug)]
 pub enum ObservedEvent {
     /// A node sends a control message of a tunnel.
-    Control {
-        node: u64,
-        tunnel: TunnelId,
-        to: SocketAddr,
-        octets: Vec<u8>,
-    },
+    Control { node: u64, tunnel: TunnelId, to: SocketAddr, octets: Vec<u8> },
     /// A node without a quorum acknowledges a control message and discards it, to keep the tunnel alive.
     RideThroughReply {
         node: u64,
@@ -136,25 +131,11 @@ pub enum ObservedEvent {
     /// A PPP frame arrives at call `serial`. It was generated for call `intended`.
     FrameAtLac { lac: usize, serial: u32, intended: u32 },
     /// A subscriber's interface comes up.
-    ClientUp {
-        lac: usize,
-        serial: CallNumber,
-        tunnel: TunnelId,
-        session: SessionId,
-        address: Ipv4Addr,
-    },
+    ClientUp { lac: usize, serial: CallNumber, tunnel: TunnelId, session: SessionId, address: Ipv4Addr },
     /// A subscriber's interface goes down.
-    ClientDown {
-        lac: usize,
-        serial: CallNumber,
-        loss: LossReason,
-    },
+    ClientDown { lac: usize, serial: CallNumber, loss: LossReason },
     /// A LAC's tunnel ended unexpectedly.
-    TunnelLost {
-        lac: usize,
-        attempt: TunnelSerial,
-        loss: LossReason,
-    },
+    TunnelLost { lac: usize, attempt: TunnelSerial, loss: LossReason },
     /// A LAC without a tunnel starts to open one.
     TunnelOpening { lac: usize },
     /// A tunnel of a LAC is up.
@@ -172,11 +153,7 @@ pub enum ObservedEvent {
     /// A node's session table has run one iteration.
     TableStep { node: u64 },
     /// A node accepts a subscriber's login.
-    Granted {
-        tunnel: TunnelId,
-        session: SessionId,
-        address: Ipv4Addr,
-    },
+    Granted { tunnel: TunnelId, session: SessionId, address: Ipv4Addr },
     /// PPP starts for a session, or resumes if its link is already open.
     PppStarted { tunnel: TunnelId, session: SessionId },
     /// The table has rejected a proposed change to a session.
@@ -205,10 +182,7 @@ pub enum ObservedEvent {
     /// nodes in `targets`.
     Handover { node: u64, from: u64, targets: Vec<u64> },
     /// A node has used the MPPE keys from the key chain position `from` up to packet number `until`.
-    KeysUsed {
-        from: holdfast_dataplane::mppe::KeyChain,
-        until: u64,
-    },
+    KeysUsed { from: holdfast_dataplane::mppe::KeyChain, until: u64 },
     /// A process exits without being killed.
     Died { node: u64, reason: String },
     /// A node relays a datagram that has already been relayed `before` times.

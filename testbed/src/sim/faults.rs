@@ -139,11 +139,7 @@ impl Fault {
         // Choose the leader more often than other nodes.
         let node = world.leader().filter(|_| rng.happens(400)).unwrap_or(any);
         let lac = rng.index(world.lacs().len().max(1));
-        let death = if rng.happens(500) {
-            CrashKind::Killed
-        } else {
-            CrashKind::PowerLoss
-        };
+        let death = if rng.happens(500) { CrashKind::Killed } else { CrashKind::PowerLoss };
         let overtaken = Self::LateProposals {
             leader: world.leader().unwrap_or(node),
             other: any,
@@ -159,29 +155,18 @@ impl Fault {
         // Only some runs change the membership.
         let kinds = if world.has_membership_changes() { 132 } else { 114 };
         match rng.below(kinds) {
-            0..24 => Self::Crash {
-                node,
-                crash: death,
-                duration: rng.millis(50, 8_000),
-            },
-            24..30 => Self::CrashAll {
-                crash: death,
-                duration: rng.millis(100, 10_000),
-            },
+            0..24 => Self::Crash { node, crash: death, duration: rng.millis(50, 8_000) },
+            24..30 => Self::CrashAll { crash: death, duration: rng.millis(100, 10_000) },
             30..36 => Self::PauseLeader {
                 leader: world.leader().unwrap_or(node),
                 other: any,
                 dies_after: rng.millis(0, 250),
                 duration: rng.millis(2_000, 7_000),
             },
-            36..45 => Self::Pause {
-                node,
-                duration: rng.millis(20, 8_000),
-            },
-            45..57 => Self::Partition {
-                paths: draw_partition(rng, node, &nodes),
-                duration: rng.millis(50, 10_000),
-            },
+            36..45 => Self::Pause { node, duration: rng.millis(20, 8_000) },
+            45..57 => {
+                Self::Partition { paths: draw_partition(rng, node, &nodes), duration: rng.millis(50, 10_000) }
+            }
             57..62 => Self::BlockDatagrams {
                 paths: draw_partition(rng, node, &nodes),
                 duration: rng.millis(50, 20_000),
@@ -194,21 +179,11 @@ impl Fault {
                 }],
                 duration: rng.millis(50, 5_000),
             },
-            70..78 => Self::SlowDisk {
-                node,
-                sync: rng.millis(5, 120),
-                duration: rng.millis(1_000, 10_000),
-            },
+            70..78 => Self::SlowDisk { node, sync: rng.millis(5, 120), duration: rng.millis(1_000, 10_000) },
             78..88 => Self::EcmpRehash,
-            88..94 => Self::ClockJump {
-                node,
-                ahead: rng.millis(20, 5_000),
-            },
+            88..94 => Self::ClockJump { node, ahead: rng.millis(20, 5_000) },
             94..100 => Self::LacRestart { lac },
-            100..102 => Self::SetWallClock {
-                node,
-                epoch: rng.between(Duration::ZERO, WALL_CLOCK_MAX),
-            },
+            100..102 => Self::SetWallClock { node, epoch: rng.between(Duration::ZERO, WALL_CLOCK_MAX) },
             102..112 => Self::Command {
                 node: any,
                 request: match rng.below(8) {
@@ -240,11 +215,7 @@ fn draw_link_fault(rng: &mut SimRng, node: u64, nodes: &[u64]) -> Fault {
     };
     Fault::Links {
         nodes,
-        side: if rng.happens(600) {
-            UplinkNetwork::Lacs
-        } else {
-            UplinkNetwork::Core
-        },
+        side: if rng.happens(600) { UplinkNetwork::Lacs } else { UplinkNetwork::Core },
         lost: match rng.below(4) {
             0 => LossDirection::ToNode,
             1 => LossDirection::FromNode,
@@ -297,17 +268,12 @@ fn reconfigure(rng: &mut SimRng, world: &World) -> Fault {
             Fault::DiskLost { node, commands }
         }
         _ if voters < VOTERS_MAX => Fault::Members {
-            commands: (next..)
-                .take(VOTERS_MAX - voters)
-                .map(MembershipCommand::Add)
-                .collect(),
+            commands: (next..).take(VOTERS_MAX - voters).map(MembershipCommand::Add).collect(),
         },
         _ => {
             let first = rng.index(removable.len());
             let leaving = removable.iter().cycle().skip(first).take(VOTERS_MAX - 3);
-            Fault::Members {
-                commands: leaving.copied().map(MembershipCommand::Remove).collect(),
-            }
+            Fault::Members { commands: leaving.copied().map(MembershipCommand::Remove).collect() }
         }
     }
 }
@@ -322,22 +288,10 @@ mod tests {
     /// Names the kind of a fault, ignoring its parameters.
     fn kind(fault: &Fault) -> &'static str {
         match fault {
-            Fault::Crash {
-                crash: CrashKind::Killed,
-                ..
-            } => "killed",
-            Fault::Crash {
-                crash: CrashKind::PowerLoss,
-                ..
-            } => "power loss with a torn write",
-            Fault::CrashAll {
-                crash: CrashKind::Killed,
-                ..
-            } => "all killed",
-            Fault::CrashAll {
-                crash: CrashKind::PowerLoss,
-                ..
-            } => "power loss of the whole cluster",
+            Fault::Crash { crash: CrashKind::Killed, .. } => "killed",
+            Fault::Crash { crash: CrashKind::PowerLoss, .. } => "power loss with a torn write",
+            Fault::CrashAll { crash: CrashKind::Killed, .. } => "all killed",
+            Fault::CrashAll { crash: CrashKind::PowerLoss, .. } => "power loss of the whole cluster",
             Fault::Pause { .. } => "stall",
             Fault::PauseLeader { .. } => "stall of the leader, and a crash",
             Fault::LateProposals { .. } => "proposals of a process that has exited",

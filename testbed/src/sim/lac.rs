@@ -90,19 +90,9 @@ impl Lac {
     pub fn new(now: Duration, number: usize, subscribers: usize, mut rng: SimRng) -> Self {
         // The first LAC has IPsec instead of a secret.
         let secret = (number > 0).then(|| TUNNEL_SECRET.into());
-        let options = v3::Options {
-            secret,
-            cookie: COOKIE,
-            ..v3::Options::default()
-        };
-        let v3 = rng
-            .happens(WITH_L2TPV3)
-            .then(|| v3::V2ToV3Translator::new(options));
-        let name = if v3.is_some() && number > 0 {
-            "signed"
-        } else {
-            "lac"
-        };
+        let options = v3::Options { secret, cookie: COOKIE, ..v3::Options::default() };
+        let v3 = rng.happens(WITH_L2TPV3).then(|| v3::V2ToV3Translator::new(options));
+        let name = if v3.is_some() && number > 0 { "signed" } else { "lac" };
         let settings = Settings {
             host_name: format!("{name}{number}").into_bytes(),
             hello_interval: rng.millis(4_000, 15_000),
@@ -150,11 +140,7 @@ impl Lac {
     }
 
     pub fn subscribers_up(&self) -> usize {
-        self.line
-            .calls
-            .values()
-            .filter(|call| call.client.is_up())
-            .count()
+        self.line.calls.values().filter(|call| call.client.is_up()).count()
     }
 
     pub fn all_up(&self) -> bool {
@@ -166,12 +152,8 @@ impl Lac {
 
     /// Describes the state of the tunnel and its calls for a failure report.
     pub fn describe(&self) -> String {
-        let calls: Vec<_> = self
-            .line
-            .calls
-            .values()
-            .map(|call| (call.serial & 0xff_ffff, call.client.is_up()))
-            .collect();
+        let calls: Vec<_> =
+            self.line.calls.values().map(|call| (call.serial & 0xff_ffff, call.client.is_up())).collect();
         format!(
             "LAC {}: tunnel {} to {:?}, state {:?}, {:?}, calls {calls:?}",
             self.number,
@@ -193,10 +175,7 @@ impl Lac {
 
     /// Processes a datagram from the LNS.
     pub fn handle_input(&mut self, now: Duration, datagram: &[u8], about: DatagramOrigin) {
-        let translated = self
-            .v3
-            .as_mut()
-            .map(|v3| v3.incoming(datagram).unwrap_or_default());
+        let translated = self.v3.as_mut().map(|v3| v3.incoming(datagram).unwrap_or_default());
         let datagram = translated.as_deref().unwrap_or(datagram);
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
@@ -217,9 +196,7 @@ impl Lac {
                 }
             }
             Ok(Packet::Data(packet)) if packet.tunnel == Some(self.line.connection.local()) => {
-                let call = packet
-                    .session
-                    .and_then(|session| self.line.calls.get_mut(&session));
+                let call = packet.session.and_then(|session| self.line.calls.get_mut(&session));
                 let Some(call) = call else { return };
                 if let DatagramOrigin::Call(intended) = about {
                     self.events.push(ObservedEvent::FrameAtLac {
@@ -239,11 +216,9 @@ impl Lac {
     /// might accept it in the new tunnel. No LNS can prevent that, so the simulation drops such messages.
     fn is_for_earlier_tunnel(&self, ns: u16, about: DatagramOrigin) -> bool {
         match self.line.connection.peer().tunnel {
-            Some(tunnel) => ![
-                DatagramOrigin::Tunnel(tunnel),
-                DatagramOrigin::RideThrough(tunnel),
-            ]
-            .contains(&about),
+            Some(tunnel) => {
+                ![DatagramOrigin::Tunnel(tunnel), DatagramOrigin::RideThrough(tunnel)].contains(&about)
+            }
             None => ns != 0,
         }
     }
@@ -275,11 +250,7 @@ impl Lac {
             call.client.handle_timeout(now);
         }
         if self.action_at.is_some_and(|at| at <= now) {
-            self.action_at = Some(
-                now + self
-                    .rng
-                    .between(self.action_interval / 8, self.action_interval * 2),
-            );
+            self.action_at = Some(now + self.rng.between(self.action_interval / 8, self.action_interval * 2));
             self.do_random_action(now);
         }
         self.process_events(now);
@@ -290,26 +261,16 @@ impl Lac {
             SubscriberDialState::Waiting { until } if self.established => Some(*until),
             _ => None,
         });
-        let clients = self
-            .line
-            .calls
-            .values()
-            .filter_map(|call| call.client.poll_timeout());
-        let lingering = self
-            .lingering
-            .iter()
-            .flat_map(|(until, connection)| [Some(*until), connection.poll_timeout()]);
-        [
-            self.line.connection.poll_timeout(),
-            self.reopen_at,
-            self.action_at,
-        ]
-        .into_iter()
-        .chain(lingering)
-        .flatten()
-        .chain(waiting)
-        .chain(clients)
-        .min()
+        let clients = self.line.calls.values().filter_map(|call| call.client.poll_timeout());
+        let lingering =
+            self.lingering.iter().flat_map(|(until, connection)| [Some(*until), connection.poll_timeout()]);
+        [self.line.connection.poll_timeout(), self.reopen_at, self.action_at]
+            .into_iter()
+            .chain(lingering)
+            .flatten()
+            .chain(waiting)
+            .chain(clients)
+            .min()
     }
 
     /// Removes and returns the datagrams for the LNS.
@@ -355,17 +316,13 @@ impl Lac {
         self.attempt += 1;
         self.first_copies.clear();
         (self.established, self.reopen_at) = (false, None);
-        self.events
-            .push(ObservedEvent::TunnelOpening { lac: self.number });
+        self.events.push(ObservedEvent::TunnelOpening { lac: self.number });
     }
 
     /// Sends an LCP echo for every subscriber, and performs one random action.
     pub fn send_burst(&mut self, now: Duration) {
         if self.action_at.is_some() {
-            self.line
-                .calls
-                .values_mut()
-                .for_each(|call| call.client.send_echo());
+            self.line.calls.values_mut().for_each(|call| call.client.send_echo());
             self.do_random_action(now);
             self.process_events(now);
         }
@@ -419,11 +376,7 @@ impl Lac {
                     call.client.dial(now);
                 }
             }
-            Event::CallClosed {
-                local: Some(local),
-                reason,
-                ..
-            } => {
+            Event::CallClosed { local: Some(local), reason, .. } => {
                 let loss = match reason {
                     CallEnd::Local(result) => LossReason::Cleared(format!("closed locally: {result:?}")),
                     other => LossReason::Cleared(format!("{other:?}")),
@@ -468,11 +421,7 @@ impl Lac {
             }
             let frames = std::mem::take(&mut call.client.out);
             if let (Some(tunnel), Some(peer)) = (self.line.connection.peer().tunnel, call.peer) {
-                self.out.extend(
-                    frames
-                        .iter()
-                        .map(|frame| caller::data_message(tunnel, peer, frame)),
-                );
+                self.out.extend(frames.iter().map(|frame| caller::data_message(tunnel, peer, frame)));
             }
             if over {
                 self.clear_call(now, session);
@@ -502,9 +451,8 @@ impl Lac {
         self.line.calling_number = Some(format!("030{user}").into_bytes());
         self.line.called_number = (subscriber == OUTGOING && self.v3.is_none()).then(|| b"0800".to_vec());
         if !self.line.place_call(now, local, serial, client) {
-            self.subscribers[subscriber] = SubscriberDialState::Waiting {
-                until: now + Duration::from_secs(1),
-            };
+            self.subscribers[subscriber] =
+                SubscriberDialState::Waiting { until: now + Duration::from_secs(1) };
             return;
         }
         self.subscribers[subscriber] = SubscriberDialState::Calling;
@@ -521,11 +469,7 @@ impl Lac {
             ClientEvent::Up(_) | ClientEvent::Over => None,
         });
         for loss in before.chain(is_up.then_some(loss)) {
-            self.events.push(ObservedEvent::ClientDown {
-                lac: self.number,
-                serial: call.serial,
-                loss,
-            });
+            self.events.push(ObservedEvent::ClientDown { lac: self.number, serial: call.serial, loss });
         }
         if let Some(subscriber) = self.by_call.remove(&session) {
             // The node has discarded this hang-up. A redial would replace the stale session, and so hide
@@ -533,9 +477,7 @@ impl Lac {
             self.subscribers[subscriber] =
                 match is_up && self.in_ride_through && self.rng.happens(NO_REDIAL_PER_MILLE) {
                     true => SubscriberDialState::Away,
-                    false => SubscriberDialState::Waiting {
-                        until: now + self.rng.millis(500, 4_000),
-                    },
+                    false => SubscriberDialState::Waiting { until: now + self.rng.millis(500, 4_000) },
                 };
         }
     }
@@ -550,11 +492,7 @@ impl Lac {
     fn end_tunnel(&mut self, now: Duration, loss: LossReason) {
         self.end_calls(now, &loss);
         if loss != LossReason::Intended {
-            self.events.push(ObservedEvent::TunnelLost {
-                lac: self.number,
-                attempt: self.attempt,
-                loss,
-            });
+            self.events.push(ObservedEvent::TunnelLost { lac: self.number, attempt: self.attempt, loss });
         }
         self.established = false;
         self.reopen_at = (!self.has_left).then(|| now + self.rng.millis(500, 3_000));

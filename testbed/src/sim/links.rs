@@ -77,10 +77,7 @@ impl RouterLinks {
         }
         // A failure that ends before BFD detects it does not remove routes.
         if failure.detected_after < failure.duration {
-            link.add(RouteOutage {
-                from: now + failure.detected_after,
-                until: end + failure.settled_after,
-            });
+            link.add(RouteOutage { from: now + failure.detected_after, until: end + failure.settled_after });
         }
     }
 
@@ -89,9 +86,7 @@ impl RouterLinks {
         for link in self.0.values_mut() {
             (link.rx_down_until, link.tx_down_until) = (Duration::ZERO, Duration::ZERO);
             link.gaps.retain(|gap| gap.from < now);
-            link.gaps
-                .iter_mut()
-                .for_each(|gap| gap.until = gap.until.min(now));
+            link.gaps.iter_mut().for_each(|gap| gap.until = gap.until.min(now));
         }
     }
 
@@ -164,23 +159,13 @@ mod tests {
     }
 
     fn failure(lost: LossDirection, duration: u64) -> LinkFailure {
-        LinkFailure {
-            lost,
-            duration: ms(duration),
-            detected_after: ms(200),
-            settled_after: ms(1_000),
-        }
+        LinkFailure { lost, duration: ms(duration), detected_after: ms(200), settled_after: ms(1_000) }
     }
 
     #[test]
     fn failed_link_drops_packets_before_its_routes_are_withdrawn() {
         let mut links = RouterLinks::default();
-        links.fail(
-            ms(0),
-            1,
-            UplinkNetwork::Lacs,
-            failure(LossDirection::ToNode, 3_000),
-        );
+        links.fail(ms(0), 1, UplinkNetwork::Lacs, failure(LossDirection::ToNode, 3_000));
         let of = |now| {
             (
                 links.carries_to_node(ms(now), 1, UplinkNetwork::Lacs),
@@ -202,29 +187,11 @@ mod tests {
     #[test]
     fn short_failures_keep_routes_and_overlapping_ones_merge() {
         let mut links = RouterLinks::default();
-        links.fail(
-            ms(0),
-            1,
-            UplinkNetwork::Core,
-            failure(LossDirection::Everything, 150),
-        );
+        links.fail(ms(0), 1, UplinkNetwork::Core, failure(LossDirection::Everything, 150));
         assert_eq!(links.last_gap(ms(10_000), 1, UplinkNetwork::Core), None);
-        links.fail(
-            ms(1_000),
-            1,
-            UplinkNetwork::Core,
-            failure(LossDirection::Everything, 3_000),
-        );
-        links.fail(
-            ms(2_000),
-            1,
-            UplinkNetwork::Core,
-            failure(LossDirection::FromNode, 5_000),
-        );
-        let gap = RouteOutage {
-            from: ms(1_200),
-            until: ms(8_000),
-        };
+        links.fail(ms(1_000), 1, UplinkNetwork::Core, failure(LossDirection::Everything, 3_000));
+        links.fail(ms(2_000), 1, UplinkNetwork::Core, failure(LossDirection::FromNode, 5_000));
+        let gap = RouteOutage { from: ms(1_200), until: ms(8_000) };
         assert_eq!(links.last_gap(ms(2_500), 1, UplinkNetwork::Core), Some(gap));
         links.heal(ms(3_000));
         assert!(links.has_routes(ms(3_000), 1, UplinkNetwork::Core));

@@ -83,9 +83,7 @@ impl Network {
     /// Returns when the last block between two endpoints ends, in either direction.
     pub fn restored_at(&self, one: NetworkHost, other: NetworkHost) -> Duration {
         let cuts = [&self.blocked, &self.without_datagrams, &self.without_streams];
-        let ends = cuts
-            .iter()
-            .flat_map(|cut| [cut.get(&(one, other)), cut.get(&(other, one))]);
+        let ends = cuts.iter().flat_map(|cut| [cut.get(&(one, other)), cut.get(&(other, one))]);
         ends.flatten().max().copied().unwrap_or_default()
     }
 
@@ -108,14 +106,8 @@ impl Network {
     pub fn route(&self, lac: usize, announcing: &[u64]) -> Option<u64> {
         let mut best = None;
         for node in announcing {
-            let weight = fnv(
-                &[lac as u64, *node, self.rehashes].map(u64::to_be_bytes).concat(),
-                7,
-            );
-            best = best.max(Some((
-                weight.rotate_left(29).wrapping_mul(0x9e37_79b9_7f4a_7c15),
-                *node,
-            )));
+            let weight = fnv(&[lac as u64, *node, self.rehashes].map(u64::to_be_bytes).concat(), 7);
+            best = best.max(Some((weight.rotate_left(29).wrapping_mul(0x9e37_79b9_7f4a_7c15), *node)));
         }
         best.map(|(_, node)| node)
     }
@@ -136,11 +128,7 @@ impl Network {
         if let Some(left) = cut.and_then(|until| until.checked_sub(now)) {
             // A connection survives a short partition, and delivers the data afterwards.
             let late = left + self.rng.between(Duration::ZERO, RETRANSMIT_DELAY);
-            return if stream && left < STREAM_TIMEOUT {
-                vec![late]
-            } else {
-                Vec::new()
-            };
+            return if stream && left < STREAM_TIMEOUT { vec![late] } else { Vec::new() };
         }
         let blocked = self.without_datagrams.get(&(from, to));
         if !stream && blocked.is_some_and(|until| now < *until) {
@@ -178,7 +166,5 @@ impl Network {
 }
 
 fn fnv(octets: &[u8], start: u64) -> u64 {
-    octets.iter().fold(start, |hash, octet| {
-        (hash ^ u64::from(*octet)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
+    octets.iter().fold(start, |hash, octet| (hash ^ u64::from(*octet)).wrapping_mul(0x0000_0100_0000_01b3))
 }

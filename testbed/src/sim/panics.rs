@@ -30,6 +30,5 @@ pub fn install_hook() {
 /// A real panic has happened on this thread since the last call.
 pub fn check() -> Result<(), Violation> {
     let invariant = "no-panic";
-    REAL.take()
-        .map_or(Ok(()), |what| Err(Violation { invariant, what }))
+    REAL.take().map_or(Ok(()), |what| Err(Violation { invariant, what }))
 }

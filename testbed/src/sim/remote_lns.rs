@@ -102,10 +102,7 @@ impl RemoteLns {
         match header::decode(datagram) {
             Ok(Packet::Control(packet)) => {
                 let wanted = match packet.header.tunnel {
-                    Some(id) => self
-                        .tunnels
-                        .iter()
-                        .position(|tunnel| tunnel.connection.local() == id),
+                    Some(id) => self.tunnels.iter().position(|tunnel| tunnel.connection.local() == id),
                     None => self.handle_sccrq(now, packet.body),
                 };
                 if let Some(tunnel) = wanted {
@@ -141,24 +138,16 @@ impl RemoteLns {
     }
 
     fn open(&mut self, now: Duration, sccrq: &Sccrq) {
-        let settings = Settings {
-            hello_interval: HELLO_INTERVAL,
-            ..Settings::default()
-        };
+        let settings = Settings { hello_interval: HELLO_INTERVAL, ..Settings::default() };
         let local = TunnelId::new(self.rng.below(0xffff) as u16 + 1).expect("not zero");
         if let Ok(mut connection) = Connection::respond(settings, now, local, sccrq) {
             connection.report_outgoing_calls();
-            self.tunnels.push(Tunnel {
-                connection,
-                calls: Vec::new(),
-                until: None,
-            });
+            self.tunnels.push(Tunnel { connection, calls: Vec::new(), until: None });
         }
     }
 
     pub fn handle_timeout(&mut self, now: Duration) {
-        self.tunnels
-            .retain(|tunnel| tunnel.until.is_none_or(|until| until > now));
+        self.tunnels.retain(|tunnel| tunnel.until.is_none_or(|until| until > now));
         for tunnel in &mut self.tunnels {
             tunnel.connection.handle_timeout(now);
             for link in tunnel.calls.iter_mut().filter_map(|call| call.link.as_mut()) {
@@ -191,11 +180,7 @@ impl RemoteLns {
         };
         let link = Arc::new(LinkConfig {
             auth: vec![method],
-            echo_interval: if self.echoes {
-                ECHO_INTERVAL
-            } else {
-                Duration::ZERO
-            },
+            echo_interval: if self.echoes { ECHO_INTERVAL } else { Duration::ZERO },
             echo_failures: ECHO_FAILURES,
             ..LinkConfig::default()
         });
@@ -206,8 +191,7 @@ impl RemoteLns {
                 match event {
                     ExtendedEvent::Basic(event) => {
                         if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
-                            self.events
-                                .push(ObservedEvent::RemoteTimedOut { line: self.line });
+                            self.events.push(ObservedEvent::RemoteTimedOut { line: self.line });
                         }
                         self.accepted += u32::from(matches!(event, Event::CallRequested { .. }));
                         lost.extend(tunnel.on_event(now, event, &link, (seed, self.accepted)));
@@ -229,8 +213,7 @@ impl RemoteLns {
             }
             // The LACs report losses of switched sessions, so the next LNS does not.
             let reported = lost.into_iter().chain(links).filter(|_| !self.is_next_lns);
-            self.events
-                .extend(reported.map(|loss| ObservedEvent::SiteDown { line, loss }));
+            self.events.extend(reported.map(|loss| ObservedEvent::SiteDown { line, loss }));
             tunnel.connection.accept(now, tunnel.connection.progress());
             while let Some(datagram) = tunnel.connection.poll_transmit(now) {
                 self.out.push(datagram);
@@ -253,21 +236,10 @@ impl Call {
 impl Tunnel {
     /// Connects an outgoing call at once.
     fn answer(&mut self, now: Duration, call: Call, link: Link) {
-        let occn = Occn {
-            tx_speed: 64_000,
-            framing_type: 1,
-            rx_speed: None,
-            sequencing_required: false,
-        };
+        let occn = Occn { tx_speed: 64_000, framing_type: 1, rx_speed: None, sequencing_required: false };
         let accepted = self.connection.accept_outgoing_call(now, call.peer, call.local);
-        if accepted
-            .and_then(|()| self.connection.connect_outgoing_call(call.local, occn))
-            .is_ok()
-        {
-            self.calls.push(Call {
-                link: Some(link),
-                ..call
-            });
+        if accepted.and_then(|()| self.connection.connect_outgoing_call(call.local, occn)).is_ok() {
+            self.calls.push(Call { link: Some(link), ..call });
         }
     }
 
@@ -294,10 +266,9 @@ impl Tunnel {
                 }
                 Vec::new()
             }
-            Event::CallClosed { local, reason, .. } => self
-                .end(&LossReason::Cleared(format!("{reason:?}")), |call| {
-                    Some(call.local) == local
-                }),
+            Event::CallClosed { local, reason, .. } => {
+                self.end(&LossReason::Cleared(format!("{reason:?}")), |call| Some(call.local) == local)
+            }
             Event::Closed(reason) => {
                 self.until = Some(now + CLOSED_TUNNEL_LINGER);
                 let loss = match reason {
@@ -361,17 +332,10 @@ impl Tunnel {
 
 fn verdict(is_right: bool, peer: Ipv4Addr) -> Verdict {
     if !is_right {
-        return Verdict::Reject {
-            message: Vec::new(),
-            ms_chap_error: None,
-        };
+        return Verdict::Reject { message: Vec::new(), ms_chap_error: None };
     }
     Verdict::Accept {
-        ipcp: Some(IpcpConfig {
-            local: Ipv4Addr::new(10, 9, 255, 255),
-            peer,
-            dns: [None; 2],
-        }),
+        ipcp: Some(IpcpConfig { local: Ipv4Addr::new(10, 9, 255, 255), peer, dns: [None; 2] }),
         ipv6cp: None,
         message: Vec::new(),
         ms_chap_success: None,

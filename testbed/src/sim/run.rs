@@ -82,10 +82,7 @@ pub fn run(setup: &SimulationParams) -> RunResult {
 
 /// Prints all events except the very frequent `ObservedEvent::Turn`.
 fn print_facts(now: Duration, facts: &[ObservedEvent]) {
-    for event in facts
-        .iter()
-        .filter(|event| !matches!(event, ObservedEvent::TableStep { .. }))
-    {
+    for event in facts.iter().filter(|event| !matches!(event, ObservedEvent::TableStep { .. })) {
         println!("{:.6} {event:?}", now.as_secs_f64());
     }
 }
@@ -94,11 +91,7 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
     let mut invariants = Invariants::default();
     let mut until = |world: &mut World, end| -> Result<(), Violation> {
         while let Some(facts) = world.step(end) {
-            if setup
-                .trace
-                .as_ref()
-                .is_some_and(|trace| trace.contains(&world.now()))
-            {
+            if setup.trace.as_ref().is_some_and(|trace| trace.contains(&world.now())) {
                 print_facts(world.now(), &facts);
             }
             panics::check()?;
@@ -120,10 +113,7 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
     // If a node without a quorum has discarded a CDN, that session stays in the table until it has failed to
     // answer the LCP echoes of the audit.
     if !world.discarded().is_empty() && crate::invariants::service::rows_match_subscribers(world).is_err() {
-        until(
-            world,
-            setup.fault_phase + QUIET_PERIOD + crate::invariants::AUDIT_DURATION,
-        )?;
+        until(world, setup.fault_phase + QUIET_PERIOD + crate::invariants::AUDIT_DURATION)?;
     }
     crate::invariants::service::rows_match_subscribers(world)?;
     crate::invariants::service::no_pending_coa(world)?;

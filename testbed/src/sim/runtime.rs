@@ -206,10 +206,7 @@ impl Runtime {
     /// Whether the forwarding table has a pseudowire attached to this VLAN.
     pub fn is_attached(&self, trunk: &str, vlan: Vlan) -> bool {
         let table = self.packets.0.lock().expect("not poisoned");
-        table
-            .circuits()
-            .on_trunk(trunk, Some(Tag::of(vlan, None)))
-            .is_some()
+        table.circuits().on_trunk(trunk, Some(Tag::of(vlan, None))).is_some()
     }
 
     /// The session to which the forwarding table sends the packets for an address.
@@ -233,20 +230,15 @@ impl Runtime {
                 Poll::Ready(Ok(true)) => {
                     published.set_incarnation(*incarnation);
                     published.bear();
-                    self.shards
-                        .iter_mut()
-                        .for_each(|shard| shard.restore(RestoreReason::AtStart));
+                    self.shards.iter_mut().for_each(|shard| shard.restore(RestoreReason::AtStart));
                 }
                 Poll::Ready(Ok(false)) => self.taking = None,
                 Poll::Ready(Err(refusal)) => panic!("the daemon would not start: {refusal}"),
                 Poll::Pending => {}
             },
             None if published.caught_up() => {
-                let take = take_command(
-                    self.table.replica().table(),
-                    published.me(),
-                    self.shared.cluster.is_some(),
-                );
+                let take =
+                    take_command(self.table.replica().table(), published.me(), self.shared.cluster.is_some());
                 self.taking = Some((take.incarnation, self.propose(take.into(), TAKE_TIMEOUT)));
             }
             None => {}
@@ -272,10 +264,7 @@ impl Runtime {
 
     /// Processes a datagram from a LAC or from another LNS.
     pub fn handle_datagram(&mut self, from: SocketAddr, octets: Vec<u8>) {
-        if let Some(packet) = self
-            .packets
-            .classify(&self.shared, from, octets, &mut self.events)
-        {
+        if let Some(packet) = self.packets.classify(&self.shared, from, octets, &mut self.events) {
             self.handle_packet(packet);
         }
     }
@@ -283,10 +272,7 @@ impl Runtime {
     /// Processes a packet that another node has passed on because only the session's owner can handle it, as
     /// with MPPE.
     pub fn handle_passed(&mut self, passed: TcpForwardedPacket) {
-        if let Some(packet) = self
-            .packets
-            .handle_inter_node_packet(&self.shared, passed, &mut self.events)
-        {
+        if let Some(packet) = self.packets.handle_inter_node_packet(&self.shared, passed, &mut self.events) {
             self.handle_packet(packet);
         }
     }
@@ -326,9 +312,7 @@ impl Runtime {
 
     /// The sessions that have an actor.
     pub fn sessions(&self) -> impl Iterator<Item = SessionIds> {
-        self.shards
-            .iter()
-            .flat_map(|shard| shard.sessions.keys().copied())
+        self.shards.iter().flat_map(|shard| shard.sessions.keys().copied())
     }
 
     /// Whether a state machine runs the session's PPP.

@@ -107,13 +107,7 @@ impl SimulationParams {
     /// fit.
     pub fn with_outages(self) -> Self {
         let fault_phase = self.fault_phase * if self.outages { 1 } else { 3 };
-        Self {
-            outages: true,
-            timing_faults: false,
-            link_faults: false,
-            fault_phase,
-            ..self
-        }
+        Self { outages: true, timing_faults: false, link_faults: false, fault_phase, ..self }
     }
 
     fn with_short_faults(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
@@ -202,11 +196,7 @@ impl SimulationParams {
     /// existing cluster.
     pub fn first_members(&self, node: u64) -> Vec<u64> {
         let all = 1..=self.nodes;
-        if all.contains(&node) {
-            all.collect()
-        } else {
-            Vec::new()
-        }
+        if all.contains(&node) { all.collect() } else { Vec::new() }
     }
 }
 

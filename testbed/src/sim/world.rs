@@ -144,16 +144,8 @@ impl World {
     pub fn new(setup: SimulationParams) -> Self {
         let seed = setup.seed;
         super::panics::install_hook();
-        plant(
-            setup
-                .bug
-                .into_iter()
-                .chain(setup.shared_block.then_some(Bug::SliceShared)),
-        );
-        let (config, metrics) = (
-            Arc::new(configuration::for_setup(&setup)),
-            Arc::<Metrics>::default(),
-        );
+        plant(setup.bug.into_iter().chain(setup.shared_block.then_some(Bug::SliceShared)));
+        let (config, metrics) = (Arc::new(configuration::for_setup(&setup)), Arc::<Metrics>::default());
         let mut world = Self {
             now: Duration::ZERO,
             queue: EventQueue::default(),
@@ -192,30 +184,22 @@ impl World {
             world.queue.schedule(at, ScheduledEvent::Start(node));
         }
         world.queue.schedule(LAC_START_DELAY, ScheduledEvent::StartLacs);
-        let first = world.rng.between(
-            Duration::from_secs(5),
-            world.setup.fault_every * 2 + Duration::from_secs(5),
-        );
+        let first =
+            world.rng.between(Duration::from_secs(5), world.setup.fault_every * 2 + Duration::from_secs(5));
         match world.setup.outages {
-            true => world.queue.schedule(
-                first + 5 * LAC_START_DELAY,
-                ScheduledEvent::Outage(outages::OutageStep::Draw),
-            ),
+            true => world
+                .queue
+                .schedule(first + 5 * LAC_START_DELAY, ScheduledEvent::Outage(outages::OutageStep::Draw)),
             false => world.queue.schedule(first, ScheduledEvent::Fault),
         }
         // Skip this in a run without faults, which would otherwise still get the final panics that follow the
         // fault phase.
         if world.setup.panics_and_coa && !world.setup.fault_phase.is_zero() {
-            world.queue.schedule(
-                2 * LAC_START_DELAY,
-                ScheduledEvent::PanicOrCoa(SimRng::new(seed, 12)),
-            );
+            world.queue.schedule(2 * LAC_START_DELAY, ScheduledEvent::PanicOrCoa(SimRng::new(seed, 12)));
         }
         if world.setup.timing_faults {
             let draw = slow_nodes::TimingFaultStep::Draw(SimRng::new(seed, 10));
-            world
-                .queue
-                .schedule(2 * LAC_START_DELAY, ScheduledEvent::TimingFault(draw));
+            world.queue.schedule(2 * LAC_START_DELAY, ScheduledEvent::TimingFault(draw));
         }
         world
     }
@@ -284,9 +268,7 @@ impl World {
 
     /// Returns whether no fault affected the period from `begin` to `end`.
     pub fn was_calm(&self, begin: Duration, end: Duration) -> bool {
-        self.disturbances
-            .iter()
-            .all(|(from, to)| *to <= begin || *from >= end)
+        self.disturbances.iter().all(|(from, to)| *to <= begin || *from >= end)
     }
 
     /// Returns the longest fault-free period within the last `during`.
@@ -379,19 +361,13 @@ impl World {
         match event {
             ScheduledEvent::Tick { node, boot } => {
                 if self.process(node).is_some_and(|process| process.boot() == boot) {
-                    self.queue
-                        .schedule(self.now + TICK, ScheduledEvent::Tick { node, boot });
+                    self.queue.schedule(self.now + TICK, ScheduledEvent::Tick { node, boot });
                     self.update_routes(node);
                     self.at_node(node, ProcessInput::Tick { boot });
                 }
             }
             ScheduledEvent::AtNode { node, arrival } => self.at_node(node, arrival),
-            ScheduledEvent::Departure {
-                node,
-                boot,
-                to,
-                message,
-            } => {
+            ScheduledEvent::Departure { node, boot, to, message } => {
                 let machine = &self.machines[&node];
                 if machine.process().is_some_and(|process| process.boot() == boot) {
                     // Send even if the process has been paused since: it could already have passed the
@@ -442,9 +418,7 @@ impl World {
             ScheduledEvent::Start(node) => self.start(node),
             ScheduledEvent::Resume(node) => self.resume(node),
             ScheduledEvent::DiskRecovers(node) => {
-                let time = self
-                    .rng
-                    .between(Duration::from_micros(50), Duration::from_micros(1500));
+                let time = self.rng.between(Duration::from_micros(50), Duration::from_micros(1500));
                 self.machines[&node].disk().set_sync_time(time);
             }
             ScheduledEvent::Fault if self.faults_active => {
@@ -503,11 +477,7 @@ impl World {
                     );
                     // Do not duplicate PPP frames: the client would treat a duplicate request as a
                     // renegotiation by the LNS.
-                    let copies_max = if matches!(origin, DatagramOrigin::Call(_)) {
-                        1
-                    } else {
-                        copies.len()
-                    };
+                    let copies_max = if matches!(origin, DatagramOrigin::Call(_)) { 1 } else { copies.len() };
                     for after in copies.into_iter().take(copies_max) {
                         let octets = octets.clone();
                         let arrival = ScheduledEvent::AtLac { lac, octets, origin };
@@ -518,18 +488,12 @@ impl World {
                     self.send_wire(node, to, message)
                 }
                 ProcessOutput::Message { to, after, message } => {
-                    let departure = ScheduledEvent::Departure {
-                        node,
-                        boot,
-                        to,
-                        message,
-                    };
+                    let departure = ScheduledEvent::Departure { node, boot, to, message };
                     self.queue.schedule(self.now + after, departure);
                 }
                 ProcessOutput::Resume { after } => {
                     let arrival = ProcessInput::Resume { boot };
-                    self.queue
-                        .schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
+                    self.queue.schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
                 }
                 ProcessOutput::GroupsMove => self.record_disturbance(Duration::ZERO),
                 ProcessOutput::Event(event) => self.events.push(event),
@@ -539,10 +503,7 @@ impl World {
 
     fn send_wire(&mut self, from: u64, to: u64, wire: NodeMessage) {
         let stream = wire.is_stream();
-        let sooner = self
-            .heartbeat_arrival
-            .take()
-            .filter(|_| matches!(wire, NodeMessage::StreamProbe(_)));
+        let sooner = self.heartbeat_arrival.take().filter(|_| matches!(wire, NodeMessage::StreamProbe(_)));
         let boot = self.process(from).map_or(0, Process::boot);
         let copies = self.network.send(
             self.now,
@@ -573,8 +534,7 @@ impl World {
             }
             let arrival = ProcessInput::Wire { from, wire };
             if self.machines.get(&to).is_some_and(|machine| !machine.is_dead()) {
-                self.queue
-                    .schedule(at, ScheduledEvent::AtNode { node: to, arrival });
+                self.queue.schedule(at, ScheduledEvent::AtNode { node: to, arrival });
             }
         }
     }
@@ -613,15 +573,12 @@ impl World {
             return;
         }
         let to = NetworkHost::Lac(REMOTE_LNS_BASE_INDEX + line);
-        let copies = self
-            .network
-            .send(self.now, NetworkHost::Node(node), to, octets, false);
+        let copies = self.network.send(self.now, NetworkHost::Node(node), to, octets, false);
         // Do not duplicate PPP frames: a duplicate request would look like a renegotiation.
         let copies_max = if octets[0] & 0x80 != 0 { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.to_vec();
-            self.queue
-                .schedule(self.now + after, ScheduledEvent::AtRemote { line, octets });
+            self.queue.schedule(self.now + after, ScheduledEvent::AtRemote { line, octets });
         }
     }
 
@@ -640,21 +597,15 @@ impl World {
             return;
         }
         let control = octets[0] & 0x80 != 0;
-        let copies = self.network.send(
-            self.now,
-            NetworkHost::Lac(lac),
-            NetworkHost::Node(node),
-            &octets,
-            false,
-        );
+        let copies =
+            self.network.send(self.now, NetworkHost::Lac(lac), NetworkHost::Node(node), &octets, false);
         // Do not duplicate PPP frames: the LNS would treat a duplicate request on an open link as a
         // renegotiation.
         let copies_max = if control { copies.len() } else { 1 };
         for after in copies.into_iter().take(copies_max) {
             let octets = octets.clone();
             let arrival = ProcessInput::Datagram { from, octets };
-            self.queue
-                .schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
+            self.queue.schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
         }
     }
 
@@ -668,10 +619,7 @@ impl World {
         // Last-resort routes are used only while no node is ready.
         let best = self.machines.values().filter_map(level).max();
         let announces = |(id, machine): (&u64, &Machine)| {
-            let down_for = self
-                .down_since
-                .get(id)
-                .map(|since| self.now.saturating_sub(*since));
+            let down_for = self.down_since.get(id).map(|since| self.now.saturating_sub(*since));
             let seen = match (machine.is_dead(), machine.is_stopped()) {
                 _ if !has_routes(*id) => false,
                 (true, _) => down_for.is_some_and(|down_for| down_for < WITHDRAWN_DEAD),

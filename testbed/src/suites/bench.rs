@@ -42,22 +42,13 @@ fn measure(node: &Path) -> SuiteOutcome {
     let text = fs::read_to_string(&file).unwrap_or_default();
     let mut outcome = SuiteOutcome::single("bench --quick", Ok(()));
     outcome.add("its JSON", check_results(&text));
-    outcome.add(
-        "bench --outage",
-        succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]),
-    );
-    outcome.add(
-        "bench --scale",
-        succeeds(node, &["bench", "--scale", "10000", "--without-blocks"]),
-    );
+    outcome.add("bench --outage", succeeds(node, &["bench", "--outage", OUTAGE_SESSIONS]));
+    outcome.add("bench --scale", succeeds(node, &["bench", "--scale", "10000", "--without-blocks"]));
     outcome.add("bench --redial", succeeds(node, &["bench", "--redial", "10000"]));
     outcome.add("bench --aggregate", succeeds(node, &["bench", "--aggregate"]));
     outcome.add("bench --isp-mix", succeeds(node, &["bench", "--isp-mix", "1"]));
     outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));
-    outcome.add(
-        "bench --shaping",
-        succeeds(node, &["bench", "--shaping", "10M-up-8-cubic"]),
-    );
+    outcome.add("bench --shaping", succeeds(node, &["bench", "--shaping", "10M-up-8-cubic"]));
     outcome
 }
 
@@ -125,12 +116,10 @@ mod tests {
             })
         };
         let [both, in_kernel] = quick_case_names();
-        let both = both
-            .into_iter()
-            .map(|cell| row(cell, vec![values("holdfast", ours), values("l2tpns", theirs)]));
-        let in_kernel = in_kernel
-            .into_iter()
-            .map(|cell| row(format!("{cell} by-kernel"), vec![values("fast", fast)]));
+        let both =
+            both.into_iter().map(|cell| row(cell, vec![values("holdfast", ours), values("l2tpns", theirs)]));
+        let in_kernel =
+            in_kernel.into_iter().map(|cell| row(format!("{cell} by-kernel"), vec![values("fast", fast)]));
         let rows: Vec<_> = both.chain(in_kernel).collect();
         serde_json::json!({
             "format": FORMAT,

@@ -19,24 +19,13 @@ pub fn fmt(context: &TestRunContext) -> SuiteOutcome {
     let check = ["fmt", "--all", "--", "--check", "--color=never"];
     let mut outcome = SuiteOutcome::default();
     outcome.add("cargo fmt", succeed(&context.workspace, &check));
-    outcome.add(
-        "cargo fmt of the fuzz targets",
-        succeed(&context.workspace.join("testbed/fuzz"), &check),
-    );
+    outcome.add("cargo fmt of the fuzz targets", succeed(&context.workspace.join("testbed/fuzz"), &check));
     outcome
 }
 
 pub fn clippy(context: &TestRunContext) -> SuiteOutcome {
-    let arguments = [
-        "clippy",
-        "--profile",
-        &current_profile(),
-        "--workspace",
-        "--all-targets",
-        "--",
-        "-D",
-        "warnings",
-    ];
+    let arguments =
+        ["clippy", "--profile", &current_profile(), "--workspace", "--all-targets", "--", "-D", "warnings"];
     SuiteOutcome::single("cargo clippy", succeed(&context.workspace, &arguments))
 }
 

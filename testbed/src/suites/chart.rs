@@ -22,51 +22,31 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         Err(error) => return SuiteOutcome::single("helm", Err(error.to_string())),
     };
     context.with_node(|node| {
-        let chart = HelmChart {
-            chart: context.workspace.join("helm"),
-            programs: programs.clone(),
-        };
+        let chart = HelmChart { chart: context.workspace.join("helm"), programs: programs.clone() };
         let tests: [(&str, &dyn Fn() -> Result<()>); 11] = [
             ("helm lint passes with Helm 3 and 4", &|| chart.lint()),
-            (
-                "rendering is reproducible, and the same with Helm 3 and 4",
-                &|| chart.renders_deterministically(),
-            ),
+            ("rendering is reproducible, and the same with Helm 3 and 4", &|| {
+                chart.renders_deterministically()
+            }),
             ("the manifests are valid for Kubernetes", &|| chart.validate()),
-            ("the manifests are consistent with each other", &|| {
-                chart.objects_are_consistent()
-            }),
-            ("the PodDisruptionBudget protects the quorum", &|| {
-                chart.protects_quorum()
-            }),
-            ("only keys that need a restart replace the pods", &|| {
-                chart.restarts_for_restart_keys()
-            }),
-            ("the requests follow the packet threads", &|| {
-                chart.requests_follow_threads()
-            }),
+            ("the manifests are consistent with each other", &|| chart.objects_are_consistent()),
+            ("the PodDisruptionBudget protects the quorum", &|| chart.protects_quorum()),
+            ("only keys that need a restart replace the pods", &|| chart.restarts_for_restart_keys()),
+            ("the requests follow the packet threads", &|| chart.requests_follow_threads()),
             ("single sign-on and token limits reach the configuration", &|| {
                 chart.renders_sign_on_and_token_limits()
             }),
             ("NET_RAW only where it is used", &|| chart.adds_net_raw()),
-            ("invalid values are rejected with a clear error", &|| {
-                chart.reports_invalid_values()
-            }),
-            ("the example values in the manual are valid", &|| {
-                chart.renders_manual_example()
-            }),
+            ("invalid values are rejected with a clear error", &|| chart.reports_invalid_values()),
+            ("the example values in the manual are valid", &|| chart.renders_manual_example()),
         ];
         let mut outcome = SuiteOutcome::default();
         for (name, test) in tests {
             outcome.add(name, test().map_err(|error| error.to_string()));
         }
-        let left = chart
-            .leaves_finalization_to_operator()
-            .map_err(|error| error.to_string());
+        let left = chart.leaves_finalization_to_operator().map_err(|error| error.to_string());
         outcome.add("the operator decides about finalization", left);
-        let taken = chart
-            .config_is_accepted_by(node)
-            .map_err(|error| error.to_string());
+        let taken = chart.config_is_accepted_by(node).map_err(|error| error.to_string());
         outcome.add("holdfast accepts the rendered configuration", taken);
         outcome
     })
@@ -150,9 +130,7 @@ impl HelmChart {
             let mut values = values();
             (values["replicas"], values["witnesses"]) = (json!(replicas), json!([]));
             let objects = self.objects(&values)?;
-            let budget = objects
-                .iter()
-                .find(|object| object["kind"] == "PodDisruptionBudget");
+            let budget = objects.iter().find(|object| object["kind"] == "PodDisruptionBudget");
             let allowed = budget.map(|budget| &budget["spec"]["maxUnavailable"]);
             expect_that(allowed == Some(&json!(expected)), || {
                 format!("{replicas} members may lose {allowed:?}")
@@ -164,14 +142,8 @@ impl HelmChart {
     fn leaves_finalization_to_operator(&self) -> Result<()> {
         let mut values = values();
         let mut runs = self.objects(&values)?;
-        runs.retain(|object| {
-            ["StatefulSet", "Job", "Pod"]
-                .iter()
-                .any(|kind| object["kind"] == *kind)
-        });
-        expect_that(!json!(runs).to_string().contains("finalize"), || {
-            "a hook or a pod finalizes".into()
-        })?;
+        runs.retain(|object| ["StatefulSet", "Job", "Pod"].iter().any(|kind| object["kind"] == *kind));
+        expect_that(!json!(runs).to_string().contains("finalize"), || "a hook or a pod finalizes".into())?;
         values["config"]["node"] = json!({ "auto_finalize": "never" });
         let changed = self.objects(&values)?;
         expect_that(json!(changed).to_string().contains("auto_finalize = "), || {
@@ -184,11 +156,7 @@ impl HelmChart {
 
     /// Renders the members' StatefulSet with these values of `--set`.
     fn members(&self, settings: &str) -> Result<String> {
-        self.render(
-            "helm",
-            &values(),
-            &["--show-only", "templates/members.yaml", "--set", settings],
-        )
+        self.render("helm", &values(), &["--show-only", "templates/members.yaml", "--set", settings])
     }
 
     fn restarts_for_restart_keys(&self) -> Result<()> {
@@ -200,9 +168,7 @@ impl HelmChart {
             ("config.cluster.ride_through=false", false),
         ] {
             let restarts = self.members(setting)? != before;
-            expect_that(restarts == expected, || {
-                format!("{setting} restarts the pods: {restarts}")
-            })?;
+            expect_that(restarts == expected, || format!("{setting} restarts the pods: {restarts}"))?;
         }
         Ok(())
     }
@@ -211,11 +177,7 @@ impl HelmChart {
         for (settings, cpu, memory) in [
             ("config.node.shards=0", "1", "1024Mi"),
             ("config.node.shards=64", "16", "1920Mi"),
-            (
-                "resources.limits.cpu=16,resources.limits.memory=8Gi",
-                "4",
-                "1152Mi",
-            ),
+            ("resources.limits.cpu=16,resources.limits.memory=8Gi", "4", "1152Mi"),
             (
                 "config.node.shards=64,resources.limits.cpu=2500m,resources.limits.memory=1.5Gi",
                 "2500m",
@@ -224,10 +186,9 @@ impl HelmChart {
             ("config.node.shards=64,resources.requests.memory=9Gi", "16", "9Gi"),
         ] {
             let text = self.members(settings)?.replace([' ', '"'], "");
-            expect_that(
-                text.contains(&format!("requests:\ncpu:{cpu}\nmemory:{memory}\n")),
-                || format!("{settings} does not request {cpu} and {memory}"),
-            )?;
+            expect_that(text.contains(&format!("requests:\ncpu:{cpu}\nmemory:{memory}\n")), || {
+                format!("{settings} does not request {cpu} and {memory}")
+            })?;
         }
         Ok(())
     }
@@ -240,10 +201,7 @@ impl HelmChart {
             (json!({"lac": lac(json!([2, 3]))}), true),
             (json!({"lac": lac(json!([3])), "l2tp": {"over_ip": false}}), false),
             (json!({"site": site}), true),
-            (
-                json!({"pseudowire": [{"name": "w", "trunk": "eth3", "signalling": "static"}]}),
-                true,
-            ),
+            (json!({"pseudowire": [{"name": "w", "trunk": "eth3", "signalling": "static"}]}), true),
         ];
         for (sections, expected) in cases {
             let mut values = values();
@@ -260,18 +218,14 @@ impl HelmChart {
     /// difference.
     fn renders_deterministically(&self) -> Result<()> {
         let first = self.render("helm", &values(), &[])?;
-        expect_that(first == self.render("helm", &values(), &[])?, || {
-            "two renderings differ".into()
-        })?;
+        expect_that(first == self.render("helm", &values(), &[])?, || "two renderings differ".into())?;
         let sorted = |text: String| {
             let mut parts: Vec<String> = text.split("\n---\n").map(|part| part.trim().to_owned()).collect();
             parts.sort();
             parts
         };
         let of_helm3 = self.render("helm3", &values(), &[])?;
-        expect_that(sorted(first) == sorted(of_helm3), || {
-            "Helm 3 and 4 render differently".into()
-        })
+        expect_that(sorted(first) == sorted(of_helm3), || "Helm 3 and 4 render differently".into())
     }
 
     /// Validates the manifests against the Kubernetes schemas. Omits the Prometheus Operator's resources,
@@ -288,13 +242,7 @@ impl HelmChart {
         for version in VERSIONS {
             finish(
                 self.python()
-                    .args([
-                        "-m",
-                        "kubernetes_validate",
-                        "--strict",
-                        "--kubernetes-version",
-                        version,
-                    ])
+                    .args(["-m", "kubernetes_validate", "--strict", "--kubernetes-version", version])
                     .arg(file.path()),
             )?;
         }
@@ -304,9 +252,8 @@ impl HelmChart {
     fn objects_are_consistent(&self) -> Result<()> {
         let objects = self.objects(&values())?;
         let of = |kind: &str| {
-            let found = objects
-                .iter()
-                .find(|object| object["kind"] == kind && object["metadata"]["name"] == "lns");
+            let found =
+                objects.iter().find(|object| object["kind"] == kind && object["metadata"]["name"] == "lns");
             found.ok_or_else(|| Error::unmet(format!("there is no {kind} lns")))
         };
         let (members, service, budget) = (of("StatefulSet")?, of("Service")?, of("PodDisruptionBudget")?);
@@ -317,20 +264,15 @@ impl HelmChart {
             &budget["spec"]["selector"]["matchLabels"],
             &of("ServiceMonitor")?["spec"]["selector"]["matchLabels"],
         ] {
-            expect_that(selector == labels, || {
-                format!("{selector} does not select {labels}")
-            })?;
+            expect_that(selector == labels, || format!("{selector} does not select {labels}"))?;
         }
-        expect_that(
-            budget["spec"]["maxUnavailable"] == 1 && members["spec"]["replicas"] == 5,
-            || "one of five members may be unavailable".into(),
-        )?;
+        expect_that(budget["spec"]["maxUnavailable"] == 1 && members["spec"]["replicas"] == 5, || {
+            "one of five members may be unavailable".into()
+        })?;
         expect_that(service["spec"]["clusterIP"] == "None", || {
             "LAC traffic must not go through a Service".into()
         })?;
-        let text = of("ConfigMap")?["data"]["holdfast.toml"]
-            .as_str()
-            .unwrap_or_default();
+        let text = of("ConfigMap")?["data"]["holdfast.toml"].as_str().unwrap_or_default();
         let count = |what: &str| text.matches(what).count();
         expect_that(
             count("[[member]]") == 5 && count("witness = true") == 1 && text.contains("lns-4.lns:1710"),
@@ -339,21 +281,15 @@ impl HelmChart {
         expect_that(text.contains("\nfast_path = [\"eth1\",\"eth2\"]\n"), || {
             format!("fastPathInterfaces has no effect:\n{text}")
         })?;
-        let web = objects
-            .iter()
-            .find(|object| object["metadata"]["name"] == "lns-web");
-        let is_mounted = members["spec"]["template"]["spec"]["volumes"]
-            .to_string()
-            .contains("console-tls");
+        let web = objects.iter().find(|object| object["metadata"]["name"] == "lns-web");
+        let is_mounted = members["spec"]["template"]["spec"]["volumes"].to_string().contains("console-tls");
         expect_that(
             web.is_some_and(|web| web["spec"]["selector"] == *labels)
                 && is_mounted
                 && text.contains("web-tls.pem"),
             || format!("web.tlsSecret has no effect:\n{text}"),
         )?;
-        let strays = objects
-            .iter()
-            .filter(|object| object["kind"] == "Pod" || object["kind"] == "Job");
+        let strays = objects.iter().filter(|object| object["kind"] == "Pod" || object["kind"] == "Job");
         for stray in strays {
             let own = match stray["kind"] == "Job" {
                 true => &stray["spec"]["template"]["metadata"]["labels"],
@@ -385,15 +321,9 @@ impl HelmChart {
         let map = objects
             .iter()
             .find(|object| object["kind"] == "ConfigMap" && object["metadata"]["name"] == "lns");
-        let text = map
-            .and_then(|map| map["data"]["holdfast.toml"].as_str())
-            .unwrap_or_default();
+        let text = map.and_then(|map| map["data"]["holdfast.toml"].as_str()).unwrap_or_default();
         let dir = tempfile::tempdir().map_err(|source| Error::io("configuration", source))?;
-        for (name, text) in [
-            ("holdfast.toml", text),
-            ("carrier", "its secret\n"),
-            ("radius", "its secret"),
-        ] {
+        for (name, text) in [("holdfast.toml", text), ("carrier", "its secret\n"), ("radius", "its secret")] {
             let file = dir.path().join(name);
             fs::write(&file, text).map_err(|source| Error::io(&file, source))?;
         }
@@ -406,21 +336,14 @@ impl HelmChart {
                 .stdin(Stdio::null()),
         )?;
         // During `helm upgrade`, the pods of the previous release read the new configuration too.
-        expect_that(!check.contains("rollback"), || {
-            format!("the chart sets a new key: {check}")
-        })?;
-        expect_that(check.contains("no errors") && check.contains("5 members"), || {
-            check
-        })
+        expect_that(!check.contains("rollback"), || format!("the chart sets a new key: {check}"))?;
+        expect_that(check.contains("no errors") && check.contains("5 members"), || check)
     }
 
     /// Renders the first example values of `docs/kubernetes.md`.
     fn renders_manual_example(&self) -> Result<()> {
         let page = include_str!("../../../docs/kubernetes.md");
-        let values = page
-            .split("```yaml\n")
-            .nth(1)
-            .and_then(|rest| rest.split("```").next());
+        let values = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
         let file = tempfile::NamedTempFile::new().map_err(|source| Error::io("values", source))?;
         fs::write(file.path(), values.unwrap_or_default())
             .map_err(|source| Error::io(file.path(), source))?;
@@ -446,19 +369,13 @@ impl HelmChart {
             ),
             ("test=null", &["missing propert", "test"]),
             ("config.http.listen={0.0.0.0:80}", &["/config", "http"]),
-            (
-                "config.tun.fast_path={eth3}",
-                &["fastPathInterfaces and config.tun.fast_path"],
-            ),
+            ("config.tun.fast_path={eth3}", &["fastPathInterfaces and config.tun.fast_path"]),
             ("web.tlsSecret=", &["web.tlsSecret is missing"]),
             ("fullname=x", &["fullname"]),
             ("witnesses={7}", &["member 7 does not exist"]),
             ("lostNodes={lns 2}", &["/lostNodes/0", "lns 2"]),
             ("secrets=", &["`secrets` is empty", "config.lac[0].secret_file"]),
-            (
-                "certificates.source=cert-manager",
-                &["certificates.issuer.name is missing"],
-            ),
+            ("certificates.source=cert-manager", &["certificates.issuer.name is missing"]),
         ];
         for (bad_value, words) in bad_values {
             let error = match self.render("helm", &values(), &["--set", bad_value]) {
@@ -466,9 +383,7 @@ impl HelmChart {
                 Err(error) => error.to_string(),
             };
             if let Some(missing) = words.iter().find(|word| !error.contains(**word)) {
-                return Err(Error::unmet(format!(
-                    "{bad_value}: the error lacks {missing:?}: {error}"
-                )));
+                return Err(Error::unmet(format!("{bad_value}: the error lacks {missing:?}: {error}")));
             }
         }
         Ok(())

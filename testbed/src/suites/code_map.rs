@@ -61,9 +61,7 @@ fn documented(page: &str) -> CrateDependencyMap {
         [directory, _, uses] => Some((quoted(directory).pop_first()?, quoted(uses))),
         _ => None,
     };
-    let section = page
-        .split("\n## ")
-        .find(|section| section.starts_with("Code map"));
+    let section = page.split("\n## ").find(|section| section.starts_with("Code map"));
     section.into_iter().flat_map(str::lines).filter_map(row).collect()
 }
 
@@ -77,9 +75,7 @@ fn actual(workspace: &Path) -> Result<CrateDependencyMap, String> {
         let directory = relative(workspace, package.manifest_path.parent()?);
         Some((directory, package.dependencies.iter().filter_map(name).collect()))
     };
-    let own = packages
-        .iter()
-        .filter(|package| package.name.starts_with("holdfast"));
+    let own = packages.iter().filter(|package| package.name.starts_with("holdfast"));
     Ok(own.filter_map(row).collect())
 }
 
@@ -92,9 +88,7 @@ mod tests {
 
     fn map(rows: &[(&str, &[&str])]) -> CrateDependencyMap {
         let names = |uses: &[&str]| uses.iter().map(|name| (*name).to_owned()).collect();
-        rows.iter()
-            .map(|(directory, uses)| ((*directory).to_owned(), names(uses)))
-            .collect()
+        rows.iter().map(|(directory, uses)| ((*directory).to_owned(), names(uses))).collect()
     }
 
     #[test]

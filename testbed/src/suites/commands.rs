@@ -21,15 +21,8 @@ const LONG_CHAOS_TIMEOUT: Duration = Duration::from_secs(2400);
 const SOAK_TIMEOUT: Duration = Duration::from_secs(4500);
 /// One scenario for each lab topology, with FRR as the routers.
 const WITH_FRR: &[&str] = &["chaos", "kill-owner", "core-link", "--routers", "frr"];
-const WITH_L2TPV3: &[&str] = &[
-    "chaos",
-    "burst-kill",
-    "stop-owner",
-    "partition-owner",
-    "--l2tpv3",
-    "udp",
-    "--sequencing",
-];
+const WITH_L2TPV3: &[&str] =
+    &["chaos", "burst-kill", "stop-owner", "partition-owner", "--l2tpv3", "udp", "--sequencing"];
 /// Quorum loss with two survivors of five nodes, and with L2TPv3 message digests.
 const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
 const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
@@ -41,10 +34,7 @@ pub fn demo(context: &TestRunContext) -> SuiteOutcome {
         let play = |arguments: &[&str]| succeed(&mut testbed_command(node, arguments), DEMO_TIMEOUT);
         let mut outcome = SuiteOutcome::single("demo --one", play(&["demo", "--one"]));
         outcome.add("demo", play(&["demo", "--outage", "10"]));
-        outcome.add(
-            "demo --console",
-            play(&["demo", "--console", "--stop-after", "1"]),
-        );
+        outcome.add("demo --console", play(&["demo", "--console", "--stop-after", "1"]));
         outcome
     })
 }
@@ -52,11 +42,8 @@ pub fn demo(context: &TestRunContext) -> SuiteOutcome {
 /// Runs the simulation with new random seeds. It prints the first seed, and the command that reproduces a
 /// failure.
 pub fn sim(context: &TestRunContext) -> SuiteOutcome {
-    let (seeds, seconds, limit) = if context.long {
-        ("10000", "900", LONG_SIM_TIMEOUT)
-    } else {
-        ("300", SIM_SECONDS, SIM_TIMEOUT)
-    };
+    let (seeds, seconds, limit) =
+        if context.long { ("10000", "900", LONG_SIM_TIMEOUT) } else { ("300", SIM_SECONDS, SIM_TIMEOUT) };
     let mut command = Command::new(current_executable());
     command.args(["sim", "--seeds", seeds, "--threads", "2", "--seconds", seconds]);
     SuiteOutcome::single("sim", succeed(&mut command, limit))
@@ -71,11 +58,7 @@ pub fn restart(context: &TestRunContext) -> SuiteOutcome {
             let storm = scope.spawn(|| play("storm"));
             let mut outcome = SuiteOutcome::default();
             others.iter().for_each(|moment| outcome.merge(play(moment)));
-            outcome.merge(
-                storm
-                    .join()
-                    .expect("a failing scenario returns an error instead of panicking"),
-            );
+            outcome.merge(storm.join().expect("a failing scenario returns an error instead of panicking"));
             outcome
         })
     })
@@ -87,23 +70,14 @@ pub fn chaos(context: &TestRunContext) -> SuiteOutcome {
     if context.long {
         return context.with_node(|node| {
             let play = |arguments: &[&str]| {
-                context.progress.step(&arguments.join(" "), || {
-                    scenarios(node, arguments, LONG_CHAOS_TIMEOUT)
-                })
+                context.progress.step(&arguments.join(" "), || scenarios(node, arguments, LONG_CHAOS_TIMEOUT))
             };
-            let soak = || {
-                context
-                    .progress
-                    .step("chaos soak", || scenarios(node, &["chaos", "soak"], SOAK_TIMEOUT))
-            };
+            let soak =
+                || context.progress.step("chaos soak", || scenarios(node, &["chaos", "soak"], SOAK_TIMEOUT));
             let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
-            each.chain(
-                [WITH_FRR, WITH_L2TPV3, NO_QUORUM_OF_FIVE, NO_QUORUM_L2TPV3]
-                    .into_iter()
-                    .map(play),
-            )
-            .chain(std::iter::once_with(soak))
-            .collect()
+            each.chain([WITH_FRR, WITH_L2TPV3, NO_QUORUM_OF_FIVE, NO_QUORUM_L2TPV3].into_iter().map(play))
+                .chain(std::iter::once_with(soak))
+                .collect()
         });
     }
     let arguments = [
@@ -144,10 +118,7 @@ fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> SuiteOutcome {
             outcome.add(line.trim(), Ok(()));
         } else if let Some(failed) = line.strip_prefix("FAIL ") {
             // Put the scenario's own lines first, because the summary shows the start of the error.
-            let details = transcript
-                .lines()
-                .skip(at + 1)
-                .take_while(|line| line.starts_with(' '));
+            let details = transcript.lines().skip(at + 1).take_while(|line| line.starts_with(' '));
             let own: Vec<_> = std::iter::once(line).chain(details).collect();
             outcome.add(
                 failed.split(':').next().unwrap_or(failed),
@@ -167,9 +138,7 @@ pub fn succeed(command: &mut Command, limit: Duration) -> Result<(), String> {
         (true, transcript) => {
             // The last lines are the command's own summary.
             let lines: Vec<_> = transcript.lines().collect();
-            lines[lines.len().saturating_sub(4)..]
-                .iter()
-                .for_each(|line| println!("    {line}"));
+            lines[lines.len().saturating_sub(4)..].iter().for_each(|line| println!("    {line}"));
             Ok(())
         }
         (false, transcript) => Err(transcript),

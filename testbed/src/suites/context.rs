@@ -31,9 +31,7 @@ impl TestRunContext {
     /// The result of work that is done once in a run, by the first suite that needs it.
     pub fn once<T: Serialize + DeserializeOwned>(&self, name: &str, work: impl FnOnce() -> T) -> T {
         let path = self.scratch.join(format!("once-{name}.json"));
-        let stored = fs::read(&path)
-            .ok()
-            .and_then(|json| serde_json::from_slice(&json).ok());
+        let stored = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok());
         stored.unwrap_or_else(|| {
             let result = work();
             let json = serde_json::to_vec(&result).expect("serializable");

@@ -60,9 +60,7 @@ struct Package {
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let packages = toolchain::metadata::<CargoMetadata>(&context.workspace).map(|metadata| {
         let others = metadata.packages.into_iter();
-        others
-            .filter(|package| package.source.is_some())
-            .collect::<Vec<_>>()
+        others.filter(|package| package.source.is_some()).collect::<Vec<_>>()
     });
     match packages {
         Err(error) => SuiteOutcome::single("cargo metadata", Err(error)),
@@ -98,20 +96,15 @@ fn versions(packages: &[Package]) -> Result<(), String> {
         known.any(|(earlier, begins, _)| *earlier == name && version.starts_with(begins))
     };
     let twice = all.iter().filter_map(|(name, versions)| {
-        let unknown: Vec<&str> = versions
-            .iter()
-            .filter(|version| !is_known(name, version))
-            .copied()
-            .collect();
+        let unknown: Vec<&str> =
+            versions.iter().filter(|version| !is_known(name, version)).copied().collect();
         (unknown.len() > 1).then(|| format!("{name}: {}", unknown.join(", ")))
     });
     let has = |name: &str, begins: &str| {
         let versions = all.get(name).into_iter().flatten();
         versions.clone().count() > 1 && versions.into_iter().any(|version| version.starts_with(begins))
     };
-    let stale = ALLOWED_DUPLICATES
-        .iter()
-        .filter(|(name, begins, _)| !has(name, begins));
+    let stale = ALLOWED_DUPLICATES.iter().filter(|(name, begins, _)| !has(name, begins));
     let stale = stale.map(|(name, begins, dependent)| {
         format!("{name} {begins} is no longer wanted by {dependent}: remove it from this list")
     });
@@ -131,12 +124,7 @@ mod tests {
     use super::*;
 
     fn package(name: &str, version: &str, license: Option<&str>) -> Package {
-        Package {
-            name: name.into(),
-            version: version.into(),
-            license: license.map(Into::into),
-            source: None,
-        }
+        Package { name: name.into(), version: version.into(), license: license.map(Into::into), source: None }
     }
 
     #[test]
@@ -159,9 +147,6 @@ mod tests {
         let twice = [package("new", "1.0.0", None), package("new", "2.0.0", None)];
         let error = versions(&twice).expect_err("twice");
         assert!(error.contains("new: 1.0.0, 2.0.0"), "{error}");
-        assert!(
-            error.contains("no longer wanted"),
-            "stale entries are reported: {error}"
-        );
+        assert!(error.contains("no longer wanted"), "stale entries are reported: {error}");
     }
 }

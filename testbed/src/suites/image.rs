@@ -30,18 +30,13 @@ struct CapabilityCase {
     fast_path: &'static [&'static str],
 }
 
-const MINIMAL_CAPABILITIES: CapabilityCase = CapabilityCase {
-    capabilities: &["CAP_NET_ADMIN"],
-    fast_path: &["CAP_BPF and CAP_PERFMON are missing"],
-};
+const MINIMAL_CAPABILITIES: CapabilityCase =
+    CapabilityCase { capabilities: &["CAP_NET_ADMIN"], fast_path: &["CAP_BPF and CAP_PERFMON are missing"] };
 const CHART_CAPABILITIES: CapabilityCase = CapabilityCase {
     capabilities: &["CAP_NET_ADMIN", "CAP_BPF", "CAP_PERFMON"],
     // The second reason applies if the host has loaded the iptables module. Both show that the kernel has
     // accepted the XDP program.
-    fast_path: &[
-        "no subscriber is online",
-        "iptables-legacy rules are assumed to exist",
-    ],
+    fast_path: &["no subscriber is online", "iptables-legacy rules are assumed to exist"],
 };
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
@@ -74,25 +69,17 @@ fn serves(program: &Path, case: &CapabilityCase) -> Result<()> {
     prepare(dir, &bundle.join("config.json"), case)?;
     let name = format!("hf-{}", std::process::id());
     let mut runc = Command::new("runc");
-    runc.args(["run", "--bundle"])
-        .arg(&bundle)
-        .arg(&name)
-        .stdin(Stdio::null());
+    runc.args(["run", "--bundle"]).arg(&bundle).arg(&name).stdin(Stdio::null());
     let log = fs::File::create(dir.join("log")).map_err(|source| Error::io("log", source))?;
-    runc.stdout(log.try_clone().map_err(|source| Error::io("log", source))?)
-        .stderr(log);
+    runc.stdout(log.try_clone().map_err(|source| Error::io("log", source))?).stderr(log);
     let mut container = ProcessGroup::spawn(&mut runc)?;
     let result = check_container(&name, case);
     let _ = finish(Command::new("runc").args(["kill", &name, "TERM"]));
     let ended = container.wait(TIMEOUT);
     let _ = finish(Command::new("runc").args(["delete", "--force", &name]));
     let log = fs::read_to_string(dir.join("log")).unwrap_or_default();
-    let ended = result
-        .and(ended)
-        .map_err(|error| Error::unmet(format!("{error}\n{log}")))?;
-    expect_that(ended.success(), || {
-        format!("the container exited with {ended}\n{log}")
-    })
+    let ended = result.and(ended).map_err(|error| Error::unmet(format!("{error}\n{log}")))?;
+    expect_that(ended.success(), || format!("the container exited with {ended}\n{log}"))
 }
 
 /// Edits the runc configuration to resemble a pod, with the configuration and data mounted from the host.
@@ -100,10 +87,8 @@ fn prepare(dir: &Path, config: &Path, case: &CapabilityCase) -> Result<()> {
     let text = fs::read(config).map_err(|source| Error::io(config, source))?;
     let mut all: Value = serde_json::from_slice(&text).map_err(Error::unmet)?;
     let mounts = all["mounts"].as_array().into_iter().flatten();
-    let mut mounts: Vec<Value> = mounts
-        .filter(|mount| mount["destination"] != "/sys/fs/cgroup")
-        .cloned()
-        .collect();
+    let mut mounts: Vec<Value> =
+        mounts.filter(|mount| mount["destination"] != "/sys/fs/cgroup").cloned().collect();
     for path in ["etc/holdfast", "var/lib/holdfast", "run/holdfast"] {
         let source = dir.join(path.replace('/', "-"));
         let created = fs::create_dir(&source).and_then(|()| match path {
@@ -155,13 +140,9 @@ fn check_container(name: &str, case: &CapabilityCase) -> Result<()> {
         format!("the container has no TUN interface: {}", status["tun"])
     })?;
     let said = &status["fast_path"]["text"];
-    let reason = said
-        .as_str()
-        .and_then(|text| text.strip_prefix("off: "))
-        .unwrap_or_default();
-    expect_that(
-        case.fast_path.iter().any(|start| reason.starts_with(start)),
-        || format!("the fast path status is {said}"),
-    )?;
+    let reason = said.as_str().and_then(|text| text.strip_prefix("off: ")).unwrap_or_default();
+    expect_that(case.fast_path.iter().any(|start| reason.starts_with(start)), || {
+        format!("the fast path status is {said}")
+    })?;
     inside(&["/usr/bin/bird", "--version"]).map(drop)
 }

@@ -45,35 +45,22 @@ fn is_complete(sources: &Path, repository: &Path, node: &Path) -> Result<(), Str
     run(git.args(["clone", "--quiet"]).args([repository, clone.path()]))
         .map_err(|error| error.to_string())?;
     let mut tree = cargo();
-    tree.args(["tree", "--locked", "--package", "holdfast"])
-        .current_dir(clone.path());
+    tree.args(["tree", "--locked", "--package", "holdfast"]).current_dir(clone.path());
     run(&mut tree).map_err(|error| error.to_string())?;
     let inputs = fs::read_to_string(node.with_extension("d"))
         .map_err(|error| format!("cargo's list of inputs: {error}"))?;
     // Cargo writes a space in a path as a backslash and a space.
     let inputs = inputs.replace("\\ ", "\0");
-    let inputs = inputs
-        .split_whitespace()
-        .skip(1)
-        .map(|path| PathBuf::from(path.replace('\0', " ")));
+    let inputs = inputs.split_whitespace().skip(1).map(|path| PathBuf::from(path.replace('\0', " ")));
     let own: Vec<_> = inputs
         .filter(|path| path.is_file() && !path.starts_with(target_dir()))
         .filter_map(|path| {
-            Some(
-                path.canonicalize()
-                    .ok()?
-                    .strip_prefix(sources.canonicalize().ok()?)
-                    .ok()?
-                    .to_owned(),
-            )
+            Some(path.canonicalize().ok()?.strip_prefix(sources.canonicalize().ok()?).ok()?.to_owned())
         })
         .filter(|path| !path.starts_with(".git"))
         .collect();
     match own.iter().find(|path| !clone.path().join(path).is_file()) {
-        Some(missing) => Err(format!(
-            "git ignores {}, which the build needs",
-            missing.display()
-        )),
+        Some(missing) => Err(format!("git ignores {}, which the build needs", missing.display())),
         None if own.is_empty() => Err("cargo lists no source file as an input of holdfast".to_owned()),
         None => Ok(()),
     }
@@ -84,23 +71,17 @@ fn snapshot_repository(sources: &Path, repository: &Path) -> Result<PathBuf, Str
     fs::create_dir_all(repository).map_err(|error| format!("{}: {error}", repository.display()))?;
     let git = |arguments: &[&str]| {
         let mut command = Command::new("git");
-        command
-            .arg("--git-dir")
-            .arg(repository.join(".git"))
-            .arg("--work-tree")
-            .arg(sources)
-            .args(["-c", "user.name=test", "-c", "user.email=test@localhost"]);
+        command.arg("--git-dir").arg(repository.join(".git")).arg("--work-tree").arg(sources).args([
+            "-c",
+            "user.name=test",
+            "-c",
+            "user.email=test@localhost",
+        ]);
         run(command.args(arguments)).map_err(|error| error.to_string())
     };
     git(&["init", "--quiet"])?;
     git(&["add", "--all"])?;
-    git(&[
-        "commit",
-        "--quiet",
-        "--allow-empty",
-        "--message",
-        "The sources as they are",
-    ])?;
+    git(&["commit", "--quiet", "--allow-empty", "--message", "The sources as they are"])?;
     Ok(repository.to_owned())
 }
 
@@ -109,9 +90,7 @@ fn snapshot_repository(sources: &Path, repository: &Path) -> Result<PathBuf, Str
 /// where cargo detects changes.
 fn install(sources: &Path, repository: &Path, to: &Path) -> Result<PathBuf, String> {
     let mut build = cargo();
-    build
-        .args(["build", "--package", "holdfast", "--profile", &current_profile()])
-        .current_dir(sources);
+    build.args(["build", "--package", "holdfast", "--profile", &current_profile()]).current_dir(sources);
     succeed(&mut build, BUILD_TIMEOUT)?;
     let mut command = cargo();
     command

@@ -26,31 +26,18 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         };
         let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
             ("kills and upgrades under load", &restarts),
-            ("accounting stays correct across restarts", &|| {
-                billing::stops_match_traffic(node)
-            }),
-            ("sessions change under load", &|| {
-                session_changes::under_load(node)
-            }),
+            ("accounting stays correct across restarts", &|| billing::stops_match_traffic(node)),
+            ("sessions change under load", &|| session_changes::under_load(node)),
             ("protected addresses stay protected across a restart", &|| {
                 standalone::protection_survives_restart(node)
             }),
-            ("a restart withdraws only stale routes", &|| {
-                standalone::routes_stay_announced(node)
+            ("a restart withdraws only stale routes", &|| standalone::routes_stay_announced(node)),
+            ("forwarding ends if the daemon does not come back", &|| standalone::linger_expires(node)),
+            ("commands and configuration changes release the keeper's resources", &|| {
+                standalone::resources_are_released(node)
             }),
-            ("forwarding ends if the daemon does not come back", &|| {
-                standalone::linger_expires(node)
-            }),
-            (
-                "commands and configuration changes release the keeper's resources",
-                &|| standalone::resources_are_released(node),
-            ),
-            ("a killed cluster member keeps forwarding", &|| {
-                member::forwards_after_kill(node)
-            }),
-            ("a removed member leaves no fast path behind", &|| {
-                member::removed(node)
-            }),
+            ("a killed cluster member keeps forwarding", &|| member::forwards_after_kill(node)),
+            ("a removed member leaves no fast path behind", &|| member::removed(node)),
         ];
         let rollback = || {
             let previous = node_program::build_release(node_program::PREVIOUS_RELEASE);

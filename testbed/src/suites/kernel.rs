@@ -16,39 +16,24 @@ use super::{SuiteOutcome, TestRunContext};
 
 const OBJECT: &str = "fast.bpf.o";
 /// The compiler and the headers. Those of another release produce another object.
-const TOOLCHAIN: &[&str] = &[
-    "clang-14",
-    "llvm-14",
-    "libclang-common-14-dev",
-    "libbpf-dev",
-    "linux-libc-dev",
-];
+const TOOLCHAIN: &[&str] = &["clang-14", "llvm-14", "libclang-common-14-dev", "libbpf-dev", "linux-libc-dev"];
 
 /// The crate whose unit tests run here.
 const CRATE: &str = "node/io";
 const ALL_TESTS: &[&str] = &["xdp::"];
 /// The tests that run without `--long`: those showing that the verifier accepts the program and that it
 /// forwards correctly, and those that the host's kernel may be unable to run.
-const QUICK_TESTS: &[&str] = &[
-    "both_paths_produce_the_same_bytes",
-    "reaches_the_ring",
-    "part_of_a_rate_applies",
-    "::debian_kernel::",
-];
+const QUICK_TESTS: &[&str] =
+    &["both_paths_produce_the_same_bytes", "reaches_the_ring", "part_of_a_rate_applies", "::debian_kernel::"];
 /// All tests take about twelve minutes of CPU time.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let run = run_tests(context);
-    let mut outcome = run.map_or_else(
-        |error| SuiteOutcome::single("an emulated machine", Err(error)),
-        |run| run.outcome(),
-    );
+    let mut outcome =
+        run.map_or_else(|error| SuiteOutcome::single("an emulated machine", Err(error)), |run| run.outcome());
     let compared = check_committed_object(&context.workspace.join("node/bpf"));
-    outcome.add(
-        "the committed BPF object matches its source",
-        compared.map_err(|error| error.to_string()),
-    );
+    outcome.add("the committed BPF object matches its source", compared.map_err(|error| error.to_string()));
     outcome
 }
 
@@ -58,9 +43,7 @@ fn check_committed_object(dir: &Path) -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let object = scratch.path().join(OBJECT);
     holdfast_host::command::run(
-        Command::new(dir.join("build.sh"))
-            .arg(&object)
-            .env("TOOLCHAIN", &toolchain),
+        Command::new(dir.join("build.sh")).arg(&object).env("TOOLCHAIN", &toolchain),
     )?;
     match fs::read(object)? == fs::read(dir.join(OBJECT))? {
         true => Ok(()),
@@ -77,12 +60,8 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
     if !built.success {
         return Ok(built);
     }
-    let program = programs
-        .iter()
-        .find(|program| program.crate_dir.ends_with(CRATE) && program.is_library);
-    let tests = &program
-        .ok_or(format!("cargo built no unit tests of {CRATE}"))?
-        .file;
+    let program = programs.iter().find(|program| program.crate_dir.ends_with(CRATE) && program.is_library);
+    let tests = &program.ok_or(format!("cargo built no unit tests of {CRATE}"))?.file;
     let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
     let machine = BootFiles::prepare().map_err(|error| error.to_string())?;
     let machine = machine.with_modules(&["drivers/net/vrf"]);
@@ -95,13 +74,8 @@ fn run_tests(context: &TestRunContext) -> Result<TestRun, String> {
 /// The machine's exit status does not depend on the tests, so their output decides. Each of the name filters must have
 /// selected a test: otherwise a renamed test would stop running unnoticed.
 fn parse_test_output((ended, transcript): (bool, String), filters: &[&str]) -> TestRun {
-    let has_passed = transcript
-        .lines()
-        .any(|line| line.starts_with("test result: ok."));
-    let mut run = TestRun {
-        success: true,
-        ..TestRun::default()
-    };
+    let has_passed = transcript.lines().any(|line| line.starts_with("test result: ok."));
+    let mut run = TestRun { success: true, ..TestRun::default() };
     run.add_output((ended && has_passed, transcript));
     for filter in filters {
         let mut passed = run.verdicts.iter().filter(|(_, verdict)| *verdict == "ok");

@@ -15,21 +15,9 @@ use super::parallel::{LabTest, run_all};
 use super::{SuiteOutcome, TestRunContext};
 
 const TESTS: &[LabTest] = &[
-    LabTest {
-        name: "dial, hang up, dial again",
-        guests: 2,
-        run: dial_and_redial,
-    },
-    LabTest {
-        name: "the lab detects that a client has lost its LNS",
-        guests: 2,
-        run: loss_is_seen,
-    },
-    LabTest {
-        name: "TCP transfers between a guest and the core host",
-        guests: 1,
-        run: transfers,
-    },
+    LabTest { name: "dial, hang up, dial again", guests: 2, run: dial_and_redial },
+    LabTest { name: "the lab detects that a client has lost its LNS", guests: 2, run: loss_is_seen },
+    LabTest { name: "TCP transfers between a guest and the core host", guests: 1, run: transfers },
 ];
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
@@ -64,9 +52,7 @@ fn loss_is_seen(image: &Image) -> Result<()> {
     let (client, _) = Xl2tpdClient::connect(&guest, &dialup)?;
     lns.cut_power();
     thread::sleep(Duration::from_secs(5));
-    expect_that(client.expect_undisturbed().is_err(), || {
-        "the loss of the LNS went unnoticed".to_owned()
-    })
+    expect_that(client.expect_undisturbed().is_err(), || "the loss of the LNS went unnoticed".to_owned())
 }
 
 fn transfers(image: &Image) -> Result<()> {
@@ -75,14 +61,9 @@ fn transfers(image: &Image) -> Result<()> {
     guest.check(&format!("ip route add default via {LNS_ADDRESS}"))?;
     let length = 5_000_000;
     let source = TransferServer::source(&lab, length)?;
-    let seen = guest.check(&format!(
-        "nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum",
-        source.port
-    ))?;
+    let seen = guest.check(&format!("nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum", source.port))?;
     let sent = source.checksum()?;
-    expect_that(seen.starts_with(&sent), || {
-        format!("sent {sent}, the guest saw {seen}")
-    })?;
+    expect_that(seen.starts_with(&sent), || format!("sent {sent}, the guest saw {seen}"))?;
     let sink = TransferServer::sink(&lab)?;
     let script = format!(
         "head -c {length} /dev/urandom >/tmp/up; md5sum </tmp/up; nc {CORE_HOST_ADDRESS} {} </tmp/up",
@@ -90,9 +71,7 @@ fn transfers(image: &Image) -> Result<()> {
     );
     let sent = guest.check(&script)?;
     let seen = sink.checksum()?;
-    expect_that(sent.starts_with(&seen), || {
-        format!("the guest sent {sent}, received {seen}")
-    })
+    expect_that(sent.starts_with(&seen), || format!("the guest sent {sent}, received {seen}"))
 }
 
 /// Boots a guest that is an LNS for the user "alice" with the password "right".
@@ -103,10 +82,8 @@ fn start_lns(lab: &Lab) -> Result<Guest> {
         "[global]\nport = 1701\naccess control = no\n[lns default]\nip range = 100.64.0.10-100.64.0.20\n\
          local ip = 100.64.0.1\nppp debug = yes\nlength bit = yes\npppoptfile = /share/lns.options\n",
     )?;
-    guest.write(
-        "lns.options",
-        "debug\nlogfile /share/pppd.log\nauth\nmtu 1400\nmru 1400\nlcp-restart 1\n",
-    )?;
+    guest
+        .write("lns.options", "debug\nlogfile /share/pppd.log\nauth\nmtu 1400\nmru 1400\nlcp-restart 1\n")?;
     guest
         .check(
             "echo 'alice * right *' >/etc/ppp/chap-secrets; chmod 600 /etc/ppp/chap-secrets\n\

@@ -27,17 +27,12 @@ const LIBRARIES: [&str; 3] = ["protocol", "ppp", "cluster"];
 const PROGRAMS: [&str; 3] = ["tests", "benches", "examples"];
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
-    let scratch = ScratchWorkspace {
-        workspace: &context.workspace,
-        directory: target_dir().join("libraries"),
-    };
+    let scratch =
+        ScratchWorkspace { workspace: &context.workspace, directory: target_dir().join("libraries") };
     let mut outcome = SuiteOutcome::default();
     let current = scratch.copy_working_tree().and_then(|()| scratch.api());
     for release in RELEASES {
-        outcome.add(
-            &format!("the programs of {release} compile"),
-            scratch.compile_programs(release),
-        );
+        outcome.add(&format!("the programs of {release} compile"), scratch.compile_programs(release));
         let compared = current.as_ref().map_err(String::clone).and_then(|current| {
             scratch.clear()?;
             scratch.extract(release, &[])?;
@@ -60,12 +55,10 @@ fn compare(
     if broken.is_empty() {
         return Ok(());
     }
-    let lines = broken
-        .iter()
-        .map(|(path, claims)| match claims.contains(&"exists") {
-            true => format!("{path} no longer exists\n"),
-            false => format!("{path} no longer {}\n", claims.join("; no longer ")),
-        });
+    let lines = broken.iter().map(|(path, claims)| match claims.contains(&"exists") {
+        true => format!("{path} no longer exists\n"),
+        false => format!("{path} no longer {}\n", claims.join("; no longer ")),
+    });
     Err(lines.collect::<String>()
         + "Restore these items, and put extensions into new `#[non_exhaustive]` types.")
 }
@@ -94,10 +87,7 @@ impl ScratchWorkspace<'_> {
     fn copy_working_tree(&self) -> Result<(), String> {
         self.clear()?;
         let files = self.git(&["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
-        for file in files
-            .split('\0')
-            .filter(|file| self.workspace.join(file).is_file())
-        {
+        for file in files.split('\0').filter(|file| self.workspace.join(file).is_file()) {
             let (from, to) = (self.workspace.join(file), self.sources().join(file));
             fs::create_dir_all(to.parent().expect("the path has a parent")).map_err(failed_at(&to))?;
             fs::write(&to, fs::read(&from).map_err(failed_at(&from))?).map_err(failed_at(&to))?;
@@ -152,10 +142,7 @@ impl ScratchWorkspace<'_> {
         let output = self.directory.join("target/doc");
         remove(&output)?;
         let mut doc = self.cargo("doc");
-        doc.env(
-            "RUSTDOCFLAGS",
-            "-Z unstable-options --output-format json --cap-lints allow",
-        );
+        doc.env("RUSTDOCFLAGS", "-Z unstable-options --output-format json --cap-lints allow");
         succeed(doc.args(["--no-deps", "--lib"]))?;
         let mut all = BTreeSet::new();
         for library in LIBRARIES {
@@ -165,18 +152,11 @@ impl ScratchWorkspace<'_> {
             // Check that the parser found something. Otherwise a change of rustdoc's format would make every
             // comparison pass.
             let has = |claim| facts.iter().any(|item| item.claim.starts_with(claim));
-            if ![
-                "has exactly the fields",
-                "has exactly the variants",
-                "has the same signature",
-            ]
-            .into_iter()
-            .all(has)
+            if !["has exactly the fields", "has exactly the variants", "has the same signature"]
+                .into_iter()
+                .all(has)
             {
-                return Err(format!(
-                    "{}: rustdoc's format has changed; update api.rs",
-                    path.display()
-                ));
+                return Err(format!("{}: rustdoc's format has changed; update api.rs", path.display()));
             }
             all.extend(facts);
         }
@@ -189,10 +169,7 @@ impl ScratchWorkspace<'_> {
         command.args(LIBRARIES.map(|library| format!("--package=holdfast-{library}")));
         command.arg("--target-dir").arg(self.directory.join("target"));
         // Rustdoc's JSON output is unstable. All calls set the variable, because a change reruns some build scripts.
-        command.env(
-            "RUSTC_BOOTSTRAP",
-            LIBRARIES.map(|library| format!("holdfast_{library}")).join(","),
-        );
+        command.env("RUSTC_BOOTSTRAP", LIBRARIES.map(|library| format!("holdfast_{library}")).join(","));
         command
     }
 

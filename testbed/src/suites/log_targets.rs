@@ -10,24 +10,12 @@ use std::path::Path;
 use super::purity::{code_of, crate_sources, relative, without_tests};
 
 const LIST: &str = include_str!("../../log-targets.txt");
-const MACROS: [&str; 8] = [
-    "trace",
-    "debug",
-    "info",
-    "warn",
-    "error",
-    "event",
-    "span",
-    "throttled",
-];
+const MACROS: [&str; 8] = ["trace", "debug", "info", "warn", "error", "event", "span", "throttled"];
 
 /// Reports each statement without a target, and each difference from the list.
 pub fn find(workspace: &Path) -> Vec<String> {
     let (mut findings, mut declared) = (Vec::new(), BTreeSet::new());
-    for path in ["cluster", "node"]
-        .map(|directory| crate_sources(workspace, directory))
-        .concat()
-    {
+    for path in ["cluster", "node"].map(|directory| crate_sources(workspace, directory)).concat() {
         if lacks_target(&without_tests(&code_of(&path))) {
             let file = relative(workspace, &path);
             findings.push(format!("{file}: a log statement lacks `target: LOG_TARGET`"));
@@ -61,12 +49,8 @@ mod tests {
 
     #[test]
     fn log_statement_without_a_target_is_reported() {
-        assert!(lacks_target(
-            "A => tracing::warn!(%peer), B => info!(target: LOG_TARGET)"
-        ));
+        assert!(lacks_target("A => tracing::warn!(%peer), B => info!(target: LOG_TARGET)"));
         assert!(lacks_target("throttled!(of lac => warn, %peer);"));
-        assert!(!lacks_target(
-            "throttled!(warn, target: LOG_TARGET, %peer); format!(x);"
-        ));
+        assert!(!lacks_target("throttled!(warn, target: LOG_TARGET, %peer); format!(x);"));
     }
 }

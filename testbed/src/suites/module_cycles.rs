@@ -6,13 +6,8 @@ use std::path::Path;
 use super::purity::{code_of, relative, sources, without_tests};
 
 /// The crates that consist of several separate parts.
-const CRATES: [&str; 5] = [
-    "node/management/src",
-    "node/monitoring/src",
-    "node/runtime/src",
-    "node/control/src",
-    "node/src",
-];
+const CRATES: [&str; 5] =
+    ["node/management/src", "node/monitoring/src", "node/runtime/src", "node/control/src", "node/src"];
 
 /// For each top-level module, the names at the root of the crate that it uses.
 type ModuleDependencyGraph = BTreeMap<String, BTreeSet<String>>;
@@ -68,9 +63,7 @@ fn used_names(code: &str, file: &str) -> BTreeSet<String> {
 /// The first name of a path, or of each path in a group such as `{a, b::{c, d}}`.
 fn first_names(path: &str) -> Vec<&str> {
     let name_at = |at: usize| {
-        let mut words = path[at..]
-            .trim_start()
-            .split(|c: char| !c.is_alphanumeric() && c != '_');
+        let mut words = path[at..].trim_start().split(|c: char| !c.is_alphanumeric() && c != '_');
         words.next().filter(|name| !name.is_empty())
     };
     let (mut names, mut depth) = (Vec::from_iter(name_at(0)), 0);
@@ -92,25 +85,17 @@ mod tests {
     #[test]
     fn module_dependencies_are_found_in_crate_and_super_paths() {
         let code = "use crate::a::A;\nuse crate::{\n  b::{x, y},\n  c,\n};\nsuper::super::d::f(z, w);\nuse super::e;";
-        assert_eq!(
-            Vec::from_iter(used_names(code, "io/tun.rs")),
-            ["a", "b", "c", "d"]
-        );
+        assert_eq!(Vec::from_iter(used_names(code, "io/tun.rs")), ["a", "b", "c", "d"]);
         assert!(used_names(code, "io.rs").contains("e"));
     }
 
     #[test]
     fn only_the_modules_of_a_cycle_are_reported() {
         let reported = |edges: &[(&str, &str)]| {
-            let edges = edges
-                .iter()
-                .map(|&(from, to)| (from.to_owned(), [to.to_owned()].into()));
+            let edges = edges.iter().map(|&(from, to)| (from.to_owned(), [to.to_owned()].into()));
             Vec::from_iter(cycles(edges.collect()).into_keys())
         };
         assert!(reported(&[("a", "b"), ("b", "c"), ("c", "another_crate")]).is_empty());
-        assert_eq!(
-            reported(&[("a", "b"), ("b", "c"), ("c", "d"), ("d", "b")]),
-            ["b", "c", "d"]
-        );
+        assert_eq!(reported(&[("a", "b"), ("b", "c"), ("c", "d"), ("d", "b")]), ["b", "c", "d"]);
     }
 }

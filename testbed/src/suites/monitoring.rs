@@ -47,20 +47,14 @@ pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let mut outcome = SuiteOutcome::default();
     for (name, arguments) in [
         ("the alert rules are valid", ["check", "rules", "alerts.yml"]),
-        (
-            "the alerts fire when they should",
-            ["test", "rules", "alerts-test.yml"],
-        ),
+        ("the alerts fire when they should", ["test", "rules", "alerts-test.yml"]),
     ] {
         let mut command = Command::new(&promtool);
         let done = run(command.args(arguments).current_dir(&dir));
         outcome.add(name, done.map(drop).map_err(|error| error.to_string()));
     }
     let page = context.workspace.join("docs/monitoring.md");
-    outcome.add(
-        "the scrape configuration in the manual is valid",
-        check_scrape_config(&promtool, &page),
-    );
+    outcome.add("the scrape configuration in the manual is valid", check_scrape_config(&promtool, &page));
     outcome.merge(context.with_node(|node| {
         SuiteOutcome::single(
             "a node exports every metric that the alerts and the dashboard use",
@@ -73,16 +67,11 @@ pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
 /// Checks the syntax of the Prometheus configuration in the manual page.
 fn check_scrape_config(promtool: &Path, page: &Path) -> Result<(), String> {
     let text = fs::read_to_string(page).map_err(|error| error.to_string())?;
-    let fragment = text
-        .split("```yaml\n")
-        .nth(1)
-        .and_then(|rest| rest.split("```").next());
+    let fragment = text.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
     let file = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?;
     fs::write(file.path(), fragment.ok_or("fragment not found")?).map_err(|error| error.to_string())?;
     let mut command = Command::new(promtool);
-    command
-        .args(["check", "config", "--syntax-only"])
-        .arg(file.path());
+    command.args(["check", "config", "--syntax-only"]).arg(file.path());
     run(&mut command).map(drop).map_err(|error| error.to_string())
 }
 
@@ -109,10 +98,8 @@ fn check_exported_metrics(program: &Path, promtool: &Path, dir: &Path) -> Result
     };
     let mut lac = Simulator::spawn(&current_executable(), &plan).map_err(|error| text(&error))?;
     lac.dial(SESSIONS, None).map_err(|error| text(&error))?;
-    lac.wait_until("all are online", TIMEOUT, |report| {
-        report.sessions_open == u64::from(SESSIONS)
-    })
-    .map_err(|error| text(&error))?;
+    lac.wait_until("all are online", TIMEOUT, |report| report.sessions_open == u64::from(SESSIONS))
+        .map_err(|error| text(&error))?;
 
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     for page in ["/live", "/ready"] {
@@ -145,9 +132,7 @@ fn lint_metrics(promtool: &Path, metrics: &str) -> Result<(), String> {
         .spawn();
     let mut child = child.map_err(|error| error.to_string())?;
     let mut input = child.stdin.take().expect("stdin is piped");
-    input
-        .write_all(metrics.as_bytes())
-        .map_err(|error| error.to_string())?;
+    input.write_all(metrics.as_bytes()).map_err(|error| error.to_string())?;
     drop(input);
     let output = child.wait_with_output().map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(&output.stderr) + String::from_utf8_lossy(&output.stdout);
@@ -165,10 +150,7 @@ fn every_name_is_known(file: &PathBuf, exported: &BTreeSet<&str>) -> Result<(), 
     let unknown: BTreeSet<&str> = metric_names(&text).filter(|name| !is_known(name)).collect();
     match unknown.is_empty() {
         true => Ok(()),
-        false => Err(format!(
-            "{} uses metrics that no node exports: {unknown:?}",
-            file.display()
-        )),
+        false => Err(format!("{} uses metrics that no node exports: {unknown:?}", file.display())),
     }
 }
 

@@ -54,14 +54,9 @@ fn on_igb(node: &Path) -> Result<()> {
     let dir = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
     let machine = BootFiles::with_igb(topology::IGB_CABLES)?.with_program("holdfast", node);
     let arguments = ["test", "--in-emulated-machine", "/bin/holdfast"];
-    let (_, transcript) = run_captured(
-        &mut machine.command(&current_executable(), &arguments, dir.path())?,
-        TIMEOUT,
-    );
+    let (_, transcript) =
+        run_captured(&mut machine.command(&current_executable(), &arguments, dir.path())?, TIMEOUT);
     expect_that(transcript.contains(PASSED), || transcript.clone())?;
-    transcript
-        .lines()
-        .filter(|line| line.starts_with("    "))
-        .for_each(|line| println!("{line}"));
+    transcript.lines().filter(|line| line.starts_with("    ")).for_each(|line| println!("{line}"));
     Ok(())
 }

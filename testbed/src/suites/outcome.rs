@@ -34,10 +34,7 @@ impl SuiteOutcome {
     pub fn add(&mut self, name: &str, result: Result<(), String>) {
         match result {
             Ok(()) => self.passed += 1,
-            Err(output) => self.failures.push(FailedTest {
-                name: name.to_owned(),
-                output,
-            }),
+            Err(output) => self.failures.push(FailedTest { name: name.to_owned(), output }),
         }
     }
 }

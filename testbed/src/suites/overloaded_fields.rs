@@ -13,14 +13,8 @@ const EXEMPT: [&str; 2] = ["cluster/src/overloaded", "cluster/src/testing.rs"];
 
 /// The forbidden field names. Forbidding the list `ncps` also covers the overloaded fields of its `NcpRow`
 /// entries, because the accessors return only the ordinary entries of IPCP and IPV6CP.
-const FIELDS: [&str; 6] = [
-    "expected_response",
-    "protocol_version",
-    "peer_window",
-    "sccrq_hash",
-    "ncps",
-    "opened_ms",
-];
+const FIELDS: [&str; 6] =
+    ["expected_response", "protocol_version", "peer_window", "sccrq_hash", "ncps", "opened_ms"];
 
 /// Field names that are too common to forbid everywhere, as (field, type, suffixes). A use is reported only
 /// in a literal or pattern of that type, or as `x.field` where `x` ends with one of the suffixes.
@@ -36,24 +30,15 @@ const OTHER_TYPES: [(&str, &str); 8] = [
     ("node/lns/src/admission/sccrq_duplicates.rs", "self.sccrq_hash"),
     ("node/lns/src/admission/sccrq_duplicates.rs", "earlier.sccrq_hash"),
     ("node/lns/src/rows.rs", "link.ncps"),
-    (
-        "node/runtime/src/table/forwarding/route_sync/worker.rs",
-        "route.opened_ms",
-    ),
-    (
-        "node/runtime/src/table/indexes/customer_lines.rs",
-        "route.opened_ms",
-    ),
+    ("node/runtime/src/table/forwarding/route_sync/worker.rs", "route.opened_ms"),
+    ("node/runtime/src/table/indexes/customer_lines.rs", "route.opened_ms"),
     ("node/src/cli/tunnels.rs", "info.peer_window"),
 ];
 
 /// Reports each direct use of an overloaded field outside tests.
 pub fn find(workspace: &Path) -> Vec<String> {
     let mut findings = Vec::new();
-    for path in ["cluster", "node"]
-        .into_iter()
-        .flat_map(|directory| crate_sources(workspace, directory))
-    {
+    for path in ["cluster", "node"].into_iter().flat_map(|directory| crate_sources(workspace, directory)) {
         let file = relative(workspace, &path);
         if EXEMPT.iter().any(|exempt| file.starts_with(exempt)) {
             continue;
@@ -80,10 +65,8 @@ fn raw_uses(code: &str) -> Vec<String> {
             continue;
         }
         let within = enclosing.last().copied().unwrap_or_default();
-        let is_row = common.map_or(
-            ["TunnelRow", "TunnelUpdate", "PppRow"].contains(&within),
-            |(_, row, _)| *row == within,
-        );
+        let is_row = common
+            .map_or(["TunnelRow", "TunnelUpdate", "PppRow"].contains(&within), |(_, row, _)| *row == within);
         let is_owner = common.is_none_or(|(_, _, owners)| owners.iter().any(|end| owner.ends_with(end)));
         match before {
             "." if after != "(" && is_owner => found.push(format!("{owner}.{name}")),
@@ -114,12 +97,7 @@ mod tests {
             TunnelRow { host_name }; TunnelUpdate { host_name: None }; }";
         assert_eq!(
             raw_uses(code),
-            [
-                "row.line",
-                "?.peer_window",
-                "PppRow { ncps }",
-                "TunnelUpdate { host_name }"
-            ]
+            ["row.line", "?.peer_window", "PppRow { ncps }", "TunnelUpdate { host_name }"]
         );
     }
 }

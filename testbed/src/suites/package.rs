@@ -27,10 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
-        let mut outcome = SuiteOutcome::single(
-            "its contents",
-            contents::check(node).map_err(|error| error.to_string()),
-        );
+        let mut outcome =
+            SuiteOutcome::single("its contents", contents::check(node).map_err(|error| error.to_string()));
         if context.long && ROLLBACK.contains(&context.filter) {
             outcome.add(ROLLBACK, roll_back(node).map_err(|error| error.to_string()));
         }
@@ -58,20 +56,13 @@ fn roll_back(node: &Path) -> Result<()> {
 fn run_upgrade_tests(node: &Path, next: &Path) -> Result<SuiteOutcome> {
     let dir = cleanup::temporary_dir("holdfast-packages-");
     let dir = dir.map_err(|source| Error::io("a directory for packages", source))?;
-    let packages = [
-        package::build(node, FIRST, dir.path())?,
-        package::build(next, NEXT, dir.path())?,
-    ];
+    let packages = [package::build(node, FIRST, dir.path())?, package::build(next, NEXT, dir.path())?];
     let text = |result: Result<()>| result.map_err(|error| error.to_string());
     scope(|scope| {
         let rolling = scope.spawn(|| text(rolling_restart::restart_waits_for_missing_member(&packages)));
-        let mut outcome = SuiteOutcome::single(
-            "from install to purge",
-            text(lifecycle::install_to_purge(&packages)),
-        );
-        let rolling = rolling
-            .join()
-            .expect("a failing test returns an error instead of panicking");
+        let mut outcome =
+            SuiteOutcome::single("from install to purge", text(lifecycle::install_to_purge(&packages)));
+        let rolling = rolling.join().expect("a failing test returns an error instead of panicking");
         outcome.add("a member waits for its turn to restart", rolling);
         Ok(outcome)
     })
@@ -100,10 +91,7 @@ fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
     let until = Instant::now() + GUEST_COMMAND_TIMEOUT;
     while guest.run(script)?.status != 0 {
         if Instant::now() > until {
-            return Err(Error::Timeout {
-                what: what.to_owned(),
-                after: GUEST_COMMAND_TIMEOUT,
-            });
+            return Err(Error::Timeout { what: what.to_owned(), after: GUEST_COMMAND_TIMEOUT });
         }
         sleep(POLL_INTERVAL);
     }
@@ -111,8 +99,6 @@ fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
 }
 
 fn with_log(host: &Guest, error: &dyn Display) -> Error {
-    let log = host
-        .run("journalctl --no-pager -n 80 -u holdfast")
-        .map(|output| output.stdout);
+    let log = host.run("journalctl --no-pager -n 80 -u holdfast").map(|output| output.stdout);
     Error::unmet(format!("{error}\n{}", log.unwrap_or_default()))
 }

@@ -26,22 +26,10 @@ pub struct LabTest {
 /// Runs the tests whose name contains `filter` and prints a line for each as it ends.
 pub fn run_all(image: &Image, tests: &[LabTest], filter: &str) -> SuiteOutcome {
     let cores = thread::available_parallelism().map_or(2, std::num::NonZero::get);
-    let capacity = if cores > 2 {
-        GUESTS_AT_ONCE + 1
-    } else {
-        GUESTS_AT_ONCE
-    };
-    let mut largest_first: Vec<_> = tests
-        .iter()
-        .filter(|test| test.name.contains(filter))
-        .copied()
-        .collect();
+    let capacity = if cores > 2 { GUESTS_AT_ONCE + 1 } else { GUESTS_AT_ONCE };
+    let mut largest_first: Vec<_> = tests.iter().filter(|test| test.name.contains(filter)).copied().collect();
     largest_first.sort_by_key(|test| std::cmp::Reverse(test.guests));
-    let slots = Semaphore {
-        free: Mutex::new(capacity),
-        freed: Condvar::new(),
-        all: capacity,
-    };
+    let slots = Semaphore { free: Mutex::new(capacity), freed: Condvar::new(), all: capacity };
     let run = |test: &LabTest| {
         let _taken = slots.take(test.guests);
         SuiteOutcome::single(test.name, run_one(image, test))
@@ -56,9 +44,7 @@ pub fn parallel_map<T: Sync, R: Send>(items: &[T], threads: usize, work: impl Fn
     thread::scope(|scope| {
         let spawn = |_| scope.spawn(|| std::iter::from_fn(next).map(&work).collect::<Vec<_>>());
         let workers: Vec<_> = (0..threads).map(spawn).collect();
-        let results = workers
-            .into_iter()
-            .map(|worker| worker.join().expect("a test reports its failure"));
+        let results = workers.into_iter().map(|worker| worker.join().expect("a test reports its failure"));
         results.flatten().collect()
     })
 }
@@ -71,11 +57,7 @@ fn run_one(image: &Image, test: &LabTest) -> std::result::Result<(), String> {
         Err(_) => Err("the test panicked; its message is above".to_owned()),
     };
     let verdict = if result.is_ok() { "ok" } else { "FAILED" };
-    println!(
-        "    {verdict:6} {:<44} {:5.1} s",
-        test.name,
-        start.elapsed().as_secs_f32()
-    );
+    println!("    {verdict:6} {:<44} {:5.1} s", test.name, start.elapsed().as_secs_f32());
     result
 }
 
@@ -96,10 +78,8 @@ impl Semaphore {
     fn take(&self, count: usize) -> SemaphorePermit<'_> {
         let count = count.min(self.all);
         let free = self.free.lock().expect("no panic while the slots are locked");
-        let mut free = self
-            .freed
-            .wait_while(free, |free| *free < count)
-            .expect("no panic while the slots are locked");
+        let mut free =
+            self.freed.wait_while(free, |free| *free < count).expect("no panic while the slots are locked");
         *free -= count;
         SemaphorePermit { slots: self, count }
     }
@@ -107,11 +87,7 @@ impl Semaphore {
 
 impl Drop for SemaphorePermit<'_> {
     fn drop(&mut self) {
-        *self
-            .slots
-            .free
-            .lock()
-            .expect("no panic while the slots are locked") += self.count;
+        *self.slots.free.lock().expect("no panic while the slots are locked") += self.count;
         self.slots.freed.notify_all();
     }
 }

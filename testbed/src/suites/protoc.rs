@@ -23,21 +23,8 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         return SuiteOutcome::single("build without protoc", Err("PATH cannot be split".to_owned()));
     };
     let mut command = cargo();
-    command.args([
-        "build",
-        "--release",
-        "-p",
-        "holdfast-cluster",
-        "--target-dir",
-        "target/no-protoc",
-    ]);
-    command
-        .env("PATH", path)
-        .env("PROTOC", "/nonexistent/protoc")
-        .current_dir(&context.workspace);
+    command.args(["build", "--release", "-p", "holdfast-cluster", "--target-dir", "target/no-protoc"]);
+    command.env("PATH", path).env("PROTOC", "/nonexistent/protoc").current_dir(&context.workspace);
     let (success, transcript) = run_captured(&mut command, BUILD_TIMEOUT);
-    SuiteOutcome::single(
-        "build without protoc",
-        if success { Ok(()) } else { Err(transcript) },
-    )
+    SuiteOutcome::single("build without protoc", if success { Ok(()) } else { Err(transcript) })
 }

@@ -72,34 +72,18 @@ const MEMBERS: &[&str] = &["protocol", "ppp", "cluster", "node", "testbed"];
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     let mut outcome = SuiteOutcome::default();
     for (directory, except) in PURE {
-        outcome.add(
-            directory,
-            fail_if_any(impurities(&context.workspace, directory, except)),
-        );
+        outcome.add(directory, fail_if_any(impurities(&context.workspace, directory, except)));
     }
     outcome.add("unsafe code", fail_if_any(unsafe_code(&context.workspace)));
-    outcome.add(
-        "the code map",
-        code_map::differences(&context.workspace).and_then(fail_if_any),
-    );
+    outcome.add("the code map", code_map::differences(&context.workspace).and_then(fail_if_any));
     outcome.add("log targets", fail_if_any(log_targets::find(&context.workspace)));
-    outcome.add(
-        "module cycles",
-        fail_if_any(module_cycles::find(&context.workspace)),
-    );
-    outcome.add(
-        "overloaded fields",
-        fail_if_any(overloaded_fields::find(&context.workspace)),
-    );
+    outcome.add("module cycles", fail_if_any(module_cycles::find(&context.workspace)));
+    outcome.add("overloaded fields", fail_if_any(overloaded_fields::find(&context.workspace)));
     outcome
 }
 
 fn fail_if_any(findings: Vec<String>) -> Result<(), String> {
-    if findings.is_empty() {
-        Ok(())
-    } else {
-        Err(findings.join("\n"))
-    }
+    if findings.is_empty() { Ok(()) } else { Err(findings.join("\n")) }
 }
 
 fn impurities(workspace: &Path, directory: &str, except: &[&str]) -> Vec<String> {
@@ -125,9 +109,7 @@ fn unsafe_code(workspace: &Path) -> Vec<String> {
     let all = MEMBERS.iter().flat_map(|member| sources(&workspace.join(member)));
     let files = all.map(|path| (relative(workspace, &path), path));
     let outside = files.filter(|(location, _)| !UNSAFE_ALLOWED.iter().any(|dir| location.starts_with(dir)));
-    outside
-        .flat_map(|(location, path)| find_words(&code_of(&path), &["unsafe"], &location))
-        .collect()
+    outside.flat_map(|(location, path)| find_words(&code_of(&path), &["unsafe"], &location)).collect()
 }
 
 /// Returns all Rust source files under a directory, sorted.
@@ -160,11 +142,7 @@ pub fn relative(workspace: &Path, path: &Path) -> String {
 }
 
 pub fn code_of(path: &Path) -> String {
-    if is_tests(path) {
-        String::new()
-    } else {
-        strip(&fs::read_to_string(path).unwrap_or_default())
-    }
+    if is_tests(path) { String::new() } else { strip(&fs::read_to_string(path).unwrap_or_default()) }
 }
 
 /// Whether the file contains only tests.
@@ -191,10 +169,7 @@ fn find_words(code: &str, words: &[&str], location: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (number, line) in code.lines().enumerate() {
         for word in words {
-            if line
-                .match_indices(word)
-                .any(|(start, _)| is_whole_word(line, start, word))
-            {
+            if line.match_indices(word).any(|(start, _)| is_whole_word(line, start, word)) {
                 found.push(format!("{location}:{}: {word}", number + 1));
             }
         }
@@ -217,9 +192,7 @@ fn strip(source: &str) -> String {
 
 /// The string literals of a source file as they are written, including their quotes.
 pub fn string_literals(source: &str) -> Vec<&str> {
-    let skipped = comments_and_literals(source)
-        .into_iter()
-        .map(|range| &source[range]);
+    let skipped = comments_and_literals(source).into_iter().map(|range| &source[range]);
     skipped.filter(|text| text.starts_with(['"', 'r'])).collect()
 }
 
@@ -237,9 +210,7 @@ fn comments_and_literals(source: &str) -> Vec<Range<usize>> {
 /// The length of the comment or literal at the start of `rest`; 0 if there is none.
 fn skipped_length(rest: &str, before: Option<char>) -> usize {
     let to_end_of = |mark: &str, from: usize| {
-        rest.get(from..)
-            .and_then(|tail| tail.find(mark))
-            .map_or(rest.len(), |at| from + at + mark.len())
+        rest.get(from..).and_then(|tail| tail.find(mark)).map_or(rest.len(), |at| from + at + mark.len())
     };
     if rest.starts_with("//") {
         return rest.find('\n').unwrap_or(rest.len());
@@ -248,10 +219,7 @@ fn skipped_length(rest: &str, before: Option<char>) -> usize {
         return to_end_of("*/", 2);
     }
     let after_name = before.is_some_and(|character| character.is_alphanumeric() || character == '_');
-    if let Some(raw) = rest
-        .strip_prefix('r')
-        .filter(|_| !after_name || before == Some('b'))
-    {
+    if let Some(raw) = rest.strip_prefix('r').filter(|_| !after_name || before == Some('b')) {
         let hashes = raw.len() - raw.trim_start_matches('#').len();
         if raw[hashes..].starts_with('"') {
             return to_end_of(&format!("\"{}", "#".repeat(hashes)), hashes + 2);
@@ -288,10 +256,7 @@ mod tests {
     #[test]
     fn comments_and_literals_are_ignored() {
         let source = "let a = \"Instant \\\" Instant\"; // Instant\nlet b = r#\"Instant\"#; /* Instant */ let c: &'a Instant;";
-        assert_eq!(
-            find_words(&strip(source), &["Instant"], "x.rs"),
-            ["x.rs:2: Instant"]
-        );
+        assert_eq!(find_words(&strip(source), &["Instant"], "x.rs"), ["x.rs:2: Instant"]);
     }
 
     #[test]

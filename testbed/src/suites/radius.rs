@@ -53,11 +53,7 @@ fn run_all(program: &Path, context: &TestRunContext) -> SuiteOutcome {
         let result = catch_unwind(AssertUnwindSafe(|| (test.run)(program)));
         let result = result.unwrap_or_else(|_| Err(Error::unmet("the test panicked")));
         let word = if result.is_ok() { "ok    " } else { "FAILED" };
-        println!(
-            "    {word} {} ({:.1} s)",
-            test.name,
-            start.elapsed().as_secs_f32()
-        );
+        println!("    {word} {} ({:.1} s)", test.name, start.elapsed().as_secs_f32());
         outcome.add(test.name, result.map_err(|error| error.to_string()));
     }
     outcome

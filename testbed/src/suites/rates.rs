@@ -8,9 +8,7 @@ use crate::bench::forwarding::{MIXED_RELEASES, one_rate};
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let mut outcome = SuiteOutcome::default();
-        let previous = MIXED_RELEASES
-            .contains(&context.filter)
-            .then(|| build_release(RELEASE_0_2));
+        let previous = MIXED_RELEASES.contains(&context.filter).then(|| build_release(RELEASE_0_2));
         let previous = previous.transpose().unwrap_or_else(|error| {
             outcome.add(MIXED_RELEASES, Err(error.to_string()));
             None
@@ -18,10 +16,7 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         for (case, result) in one_rate(node, previous.as_deref(), &context.filter) {
             let checked = result.map_err(|error| error.to_string()).and_then(|result| {
                 println!("{result}");
-                result
-                    .is_as_expected()
-                    .then_some(())
-                    .ok_or_else(|| result.to_string())
+                result.is_as_expected().then_some(()).ok_or_else(|| result.to_string())
             });
             outcome.add(case, checked);
         }

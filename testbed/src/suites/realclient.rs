@@ -26,31 +26,11 @@ use super::parallel::{LabTest, run_all};
 use super::{SuiteOutcome, TestRunContext};
 
 const TESTS: &[LabTest] = &[
-    LabTest {
-        name: "PAP",
-        guests: 1,
-        run: authentication::pap,
-    },
-    LabTest {
-        name: "CHAP",
-        guests: 1,
-        run: authentication::chap,
-    },
-    LabTest {
-        name: "MS-CHAPv2",
-        guests: 1,
-        run: authentication::ms_chap_v2,
-    },
-    LabTest {
-        name: "wrong password",
-        guests: 1,
-        run: authentication::wrong_password,
-    },
-    LabTest {
-        name: "FreeRADIUS: MS-CHAPv2",
-        guests: 2,
-        run: radius::ms_chap_v2,
-    },
+    LabTest { name: "PAP", guests: 1, run: authentication::pap },
+    LabTest { name: "CHAP", guests: 1, run: authentication::chap },
+    LabTest { name: "MS-CHAPv2", guests: 1, run: authentication::ms_chap_v2 },
+    LabTest { name: "wrong password", guests: 1, run: authentication::wrong_password },
+    LabTest { name: "FreeRADIUS: MS-CHAPv2", guests: 2, run: radius::ms_chap_v2 },
     LabTest {
         name: "FreeRADIUS: route, rate limits, Session-Timeout",
         guests: 1,
@@ -76,51 +56,23 @@ const TESTS: &[LabTest] = &[
         guests: 1,
         run: mppe::optional_mppe_is_negotiated,
     },
-    LabTest {
-        name: "MPPE: a site dials xl2tpd",
-        guests: 1,
-        run: sites::encrypted_to_xl2tpd,
-    },
-    LabTest {
-        name: "correct tunnel secret",
-        guests: 1,
-        run: authentication::secret_right,
-    },
-    LabTest {
-        name: "wrong tunnel secret is refused",
-        guests: 1,
-        run: authentication::secret_wrong,
-    },
-    LabTest {
-        name: "ping a host behind the LNS",
-        guests: 1,
-        run: traffic::ping_behind,
-    },
+    LabTest { name: "MPPE: a site dials xl2tpd", guests: 1, run: sites::encrypted_to_xl2tpd },
+    LabTest { name: "correct tunnel secret", guests: 1, run: authentication::secret_right },
+    LabTest { name: "wrong tunnel secret is refused", guests: 1, run: authentication::secret_wrong },
+    LabTest { name: "ping a host behind the LNS", guests: 1, run: traffic::ping_behind },
     LabTest {
         name: "subscribers reach only the services that they need on the LNS host",
         guests: 1,
         run: host_protection::host_of_the_lns,
     },
-    LabTest {
-        name: "10 MB over TCP each way",
-        guests: 1,
-        run: traffic::transfer_both_ways,
-    },
+    LabTest { name: "10 MB over TCP each way", guests: 1, run: traffic::transfer_both_ways },
     LabTest {
         name: "fast path: ping, and 10 MB over TCP each way",
         guests: 1,
         run: fast_path::forwards_traffic,
     },
-    LabTest {
-        name: "a PPPoE client, with l2tpns as the LAC",
-        guests: 1,
-        run: tunnel_switching::from_l2tpns,
-    },
-    LabTest {
-        name: "a site-to-site tunnel to l2tpns",
-        guests: 0,
-        run: sites::to_l2tpns,
-    },
+    LabTest { name: "a PPPoE client, with l2tpns as the LAC", guests: 1, run: tunnel_switching::from_l2tpns },
+    LabTest { name: "a site-to-site tunnel to l2tpns", guests: 0, run: sites::to_l2tpns },
     LabTest {
         name: "a site-to-site tunnel to xl2tpd, with networks behind both ends",
         guests: 1,
@@ -131,51 +83,19 @@ const TESTS: &[LabTest] = &[
         guests: 0,
         run: sites::between_two_nodes,
     },
-    LabTest {
-        name: "MRU 1400, large pings",
-        guests: 1,
-        run: traffic::mru_1400,
-    },
-    LabTest {
-        name: "MRU 1492, large pings",
-        guests: 1,
-        run: traffic::mru_1492,
-    },
-    LabTest {
-        name: "four clients at once",
-        guests: 4,
-        run: traffic::four_clients,
-    },
-    LabTest {
-        name: "IPv6: RA-learned address, ping both ways",
-        guests: 1,
-        run: ipv6::advertised,
-    },
-    LabTest {
-        name: "IPv6: prefix delegation",
-        guests: 1,
-        run: ipv6::delegated,
-    },
-    LabTest {
-        name: "IPv6 alone",
-        guests: 1,
-        run: ipv6::ipv6_only,
-    },
+    LabTest { name: "MRU 1400, large pings", guests: 1, run: traffic::mru_1400 },
+    LabTest { name: "MRU 1492, large pings", guests: 1, run: traffic::mru_1492 },
+    LabTest { name: "four clients at once", guests: 4, run: traffic::four_clients },
+    LabTest { name: "IPv6: RA-learned address, ping both ways", guests: 1, run: ipv6::advertised },
+    LabTest { name: "IPv6: prefix delegation", guests: 1, run: ipv6::delegated },
+    LabTest { name: "IPv6 alone", guests: 1, run: ipv6::ipv6_only },
     LabTest {
         name: "IPv6: requested by the client but not configured",
         guests: 1,
         run: ipv6::not_configured,
     },
-    LabTest {
-        name: "IPv6: kill -9 and restart",
-        guests: 1,
-        run: ipv6::kill,
-    },
-    LabTest {
-        name: "hang up and redial",
-        guests: 1,
-        run: redial::hang_up,
-    },
+    LabTest { name: "IPv6: kill -9 and restart", guests: 1, run: ipv6::kill },
+    LabTest { name: "hang up and redial", guests: 1, run: redial::hang_up },
     LabTest {
         name: "a client vanishes and redials from the same address and port",
         guests: 2,
@@ -186,44 +106,20 @@ const TESTS: &[LabTest] = &[
         guests: 2,
         run: redial::power_loss_with_static_address,
     },
-    LabTest {
-        name: "kill -9 and restart",
-        guests: 1,
-        run: restart::kill,
-    },
-    LabTest {
-        name: "SIGTERM and restart",
-        guests: 1,
-        run: restart::terminate,
-    },
-    LabTest {
-        name: "kill -9 during a ping flood",
-        guests: 1,
-        run: restart::kill_in_flood,
-    },
+    LabTest { name: "kill -9 and restart", guests: 1, run: restart::kill },
+    LabTest { name: "SIGTERM and restart", guests: 1, run: restart::terminate },
+    LabTest { name: "kill -9 during a ping flood", guests: 1, run: restart::kill_in_flood },
 ];
 
 const LONG_TESTS: &[LabTest] = &[
-    LabTest {
-        name: "FreeRADIUS: PAP",
-        guests: 2,
-        run: radius::pap,
-    },
-    LabTest {
-        name: "FreeRADIUS: CHAP",
-        guests: 2,
-        run: radius::chap,
-    },
+    LabTest { name: "FreeRADIUS: PAP", guests: 2, run: radius::pap },
+    LabTest { name: "FreeRADIUS: CHAP", guests: 2, run: radius::chap },
     LabTest {
         name: "tunnel switching to l2tpns: ping, and 10 MB over TCP",
         guests: 1,
         run: tunnel_switching::to_l2tpns,
     },
-    LabTest {
-        name: "50 MB over TCP each way",
-        guests: 1,
-        run: traffic::long_transfer_both_ways,
-    },
+    LabTest { name: "50 MB over TCP each way", guests: 1, run: traffic::long_transfer_both_ways },
 ];
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
@@ -257,7 +153,5 @@ fn with_daemon_log<T>(server: &Server, result: Result<T>) -> Result<T> {
 
 /// Pings the host behind the LNS three times; every one must be answered.
 fn ping_host_behind(guest: &Guest) -> Result<()> {
-    guest
-        .check(&format!("ping -c 3 -i 0.2 -W 2 {CORE_HOST_ADDRESS}"))
-        .map(drop)
+    guest.check(&format!("ping -c 3 -i 0.2 -W 2 {CORE_HOST_ADDRESS}")).map(drop)
 }

@@ -61,11 +61,7 @@ pub fn command(arguments: &Arguments) -> ExitCode {
     let lacking = |id: &String| !tests.iter().any(|test| test.numbers.contains(id));
     let due = cases().filter(|(_, scenario)| scenario.not_due.is_none());
     let missing: Vec<_> = due.map(|(id, _)| id).filter(lacking).collect();
-    println!(
-        "{} numbered tests; no test for: {}",
-        tests.len(),
-        missing.join(" ")
-    );
+    println!("{} numbered tests; no test for: {}", tests.len(), missing.join(" "));
     match result.and(check_numbers(&tests)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
@@ -86,10 +82,7 @@ fn check_table(workspace: &Path, tests: &[NumberedTest]) -> Result<(), String> {
     if written == expected {
         return Ok(());
     }
-    let differing = written
-        .lines()
-        .zip(expected.lines())
-        .find(|(written, expected)| written != expected);
+    let differing = written.lines().zip(expected.lines()).find(|(written, expected)| written != expected);
     let (written, expected) = differing.unwrap_or(("", "(the lengths differ)"));
     Err(format!(
         "{} is not what the tests give; first difference:\n- {written}\n+ {expected}",
@@ -100,29 +93,19 @@ fn check_table(workspace: &Path, tests: &[NumberedTest]) -> Result<(), String> {
 fn check_numbers(tests: &[NumberedTest]) -> Result<(), String> {
     let unknown = |number: &String| cases().all(|(id, _)| id != *number);
     let unmatched = tests.iter().filter(|test| test.numbers.iter().any(unknown));
-    let unmatched: Vec<_> = unmatched
-        .map(|test| format!("{}: {} names no known case", test.file, test.name))
-        .collect();
-    if unmatched.is_empty() {
-        Ok(())
-    } else {
-        Err(unmatched.join("\n"))
-    }
+    let unmatched: Vec<_> =
+        unmatched.map(|test| format!("{}: {} names no known case", test.file, test.name)).collect();
+    if unmatched.is_empty() { Ok(()) } else { Err(unmatched.join("\n")) }
 }
 
 fn check_scenario(id: &str, tests: &[NumberedTest], run: &TestRun) -> Result<(), String> {
-    let mut found = tests
-        .iter()
-        .filter(|test| test.numbers.iter().any(|number| number == id))
-        .peekable();
+    let mut found = tests.iter().filter(|test| test.numbers.iter().any(|number| number == id)).peekable();
     if found.peek().is_none() {
         return Err("no test carries this number".to_owned());
     }
     let verdict = |test: &NumberedTest| {
-        let mut verdicts = run
-            .verdicts
-            .iter()
-            .filter(|(path, _)| path.rsplit("::").next() == Some(&test.name));
+        let mut verdicts =
+            run.verdicts.iter().filter(|(path, _)| path.rsplit("::").next() == Some(&test.name));
         match verdicts.next() {
             None => Some(format!("{} in {} did not run", test.name, test.file)),
             Some((path, verdict)) if verdict != "ok" => Some(format!("{path} in {}: {verdict}", test.file)),
@@ -130,11 +113,7 @@ fn check_scenario(id: &str, tests: &[NumberedTest], run: &TestRun) -> Result<(),
         }
     };
     let faults: Vec<_> = found.filter_map(verdict).collect();
-    if faults.is_empty() {
-        Ok(())
-    } else {
-        Err(faults.join("\n"))
-    }
+    if faults.is_empty() { Ok(()) } else { Err(faults.join("\n")) }
 }
 
 /// The whole table as text.
@@ -142,10 +121,7 @@ fn table(tests: &[NumberedTest]) -> String {
     let mut by_number: BTreeMap<&String, Vec<String>> = BTreeMap::new();
     for test in tests {
         for number in &test.numbers {
-            by_number
-                .entry(number)
-                .or_default()
-                .push(format!("`{}` ({})", test.name, test.file));
+            by_number.entry(number).or_default().push(format!("`{}` ({})", test.name, test.file));
         }
     }
     let rows = cases().map(|(id, scenario)| {
@@ -163,9 +139,7 @@ fn numbered_tests(workspace: &Path) -> Vec<NumberedTest> {
     let in_file = |path: PathBuf| {
         let file = relative(workspace, &path);
         let text = fs::read_to_string(&path).unwrap_or_default();
-        text.lines()
-            .filter_map(|line| numbered_test(line, &file))
-            .collect::<Vec<_>>()
+        text.lines().filter_map(|line| numbered_test(line, &file)).collect::<Vec<_>>()
     };
     files.flat_map(in_file).collect()
 }
@@ -180,9 +154,7 @@ fn numbered_test(line: &str, file: &str) -> Option<NumberedTest> {
     let prefix = format!("{series}_");
     let (mut numbers, mut rest) = (Vec::new(), name);
     loop {
-        let (range, tail) = rest
-            .strip_prefix("to_")
-            .map_or((false, rest), |tail| (true, tail));
+        let (range, tail) = rest.strip_prefix("to_").map_or((false, rest), |tail| (true, tail));
         let Some((number, tail)) = tail.strip_prefix(&prefix).and_then(|tail| tail.split_once('_')) else {
             break;
         };
@@ -208,10 +180,7 @@ mod tests {
         assert_eq!(numbers("    fn s_30_old_ns() {"), Some("S-30".into()));
         assert_eq!(numbers("fn v_08_v_25_avps() {"), Some("V-08 V-25".into()));
         assert_eq!(numbers("async fn s_31_s_32_ahead() {"), Some("S-31 S-32".into()));
-        assert_eq!(
-            numbers("fn s_1_to_s_4_s_7_malformed() {"),
-            Some("S-1 S-2 S-3 S-4 S-7".into())
-        );
+        assert_eq!(numbers("fn s_1_to_s_4_s_7_malformed() {"), Some("S-1 S-2 S-3 S-4 S-7".into()));
         assert_eq!(numbers("fn session() {"), None);
         assert_eq!(numbers("fn s_x_y() {"), None);
         assert_eq!(numbers("    s_30_old_ns();"), None);
@@ -222,8 +191,7 @@ mod tests {
         let test = numbered_test("fn s_30_old_ns() {", "x.rs").expect("a numbered test");
         let mut run = TestRun::default();
         assert!(check_scenario("S-30", std::slice::from_ref(&test), &run).is_err());
-        run.verdicts
-            .insert("channel::tests::s_30_old_ns".into(), "ok".into());
+        run.verdicts.insert("channel::tests::s_30_old_ns".into(), "ok".into());
         assert_eq!(check_scenario("S-30", std::slice::from_ref(&test), &run), Ok(()));
         assert!(check_scenario("S-31", &[test], &run).is_err());
     }

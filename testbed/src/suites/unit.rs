@@ -16,13 +16,7 @@ use super::parallel::parallel_map;
 use super::{FailedTest, SuiteOutcome, TestRunContext};
 
 /// The crates whose tests use real time. A low priority would make them miss their deadlines.
-const REAL_TIME: [&str; 5] = [
-    "node",
-    "node/management",
-    "node/control",
-    "node/io",
-    "node/runtime",
-];
+const REAL_TIME: [&str; 5] = ["node", "node/management", "node/control", "node/io", "node/runtime"];
 /// Test programs that use real time wait most of the time, so they get more threads than there are cores.
 const WAITING_THREADS: usize = 4;
 /// A test program that takes this long is listed in the output.
@@ -84,16 +78,10 @@ pub fn test_run(context: &TestRunContext) -> TestRun {
         }
         let (waiting, computing): (Vec<_>, Vec<_>) =
             programs.into_iter().partition(TestBinary::uses_real_time);
-        let run_lane = |lane: &Vec<TestBinary>| {
-            lane.iter()
-                .map(|program| program.run(context.long))
-                .collect::<Vec<_>>()
-        };
+        let run_lane =
+            |lane: &Vec<TestBinary>| lane.iter().map(|program| program.run(context.long)).collect::<Vec<_>>();
         let results = parallel_map(&[waiting, computing], 2, run_lane);
-        results
-            .into_iter()
-            .flatten()
-            .for_each(|result| run.add_output(result));
+        results.into_iter().flatten().for_each(|result| run.add_output(result));
         run
     })
 }
@@ -115,11 +103,7 @@ fn build(workspace: &Path) -> (TestRun, Vec<TestBinary>) {
     }
     let (success, messages) = run_captured(&mut command, CARGO_TIMEOUT);
     let words = messages.lines().filter(|line| !line.starts_with('{'));
-    let run = TestRun {
-        success,
-        transcript: words.collect::<Vec<_>>().join("\n"),
-        ..TestRun::default()
-    };
+    let run = TestRun { success, transcript: words.collect::<Vec<_>>().join("\n"), ..TestRun::default() };
     (run, messages.lines().filter_map(program_of).collect())
 }
 
@@ -135,9 +119,7 @@ pub struct TestBinary {
 
 impl TestBinary {
     fn uses_real_time(&self) -> bool {
-        REAL_TIME
-            .iter()
-            .any(|directory| self.crate_dir.ends_with(directory))
+        REAL_TIME.iter().any(|directory| self.crate_dir.ends_with(directory))
     }
 
     fn run(&self, long: bool) -> (bool, String) {
@@ -157,10 +139,7 @@ impl TestBinary {
             command.arg(format!("--test-threads={WAITING_THREADS}"));
         }
         let result = run_captured(&mut command, CARGO_TIMEOUT);
-        let (name, seconds) = (
-            self.file.file_name().unwrap_or_default(),
-            start.elapsed().as_secs(),
-        );
+        let (name, seconds) = (self.file.file_name().unwrap_or_default(), start.elapsed().as_secs());
         if seconds >= SLOW_SECONDS {
             println!("    {} took {seconds} s", name.display());
         }
@@ -184,10 +163,7 @@ fn program_of(message: &str) -> Option<TestBinary> {
 impl TestRun {
     /// One failure for each test that failed.
     pub fn outcome(&self) -> SuiteOutcome {
-        let mut outcome = SuiteOutcome {
-            passed: self.passed,
-            failures: Vec::new(),
-        };
+        let mut outcome = SuiteOutcome { passed: self.passed, failures: Vec::new() };
         if self.success {
             return outcome;
         }
@@ -198,10 +174,10 @@ impl TestRun {
         }
         // Report each failed test, but attach the transcript only to the first.
         let outputs = iter::once(self.transcript.as_str()).chain(iter::repeat("see above"));
-        let failures = names.into_iter().zip(outputs).map(|(name, output)| FailedTest {
-            name,
-            output: output.to_owned(),
-        });
+        let failures = names
+            .into_iter()
+            .zip(outputs)
+            .map(|(name, output)| FailedTest { name, output: output.to_owned() });
         outcome.failures.extend(failures);
         outcome
     }
@@ -211,10 +187,7 @@ impl TestRun {
         self.success &= success;
         for (name, verdict) in transcript.lines().filter_map(parse_result_line) {
             self.passed += usize::from(verdict == "ok");
-            let entry = self
-                .verdicts
-                .entry(name.to_owned())
-                .or_insert_with(|| verdict.to_owned());
+            let entry = self.verdicts.entry(name.to_owned()).or_insert_with(|| verdict.to_owned());
             if verdict == "FAILED" {
                 *entry = verdict.to_owned();
             }
@@ -230,9 +203,7 @@ fn parse_result_line(line: &str) -> Option<(&str, &str)> {
     // "ignored" may be followed by the reason.
     let verdict = verdict.split([',', ' ']).next().unwrap_or(verdict);
     let name = name.split(" - should panic").next().unwrap_or(name);
-    ["ok", "FAILED", "ignored"]
-        .contains(&verdict)
-        .then_some((name, verdict))
+    ["ok", "FAILED", "ignored"].contains(&verdict).then_some((name, verdict))
 }
 
 #[cfg(test)]
@@ -244,26 +215,14 @@ mod tests {
         let own = "   Compiling holdfast v0.1.0 (/x/node)\ntest a ... ok\n";
         assert_eq!(built_once(own), Ok(()));
         let again = built_once(&format!("{own}   Compiling nix v0.31.3\n")).unwrap_err();
-        assert!(
-            again.contains("nix v0.31.3") && !again.contains("/x/node"),
-            "{again}"
-        );
+        assert!(again.contains("nix v0.31.3") && !again.contains("/x/node"), "{again}");
     }
 
     #[test]
     fn result_lines_are_parsed() {
-        assert_eq!(
-            parse_result_line("test a::s_1_b ... ok"),
-            Some(("a::s_1_b", "ok"))
-        );
-        assert_eq!(
-            parse_result_line("test a::b - should panic ... FAILED"),
-            Some(("a::b", "FAILED"))
-        );
-        assert_eq!(
-            parse_result_line("test a::b ... ignored, needs root"),
-            Some(("a::b", "ignored"))
-        );
+        assert_eq!(parse_result_line("test a::s_1_b ... ok"), Some(("a::s_1_b", "ok")));
+        assert_eq!(parse_result_line("test a::b - should panic ... FAILED"), Some(("a::b", "FAILED")));
+        assert_eq!(parse_result_line("test a::b ... ignored, needs root"), Some(("a::b", "ignored")));
         assert_eq!(parse_result_line("test result: ok. 3 passed; 0 failed"), None);
     }
 

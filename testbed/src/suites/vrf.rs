@@ -47,39 +47,20 @@ pub fn in_emulated_machine(node: &Path, name: &str) {
 
 fn emulate(node: &Path, scenario: &Scenario) -> Result<()> {
     let dir = tempfile::tempdir().map_err(|source| Error::io("temporary directory", source))?;
-    let server = if scenario.extra == Some(Extra::FreeRadius) {
-        freeradius::PACKAGES
-    } else {
-        &[]
-    };
+    let server = if scenario.extra == Some(Extra::FreeRadius) { freeradius::PACKAGES } else { &[] };
     let mut machine = BootFiles::prepare()?
         .with_packages(&[&["bird2"], server].concat())?
         .with_virtual_time()
         .with_program("holdfast", node);
     if scenario.extra == Some(Extra::NextRelease) {
-        machine = machine.with_program(
-            "holdfast-next",
-            &node_program::build_next().map_err(Error::unmet)?,
-        );
+        machine = machine.with_program("holdfast-next", &node_program::build_next().map_err(Error::unmet)?);
     }
     let machine = machine.with_modules(&["drivers/net/tun", "drivers/net/macvlan", "drivers/net/vrf"]);
-    let arguments = [
-        "test",
-        "--only",
-        "vrf",
-        "--filter",
-        scenario.name,
-        "--in-emulated-machine",
-        "/bin/holdfast",
-    ];
-    let (_, transcript) = run_captured(
-        &mut machine.command(&current_executable(), &arguments, dir.path())?,
-        TIMEOUT,
-    );
+    let arguments =
+        ["test", "--only", "vrf", "--filter", scenario.name, "--in-emulated-machine", "/bin/holdfast"];
+    let (_, transcript) =
+        run_captured(&mut machine.command(&current_executable(), &arguments, dir.path())?, TIMEOUT);
     expect_that(transcript.contains(PASSED), || transcript.clone())?;
-    transcript
-        .lines()
-        .filter(|line| line.starts_with("    "))
-        .for_each(|line| println!("{line}"));
+    transcript.lines().filter(|line| line.starts_with("    ")).for_each(|line| println!("{line}"));
     Ok(())
 }

@@ -27,9 +27,7 @@ impl PassedSteps {
             let _ = fs::remove_dir_all(all); // Fails harmlessly on the first run.
             fs::create_dir_all(&directory)?;
         }
-        Ok(Self {
-            directory: Some(directory),
-        })
+        Ok(Self { directory: Some(directory) })
     }
 
     /// Runs a step, unless it has passed before.
@@ -41,10 +39,7 @@ impl PassedSteps {
             println!(
                 "    {name} has passed in an earlier run with the same sources; --restart runs it again"
             );
-            return SuiteOutcome {
-                passed,
-                failures: Vec::new(),
-            };
+            return SuiteOutcome { passed, failures: Vec::new() };
         }
         let outcome = run();
         if outcome.failures.is_empty()
@@ -87,14 +82,8 @@ mod tests {
     #[test]
     fn only_a_step_that_has_passed_is_remembered() {
         let directory = tempfile::tempdir().unwrap();
-        let progress = PassedSteps {
-            directory: Some(directory.path().to_owned()),
-        };
-        let passed = |result| {
-            progress
-                .step("chaos power", || SuiteOutcome::single("test", result))
-                .passed
-        };
+        let progress = PassedSteps { directory: Some(directory.path().to_owned()) };
+        let passed = |result| progress.step("chaos power", || SuiteOutcome::single("test", result)).passed;
         assert_eq!(passed(Err(String::new())), 0);
         assert_eq!(passed(Ok(())), 1);
         assert_eq!(passed(Err(String::new())), 1, "the test is not run again");

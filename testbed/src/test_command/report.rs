@@ -24,12 +24,7 @@ impl SuiteResult {
     /// The suite's line, and the whole output of its failures.
     pub fn text(&self) -> String {
         let failures = self.outcome.failures.iter().map(|failure| {
-            format!(
-                "\n---- {}: {}\n{}\n----",
-                self.name,
-                failure.name,
-                failure.output.trim_end()
-            )
+            format!("\n---- {}: {}\n{}\n----", self.name, failure.name, failure.output.trim_end())
         });
         self.line() + &failures.collect::<String>()
     }
@@ -50,9 +45,7 @@ impl SuiteResult {
 /// Prints the summary, and returns the exit code of the test command.
 pub fn summarize(results: &[SuiteResult], elapsed: Duration) -> ExitCode {
     println!("\nSummary after {} s", elapsed.as_secs());
-    results
-        .iter()
-        .for_each(|finished| println!("{}", finished.line()));
+    results.iter().for_each(|finished| println!("{}", finished.line()));
     for finished in results {
         for failure in &finished.outcome.failures {
             println!("  failed: {} {}", finished.name, failure.name);
@@ -62,16 +55,9 @@ pub fn summarize(results: &[SuiteResult], elapsed: Duration) -> ExitCode {
         }
     }
     let passed: usize = results.iter().map(|finished| finished.outcome.passed).sum();
-    let failed: usize = results
-        .iter()
-        .map(|finished| finished.outcome.failures.len())
-        .sum();
+    let failed: usize = results.iter().map(|finished| finished.outcome.failures.len()).sum();
     println!("{passed} passed, {failed} failed");
-    if failed == 0 {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Returns the first and last lines of a failure's output, for readers who see only the end of a long log.
@@ -93,9 +79,6 @@ mod tests {
         let long = format!("cause\n{}verdict\n", "log\n".repeat(500));
         let short = excerpt(&long);
         assert_eq!(short.len(), 2 * EXCERPT_LINES + 1);
-        assert_eq!(
-            (short[0], short[EXCERPT_LINES], short[2 * EXCERPT_LINES]),
-            ("cause", "...", "verdict")
-        );
+        assert_eq!((short[0], short[EXCERPT_LINES], short[2 * EXCERPT_LINES]), ("cause", "...", "verdict"));
     }
 }

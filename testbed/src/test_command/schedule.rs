@@ -17,11 +17,7 @@ pub struct Schedule {
 
 impl Schedule {
     pub fn new(queued: Vec<&'static Suite>, jobs: usize) -> Self {
-        Self {
-            queued,
-            running: Vec::new(),
-            jobs,
-        }
+        Self { queued, running: Vec::new(), jobs }
     }
 
     /// Returns a suite that may start now, and marks it as running.
@@ -59,27 +55,18 @@ mod tests {
     use crate::suites::ALL;
 
     fn schedule(names: &[&str], jobs: usize) -> Schedule {
-        let find = |name: &&str| {
-            ALL.iter()
-                .find(|suite| suite.name == *name)
-                .expect("a known suite")
-        };
+        let find = |name: &&str| ALL.iter().find(|suite| suite.name == *name).expect("a known suite");
         Schedule::new(names.iter().map(find).collect(), jobs)
     }
 
     fn started_after(schedule: &mut Schedule, ended: &str) -> Vec<&'static str> {
         schedule.handle_end(ended);
-        std::iter::from_fn(|| schedule.start_next())
-            .map(|suite| suite.name)
-            .collect()
+        std::iter::from_fn(|| schedule.start_next()).map(|suite| suite.name).collect()
     }
 
     #[test]
     fn mostly_idle_suites_run_beside_cpu_bound_ones_but_not_benchmarks() {
-        let mut schedule = schedule(
-            &["build", "clippy", "unit", "radius", "chaos", "demo", "bench"],
-            2,
-        );
+        let mut schedule = schedule(&["build", "clippy", "unit", "radius", "chaos", "demo", "bench"], 2);
         let mut after = |ended| started_after(&mut schedule, ended);
         assert_eq!(after(""), ["build", "radius", "chaos"]);
         assert_eq!(after("radius"), ["demo"], "unit needs the build");

@@ -45,12 +45,8 @@ pub fn run_all(suites: Vec<&'static Suite>, jobs: usize, context: &TestRunContex
 pub fn run_here(suite: &Suite, context: &TestRunContext) -> ExitCode {
     let start = Instant::now();
     let outcome = context.progress.step(suite.name, || (suite.run)(context));
-    let finished = SuiteResult {
-        name: suite.name.to_owned(),
-        outcome,
-        elapsed: start.elapsed(),
-        cpu: cpu_time(),
-    };
+    let finished =
+        SuiteResult { name: suite.name.to_owned(), outcome, elapsed: start.elapsed(), cpu: cpu_time() };
     let json = serde_json::to_vec(&finished).expect("serializable");
     match fs::write(result_file(&context.scratch, suite), json) {
         Ok(()) => ExitCode::SUCCESS,
@@ -63,19 +59,10 @@ pub fn run_here(suite: &Suite, context: &TestRunContext) -> ExitCode {
 
 /// Runs a suite in a child process. Returns its captured output and its result.
 fn run_process(suite: &Suite, context: &TestRunContext, is_shared: bool) -> (String, SuiteResult) {
-    let niceness = if is_shared && suite.load == MachineUsage::Computes {
-        "19"
-    } else {
-        "0"
-    };
+    let niceness = if is_shared && suite.load == MachineUsage::Computes { "19" } else { "0" };
     let mut command = Command::new("nice");
-    command
-        .args(["-n", niceness])
-        .arg(current_executable())
-        .args(std::env::args_os().skip(1));
-    command
-        .args(["--worker", suite.name, "--scratch"])
-        .arg(&context.scratch);
+    command.args(["-n", niceness]).arg(current_executable()).args(std::env::args_os().skip(1));
+    command.args(["--worker", suite.name, "--scratch"]).arg(&context.scratch);
     if let Some(directory) = &context.progress.directory {
         command.arg("--progress").arg(directory);
     }
@@ -104,11 +91,6 @@ fn result_file(scratch: &Path, suite: &Suite) -> PathBuf {
 
 fn cpu_time() -> Duration {
     let usages = [UsageWho::RUSAGE_SELF, UsageWho::RUSAGE_CHILDREN].map(getrusage);
-    let times = usages
-        .iter()
-        .flatten()
-        .map(|usage| usage.user_time() + usage.system_time());
-    times
-        .map(|time| Duration::from_millis(time.num_milliseconds().unsigned_abs()))
-        .sum()
+    let times = usages.iter().flatten().map(|usage| usage.user_time() + usage.system_time());
+    times.map(|time| Duration::from_millis(time.num_milliseconds().unsigned_abs())).sum()
 }

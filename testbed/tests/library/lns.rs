@@ -70,14 +70,8 @@ impl Lns {
             tunnels: BTreeMap::new(),
             rows: Vec::new(),
             requests: HashMap::new(),
-            settings: Settings {
-                challenge: Some([7; 16]),
-                ..Settings::default()
-            },
-            config: Arc::new(LinkConfig {
-                auth,
-                ..LinkConfig::default()
-            }),
+            settings: Settings { challenge: Some([7; 16]), ..Settings::default() },
+            config: Arc::new(LinkConfig { auth, ..LinkConfig::default() }),
             replies: Vec::new(),
             next_tunnel: 0,
             next_session: 0,
@@ -107,14 +101,7 @@ impl Lns {
         self.replies.clear();
         for (id, tunnel) in std::mem::take(&mut self.tunnels) {
             let snapshot = tunnel.connection.snapshot();
-            self.rows.push((
-                id,
-                StoredTunnel {
-                    lac: tunnel.lac,
-                    snapshot,
-                    sessions: tunnel.sessions,
-                },
-            ));
+            self.rows.push((id, StoredTunnel { lac: tunnel.lac, snapshot, sessions: tunnel.sessions }));
         }
     }
 
@@ -127,19 +114,10 @@ impl Lns {
             let mut sessions = row.sessions;
             for session in sessions.values_mut() {
                 self.seed += 1;
-                session.link = session
-                    .row
-                    .as_ref()
-                    .map(|row| Link::resume(now, self.config.clone(), row, self.seed));
+                session.link =
+                    session.row.as_ref().map(|row| Link::resume(now, self.config.clone(), row, self.seed));
             }
-            self.tunnels.insert(
-                id,
-                Tunnel {
-                    lac: row.lac,
-                    connection,
-                    sessions,
-                },
-            );
+            self.tunnels.insert(id, Tunnel { lac: row.lac, connection, sessions });
             self.process_events(now, id);
         }
     }
@@ -213,19 +191,12 @@ impl Lns {
 
     /// Creates a tunnel for a new SCCRQ. For a retransmitted SCCRQ, returns the existing tunnel.
     fn admit(&mut self, now: Duration, lac: u16, body: &[u8]) -> Option<TunnelId> {
-        let context = Context {
-            secret: self.settings.secret.as_ref(),
-            permissive: false,
-        };
+        let context = Context { secret: self.settings.secret.as_ref(), permissive: false };
         let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &context) else {
             return None;
         };
         let key = (lac, sccrq.assigned_tunnel_id);
-        if let Some(known) = self
-            .requests
-            .get(&key)
-            .filter(|known| self.tunnels.contains_key(known))
-        {
+        if let Some(known) = self.requests.get(&key).filter(|known| self.tunnels.contains_key(known)) {
             return Some(*known);
         }
         self.next_tunnel += 1;
@@ -233,31 +204,17 @@ impl Lns {
         match Connection::respond(self.settings.clone(), now, id, &sccrq) {
             Ok(connection) => {
                 self.requests.insert(key, id);
-                self.tunnels.insert(
-                    id,
-                    Tunnel {
-                        lac,
-                        connection,
-                        sessions: BTreeMap::new(),
-                    },
-                );
+                self.tunnels.insert(id, Tunnel { lac, connection, sessions: BTreeMap::new() });
                 self.process_events(now, id);
             }
-            Err(refusal) => self.replies.push(Reply {
-                lac,
-                octets: refusal.octets,
-            }),
+            Err(refusal) => self.replies.push(Reply { lac, octets: refusal.octets }),
         }
         None
     }
 
     /// Handles the tunnel's events, commits all progress, and sends the released datagrams.
     fn process_events(&mut self, now: Duration, id: TunnelId) {
-        while let Some(event) = self
-            .tunnels
-            .get_mut(&id)
-            .and_then(|tunnel| tunnel.connection.poll_event())
-        {
+        while let Some(event) = self.tunnels.get_mut(&id).and_then(|tunnel| tunnel.connection.poll_event()) {
             self.handle_event(now, id, event);
         }
         let Some(tunnel) = self.tunnels.get_mut(&id) else {
@@ -266,10 +223,7 @@ impl Lns {
         let progress = tunnel.connection.progress();
         tunnel.connection.accept(now, progress);
         while let Some(octets) = tunnel.connection.poll_transmit(now) {
-            self.replies.push(Reply {
-                lac: tunnel.lac,
-                octets,
-            });
+            self.replies.push(Reply { lac: tunnel.lac, octets });
         }
         if tunnel.connection.is_finished() {
             self.tunnels.remove(&id);
@@ -284,14 +238,7 @@ impl Lns {
                 let local = SessionId::new(self.next_session).expect("not zero");
                 tunnel.connection.accept_call(now, peer, local).expect("a new id");
                 let address = Ipv4Addr::UNSPECIFIED;
-                let session = Session {
-                    peer,
-                    address,
-                    link: None,
-                    row: None,
-                    numbered: false,
-                    ns: 0,
-                };
+                let session = Session { peer, address, link: None, row: None, numbered: false, ns: 0 };
                 tunnel.sessions.insert(local, session);
             }
             Event::CallConnected { local, iccn } => {
@@ -313,9 +260,7 @@ impl Lns {
                 session.link = Some(Link::start(now, self.config.clone(), proxy.as_ref(), self.seed));
                 self.drive_link(now, id, local);
             }
-            Event::CallClosed {
-                local: Some(local), ..
-            } => {
+            Event::CallClosed { local: Some(local), .. } => {
                 tunnel.sessions.remove(&local);
             }
             Event::Closed(_) => tunnel.sessions.clear(),
@@ -361,19 +306,12 @@ impl Lns {
                 Output::Authenticate { serial, request } => {
                     let verdict = match request.verify(&holdfast_ppp::Secret::new(*b"demo")) {
                         Some(accepted) => Verdict::Accept {
-                            ipcp: Some(IpcpConfig {
-                                local: LOCAL,
-                                peer: session.address,
-                                dns: [None; 2],
-                            }),
+                            ipcp: Some(IpcpConfig { local: LOCAL, peer: session.address, dns: [None; 2] }),
                             ipv6cp: None,
                             message: Vec::new(),
                             ms_chap_success: accepted.ms_chap_success,
                         },
-                        None => Verdict::Reject {
-                            message: Vec::new(),
-                            ms_chap_error: None,
-                        },
+                        None => Verdict::Reject { message: Vec::new(), ms_chap_error: None },
                     };
                     link.verdict(now, serial, verdict);
                 }
@@ -406,15 +344,9 @@ impl Lns {
         };
         let ns = session.numbered.then_some(session.ns);
         session.ns = session.ns.wrapping_add(1);
-        let header = DataHeader {
-            ns,
-            ..DataHeader::short(peer, session.peer)
-        };
+        let header = DataHeader { ns, ..DataHeader::short(peer, session.peer) };
         let octets = header.message(frame).expect("the frame fits");
-        self.replies.push(Reply {
-            lac: tunnel.lac,
-            octets,
-        });
+        self.replies.push(Reply { lac: tunnel.lac, octets });
     }
 }
 

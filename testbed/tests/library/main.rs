@@ -10,12 +10,7 @@ use holdfast_lab::load_generator::{AllowedAuthMethods, HangUpMethod, Impairment,
 
 use world::World;
 
-const BAD_NETWORK: Impairment = Impairment {
-    loss: 5.0,
-    duplication: 2.0,
-    reordering: 10.0,
-    delay_ms: 20,
-};
+const BAD_NETWORK: Impairment = Impairment { loss: 5.0, duplication: 2.0, reordering: 10.0, delay_ms: 20 };
 
 fn plan(sessions: u32, tunnels: u32) -> LoadGeneratorConfig {
     LoadGeneratorConfig {
@@ -35,12 +30,9 @@ fn all_auth_methods_work_with_and_without_proxy_and_sequencing() {
         AllowedAuthMethods::Chap,
         AllowedAuthMethods::MsChapV2,
     ] {
-        for (proxy, eager, sequencing) in [
-            (false, false, false),
-            (false, true, true),
-            (true, false, false),
-            (true, true, true),
-        ] {
+        for (proxy, eager, sequencing) in
+            [(false, false, false), (false, true, true), (true, false, false), (true, true, true)]
+        {
             let plan = LoadGeneratorConfig {
                 authentication,
                 proxy,
@@ -53,11 +45,7 @@ fn all_auth_methods_work_with_and_without_proxy_and_sequencing() {
             world.dial();
             world.run(Duration::from_secs(10));
             let report = world.report();
-            assert_eq!(
-                (report.sessions_open, report.sessions_renegotiated),
-                (8, 0),
-                "{plan:?}: {report:?}"
-            );
+            assert_eq!((report.sessions_open, report.sessions_renegotiated), (8, 0), "{plan:?}: {report:?}");
             assert_eq!(report.pings_answered, report.pings_sent);
             let wrong = (report.data_numbers_repeated, report.data_numbers_missing);
             assert_eq!(wrong, (0, 0), "{plan:?}");
@@ -67,15 +55,10 @@ fn all_auth_methods_work_with_and_without_proxy_and_sequencing() {
 
 #[test]
 fn tunnel_needs_the_same_secret_on_both_sides() {
-    for (ours, theirs, up) in [
-        (Some("right"), Some("right"), 4),
-        (Some("wrong"), Some("right"), 0),
-        (None, Some("right"), 0),
-    ] {
-        let mut world = World::new(LoadGeneratorConfig {
-            secret: ours.map(str::to_owned),
-            ..plan(4, 2)
-        });
+    for (ours, theirs, up) in
+        [(Some("right"), Some("right"), 4), (Some("wrong"), Some("right"), 0), (None, Some("right"), 0)]
+    {
+        let mut world = World::new(LoadGeneratorConfig { secret: ours.map(str::to_owned), ..plan(4, 2) });
         world.lns.set_secret(theirs);
         world.dial();
         world.run(Duration::from_secs(10));
@@ -88,36 +71,21 @@ fn tunnel_needs_the_same_secret_on_both_sides() {
 #[test]
 fn impaired_network_loses_no_sessions() {
     for seed in 1..=3 {
-        let mut world = World::new(LoadGeneratorConfig {
-            impairment: BAD_NETWORK,
-            seed,
-            ..plan(500, 20)
-        });
+        let mut world = World::new(LoadGeneratorConfig { impairment: BAD_NETWORK, seed, ..plan(500, 20) });
         world.dial();
         world.run(Duration::from_secs(90));
         let report = world.report();
-        assert_eq!(
-            (report.sessions_open, report.sessions_failed),
-            (500, 0),
-            "seed {seed}: {report:?}"
-        );
+        assert_eq!((report.sessions_open, report.sessions_failed), (500, 0), "seed {seed}: {report:?}");
         assert_eq!(report.sessions_lost, 0, "seed {seed}: {report:?}");
         // If a client's first request, which got a Nak, is delivered again after IPCP has opened, IPCP
         // renegotiates (RFC 1661 §4.1, RCR- in Opened). This is rare, because the packet must be both
         // duplicated and delayed.
         assert!(report.sessions_renegotiated <= 5, "seed {seed}: {report:?}");
-        assert_eq!(
-            (report.control_channels_stuck, report.addresses_duplicated),
-            (0, 0)
-        );
+        assert_eq!((report.control_channels_stuck, report.addresses_duplicated), (0, 0));
         world.fleet.hang_up(world.now, 0, None, HangUpMethod::Disconnect);
         world.run(Duration::from_secs(40));
         assert_eq!(world.report().sessions_open, 0);
-        assert_eq!(
-            world.lns.sessions(),
-            0,
-            "seed {seed}: the server has removed the sessions too"
-        );
+        assert_eq!(world.lns.sessions(), 0, "seed {seed}: the server has removed the sessions too");
     }
 }
 
@@ -134,20 +102,9 @@ fn server_restart_causes_only_a_traffic_gap() {
         world.run(Duration::from_secs(20));
     }
     let checked = world.check();
-    assert_eq!(
-        (
-            checked.tunnels_stuck(),
-            checked.sessions_silent(),
-            checked.sessions_asked
-        ),
-        (0, 0, 200)
-    );
+    assert_eq!((checked.tunnels_stuck(), checked.sessions_silent(), checked.sessions_asked), (0, 0, 200));
     let report = world.report();
-    assert_eq!(
-        (report.sessions_lost, report.sessions_renegotiated),
-        (0, 0),
-        "{report:?}"
-    );
+    assert_eq!((report.sessions_lost, report.sessions_renegotiated), (0, 0), "{report:?}");
     assert!((10_000..12_100).contains(&report.longest_gap_ms), "{report:?}");
 }
 

@@ -76,8 +76,7 @@ impl World {
         let mut busy = false;
         let mut arrived = Vec::new();
         while let Some(transmit) = self.fleet.poll_transmit() {
-            self.up
-                .offer(self.now, transmit, |transmit| arrived.push(transmit));
+            self.up.offer(self.now, transmit, |transmit| arrived.push(transmit));
             busy = true;
         }
         for transmit in arrived {
@@ -96,7 +95,6 @@ impl World {
 
     fn deliver(&mut self, reply: Reply) {
         let target = self.fleet.plan().target;
-        self.fleet
-            .handle_datagram(self.now, reply.lac, target, &reply.octets);
+        self.fleet.handle_datagram(self.now, reply.lac, target, &reply.octets);
     }
 }

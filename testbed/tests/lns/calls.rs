@@ -71,11 +71,7 @@ fn full_window_of_out_of_order_icrqs_is_accepted() {
     world.inject_message(0, None, icrq(100));
     world.run_for(std::time::Duration::from_millis(50));
     assert_eq!(world.table().session_count(), usize::from(WINDOW));
-    assert_eq!(
-        world.proposed,
-        proposed + 2,
-        "more sessions than one change may carry"
-    );
+    assert_eq!(world.proposed, proposed + 2, "more sessions than one change may carry");
     assert_eq!(world.actor_restarts(), 0);
 }
 
@@ -117,10 +113,7 @@ fn s_82_calls_over_the_tunnel_limit_are_refused_temporarily() {
     world.run_for(seconds(1));
     world.at_lac(0, |lac, now| lac.place_call(now, 4));
     world.run_for(seconds(20));
-    assert!(
-        world.lacs[0].line.calls[&session(4)].client.is_up(),
-        "capacity is available again"
-    );
+    assert!(world.lacs[0].line.calls[&session(4)].client.is_up(), "capacity is available again");
 }
 
 #[test]
@@ -172,10 +165,7 @@ fn freed_session_id_is_not_reused_immediately() {
         world.at_lac(0, |lac, now| lac.place_call(now, call));
         world.run_for(std::time::Duration::from_millis(100));
         let call = &world.lacs[0].line.calls[&session(call)];
-        assert!(
-            seen.insert(call.peer.expect("answered")),
-            "an ID was reused within a minute"
-        );
+        assert!(seen.insert(call.peer.expect("answered")), "an ID was reused within a minute");
         let id = session(call_id(&world));
         world.at_lac(0, |lac, now| lac.hang_up(now, id));
         world.run_for(std::time::Duration::from_millis(50));

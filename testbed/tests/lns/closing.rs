@@ -13,11 +13,7 @@ use crate::commit_before_reply::online;
 use crate::seconds;
 use crate::world::{Impairment, InFlightProposalFate};
 
-const TOTAL_LOSS: Impairment = Impairment {
-    loss: 100,
-    duplication: 0,
-    reordering: 0,
-};
+const TOTAL_LOSS: Impairment = Impairment { loss: 100, duplication: 0, reordering: 0 };
 
 #[test]
 fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {
@@ -35,10 +31,7 @@ fn s_27_closed_tunnel_acknowledges_for_31_s_across_a_restart() {
     world.impairment = Impairment::default();
     let sent = world.control_messages_sent();
     world.run_for(seconds(5));
-    assert!(
-        world.control_messages_sent() > sent,
-        "the repeated StopCCN is acknowledged"
-    );
+    assert!(world.control_messages_sent() > sent, "the repeated StopCCN is acknowledged");
     world.run_for(seconds(24));
     assert_eq!(world.table().tunnel_count(), 1, "31 s have not elapsed");
     world.run_for(seconds(15));
@@ -57,10 +50,7 @@ fn removal_of_a_closed_tunnel_is_retried_if_proposed_too_early() {
     world.stop_table_time();
     world.run_for(seconds(60));
     assert!(world.table().tunnel(tunnel).is_some());
-    assert!(
-        world.tunnels().contains(&tunnel),
-        "the tunnel retries its removal"
-    );
+    assert!(world.tunnels().contains(&tunnel), "the tunnel retries its removal");
     world.start_table_time();
     world.run_for(seconds(40));
     assert_eq!(world.table().tunnel_count(), 0);
@@ -86,9 +76,7 @@ fn stopccn_is_retransmitted_across_a_restart() {
     let mut world = online();
     let tunnel = world.tunnel();
     world.impairment = TOTAL_LOSS;
-    world.at_tunnel(tunnel, |core, now| {
-        core.close(now, ResultCode::new(6), terminate_cause::NAS_REBOOT)
-    });
+    world.at_tunnel(tunnel, |core, now| core.close(now, ResultCode::new(6), terminate_cause::NAS_REBOOT));
     world.run_for(seconds(2));
     assert_eq!(world.state(tunnel), TunnelState::Closing);
     world.impairment = Impairment::default();
@@ -117,8 +105,5 @@ fn abandoned_tunnel_sends_nothing_even_after_a_restart() {
     world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(60));
     assert_eq!(world.sent.len(), sent, "nothing is sent");
-    assert_eq!(
-        (world.table().tunnel_count(), world.table().session_count()),
-        (0, 0)
-    );
+    assert_eq!((world.table().tunnel_count(), world.table().session_count()), (0, 0));
 }

@@ -15,9 +15,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(500);
 pub fn online() -> World {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
-    world.run_until(seconds(60), |world| {
-        world.lacs[0].line.calls.values().any(|call| call.client.is_up())
-    });
+    world.run_until(seconds(60), |world| world.lacs[0].line.calls.values().any(|call| call.client.is_up()));
     world.run_for(seconds(1));
     world
 }
@@ -32,11 +30,7 @@ fn call_setup_waits_for_each_commit() {
         world.run_for(SHORT_WAIT);
         let (control, held) = (world.control_messages_sent(), world.held());
         world.run_for(Duration::from_millis(400));
-        assert_eq!(
-            world.control_messages_sent(),
-            control,
-            "control messages were sent before the commit"
-        );
+        assert_eq!(world.control_messages_sent(), control, "control messages were sent before the commit");
         // Release all held proposals, including resubmissions. If there are none, PPP is waiting for its own
         // timers.
         world.release(held);

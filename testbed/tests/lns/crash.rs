@@ -15,13 +15,7 @@ fn dial_in(crash: Option<ScheduledCrash>) -> World {
     let mut world = World::new(1);
     world.crash = crash;
     let lac = world.add_lac(0x1001, 1);
-    world.run_until(seconds(60), |world| {
-        world.lacs[lac]
-            .line
-            .calls
-            .values()
-            .any(|call| call.client.is_up())
-    });
+    world.run_until(seconds(60), |world| world.lacs[lac].line.calls.values().any(|call| call.client.is_up()));
     world
 }
 
@@ -67,17 +61,11 @@ fn a_crash_after_any_input_loses_no_session() {
     };
     assert!(inputs > 30, "{inputs}");
     for after in 0..inputs {
-        for in_flight in [
-            InFlightProposalFate::Lost,
-            InFlightProposalFate::Applied,
-            InFlightProposalFate::Late,
-        ] {
+        for in_flight in
+            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+        {
             for sends_output in [false, true] {
-                let crash = ScheduledCrash {
-                    after,
-                    sends_output,
-                    in_flight,
-                };
+                let crash = ScheduledCrash { after, sends_output, in_flight };
                 survives(crash);
             }
         }
@@ -93,44 +81,25 @@ fn survives(crash: ScheduledCrash) {
     let call = world.lacs[0].first();
     let client = &call.client;
     assert!(world.crash.is_none(), "{crash:?} happened");
-    assert!(
-        world.lacs[0].closed.is_none() && !call.over,
-        "{crash:?}: the call is lost"
-    );
-    assert_eq!(
-        (client.ups, client.downs),
-        (1, 0),
-        "{crash:?}: the interface flapped"
-    );
-    assert_eq!(
-        client.lcp_requests, requests,
-        "{crash:?}: renegotiated after {up_at:?}"
-    );
+    assert!(world.lacs[0].closed.is_none() && !call.over, "{crash:?}: the call is lost");
+    assert_eq!((client.ups, client.downs), (1, 0), "{crash:?}: the interface flapped");
+    assert_eq!(client.lcp_requests, requests, "{crash:?}: renegotiated after {up_at:?}");
     assert_eq!(world.table().session_count(), 1, "{crash:?}");
     let tunnel = world.table().tunnel(world.tunnel()).expect("a tunnel");
-    assert!(
-        tunnel.sessions().all(|(_, row)| row.is_open()),
-        "{crash:?}: the row is not open"
-    );
+    assert!(tunnel.sessions().all(|(_, row)| row.is_open()), "{crash:?}: the row is not open");
     assert_eq!(world.actor_restarts(), 0, "{crash:?}");
 }
 
 #[test]
 fn crash_during_hang_up_leaves_no_state() {
     for after in 0..40 {
-        for in_flight in [
-            InFlightProposalFate::Lost,
-            InFlightProposalFate::Applied,
-            InFlightProposalFate::Late,
-        ] {
+        for in_flight in
+            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+        {
             for sends_output in [false, true] {
                 let mut world = dial_in(None);
                 world.run_for(seconds(2));
-                world.crash = Some(ScheduledCrash {
-                    after: world.steps + after,
-                    sends_output,
-                    in_flight,
-                });
+                world.crash = Some(ScheduledCrash { after: world.steps + after, sends_output, in_flight });
                 world.at_client(0, 1, |client, now| client.hang_up(now));
                 world.run_for(seconds(60));
                 let crash = (after, in_flight, sends_output);
@@ -149,19 +118,13 @@ fn crash_during_hang_up_leaves_no_state() {
 fn crash_does_not_undo_a_committed_disconnect() {
     let (mut ended, mut undecided) = (0, 0);
     for after in 0..40 {
-        for in_flight in [
-            InFlightProposalFate::Lost,
-            InFlightProposalFate::Applied,
-            InFlightProposalFate::Late,
-        ] {
+        for in_flight in
+            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+        {
             for sends_output in [false, true] {
                 let mut world = dial_in(None);
                 world.run_for(seconds(2));
-                let crash = ScheduledCrash {
-                    after: world.steps + after,
-                    sends_output,
-                    in_flight,
-                };
+                let crash = ScheduledCrash { after: world.steps + after, sends_output, in_flight };
                 match disconnect_with_crash(&mut world, crash) {
                     true => ended += 1,
                     false => undecided += 1,
@@ -176,9 +139,7 @@ fn crash_does_not_undo_a_committed_disconnect() {
 fn disconnect_with_crash(world: &mut World, crash: ScheduledCrash) -> bool {
     let (tunnel, session) = *world.sessions().first().expect("a session");
     world.crash = Some(crash);
-    world.at_session(tunnel, session, |core, now| {
-        core.close(now, Cause::SessionTimeout)
-    });
+    world.at_session(tunnel, session, |core, now| core.close(now, Cause::SessionTimeout));
     let mut decided = false;
     for _ in 0..1000 {
         world.run_for(Duration::from_millis(1));
@@ -201,18 +162,13 @@ fn disconnect_with_crash(world: &mut World, crash: ScheduledCrash) -> bool {
 #[test]
 fn crash_during_tunnel_teardown_leaves_no_state() {
     for after in 0..24 {
-        for in_flight in [
-            InFlightProposalFate::Lost,
-            InFlightProposalFate::Applied,
-            InFlightProposalFate::Late,
-        ] {
+        for in_flight in
+            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+        {
             let mut world = dial_in(None);
             world.run_for(seconds(2));
-            world.crash = Some(ScheduledCrash {
-                after: world.steps + after,
-                sends_output: after % 2 == 0,
-                in_flight,
-            });
+            world.crash =
+                Some(ScheduledCrash { after: world.steps + after, sends_output: after % 2 == 0, in_flight });
             let result = ResultCode::new(6);
             world.at_lac(0, |lac, now| lac.line.connection.close(now, result));
             world.run_for(seconds(120));
@@ -228,22 +184,16 @@ fn crash_during_tunnel_teardown_leaves_no_state() {
 fn repeated_crashes_lose_no_established_session() {
     for seed in 1..=10 {
         let mut world = World::new(seed);
-        world.impairment = Impairment {
-            loss: 5,
-            duplication: 0,
-            reordering: 5,
-        };
+        world.impairment = Impairment { loss: 5, duplication: 0, reordering: 5 };
         world.send_no_echoes();
         for tunnel in 1..=10 {
             world.add_lac(0x1000 + tunnel, 10);
         }
         let mut rng = SeededRng::new(seed);
         for _ in 0..40 {
-            let in_flight = [
-                InFlightProposalFate::Lost,
-                InFlightProposalFate::Applied,
-                InFlightProposalFate::Late,
-            ][rng.next_u64() as usize % 3];
+            let in_flight =
+                [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+                    [rng.next_u64() as usize % 3];
             world.crash = Some(ScheduledCrash {
                 after: world.steps + rng.next_u64() as usize % 200,
                 sends_output: rng.next_u64().is_multiple_of(2),
@@ -258,10 +208,7 @@ fn repeated_crashes_lose_no_established_session() {
             closed += usize::from(lac.closed.is_some());
             for call in lac.line.calls.values().filter(|_| lac.closed.is_none()) {
                 up += usize::from(call.client.is_up());
-                assert!(
-                    call.client.is_up() && call.client.downs == 0,
-                    "seed {seed}: {call:?}"
-                );
+                assert!(call.client.is_up() && call.client.downs == 0, "seed {seed}: {call:?}");
             }
         }
         assert!(closed <= 1, "seed {seed}: {closed} tunnels given up");

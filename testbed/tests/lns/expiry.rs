@@ -12,10 +12,8 @@ fn expiring(timeout_s: u32) -> World {
     let mut world = online();
     world.run_for(seconds(100));
     let (tunnel, session) = world.sessions()[0];
-    let timeout = SessionSettingsChange {
-        session_timeout_s: Some(timeout_s),
-        ..SessionSettingsChange::default()
-    };
+    let timeout =
+        SessionSettingsChange { session_timeout_s: Some(timeout_s), ..SessionSettingsChange::default() };
     let date = SessionSettingsChange {
         expires_unix_s: Some(world.lns.shared.wall_time().unix_s + 50),
         ..SessionSettingsChange::default()

@@ -27,10 +27,7 @@ fn propose(world: &mut World, change: ExtensionChange) {
 fn taken_over(mandatory: bool) -> (World, SessionIds) {
     let mut world = online();
     let ids = world.sessions()[0];
-    propose(
-        &mut world,
-        ExtensionChange::set_encoded(UNKNOWN, mandatory, vec![7]).of_session(ids.1),
-    );
+    propose(&mut world, ExtensionChange::set_encoded(UNKNOWN, mandatory, vec![7]).of_session(ids.1));
     world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(1));
     (world, ids)
@@ -62,10 +59,7 @@ fn an_unknown_optional_extension_is_ignored_and_preserved() {
     world.at_client(0, 1, |client, now| client.renegotiate(now));
     world.run_for(seconds(10));
     assert!(world.proposed >= proposed + 2 && world.lacs[0].first().client.is_up());
-    let list = world
-        .table()
-        .tunnel(ids.0)
-        .and_then(|tunnel| tunnel.session_extensions(ids.1));
+    let list = world.table().tunnel(ids.0).and_then(|tunnel| tunnel.session_extensions(ids.1));
     assert_eq!(list.expect("the session exists").entries()[0].value, [7]);
     assert_eq!(world.metrics.get(Counter::RowsUndecodable), 0);
 }
@@ -75,15 +69,8 @@ fn session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_ended() 
     for order in [SessionCommand::administrative_end(), SessionCommand::Probe] {
         let (mut world, ids) = taken_over(true);
         let directory = world.lns.shared.directory.clone();
-        assert_eq!(
-            directory.undecodable().of_session(ids),
-            Some(Undecodable::Mandatory(UNKNOWN))
-        );
-        assert_eq!(
-            world.metrics.get(Counter::RowsUndecodable),
-            2,
-            "once in each process"
-        );
+        assert_eq!(directory.undecodable().of_session(ids), Some(Undecodable::Mandatory(UNKNOWN)));
+        assert_eq!(world.metrics.get(Counter::RowsUndecodable), 2, "once in each process");
         let sent = world.sent.len();
         world.at_client(0, 1, |client, now| client.renegotiate(now));
         world.run_for(seconds(5));
@@ -93,29 +80,16 @@ fn session_with_an_unknown_mandatory_extension_is_not_served_but_can_be_ended() 
         world.lns.shared.order_session(ids, order);
         world.run_for(seconds(1));
         assert!(world.lacs[0].first().over);
-        assert_eq!(
-            (world.table().session_count(), directory.undecodable().unserved()),
-            (0, 0)
-        );
+        assert_eq!((world.table().session_count(), directory.undecodable().unserved()), (0, 0));
     }
 }
 
 #[test]
 fn a_tunnel_with_an_unknown_mandatory_extension_ends_without_a_message() {
     let mut world = online();
-    propose(
-        &mut world,
-        ExtensionChange::set_encoded(UNKNOWN, true, Vec::new()),
-    );
+    propose(&mut world, ExtensionChange::set_encoded(UNKNOWN, true, Vec::new()));
     let sent = world.sent.len();
     world.restart(InFlightProposalFate::Lost);
     world.run_for(seconds(10));
-    assert_eq!(
-        (
-            world.sent.len(),
-            world.table().tunnel_count(),
-            world.actor_restarts()
-        ),
-        (sent, 0, 0)
-    );
+    assert_eq!((world.sent.len(), world.table().tunnel_count(), world.actor_restarts()), (sent, 0, 0));
 }

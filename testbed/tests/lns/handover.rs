@@ -15,12 +15,7 @@ use crate::world::{InFlightProposalFate, World};
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
 fn has_setup_in_progress(world: &World) -> bool {
-    world
-        .lns
-        .shared
-        .gate
-        .departures
-        .has_under_way(world.tunnel().group())
+    world.lns.shared.gate.departures.has_under_way(world.tunnel().group())
 }
 
 fn hold(world: &mut World, holds_calls: bool) {
@@ -33,9 +28,7 @@ fn client(world: &World, call: u16) -> &Client {
 }
 
 fn is_answered(world: &World, call: u16) -> bool {
-    world.lacs[0].line.calls[&SessionId::new(call).expect("not zero")]
-        .peer
-        .is_some()
+    world.lacs[0].line.calls[&SessionId::new(call).expect("not zero")].peer.is_some()
 }
 
 #[test]
@@ -45,10 +38,7 @@ fn call_deferred_for_a_handover_is_answered_within_a_second() {
     world.at_lac(0, |lac, now| lac.place_call(now, 2));
     world.run_for(Duration::from_millis(900));
     assert!(!is_answered(&world, 2));
-    assert!(
-        !has_setup_in_progress(&world),
-        "no setup is in progress, so the group may move"
-    );
+    assert!(!has_setup_in_progress(&world), "no setup is in progress, so the group may move");
     assert_eq!(world.table().session_count(), 2, "the call is in the table");
     world.run_until(Duration::from_millis(200), |world| is_answered(world, 2));
     assert!(has_setup_in_progress(&world));

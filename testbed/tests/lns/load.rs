@@ -13,11 +13,7 @@ use crate::world::{Impairment, World};
 const TUNNELS: u16 = 100;
 const CALLS: u16 = 100;
 
-const LOSSY: Impairment = Impairment {
-    loss: 5,
-    duplication: 2,
-    reordering: 5,
-};
+const LOSSY: Impairment = Impairment { loss: 5, duplication: 2, reordering: 5 };
 
 fn all_calls(world: &World) -> impl Iterator<Item = (usize, &Call)> {
     let of_lac = |(number, lac)| {
@@ -53,10 +49,7 @@ fn ten_thousand_sessions(seed: u64) {
         assert_eq!(call.client.downs, 0, "no session that was up went down");
     }
     for (lac, call) in all_calls(&world) {
-        assert!(
-            !call.over || exhausted(&world, lac),
-            "call of LAC {lac} was cleared: {call:?}"
-        );
+        assert!(!call.over || exhausted(&world, lac), "call of LAC {lac} was cleared: {call:?}");
     }
     assert!(up >= 9_900, "{up} of 10000 came up");
     assert_eq!(world.table().session_count(), up);

@@ -23,9 +23,7 @@ fn call(world: &mut World, numbers: &[&str]) {
 
 fn online(world: &World) -> usize {
     let calls = world.lacs[0].line.calls.values();
-    calls
-        .filter(|call| (call.client.ups, call.client.downs) == (1, 0))
-        .count()
+    calls.filter(|call| (call.client.ups, call.client.downs) == (1, 0)).count()
 }
 
 #[test]
@@ -34,35 +32,18 @@ fn s_81_outgoing_call_survives_a_crash_after_any_input() {
     call(&mut baseline, &["0800"]);
     assert_eq!(baseline.lacs[0].line.connection.peer().bearer, Some(3));
     let tunnel = baseline.table().tunnel(baseline.tunnel()).expect("a tunnel");
-    let numbers: Vec<_> = tunnel
-        .sessions()
-        .map(|(_, row)| row.called_number.clone())
-        .collect();
+    let numbers: Vec<_> = tunnel.sessions().map(|(_, row)| row.called_number.clone()).collect();
     assert_eq!(numbers, [b"0800"]);
-    assert!(
-        tunnel
-            .sessions()
-            .all(|(_, row)| (row.tx_speed, row.rx_speed) == (0, 0))
-    );
+    assert!(tunnel.sessions().all(|(_, row)| (row.tx_speed, row.rx_speed) == (0, 0)));
     for after in 0..baseline.steps {
-        for in_flight in [
-            InFlightProposalFate::Lost,
-            InFlightProposalFate::Applied,
-            InFlightProposalFate::Late,
-        ] {
-            let crash = ScheduledCrash {
-                after,
-                sends_output: true,
-                in_flight,
-            };
+        for in_flight in
+            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+        {
+            let crash = ScheduledCrash { after, sends_output: true, in_flight };
             let mut world = World::new(1);
             world.crash = Some(crash);
             call(&mut world, &["0800"]);
-            assert_eq!(
-                (online(&world), world.table().session_count()),
-                (1, 1),
-                "{crash:?}"
-            );
+            assert_eq!((online(&world), world.table().session_count()), (1, 1), "{crash:?}");
         }
     }
 }

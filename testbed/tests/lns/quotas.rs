@@ -60,14 +60,8 @@ fn coa(world: &mut World, change: SessionSettingsChange) -> bool {
 }
 
 fn total(bytes: u64) -> SessionSettingsChange {
-    let limits = QuotaLimits {
-        total: Some(bytes),
-        ..QuotaLimits::default()
-    };
-    SessionSettingsChange {
-        quota: Some(limits),
-        ..SessionSettingsChange::default()
-    }
+    let limits = QuotaLimits { total: Some(bytes), ..QuotaLimits::default() };
+    SessionSettingsChange { quota: Some(limits), ..SessionSettingsChange::default() }
 }
 
 fn plan(rate_down: u64) -> SessionSettingsChange {
@@ -81,13 +75,7 @@ fn plan(rate_down: u64) -> SessionSettingsChange {
 
 fn service(world: &World) -> String {
     let (tunnel, session) = world.sessions()[0];
-    let row = world
-        .lns
-        .shared
-        .directory
-        .session(tunnel, session)
-        .expect("online")
-        .row;
+    let row = world.lns.shared.directory.session(tunnel, session).expect("online").row;
     let it = row.ppp.clone().and_then(|ppp| ppp.service).unwrap_or_default();
     format!("{}/{} {}", it.rate_down, it.rate_up, it.filters.join(","))
 }
@@ -153,11 +141,7 @@ fn a_throttled_session_keeps_the_policy_that_selects_its_aggregate() {
     download(&mut world, 1000);
     let (directory, ids) = (&world.lns.shared.directory, world.sessions()[0]);
     let row = directory.session(ids.0, ids.1).expect("online").row;
-    let service = row
-        .ppp
-        .as_ref()
-        .and_then(|ppp| ppp.service.as_ref())
-        .expect("throttled");
+    let service = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()).expect("throttled");
     assert_eq!(service.policy, "");
     assert_eq!(directory.quotas().get(ids).expect("a quota").policy, "slow");
 }
@@ -178,10 +162,7 @@ fn removing_the_policy_never_frees_a_throttled_session() {
 fn the_quota_of_a_new_login_counts_from_the_last_interim_update() {
     let mut world = online(None);
     download(&mut world, 900);
-    let billed = TrafficTotals {
-        tx_octets: 600,
-        ..TrafficTotals::default()
-    };
+    let billed = TrafficTotals { tx_octets: 600, ..TrafficTotals::default() };
     let counters = world.lns.shared.counters.get().expect("loaded");
     counters.bill(&command(&world, total(0)).acct_session_id, billed);
     world.quota = Some(400);
@@ -215,8 +196,5 @@ fn a_redial_waits_for_the_pending_stop_but_not_forever() {
 #[test]
 fn only_new_traffic_near_the_limit_is_reported_early() {
     let mut world = online(None);
-    assert_eq!(
-        [10, 400, 0].map(|bytes| download(&mut world, bytes)),
-        [false, true, false]
-    );
+    assert_eq!([10, 400, 0].map(|bytes| download(&mut world, bytes)), [false, true, false]);
 }

@@ -8,11 +8,7 @@ use holdfast_protocol::avp::ResultCode;
 use crate::seconds;
 use crate::world::{Impairment, InFlightProposalFate, ProposalDelivery, World};
 
-const TOTAL_LOSS: Impairment = Impairment {
-    loss: 100,
-    duplication: 0,
-    reordering: 0,
-};
+const TOTAL_LOSS: Impairment = Impairment { loss: 100, duplication: 0, reordering: 0 };
 
 #[test]
 fn s_10_sccrq_repeated_before_the_commit_creates_one_tunnel() {
@@ -24,10 +20,7 @@ fn s_10_sccrq_repeated_before_the_commit_creates_one_tunnel() {
     world.delivery = ProposalDelivery::Open;
     world.release(1);
     world.run_for(seconds(20));
-    assert_eq!(
-        (world.table().tunnel_count(), world.table().session_count()),
-        (1, 1)
-    );
+    assert_eq!((world.table().tunnel_count(), world.table().session_count()), (1, 1));
     assert!(world.lacs[0].first().client.is_up());
 }
 
@@ -86,12 +79,7 @@ fn restarted_lac(crash: bool) {
         let established = |(_, tunnel): (_, &holdfast_cluster::table::Tunnel)| {
             tunnel.row().state() == TunnelState::Established
         };
-        world
-            .table()
-            .tunnels()
-            .filter(|found| established(*found))
-            .count()
-            == 2
+        world.table().tunnels().filter(|found| established(*found)).count() == 2
     };
     world.run_until(seconds(10), up);
     if crash {
@@ -106,10 +94,7 @@ fn restarted_lac(crash: bool) {
     assert!(world.sent.len() > before);
     world.run_for(seconds(60));
     assert!(world.table().tunnel(old).is_none(), "the old tunnel is gone");
-    assert_eq!(
-        (world.table().tunnel_count(), world.table().session_count()),
-        (1, 1)
-    );
+    assert_eq!((world.table().tunnel_count(), world.table().session_count()), (1, 1));
     assert_eq!(world.actor_restarts(), 0);
 }
 
@@ -184,9 +169,6 @@ fn tunnel_whose_commit_result_is_lost_completes_or_times_out() {
         world.release(1);
         assert_eq!(world.table().tunnel_count(), 1);
         world.run_for(seconds(180));
-        assert_eq!(
-            (world.table().tunnel_count(), world.table().session_count()),
-            expected
-        );
+        assert_eq!((world.table().tunnel_count(), world.table().session_count()), expected);
     }
 }

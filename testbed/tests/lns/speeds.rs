@@ -13,9 +13,7 @@ const CALL: SessionId = SessionId::new(1).expect("not zero");
 fn report(world: &mut World, tx: u64, rx: u64) {
     world.at_lac(0, |lac, _| {
         let connection = &mut lac.line.connection;
-        connection
-            .report_speeds(CALL, Speeds { tx, rx })
-            .expect("the call is connected");
+        connection.report_speeds(CALL, Speeds { tx, rx }).expect("the call is connected");
     });
 }
 
@@ -29,24 +27,14 @@ fn stored(world: &World) -> (u64, u64, bool) {
 #[test]
 fn speed_update_survives_a_crash_after_any_input() {
     for after in 0..8 {
-        for in_flight in [
-            InFlightProposalFate::Lost,
-            InFlightProposalFate::Applied,
-            InFlightProposalFate::Late,
-        ] {
+        for in_flight in
+            [InFlightProposalFate::Lost, InFlightProposalFate::Applied, InFlightProposalFate::Late]
+        {
             let mut world = online();
-            world.crash = Some(ScheduledCrash {
-                after: world.steps + after,
-                sends_output: true,
-                in_flight,
-            });
+            world.crash = Some(ScheduledCrash { after: world.steps + after, sends_output: true, in_flight });
             report(&mut world, 8_000_000, 1_000_000);
             world.run_for(seconds(20));
-            assert_eq!(
-                stored(&world),
-                (8_000_000, 1_000_000, true),
-                "{after} {in_flight:?}"
-            );
+            assert_eq!(stored(&world), (8_000_000, 1_000_000, true), "{after} {in_flight:?}");
         }
     }
 }
@@ -75,10 +63,7 @@ fn speed_updates_and_login_commits_do_not_overwrite_each_other() {
     let proposed = world.proposed;
     world.at_client(0, CALL.get(), |client, now| client.renegotiate(now));
     world.run_for(seconds(10));
-    assert!(
-        world.proposed >= proposed + 2,
-        "the session has closed and opened its row"
-    );
+    assert!(world.proposed >= proposed + 2, "the session has closed and opened its row");
     assert_eq!(stored(&world), (speed, 100_000_000, true));
     assert_eq!(world.actor_restarts(), 0);
 }

@@ -71,10 +71,7 @@ fn bad_subscribers_cause_no_renegotiation_for_others() {
     let mut refused = 0;
     for seed in 1..=20 {
         let (baseline, _) = dial_in(seed, false);
-        assert!(
-            baseline.iter().all(|(_, ups, downs)| (*ups, *downs) == (1, 0)),
-            "{baseline:?}"
-        );
+        assert!(baseline.iter().all(|(_, ups, downs)| (*ups, *downs) == (1, 0)), "{baseline:?}");
         let (among_others, world) = dial_in(seed, true);
         assert_eq!(among_others, baseline, "seed {seed}");
         assert_eq!(world.actor_restarts(), 0, "seed {seed}");
@@ -117,22 +114,12 @@ fn explicitly_reassigned_address_skips_the_reuse_delay() {
     assert_eq!((client.address().octets(), client.ups), (FIRST, 1));
     assert_eq!(client.lcp_requests, once);
     assert!(world.refused.is_empty(), "{:?}", world.refused);
-    let pending = world
-        .table()
-        .outbox()
-        .map(|pending| (pending.kind, pending.session.user()));
+    let pending = world.table().outbox().map(|pending| (pending.kind, pending.session.user()));
     let (first, second) = (user(1).to_string(), user(2).to_string());
-    let expected = [
-        (AccountingKind::Start, &first),
-        (AccountingKind::Stop, &first),
-        (AccountingKind::Start, &second),
-    ];
+    let expected =
+        [(AccountingKind::Start, &first), (AccountingKind::Stop, &first), (AccountingKind::Start, &second)];
     let expected = expected.map(|(kind, user)| (kind, Some(user.as_bytes())));
-    assert_eq!(
-        pending.collect::<Vec<_>>(),
-        expected,
-        "no session is accounted for in between"
-    );
+    assert_eq!(pending.collect::<Vec<_>>(), expected, "no session is accounted for in between");
 }
 
 #[test]
@@ -170,8 +157,5 @@ fn endless_renegotiation_is_throttled() {
     assert!((5..=10).contains(&requests), "{requests} requests in 20 s");
     assert!(proposed <= 60, "{proposed} changes in 20 s");
     world.run_for(seconds(20));
-    assert!(
-        world.lacs[0].first().client.is_up(),
-        "the subscriber is online once it stops renegotiating"
-    );
+    assert!(world.lacs[0].first().client.is_up(), "the subscriber is online once it stops renegotiating");
 }

@@ -158,11 +158,8 @@ pub struct World {
 impl World {
     pub fn new(seed: u64) -> Self {
         let config = test_config::with(CONFIGURATION);
-        let (now, disk, metrics) = (
-            Duration::from_secs(1000),
-            SimulatedDisk::new(usize::MAX),
-            Arc::default(),
-        );
+        let (now, disk, metrics) =
+            (Duration::from_secs(1000), SimulatedDisk::new(usize::MAX), Arc::default());
         let mut world = Self {
             now,
             lns: process::open(now, &disk, &config, &metrics, seed),
@@ -226,11 +223,7 @@ impl World {
     /// How often a tunnel was restored because the table had rejected its change, plus how often a tunnel or
     /// session actor was restarted after a panic.
     pub fn actor_restarts(&self) -> u64 {
-        let counters = [
-            Counter::TunnelRebirths,
-            Counter::TunnelActorRestarts,
-            Counter::SessionActorRestarts,
-        ];
+        let counters = [Counter::TunnelRebirths, Counter::TunnelActorRestarts, Counter::SessionActorRestarts];
         counters.map(|counter| self.metrics.get(counter)).iter().sum()
     }
 
@@ -242,8 +235,7 @@ impl World {
     pub fn add_lac_with(&mut self, tunnel: u16, calls: u16, settings: Settings) -> usize {
         let lac = self.lacs.len();
         let address = SocketAddr::from((Ipv4Addr::from(0xc633_6400 + u32::from(tunnel)), 1701));
-        self.lacs
-            .push(Lac::new(self.now, address, tunnel, calls, settings));
+        self.lacs.push(Lac::new(self.now, address, tunnel, calls, settings));
         self.lacs[lac].line.sequencing = self.sequencing;
         self.flush_lac(lac);
         lac
@@ -260,8 +252,7 @@ impl World {
     }
 
     fn push_lac(&mut self, address: SocketAddr, tunnel: u16) -> usize {
-        self.lacs
-            .push(Lac::new(self.now, address, tunnel, 0, Settings::default()));
+        self.lacs.push(Lac::new(self.now, address, tunnel, 0, Settings::default()));
         self.flush_lac(self.lacs.len() - 1);
         self.lacs.len() - 1
     }
@@ -280,13 +271,7 @@ impl World {
         for session in self.lacs[lac].line.calls.keys() {
             self.timers.set(Timer::Client(lac, *session), None);
         }
-        self.lacs[lac] = Lac::new(
-            self.now,
-            self.lacs[lac].address,
-            tunnel,
-            calls,
-            Settings::default(),
-        );
+        self.lacs[lac] = Lac::new(self.now, self.lacs[lac].address, tunnel, calls, Settings::default());
         self.flush_lac(lac);
     }
 
@@ -350,28 +335,11 @@ impl World {
     /// Raises the tunnel's generation (its fencing token) in the table, as if another actor had taken the
     /// tunnel over.
     pub fn reclaim_by_other_actor(&mut self, tunnel: TunnelId) {
-        let generation = self
-            .lns
-            .shared
-            .new_life(tunnel)
-            .expect("the node owns all groups");
-        let (tunnel_id, reply) = (
-            tunnel.get().into(),
-            holdfast_runtime::table::ProposalReplyTarget::Nobody,
-        );
-        self.lns.table.propose(
-            reply,
-            Reclaim {
-                tunnel_id,
-                life: generation.get(),
-            }
-            .into(),
-        );
+        let generation = self.lns.shared.new_life(tunnel).expect("the node owns all groups");
+        let (tunnel_id, reply) = (tunnel.get().into(), holdfast_runtime::table::ProposalReplyTarget::Nobody);
+        self.lns.table.propose(reply, Reclaim { tunnel_id, life: generation.get() }.into());
         self.tick_table();
-        assert_eq!(
-            self.table().tunnel(tunnel).expect("in the table").row().life,
-            generation.get()
-        );
+        assert_eq!(self.table().tunnel(tunnel).expect("in the table").row().life, generation.get());
     }
 
     /// Calls the state machine of a tunnel.
@@ -455,12 +423,7 @@ impl World {
             ArrivingMessage::Lac { lac, datagram } => match header::decode(&datagram) {
                 Ok(Packet::Data(packet)) => {
                     let session = packet.session.expect("not zero");
-                    if self.lacs[lac]
-                        .line
-                        .calls
-                        .get(&session)
-                        .is_some_and(|call| !call.over)
-                    {
+                    if self.lacs[lac].line.calls.get(&session).is_some_and(|call| !call.over) {
                         self.at_client(lac, session.get(), |client, now| {
                             client.handle_input(now, packet.payload)
                         });
@@ -495,11 +458,7 @@ impl World {
     }
 
     fn send(&mut self, arrival: impl Fn() -> ArrivingMessage) {
-        let Impairment {
-            loss,
-            duplication,
-            reordering,
-        } = self.impairment;
+        let Impairment { loss, duplication, reordering } = self.impairment;
         let mut chance = |percent: u64| percent > 0 && self.rng.next_u64() % 100 < percent;
         let (lost, twice, late) = (chance(loss), chance(duplication), chance(reordering));
         if lost {
@@ -515,13 +474,9 @@ impl World {
         let now = self.now;
         let started = self.lacs[lac].process_events(now);
         while let Some(datagram) = self.lacs[lac].line.connection.poll_transmit(now) {
-            self.send(|| ArrivingMessage::Lns {
-                lac,
-                datagram: datagram.clone(),
-            });
+            self.send(|| ArrivingMessage::Lns { lac, datagram: datagram.clone() });
         }
-        self.timers
-            .set(Timer::Lac(lac), self.lacs[lac].line.connection.poll_timeout());
+        self.timers.set(Timer::Lac(lac), self.lacs[lac].line.connection.poll_timeout());
         for session in started {
             self.flush_client(lac, session);
         }
@@ -536,10 +491,7 @@ impl World {
         self.timers.set(Timer::Client(lac, session), deadline);
         if let (Some(tunnel), Some(session), false) = (tunnel, peer, over) {
             for frame in frames {
-                self.send(|| ArrivingMessage::Lns {
-                    lac,
-                    datagram: data_message(tunnel, session, &frame),
-                });
+                self.send(|| ArrivingMessage::Lns { lac, datagram: data_message(tunnel, session, &frame) });
             }
         }
     }

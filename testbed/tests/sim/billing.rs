@@ -9,10 +9,7 @@ fn first_failure(bug: Bug) -> InvariantFailure {
 
 fn assert_found(bug: Bug, invariant: &str, words: &str) {
     let failure = first_failure(bug);
-    assert!(
-        failure.invariant == invariant && failure.what.contains(words),
-        "{bug:?}: {failure:?}"
-    );
+    assert!(failure.invariant == invariant && failure.what.contains(words), "{bug:?}: {failure:?}");
 }
 
 #[test]

@@ -16,11 +16,9 @@ fn tunnels_survive_a_long_quorum_loss_and_are_resynchronized() {
     for run in &runs {
         assert!(run.failure.is_none(), "seed {}: {:?}", run.seed, run.failure);
     }
-    for counter in [
-        Counter::RideThroughDiscarded,
-        Counter::TunnelsResynchronized,
-        Counter::SessionsAuditCleared,
-    ] {
+    for counter in
+        [Counter::RideThroughDiscarded, Counter::TunnelsResynchronized, Counter::SessionsAuditCleared]
+    {
         assert!(runs.iter().any(|run| run.metrics.get(counter) > 0), "{counter:?}");
     }
 }
@@ -45,11 +43,7 @@ mod long {
             (Bug::NoAudit, "one-sided-sessions"),
         ] {
             let failure = (1..=30).find_map(|seed| run_outages(seed, Some(bug)).failure);
-            assert_eq!(
-                failure.map(|failure| failure.invariant),
-                Some(invariant),
-                "{bug:?}"
-            );
+            assert_eq!(failure.map(|failure| failure.invariant), Some(invariant), "{bug:?}");
         }
     }
 }

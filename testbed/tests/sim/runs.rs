@@ -59,11 +59,7 @@ fn runs_without_planted_bugs_violate_no_invariant() {
 #[test]
 fn backup_lines_share_an_address_through_faults() {
     let setup = SimulationParams::of_seed(6, Some(3), 1, None);
-    let result = run(&SimulationParams {
-        backup_lines: true,
-        lacs: 3,
-        ..setup
-    });
+    let result = run(&SimulationParams { backup_lines: true, lacs: 3, ..setup });
     assert!(result.failure.is_none(), "{:?}", result.failure);
 }
 
@@ -99,14 +95,8 @@ fn run_with_timing_fault(fault: TimingFault, duration: Duration) -> (World, bool
         panics_and_coa: false,
         small_pool: false,
         pool: vec!["100.64.0.0/20".parse().expect("a prefix")],
-        inside: NetworkConditions {
-            loss: 0,
-            ..params.inside
-        },
-        outside: NetworkConditions {
-            loss: 0,
-            ..params.outside
-        },
+        inside: NetworkConditions { loss: 0, ..params.inside },
+        outside: NetworkConditions { loss: 0, ..params.outside },
         ..params
     });
     let start = Duration::from_secs(20);
@@ -135,10 +125,7 @@ fn owners(world: &World) -> usize {
 
 #[test]
 fn cpu_throttled_node_hands_over_its_tunnels_unless_all_are_throttled() {
-    let cycle = ThrottleCycle {
-        stopped: Duration::from_millis(180),
-        running: Duration::from_millis(30),
-    };
+    let cycle = ThrottleCycle { stopped: Duration::from_millis(180), running: Duration::from_millis(30) };
     for (nodes, expected) in [(vec![2], 2), (vec![1, 2, 3], 3)] {
         let (world, has_calls) =
             run_with_timing_fault(TimingFault::Throttled { nodes, cycle }, Duration::from_secs(60));
@@ -148,10 +135,7 @@ fn cpu_throttled_node_hands_over_its_tunnels_unless_all_are_throttled() {
 
 #[test]
 fn recovered_node_takes_its_tunnel_groups_back() {
-    let cycle = ThrottleCycle {
-        stopped: Duration::from_millis(180),
-        running: Duration::from_millis(30),
-    };
+    let cycle = ThrottleCycle { stopped: Duration::from_millis(180), running: Duration::from_millis(30) };
     let nodes = vec![2];
     let (mut world, _) =
         run_with_timing_fault(TimingFault::Throttled { nodes, cycle }, Duration::from_secs(30));
@@ -166,10 +150,7 @@ fn calls_connect_with_150_ms_latency_between_nodes() {
     let (world, has_calls) =
         run_with_timing_fault(TimingFault::HighLatency { round_trip }, Duration::from_secs(60));
     let timers = world.furthest_table().expect("a node runs").timers();
-    assert_eq!(
-        (owners(&world), has_calls, timers.timeout().as_millis()),
-        (3, true, 800)
-    );
+    assert_eq!((owners(&world), has_calls, timers.timeout().as_millis()), (3, true, 800));
 }
 
 #[test]

@@ -62,11 +62,7 @@ pub fn table(table: &Table) -> String {
 }
 
 fn tunnel(text: &mut String, row: &TunnelRow) {
-    let now = Now {
-        monotonic: Duration::ZERO,
-        table_ms: 0,
-        elapsed_ms: 0,
-    };
+    let now = Now { monotonic: Duration::ZERO, table_ms: 0, elapsed_ms: 0 };
     let restored = rows::snapshot(row, &[], now, Duration::ZERO);
     show!(text,
         "state": (restored.state, row.initiator(), restored.ns, restored.nr),
@@ -99,12 +95,8 @@ fn session(text: &mut String, row: &SessionRow) {
 }
 
 fn ppp(text: &mut String, row: &PppRow) {
-    let networks = |all: &[Prefix]| {
-        Vec::from_iter(
-            all.iter()
-                .filter_map(|prefix| Some((prefix.ip()?, prefix.length))),
-        )
-    };
+    let networks =
+        |all: &[Prefix]| Vec::from_iter(all.iter().filter_map(|prefix| Some((prefix.ip()?, prefix.length))));
     show!(text,
         "link": rows::open_link(row),
         "addresses": networks(&row.addresses),

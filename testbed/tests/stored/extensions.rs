@@ -20,28 +20,17 @@ const AUDIT_DUE: &[u8] = b"\x08\x01\x1a\x04\x08\x07\x10\x08";
 #[test]
 fn extension_encoding_of_table_version_12_is_unchanged() {
     let session = SessionId::new(5).expect("not zero");
-    let changes = vec![
-        ExtensionChange::set(&AuditDue::new(7, 8)),
-        ExtensionChange::clear(99).of_session(session),
-    ];
+    let changes =
+        vec![ExtensionChange::set(&AuditDue::new(7, 8)), ExtensionChange::clear(99).of_session(session)];
     assert_eq!(
-        ExtendedCommand::from(ChangeTunnel::default())
-            .with_extensions(changes)
-            .encode_to_vec(),
-        [
-            b"\x1a\x00\xa2\x06\x0a\x12\x08",
-            AUDIT_DUE,
-            b"\xa2\x06\x04\x08\x05\x18\x63"
-        ]
-        .concat()
+        ExtendedCommand::from(ChangeTunnel::default()).with_extensions(changes).encode_to_vec(),
+        [b"\x1a\x00\xa2\x06\x0a\x12\x08", AUDIT_DUE, b"\xa2\x06\x04\x08\x05\x18\x63"].concat()
     );
 
     let head_and_tunnel = b"\x08\x01\x68\x0c\x4a\x1c\x0a\x04\x08\x01\x20\x01\x22\x08";
     let session_with_entry = b"\x12\x0a\x0a\x02\x08\x05\x2a\x04\x08\x63\x10\x01";
     let mut restore = Restore::default();
-    restore
-        .part(&[head_and_tunnel, AUDIT_DUE, session_with_entry].concat())
-        .expect("the snapshot decodes");
+    restore.part(&[head_and_tunnel, AUDIT_DUE, session_with_entry].concat()).expect("the snapshot decodes");
     let table = restore.finish().expect("the snapshot is complete");
     let (_, tunnel) = table.tunnels().next().expect("a tunnel");
     assert_eq!(tunnel.extensions().get(), Some(AuditDue::new(7, 8)));
@@ -57,48 +46,22 @@ fn cluster_recovery_preserves_stored_extension_fields() {
     let mark = AuditDue::new(7, 8);
     let create = CreateTunnel {
         life: Life::first_of(Epoch::new(1)).get(),
-        row: Some(TunnelRow {
-            tunnel_id: 1,
-            dialled: true,
-            ..TunnelRow::default()
-        }),
+        row: Some(TunnelRow { tunnel_id: 1, dialled: true, ..TunnelRow::default() }),
     };
     let mut batch = ExtendedBatch::default();
     batch.origin = 2;
     batch.commands = vec![
         Raise { version: 12 }.into(),
-        Take {
-            groups: vec![0],
-            node: 2,
-            incarnation: 1,
-        }
-        .into(),
+        Take { groups: vec![0], node: 2, incarnation: 1 }.into(),
         ExtendedCommand::from(create).with_extensions(vec![ExtensionChange::set(&mark)]),
     ];
     let directory = tempfile::tempdir().expect("a temporary directory");
     let open = || DiskLog::open(directory.path()).expect("the log opens");
     let mut log = open();
-    log.bootstrap(
-        1,
-        &ConfState {
-            voters: vec![1, 2, 3],
-            ..ConfState::default()
-        },
-    )
-    .expect("the log is new");
-    log.set_hard_state(&HardState {
-        term: 1,
-        vote: 2,
-        commit: 0,
-    })
-    .expect("the disk works");
-    log.append(&[Entry {
-        index: 1,
-        term: 1,
-        data: batch.encode_to_vec(),
-        ..Entry::default()
-    }])
-    .expect("the disk works");
+    log.bootstrap(1, &ConfState { voters: vec![1, 2, 3], ..ConfState::default() }).expect("the log is new");
+    log.set_hard_state(&HardState { term: 1, vote: 2, commit: 0 }).expect("the disk works");
+    log.append(&[Entry { index: 1, term: 1, data: batch.encode_to_vec(), ..Entry::default() }])
+        .expect("the disk works");
     log.sync().expect("the disk works");
     drop(log);
 

@@ -36,10 +36,7 @@ fn read(name: &str, directory: &str) -> Table {
     let _guard = NO_CHILDREN.lock();
     let unpacked = tempfile::tempdir().expect("a temporary directory");
     let mut tar = Command::new("tar");
-    tar.arg("-xzf")
-        .arg(path(name, "tgz"))
-        .arg(directory)
-        .current_dir(&unpacked);
+    tar.arg("-xzf").arg(path(name, "tgz")).arg(directory).current_dir(&unpacked);
     assert!(tar.status().expect("tar runs").success());
     decoded::open(&unpacked.path().join(directory)).table().clone()
 }
@@ -53,10 +50,7 @@ fn stored_tables_decode_as_they_did_in_the_release_that_wrote_them() {
             if found != expected {
                 let copy = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.txt"));
                 std::fs::write(&copy, found).expect("the target directory is writable");
-                panic!(
-                    "{directory}/ decodes differently: diff {:?} {copy:?}",
-                    path(name, "txt")
-                );
+                panic!("{directory}/ decodes differently: diff {:?} {copy:?}", path(name, "txt"));
             }
         }
     }
@@ -111,19 +105,10 @@ fn rewritten_tunnel(stored: &TunnelRow) -> TunnelRow {
 }
 
 fn rewritten_session(stored: &SessionRow) -> SessionRow {
-    let mut row = SessionRow {
-        line: Vec::new(),
-        ..stored.clone()
-    };
+    let mut row = SessionRow { line: Vec::new(), ..stored.clone() };
     row.set_line_attributes(stored.line_attributes().cloned().collect());
-    stored
-        .pseudowire()
-        .iter()
-        .for_each(|wire| row.set_pseudowire(wire));
-    stored
-        .ethernet()
-        .iter()
-        .for_each(|circuit| row.set_ethernet(circuit));
+    stored.pseudowire().iter().for_each(|wire| row.set_pseudowire(wire));
+    stored.ethernet().iter().for_each(|circuit| row.set_ethernet(circuit));
     LineRatePolicy::store(&mut row, LineRatePolicy::of(stored));
     let Some((before, ppp)) = stored.ppp.as_ref().zip(row.ppp.as_mut()) else {
         return row;
@@ -137,15 +122,9 @@ fn rewritten_session(stored: &SessionRow) -> SessionRow {
     } else if stored.onward.is_some() {
         ppp.open_as_switched(opened);
     } else {
-        *ppp = rows::ppp_row(
-            &rows::open_link(before),
-            None,
-            Some(before),
-            (opened.table_ms, opened.elapsed_ms),
-        );
-        mppe::checkpoint(before)
-            .iter()
-            .for_each(|keys| mppe::store(ppp, keys));
+        *ppp =
+            rows::ppp_row(&rows::open_link(before), None, Some(before), (opened.table_ms, opened.elapsed_ms));
+        mppe::checkpoint(before).iter().for_each(|keys| mppe::store(ppp, keys));
     }
     row
 }

@@ -12,11 +12,7 @@ fn ms(milliseconds: u64) -> Duration {
 }
 
 fn owned_by(owner: u64, incarnation: u64) -> Ownership {
-    Ownership {
-        owner: NodeId::new(owner),
-        epoch: Epoch::new(1),
-        incarnation,
-    }
+    Ownership { owner: NodeId::new(owner), epoch: Epoch::new(1), incarnation }
 }
 
 /// Returns a state in which nodes 1 and 2 are alive and node 3 is down, all with incarnation (process start
@@ -31,12 +27,7 @@ fn node_3_down() -> Judgement {
 }
 
 fn reassign(from: u64, incarnation: u64) -> Reassign {
-    Reassign {
-        from: NodeId::new(from),
-        incarnation,
-        alive: NodeId::each([1, 2]),
-        steps_aside: false,
-    }
+    Reassign { from: NodeId::new(from), incarnation, alive: NodeId::each([1, 2]), steps_aside: false }
 }
 
 fn due(
@@ -50,11 +41,7 @@ fn due(
 
 /// Returns a context in which all members are healthy.
 fn context_with_witnesses(witnesses: &BTreeSet<NodeId>) -> FailoverContext<'_> {
-    FailoverContext {
-        witnesses,
-        health: const { &BTreeMap::new() },
-        timers: Timers::default(),
-    }
+    FailoverContext { witnesses, health: const { &BTreeMap::new() }, timers: Timers::default() }
 }
 
 #[test]
@@ -62,11 +49,7 @@ fn only_one_reassignment_per_failed_node_is_pending() {
     let mut planner = FailoverPlanner::default();
     let groups = [owned_by(1, 7), owned_by(3, 6), owned_by(3, 7)];
     assert_eq!(due(&mut planner, T0, &node_3_down(), &groups), [reassign(3, 7)]);
-    assert_eq!(
-        due(&mut planner, T0 + ms(999), &node_3_down(), &groups),
-        [],
-        "a proposal is pending"
-    );
+    assert_eq!(due(&mut planner, T0 + ms(999), &node_3_down(), &groups), [], "a proposal is pending");
     assert_eq!(
         due(&mut planner, T0 + ms(1_000), &node_3_down(), &groups),
         [reassign(3, 7)],
@@ -82,29 +65,14 @@ fn reassignment_that_moved_no_groups_is_retried_after_100_ms() {
     planner.handle_verdict(NodeId::new(3));
     assert_eq!(due(&mut planner, T0 + ms(99), &node_3_down(), &groups), []);
     assert_eq!(due(&mut planner, T0 + ms(100), &node_3_down(), &groups).len(), 1);
-    assert_eq!(
-        due(&mut planner, T0 + ms(200), &node_3_down(), &groups),
-        [],
-        "the retry is pending"
-    );
+    assert_eq!(due(&mut planner, T0 + ms(200), &node_3_down(), &groups), [], "the retry is pending");
 }
 
 #[test]
 fn no_reassignment_without_a_failed_owner_or_a_candidate() {
     let mut planner = FailoverPlanner::default();
-    assert_eq!(
-        due(
-            &mut planner,
-            T0,
-            &node_3_down(),
-            &[owned_by(1, 7), owned_by(2, 7)]
-        ),
-        []
-    );
-    let none = Judgement {
-        alive: by_node([(1, 0), (2, 7)]),
-        ..node_3_down()
-    };
+    assert_eq!(due(&mut planner, T0, &node_3_down(), &[owned_by(1, 7), owned_by(2, 7)]), []);
+    let none = Judgement { alive: by_node([(1, 0), (2, 7)]), ..node_3_down() };
     let witnesses = NodeId::each([2]);
     assert_eq!(
         planner.due_reassignments(T0, &none, &[owned_by(3, 7)], context_with_witnesses(&witnesses)),
@@ -122,33 +90,18 @@ fn witness_gets_no_groups() {
         &[owned_by(3, 7)],
         context_with_witnesses(&NodeId::each([1])),
     );
-    assert_eq!(
-        due,
-        [Reassign {
-            alive: vec![NodeId::new(2)],
-            ..reassign(3, 7)
-        }]
-    );
+    assert_eq!(due, [Reassign { alive: vec![NodeId::new(2)], ..reassign(3, 7) }]);
 }
 
 #[test]
 fn unowned_groups_wait_for_starting_members() {
     let mut planner = FailoverPlanner::default();
     let groups = [owned_by(0, 0)];
-    let starting = Judgement {
-        undecided: NodeId::each([4]),
-        ..node_3_down()
-    };
+    let starting = Judgement { undecided: NodeId::each([4]), ..node_3_down() };
     assert_eq!(due(&mut planner, T0, &starting, &groups), []);
-    let unregistered = Judgement {
-        alive: by_node([(1, 7), (2, 0)]),
-        ..node_3_down()
-    };
+    let unregistered = Judgement { alive: by_node([(1, 7), (2, 0)]), ..node_3_down() };
     assert_eq!(due(&mut planner, T0 + ms(10), &unregistered, &groups), []);
-    assert_eq!(
-        due(&mut planner, T0 + ms(20), &node_3_down(), &groups),
-        [reassign(0, 0)]
-    );
+    assert_eq!(due(&mut planner, T0 + ms(20), &node_3_down(), &groups), [reassign(0, 0)]);
 
     let mut planner = FailoverPlanner::default();
     assert_eq!(due(&mut planner, T0, &starting, &groups), []);
@@ -166,30 +119,17 @@ fn restarted_process_has_one_second_to_answer() {
     let groups = [owned_by(3, 8)];
     assert_eq!(due(&mut planner, T0, &node_3_down(), &groups), []);
     assert_eq!(due(&mut planner, T0 + ms(999), &node_3_down(), &groups), []);
-    assert_eq!(
-        due(&mut planner, T0 + ms(1_000), &node_3_down(), &groups),
-        [reassign(3, 8)]
-    );
+    assert_eq!(due(&mut planner, T0 + ms(1_000), &node_3_down(), &groups), [reassign(3, 8)]);
 }
 
 #[test]
 fn never_seen_or_removed_owner_loses_its_groups() {
     let mut planner = FailoverPlanner::default();
-    let never = Judgement {
-        down: by_node([(3, 0)]),
-        ..node_3_down()
-    };
+    let never = Judgement { down: by_node([(3, 0)]), ..node_3_down() };
     let groups = [owned_by(3, 5), owned_by(9, 4)];
-    assert_eq!(
-        due(&mut planner, T0, &never, &groups),
-        [reassign(3, 5), reassign(9, 4)]
-    );
+    assert_eq!(due(&mut planner, T0, &never, &groups), [reassign(3, 5), reassign(9, 4)]);
     let mut planner = FailoverPlanner::default();
-    let undecided = Judgement {
-        down: BTreeMap::new(),
-        undecided: NodeId::each([3, 9]),
-        ..node_3_down()
-    };
+    let undecided = Judgement { down: BTreeMap::new(), undecided: NodeId::each([3, 9]), ..node_3_down() };
     assert_eq!(due(&mut planner, T0, &undecided, &groups), []);
 }
 
@@ -198,16 +138,9 @@ const LEASE_WAIT: Duration = Duration::from_millis(LEASE_MS + LEASE_MARGIN_MS);
 /// Returns service levels for nodes that have lost their routes (`no_route`) or may have lost them
 /// (`uncertain`).
 fn services(no_route: &[u64], uncertain: &[u64]) -> BTreeMap<NodeId, Service> {
-    let service = |best_case| Service {
-        surely: Extent::Nothing,
-        perhaps: best_case,
-    };
-    let unsure = uncertain
-        .iter()
-        .map(|node| (NodeId::new(*node), service(Extent::Whole)));
-    let losses = no_route
-        .iter()
-        .map(|node| (NodeId::new(*node), service(Extent::Nothing)));
+    let service = |best_case| Service { surely: Extent::Nothing, perhaps: best_case };
+    let unsure = uncertain.iter().map(|node| (NodeId::new(*node), service(Extent::Whole)));
+    let losses = no_route.iter().map(|node| (NodeId::new(*node), service(Extent::Nothing)));
     unsure.chain(losses).collect()
 }
 
@@ -221,11 +154,7 @@ fn with_lost_routes(no_route: &[u64]) -> Judgement {
 }
 
 fn reassign_degraded(from: u64, alive: &[u64]) -> Reassign {
-    Reassign {
-        alive: NodeId::each(alive.iter().copied()),
-        steps_aside: true,
-        ..reassign(from, 7)
-    }
+    Reassign { alive: NodeId::each(alive.iter().copied()), steps_aside: true, ..reassign(from, 7) }
 }
 
 #[test]
@@ -236,23 +165,10 @@ fn degraded_node_loses_its_groups_after_its_lease_expires() {
     assert!(planner.is_losing_groups(NodeId::new(3)) && !planner.is_losing_groups(NodeId::new(1)));
     let over = T0 + LEASE_WAIT;
     assert_eq!(due(&mut planner, over - ms(1), &assessment, &groups), []);
-    assert_eq!(
-        due(&mut planner, over, &assessment, &groups),
-        [reassign_degraded(3, &[1, 2])]
-    );
-    assert_eq!(
-        due(&mut planner, over + ms(999), &assessment, &groups),
-        [],
-        "a proposal is pending"
-    );
-    assert_eq!(
-        due(&mut planner, over + ms(999), &assessment, &[owned_by(1, 7)]),
-        []
-    );
-    assert!(
-        !planner.is_losing_groups(NodeId::new(3)),
-        "it owns nothing any more"
-    );
+    assert_eq!(due(&mut planner, over, &assessment, &groups), [reassign_degraded(3, &[1, 2])]);
+    assert_eq!(due(&mut planner, over + ms(999), &assessment, &groups), [], "a proposal is pending");
+    assert_eq!(due(&mut planner, over + ms(999), &assessment, &[owned_by(1, 7)]), []);
+    assert!(!planner.is_losing_groups(NodeId::new(3)), "it owns nothing any more");
 }
 
 #[test]
@@ -260,23 +176,11 @@ fn restored_route_cancels_failover_and_resets_the_wait() {
     let mut planner = FailoverPlanner::default();
     let groups = [owned_by(3, 7)];
     assert_eq!(due(&mut planner, T0, &with_lost_routes(&[3]), &groups), []);
-    assert_eq!(
-        due(&mut planner, T0 + ms(200), &with_lost_routes(&[]), &groups),
-        []
-    );
+    assert_eq!(due(&mut planner, T0 + ms(200), &with_lost_routes(&[]), &groups), []);
     assert!(!planner.is_losing_groups(NodeId::new(3)));
-    assert_eq!(
-        due(&mut planner, T0 + ms(210), &with_lost_routes(&[3]), &groups),
-        []
-    );
-    assert_eq!(
-        due(&mut planner, T0 + ms(429), &with_lost_routes(&[3]), &groups),
-        []
-    );
-    assert_eq!(
-        due(&mut planner, T0 + ms(430), &with_lost_routes(&[3]), &groups).len(),
-        1
-    );
+    assert_eq!(due(&mut planner, T0 + ms(210), &with_lost_routes(&[3]), &groups), []);
+    assert_eq!(due(&mut planner, T0 + ms(429), &with_lost_routes(&[3]), &groups), []);
+    assert_eq!(due(&mut planner, T0 + ms(430), &with_lost_routes(&[3]), &groups).len(), 1);
 }
 
 #[test]
@@ -288,14 +192,8 @@ fn only_dead_nodes_lose_groups_if_all_nodes_lack_routes() {
         assert_eq!(due(&mut planner, T0 + after, &all, &groups), []);
         assert!((1..=3).all(|node| !planner.is_losing_groups(NodeId::new(node))));
     }
-    let dead = Judgement {
-        services: services(&[1, 2], &[]),
-        ..node_3_down()
-    };
-    assert_eq!(
-        due(&mut planner, T0 + ms(60_000), &dead, &groups),
-        [reassign(3, 7)]
-    );
+    let dead = Judgement { services: services(&[1, 2], &[]), ..node_3_down() };
+    assert_eq!(due(&mut planner, T0 + ms(60_000), &dead, &groups), [reassign(3, 7)]);
 }
 
 #[test]
@@ -312,10 +210,7 @@ fn nodes_with_uncertain_routes_do_not_replace_a_degraded_node() {
     let all_uncertain = unsure(&[3], &[1, 2, 3]);
     assert_eq!(due(&mut planner, T0 + ms(200), &all_uncertain, &groups), []);
     assert_eq!(due(&mut planner, T0 + ms(60_000), &all_uncertain, &groups), []);
-    assert!(
-        !planner.is_losing_groups(NodeId::new(3)),
-        "no other node has better routes"
-    );
+    assert!(!planner.is_losing_groups(NodeId::new(3)), "no other node has better routes");
 }
 
 #[test]
@@ -329,10 +224,7 @@ fn witnesses_and_unregistered_nodes_do_not_replace_a_degraded_node() {
             []
         );
     }
-    let unregistered = Judgement {
-        alive: by_node([(1, 0), (2, 7), (3, 7)]),
-        ..with_lost_routes(&[2, 3])
-    };
+    let unregistered = Judgement { alive: by_node([(1, 0), (2, 7), (3, 7)]), ..with_lost_routes(&[2, 3]) };
     for now in [T0, late] {
         assert_eq!(due(&mut planner, now, &unregistered, &groups), []);
     }
@@ -341,16 +233,10 @@ fn witnesses_and_unregistered_nodes_do_not_replace_a_degraded_node() {
 #[test]
 fn failover_prefers_nodes_with_confirmed_routes() {
     let mut planner = FailoverPlanner::default();
-    let assessment = Judgement {
-        services: services(&[], &[2]),
-        ..node_3_down()
-    };
+    let assessment = Judgement { services: services(&[], &[2]), ..node_3_down() };
     assert_eq!(
         due(&mut planner, T0, &assessment, &[owned_by(3, 7)]),
-        [Reassign {
-            alive: vec![NodeId::new(1)],
-            ..reassign(3, 7)
-        }]
+        [Reassign { alive: vec![NodeId::new(1)], ..reassign(3, 7) }]
     );
 }
 
@@ -368,15 +254,10 @@ fn several_degraded_nodes_lose_their_groups_at_once() {
 #[test]
 fn node_without_core_route_ranks_between_healthy_and_no_lac_route() {
     let by_extent = |extents: [Extent; 3]| {
-        let service = |extent| Service {
-            surely: extent,
-            perhaps: extent,
-        };
+        let service = |extent| Service { surely: extent, perhaps: extent };
         let services = (1..).zip(extents);
         Judgement {
-            services: services
-                .map(|(node, extent)| (NodeId::new(node), service(extent)))
-                .collect(),
+            services: services.map(|(node, extent)| (NodeId::new(node), service(extent))).collect(),
             ..with_lost_routes(&[])
         }
     };
@@ -385,10 +266,7 @@ fn node_without_core_route_ranks_between_healthy_and_no_lac_route() {
     let cases = [
         ([whole, whole, part], vec![reassign_degraded(3, &[1, 2])]),
         ([part, part, nothing], vec![reassign_degraded(3, &[1, 2])]),
-        (
-            [whole, part, nothing],
-            vec![reassign_degraded(2, &[1]), reassign_degraded(3, &[1])],
-        ),
+        ([whole, part, nothing], vec![reassign_degraded(2, &[1]), reassign_degraded(3, &[1])]),
         // The core router has failed, which affects all nodes.
         ([part, part, part], vec![]),
     ];

@@ -15,10 +15,7 @@ fn run_rounds_with_full_disk(liveness: &mut Liveness, from: u64, to: u64, full: 
             let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
                 unreachable!("expected an ack");
             };
-            answer.standing = Some(Standing {
-                full: node == full,
-                ..status_with_leader(1)
-            });
+            answer.standing = Some(Standing { full: node == full, ..status_with_leader(1) });
             deliver_message(liveness, at(time), node, Body::Ack(answer));
         }
         drain(liveness);
@@ -36,18 +33,12 @@ fn run_rounds_with_full_disk(liveness: &mut Liveness, from: u64, to: u64, full: 
 fn groups_move_from_full_disks_to_nodes_with_space() {
     let mut liveness = one_of_three(1);
     assert_eq!(run_rounds_with_full_disk(&mut liveness, 0, 1_000, 0), []);
-    assert_eq!(
-        run_rounds_with_full_disk(&mut liveness, 1_000, 1_500, 3),
-        [(3, vec![1, 2])]
-    );
+    assert_eq!(run_rounds_with_full_disk(&mut liveness, 1_000, 1_500, 3), [(3, vec![1, 2])]);
     assert_eq!(liveness.full(), NodeId::each([3]));
     let mut liveness = one_of_three(1);
     run_rounds_with_full_disk(&mut liveness, 0, 1_000, 0);
     liveness.set_full(true);
-    assert_eq!(
-        run_rounds_with_full_disk(&mut liveness, 1_000, 1_500, 3),
-        [(1, vec![2]), (3, vec![2])]
-    );
+    assert_eq!(run_rounds_with_full_disk(&mut liveness, 1_000, 1_500, 3), [(1, vec![2]), (3, vec![2])]);
 }
 
 #[test]
@@ -61,16 +52,8 @@ fn leader_with_full_disk_steps_down_after_its_groups_moved() {
     liveness.set_full(true);
     assert_eq!(pass(&mut liveness, 1_000, &groups()), None, "groups first");
     let moved = &groups()[1..];
-    assert_eq!(
-        pass(&mut liveness, 1_100, moved),
-        Some(NodeId::new(3)),
-        "node 2 is full as well"
-    );
+    assert_eq!(pass(&mut liveness, 1_100, moved), Some(NodeId::new(3)), "node 2 is full as well");
     assert_eq!(pass(&mut liveness, 1_120, moved), None, "pending");
     run_rounds_with_full_disk(&mut liveness, 1_000, 3_000, 2);
-    assert_eq!(
-        pass(&mut liveness, 3_000, &groups()),
-        Some(NodeId::new(3)),
-        "no node took the groups"
-    );
+    assert_eq!(pass(&mut liveness, 3_000, &groups()), Some(NodeId::new(3)), "no node took the groups");
 }

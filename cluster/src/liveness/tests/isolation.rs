@@ -17,21 +17,14 @@ fn ack_at(sequence: u64, leader: u64, lease_ms: u32, applied: u64, horizon: u64)
     Body::Ack(ProbeAck {
         sequence,
         boot: BOOT,
-        standing: Some(Standing {
-            applied,
-            horizon,
-            ..status_with_leader(leader)
-        }),
+        standing: Some(Standing { applied, horizon, ..status_with_leader(leader) }),
         lease_ms,
         other_support_ms: 10_000,
     })
 }
 
 fn view_with_applied(index: u64, leader: u64) -> View {
-    View {
-        applied: index,
-        ..view(leader)
-    }
+    View { applied: index, ..view(leader) }
 }
 
 #[test]
@@ -54,13 +47,7 @@ fn isolated_follower_forwards_for_a_limited_time_after_last_sync() {
         let case = (from, lease_ms, leader_has, applied_here);
         assert_eq!(liveness.forward_until(), Some(expected), "{case:?}");
         // Losing the leader does not shorten the deadline.
-        liveness.set_view(
-            at(50),
-            View {
-                term: 4,
-                ..view_with_applied(applied_here, 0)
-            },
-        );
+        liveness.set_view(at(50), View { term: 4, ..view_with_applied(applied_here, 0) });
         assert_eq!(liveness.forward_until(), Some(expected), "{case:?}");
     }
 }
@@ -71,12 +58,7 @@ fn follower_that_always_lags_one_entry_is_still_in_sync() {
     for (round, time) in (0..5_u64).zip((0..).step_by(20)) {
         liveness.set_view(at(time), view_with_applied(10 + round, 2));
         liveness.handle_timeout(at(time));
-        deliver_message(
-            &mut liveness,
-            at(time),
-            2,
-            ack_at(round + 1, 2, 200, 11 + round, 0),
-        );
+        deliver_message(&mut liveness, at(time), 2, ack_at(round + 1, 2, 200, 11 + round, 0));
     }
     assert_eq!(liveness.forward_until(), Some(at(60) + LIMIT));
 }
@@ -95,12 +77,7 @@ fn isolated_leader_forwards_for_a_limited_time_after_last_quorum_ack() {
 
 #[test]
 fn standalone_node_has_no_isolation_limit() {
-    let liveness = Liveness::new(
-        NodeId::new(1),
-        BOOT,
-        Members::voting(NodeId::each::<Vec<_>>(1..=1)),
-        T0,
-    );
+    let liveness = Liveness::new(NodeId::new(1), BOOT, Members::voting(NodeId::each::<Vec<_>>(1..=1)), T0);
     assert_eq!((liveness.forward_until(), liveness.horizon()), (None, u64::MAX));
 }
 
@@ -125,10 +102,7 @@ fn cluster_wide_applied_index_follows_the_slowest_member() {
     };
     drain(&mut liveness);
     liveness.handle_timeout(at(80));
-    let reported: Vec<_> = sent_messages(&drain(&mut liveness))
-        .iter()
-        .map(|(_, body)| sent(body))
-        .collect();
+    let reported: Vec<_> = sent_messages(&drain(&mut liveness)).iter().map(|(_, body)| sent(body)).collect();
     assert_eq!(reported, [Some(8), Some(8)]);
 }
 

@@ -5,37 +5,25 @@ use std::collections::BTreeSet;
 use super::*;
 use crate::liveness::Reassign;
 
-const LACS_UNREACHABLE: Ways = Ways {
-    lacs: Way::Lost,
-    core: Way::There,
-};
+const LACS_UNREACHABLE: Ways = Ways { lacs: Way::Lost, core: Way::There };
 
 /// Returns a member's status, with the LACs unreachable if `no_route` is set.
 fn status_with_reachability(no_route: bool) -> Standing {
     let mut status = status_with_leader(1);
     let lacs = if no_route { Way::Lost } else { Way::There };
-    let reachability = Ways {
-        lacs,
-        core: Way::There,
-    };
+    let reachability = Ways { lacs, core: Way::There };
     reachability.write_to_status(&mut status);
     status
 }
 
 /// Delivers a probe in which node 3 reports its reachability. Returns the granted lease in milliseconds.
 fn request_lease(liveness: &mut Liveness, now: u64, no_route: bool) -> u32 {
-    let probe = Probe {
-        sequence: now,
-        boot: 1,
-        standing: Some(status_with_reachability(no_route)),
-    };
+    let probe = Probe { sequence: now, boot: 1, standing: Some(status_with_reachability(no_route)) };
     deliver_message(liveness, at(now), 3, Body::Probe(probe));
-    let granted = sent_messages(&drain(liveness))
-        .into_iter()
-        .find_map(|(_, body)| match body {
-            Body::Ack(ack) => Some(ack.lease_ms),
-            Body::Probe(_) => None,
-        });
+    let granted = sent_messages(&drain(liveness)).into_iter().find_map(|(_, body)| match body {
+        Body::Ack(ack) => Some(ack.lease_ms),
+        Body::Probe(_) => None,
+    });
     granted.expect("acknowledged")
 }
 
@@ -50,17 +38,12 @@ fn run_probe_round(liveness: &mut Liveness, now: u64, no_route: bool) {
     liveness.handle_timeout(at(now));
     let sequence = liveness.next_sequence - 1;
     deliver_message(liveness, at(now), 2, ack(sequence, 1, 0));
-    let Body::Ack(of_3) = ack(sequence, 1, 0) else {
-        unreachable!("expected an ack")
-    };
+    let Body::Ack(of_3) = ack(sequence, 1, 0) else { unreachable!("expected an ack") };
     deliver_message(
         liveness,
         at(now),
         3,
-        Body::Ack(ProbeAck {
-            standing: Some(status_with_reachability(no_route)),
-            ..of_3
-        }),
+        Body::Ack(ProbeAck { standing: Some(status_with_reachability(no_route)), ..of_3 }),
     );
     drain(liveness);
 }
@@ -69,17 +52,10 @@ fn run_probe_round(liveness: &mut Liveness, now: u64, no_route: bool) {
 fn every_probe_and_ack_reports_reachability() {
     let mut liveness = one_of_three(2);
     for (sequence, lacs) in (9..).zip([Way::Lost, Way::InDoubt, Way::There]) {
-        let reachability = Ways {
-            lacs,
-            core: Way::There,
-        };
+        let reachability = Ways { lacs, core: Way::There };
         liveness.set_ways(reachability);
         liveness.handle_timeout(liveness.poll_timeout());
-        let probe = Probe {
-            sequence,
-            boot: 4,
-            standing: Some(status_with_leader(2)),
-        };
+        let probe = Probe { sequence, boot: 4, standing: Some(status_with_leader(2)) };
         deliver_message(&mut liveness, at(0), 3, Body::Probe(probe));
         let reported: Vec<Ways> = sent_messages(&drain(&mut liveness))
             .iter()
@@ -107,12 +83,8 @@ fn node_without_routes_loses_its_lease_and_then_its_groups() {
         assert_eq!(request_lease(&mut liveness, now, true), 0, "{now}");
     }
     let due = run_round_and_reassign(&mut liveness, 1_240, true);
-    let expected = Reassign {
-        from: NodeId::new(3),
-        incarnation: 5,
-        alive: NodeId::each([1, 2]),
-        steps_aside: true,
-    };
+    let expected =
+        Reassign { from: NodeId::new(3), incarnation: 5, alive: NodeId::each([1, 2]), steps_aside: true };
     assert_eq!(due, [expected]);
     assert!(liveness.is_alive(NodeId::new(3)), "it votes and forwards");
     assert_eq!(
@@ -148,27 +120,14 @@ fn leader_without_routes_drops_its_lease_and_reassigns_its_groups() {
         assert_eq!(run_round_and_reassign(&mut liveness, now, false), [], "{now}");
         assert_eq!(liveness.fresh_until(), Some(Duration::ZERO), "{now}");
     }
-    assert!(
-        request_lease(&mut liveness, 1_239, false) > 0,
-        "the leader still grants leases"
-    );
-    let expected = Reassign {
-        from: NodeId::new(1),
-        incarnation: 1,
-        alive: NodeId::each([2, 3]),
-        steps_aside: true,
-    };
+    assert!(request_lease(&mut liveness, 1_239, false) > 0, "the leader still grants leases");
+    let expected =
+        Reassign { from: NodeId::new(1), incarnation: 1, alive: NodeId::each([2, 3]), steps_aside: true };
     assert_eq!(run_round_and_reassign(&mut liveness, 1_240, false), [expected]);
-    let given = groups().map(|group| Ownership {
-        owner: NodeId::new(2),
-        ..group
-    });
+    let given = groups().map(|group| Ownership { owner: NodeId::new(2), ..group });
     liveness.handle_verdict(NodeId::new(1), 10);
     assert_eq!(liveness.reassign(at(1_241), &given, &BTreeSet::new()), []);
-    assert!(
-        liveness.fresh_until() > Some(at(1_240)),
-        "it owns nothing any more"
-    );
+    assert!(liveness.fresh_until() > Some(at(1_240)), "it owns nothing any more");
 }
 
 #[test]

@@ -21,17 +21,12 @@ fn run_leader_with_health(health: [Health; 3]) -> (Liveness, Vec<(u64, Vec<u64>)
             let Body::Ack(mut answer) = ack(sequence, 1, 0) else {
                 unreachable!("expected an ack");
             };
-            answer.standing = Some(Standing {
-                health: ReportedHealth::from(health).into(),
-                ..status_with_leader(1)
-            });
+            answer.standing =
+                Some(Standing { health: ReportedHealth::from(health).into(), ..status_with_leader(1) });
             deliver_message(&mut liveness, at(time), node, Body::Ack(answer));
         }
         for step in liveness.reassign(at(time), &groups(), &BTreeSet::new()) {
-            due.push((
-                step.from.get(),
-                step.alive.iter().map(|node| node.get()).collect(),
-            ));
+            due.push((step.from.get(), step.alive.iter().map(|node| node.get()).collect()));
         }
     }
     (liveness, due)
@@ -52,11 +47,7 @@ fn groups_move_only_to_a_healthier_node() {
 #[test]
 fn unhealthy_leader_transfers_leadership_only_to_a_healthy_node() {
     let voters = NodeId::each::<Vec<_>>([2, 3]);
-    let next = |health| {
-        run_leader_with_health(health)
-            .0
-            .pass_lead_to(at(1_000), &groups()[1..], &voters)
-    };
+    let next = |health| run_leader_with_health(health).0.pass_lead_to(at(1_000), &groups()[1..], &voters);
     assert_eq!(next([Stalling, Unsteady, Well]), Some(NodeId::new(3)));
     assert_eq!(next([Stalling, Unsteady, Stalling]), None);
     assert_eq!(next([Unsteady, Well, Well]), None);
@@ -82,12 +73,7 @@ fn timeout_rises_at_once_but_falls_only_after_old_leases_expire() {
             steps.push((time, next.timeout().as_millis(), next.lease().as_millis()));
         }
     }
-    let expected = [
-        (0, 900, 200),
-        (20, 900, 600),
-        (30_980, 900, 200),
-        (31_640, 300, 200),
-    ];
+    let expected = [(0, 900, 200), (20, 900, 600), (30_980, 900, 200), (31_640, 300, 200)];
     assert_eq!(steps, expected);
 }
 
@@ -106,10 +92,7 @@ fn recovered_leader_has_no_lease_while_its_reassignment_is_pending() {
 fn only_a_started_member_with_a_leader_is_a_failover_candidate() {
     let is_candidate = |leader, incarnation| {
         let probe = Probe {
-            standing: Some(Standing {
-                incarnation,
-                ..status_with_leader(leader)
-            }),
+            standing: Some(Standing { incarnation, ..status_with_leader(leader) }),
             ..Probe::default()
         };
         let body = Some(Body::Probe(probe));

@@ -33,19 +33,10 @@ impl RaftGroup {
     /// Installs the membership from before the first change, on a joining node that has none yet.
     fn install_initial_members(&mut self, members: &ConfState) -> Result<(), ReplicaError> {
         let voters = members.voters.iter().map(|id| (*id, ConfChangeType::AddNode));
-        let learners = members
-            .learners
-            .iter()
-            .map(|id| (*id, ConfChangeType::AddLearnerNode));
+        let learners = members.learners.iter().map(|id| (*id, ConfChangeType::AddLearnerNode));
         for (node_id, change_type) in voters.chain(learners) {
-            let one = ConfChangeSingle {
-                node_id,
-                change_type: change_type as i32,
-            };
-            let change = ConfChangeV2 {
-                changes: vec![one],
-                ..ConfChangeV2::default()
-            };
+            let one = ConfChangeSingle { node_id, change_type: change_type as i32 };
+            let change = ConfChangeV2 { changes: vec![one], ..ConfChangeV2::default() };
             self.members = self.node.apply_conf_change(&change)?;
         }
         Ok(())
@@ -61,9 +52,7 @@ impl RaftGroup {
             (false, None) => {
                 let voter = raft::eraftpb::ConfChangeType::AddNode;
                 let changes = change.changes.iter();
-                changes
-                    .into_iter()
-                    .any(|one| one.node_id == id && one.get_change_type() != voter)
+                changes.into_iter().any(|one| one.node_id == id && one.get_change_type() != voter)
             }
         }
     }

@@ -119,10 +119,7 @@ impl RaftGroup {
         let Some(ReceivedSnapshot { table, message }) = arrived else {
             return Ok(());
         };
-        let index = message
-            .snapshot
-            .as_ref()
-            .and_then(|snapshot| snapshot.metadata.as_ref());
+        let index = message.snapshot.as_ref().and_then(|snapshot| snapshot.metadata.as_ref());
         let fits =
             index.is_some_and(|metadata| metadata.index == table.applied()) && message.from == from.get();
         let free = self.node.snap().is_none();

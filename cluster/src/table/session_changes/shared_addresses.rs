@@ -29,10 +29,7 @@ impl SessionTransaction<'_> {
     /// Refuses to let a session leave its customer and keep a shared address, as another login in the same call
     /// could attempt.
     pub(super) fn check_changed_lines(&self) -> Result<(), Refusal> {
-        let changes = self
-            .extensions
-            .iter()
-            .filter(|change| change.tag() == Some(MultiLine::TAG));
+        let changes = self.extensions.iter().filter(|change| change.tag() == Some(MultiLine::TAG));
         for session in changes.filter_map(|change| change.session()) {
             let (tunnel, Some(changed)) = (self.tunnel, self.get(self.tunnel, session)) else {
                 continue;
@@ -52,21 +49,13 @@ impl SessionTransaction<'_> {
             let lines = self.line(session).zip(self.line(other));
             lines.is_some_and(|(own, other)| own.may_share(&other, &span.to_prefix()))
         };
-        let mut holders = self
-            .table
-            .addresses
-            .of(self.vrf_id(session))?
-            .holders(span)
-            .iter()
-            .copied();
+        let mut holders = self.table.addresses.of(self.vrf_id(session))?.holders(span).iter().copied();
         holders.find(|other| *other != session && !may_share(*other))
     }
 
     /// Returns a session's entry as it will be after this command, which changes the extensions last.
     fn line(&self, of: OwningSession) -> Option<MultiLine> {
-        let stored = self
-            .get(of.tunnel, of.session)
-            .map(|session| session.extensions.clone());
+        let stored = self.get(of.tunnel, of.session).map(|session| session.extensions.clone());
         self.extensions
             .iter()
             .filter(|change| of.tunnel == self.tunnel && change.session() == Some(of.session))

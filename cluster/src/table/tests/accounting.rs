@@ -32,20 +32,11 @@ fn start_and_stop_are_queued_once_despite_renegotiation() {
         })
         .collect();
     let user = Some(b"ann".to_vec());
-    let expected = [
-        (0, AccountingKind::Start, 2_000, 2, user.clone()),
-        (1, AccountingKind::Stop, 5_000, 5, user),
-    ];
+    let expected =
+        [(0, AccountingKind::Start, 2_000, 2, user.clone()), (1, AccountingKind::Stop, 5_000, 5, user)];
     assert_eq!(record, expected);
     assert!(bench.run(Acknowledge { sequences: vec![0] }).is_accepted());
-    assert_eq!(
-        bench
-            .table
-            .outbox()
-            .map(|record| record.sequence)
-            .collect::<Vec<_>>(),
-        [1]
-    );
+    assert_eq!(bench.table.outbox().map(|record| record.sequence).collect::<Vec<_>>(), [1]);
 }
 
 #[test]
@@ -55,11 +46,7 @@ fn new_acct_session_id_queues_a_stop_and_a_start() {
     let mut again = open(1, "ann", address(1));
     again.acct_session_id = "another".to_owned();
     assert!(bench.put(0x0301, again).is_accepted());
-    let ids: Vec<_> = bench
-        .table
-        .outbox()
-        .map(|record| record.session.acct_session_id.clone())
-        .collect();
+    let ids: Vec<_> = bench.table.outbox().map(|record| record.session.acct_session_id.clone()).collect();
     assert_eq!(ids, ["acct-1", "acct-1", "another"]);
 }
 
@@ -74,40 +61,21 @@ fn session_that_never_opened_has_no_accounting_records() {
 #[test]
 fn replicated_clock_advances_in_bounded_steps_and_never_goes_back() {
     let mut bench = TableFixture::new();
-    bench.run(Tick {
-        now_ms: 1_000_000,
-        unix_s: 1,
-        ..Tick::default()
-    });
+    bench.run(Tick { now_ms: 1_000_000, unix_s: 1, ..Tick::default() });
     assert_eq!(bench.table.now_ms(), TABLE_TIME_JUMP_MAX_MS);
-    bench.run(Tick {
-        now_ms: 1,
-        unix_s: 2,
-        ..Tick::default()
-    });
-    assert_eq!(
-        (bench.table.now_ms(), bench.table.unix_s()),
-        (TABLE_TIME_JUMP_MAX_MS, 2)
-    );
+    bench.run(Tick { now_ms: 1, unix_s: 2, ..Tick::default() });
+    assert_eq!((bench.table.now_ms(), bench.table.unix_s()), (TABLE_TIME_JUMP_MAX_MS, 2));
 }
 
 #[test]
 fn an_unknown_command_is_refused() {
     let mut bench = TableFixture::new();
-    assert!(matches!(
-        refusal(bench.run(Command { kind: None })),
-        Refusal::Malformed(_)
-    ));
+    assert!(matches!(refusal(bench.run(Command { kind: None })), Refusal::Malformed(_)));
 }
 
 fn finalize(sequence: u64, input_octets: u64) -> Finalize {
-    let traffic = Some(Traffic {
-        input_octets,
-        ..Traffic::default()
-    });
-    Finalize {
-        records: vec![FinalTraffic { sequence, traffic }],
-    }
+    let traffic = Some(Traffic { input_octets, ..Traffic::default() });
+    Finalize { records: vec![FinalTraffic { sequence, traffic }] }
 }
 
 /// Also checks that the counters keep all 64 bits.
@@ -117,10 +85,7 @@ fn s_161_final_counters_are_stored_once_in_the_stop() {
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 1).is_accepted());
     let early = bench.run(finalize(1, 7));
-    assert!(
-        matches!(refusal(early), Refusal::Malformed(_)),
-        "older members do not know it"
-    );
+    assert!(matches!(refusal(early), Refusal::Malformed(_)), "older members do not know it");
 
     let version = TRAFFIC_FINAL_FROM;
     assert!(bench.run(Raise { version }).is_accepted());

@@ -24,19 +24,12 @@ fn take_command_increments_the_epoch_unless_it_is_a_duplicate() {
     );
     assert!(bench.run(take([3], 1, 2)).is_accepted());
     assert_eq!(
-        (
-            bench.table.ownership(Group::new(3)).epoch,
-            bench.table.ownership(Group::new(4)).epoch
-        ),
+        (bench.table.ownership(Group::new(3)).epoch, bench.table.ownership(Group::new(4)).epoch),
         (Epoch::new(2), Epoch::new(1))
     );
     assert_eq!(
         bench.effects,
-        [Effect::GroupTaken {
-            group: Group::new(3),
-            owner: NodeId::new(1),
-            epoch: Epoch::new(2)
-        }]
+        [Effect::GroupTaken { group: Group::new(3), owner: NodeId::new(1), epoch: Epoch::new(2) }]
     );
     assert_eq!(bench.table.next_incarnation(NodeId::new(1)), 3);
 }
@@ -49,17 +42,9 @@ fn groups_are_spread_evenly_only_from_table_version_11() {
         for (node, groups) in [(2, 0), (3, 0), (4, 256)] {
             assert!(bench.run(take((0..=255).take(groups), node, 1)).is_accepted());
         }
-        let assign = Assign {
-            from: 4,
-            incarnation: 1,
-            alive: vec![1, 2, 3],
-            term: 0,
-        };
+        let assign = Assign { from: 4, incarnation: 1, alive: vec![1, 2, 3], term: 0 };
         assert!(bench.run(assign).is_accepted());
-        assert_eq!(
-            [1, 2, 3].map(|node| bench.table.groups_of(NodeId::new(node)).count()),
-            expected
-        );
+        assert_eq!([1, 2, 3].map(|node| bench.table.groups_of(NodeId::new(node)).count()), expected);
     }
 }
 
@@ -67,16 +52,9 @@ fn groups_are_spread_evenly_only_from_table_version_11() {
 fn take_command_from_a_superseded_process_is_refused() {
     let mut bench = TableFixture::new();
     assert!(bench.run(take([3], 1, 2)).is_accepted());
-    let expected = Refusal::StaleIncarnation {
-        node: NodeId::new(1),
-        incarnation: 1,
-        current: 2,
-    };
+    let expected = Refusal::StaleIncarnation { node: NodeId::new(1), incarnation: 1, current: 2 };
     assert_eq!(refusal(bench.run(take([3], 1, 1))), expected);
-    assert!(
-        bench.run(take([3], 2, 1)).is_accepted(),
-        "incarnations are per node"
-    );
+    assert!(bench.run(take([3], 2, 1)).is_accepted(), "incarnations are per node");
 }
 
 #[test]
@@ -84,45 +62,27 @@ fn change_by_a_former_owner_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let late = bench.next_change(0x0301);
     assert!(bench.run(take([3], 2, 1)).is_accepted());
-    let expected = Refusal::Deposed {
-        life: Life::new(first_life(1)),
-        current: Life::new(first_life(2)),
-    };
+    let expected = Refusal::Deposed { life: Life::new(first_life(1)), current: Life::new(first_life(2)) };
     assert_eq!(refusal(bench.run(late)), expected);
     let next = bench.next_change(0x0301);
-    assert!(
-        bench.run(next).is_accepted(),
-        "the new owner continues the revision"
-    );
+    assert!(bench.run(next).is_accepted(), "the new owner continues the revision");
 }
 
 #[test]
 fn tunnel_change_from_before_an_actor_restart_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let late = bench.next_change(0x0301);
-    let reclaim = Reclaim {
-        tunnel_id: 0x0301,
-        life: first_life(1) + 1,
-    };
+    let reclaim = Reclaim { tunnel_id: 0x0301, life: first_life(1) + 1 };
     assert!(bench.run(reclaim).is_accepted());
     assert!(bench.run(reclaim).is_accepted(), "a repeat");
     assert!(matches!(refusal(bench.run(late)), Refusal::Deposed { .. }));
     assert_eq!(bench.next_change(0x0301).revision, 3, "the revision continues");
     let next = bench.next_change(0x0301);
     assert!(bench.run(next).is_accepted());
-    let earlier = Reclaim {
-        tunnel_id: 0x0301,
-        life: first_life(1),
-    };
+    let earlier = Reclaim { tunnel_id: 0x0301, life: first_life(1) };
     assert!(matches!(refusal(bench.run(earlier)), Refusal::Deposed { .. }));
-    let foreign = Reclaim {
-        tunnel_id: 0x0301,
-        life: first_life(9),
-    };
-    assert!(
-        matches!(refusal(bench.run(foreign)), Refusal::Deposed { .. }),
-        "an epoch that never existed"
-    );
+    let foreign = Reclaim { tunnel_id: 0x0301, life: first_life(9) };
+    assert!(matches!(refusal(bench.run(foreign)), Refusal::Deposed { .. }), "an epoch that never existed");
 }
 
 /// Returns a table in which node 1 owns all groups, and nodes 2 and 3 have registered.
@@ -135,19 +95,11 @@ fn three_nodes() -> TableFixture {
 }
 
 fn assign(from: u64, incarnation: u64, alive: &[u64]) -> Assign {
-    Assign {
-        term: 0,
-        from,
-        incarnation,
-        alive: alive.to_vec(),
-    }
+    Assign { term: 0, from, incarnation, alive: alive.to_vec() }
 }
 
 fn move_command(groups: impl IntoIterator<Item = u32>, to: u64) -> Move {
-    Move {
-        groups: groups.into_iter().collect(),
-        to,
-    }
+    Move { groups: groups.into_iter().collect(), to }
 }
 
 #[test]
@@ -161,10 +113,7 @@ fn dead_nodes_groups_are_spread_over_live_nodes() {
     assert!(shares[1] > 100 && shares[2] > 100, "{shares:?}");
     for group in Group::all() {
         let group = bench.table.ownership(group);
-        assert_eq!(
-            (group.epoch, group.incarnation),
-            (Epoch::new(2), group.owner.get() * 10)
-        );
+        assert_eq!((group.epoch, group.incarnation), (Epoch::new(2), group.owner.get() * 10));
     }
     assert!(matches!(refusal(bench.run(late)), Refusal::Deposed { .. }));
 }
@@ -176,10 +125,7 @@ fn duplicate_failover_command_changes_nothing() {
     let digest = bench.table.clone();
     assert!(bench.run(assign(1, 1, &[2, 3])).is_accepted());
     assert_eq!(bench.effects, []);
-    assert_eq!(
-        bench.table.ownership(Group::new(7)),
-        digest.ownership(Group::new(7))
-    );
+    assert_eq!(bench.table.ownership(Group::new(7)), digest.ownership(Group::new(7)));
 }
 
 #[test]
@@ -187,19 +133,12 @@ fn assign_command_without_a_source_node_moves_only_unowned_groups() {
     let mut bench = three_nodes();
     assert!(bench.run(assign(0, 0, &[2, 3])).is_accepted());
     assert_eq!(bench.effects, [], "all have an owner");
-    let mut fresh = TableFixture {
-        table: crate::table::Table::new(),
-        effects: Vec::new(),
-        index: 0,
-    };
+    let mut fresh = TableFixture { table: crate::table::Table::new(), effects: Vec::new(), index: 0 };
     assert!(fresh.run(take([5], 1, 1)).is_accepted());
     assert!(fresh.run(assign(0, 0, &[1])).is_accepted());
     assert_eq!(fresh.table.groups_of(NodeId::new(1)).count(), 256);
     assert_eq!(
-        (
-            fresh.table.ownership(Group::new(5)).epoch,
-            fresh.table.ownership(Group::new(6)).epoch
-        ),
+        (fresh.table.ownership(Group::new(5)).epoch, fresh.table.ownership(Group::new(6)).epoch),
         (Epoch::new(1), Epoch::new(1)),
         "groups already owned keep their epoch"
     );
@@ -209,11 +148,7 @@ fn assign_command_without_a_source_node_moves_only_unowned_groups() {
 fn stale_failover_is_refused_after_the_node_has_restarted() {
     let mut bench = three_nodes();
     assert!(bench.run(take([3], 1, 2)).is_accepted());
-    let expected = Refusal::StaleIncarnation {
-        node: NodeId::new(1),
-        incarnation: 1,
-        current: 2,
-    };
+    let expected = Refusal::StaleIncarnation { node: NodeId::new(1), incarnation: 1, current: 2 };
     assert_eq!(refusal(bench.run(assign(1, 1, &[2, 3]))), expected);
     assert_eq!(bench.table.groups_of(NodeId::new(1)).count(), 256);
 }
@@ -233,18 +168,8 @@ fn failover_skips_the_failed_node_and_unregistered_nodes() {
 fn move_transfers_groups_and_is_idempotent() {
     let mut bench = three_nodes();
     assert!(bench.run(move_command([3, 4], 2)).is_accepted());
-    let taken = |group, epoch| Effect::GroupTaken {
-        group,
-        owner: NodeId::new(2),
-        epoch,
-    };
-    assert_eq!(
-        bench.effects,
-        [
-            taken(Group::new(3), Epoch::new(2)),
-            taken(Group::new(4), Epoch::new(2))
-        ]
-    );
+    let taken = |group, epoch| Effect::GroupTaken { group, owner: NodeId::new(2), epoch };
+    assert_eq!(bench.effects, [taken(Group::new(3), Epoch::new(2)), taken(Group::new(4), Epoch::new(2))]);
     assert_eq!(bench.table.ownership(Group::new(3)).incarnation, 20);
     assert!(bench.run(move_command([3, 4, 5], 2)).is_accepted());
     assert_eq!(
@@ -253,10 +178,7 @@ fn move_transfers_groups_and_is_idempotent() {
         "groups already on the node are unchanged"
     );
     let next = bench.next_change(0x0301);
-    assert!(
-        bench.run(next).is_accepted(),
-        "the tunnel goes on under its new owner"
-    );
+    assert!(bench.run(next).is_accepted(), "the tunnel goes on under its new owner");
     assert!(bench.run(move_command([], 3)).is_accepted());
 }
 
@@ -265,11 +187,7 @@ fn move_to_a_restarted_owner_increments_the_epoch() {
     let mut bench = three_nodes();
     assert!(bench.run(move_command([3], 2)).is_accepted());
     assert!(bench.run(take([], 2, 21)).is_accepted());
-    assert_eq!(
-        bench.table.ownership(Group::new(3)).epoch,
-        Epoch::new(2),
-        "the new process took nothing yet"
-    );
+    assert_eq!(bench.table.ownership(Group::new(3)).epoch, Epoch::new(2), "the new process took nothing yet");
     assert!(bench.run(move_command([3], 2)).is_accepted());
     let group = bench.table.ownership(Group::new(3));
     assert_eq!((group.epoch, group.incarnation), (Epoch::new(3), 21));
@@ -278,28 +196,12 @@ fn move_to_a_restarted_owner_increments_the_epoch() {
 #[test]
 fn groups_move_to_registered_nodes_only() {
     let mut bench = three_nodes();
-    assert_eq!(
-        refusal(bench.run(move_command([3], 9))),
-        Refusal::NotRegistered(NodeId::new(9))
-    );
-    assert_eq!(
-        refusal(bench.run(move_command([3], 0))),
-        Refusal::NotRegistered(NodeId::NONE)
-    );
-    assert!(matches!(
-        refusal(bench.run(move_command([3, 256], 2))),
-        Refusal::Malformed(_)
-    ));
+    assert_eq!(refusal(bench.run(move_command([3], 9))), Refusal::NotRegistered(NodeId::new(9)));
+    assert_eq!(refusal(bench.run(move_command([3], 0))), Refusal::NotRegistered(NodeId::NONE));
+    assert!(matches!(refusal(bench.run(move_command([3, 256], 2))), Refusal::Malformed(_)));
     let many = (0..300).map(|_| 1);
-    assert!(matches!(
-        refusal(bench.run(move_command(many, 2))),
-        Refusal::Malformed(_)
-    ));
-    assert_eq!(
-        bench.table.groups_of(NodeId::new(1)).count(),
-        256,
-        "no part of the command was applied"
-    );
+    assert!(matches!(refusal(bench.run(move_command(many, 2))), Refusal::Malformed(_)));
+    assert_eq!(bench.table.groups_of(NodeId::new(1)).count(), 256, "no part of the command was applied");
 }
 
 #[test]
@@ -308,12 +210,6 @@ fn take_command_without_groups_registers_the_process() {
     assert_eq!(bench.table.incarnation(NodeId::new(2)), None);
     assert!(bench.run(take([], 2, 4)).is_accepted());
     assert_eq!(bench.table.incarnation(NodeId::new(2)), Some(4));
-    assert!(matches!(
-        refusal(bench.run(take([], 2, 3))),
-        Refusal::StaleIncarnation { .. }
-    ));
-    assert!(matches!(
-        refusal(bench.run(take([], 0, 1))),
-        Refusal::Malformed(_)
-    ));
+    assert!(matches!(refusal(bench.run(take([], 2, 3))), Refusal::StaleIncarnation { .. }));
+    assert!(matches!(refusal(bench.run(take([], 0, 1))), Refusal::Malformed(_)));
 }

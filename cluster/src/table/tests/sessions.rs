@@ -32,11 +32,7 @@ fn a_session_does_not_go_back_to_wait_connect() {
 fn session_change_reports_whether_ppp_opened_or_closed() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let opened = |effects: &[Effect]| match &effects[1] {
-        Effect::SessionChanged {
-            before_open,
-            after_open,
-            ..
-        } => (*before_open, *after_open),
+        Effect::SessionChanged { before_open, after_open, .. } => (*before_open, *after_open),
         other => panic!("{other:?}"),
     };
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
@@ -52,17 +48,10 @@ fn s_153_address_is_assigned_to_only_one_session() {
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let taken = |by| Refusal::Address {
         session: session(by),
-        why: AddressRefusal::Taken {
-            tunnel: tunnel(0x0301),
-            session: session(1),
-        },
+        why: AddressRefusal::Taken { tunnel: tunnel(0x0301), session: session(1) },
     };
     assert_eq!(refusal(bench.put(0x0301, open(2, "bob", address(1)))), taken(2));
-    assert_eq!(
-        refusal(bench.put(0x0301, open(2, "ann", address(1)))),
-        taken(2),
-        "not even the same user"
-    );
+    assert_eq!(refusal(bench.put(0x0301, open(2, "ann", address(1)))), taken(2), "not even the same user");
     assert_eq!(bench.session(0x0301, 2), None);
 }
 
@@ -73,10 +62,7 @@ fn address_hold_down_applies_only_to_other_users() {
     assert!(bench.remove(0x0301, 1).is_accepted());
     assert_eq!(
         refusal(bench.put(0x0301, open(2, "bob", address(1)))),
-        Refusal::Address {
-            session: session(2),
-            why: AddressRefusal::Resting
-        }
+        Refusal::Address { session: session(2), why: AddressRefusal::Resting }
     );
     assert!(bench.put(0x0301, open(2, "ann", address(1))).is_accepted());
     assert!(bench.remove(0x0301, 2).is_accepted());
@@ -91,10 +77,7 @@ fn anonymous_sessions_are_not_exempt_from_address_hold_down() {
     assert!(bench.remove(0x0301, 1).is_accepted());
     assert_eq!(
         refusal(bench.put(0x0301, open(2, "", address(1)))),
-        Refusal::Address {
-            session: session(2),
-            why: AddressRefusal::Resting
-        }
+        Refusal::Address { session: session(2), why: AddressRefusal::Resting }
     );
 }
 
@@ -103,44 +86,18 @@ fn refused_change_rolls_back_its_address_changes() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let digest = bench.table.digest();
-    let put = |row| {
-        PutSession {
-            row: Some(row),
-            replaces: None,
-        }
-        .into()
-    };
+    let put = |row| PutSession { row: Some(row), replaces: None }.into();
     let sessions = vec![
-        RemoveSession {
-            session_id: 1,
-            terminate_cause: 1,
-            reason: None,
-        }
-        .into(),
+        RemoveSession { session_id: 1, terminate_cause: 1, reason: None }.into(),
         put(open(2, "bob", address(2))),
         put(open(3, "cat", address(2))),
     ];
-    let change = ChangeTunnel {
-        sessions,
-        ..bench.next_change(0x0301)
-    };
-    let why = AddressRefusal::Taken {
-        tunnel: tunnel(0x0301),
-        session: session(2),
-    };
-    assert_eq!(
-        refusal(bench.run(change)),
-        Refusal::Address {
-            session: session(3),
-            why
-        }
-    );
+    let change = ChangeTunnel { sessions, ..bench.next_change(0x0301) };
+    let why = AddressRefusal::Taken { tunnel: tunnel(0x0301), session: session(2) };
+    assert_eq!(refusal(bench.run(change)), Refusal::Address { session: session(3), why });
     bench.table.applied -= 1;
     assert_eq!(bench.table.digest(), digest);
-    assert_eq!(
-        bench.table.holder(address(1).into()),
-        Some((tunnel(0x0301), session(1)))
-    );
+    assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0301), session(1))));
 }
 
 #[test]
@@ -150,49 +107,23 @@ fn s_153_redial_replaces_the_users_stale_session() {
     bench.establish(0x0402);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let conflicting = bench.put_replacing(0x0402, open(9, "bob", address(1)), Some((0x0301, 1)));
-    assert!(matches!(
-        refusal(conflicting),
-        Refusal::Address {
-            why: AddressRefusal::OtherUser,
-            ..
-        }
-    ));
+    assert!(matches!(refusal(conflicting), Refusal::Address { why: AddressRefusal::OtherUser, .. }));
 
-    assert!(
-        bench
-            .put_replacing(0x0402, open(9, "ann", address(1)), Some((0x0301, 1)))
-            .is_accepted()
-    );
-    assert_eq!(
-        bench.table.holder(address(1).into()),
-        Some((tunnel(0x0402), session(9)))
-    );
+    assert!(bench.put_replacing(0x0402, open(9, "ann", address(1)), Some((0x0301, 1))).is_accepted());
+    assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0402), session(9))));
     let mentions_ann = |effect: &Effect| match effect {
-        Effect::SessionReplaced {
-            tunnel: from,
-            session: which,
-            row,
-        } => (*from, *which, row.user()) == (tunnel(0x0301), session(1), Some(&b"ann"[..])) && row.is_open(),
+        Effect::SessionReplaced { tunnel: from, session: which, row } => {
+            (*from, *which, row.user()) == (tunnel(0x0301), session(1), Some(&b"ann"[..])) && row.is_open()
+        }
         _ => false,
     };
     assert!(bench.effects.iter().any(mentions_ann));
     assert!(bench.session(0x0301, 1).is_some_and(|row| !row.is_open()));
-    assert_eq!(
-        refusal(bench.put(0x0301, open(1, "ann", address(1)))),
-        Refusal::Replaced
-    );
-    assert!(
-        bench
-            .table
-            .tunnel(tunnel(0x0301))
-            .is_some_and(|tunnel| tunnel.is_replaced(session(1)))
-    );
+    assert_eq!(refusal(bench.put(0x0301, open(1, "ann", address(1)))), Refusal::Replaced);
+    assert!(bench.table.tunnel(tunnel(0x0301)).is_some_and(|tunnel| tunnel.is_replaced(session(1))));
     assert!(bench.remove(0x0301, 1).is_accepted());
     let kinds: Vec<AccountingKind> = bench.table.outbox().map(|record| record.kind).collect();
-    assert_eq!(
-        kinds,
-        [AccountingKind::Start, AccountingKind::Stop, AccountingKind::Start]
-    );
+    assert_eq!(kinds, [AccountingKind::Start, AccountingKind::Stop, AccountingKind::Start]);
 }
 
 /// S-153 with `[ppp] address_conflict = "replace"`.
@@ -202,35 +133,20 @@ fn s_153_another_users_session_is_replaced_on_request() {
         let mut bench = TableFixture::with_tunnel(0x0301);
         bench.table.version = version;
         assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
-        let key = SessionKey {
-            any_user: true,
-            ..SessionKey::new(tunnel(0x0301), session(1))
-        };
-        let put = PutSession {
-            row: Some(open(2, "bob", address(1))),
-            replaces: Some(key),
-        };
-        let change = ChangeTunnel {
-            sessions: vec![put.into()],
-            ..bench.next_change(0x0301)
-        };
+        let key = SessionKey { any_user: true, ..SessionKey::new(tunnel(0x0301), session(1)) };
+        let put = PutSession { row: Some(open(2, "bob", address(1))), replaces: Some(key) };
+        let change = ChangeTunnel { sessions: vec![put.into()], ..bench.next_change(0x0301) };
         let verdict = bench.run(change);
         let holder = if version < REPLACE_ANY_FROM { 1 } else { 2 };
         assert_eq!(verdict.is_accepted(), holder == 2);
-        assert_eq!(
-            bench.table.holder(address(1).into()),
-            Some((tunnel(0x0301), session(holder)))
-        );
+        assert_eq!(bench.table.holder(address(1).into()), Some((tunnel(0x0301), session(holder))));
         if holder == 2 {
             // The replaced session is closed, and its user has no special claim to the address.
             assert!(bench.session(0x0301, 1).is_some_and(|row| !row.is_open()));
             assert!(bench.remove(0x0301, 1).is_accepted());
             assert!(matches!(
                 refusal(bench.put(0x0301, open(3, "ann", address(1)))),
-                Refusal::Address {
-                    why: AddressRefusal::Taken { .. },
-                    ..
-                }
+                Refusal::Address { why: AddressRefusal::Taken { .. }, .. }
             ));
         }
     }
@@ -239,21 +155,14 @@ fn s_153_another_users_session_is_replaced_on_request() {
 #[test]
 fn replacing_a_missing_session_is_accepted() {
     let mut bench = TableFixture::with_tunnel(0x0301);
-    assert!(
-        bench
-            .put_replacing(0x0301, open(2, "ann", address(1)), Some((0x0301, 1)))
-            .is_accepted()
-    );
+    assert!(bench.put_replacing(0x0301, open(2, "ann", address(1)), Some((0x0301, 1))).is_accepted());
 }
 
 #[test]
 fn invalid_prefix_is_refused() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let mut wrong = open(1, "ann", address(1));
-    wrong.ppp.as_mut().expect("open").addresses = vec![Prefix {
-        address: vec![1, 2],
-        length: 16,
-    }];
+    wrong.ppp.as_mut().expect("open").addresses = vec![Prefix { address: vec![1, 2], length: 16 }];
     assert!(matches!(refusal(bench.put(0x0301, wrong)), Refusal::Malformed(_)));
 }
 
@@ -262,10 +171,7 @@ fn refusal_names_the_session_that_caused_it() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.put(0x0301, open(1, "ann", address(1))).is_accepted());
     let mut change = |sessions: Vec<SessionRow>| {
-        let put = |row| PutSession {
-            row: Some(row),
-            replaces: None,
-        };
+        let put = |row| PutSession { row: Some(row), replaces: None };
         let change = ChangeTunnel {
             sessions: sessions.into_iter().map(put).map(Into::into).collect(),
             ..bench.next_change(0x0301)

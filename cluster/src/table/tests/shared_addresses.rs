@@ -11,11 +11,7 @@ use crate::testing::{address, open};
 const TUNNEL: u16 = 0x0301;
 
 fn line(group: &str) -> MultiLine {
-    MultiLine {
-        group: group.into(),
-        shared: vec![Prefix::host(address(1).into())],
-        ..MultiLine::default()
-    }
+    MultiLine { group: group.into(), shared: vec![Prefix::host(address(1).into())], ..MultiLine::default() }
 }
 
 /// A table in which session 5 has the address, as a line of "acme".
@@ -30,51 +26,29 @@ fn fixture(version: u32) -> TableFixture {
 fn log_in(bench: &mut TableFixture, sessions: &[(u16, Option<MultiLine>)]) -> bool {
     let put = |(id, line): &(u16, Option<MultiLine>)| {
         let row = Some(open(*id, &format!("user{id}"), address(1)));
-        let setting = line
-            .as_ref()
-            .map_or(ExtensionChange::clear(MultiLine::TAG), ExtensionChange::set);
-        (
-            PutSession { row, replaces: None }.into(),
-            setting.of_session(session(*id)),
-        )
+        let setting = line.as_ref().map_or(ExtensionChange::clear(MultiLine::TAG), ExtensionChange::set);
+        (PutSession { row, replaces: None }.into(), setting.of_session(session(*id)))
     };
     let (sessions, extensions) = sessions.iter().map(put).unzip();
-    let change = ChangeTunnel {
-        sessions,
-        ..bench.next_change(TUNNEL)
-    };
-    bench
-        .run(ExtendedCommand::from(change).with_extensions(extensions))
-        .is_accepted()
+    let change = ChangeTunnel { sessions, ..bench.next_change(TUNNEL) };
+    bench.run(ExtendedCommand::from(change).with_extensions(extensions)).is_accepted()
 }
 
 fn holder(bench: &TableFixture) -> Option<u16> {
-    bench
-        .table
-        .holder(address(1).into())
-        .map(|(_, session)| session.get())
+    bench.table.holder(address(1).into()).map(|(_, session)| session.get())
 }
 
 #[test]
 fn only_lines_of_the_same_customer_share_a_fixed_address() {
     let mut bench = fixture(MULTI_LINE_FROM);
-    let named = MultiLine {
-        is_named: true,
-        ..line("acme")
-    };
-    let from_a_pool = MultiLine {
-        shared: Vec::new(),
-        ..line("acme")
-    };
+    let named = MultiLine { is_named: true, ..line("acme") };
+    let from_a_pool = MultiLine { shared: Vec::new(), ..line("acme") };
     for other in [None, Some(line("other")), Some(named), Some(from_a_pool)] {
         assert!(!log_in(&mut bench, &[(1, other.clone())]), "{other:?}");
     }
     let accepted = (10..30).filter(|id| log_in(&mut bench, &[(*id, Some(line("acme")))]));
     assert_eq!(1 + accepted.count(), LINES_PER_ADDRESS_MAX);
-    assert!(!log_in(
-        &mut fixture(MULTI_LINE_FROM - 1),
-        &[(1, Some(line("acme")))]
-    ));
+    assert!(!log_in(&mut fixture(MULTI_LINE_FROM - 1), &[(1, Some(line("acme")))]));
 }
 
 #[test]

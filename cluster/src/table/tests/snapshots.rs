@@ -12,50 +12,27 @@ fn snapshot_restores_the_whole_table() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     assert!(bench.run(create(0x0402)).is_accepted());
     for id in 1..=200 {
-        assert!(
-            bench
-                .put(0x0301, open(id, &format!("user{id}"), address(id as u8)))
-                .is_accepted()
-        );
+        assert!(bench.put(0x0301, open(id, &format!("user{id}"), address(id as u8))).is_accepted());
     }
     assert!(bench.put(0x0301, connected(1)).is_accepted());
     assert!(bench.remove(0x0301, 2).is_accepted());
-    assert!(
-        bench
-            .put_replacing(0x0301, open(300, "user3", address(3)), Some((0x0301, 3)))
-            .is_accepted()
-    );
+    assert!(bench.put_replacing(0x0301, open(300, "user3", address(3)), Some((0x0301, 3))).is_accepted());
     bench.advance_seconds(1);
 
     let restored = through_snapshot(&bench.table);
     assert_eq!(restored.digest(), bench.table.digest());
     assert_eq!(restored.session_count(), bench.table.session_count());
-    let mut again = TableFixture {
-        table: restored,
-        ..bench.clone()
-    };
+    let mut again = TableFixture { table: restored, ..bench.clone() };
     assert_eq!(
         refusal(again.put(0x0301, open(301, "x", address(2)))),
-        Refusal::Address {
-            session: session(301),
-            why: AddressRefusal::Resting
-        }
+        Refusal::Address { session: session(301), why: AddressRefusal::Resting }
     );
     assert!(matches!(
         refusal(again.put(0x0301, open(301, "x", address(4)))),
-        Refusal::Address {
-            why: AddressRefusal::Taken { .. },
-            ..
-        }
+        Refusal::Address { why: AddressRefusal::Taken { .. }, .. }
     ));
-    let twin = TunnelRow {
-        peer_tunnel_id: 0x0402,
-        ..tunnel_row(0x0403)
-    };
-    let twin = CreateTunnel {
-        row: Some(twin),
-        ..create(0x0403)
-    };
+    let twin = TunnelRow { peer_tunnel_id: 0x0402, ..tunnel_row(0x0403) };
+    let twin = CreateTunnel { row: Some(twin), ..create(0x0403) };
     assert!(matches!(refusal(again.run(twin)), Refusal::HalfOpen { .. }));
 }
 

@@ -12,14 +12,8 @@ use crate::testing::{TableFixture, address, connected, create, open, tunnel_row}
 
 #[test]
 fn creation_in_an_unowned_group_is_refused() {
-    let mut bench = TableFixture {
-        table: Table::new(),
-        ..TableFixture::new()
-    };
-    assert!(matches!(
-        refusal(bench.run(create(0x0301))),
-        Refusal::Deposed { .. }
-    ));
+    let mut bench = TableFixture { table: Table::new(), ..TableFixture::new() };
+    assert!(matches!(refusal(bench.run(create(0x0301))), Refusal::Deposed { .. }));
 }
 
 #[test]
@@ -28,14 +22,8 @@ fn duplicate_creation_is_accepted_but_an_id_conflict_is_refused() {
     assert!(bench.run(create(0x0301)).is_accepted());
     assert!(bench.run(create(0x0301)).is_accepted());
     assert!(bench.effects.is_empty(), "a resubmission has no effect");
-    let other = TunnelRow {
-        sccrq_hash: vec![8; 16],
-        ..tunnel_row(0x0301)
-    };
-    let other = CreateTunnel {
-        row: Some(other),
-        ..create(0x0301)
-    };
+    let other = TunnelRow { sccrq_hash: vec![8; 16], ..tunnel_row(0x0301) };
+    let other = CreateTunnel { row: Some(other), ..create(0x0301) };
     assert_eq!(refusal(bench.run(other)), Refusal::TunnelIdTaken(tunnel(0x0301)));
 }
 
@@ -43,52 +31,28 @@ fn duplicate_creation_is_accepted_but_an_id_conflict_is_refused() {
 fn second_half_open_tunnel_from_the_same_peer_is_refused() {
     let mut bench = TableFixture::new();
     assert!(bench.run(create(0x0301)).is_accepted());
-    let again = TunnelRow {
-        peer_tunnel_id: 0x0301,
-        ..tunnel_row(0x0402)
-    };
-    let again = CreateTunnel {
-        row: Some(again),
-        ..create(0x0402)
-    };
+    let again = TunnelRow { peer_tunnel_id: 0x0301, ..tunnel_row(0x0402) };
+    let again = CreateTunnel { row: Some(again), ..create(0x0402) };
     assert_eq!(
         refusal(bench.run(again.clone())),
-        Refusal::HalfOpen {
-            tunnel: tunnel(0x0301),
-            owner: NodeId::new(1)
-        }
+        Refusal::HalfOpen { tunnel: tunnel(0x0301), owner: NodeId::new(1) }
     );
     bench.establish(0x0301);
-    assert!(
-        bench.run(again).is_accepted(),
-        "the key is for half-open tunnels only"
-    );
+    assert!(bench.run(again).is_accepted(), "the key is for half-open tunnels only");
 }
 
 #[test]
 fn removed_tunnel_id_cannot_be_reused_for_a_minute() {
     let mut bench = TableFixture::with_tunnel(0x0301);
-    let change = ChangeTunnel {
-        update: close(TunnelState::Closed, 32_000),
-        ..bench.next_change(0x0301)
-    };
+    let change = ChangeTunnel { update: close(TunnelState::Closed, 32_000), ..bench.next_change(0x0301) };
     assert!(bench.run(change).is_accepted());
-    let remove = RemoveTunnel {
-        tunnel_id: 0x0301,
-        life: first_life(1),
-    };
-    assert_eq!(
-        refusal(bench.run(remove)),
-        Refusal::TooEarly { remaining_ms: 32_000 }
-    );
+    let remove = RemoveTunnel { tunnel_id: 0x0301, life: first_life(1) };
+    assert_eq!(refusal(bench.run(remove)), Refusal::TooEarly { remaining_ms: 32_000 });
     bench.advance_seconds(32);
     assert!(bench.run(remove).is_accepted());
     assert_eq!(
         bench.effects,
-        [Effect::TunnelRemoved {
-            tunnel: tunnel(0x0301),
-            free_from_ms: bench.table.now_ms() + 61_000,
-        }]
+        [Effect::TunnelRemoved { tunnel: tunnel(0x0301), free_from_ms: bench.table.now_ms() + 61_000 }]
     );
     assert!(bench.run(remove).is_accepted(), "a repeat");
     bench.advance_seconds(60);
@@ -100,10 +64,7 @@ fn removed_tunnel_id_cannot_be_reused_for_a_minute() {
 #[test]
 fn only_a_closed_tunnel_can_be_removed() {
     let mut bench = TableFixture::with_tunnel(0x0301);
-    let remove = RemoveTunnel {
-        tunnel_id: 0x0301,
-        life: first_life(1),
-    };
+    let remove = RemoveTunnel { tunnel_id: 0x0301, life: first_life(1) };
     assert!(matches!(refusal(bench.run(remove)), Refusal::Malformed(_)));
 }
 
@@ -111,17 +72,8 @@ fn only_a_closed_tunnel_can_be_removed() {
 fn revisions_must_be_consecutive() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let change = bench.next_change(0x0301);
-    let ahead = ChangeTunnel {
-        revision: change.revision + 1,
-        ..change.clone()
-    };
-    assert_eq!(
-        refusal(bench.run(ahead)),
-        Refusal::RevisionGap {
-            revision: 4,
-            current: 2
-        }
-    );
+    let ahead = ChangeTunnel { revision: change.revision + 1, ..change.clone() };
+    assert_eq!(refusal(bench.run(ahead)), Refusal::RevisionGap { revision: 4, current: 2 });
     assert!(bench.run(change.clone()).is_accepted());
     assert!(bench.run(change).is_accepted(), "a resubmission");
     assert!(bench.effects.is_empty());
@@ -132,32 +84,16 @@ fn revisions_must_be_consecutive() {
 fn refused_command_does_not_affect_the_rest_of_its_batch() {
     let mut bench = TableFixture::with_tunnel(0x0301);
     let good: Command = bench.next_change(0x0301).into();
-    let bad: Command = ChangeTunnel {
-        tunnel_id: 0x0999,
-        ..bench.next_change(0x0301)
-    }
-    .into();
-    let batch = crate::commands::CommandBatch {
-        commands: vec![bad, good],
-        ..Default::default()
-    };
+    let bad: Command = ChangeTunnel { tunnel_id: 0x0999, ..bench.next_change(0x0301) }.into();
+    let batch = crate::commands::CommandBatch { commands: vec![bad, good], ..Default::default() };
     let verdicts = bench.table.apply(100, batch, &mut bench.effects);
-    assert_eq!(
-        verdicts,
-        [
-            Verdict::Refused(Refusal::NoTunnel(0x0999)),
-            Verdict::Accepted { index: 100 }
-        ]
-    );
+    assert_eq!(verdicts, [Verdict::Refused(Refusal::NoTunnel(0x0999)), Verdict::Accepted { index: 100 }]);
 }
 
 #[test]
 fn messages_are_queued_in_ns_order_until_acknowledged() {
     let mut bench = TableFixture::with_tunnel(0x0301);
-    let message = |ns| QueuedMessage {
-        ns,
-        octets: vec![ns as u8],
-    };
+    let message = |ns| QueuedMessage { ns, octets: vec![ns as u8] };
     let change = ChangeTunnel {
         received: Some(2),
         acknowledged: Some(1),
@@ -166,36 +102,17 @@ fn messages_are_queued_in_ns_order_until_acknowledged() {
     };
     assert!(bench.run(change).is_accepted());
     let after = row(&bench, 0x0301);
-    assert_eq!(
-        (after.ns, after.nr, after.unacknowledged),
-        (3, 2, vec![message(1), message(2)])
-    );
+    assert_eq!((after.ns, after.nr, after.unacknowledged), (3, 2, vec![message(1), message(2)]));
 
     for wrong in [
-        ChangeTunnel {
-            messages: vec![message(4)],
-            ..bench.next_change(0x0301)
-        },
-        ChangeTunnel {
-            received: Some(1),
-            ..bench.next_change(0x0301)
-        },
-        ChangeTunnel {
-            acknowledged: Some(4),
-            ..bench.next_change(0x0301)
-        },
-        ChangeTunnel {
-            acknowledged: Some(0x1_0000),
-            ..bench.next_change(0x0301)
-        },
+        ChangeTunnel { messages: vec![message(4)], ..bench.next_change(0x0301) },
+        ChangeTunnel { received: Some(1), ..bench.next_change(0x0301) },
+        ChangeTunnel { acknowledged: Some(4), ..bench.next_change(0x0301) },
+        ChangeTunnel { acknowledged: Some(0x1_0000), ..bench.next_change(0x0301) },
     ] {
         assert!(matches!(refusal(bench.run(wrong)), Refusal::Malformed(_)));
     }
-    assert_eq!(
-        row(&bench, 0x0301).revision,
-        3,
-        "a refused change changes nothing"
-    );
+    assert_eq!(row(&bench, 0x0301).revision, 3, "a refused change changes nothing");
 }
 
 #[test]
@@ -204,42 +121,20 @@ fn sequence_numbers_wrap() {
     let row_before = TunnelRow {
         ns: 0,
         nr: 0xffff,
-        unacknowledged: vec![QueuedMessage {
-            ns: 0xffff,
-            octets: vec![],
-        }],
+        unacknowledged: vec![QueuedMessage { ns: 0xffff, octets: vec![] }],
         ..tunnel_row(0x0301)
     };
-    assert!(
-        bench
-            .run(CreateTunnel {
-                row: Some(row_before),
-                ..create(0x0301)
-            })
-            .is_accepted()
-    );
-    let change = ChangeTunnel {
-        received: Some(0),
-        acknowledged: Some(0),
-        ..bench.next_change(0x0301)
-    };
+    assert!(bench.run(CreateTunnel { row: Some(row_before), ..create(0x0301) }).is_accepted());
+    let change = ChangeTunnel { received: Some(0), acknowledged: Some(0), ..bench.next_change(0x0301) };
     assert!(bench.run(change).is_accepted());
-    assert_eq!(
-        (row(&bench, 0x0301).nr, row(&bench, 0x0301).unacknowledged.len()),
-        (0, 0)
-    );
+    assert_eq!((row(&bench, 0x0301).nr, row(&bench, 0x0301).unacknowledged.len()), (0, 0));
 }
 
 #[test]
 fn unacknowledged_messages_are_bounded() {
     let mut bench = TableFixture::with_tunnel(0x0301);
-    let messages = (1..=UNACKNOWLEDGED_MAX as u32)
-        .map(|ns| QueuedMessage { ns, octets: vec![] })
-        .collect();
-    let change = ChangeTunnel {
-        messages,
-        ..bench.next_change(0x0301)
-    };
+    let messages = (1..=UNACKNOWLEDGED_MAX as u32).map(|ns| QueuedMessage { ns, octets: vec![] }).collect();
+    let change = ChangeTunnel { messages, ..bench.next_change(0x0301) };
     assert!(matches!(refusal(bench.run(change)), Refusal::Full(_)));
 }
 
@@ -253,17 +148,11 @@ fn closing_a_tunnel_removes_its_sessions() {
         ..bench.next_change(0x0301)
     };
     assert!(bench.run(change).is_accepted());
-    assert_eq!(
-        (bench.table.session_count(), bench.table.holder(address(1).into())),
-        (0, None)
-    );
+    assert_eq!((bench.table.session_count(), bench.table.holder(address(1).into())), (0, None));
     let stop = bench.table.outbox().last().expect("a Stop");
     assert_eq!((stop.kind, stop.terminate_cause), (AccountingKind::Stop, 2));
     assert_eq!(refusal(bench.put(0x0301, connected(2))), Refusal::NotEstablished);
-    let back = ChangeTunnel {
-        update: close(TunnelState::Established, 0),
-        ..bench.next_change(0x0301)
-    };
+    let back = ChangeTunnel { update: close(TunnelState::Established, 0), ..bench.next_change(0x0301) };
     assert!(matches!(refusal(bench.run(back)), Refusal::Malformed(_)));
 }
 
@@ -272,15 +161,8 @@ fn closing_a_tunnel_removes_its_sessions() {
 fn outbound_tunnels_need_table_version_8() {
     let mut bench = TableFixture::new();
     let dial = |id| {
-        let row = TunnelRow {
-            peer_tunnel_id: 0,
-            dialled: true,
-            ..tunnel_row(id)
-        };
-        CreateTunnel {
-            row: Some(row),
-            ..create(id)
-        }
+        let row = TunnelRow { peer_tunnel_id: 0, dialled: true, ..tunnel_row(id) };
+        CreateTunnel { row: Some(row), ..create(id) }
     };
     assert_eq!(refusal(bench.run(dial(0x0301))), Refusal::Malformed("no peer"));
     assert!(bench.run(Raise { version: ONWARD_FROM }).is_accepted());
@@ -301,8 +183,5 @@ fn outbound_tunnels_need_table_version_8() {
     let table = restore.finish().expect("whole");
     let row = table.tunnel(tunnel(0x0301)).expect("tunnel exists").row();
     assert_eq!((row.peer_tunnel_id, &*row.host_name), (9, &b"next"[..]));
-    assert_eq!(
-        table.tunnel(tunnel(0x0302)).map(|found| found.row().state()),
-        Some(TunnelState::HalfOpen)
-    );
+    assert_eq!(table.tunnel(tunnel(0x0302)).map(|found| found.row().state()), Some(TunnelState::HalfOpen));
 }

@@ -18,9 +18,7 @@ fn table_version_never_decreases() {
         assert!(bench.run(Raise { version }).is_accepted());
         assert_eq!(bench.table.version(), COMMAND_VERSION);
     }
-    let unknown = Raise {
-        version: COMMAND_VERSION + 1,
-    };
+    let unknown = Raise { version: COMMAND_VERSION + 1 };
     assert!(matches!(refusal(bench.run(unknown)), Refusal::Malformed(_)));
 }
 
@@ -30,28 +28,14 @@ fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
     let known = Raise { version: 2 };
     assert!(bench.run(known).is_accepted());
     let foreign = bench.next_change(0x0301);
-    assert!(
-        bench.run_from(2, foreign).is_accepted(),
-        "same result as on older nodes"
-    );
+    assert!(bench.run_from(2, foreign).is_accepted(), "same result as on older nodes");
 
-    let known = Raise {
-        version: PROPOSER_CHECKED_FROM,
-    };
+    let known = Raise { version: PROPOSER_CHECKED_FROM };
     assert!(bench.run(known).is_accepted());
     let next = bench.next_change(0x0301);
-    let not_owner = Refusal::NotOwner {
-        origin: 2,
-        owner: NodeId::new(1),
-    };
-    let reclaim = Reclaim {
-        tunnel_id: 0x0301,
-        life: next.life + 1,
-    };
-    let remove = RemoveTunnel {
-        tunnel_id: 0x0301,
-        life: next.life,
-    };
+    let not_owner = Refusal::NotOwner { origin: 2, owner: NodeId::new(1) };
+    let reclaim = Reclaim { tunnel_id: 0x0301, life: next.life + 1 };
+    let remove = RemoveTunnel { tunnel_id: 0x0301, life: next.life };
     assert_eq!(refusal(bench.run_from(2, next.clone())), not_owner);
     assert_eq!(refusal(bench.run_from(2, create(0x0302))), not_owner);
     assert_eq!(refusal(bench.run_from(2, reclaim)), not_owner);
@@ -65,35 +49,16 @@ fn only_the_owner_may_change_a_tunnel_from_table_version_3() {
 #[test]
 fn table_version_survives_a_snapshot() {
     let mut bench = TableFixture::new();
-    assert!(
-        bench
-            .run(Raise {
-                version: COMMAND_VERSION
-            })
-            .is_accepted()
-    );
+    assert!(bench.run(Raise { version: COMMAND_VERSION }).is_accepted());
     assert_eq!(through_snapshot(&bench.table).version(), COMMAND_VERSION);
 }
 
 #[test]
 fn timer_changes_need_their_table_version_and_survive_a_snapshot() {
     let mut bench = TableFixture::new();
-    let longer = bench
-        .table
-        .timers()
-        .step_towards(Timers::TIMEOUT_MAX)
-        .expect("a step");
-    assert!(
-        bench
-            .run(Raise {
-                version: TIMERS_FROM - 1
-            })
-            .is_accepted()
-    );
-    assert!(
-        !bench.run(longer).is_accepted(),
-        "an older member would refuse it"
-    );
+    let longer = bench.table.timers().step_towards(Timers::TIMEOUT_MAX).expect("a step");
+    assert!(bench.run(Raise { version: TIMERS_FROM - 1 }).is_accepted());
+    assert!(!bench.run(longer).is_accepted(), "an older member would refuse it");
     assert!(bench.run(Raise { version: TIMERS_FROM }).is_accepted());
     assert!(bench.run(longer).is_accepted());
     assert!(!bench.run(longer).is_accepted(), "its revision is used");
@@ -110,10 +75,7 @@ fn shared_networks_are_validated_and_survive_a_snapshot() {
     let add = |network| ExtendedCommand::change_shared_networks([network], []);
     for version in [SHARED_NETWORKS_FROM - 1, SHARED_NETWORKS_FROM] {
         assert!(bench.run(Raise { version }).is_accepted());
-        assert_eq!(
-            bench.run(add(net(1))).is_accepted(),
-            version == SHARED_NETWORKS_FROM
-        );
+        assert_eq!(bench.run(add(net(1))).is_accepted(), version == SHARED_NETWORKS_FROM);
     }
     for length in [0, 23, 32, 200] {
         assert!(!bench.run(add((net(1).0, length))).is_accepted(), "{length}");

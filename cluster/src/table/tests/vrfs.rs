@@ -17,23 +17,14 @@ fn fixture(version: u32) -> TableFixture {
 /// Opens sessions, each given with its VRF, in one command and with the same address.
 fn log_in(bench: &mut TableFixture, sessions: &[(u16, u16)]) -> bool {
     let put = |(id, _): &(u16, u16)| {
-        PutSession {
-            row: Some(open(*id, &format!("user{id}"), address(1))),
-            replaces: None,
-        }
-        .into()
+        PutSession { row: Some(open(*id, &format!("user{id}"), address(1))), replaces: None }.into()
     };
     let set = |(id, vrf): &(u16, u16)| {
         ExtensionChange::set(&Vrf::new(*vrf, "name".into())).of_session(session(*id))
     };
-    let change = ChangeTunnel {
-        sessions: sessions.iter().map(put).collect(),
-        ..bench.next_change(TUNNEL)
-    };
+    let change = ChangeTunnel { sessions: sessions.iter().map(put).collect(), ..bench.next_change(TUNNEL) };
     let extensions = sessions.iter().filter(|(_, vrf)| *vrf != 0).map(set).collect();
-    bench
-        .run(ExtendedCommand::from(change).with_extensions(extensions))
-        .is_accepted()
+    bench.run(ExtendedCommand::from(change).with_extensions(extensions)).is_accepted()
 }
 
 #[test]
@@ -41,25 +32,13 @@ fn each_vrf_has_its_own_holder_and_hold_down_also_after_a_snapshot() {
     let mut bench = fixture(VRFS_FROM);
     assert!(log_in(&mut bench, &[(1, 1), (2, 2)]));
     assert!(bench.remove(TUNNEL, 2).is_accepted());
-    assert_eq!(
-        bench
-            .table
-            .session_vrf(tunnel(TUNNEL), session(2))
-            .map(|vrf| vrf.id),
-        Some(2)
-    );
+    assert_eq!(bench.table.session_vrf(tunnel(TUNNEL), session(2)).map(|vrf| vrf.id), Some(2));
     bench.table = through_snapshot(&bench.table);
-    assert_eq!(
-        [0, 1, 2].map(|vrf| bench.table.released_in_vrf(vrf).count()),
-        [0, 0, 1]
-    );
+    assert_eq!([0, 1, 2].map(|vrf| bench.table.released_in_vrf(vrf).count()), [0, 0, 1]);
     assert_eq!(bench.table.holder(address(1).into()), None);
     assert!(!log_in(&mut bench, &[(3, 2)]));
     assert!(!log_in(&mut bench, &[(3, 3), (4, 0), (5, 1)]));
-    assert!(
-        log_in(&mut bench, &[(6, 3), (7, 0)]),
-        "the refused command has left nothing"
-    );
+    assert!(log_in(&mut bench, &[(6, 3), (7, 0)]), "the refused command has left nothing");
 }
 
 #[test]
@@ -67,12 +46,7 @@ fn a_session_keeps_its_first_vrf() {
     let mut bench = fixture(VRFS_FROM);
     assert!(log_in(&mut bench, &[(1, 1), (2, 0)]));
     assert!(log_in(&mut bench, &[(1, 1)]));
-    for sessions in [
-        &[(1, 2)][..],
-        &[(2, 2)],
-        &[(3, 2), (3, 3)],
-        &[(3, VRF_ID_MAX + 1)],
-    ] {
+    for sessions in [&[(1, 2)][..], &[(2, 2)], &[(3, 2), (3, 3)], &[(3, VRF_ID_MAX + 1)]] {
         assert!(!log_in(&mut bench, sessions), "{sessions:?}");
     }
     assert!(!log_in(&mut fixture(VRFS_FROM - 1), &[(1, 1)]));

@@ -43,9 +43,7 @@ impl SessionSchedule {
     fn of(session: &ScheduleParams, interval_s: u32) -> Self {
         let interval_s = interval_s.max(INTERVAL_MIN_S);
         let spread_ms = u64::from(interval_s) * 1_000 / 2;
-        let first_ms = session
-            .opened_ms
-            .saturating_add(spread_ms + stable_hash(session.name) % spread_ms);
+        let first_ms = session.opened_ms.saturating_add(spread_ms + stable_hash(session.name) % spread_ms);
         Self {
             first_ms,
             next_ms: first_ms,
@@ -67,9 +65,8 @@ impl SessionSchedule {
 
 /// Hashes a session ID with FNV-1a, which gives the same result on every node.
 fn stable_hash(name: &str) -> u64 {
-    name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, octet| {
-        (hash ^ u64::from(octet)).wrapping_mul(0x0100_0000_01b3)
-    })
+    name.bytes()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, octet| (hash ^ u64::from(octet)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// The Interim-Update schedules of all sessions.
@@ -123,9 +120,7 @@ impl InterimScheduler {
 
     /// Returns the table's elapsed time at the session's last Interim-Update, or 0 if none is known.
     pub fn reported_ms(&self, ids: SessionIds) -> u64 {
-        self.plans
-            .get(&ids)
-            .map_or(0, |plan| u64::from(plan.reported_s) * 1_000)
+        self.plans.get(&ids).map_or(0, |plan| u64::from(plan.reported_s) * 1_000)
     }
 
     /// Makes a session due again at table time `at_ms`, without shifting its regular schedule.
@@ -185,12 +180,7 @@ mod tests {
     }
 
     fn session(name: &str, interval_s: u32) -> ScheduleParams<'_> {
-        ScheduleParams {
-            name,
-            opened_ms: 1_000,
-            interval_s,
-            families: 1,
-        }
+        ScheduleParams { name, opened_ms: 1_000, interval_s, families: 1 }
     }
 
     /// Polls once a second from `from_ms` to `until_ms`, and returns the times at which an update was due.
@@ -208,10 +198,7 @@ mod tests {
         let times = due(&mut interims, 1_000, 1_000_000);
         assert!(times.len() >= 9, "{times:?}");
         assert!((51_000..=102_000).contains(&times[0]), "{times:?}");
-        assert!(
-            times.windows(2).all(|pair| pair[1] - pair[0] == 100_000),
-            "{times:?}"
-        );
+        assert!(times.windows(2).all(|pair| pair[1] - pair[0] == 100_000), "{times:?}");
     }
 
     #[test]
@@ -229,10 +216,7 @@ mod tests {
         let mut interims = InterimScheduler::default();
         interims.put(1_000, ids(1), &session("a", 1));
         let times = due(&mut interims, 1_000, 301_000);
-        assert!(
-            times.windows(2).all(|pair| pair[1] - pair[0] == 60_000),
-            "{times:?}"
-        );
+        assert!(times.windows(2).all(|pair| pair[1] - pair[0] == 60_000), "{times:?}");
     }
 
     #[test]
@@ -251,15 +235,10 @@ mod tests {
     fn interims_of_sessions_opened_together_are_staggered() {
         let mut interims = InterimScheduler::default();
         for session_id in 1..=1_000 {
-            interims.put(
-                1_000,
-                ids(session_id),
-                &session(&format!("{session_id:024x}"), 1_000),
-            );
+            interims.put(1_000, ids(session_id), &session(&format!("{session_id:024x}"), 1_000));
         }
-        let in_each_second: Vec<usize> = (501..1_002)
-            .map(|second| interims.take_due(second * 1_000, 1_000).len())
-            .collect();
+        let in_each_second: Vec<usize> =
+            (501..1_002).map(|second| interims.take_due(second * 1_000, 1_000).len()).collect();
         assert_eq!(in_each_second.iter().sum::<usize>(), 1_000);
         assert!(in_each_second.iter().all(|due| *due < 15), "{in_each_second:?}");
     }
@@ -279,10 +258,7 @@ mod tests {
     fn second_ncp_triggers_an_interim_and_new_interval_reschedules() {
         let mut interims = InterimScheduler::default();
         interims.put(1_000, ids(1), &session("a", 600));
-        let both = ScheduleParams {
-            families: 2,
-            ..session("a", 600)
-        };
+        let both = ScheduleParams { families: 2, ..session("a", 600) };
         interims.put(5_000, ids(1), &both);
         assert_eq!(interims.take_due(5_000, 9), [ids(1)]);
         let next = interims.poll_timeout().expect("session is open");

@@ -145,11 +145,7 @@ fn write_next_lns(packet: &mut Builder, next_lns: &Onward) {
     let endpoint = endpoint(&next_lns.endpoint).map(|endpoint| endpoint.ip().to_string());
     packet
         .tagged_u24(attribute::TUNNEL_TYPE, TAG, TUNNEL_TYPE_L2TP)
-        .tagged_octets(
-            attribute::TUNNEL_SERVER_ENDPOINT,
-            TAG,
-            endpoint.unwrap_or_default().as_bytes(),
-        )
+        .tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, TAG, endpoint.unwrap_or_default().as_bytes())
         .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, TAG, next_lns.name.as_bytes());
 }
 
@@ -205,15 +201,9 @@ fn write_usage(packet: &mut Builder, traffic: Option<&Traffic>, lasted: Duration
     // S-161: the low 32 bits go into the Octets attributes, and the high bits into Gigawords.
     packet
         .u32(attribute::ACCT_INPUT_OCTETS, traffic.input_octets as u32)
-        .u32(
-            attribute::ACCT_INPUT_GIGAWORDS,
-            (traffic.input_octets >> 32) as u32,
-        )
+        .u32(attribute::ACCT_INPUT_GIGAWORDS, (traffic.input_octets >> 32) as u32)
         .u32(attribute::ACCT_OUTPUT_OCTETS, traffic.output_octets as u32)
-        .u32(
-            attribute::ACCT_OUTPUT_GIGAWORDS,
-            (traffic.output_octets >> 32) as u32,
-        )
+        .u32(attribute::ACCT_OUTPUT_GIGAWORDS, (traffic.output_octets >> 32) as u32)
         .u32(attribute::ACCT_INPUT_PACKETS, traffic.input_packets as u32)
         .u32(attribute::ACCT_OUTPUT_PACKETS, traffic.output_packets as u32);
 }

@@ -222,9 +222,8 @@ impl Sender {
         self.records.insert(sequence, record);
         let queue = self.queues.entry(name.clone()).or_default();
         queue.records.insert(sequence);
-        if let Some(number) = queue
-            .interim
-            .filter(|number| !self.in_flight.contains_key(&RequestKey::Interim(*number)))
+        if let Some(number) =
+            queue.interim.filter(|number| !self.in_flight.contains_key(&RequestKey::Interim(*number)))
         {
             self.drop_interim(number);
         }
@@ -233,9 +232,7 @@ impl Sender {
 
     /// Returns whether a record is a Stop that is waiting for its final counters.
     pub fn wants_traffic(&self, sequence: u64) -> bool {
-        self.records
-            .get(&sequence)
-            .is_some_and(|record| !record.is_complete())
+        self.records.get(&sequence).is_some_and(|record| !record.is_complete())
     }
 
     /// Sets the final counters of a Stop. Only the first call has an effect, so that all copies of the Stop
@@ -296,20 +293,14 @@ impl Sender {
     /// Drops the requests of tunnels that have moved to another node. A request in flight may still arrive,
     /// in addition to the new owner's copy.
     pub fn retain(&mut self, is_own: impl Fn(TunnelId) -> bool) {
-        let dropped = self
-            .records
-            .values()
-            .filter(|record| !is_own(record.record.tunnel));
+        let dropped = self.records.values().filter(|record| !is_own(record.record.tunnel));
         let dropped: Vec<u64> = dropped.map(|record| record.record.sequence).collect();
         for sequence in dropped {
             self.drop_record(sequence);
         }
         let waiting = self.groups.values().flat_map(|group| &group.interims).copied();
         let has_moved = |number: &u64| {
-            let tunnel = self
-                .interims
-                .get(number)
-                .and_then(|(_, interim)| interim.tunnel.id());
+            let tunnel = self.interims.get(number).and_then(|(_, interim)| interim.tunnel.id());
             tunnel.is_some_and(|tunnel| !is_own(tunnel))
         };
         for number in Vec::from_iter(waiting.filter(has_moved)) {
@@ -361,10 +352,8 @@ impl Sender {
         if let Some(acknowledge) = self.acknowledge(now) {
             return Some(acknowledge);
         }
-        let (name, key) = self
-            .groups
-            .iter()
-            .find_map(|(name, group)| Some((name.clone(), group.next(now)?)))?;
+        let (name, key) =
+            self.groups.iter().find_map(|(name, group)| Some((name.clone(), group.next(now)?)))?;
         let request = self.request(&name, key);
         let group = self.groups.get_mut(&name).expect("it was just found");
         group.in_flight += 1;
@@ -378,11 +367,7 @@ impl Sender {
             }
         }
         self.in_flight.insert(key, (name.clone(), now));
-        Some(Command::Send {
-            key,
-            group: name,
-            request,
-        })
+        Some(Command::Send { key, group: name, request })
     }
 
     /// Returns the time at which to poll again, unless another event occurs first.
@@ -414,9 +399,7 @@ impl ServerGroup {
 
     fn retry_at(&self) -> Option<Duration> {
         let has_work = self.on.is_some() || !self.ready.is_empty() || !self.interims.is_empty();
-        self.backoff
-            .filter(|_| has_work && self.in_flight == 0)
-            .map(|silence| silence.until)
+        self.backoff.filter(|_| has_work && self.in_flight == 0).map(|silence| silence.until)
     }
 }
 
@@ -433,11 +416,7 @@ impl Sender {
     fn request(&self, group: &str, key: RequestKey) -> Request {
         match key {
             RequestKey::On(_) => Request::On {
-                unix_s: self
-                    .groups
-                    .get(group)
-                    .and_then(|group| group.on)
-                    .map_or(0, |(_, unix_s)| unix_s),
+                unix_s: self.groups.get(group).and_then(|group| group.on).map_or(0, |(_, unix_s)| unix_s),
             },
             RequestKey::Owed(sequence) => {
                 let record = self.records.get(&sequence).expect("ready records exist");
@@ -458,17 +437,10 @@ impl Sender {
         let Some(&head) = queue.records.first().filter(|_| queue.interim.is_none()) else {
             return self.remove_queue_if_empty(name);
         };
-        let record = self
-            .records
-            .get(&head)
-            .expect("a session queue lists only existing records");
+        let record = self.records.get(&head).expect("a session queue lists only existing records");
         if record.is_complete() && !record.in_backoff && !self.in_flight.contains_key(&RequestKey::Owed(head))
         {
-            self.groups
-                .entry(record.group.clone())
-                .or_default()
-                .ready
-                .insert(head);
+            self.groups.entry(record.group.clone()).or_default().ready.insert(head);
         }
     }
 

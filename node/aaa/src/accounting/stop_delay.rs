@@ -59,9 +59,7 @@ impl FinalCounterTracker {
     /// Like [`Self::close`], but returns the records.
     pub fn close_records(&mut self, now: Duration) -> Vec<Arc<Owed>> {
         let closed = self.close(now).into_iter();
-        closed
-            .filter_map(|sequence| self.records.remove(&sequence))
-            .collect()
+        closed.filter_map(|sequence| self.records.remove(&sequence)).collect()
     }
 
     /// Requests the final counters of a record if `sender` is waiting for them.
@@ -95,19 +93,13 @@ impl FinalCounterTracker {
     /// Closes and returns the Stops whose drain time has passed. This node's counters for their sessions are
     /// now final.
     pub fn close(&mut self, now: Duration) -> Vec<u64> {
-        let over = self
-            .open
-            .iter()
-            .take_while(|(_, since)| *since + PACKET_DRAIN_TIME <= now)
-            .count();
+        let over = self.open.iter().take_while(|(_, since)| *since + PACKET_DRAIN_TIME <= now).count();
         self.open.drain(..over).map(|(sequence, _)| sequence).collect()
     }
 
     /// Returns the sequence number below which this node has closed all Stops.
     pub fn closed_before(&self) -> u64 {
-        self.open
-            .front()
-            .map_or(self.seen_before, |(sequence, _)| *sequence)
+        self.open.front().map_or(self.seen_before, |(sequence, _)| *sequence)
     }
 
     /// Starts waiting for the final counters of a Stop.
@@ -196,11 +188,7 @@ mod tests {
         closing.note(ms(700), 4, true);
         assert_eq!(closing.closed_before(), 7, "seen before");
         closing.seen(9);
-        assert_eq!(
-            (closing.closed_before(), closing.seen_before()),
-            (9, 9),
-            "all others are gone"
-        );
+        assert_eq!((closing.closed_before(), closing.seen_before()), (9, 9), "all others are gone");
     }
 
     #[test]
@@ -208,15 +196,9 @@ mod tests {
         let mut closing = FinalCounterTracker::default();
         closing.note(ms(0), 4, true);
         closing.want(ms(0), 4);
-        assert!(
-            closing.take_final(ms(100), &[9, 9]).is_empty(),
-            "this node is not done"
-        );
+        assert!(closing.take_final(ms(100), &[9, 9]).is_empty(), "this node is not done");
         closing.close(ms(500));
-        assert!(
-            closing.take_final(ms(500), &[9, 4]).is_empty(),
-            "the second is not done"
-        );
+        assert!(closing.take_final(ms(500), &[9, 4]).is_empty(), "the second is not done");
         assert_eq!(closing.take_final(ms(600), &[9, 5]), [4]);
         assert!(closing.take_final(ms(600), &[9, 5]).is_empty(), "once");
 
@@ -249,20 +231,14 @@ mod tests {
 
     #[test]
     fn mass_disconnect_is_finalized_in_batches() {
-        let (mut closing, stops) = (
-            FinalCounterTracker::default(),
-            0..=2 * MAX_STOPS_PER_COMMAND as u64,
-        );
+        let (mut closing, stops) = (FinalCounterTracker::default(), 0..=2 * MAX_STOPS_PER_COMMAND as u64);
         for sequence in stops.clone() {
             closing.note(ms(0), sequence, true);
             closing.want(ms(0), sequence);
         }
         closing.close(PACKET_DRAIN_TIME);
         let portions = [(); 3].map(|()| closing.take_final(PACKET_DRAIN_TIME, &[]));
-        assert_eq!(
-            portions.each_ref().map(Vec::len),
-            [MAX_STOPS_PER_COMMAND, MAX_STOPS_PER_COMMAND, 1]
-        );
+        assert_eq!(portions.each_ref().map(Vec::len), [MAX_STOPS_PER_COMMAND, MAX_STOPS_PER_COMMAND, 1]);
         assert!(stops.eq(portions.concat()));
     }
 }

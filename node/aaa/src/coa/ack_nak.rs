@@ -79,9 +79,7 @@ pub fn encode(
             packet.u32(attribute::ERROR_CAUSE, cause.code());
         }
     }
-    let copied = request
-        .attributes()
-        .filter(|a| matches!(a.kind, attribute::STATE | attribute::PROXY_STATE));
+    let copied = request.attributes().filter(|a| matches!(a.kind, attribute::STATE | attribute::PROXY_STATE));
     for a in copied {
         packet.octets(a.kind, a.value);
     }
@@ -99,11 +97,7 @@ mod tests {
     /// `verify_reply` is for clients and rejects Proxy-State.
     fn answered(code: Code, outcome: Result<(), ErrorCause>) -> (u8, Vec<(u8, Vec<u8>)>) {
         let mut request = Builder::new(code, 77);
-        request
-            .octets(33, b"one")
-            .octets(24, b"state")
-            .text(1, "bob")
-            .octets(33, b"two");
+        request.octets(33, b"one").octets(24, b"state").text(1, "bob").octets(33, b"two");
         let request = request.finish_request(SECRET).expect("packet fits");
         let request = verify_request(&request, SECRET).expect("signed");
         let answer = encode(&request, outcome, SECRET).expect("packet fits");
@@ -118,11 +112,7 @@ mod tests {
 
     #[test]
     fn reply_echoes_state_and_proxy_state_in_order() {
-        let copied = [
-            (33, b"one".to_vec()),
-            (24, b"state".to_vec()),
-            (33, b"two".to_vec()),
-        ];
+        let copied = [(33, b"one".to_vec()), (24, b"state".to_vec()), (33, b"two".to_vec())];
         let with = |kind: u8, value: u32| {
             let mut all = vec![(kind, value.to_be_bytes().to_vec())];
             all.extend(copied.clone());

@@ -59,10 +59,8 @@ impl ReplacedFilterScopes {
     fn merge_old_rules(&self, rules: &mut Vec<String>, old: &[String]) {
         let Some(last) = old.last() else { return };
         rules.pop_if(|rule| rule == PERMIT_ALL);
-        let is_replaced = |text: &&String| {
-            text.parse()
-                .is_ok_and(|rule| scope_of(&rule).without(&self.rules).is_empty())
-        };
+        let is_replaced =
+            |text: &&String| text.parse().is_ok_and(|rule| scope_of(&rule).without(&self.rules).is_empty());
         rules.extend(old.iter().filter(|text| !is_replaced(text)).cloned());
         // Add an explicit default. Unmatched traffic gets the opposite of the last rule's action, and the old
         // last rule may have been removed.
@@ -118,34 +116,21 @@ mod tests {
             builder.vendor(9, 1, pair.as_bytes());
         }
         let bytes = builder.finish_request(b"s").expect("packet fits");
-        let context = AttributeContext {
-            policies: &policies,
-            ..AttributeContext::default()
-        };
+        let context = AttributeContext { policies: &policies, ..AttributeContext::default() };
         let reading = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context);
         let mut change = reading.change.expect("valid");
         policies.complete_change(&mut change).expect("known names");
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        let current = ServiceSettings {
-            filters: owned(filters),
-            rules: owned(rules),
-            ..ServiceSettings::default()
-        };
-        reading
-            .replaced
-            .keep_rest(&mut change, &current, &policies)
-            .expect("short");
+        let current =
+            ServiceSettings { filters: owned(filters), rules: owned(rules), ..ServiceSettings::default() };
+        reading.replaced.keep_rest(&mut change, &current, &policies).expect("short");
         (change.filters, change.rules)
     }
 
     #[test]
     fn named_acl_replaces_only_filters_in_its_scope() {
         for (current, pairs, expected) in [
-            (
-                "garden.in",
-                &["ip:outacl=mail"][..],
-                &["mail.out", "garden.in"][..],
-            ),
+            ("garden.in", &["ip:outacl=mail"][..], &["mail.out", "garden.in"][..]),
             ("garden", &["ip:outacl=mail"], &["mail.out", "garden.in"]),
             ("garden.in", &["ipv6:inacl=mail"], &["mail.in6", "garden.in4"]),
             ("garden.in", &["ip:inacl=mail"], &["mail.in"]),
@@ -167,25 +152,12 @@ mod tests {
         let permit_in = "permit in ip from any to 192.0.2.80";
         let out = ["ip:outacl#1=deny ip any any"];
         for (current, expected) in [
-            (
-                &[permit_in, deny_in, PERMIT_ALL][..],
-                &[deny_out, permit_in, deny_in, PERMIT_ALL][..],
-            ),
-            (
-                &["permit out tcp from any to any", deny_out, PERMIT_ALL],
-                &[deny_out, PERMIT_ALL],
-            ),
-            (
-                &[permit_in, "permit out udp from any to any"],
-                &[deny_out, permit_in, DENY_ALL],
-            ),
+            (&[permit_in, deny_in, PERMIT_ALL][..], &[deny_out, permit_in, deny_in, PERMIT_ALL][..]),
+            (&["permit out tcp from any to any", deny_out, PERMIT_ALL], &[deny_out, PERMIT_ALL]),
+            (&[permit_in, "permit out udp from any to any"], &[deny_out, permit_in, DENY_ALL]),
             (&[], &[deny_out, PERMIT_ALL]),
         ] {
-            assert_eq!(
-                apply_coa(&[], current, &out).1.expect("rules"),
-                expected,
-                "{current:?}"
-            );
+            assert_eq!(apply_coa(&[], current, &out).1.expect("rules"), expected, "{current:?}");
         }
     }
 }

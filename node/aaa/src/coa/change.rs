@@ -44,10 +44,8 @@ pub struct ParsedRequest<'a> {
 
 /// Parses the changes in a CoA-Request.
 pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> ParsedRequest<'a> {
-    let (mut change, mut service) = (
-        SessionSettingsChange::default(),
-        rates_and_filters::RateAndFilterCollector::new(context),
-    );
+    let (mut change, mut service) =
+        (SessionSettingsChange::default(), rates_and_filters::RateAndFilterCollector::new(context));
     let (mut repeated, mut volume) = (Vec::new(), QuotaCollector::default());
     let mut findings = collect_results(packet, context, |index, item| {
         match (service.take(index, item), item.action) {
@@ -84,12 +82,7 @@ pub fn parse_coa<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) -> Pars
         )),
         None => Ok(change),
     };
-    ParsedRequest {
-        change,
-        replaced,
-        findings,
-        repeated,
-    }
+    ParsedRequest { change, replaced, findings, repeated }
 }
 
 /// Parses a Disconnect-Request. The only change that it can carry is new Class attributes for the Stop
@@ -113,12 +106,7 @@ pub fn parse_disconnect<'a>(packet: &Packet<'a>, context: AttributeContext<'_>) 
         }
     });
     let change = first_rejection(&findings).map_or(Ok(change), Err);
-    ParsedRequest {
-        change,
-        replaced: ReplacedFilterScopes::default(),
-        findings,
-        repeated,
-    }
+    ParsedRequest { change, replaced: ReplacedFilterScopes::default(), findings, repeated }
 }
 
 /// Calls `take` for each attribute that requests a change, and collects the outcomes.
@@ -204,18 +192,14 @@ fn replaced_scopes(
     let names_policy = !service.policy.is_empty() || !service.policy_down.is_empty();
     let named = service.filters.iter().filter(|_| !names_policy);
     ReplacedFilterScopes {
-        filters: named
-            .filter_map(|name| Some(context.policies.resolve(name)?.1))
-            .collect(),
+        filters: named.filter_map(|name| Some(context.policies.resolve(name)?.1)).collect(),
         rules: lists.clone(),
     }
 }
 
 fn with_service(
     change: SessionSettingsChange,
-    RequestedRatesAndFilters {
-        service, up, down, ..
-    }: RequestedRatesAndFilters,
+    RequestedRatesAndFilters { service, up, down, .. }: RequestedRatesAndFilters,
 ) -> SessionSettingsChange {
     let named = |policy: String| Some(policy).filter(|policy| !policy.is_empty());
     let listed = |list: Vec<String>| Some(list).filter(|list| !list.is_empty());
@@ -245,18 +229,11 @@ mod tests {
         fill: impl FnOnce(&mut Builder),
     ) -> Result<SessionSettingsChange, ErrorCause> {
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
-        builder
-            .text(1, "bob")
-            .octets(33, b"p")
-            .octets(24, b"s")
-            .u32(55, 7)
-            .u32(5, 9);
+        builder.text(1, "bob").octets(33, b"p").octets(24, b"s").u32(55, 7).u32(5, 9);
         fill(&mut builder);
         let octets = builder.finish_request(b"s").expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
-        read(&packet, AttributeContext::default())
-            .change
-            .map_err(|refusal| refusal.cause)
+        read(&packet, AttributeContext::default()).change.map_err(|refusal| refusal.cause)
     }
 
     fn coa(fill: impl FnOnce(&mut Builder)) -> Result<SessionSettingsChange, ErrorCause> {
@@ -301,18 +278,9 @@ mod tests {
     #[test]
     fn rate_limits_are_parsed_from_all_vendor_formats() {
         let million = 1_000_000;
-        assert_eq!(
-            coa(|b| _ = b.text(11, "20M/5M")),
-            Ok(rates(5 * million, 20 * million))
-        );
-        assert_eq!(
-            coa(|b| _ = b.vendor(14122, 8, &2_000_000_u32.to_be_bytes())),
-            Ok(rates(0, 2 * million))
-        );
-        assert_eq!(
-            coa(|b| _ = b.vendor(14988, 8, b"1M/2M")),
-            Ok(rates(million, 2 * million))
-        );
+        assert_eq!(coa(|b| _ = b.text(11, "20M/5M")), Ok(rates(5 * million, 20 * million)));
+        assert_eq!(coa(|b| _ = b.vendor(14122, 8, &2_000_000_u32.to_be_bytes())), Ok(rates(0, 2 * million)));
+        assert_eq!(coa(|b| _ = b.vendor(14988, 8, b"1M/2M")), Ok(rates(million, 2 * million)));
         let command = b"lcp:interface-config#1=rate-limit input 3000000 9000";
         let change = coa(|b| _ = b.vendor(9, 1, command)).map(|change| (change.rate_up, change.burst_up));
         assert_eq!(change, Ok((Some(3 * million), Some(9000))));
@@ -322,12 +290,7 @@ mod tests {
     fn vendor_filter_attributes_are_parsed() {
         let filters = |change: Result<SessionSettingsChange, _>| change.map(|change| change.filters);
         let garden = Ok(Some(vec!["garden".to_owned()]));
-        assert_eq!(
-            filters(coa(
-                |b| _ = b.vendor(4874, 10, b"garden").vendor(4874, 11, b"garden")
-            )),
-            garden
-        );
+        assert_eq!(filters(coa(|b| _ = b.vendor(4874, 10, b"garden").vendor(4874, 11, b"garden"))), garden);
         assert_eq!(filters(coa(|b| _ = b.vendor(9, 57, b"garden"))), garden);
         let many = coa(|b| {
             for number in 0..17 {
@@ -366,16 +329,10 @@ mod tests {
     #[test]
     fn cisco_access_lists_are_parsed() {
         let named = coa(|b| _ = b.vendor(9, 1, b"ip:inacl=garden")).expect("a name");
-        assert_eq!(
-            (named.filters, named.rules),
-            (Some(vec!["garden.in".to_owned()]), None)
-        );
+        assert_eq!((named.filters, named.rules), (Some(vec!["garden.in".to_owned()]), None));
         let listed = coa(|b| _ = b.vendor(9, 1, b"ip:outacl#1=deny ip any any")).expect("a list");
         let rules = ["deny out ip from any to any", "permit both ip from any to any"];
-        assert_eq!(
-            (listed.filters, listed.rules),
-            (None, Some(rules.map(str::to_owned).to_vec()))
-        );
+        assert_eq!((listed.filters, listed.rules), (None, Some(rules.map(str::to_owned).to_vec())));
         assert_eq!(
             coa(|b| _ = b.vendor(9, 1, b"ip:inacl#1=deny ip any any tos 1")),
             Err(ErrorCause::InvalidAttributeValue)
@@ -388,10 +345,7 @@ mod tests {
             ignored: vec!["Framed-Pool".parse().expect("a name")],
             rates: Vec::new(),
         };
-        let context = AttributeContext {
-            settings: &settings,
-            ..AttributeContext::default()
-        };
+        let context = AttributeContext { settings: &settings, ..AttributeContext::default() };
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         builder.text(1, "bob").text(88, "other-pool").text(25, "gold");
         let octets = builder.finish_request(b"s").expect("packet fits");
@@ -418,10 +372,7 @@ mod tests {
         assert_eq!(coa(|b| _ = b.text(11, "0/999999999")), wrong, "not a rate");
         assert_eq!(coa(|b| _ = b.vendor(14122, 7, &[0, 0, 0, 9])), wrong);
         assert_eq!(coa(|b| _ = b.octets(11, b"\xff")), wrong);
-        assert_eq!(
-            coa(|b| (0..17).for_each(|n| _ = b.text(11, &format!("f{n}")))),
-            wrong
-        );
+        assert_eq!(coa(|b| (0..17).for_each(|n| _ = b.text(11, &format!("f{n}")))), wrong);
         assert_eq!(coa(|b| (0..17).for_each(|_| _ = b.text(25, "c"))), wrong);
         assert_eq!(coa(|b| _ = b.u32(6, 17)), Err(ErrorCause::UnsupportedService));
         assert_eq!(coa(|b| _ = b.u32(6, 1)), Err(ErrorCause::UnsupportedService));
@@ -431,16 +382,10 @@ mod tests {
     #[test]
     fn disconnect_request_can_change_only_class() {
         let parse = |fill: fn(&mut Builder)| parse_request(parse_disconnect, fill);
-        assert_eq!(
-            parse(|b| _ = b.u32(49, 6).text(18, "bye")),
-            Ok(SessionSettingsChange::default())
-        );
+        assert_eq!(parse(|b| _ = b.u32(49, 6).text(18, "bye")), Ok(SessionSettingsChange::default()));
         let classes = parse(|b| _ = b.text(25, "last")).map(|change| change.classes);
         assert_eq!(classes, Ok(Some(vec![b"last".to_vec()])));
-        assert_eq!(
-            parse(|b| _ = b.u32(27, 60)),
-            Err(ErrorCause::UnsupportedAttribute)
-        );
+        assert_eq!(parse(|b| _ = b.u32(27, 60)), Err(ErrorCause::UnsupportedAttribute));
         assert_eq!(
             parse(|b| _ = b.u32(6, 17)),
             Err(ErrorCause::UnsupportedAttribute),

@@ -80,31 +80,19 @@ pub fn check<'a, 'c>(
 ) -> Option<AttributeResult<'a>> {
     let not_open = PppRow::default();
     let ppp = row.ppp.as_ref().unwrap_or(&not_open);
-    let current = CurrentSession {
-        space: space.into(),
-        row,
-        ppp,
-        request,
-    };
+    let current = CurrentSession { space: space.into(), row, ppp, request };
     repeated.iter().find_map(|item| {
         let why = match current.compare(item) {
             AttributeComparison::Different => DIFFERENT,
             AttributeComparison::NoEffect if !has_effect => NO_EFFECT,
             AttributeComparison::NoEffect | AttributeComparison::Same => return None,
         };
-        Some(AttributeResult {
-            item: item.clone(),
-            outcome: Outcome::Rejected(why),
-        })
+        Some(AttributeResult { item: item.clone(), outcome: Outcome::Rejected(why) })
     })
 }
 
 fn same_if(is_same: bool) -> AttributeComparison {
-    if is_same {
-        AttributeComparison::Same
-    } else {
-        AttributeComparison::Different
-    }
+    if is_same { AttributeComparison::Same } else { AttributeComparison::Different }
 }
 
 impl CurrentSession<'_> {
@@ -117,16 +105,14 @@ impl CurrentSession<'_> {
             {
                 AttributeComparison::NoEffect
             }
-            Action::Network(Kind::Pool { .. }) => a
-                .text()
-                .map_or(AttributeComparison::Different, |name| self.compare_pool(name)),
-            Action::Network(Kind::Netmask) => a
-                .ipv4()
-                .map_or(AttributeComparison::Different, |mask| self.compare_netmask(mask)),
+            Action::Network(Kind::Pool { .. }) => {
+                a.text().map_or(AttributeComparison::Different, |name| self.compare_pool(name))
+            }
+            Action::Network(Kind::Netmask) => {
+                a.ipv4().map_or(AttributeComparison::Different, |mask| self.compare_netmask(mask))
+            }
             Action::Network(kind) => AddressAttributeReader::profile_from_attribute(item, kind)
-                .map_or(AttributeComparison::Different, |wanted| {
-                    self.compare_network(&wanted)
-                }),
+                .map_or(AttributeComparison::Different, |wanted| self.compare_network(&wanted)),
             Action::Mppe(MppeAttribute::Policy) => {
                 same_if(number == Some(ALLOWED) || (number == Some(REQUIRED) && mppe::is_on(ppp)))
             }
@@ -134,12 +120,7 @@ impl CurrentSession<'_> {
                 same_if(number.is_some_and(|types| types & TYPE_128 != 0 || !mppe::is_on(ppp)))
             }
             Action::Session(SessionAttribute::TerminationAction) => same_if(
-                number
-                    == Some(
-                        ppp.identity
-                            .as_ref()
-                            .map_or(0, |identity| identity.termination_action),
-                    ),
+                number == Some(ppp.identity.as_ref().map_or(0, |identity| identity.termination_action)),
             ),
             // An unsupported attribute with a neutral value, such as a time limit of 0.
             Action::Unsupported(_) => AttributeComparison::Same,
@@ -157,8 +138,7 @@ impl CurrentSession<'_> {
     }
 
     fn is_in(&self, pool: &PoolConfig) -> bool {
-        self.address()
-            .is_some_and(|address| pool.prefixes.iter().any(|net| net.contains(&address)))
+        self.address().is_some_and(|address| pool.prefixes.iter().any(|net| net.contains(&address)))
     }
 
     fn is_in_any_pool(&self) -> bool {
@@ -173,10 +153,7 @@ impl CurrentSession<'_> {
         }
         // A fixed address takes precedence over a pool name. A pool address in the request only identifies
         // the session.
-        let named = self
-            .request
-            .first(attribute::FRAMED_IP_ADDRESS)
-            .and_then(|a| a.ipv4().ok());
+        let named = self.request.first(attribute::FRAMED_IP_ADDRESS).and_then(|a| a.ipv4().ok());
         let is_fixed = named.is_some() && named == self.address() && !self.is_in_any_pool();
         if is_fixed || !config.login.ipv4 {
             AttributeComparison::NoEffect
@@ -218,21 +195,12 @@ impl CurrentSession<'_> {
         }
         same_if(
             wanted.routes.iter().all(|route| self.has_route(route))
-                && wanted
-                    .dns
-                    .iter()
-                    .all(|server| servers.contains(&(*server).into()))
-                && wanted
-                    .dns6
-                    .iter()
-                    .all(|server| servers.contains(&(*server).into()))
+                && wanted.dns.iter().all(|server| servers.contains(&(*server).into()))
+                && wanted.dns6.iter().all(|server| servers.contains(&(*server).into()))
                 && self.has_prefix(&wanted.link_prefix, &ppp.link_prefix, |pool| &pool.ipv6.link)
-                && self.has_prefix(&wanted.delegated_prefix, &ppp.delegated_prefix, |pool| {
-                    &pool.ipv6.delegated
-                })
-                && wanted
-                    .interface_id
-                    .is_none_or(|id| ppp.ipv6cp().is_none_or(|ncp| ncp.peer == id))
+                && self
+                    .has_prefix(&wanted.delegated_prefix, &ppp.delegated_prefix, |pool| &pool.ipv6.delegated)
+                && wanted.interface_id.is_none_or(|id| ppp.ipv6cp().is_none_or(|ncp| ncp.peer == id))
                 && [0, grant_row::service(ppp.service.as_ref()).mtu].contains(&wanted.service.mtu),
         )
     }
@@ -254,17 +222,12 @@ impl CurrentSession<'_> {
             (Some(_), None) => false,
             (Some(PrefixAssignment::Fixed(net)), Some(own)) => *net == own,
             (Some(PrefixAssignment::Pool(name)), Some(own)) => {
-                let holder = self
-                    .space
-                    .pools()
-                    .find(|pool| of_pool(pool).iter().any(|net| net.contains(&own)));
+                let holder =
+                    self.space.pools().find(|pool| of_pool(pool).iter().any(|net| net.contains(&own)));
                 match holder {
                     Some(pool) => name.as_ref() == Some(&pool.name),
                     // A fixed prefix takes precedence over a pool name.
-                    None => self
-                        .request
-                        .attributes()
-                        .any(|a| a.prefix().is_ok_and(|net| own.contains(&net))),
+                    None => self.request.attributes().any(|a| a.prefix().is_ok_and(|net| own.contains(&net))),
                 }
             }
         }
@@ -299,10 +262,7 @@ mod tests {
             dns6: vec![vec![0x20; 16]],
             ..PppRow::default()
         };
-        let row = SessionRow {
-            ppp: Some(ppp),
-            ..SessionRow::default()
-        };
+        let row = SessionRow { ppp: Some(ppp), ..SessionRow::default() };
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         fill(&mut builder);
         let bytes = builder.finish_request(b"s").expect("packet fits");
@@ -323,47 +283,28 @@ mod tests {
             (171, b"homes", b"unpaid"),
             (169, &[0x20; 16], &[0x21; 16]),
             // pfSense-Max-Total-Octets.
-            (
-                26,
-                b"\0\0\x35\x4c\x03\x06\0\0\0\0",
-                b"\0\0\x35\x4c\x03\x06\0\0\0\x01",
-            ),
+            (26, b"\0\0\x35\x4c\x03\x06\0\0\0\0", b"\0\0\x35\x4c\x03\x06\0\0\0\x01"),
             (29, &[0; 4], &[0, 0, 0, 1]),
         ];
         for (kind, same, other) in cases {
             assert!(is_accepted(POOLED, |b| b.octets(kind, same)), "{kind}");
             assert!(
-                !is_accepted(POOLED, |b| b
-                    .text(11, "2M")
-                    .octets(8, &POOLED)
-                    .octets(kind, other)),
+                !is_accepted(POOLED, |b| b.text(11, "2M").octets(8, &POOLED).octets(kind, other)),
                 "{kind}"
             );
         }
         assert!(!is_accepted(POOLED, |b| b.text(11, "2M").u32(12, 1400)));
-        assert!(!is_accepted(POOLED, |b| b.text(11, "2M").vendor(
-            311,
-            7,
-            &[0, 0, 0, 2]
-        )));
+        assert!(!is_accepted(POOLED, |b| b.text(11, "2M").vendor(311, 7, &[0, 0, 0, 2])));
     }
 
     #[test]
     fn attribute_without_effect_is_accepted_only_with_another_change() {
         let cases: [(u8, &[u8]); 3] = [(88, b"homes"), (9, &[255, 255, 255, 0]), (13, &[0, 0, 0, 1])];
         for (kind, value) in cases {
-            assert!(
-                is_accepted(FIXED, |b| b.octets(8, &FIXED).octets(kind, value).text(11, "2M")),
-                "{kind}"
-            );
-            assert!(
-                !is_accepted(FIXED, |b| b.octets(8, &FIXED).octets(kind, value)),
-                "{kind}"
-            );
+            assert!(is_accepted(FIXED, |b| b.octets(8, &FIXED).octets(kind, value).text(11, "2M")), "{kind}");
+            assert!(!is_accepted(FIXED, |b| b.octets(8, &FIXED).octets(kind, value)), "{kind}");
         }
         assert!(!is_accepted(FIXED, |b| b.text(11, "2M").text(88, "unpaid")));
-        assert!(!is_accepted(FIXED, |b| b
-            .text(11, "2M")
-            .octets(9, &[255, 255, 255, 248])));
+        assert!(!is_accepted(FIXED, |b| b.text(11, "2M").octets(9, &[255, 255, 255, 248])));
     }
 }

@@ -214,45 +214,23 @@ mod tests {
             |policy: &Policy, from: SocketAddr, octets: &[u8]| dropped(&mut server, policy, from, octets);
         let plain = policy();
         let good = stamped(1, UNIX);
-        assert_eq!(
-            send(&plain, ([192, 0, 2, 1], 5).into(), &good),
-            Some(CoaDropReason::UnknownClient)
-        );
+        assert_eq!(send(&plain, ([192, 0, 2, 1], 5).into(), &good), Some(CoaDropReason::UnknownClient));
         // This address belongs to a client with a different secret.
-        assert_eq!(
-            send(&plain, ([10, 0, 0, 6], 5).into(), &good),
-            Some(CoaDropReason::Unverified)
-        );
+        assert_eq!(send(&plain, ([10, 0, 0, 6], 5).into(), &good), Some(CoaDropReason::Unverified));
         assert_eq!(send(&plain, from(5), &good[..19]), Some(CoaDropReason::Malformed));
         let mut forged = good.clone();
         forged[21] ^= 1;
         assert!(send(&plain, from(5), &forged).is_some());
-        let accounting = Builder::new(Code::ACCOUNTING_REQUEST, 1)
-            .u32(55, UNIX as u32)
-            .finish_request(SECRET);
-        assert_eq!(
-            send(&plain, from(5), &accounting.expect("packet fits")),
-            Some(CoaDropReason::Malformed)
-        );
+        let accounting =
+            Builder::new(Code::ACCOUNTING_REQUEST, 1).u32(55, UNIX as u32).finish_request(SECRET);
+        assert_eq!(send(&plain, from(5), &accounting.expect("packet fits")), Some(CoaDropReason::Malformed));
         let unsigned = request(2, |b| _ = b.octets(80, &[0; 16]).u32(55, UNIX as u32));
         assert_eq!(send(&plain, from(5), &unsigned), Some(CoaDropReason::Unverified));
-        assert_eq!(
-            send(&plain, from(5), &request(3, |_| ())),
-            Some(CoaDropReason::TimestampMissing)
-        );
+        assert_eq!(send(&plain, from(5), &request(3, |_| ())), Some(CoaDropReason::TimestampMissing));
         let twice = request(4, |b| _ = b.u32(55, UNIX as u32).u32(55, UNIX as u32));
-        assert_eq!(
-            send(&plain, from(5), &twice),
-            Some(CoaDropReason::TimestampMissing)
-        );
-        let strict = Policy {
-            require_message_authenticator: true,
-            ..policy()
-        };
-        assert_eq!(
-            send(&strict, from(5), &good),
-            Some(CoaDropReason::MessageAuthenticatorMissing)
-        );
+        assert_eq!(send(&plain, from(5), &twice), Some(CoaDropReason::TimestampMissing));
+        let strict = Policy { require_message_authenticator: true, ..policy() };
+        assert_eq!(send(&strict, from(5), &good), Some(CoaDropReason::MessageAuthenticatorMissing));
         let signed = request(5, |b| _ = b.message_authenticator().u32(55, UNIX as u32));
         assert_eq!(send(&strict, from(5), &signed), None);
         assert_eq!(send(&plain, from(5), &good), None);
@@ -277,10 +255,7 @@ mod tests {
         let CoaAction::Work(first) = server.handle_input(&policy, NOW, UNIX, from(5), &octets) else {
             panic!("expected the request to be accepted")
         };
-        assert_eq!(
-            dropped(&mut server, &policy, from(5), &octets),
-            Some(CoaDropReason::UnderWay)
-        );
+        assert_eq!(dropped(&mut server, &policy, from(5), &octets), Some(CoaDropReason::UnderWay));
         let answer = server.answer(&first, Ok(())).expect("packet fits");
         assert_eq!(answer[0], Code::DISCONNECT_ACK.0);
         for port in [5, 6] {
@@ -290,10 +265,7 @@ mod tests {
             assert_eq!(again, answer);
         }
         let other = server.handle_input(&policy, NOW, UNIX, from(5), &stamped(2, UNIX));
-        assert!(
-            matches!(other, CoaAction::Work(_)),
-            "another id is another request"
-        );
+        assert!(matches!(other, CoaAction::Work(_)), "another id is another request");
     }
 
     #[test]
@@ -316,10 +288,7 @@ mod tests {
     #[test]
     fn source_port_distinguishes_requests_without_a_timestamp() {
         let mut server = Server::default();
-        let lenient = Policy {
-            require_event_timestamp: false,
-            ..policy()
-        };
+        let lenient = Policy { require_event_timestamp: false, ..policy() };
         let octets = request(1, |_| ());
         for port in [5, 6] {
             let arrival = server.handle_input(&lenient, NOW, UNIX, from(port), &octets);
@@ -348,10 +317,7 @@ mod tests {
         let mark = request.mark().expect("timestamp is set");
         assert_eq!(u64::from(mark.made_at), UNIX - 100);
         assert_ne!(Some(mark), send(&policy, &stamped(3, UNIX - 100)).mark());
-        let lenient = Policy {
-            require_event_timestamp: false,
-            ..policy
-        };
+        let lenient = Policy { require_event_timestamp: false, ..policy };
         let undated = send(&lenient, &self::request(4, |_| ()));
         assert!(undated.mark().is_none() && !undated.is_older_than(seconds(0), UNIX));
     }

@@ -81,10 +81,8 @@ pub fn identifier_hashes(row: &SessionRow) -> Vec<IdentifierHash> {
             IdentifierHash::new(attribute::CHARGEABLE_USER_IDENTITY, &identity.chargeable_user)
         }),
         interface_id(row).and_then(|id| IdentifierHash::new(attribute::FRAMED_INTERFACE_ID, id)),
-        ppp.and_then(|ppp| ppp.link_prefix.as_ref())
-            .and_then(IdentifierHash::of_prefix),
-        ppp.and_then(|ppp| ppp.delegated_prefix.as_ref())
-            .and_then(IdentifierHash::of_delegated),
+        ppp.and_then(|ppp| ppp.link_prefix.as_ref()).and_then(IdentifierHash::of_prefix),
+        ppp.and_then(|ppp| ppp.delegated_prefix.as_ref()).and_then(IdentifierHash::of_delegated),
     ];
     names.into_iter().flatten().collect()
 }
@@ -118,10 +116,7 @@ fn identifies_session(kind: u8) -> bool {
 }
 
 fn identifies_nas(kind: u8) -> bool {
-    matches!(
-        kind,
-        attribute::NAS_IP_ADDRESS | attribute::NAS_IDENTIFIER | attribute::NAS_IPV6_ADDRESS
-    )
+    matches!(kind, attribute::NAS_IP_ADDRESS | attribute::NAS_IDENTIFIER | attribute::NAS_IPV6_ADDRESS)
 }
 
 /// Parses the identification attributes of a request. `addressed` is the request's destination address, which
@@ -147,10 +142,7 @@ pub fn parse_selector(
     // A request that repeats the Access-Accept may contain a special Framed-IP-Address value, such as the one
     // for pool assignment. These identify no session.
     criteria.retain(|criterion| {
-        !matches!(
-            criterion,
-            SessionCriterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS)
-        )
+        !matches!(criterion, SessionCriterion::Address(NO_IPV4 | NAS_PICKS | USER_PICKS))
     });
     if criteria.is_empty() {
         let why = "the request has no attribute that identifies a session";
@@ -186,9 +178,7 @@ impl SessionCriterion {
             attribute::ACCT_SESSION_ID => Self::AcctSessionId(value()),
             attribute::CHARGEABLE_USER_IDENTITY => Self::ChargeableUser(value()),
             attribute::FRAMED_INTERFACE_ID => Self::InterfaceId(
-                <[u8; 8]>::try_from(a.value)
-                    .map_err(|_| a.wrong("must be 8 octets long"))?
-                    .to_vec(),
+                <[u8; 8]>::try_from(a.value).map_err(|_| a.wrong("must be 8 octets long"))?.to_vec(),
             ),
             attribute::FRAMED_IPV6_PREFIX => {
                 // An Access-Accept may have given the address itself, as a /128.
@@ -259,9 +249,7 @@ impl SessionSelector {
     /// Whether the request names an address or a prefix, which several VRFs can have.
     pub fn has_network(&self) -> bool {
         use SessionCriterion::{Address, DelegatedPrefix, LinkPrefix};
-        self.0
-            .iter()
-            .any(|criterion| matches!(criterion, Address(_) | LinkPrefix(_) | DelegatedPrefix(_)))
+        self.0.iter().any(|criterion| matches!(criterion, Address(_) | LinkPrefix(_) | DelegatedPrefix(_)))
     }
 
     /// Returns this selector, and a variant with the default realm added to or removed from the User-Name.
@@ -297,10 +285,7 @@ impl SessionSelector {
 
     /// Returns the identifier hashes that a matching session must have.
     pub fn names(&self) -> Vec<IdentifierHash> {
-        self.0
-            .iter()
-            .filter_map(SessionCriterion::identifier_hash)
-            .collect()
+        self.0.iter().filter_map(SessionCriterion::identifier_hash).collect()
     }
 
     /// Returns whether the request contains an Acct-Session-Id, which is never reused for another session.
@@ -342,28 +327,16 @@ mod tests {
     }
 
     fn row() -> SessionRow {
-        let ncp = NcpRow {
-            protocol: 0x8057,
-            open: true,
-            peer: vec![1; 8],
-            ..NcpRow::default()
-        };
+        let ncp = NcpRow { protocol: 0x8057, open: true, peer: vec![1; 8], ..NcpRow::default() };
         let prefix = Prefix {
-            address: "2001:db8:1::"
-                .parse::<Ipv6Addr>()
-                .expect("valid address")
-                .octets()
-                .to_vec(),
+            address: "2001:db8:1::".parse::<Ipv6Addr>().expect("valid address").octets().to_vec(),
             length: 64,
         };
         let ppp = PppRow {
             user: b"bob".to_vec(),
             ncps: vec![ncp],
             addresses: vec![Prefix::host(IpAddr::from([100, 64, 0, 7])), prefix.clone()],
-            delegated_prefix: Some(Prefix {
-                length: 56,
-                ..prefix.clone()
-            }),
+            delegated_prefix: Some(Prefix { length: 56, ..prefix.clone() }),
             link_prefix: Some(prefix),
             identity: Some(Identity {
                 accounted_user: b"bob@isp".to_vec(),
@@ -403,10 +376,7 @@ mod tests {
     fn each_identification_attribute_matches_only_the_right_value() {
         let prefix = |text: &str| text.parse::<Ipv6Net>().expect("a prefix");
         assert!(matches_row(|b| _ = b.text(1, "bob")) && !matches_row(|b| _ = b.text(1, "eve")));
-        assert!(
-            matches_row(|b| _ = b.text(1, "bob@isp")),
-            "the user name used in accounting"
-        );
+        assert!(matches_row(|b| _ = b.text(1, "bob@isp")), "the user name used in accounting");
         assert!(matches_row(|b| _ = b.u32(5, 0x0102_0005)) && !matches_row(|b| _ = b.u32(5, 0x0102_0006)));
         assert!(
             matches_row(|b| _ = b.ipv4(8, [100, 64, 0, 7].into()))
@@ -417,10 +387,7 @@ mod tests {
         assert!(
             matches_row(|b| _ = b.text(44, "0001-0002")) && !matches_row(|b| _ = b.text(44, "0001-0003"))
         );
-        assert!(
-            !matches_row(|b| _ = b.text(50, "any")),
-            "no session is part of a bundle"
-        );
+        assert!(!matches_row(|b| _ = b.text(50, "any")), "no session is part of a bundle");
         let id = format!("{}/5", tunnel());
         assert!(matches_row(|b| _ = b.text(87, &id)) && !matches_row(|b| _ = b.text(87, "1/5")));
         assert!(matches_row(|b| _ = b.text(89, "line-7")) && !matches_row(|b| _ = b.text(89, "line-8")));
@@ -430,17 +397,12 @@ mod tests {
         assert!(matches_row(|b| _ = b.prefix(123, prefix("2001:db8:1::/56"))));
         assert!(!matches_row(|b| _ = b.prefix(123, prefix("2001:db8:2::/56"))));
         assert!(matches_row(|b| _ = b.text(1, "bob").ipv4(8, NO_IPV4)));
-        assert_eq!(
-            selector_from(|b| _ = b.ipv4(8, NAS_PICKS)),
-            Err(ErrorCause::MissingAttribute)
-        );
+        assert_eq!(selector_from(|b| _ = b.ipv4(8, NAS_PICKS)), Err(ErrorCause::MissingAttribute));
     }
 
     #[test]
     fn all_identification_attributes_must_match() {
-        assert!(matches_row(
-            |b| _ = b.text(1, "bob").text(44, "0001-0002").text(32, "lns")
-        ));
+        assert!(matches_row(|b| _ = b.text(1, "bob").text(44, "0001-0002").text(32, "lns")));
         assert!(!matches_row(|b| _ = b.text(1, "bob").text(44, "0001-0003")));
         assert!(!matches_row(|b| _ = b.text(1, "bob").text(1, "eve")));
     }
@@ -450,11 +412,7 @@ mod tests {
         let of = |fill: fn(&mut Builder)| selector_from(|b| fill(b.text(1, "bob"))).map(|_| ());
         let foreign = Err(ErrorCause::NasIdentificationMismatch);
         assert_eq!(of(|b| _ = b.ipv4(4, [10, 0, 0, 9].into())), Ok(()));
-        assert_eq!(
-            of(|b| _ = b.ipv4(4, [192, 0, 2, 1].into())),
-            Ok(()),
-            "the request's destination address"
-        );
+        assert_eq!(of(|b| _ = b.ipv4(4, [192, 0, 2, 1].into())), Ok(()), "the request's destination address");
         assert_eq!(of(|b| _ = b.ipv4(4, [10, 0, 0, 8].into())), foreign);
         assert_eq!(of(|b| _ = b.text(32, "lns")), Ok(()));
         assert_eq!(of(|b| _ = b.text(32, "lns2")), foreign);
@@ -464,22 +422,10 @@ mod tests {
 
     #[test]
     fn missing_or_malformed_identification_is_rejected() {
-        assert_eq!(
-            selector_from(|b| _ = b.text(32, "lns")),
-            Err(ErrorCause::MissingAttribute)
-        );
-        assert_eq!(
-            selector_from(|b| _ = b.octets(5, &[1, 2])),
-            Err(ErrorCause::InvalidRequest)
-        );
-        assert_eq!(
-            selector_from(|b| _ = b.octets(96, &[1; 7])),
-            Err(ErrorCause::InvalidRequest)
-        );
-        assert_eq!(
-            selector_from(|b| _ = b.octets(4, &[1; 5])),
-            Err(ErrorCause::InvalidRequest)
-        );
+        assert_eq!(selector_from(|b| _ = b.text(32, "lns")), Err(ErrorCause::MissingAttribute));
+        assert_eq!(selector_from(|b| _ = b.octets(5, &[1, 2])), Err(ErrorCause::InvalidRequest));
+        assert_eq!(selector_from(|b| _ = b.octets(96, &[1; 7])), Err(ErrorCause::InvalidRequest));
+        assert_eq!(selector_from(|b| _ = b.octets(4, &[1; 5])), Err(ErrorCause::InvalidRequest));
     }
 
     #[test]
@@ -488,16 +434,9 @@ mod tests {
         assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("nonzero ID")))));
         let ids = selector_from(|b| _ = b.text(87, "258/5")).map(|wanted| wanted.ids());
         assert_eq!(ids, Ok(Some((tunnel(), SessionId::new(5).expect("nonzero ID")))));
-        assert_eq!(
-            selector_from(|b| _ = b.u32(5, 7)).map(|wanted| wanted.ids()),
-            Ok(None)
-        );
+        assert_eq!(selector_from(|b| _ = b.u32(5, 7)).map(|wanted| wanted.ids()), Ok(None));
         let named = |kind| selector_from(|b| _ = b.octets(kind, &[1; 8])).map(|wanted| wanted.names().len());
-        assert!(
-            [1, 30, 31, 44, 89, 96]
-                .into_iter()
-                .all(|kind| named(kind) == Ok(1))
-        );
+        assert!([1, 30, 31, 44, 89, 96].into_iter().all(|kind| named(kind) == Ok(1)));
         let address = Ipv4Addr::new(100, 64, 0, 7);
         assert_eq!(
             selector_from(|b| _ = b.ipv4(8, address)).map(|wanted| wanted.address()),

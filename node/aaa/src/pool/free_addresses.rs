@@ -98,13 +98,8 @@ impl FreeAddresses {
 
     /// Returns the part and the free list for an address, or `None` if this pool never assigns it.
     fn locate(&mut self, address: Ipv4Addr) -> Option<(PoolPartition, &mut FreeList<u32>)> {
-        let at = self
-            .prefixes
-            .partition_point(|prefix| prefix.broadcast() < address);
-        let prefix = self
-            .prefixes
-            .get(at)
-            .filter(|prefix| is_host(**prefix, address))?;
+        let at = self.prefixes.partition_point(|prefix| prefix.broadcast() < address);
+        let prefix = self.prefixes.get(at).filter(|prefix| is_host(**prefix, address))?;
         let bins = match ends_in_0_or_255(address) {
             true => self.edges.as_mut()?,
             false => &mut self.bins,

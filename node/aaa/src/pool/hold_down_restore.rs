@@ -16,9 +16,7 @@ impl Pools {
         for (prefix, hold_ms, user) in table.released_in_vrf(self.vrf.0.into()) {
             if let (Some(IpAddr::V4(address)), 32) = (prefix.ip(), prefix.length) {
                 let user = names::text(&user);
-                let rest = self
-                    .hold_down
-                    .restore(now, address, &user, hold_ms, table.applied());
+                let rest = self.hold_down.restore(now, address, &user, hold_ms, table.applied());
                 self.restore_released(address, &user, rest.free_at, rest.index);
             }
         }

@@ -10,10 +10,7 @@ use super::*;
 const T: fn(u64) -> Duration = Duration::from_secs;
 
 fn pool(name: &str, prefixes: &[&str], gateway: &str) -> PoolConfig {
-    let prefixes = prefixes
-        .iter()
-        .map(|prefix| prefix.parse().expect("a prefix"))
-        .collect();
+    let prefixes = prefixes.iter().map(|prefix| prefix.parse().expect("a prefix")).collect();
     PoolConfig {
         vrf: None,
         name: name.to_owned(),
@@ -46,12 +43,7 @@ fn fixed(name: &str, at: &str) -> UserConfig {
 }
 
 fn claim(user: &str) -> FixedAddressClaim<'_> {
-    FixedAddressClaim {
-        user,
-        session: key(99),
-        conflict: AddressConflict::default(),
-        horizon: u64::MAX,
-    }
+    FixedAddressClaim { user, session: key(99), conflict: AddressConflict::default(), horizon: u64::MAX }
 }
 
 fn address(text: &str) -> Ipv4Addr {
@@ -59,10 +51,7 @@ fn address(text: &str) -> Ipv4Addr {
 }
 
 fn key(session: u16) -> SessionIds {
-    (
-        TunnelId::new(256).expect("nonzero ID"),
-        SessionId::new(session).expect("nonzero ID"),
-    )
+    (TunnelId::new(256).expect("nonzero ID"), SessionId::new(session).expect("nonzero ID"))
 }
 
 /// Creates a pool with five addresses, .2 to .6: 10.0.0.0/29 without its network, broadcast and gateway
@@ -72,33 +61,19 @@ fn five_address_pool() -> Pools {
 }
 
 /// An allocation on a standalone node, which owns all groups.
-const STANDALONE_REQUEST: AllocationRequest<'_> = AllocationRequest {
-    group: Group::new(1),
-    is_own: &|_| true,
-    horizon: u64::MAX,
-};
+const STANDALONE_REQUEST: AllocationRequest<'_> =
+    AllocationRequest { group: Group::new(1), is_own: &|_| true, horizon: u64::MAX };
 
 fn reserve(pools: &mut Pools, now: u64, user: &str) -> Result<String, AllocationError> {
-    pools
-        .reserve(T(now), None, user, STANDALONE_REQUEST)
-        .map(|address| address.to_string())
+    pools.reserve(T(now), None, user, STANDALONE_REQUEST).map(|address| address.to_string())
 }
 
 #[test]
 fn pool_assigns_every_host_once_and_then_reports_exhaustion() {
     let mut pools = five_address_pool();
-    let picked: Vec<_> = (0..5)
-        .map(|user| reserve(&mut pools, 0, &format!("u{user}")).unwrap())
-        .collect();
-    assert_eq!(
-        picked,
-        ["10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"]
-    );
-    let full = AllocationError::Exhausted {
-        pool: "p".to_owned(),
-        size: 5,
-        waiting: false,
-    };
+    let picked: Vec<_> = (0..5).map(|user| reserve(&mut pools, 0, &format!("u{user}")).unwrap()).collect();
+    assert_eq!(picked, ["10.0.0.2", "10.0.0.3", "10.0.0.4", "10.0.0.5", "10.0.0.6"]);
+    let full = AllocationError::Exhausted { pool: "p".to_owned(), size: 5, waiting: false };
     assert_eq!(reserve(&mut pools, 0, "late"), Err(full));
     let status = &pools.status(T(0))[0];
     assert_eq!((status.size, status.in_use, status.exhausted), (5, 5, 1));
@@ -108,9 +83,7 @@ fn pool_assigns_every_host_once_and_then_reports_exhaustion() {
 fn released_addresses_are_held_down_and_reused_oldest_first() {
     let mut pools = five_address_pool();
     for session in 1..=5 {
-        let address = pools
-            .reserve(T(0), None, &format!("u{session}"), STANDALONE_REQUEST)
-            .unwrap();
+        let address = pools.reserve(T(0), None, &format!("u{session}"), STANDALONE_REQUEST).unwrap();
         pools.confirm(address, &format!("u{session}"), key(session));
     }
     pools.release(T(10), 0, address("10.0.0.4"), key(3));
@@ -190,15 +163,8 @@ fn restored_addresses_are_not_assigned_again() {
 
 #[test]
 fn fixed_address_survives_the_end_of_the_replaced_session() {
-    let mut pools = Pools::new(
-        &[pool("p", &["10.0.0.0/29"], "10.0.0.1")],
-        &[fixed("ada", "10.0.0.2")],
-    );
-    assert_eq!(
-        reserve(&mut pools, 0, "bob").as_deref(),
-        Ok("10.0.0.3"),
-        "kept for its user"
-    );
+    let mut pools = Pools::new(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[fixed("ada", "10.0.0.2")]);
+    assert_eq!(reserve(&mut pools, 0, "bob").as_deref(), Ok("10.0.0.3"), "kept for its user");
     let ada_ip = address("10.0.0.2");
     pools.reserve_fixed(T(0), ada_ip, claim("ada")).unwrap();
     pools.confirm(ada_ip, "ada", key(1));
@@ -206,37 +172,22 @@ fn fixed_address_survives_the_end_of_the_replaced_session() {
     pools.confirm(ada_ip, "ada", key(2));
     pools.release(T(5), 0, ada_ip, key(1));
     assert_eq!(pools.holder(ada_ip), Some("ada"));
-    let taken = AllocationError::Taken {
-        address: ada_ip,
-        user: "ada".to_owned(),
-    };
+    let taken = AllocationError::Taken { address: ada_ip, user: "ada".to_owned() };
     assert_eq!(pools.reserve_fixed(T(6), ada_ip, claim("bob")), Err(taken));
     pools.release(T(7), 0, ada_ip, key(2));
-    assert_eq!(
-        pools.reserve_fixed(T(7), ada_ip, claim("ada")),
-        Ok(None),
-        "at once"
-    );
+    assert_eq!(pools.reserve_fixed(T(7), ada_ip, claim("ada")), Ok(None), "at once");
 }
 
 #[test]
 fn named_pool_allocates_from_all_its_prefixes() {
-    let configs = [
-        pool("p", &["10.0.0.0/30"], "10.0.0.1"),
-        pool("q", &["10.1.0.2/31", "10.2.0.2/32"], "10.0.0.1"),
-    ];
+    let configs =
+        [pool("p", &["10.0.0.0/30"], "10.0.0.1"), pool("q", &["10.1.0.2/31", "10.2.0.2/32"], "10.0.0.1")];
     let mut pools = Pools::new(&configs, &[]);
     let mut pick = |user: &str| {
-        pools
-            .reserve(T(0), Some("q"), user, STANDALONE_REQUEST)
-            .map(|address| address.to_string())
+        pools.reserve(T(0), Some("q"), user, STANDALONE_REQUEST).map(|address| address.to_string())
     };
     assert_eq!(pick("a").as_deref(), Ok("10.1.0.2"));
-    assert_eq!(
-        pick("b").as_deref(),
-        Ok("10.2.0.2"),
-        "a slice shared by all groups"
-    );
+    assert_eq!(pick("b").as_deref(), Ok("10.2.0.2"), "a slice shared by all groups");
     assert_eq!(pick("c").as_deref(), Ok("10.1.0.3"), "a slice of other groups");
     assert!(matches!(pick("d"), Err(AllocationError::Exhausted { .. })));
     assert_eq!(
@@ -253,18 +204,9 @@ fn reload_keeps_existing_assignments() {
     let bob = pools.reserve(T(0), None, "bob", STANDALONE_REQUEST).unwrap();
     pools.confirm(bob, "bob", key(2));
     pools.release(T(1), 0, bob, key(2));
-    pools.configure(
-        &[pool("p", &["10.0.0.0/29", "10.5.0.7/32"], "10.0.0.1")],
-        &[fixed("eve", "10.0.0.4")],
-    );
-    let picked: Vec<_> = (0..3)
-        .map(|user| reserve(&mut pools, 2, &format!("u{user}")).unwrap())
-        .collect();
-    assert_eq!(
-        picked,
-        ["10.5.0.7", "10.0.0.5", "10.0.0.6"],
-        "excludes ada's, eve's and those in hold-down"
-    );
+    pools.configure(&[pool("p", &["10.0.0.0/29", "10.5.0.7/32"], "10.0.0.1")], &[fixed("eve", "10.0.0.4")]);
+    let picked: Vec<_> = (0..3).map(|user| reserve(&mut pools, 2, &format!("u{user}")).unwrap()).collect();
+    assert_eq!(picked, ["10.5.0.7", "10.0.0.5", "10.0.0.6"], "excludes ada's, eve's and those in hold-down");
     assert_eq!(reserve(&mut pools, 33, "u3").as_deref(), Ok("10.0.0.3"));
     pools.configure(&[pool("other", &["10.7.0.0/30"], "10.7.0.1")], &[]);
     assert_eq!(pools.holder(ada), Some("ada"));
@@ -277,17 +219,11 @@ fn allocation_from_a_large_full_pool_fails_quickly() {
     let mut pools = Pools::new(&[pool("p", &["10.0.0.0/16"], "10.0.0.1")], &[]);
     let user = |index: u32| format!("u{index}");
     for index in 0..65_533 {
-        pools
-            .reserve(T(0), None, &user(index), STANDALONE_REQUEST)
-            .expect("free");
+        pools.reserve(T(0), None, &user(index), STANDALONE_REQUEST).expect("free");
     }
     // This would take minutes if each attempt scanned all addresses.
     for index in 0..10_000 {
-        assert!(
-            pools
-                .reserve(T(1), None, &user(index), STANDALONE_REQUEST)
-                .is_err()
-        );
+        assert!(pools.reserve(T(1), None, &user(index), STANDALONE_REQUEST).is_err());
     }
 }
 
@@ -296,9 +232,7 @@ fn hold_down_survives_a_restart() {
     let mut pools = five_address_pool();
     pools.restore_released(address("10.0.0.2"), "ada", T(20), 0);
     pools.restore_released(address("10.0.0.3"), "bob", T(0), 0);
-    let picked: Vec<_> = (0..5)
-        .map(|user| reserve(&mut pools, 5, &format!("u{user}")))
-        .collect();
+    let picked: Vec<_> = (0..5).map(|user| reserve(&mut pools, 5, &format!("u{user}"))).collect();
     let names: Vec<_> = picked.iter().flatten().map(String::as_str).collect();
     assert_eq!(names, ["10.0.0.4", "10.0.0.5", "10.0.0.6", "10.0.0.3"]);
     assert!(picked[4].is_err());
@@ -312,11 +246,7 @@ fn allocate_many(
     is_own: &dyn Fn(Group) -> bool,
     count: usize,
 ) -> Vec<Ipv4Addr> {
-    let request = AllocationRequest {
-        group,
-        is_own,
-        horizon: u64::MAX,
-    };
+    let request = AllocationRequest { group, is_own, horizon: u64::MAX };
     let user = |index: usize| format!("{group}-{index}");
     let pick = |index| pools.reserve(T(0), None, &user(index), request).expect("free");
     (0..count).map(pick).collect()
@@ -336,12 +266,7 @@ fn each_tunnel_group_allocates_from_its_own_pool_slice() {
 fn tunnel_group_allocates_from_its_slice_of_every_pool_prefix() {
     let prefixes = ["100.64.0.0/16", "10.0.0.0/22", "10.1.0.0/30"];
     let mut pools = Pools::new(&[pool("p", &prefixes, "100.64.0.1")], &[]);
-    let picked = allocate_many(
-        &mut pools,
-        Group::new(100),
-        &|group| group == Group::new(100),
-        254 + 4 + 1,
-    );
+    let picked = allocate_many(&mut pools, Group::new(100), &|group| group == Group::new(100), 254 + 4 + 1);
     let outside = picked
         .iter()
         .filter(|address| {
@@ -358,10 +283,7 @@ fn full_pool_slice_overflows_to_slices_of_the_same_node_first() {
     let mut pools = Pools::new(&[pool("p", &["100.64.0.0/22"], "10.9.9.9")], &[]);
     let own = |group: Group| [7, 90].contains(&group.get());
     let picked = allocate_many(&mut pools, Group::new(7), &own, 11);
-    let slices: Vec<_> = picked
-        .iter()
-        .map(|address| u32::from(*address) % 1024 / 4)
-        .collect();
+    let slices: Vec<_> = picked.iter().map(|address| u32::from(*address) % 1024 / 4).collect();
     assert_eq!(slices, [7, 7, 7, 7, 90, 90, 90, 90, 8, 8, 8]);
     // Slice 8 (the address block of tunnel group 8) belongs to another node. That node allocates from the low
     // end, so this one takes the high end.
@@ -394,15 +316,10 @@ fn tiny_pools_are_used_to_the_last_address_whatever_the_group() {
         for group in [0, 1, 97, 255].map(Group::new) {
             for is_own in [&|_| true, &|_| false] as [&dyn Fn(Group) -> bool; 2] {
                 let mut pools = Pools::new(&[pool("p", prefixes, "192.0.2.1")], &[]);
-                let picked: BTreeSet<_> = allocate_many(&mut pools, group, is_own, size)
-                    .into_iter()
-                    .collect();
+                let picked: BTreeSet<_> =
+                    allocate_many(&mut pools, group, is_own, size).into_iter().collect();
                 assert_eq!(picked.len(), size);
-                let request = AllocationRequest {
-                    group,
-                    is_own,
-                    horizon: u64::MAX,
-                };
+                let request = AllocationRequest { group, is_own, horizon: u64::MAX };
                 assert!(pools.reserve(T(0), None, "late", request).is_err());
                 let any = *picked.first().expect("not empty");
                 pools.confirm(any, "u", key(1));
@@ -435,11 +352,7 @@ fn assignments_and_releases_by_other_members_are_tracked() {
         address("100.64.0.81"),
         "hold-down expired, in the group's own slice"
     );
-    assert_eq!(
-        pick(&mut pools, 33, "d"),
-        address("100.64.0.111"),
-        "the far end of the next slice"
-    );
+    assert_eq!(pick(&mut pools, 33, "d"), address("100.64.0.111"), "the far end of the next slice");
 }
 
 #[test]
@@ -465,17 +378,10 @@ fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
         // A cancelled reconnect does not affect the hold-down.
         assert_eq!(pools.reserve(T(100), None, "ada", STANDALONE_REQUEST), Ok(only));
         pools.cancel(only);
-        let request = AllocationRequest {
-            horizon,
-            ..STANDALONE_REQUEST
-        };
+        let request = AllocationRequest { horizon, ..STANDALONE_REQUEST };
         let expected = match gets {
             true => Ok(only),
-            false => Err(AllocationError::Exhausted {
-                pool: "p".to_owned(),
-                size: 1,
-                waiting: since >= 32,
-            }),
+            false => Err(AllocationError::Exhausted { pool: "p".to_owned(), size: 1, waiting: since >= 32 }),
         };
         let picked = pools.reserve(T(100 + since), None, user, request);
         assert_eq!(picked, expected, "{since} s, horizon {horizon}, {user}");
@@ -485,11 +391,7 @@ fn address_is_reassigned_only_after_members_stop_forwarding_to_it() {
 #[test]
 fn exhaustion_error_mentions_the_wait_for_a_member() {
     let text = |waiting| {
-        let full = AllocationError::Exhausted {
-            pool: "p".to_owned(),
-            size: 5,
-            waiting,
-        };
+        let full = AllocationError::Exhausted { pool: "p".to_owned(), size: 5, waiting };
         full.to_string()
     };
     assert!(text(true).contains("up to isolation_limit while a member is down"));
@@ -502,14 +404,8 @@ fn fixed_address_is_held_down_only_until_all_members_apply_the_release() {
     let mut pools = five_address_pool();
     pools.confirm(at, "ada", key(1));
     pools.release(T(10), 7, at, key(1));
-    let behind = |user| FixedAddressClaim {
-        horizon: 6,
-        ..claim(user)
-    };
-    let held_down = Err(AllocationError::Resting {
-        address: at,
-        user: "ada".to_owned(),
-    });
+    let behind = |user| FixedAddressClaim { horizon: 6, ..claim(user) };
+    let held_down = Err(AllocationError::Resting { address: at, user: "ada".to_owned() });
     assert_eq!(pools.reserve_fixed(T(11), at, behind("bob")), held_down);
     assert_eq!(pools.reserve_fixed(T(11), at, behind("ada")), Ok(None));
     assert_eq!(pools.inherited_from(T(11), at, "ada"), None);
@@ -536,10 +432,7 @@ fn extended_hold_down_applies_to_dynamic_and_fixed_assignments() {
             pools.release(T(10), 7, only, key(1));
             pools
         };
-        assert_eq!(
-            released().reserve(T(now), None, user, STANDALONE_REQUEST).is_ok(),
-            gets
-        );
+        assert_eq!(released().reserve(T(now), None, user, STANDALONE_REQUEST).is_ok(), gets);
         assert_eq!(released().reserve_fixed(T(now), only, claim(user)).is_ok(), gets);
     }
 }

@@ -23,11 +23,7 @@ pub(super) struct FreePrefixes {
 impl FreePrefixes {
     /// Creates a free list with all subnets of this `length`.
     pub(super) fn new(prefixes: &[Ipv6Net], length: u8) -> Self {
-        let mut this = Self {
-            prefixes: prefixes.to_vec(),
-            length,
-            bins: FreeList::default(),
-        };
+        let mut this = Self { prefixes: prefixes.to_vec(), length, bins: FreeList::default() };
         this.prefixes.sort_unstable();
         for prefix in prefixes {
             for slice in pool_slices::ipv6_slices(*prefix, length) {
@@ -56,8 +52,7 @@ impl FreePrefixes {
     /// Removes a prefix that was added with [`Self::add_released`] and is now assigned again.
     pub(super) fn remove_released(&mut self, rest: HoldDown, prefix: Ipv6Net) {
         if let Some(part) = self.part_of(prefix) {
-            self.bins
-                .remove_released(part, rest, self.number(prefix.network()));
+            self.bins.remove_released(part, rest, self.number(prefix.network()));
         }
     }
 
@@ -86,9 +81,7 @@ impl FreePrefixes {
     }
 
     fn part_of(&self, prefix: Ipv6Net) -> Option<PoolPartition> {
-        let at = self
-            .prefixes
-            .partition_point(|pool| pool.broadcast() < prefix.network());
+        let at = self.prefixes.partition_point(|pool| pool.broadcast() < prefix.network());
         let pool = self.prefixes.get(at).filter(|pool| pool.contains(&prefix))?;
         (prefix.prefix_len() == self.length)
             .then(|| PoolPartition::of_unit(*pool, self.length, prefix.network()))

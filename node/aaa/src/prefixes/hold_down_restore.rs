@@ -15,10 +15,7 @@ pub fn prefixes_of_row(row: &SessionRow) -> SessionPrefixes {
     let Some(ppp) = &row.ppp else {
         return SessionPrefixes::default();
     };
-    [
-        to_ipv6_net(ppp.link_prefix.as_ref()),
-        to_ipv6_net(ppp.delegated_prefix.as_ref()),
-    ]
+    [to_ipv6_net(ppp.link_prefix.as_ref()), to_ipv6_net(ppp.delegated_prefix.as_ref())]
 }
 
 impl PrefixAllocator {
@@ -36,9 +33,7 @@ impl PrefixAllocator {
                 continue;
             };
             let user = names::text(&user);
-            let rest = self
-                .hold_down
-                .restore(now, prefix, &user, hold_ms, table.applied());
+            let rest = self.hold_down.restore(now, prefix, &user, hold_ms, table.applied());
             let is_free = !self.fixed.contains_key(&prefix) && !self.held.contains_key(&prefix);
             let earlier = self.released.get(&prefix).map(|released| released.rest);
             let Some(pool) = self.pool_of(prefix).filter(|_| is_free) else {
@@ -50,13 +45,7 @@ impl PrefixAllocator {
             pool.free.add_released(rest, prefix);
             let purpose: PrefixKind = pool.kind;
             self.last.insert((purpose, self.users.key(&user)), prefix);
-            self.released.insert(
-                prefix,
-                ReleasedPrefix {
-                    rest,
-                    user: user.into(),
-                },
-            );
+            self.released.insert(prefix, ReleasedPrefix { rest, user: user.into() });
         }
     }
 }

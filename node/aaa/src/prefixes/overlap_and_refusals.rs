@@ -82,9 +82,7 @@ impl PrefixAllocator {
     /// larger one.
     fn is_nested_in_same_session(&self, net: Ipv6Net, holder: &PrefixOwner) -> bool {
         let pair = self.of_session.get(&holder.session).copied().unwrap_or_default();
-        pair.into_iter()
-            .flatten()
-            .any(|other| other != net && other.contains(&net))
+        pair.into_iter().flatten().any(|other| other != net && other.contains(&net))
     }
 }
 
@@ -128,11 +126,8 @@ mod tests {
             "2001:db8:6::/48",
         ];
         let map: BTreeMap<Ipv6Net, ()> = all.iter().map(|text| (net(text), ())).collect();
-        let found = |text: &str| {
-            overlapping(&map, net(text))
-                .map(|(net, ())| net.to_string())
-                .collect::<Vec<_>>()
-        };
+        let found =
+            |text: &str| overlapping(&map, net(text)).map(|(net, ())| net.to_string()).collect::<Vec<_>>();
         assert_eq!(found("2001:db8:5::/56"), all[..5]);
         assert_eq!(found("2001:db8:5:1::/64"), all[..3]);
         assert_eq!(found("2001:db8:7::/48"), all[..1]);
@@ -142,20 +137,11 @@ mod tests {
     #[test]
     fn overlap_search_matches_brute_force() {
         let block: Ipv6Net = "2001:db8::/50".parse().expect("a prefix");
-        let all: Vec<_> = (50..=56)
-            .flat_map(|length| block.subnets(length).expect("a length"))
-            .collect();
+        let all: Vec<_> = (50..=56).flat_map(|length| block.subnets(length).expect("a length")).collect();
         for step in 1..20 {
-            let map: BTreeMap<_, _> = all
-                .iter()
-                .skip(step / 4)
-                .step_by(step)
-                .map(|net| (*net, ()))
-                .collect();
+            let map: BTreeMap<_, _> = all.iter().skip(step / 4).step_by(step).map(|net| (*net, ())).collect();
             for net in &all {
-                let expected = map
-                    .iter()
-                    .filter(|(other, _)| other.contains(net) || net.contains(*other));
+                let expected = map.iter().filter(|(other, _)| other.contains(net) || net.contains(*other));
                 assert!(overlapping(&map, *net).eq(expected), "{net} with step {step}");
             }
         }

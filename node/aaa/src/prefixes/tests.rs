@@ -46,18 +46,12 @@ fn user(name: &str, delegated: &str) -> UserConfig {
         max_sessions: None,
         mppe: None,
         ipv4: true,
-        ipv6: UserPrefixes {
-            delegated_prefix: Some(net(delegated)),
-            ..UserPrefixes::default()
-        },
+        ipv6: UserPrefixes { delegated_prefix: Some(net(delegated)), ..UserPrefixes::default() },
     }
 }
 
 fn key(session: u16) -> SessionIds {
-    (
-        TunnelId::new(256).expect("nonzero ID"),
-        SessionId::new(session).expect("nonzero ID"),
-    )
+    (TunnelId::new(256).expect("nonzero ID"), SessionId::new(session).expect("nonzero ID"))
 }
 
 fn all(_: Group) -> bool {
@@ -67,20 +61,11 @@ fn all(_: Group) -> bool {
 use holdfast_protocol::Group;
 
 fn request_for_group(group: Group) -> AllocationRequest<'static> {
-    AllocationRequest {
-        group,
-        is_own: &all,
-        horizon: u64::MAX,
-    }
+    AllocationRequest { group, is_own: &all, horizon: u64::MAX }
 }
 
 fn claim(session: SessionIds, user: &str, conflict: AddressConflict) -> FixedAddressClaim<'_> {
-    FixedAddressClaim {
-        user,
-        session,
-        conflict,
-        horizon: u64::MAX,
-    }
+    FixedAddressClaim { user, session, conflict, horizon: u64::MAX }
 }
 
 impl PrefixAllocator {
@@ -99,23 +84,17 @@ impl PrefixAllocator {
             PrefixAssignment::Pool(pool) => {
                 self.reserve(now, session, user, purpose, pool.as_deref(), request)
             }
-            PrefixAssignment::Fixed(net) => self
-                .reserve_fixed(now, purpose, *net, claim, None)
-                .map(|_| Some(*net)),
+            PrefixAssignment::Fixed(net) => {
+                self.reserve_fixed(now, purpose, *net, claim, None).map(|_| Some(*net))
+            }
         }
     }
 }
 
 /// Allocates a link prefix for a session of group 1.
 fn link(prefixes: &mut PrefixAllocator, now: u64, session: u16, user: &str) -> Ipv6Net {
-    let assigned = prefixes.assign(
-        T(now),
-        key(session),
-        user,
-        PrefixKind::Link,
-        &ANY,
-        request_for_group(Group::new(1)),
-    );
+    let assigned =
+        prefixes.assign(T(now), key(session), user, PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
     assigned.expect("one is free").expect("there is a pool")
 }
 
@@ -132,28 +111,14 @@ fn sessions_get_distinct_prefixes_from_their_tunnel_groups_part_of_the_pool() {
     .map(|(session, purpose)| {
         let user = format!("user {session}");
         prefixes
-            .assign(
-                T(0),
-                key(session),
-                &user,
-                purpose,
-                &ANY,
-                request_for_group(Group::new(1)),
-            )
+            .assign(T(0), key(session), &user, purpose, &ANY, request_for_group(Group::new(1)))
             .expect("one is free")
     });
-    let expected = [
-        "2001:db8:100:100::/64",
-        "2001:db8:201::/56",
-        "2001:db8:100:101::/64",
-        "2001:db8:201:100::/56",
-    ];
+    let expected =
+        ["2001:db8:100:100::/64", "2001:db8:201::/56", "2001:db8:100:101::/64", "2001:db8:201:100::/56"];
     assert_eq!(assigned, expected.map(|text| Some(net(text))));
     let status = prefixes.status(T(0));
-    assert_eq!(
-        (status[0].size, status[0].in_use, status[0].length),
-        (1 << 16, 2, 64)
-    );
+    assert_eq!((status[0].size, status[0].in_use, status[0].length), (1 << 16, 2, 64));
     assert_eq!((status[1].size, status[1].delegated), (1 << 16, true));
 }
 
@@ -192,27 +157,14 @@ fn missing_prefix_pool_is_an_error_only_if_it_was_named() {
 #[test]
 fn pool_assigns_every_prefix_and_then_reports_exhaustion() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
-    let mut given: Vec<_> = (1..=4)
-        .map(|session| link(&mut prefixes, 0, session, &session.to_string()))
-        .collect();
+    let mut given: Vec<_> =
+        (1..=4).map(|session| link(&mut prefixes, 0, session, &session.to_string())).collect();
     given.sort();
     given.dedup();
     assert_eq!(given.len(), 4);
-    let refused = prefixes.assign(
-        T(0),
-        key(5),
-        "5",
-        PrefixKind::Link,
-        &ANY,
-        request_for_group(Group::new(1)),
-    );
-    assert_eq!(
-        refused,
-        Err(PrefixError::Exhausted {
-            pool: "p".to_owned(),
-            length: 64
-        })
-    );
+    let refused =
+        prefixes.assign(T(0), key(5), "5", PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
+    assert_eq!(refused, Err(PrefixError::Exhausted { pool: "p".to_owned(), length: 64 }));
     assert_eq!(prefixes.status(T(0))[0].exhausted, 1);
 }
 
@@ -224,27 +176,13 @@ fn released_prefix_is_held_down_except_for_its_previous_user() {
     prefixes.settle(T(10), 2, key(1), "", [Some(only), None], NONE);
     assert_eq!(prefixes.status(T(10))[0].resting, 1);
     let mut other = |now: u64| {
-        prefixes.assign(
-            T(now),
-            key(2),
-            "bob",
-            PrefixKind::Link,
-            &ANY,
-            request_for_group(Group::new(1)),
-        )
+        prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
     };
     assert!(other(11).is_err() && other(40).is_err());
     assert_eq!(link(&mut prefixes, 12, 3, "ada"), only);
     prefixes.abandon(key(3));
     assert_eq!(
-        prefixes.assign(
-            T(60),
-            key(2),
-            "bob",
-            PrefixKind::Link,
-            &ANY,
-            request_for_group(Group::new(1))
-        ),
+        prefixes.assign(T(60), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1))),
         Ok(Some(only))
     );
 }
@@ -256,20 +194,13 @@ fn prefix_is_not_reassigned_before_all_nodes_apply_the_release() {
     let only = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(only), None]);
     prefixes.settle(T(10), 7, key(1), "", [Some(only), None], NONE);
-    let behind = AllocationRequest {
-        horizon: 6,
-        ..request_for_group(Group::new(1))
-    };
+    let behind = AllocationRequest { horizon: 6, ..request_for_group(Group::new(1)) };
     let mut other =
         |now: u64, request| prefixes.assign(T(now), key(2), "bob", PrefixKind::Link, &ANY, request);
     assert!(other(60, behind).is_err());
     assert!(other(60, AllocationRequest { horizon: 7, ..behind }).is_ok());
     prefixes.abandon(key(2));
-    assert!(
-        prefixes
-            .assign(T(700), key(3), "eve", PrefixKind::Link, &ANY, behind)
-            .is_ok()
-    );
+    assert!(prefixes.assign(T(700), key(3), "eve", PrefixKind::Link, &ANY, behind).is_ok());
 }
 
 #[test]
@@ -297,26 +228,12 @@ fn prefix_rejected_by_the_table_is_held_down() {
     prefixes.settle(T(1), 10, key(1), "ada", NONE, [Some(second), None]);
     assert!(
         prefixes
-            .assign(
-                T(1),
-                key(2),
-                "bob",
-                PrefixKind::Link,
-                &ANY,
-                request_for_group(Group::new(1))
-            )
+            .assign(T(1), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
             .is_err()
     );
     assert!(
         prefixes
-            .assign(
-                T(60),
-                key(2),
-                "bob",
-                PrefixKind::Link,
-                &ANY,
-                request_for_group(Group::new(1))
-            )
+            .assign(T(60), key(2), "bob", PrefixKind::Link, &ANY, request_for_group(Group::new(1)))
             .is_ok()
     );
 }
@@ -341,10 +258,7 @@ fn fixed_prefix_is_exclusive_and_moves_to_the_users_new_session() {
     assert_eq!(assign(1, "bob", &ANY), Ok(Some(net("2001:db8:200:100::/56"))));
     assert!(assign(2, "eve", &ANY).is_err());
     assert_eq!(assign(3, "ada", &assignment), Ok(Some(fixed)));
-    assert!(matches!(
-        assign(4, "eve", &assignment),
-        Err(PrefixError::Taken { .. })
-    ));
+    assert!(matches!(assign(4, "eve", &assignment), Err(PrefixError::Taken { .. })));
     prefixes.settle(T(1), 1, key(3), "ada", NONE, [None, Some(fixed)]);
     let again = prefixes.assign(
         T(2),
@@ -367,9 +281,8 @@ fn reload_keeps_existing_prefixes() {
     let first = link(&mut prefixes, 0, 1, "ada");
     prefixes.settle(T(0), 1, key(1), "ada", NONE, [Some(first), None]);
     prefixes.configure(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
-    let others: Vec<_> = (2..5)
-        .map(|session| link(&mut prefixes, 1, session, &session.to_string()))
-        .collect();
+    let others: Vec<_> =
+        (2..5).map(|session| link(&mut prefixes, 1, session, &session.to_string())).collect();
     assert!(!others.contains(&first));
     prefixes.configure(&[], &[]);
     assert_eq!(prefixes.user_of(first), Some(key(1)));
@@ -401,64 +314,30 @@ fn prefix_overlapping_another_session_is_rejected() {
     prefixes.settle(T(0), 1, key(1), "ada", NONE, owned);
     for assignment in ["2001:db8:5:2::/64", "2001:db8:5:1::/64", "2001:db8::/40"] {
         let outcome = fixed(&mut prefixes, 1, 2, "bob", assignment);
-        assert!(
-            matches!(outcome, Err(PrefixError::Taken { .. })),
-            "{assignment}: {outcome:?}"
-        );
+        assert!(matches!(outcome, Err(PrefixError::Taken { .. })), "{assignment}: {outcome:?}");
     }
     assert_eq!(fixed(&mut prefixes, 1, 2, "bob", "2001:db8:5:100::/56"), Ok(()));
-    assert_eq!(
-        fixed(&mut prefixes, 1, 3, "ada", "2001:db8:5::/56"),
-        Ok(()),
-        "the same user reconnects"
-    );
+    assert_eq!(fixed(&mut prefixes, 1, 3, "ada", "2001:db8:5::/56"), Ok(()), "the same user reconnects");
     // The table holds down only the larger prefix, and reassigns it only with the same length.
     prefixes.settle(T(2), 2, key(1), "", owned, NONE);
     for (assignment, user) in [("2001:db8:5:1::/64", "ada"), ("2001:db8::/40", "eve")] {
         let outcome = fixed(&mut prefixes, 3, 4, user, assignment);
-        let held_down = matches!(
-            outcome,
-            Err(PrefixError::Resting { .. } | PrefixError::Taken { .. })
-        );
+        let held_down = matches!(outcome, Err(PrefixError::Resting { .. } | PrefixError::Taken { .. }));
         assert!(held_down, "{assignment}: {outcome:?}");
     }
     prefixes.abandon(key(3));
     assert_eq!(fixed(&mut prefixes, 3, 5, "eve", "2001:db8:5::/56"), Ok(()));
-    assert_eq!(
-        prefixes.inherited_from(T(3), net("2001:db8:5::/56"), "eve"),
-        Some("ada")
-    );
+    assert_eq!(prefixes.inherited_from(T(3), net("2001:db8:5::/56"), "eve"), Some("ada"));
 }
 
 #[test]
 fn pool_skips_prefixes_that_overlap_a_fixed_prefix() {
     let mut prefixes = PrefixAllocator::new(&[pool("p", &["2001:db8:100::/62"], &[])], &[]);
     // Fixed prefixes cover half of the pool, and a part of another /64.
-    prefixes.settle(
-        T(0),
-        1,
-        key(1),
-        "ada",
-        NONE,
-        [None, Some(net("2001:db8:100::/63"))],
-    );
-    prefixes.settle(
-        T(0),
-        1,
-        key(2),
-        "bob",
-        NONE,
-        [None, Some(net("2001:db8:100:2::/72"))],
-    );
+    prefixes.settle(T(0), 1, key(1), "ada", NONE, [None, Some(net("2001:db8:100::/63"))]);
+    prefixes.settle(T(0), 1, key(2), "bob", NONE, [None, Some(net("2001:db8:100:2::/72"))]);
     assert_eq!(link(&mut prefixes, 1, 3, "eve"), net("2001:db8:100:3::/64"));
-    let full = prefixes.assign(
-        T(1),
-        key(4),
-        "cid",
-        PrefixKind::Link,
-        &ANY,
-        request_for_group(Group::new(1)),
-    );
+    let full = prefixes.assign(T(1), key(4), "cid", PrefixKind::Link, &ANY, request_for_group(Group::new(1)));
     assert!(matches!(full, Err(PrefixError::Exhausted { .. })), "{full:?}");
 }
 
@@ -474,22 +353,11 @@ fn fixed_prefix_is_given_up_after_two_table_rejections() {
         "the rejection may have been for the IPv4 address"
     );
     prefixes.refused(T(0), 1, key(1));
-    assert_eq!(
-        fixed(&mut prefixes, 1, 1, "ada", assignment),
-        Err(PrefixError::Refused(net(assignment)))
-    );
-    assert_eq!(
-        fixed(&mut prefixes, 1, 2, "ada", assignment),
-        Ok(()),
-        "the same user's next session"
-    );
+    assert_eq!(fixed(&mut prefixes, 1, 1, "ada", assignment), Err(PrefixError::Refused(net(assignment))));
+    assert_eq!(fixed(&mut prefixes, 1, 2, "ada", assignment), Ok(()), "the same user's next session");
     prefixes.abandon(key(1));
     prefixes.abandon(key(2));
-    assert_eq!(
-        fixed(&mut prefixes, 2, 1, "bob", assignment),
-        Ok(()),
-        "ids are used again"
-    );
+    assert_eq!(fixed(&mut prefixes, 2, 1, "bob", assignment), Ok(()), "ids are used again");
 }
 
 #[test]
@@ -514,9 +382,7 @@ fn conflict_policy_replaces_identical_but_not_overlapping_prefixes() {
             }
             let claim = claim(key(2), user, conflict);
             let outcome = prefixes.reserve_fixed(T(1), PrefixKind::Delegated, net(assignment), claim, None);
-            let displaced = outcome
-                .ok()
-                .map(|old| old.map(|old| (old.session, old.is_pending)));
+            let displaced = outcome.ok().map(|old| old.map(|old| (old.session, old.is_pending)));
             let expected = replaces.then_some(Some((key(1), is_pending)));
             assert_eq!(displaced, expected, "{conflict:?}, {user}, {assignment}");
         }

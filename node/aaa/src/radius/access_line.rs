@@ -42,10 +42,7 @@ mod tests {
 
     #[test]
     fn access_line_avps_are_encoded_as_in_rfc_4679() {
-        let attribute = |number, value: &[u8]| LineAttribute {
-            number,
-            value: value.to_vec(),
-        };
+        let attribute = |number, value: &[u8]| LineAttribute { number, value: value.to_vec() };
         let line = [
             attribute(1, b"dslam 1/1/3"),
             attribute(129, &40_000_000_u64.to_be_bytes()),
@@ -73,9 +70,7 @@ mod tests {
         ];
         assert_eq!(sent, expected.map(|(kind, value)| (kind, value.to_vec())));
         // IWF-Session is the only attribute without a value, so search the raw bytes for it.
-        let interworked = octets
-            .windows(6)
-            .filter(|octets| **octets == [0, 0, 0x0d, 0xe9, 254, 2]);
+        let interworked = octets.windows(6).filter(|octets| **octets == [0, 0, 0x0d, 0xe9, 254, 2]);
         assert_eq!(interworked.count(), 1);
     }
 }

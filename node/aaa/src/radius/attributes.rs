@@ -28,11 +28,7 @@ pub struct Attribute<'a> {
 impl<'a> Attribute<'a> {
     /// Creates a standard attribute.
     pub fn new(kind: u8, value: &'a [u8]) -> Self {
-        Self {
-            vendor: None,
-            kind,
-            value,
-        }
+        Self { vendor: None, kind, value }
     }
 
     /// Parses the value as a 32-bit integer.
@@ -102,22 +98,14 @@ impl<'a> Attribute<'a> {
             let whole = rest.get(..usize::from(*length))?;
             let value = whole.get(ATTRIBUTE_HEADER..)?;
             rest = &rest[whole.len()..];
-            Some(Attribute {
-                vendor: Some(vendor),
-                kind: *kind,
-                value,
-            })
+            Some(Attribute { vendor: Some(vendor), kind: *kind, value })
         };
         std::iter::from_fn(next).filter(|attribute| !attribute.value.is_empty())
     }
 
     /// Builds the error for an invalid value of this attribute.
     pub fn wrong(&self, expected: &'static str) -> AttributeValueError {
-        AttributeValueError {
-            vendor: self.vendor,
-            kind: self.kind,
-            expected,
-        }
+        AttributeValueError { vendor: self.vendor, kind: self.kind, expected }
     }
 
     fn fixed<const N: usize>(&self, expected: &'static str) -> Result<[u8; N], AttributeValueError> {
@@ -148,11 +136,7 @@ impl Builder {
         let mut octets = Vec::with_capacity(256);
         octets.extend([code.0, id]);
         octets.resize(HEADER, 0);
-        Self {
-            octets,
-            message_authenticator: None,
-            too_long: None,
-        }
+        Self { octets, message_authenticator: None, too_long: None }
     }
 
     /// Changes the packet's Identifier.
@@ -224,8 +208,7 @@ impl Builder {
     /// Appends a Vendor-Specific attribute with one sub-attribute.
     pub fn vendor(&mut self, vendor: u32, kind: u8, value: &[u8]) -> &mut Self {
         let Ok(length) = u8::try_from(value.len() + ATTRIBUTE_HEADER) else {
-            self.too_long
-                .get_or_insert(AttributeTooLong(attribute::VENDOR_SPECIFIC));
+            self.too_long.get_or_insert(AttributeTooLong(attribute::VENDOR_SPECIFIC));
             return self;
         };
         let written = [&vendor.to_be_bytes()[..], &[kind, length], value].concat();
@@ -375,21 +358,12 @@ mod tests {
             Attribute::new(27, &[1]).u32().unwrap_err().to_string(),
             "Session-Timeout: must be 4 octets long"
         );
-        let of_vendor = Attribute {
-            vendor: Some(14988),
-            ..Attribute::new(8, b"\xff")
-        };
-        assert_eq!(
-            of_vendor.text().unwrap_err().to_string(),
-            "Mikrotik-Rate-Limit: must be text"
-        );
+        let of_vendor = Attribute { vendor: Some(14988), ..Attribute::new(8, b"\xff") };
+        assert_eq!(of_vendor.text().unwrap_err().to_string(), "Mikrotik-Rate-Limit: must be text");
         assert_eq!(Attribute::new(18, b"ok\0\0").text(), Ok("ok"));
         assert_eq!(Attribute::new(22, b"a\tb \r\n").text(), Ok("a\tb"));
         assert!(Attribute::new(18, b"\0").text().is_err());
-        assert!(
-            Attribute::new(18, b"a\x1b[2J").text().is_err(),
-            "no control characters"
-        );
+        assert!(Attribute::new(18, b"a\x1b[2J").text().is_err(), "no control characters");
     }
 
     #[test]
@@ -409,20 +383,14 @@ mod tests {
     #[test]
     fn overflow_error_names_the_attribute() {
         let mut long = Builder::new(Code::ACCESS_REQUEST, 0);
-        assert_eq!(
-            long.text(1, &"x".repeat(254)).finish_request(b"s"),
-            Err(AttributeTooLong(1))
-        );
+        assert_eq!(long.text(1, &"x".repeat(254)).finish_request(b"s"), Err(AttributeTooLong(1)));
         let mut many = Builder::new(Code::ACCESS_REQUEST, 0);
         for _ in 0..17 {
             many.octets(25, &[0; MAX_VALUE_LEN]);
         }
         assert_eq!(many.finish_request(b"s"), Err(AttributeTooLong(25)));
         let mut vendor = Builder::new(Code::ACCESS_REQUEST, 0);
-        assert_eq!(
-            vendor.vendor(9, 1, &[0; 300]).finish_request(b"s"),
-            Err(AttributeTooLong(26))
-        );
+        assert_eq!(vendor.vendor(9, 1, &[0; 300]).finish_request(b"s"), Err(AttributeTooLong(26)));
     }
 
     proptest! {

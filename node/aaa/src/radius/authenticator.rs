@@ -111,9 +111,8 @@ fn check_message_authenticator(
     field: &[u8; 16],
     secret: &[u8],
 ) -> Result<bool, VerifyError> {
-    let mut found = packet
-        .with_offsets()
-        .filter(|(_, attribute)| attribute.kind == attribute::MESSAGE_AUTHENTICATOR);
+    let mut found =
+        packet.with_offsets().filter(|(_, attribute)| attribute.kind == attribute::MESSAGE_AUTHENTICATOR);
     let Some((at, attribute)) = found.next() else {
         return Ok(false);
     };
@@ -201,10 +200,7 @@ pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &
             a.vendor == Some(MICROSOFT)
                 && matches!(a.kind, microsoft::MPPE_SEND_KEY | microsoft::MPPE_RECV_KEY)
         };
-        let password = outer
-            .value
-            .get(1..)
-            .filter(|_| outer.kind == attribute::TUNNEL_PASSWORD);
+        let password = outer.value.get(1..).filter(|_| outer.kind == attribute::TUNNEL_PASSWORD);
         for hidden in outer.of_vendor().filter(is_key).map(|a| a.value).chain(password) {
             let at = hidden.as_ptr().addr() - reply.octets().as_ptr().addr();
             let field = &mut octets[at..at + hidden.len()];
@@ -223,10 +219,7 @@ pub fn reveal_salted(reply: &Packet<'_>, secret: &[u8], request_authenticator: &
 fn hide(blocks: &mut [u8], secret: &[u8], start: &[&[u8]]) {
     let mut cover = keystream_block(secret, start);
     for block in blocks.chunks_exact_mut(BLOCK) {
-        block
-            .iter_mut()
-            .zip(cover)
-            .for_each(|(octet, cover)| *octet ^= cover);
+        block.iter_mut().zip(cover).for_each(|(octet, cover)| *octet ^= cover);
         cover = self::keystream_block(secret, &[block]);
     }
 }
@@ -259,9 +252,8 @@ mod tests {
     const SECRET: &[u8] = b"radsecret";
     /// The shared secret in the examples of RFC 2865 §7 and RFC 5997 §6.
     const RFC_SECRET: &[u8] = b"xyzzy5461";
-    const RANDOM: [u8; 16] = [
-        0x10, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18, 0x19, 0x1a, 0x1b, 0x1c, 0x1d, 0x1e, 0x1f,
-    ];
+    const RANDOM: [u8; 16] =
+        [0x10, 0x11, 0x12, 0x13, 0x14, 0x15, 0x16, 0x17, 0x18, 0x19, 0x1a, 0x1b, 0x1c, 0x1d, 0x1e, 0x1f];
 
     fn octets(text: &str) -> Vec<u8> {
         (0..text.len() / 2)
@@ -283,12 +275,7 @@ mod tests {
         let random = block("0f403f9473978057bd83d5cb98f4227a");
         let hidden = hide_password(b"arctangent", RFC_SECRET, &random).expect("short");
         assert_eq!(hidden, octets("0dbe708d93d413ce3196e43f782a0aee"));
-        assert_eq!(
-            reveal_password(&hidden, RFC_SECRET, &random)
-                .expect("one")
-                .as_slice(),
-            b"arctangent"
-        );
+        assert_eq!(reveal_password(&hidden, RFC_SECRET, &random).expect("one").as_slice(), b"arctangent");
         let mut reply = Builder::new(Code::ACCESS_ACCEPT, 0);
         reply.u32(6, 1).u32(15, 0).ipv4(14, [192, 168, 1, 3].into());
         let reply = reply.finish_reply(RFC_SECRET, &random).expect("packet fits");
@@ -302,17 +289,11 @@ mod tests {
         let packet = verify_request(&request, RFC_SECRET).expect("signed");
         assert_eq!(packet.code(), Code::STATUS_SERVER);
         let mut again = Builder::new(Code::STATUS_SERVER, 0xda);
-        assert_eq!(
-            again.finish_access(RFC_SECRET, packet.authenticator()),
-            Ok(request.clone())
-        );
+        assert_eq!(again.finish_access(RFC_SECRET, packet.authenticator()), Ok(request.clone()));
         let answer = octets("02da0014ef0d552a4bf2d693ec2b6fe8b5411d66");
         assert!(verify_reply(&answer, RFC_SECRET, &packet.authenticator(), false).is_ok());
         let unsigned = &[&request[..2], &[0, 20], &request[4..20]].concat();
-        assert_eq!(
-            verify_request(unsigned, RFC_SECRET),
-            Err(VerifyError::MessageAuthenticatorMissing)
-        );
+        assert_eq!(verify_request(unsigned, RFC_SECRET), Err(VerifyError::MessageAuthenticatorMissing));
     }
 
     #[test]
@@ -326,10 +307,7 @@ mod tests {
             .finish_request(SECRET);
         assert_eq!(written.as_ref(), Ok(&expected));
         assert!(verify_request(&expected, SECRET).is_ok());
-        assert_eq!(
-            verify_request(&expected, b"another"),
-            Err(VerifyError::Authenticator)
-        );
+        assert_eq!(verify_request(&expected, b"another"), Err(VerifyError::Authenticator));
     }
 
     #[test]
@@ -357,14 +335,8 @@ mod tests {
         assert_eq!(request.finish_request(SECRET).as_ref(), Ok(&expected));
         assert!(verify_request(&expected, SECRET).is_ok());
         let mut signed = Builder::new(Code::COA_REQUEST, 5);
-        let signed = signed
-            .octets(80, &[0; 16])
-            .finish_request(SECRET)
-            .expect("packet fits");
-        assert_eq!(
-            verify_request(&signed, SECRET),
-            Err(VerifyError::MessageAuthenticator)
-        );
+        let signed = signed.octets(80, &[0; 16]).finish_request(SECRET).expect("packet fits");
+        assert_eq!(verify_request(&signed, SECRET), Err(VerifyError::MessageAuthenticator));
     }
 
     #[test]
@@ -387,19 +359,10 @@ mod tests {
         for at in 0..accept.len() {
             let mut forged = accept.clone();
             forged[at] ^= 1;
-            assert!(
-                verify_reply(&forged, SECRET, &RANDOM, false).is_err(),
-                "octet {at}"
-            );
+            assert!(verify_reply(&forged, SECRET, &RANDOM, false).is_err(), "octet {at}");
         }
-        assert_eq!(
-            verify_reply(&accept, SECRET, &[0; 16], false),
-            Err(VerifyError::Authenticator)
-        );
-        assert_eq!(
-            verify_reply(&accept, b"other", &RANDOM, false),
-            Err(VerifyError::Authenticator)
-        );
+        assert_eq!(verify_reply(&accept, SECRET, &[0; 16], false), Err(VerifyError::Authenticator));
+        assert_eq!(verify_reply(&accept, b"other", &RANDOM, false), Err(VerifyError::Authenticator));
     }
 
     /// An Access-Accept is rejected if it lacks a required Message-Authenticator or contains Proxy-State.
@@ -419,10 +382,7 @@ mod tests {
             Err(VerifyError::MessageAuthenticatorMissing)
         );
         let proxied = reply(&[(33, b"x")]);
-        assert_eq!(
-            verify_reply(&proxied, SECRET, &RANDOM, false),
-            Err(VerifyError::ProxyState)
-        );
+        assert_eq!(verify_reply(&proxied, SECRET, &RANDOM, false), Err(VerifyError::ProxyState));
         for wrong in [&[0_u8; 16][..], &[0; 15], &[0; 17]] {
             assert_eq!(
                 verify_reply(&reply(&[(80, wrong)]), SECRET, &RANDOM, false),
@@ -432,19 +392,13 @@ mod tests {
         let mut twice = Builder::new(Code::ACCESS_ACCEPT, 1);
         twice.message_authenticator().octets(80, &[0; 16]);
         let twice = twice.finish_reply(SECRET, &RANDOM).expect("packet fits");
-        assert_eq!(
-            verify_reply(&twice, SECRET, &RANDOM, false),
-            Err(VerifyError::MessageAuthenticator)
-        );
+        assert_eq!(verify_reply(&twice, SECRET, &RANDOM, false), Err(VerifyError::MessageAuthenticator));
     }
 
     #[test]
     fn passwords_with_invalid_length_are_rejected() {
         assert_eq!(hide_password(&[b'x'; 129], SECRET, &RANDOM), None);
-        assert_eq!(
-            hide_password(b"", SECRET, &RANDOM).map(|hidden| hidden.len()),
-            Some(16)
-        );
+        assert_eq!(hide_password(b"", SECRET, &RANDOM).map(|hidden| hidden.len()), Some(16));
         assert_eq!(reveal_password(&[0; 15], SECRET, &RANDOM), None);
         assert_eq!(reveal_password(&[], SECRET, &RANDOM), None);
         assert_eq!(reveal_password(&[0; 144], SECRET, &RANDOM), None);

@@ -61,10 +61,7 @@ struct AclEndpoint {
 pub fn is_entry(text: &str) -> bool {
     let mut words = text.split_ascii_whitespace();
     let first = words.next().unwrap_or_default();
-    words.next().is_some()
-        && ["permit", "deny", "remark"]
-            .iter()
-            .any(|word| first.eq_ignore_ascii_case(word))
+    words.next().is_some() && ["permit", "deny", "remark"].iter().any(|word| first.eq_ignore_ascii_case(word))
 }
 
 impl AclEntry {
@@ -90,9 +87,8 @@ impl AclEntry {
             Some("remark") => return Ok(None),
             _ => return Err(SYNTAX_ERROR),
         };
-        let is_standard = words
-            .peek()
-            .is_some_and(|word| ["any", "host"].contains(word) || word.contains('.'));
+        let is_standard =
+            words.peek().is_some_and(|word| ["any", "host"].contains(word) || word.contains('.'));
         if is_standard {
             entry.from.net = network(&mut words, true)?;
         } else {
@@ -121,18 +117,12 @@ impl AclEntry {
         let action = if self.permits { "permit" } else { "deny" };
         let direction = if direction == Direction::Up { "in" } else { "out" };
         let (protocol, from, to) = (&self.protocol, end(&self.from), end(&self.to));
-        format!(
-            "{action} {direction} {protocol} from {from} to {to}{}",
-            self.options
-        )
+        format!("{action} {direction} {protocol} from {from} to {to}{}", self.options)
     }
 }
 
 fn named<T: Copy>(names: &[(&str, T)], word: &str) -> Option<T> {
-    names
-        .iter()
-        .find(|(name, _)| *name == word)
-        .map(|(_, value)| *value)
+    names.iter().find(|(name, _)| *name == word).map(|(_, value)| *value)
 }
 
 fn protocol(word: &str, family: Family) -> String {
@@ -145,10 +135,7 @@ fn protocol(word: &str, family: Family) -> String {
 }
 
 fn parse_endpoint(words: &mut Words<'_>) -> ParseResult<AclEndpoint> {
-    Ok(AclEndpoint {
-        net: network(words, false)?,
-        ports: ports(words)?,
-    })
+    Ok(AclEndpoint { net: network(words, false)?, ports: ports(words)? })
 }
 
 /// Parses `any`, `host ADDRESS`, `ADDRESS/LENGTH` or `ADDRESS WILDCARD`. A standard list may omit the
@@ -156,11 +143,7 @@ fn parse_endpoint(words: &mut Words<'_>) -> ParseResult<AclEndpoint> {
 fn network(words: &mut Words<'_>, is_standard: bool) -> ParseResult<Option<IpNet>> {
     let net: IpNet = match words.next().ok_or(SYNTAX_ERROR)? {
         "any" => return Ok(None),
-        "host" => words
-            .next()
-            .and_then(|word| word.parse::<IpAddr>().ok())
-            .ok_or(SYNTAX_ERROR)?
-            .into(),
+        "host" => words.next().and_then(|word| word.parse::<IpAddr>().ok()).ok_or(SYNTAX_ERROR)?.into(),
         word if word.contains('/') => word.parse().map_err(|_| SYNTAX_ERROR)?,
         word => {
             let address: Ipv4Addr = word.parse().map_err(|_| SYNTAX_ERROR)?;
@@ -169,9 +152,7 @@ fn network(words: &mut Words<'_>, is_standard: bool) -> ParseResult<Option<IpNet
                 None if is_standard => Ipv4Addr::UNSPECIFIED,
                 None => return Err(SYNTAX_ERROR),
             };
-            Ipv4Net::with_netmask(address, !wildcard)
-                .map_err(|_| WILDCARD_ERROR)?
-                .into()
+            Ipv4Net::with_netmask(address, !wildcard).map_err(|_| WILDCARD_ERROR)?.into()
         }
     };
     Ok(Some(net.trunc()))
@@ -208,9 +189,7 @@ fn options(mut words: Words<'_>, protocol: &str) -> ParseResult<String> {
         _ => None,
     };
     let icmp_type = |word: &str| named(names?, word).or_else(|| word.parse().ok());
-    let first = words
-        .next_if(|word| icmp_type(word).is_some())
-        .and_then(icmp_type);
+    let first = words.next_if(|word| icmp_type(word).is_some()).and_then(icmp_type);
     let mut options = first.map(|kind| format!(" icmptypes {kind}")).unwrap_or_default();
     for word in words {
         options += match word {
@@ -235,60 +214,27 @@ mod tests {
     #[test]
     fn common_acl_entries_are_translated() {
         for (entry, expected) in [
-            (
-                "permit ip any host 192.0.2.80",
-                "permit in ip from any to 192.0.2.80/32",
-            ),
+            ("permit ip any host 192.0.2.80", "permit in ip from any to 192.0.2.80/32"),
             ("DENY  ip any any log", "deny in ip from any to any"),
-            (
-                "permit ip 10.1.2.3 0.0.0.255 10.0.0.0/8",
-                "permit in ip from 10.1.2.0/24 to 10.0.0.0/8",
-            ),
-            (
-                "permit ip 0.0.0.0 255.255.255.255 any",
-                "permit in ip from 0.0.0.0/0 to any",
-            ),
-            (
-                "deny tcp any any eq smtp 587",
-                "deny in tcp from any to any 25,587",
-            ),
-            (
-                "permit udp any eq 53 any gt 1023",
-                "permit in udp from any 53 to any 1024-65535",
-            ),
-            (
-                "deny tcp any lt 1024 any neq 80",
-                "deny in tcp from any 0-1023 to any 0-79,81-65535",
-            ),
-            (
-                "deny udp any any range netbios-ns 139",
-                "deny in udp from any to any 137-139",
-            ),
-            (
-                "permit tcp any any established",
-                "permit in tcp from any to any established",
-            ),
-            (
-                "permit icmp any any echo",
-                "permit in icmp from any to any icmptypes 8",
-            ),
+            ("permit ip 10.1.2.3 0.0.0.255 10.0.0.0/8", "permit in ip from 10.1.2.0/24 to 10.0.0.0/8"),
+            ("permit ip 0.0.0.0 255.255.255.255 any", "permit in ip from 0.0.0.0/0 to any"),
+            ("deny tcp any any eq smtp 587", "deny in tcp from any to any 25,587"),
+            ("permit udp any eq 53 any gt 1023", "permit in udp from any 53 to any 1024-65535"),
+            ("deny tcp any lt 1024 any neq 80", "deny in tcp from any 0-1023 to any 0-79,81-65535"),
+            ("deny udp any any range netbios-ns 139", "deny in udp from any to any 137-139"),
+            ("permit tcp any any established", "permit in tcp from any to any established"),
+            ("permit icmp any any echo", "permit in icmp from any to any icmptypes 8"),
             ("deny ip any any fragments", "deny in ip from any to any frag"),
             ("permit ahp any any", "permit in ah from any to any"),
             ("permit 47 any any", "permit in 47 from any to any"),
-            (
-                "permit 192.0.2.0 0.0.0.255",
-                "permit in ip from 192.0.2.0/24 to any",
-            ),
+            ("permit 192.0.2.0 0.0.0.255", "permit in ip from 192.0.2.0/24 to any"),
             ("deny 192.0.2.1", "deny in ip from 192.0.2.1/32 to any"),
             ("permit any", "permit in ip from any to any"),
         ] {
             assert_eq!(rule(entry, Family::V4).as_deref(), Ok(expected));
         }
         for (entry, expected) in [
-            (
-                "permit ipv6 any 2001:db8::/32",
-                "permit in ip from any to 2001:db8::/32",
-            ),
+            ("permit ipv6 any 2001:db8::/32", "permit in ip from any to 2001:db8::/32"),
             (
                 "permit icmp any host 2001:db8::1 echo-request",
                 "permit in ipv6-icmp from any to 2001:db8::1/128 icmptypes 128",
@@ -296,10 +242,7 @@ mod tests {
         ] {
             assert_eq!(rule(entry, Family::V6).as_deref(), Ok(expected));
         }
-        assert!(matches!(
-            AclEntry::parse("remark late payers", Family::V4),
-            Ok(None)
-        ));
+        assert!(matches!(AclEntry::parse("remark late payers", Family::V4), Ok(None)));
     }
 
     #[test]

@@ -60,11 +60,7 @@ pub fn items<'a>(packet: &Packet<'a>) -> Vec<ClassifiedAttribute<'a>> {
             Some((vendor, content)) if a.kind == attribute::VENDOR_SPECIFIC => {
                 vendor_specific(a, u32::from_be_bytes(*vendor), content, &mut items);
             }
-            _ => items.push(ClassifiedAttribute::new(
-                AttributeName::new(None, a.kind),
-                a,
-                a.value,
-            )),
+            _ => items.push(ClassifiedAttribute::new(AttributeName::new(None, a.kind), a, a.value)),
         }
     }
     items
@@ -75,29 +71,17 @@ impl<'a> ClassifiedAttribute<'a> {
         let has = |parts: &[&str]| parts.iter().any(|part| name.key().contains(part));
         let (action, effect) = match name.row() {
             Some(row) => (row.action, row.effect),
-            None if has(&RESTRICTION_KEYWORDS) => (
-                Action::Unsupported(UnsupportedRestriction::Filter),
-                UNKNOWN_RESTRICTION,
-            ),
+            None if has(&RESTRICTION_KEYWORDS) => {
+                (Action::Unsupported(UnsupportedRestriction::Filter), UNKNOWN_RESTRICTION)
+            }
             None if has(&TUNNEL_KEYWORDS) => (Action::Tunnel { is_read: false }, UNKNOWN),
             None => (Action::Ignore, UNKNOWN),
         };
         // An empty attribute sets nothing, but an empty tunnel attribute still shows that the user is meant
         // for another LNS.
         let is_void = whole.value.is_empty() && !matches!(action, Action::Tunnel { .. });
-        let (action, effect) = if is_void {
-            (Action::Ignore, "it has no value")
-        } else {
-            (action, effect)
-        };
-        Self {
-            name,
-            action,
-            effect,
-            whole,
-            value: Attribute { value, ..whole },
-            sequence: None,
-        }
+        let (action, effect) = if is_void { (Action::Ignore, "it has no value") } else { (action, effect) };
+        Self { name, action, effect, whole, value: Attribute { value, ..whole }, sequence: None }
     }
 }
 
@@ -114,18 +98,10 @@ fn vendor_specific<'a>(
         && let Some(value) = rest.get(ATTRIBUTE_HEADER..length.into())
     {
         rest = &rest[length.into()..];
-        let inner = Attribute {
-            vendor: Some(vendor),
-            kind,
-            value,
-        };
+        let inner = Attribute { vendor: Some(vendor), kind, value };
         match (vendor, kind, value) {
             (CISCO, cisco::AV_PAIR, [_, ..]) => cisco_pair(inner, items),
-            _ => items.push(ClassifiedAttribute::new(
-                AttributeName::new(Some(vendor), kind),
-                inner,
-                value,
-            )),
+            _ => items.push(ClassifiedAttribute::new(AttributeName::new(Some(vendor), kind), inner, value)),
         }
     }
     if !rest.is_empty() {
@@ -178,13 +154,8 @@ fn split_commands(mut rest: &[u8]) -> Vec<&[u8]> {
         rest = &rest[at + 2..];
     }
     lines.push(rest);
-    let lines = lines
-        .into_iter()
-        .flat_map(|line| line.split(|byte| b"\n\r\0;".contains(byte)));
-    lines
-        .map(<[u8]>::trim_ascii)
-        .filter(|line| !line.is_empty())
-        .collect()
+    let lines = lines.into_iter().flat_map(|line| line.split(|byte| b"\n\r\0;".contains(byte)));
+    lines.map(<[u8]>::trim_ascii).filter(|line| !line.is_empty()).collect()
 }
 
 #[cfg(test)]
@@ -221,12 +192,8 @@ mod tests {
     #[test]
     fn cisco_interface_config_is_split_into_commands() {
         let pair = b"lcp:interface-config#2=ip unnumbered Lo0\\n IP  vrf forwarding a\r\nrate-limit input 8000 1\nshutdown\0";
-        let expected = [
-            "ip unnumbered <Lo0>",
-            "ip vrf <forwarding a>",
-            "rate-limit <input 8000 1>",
-            "shutdown <>",
-        ];
+        let expected =
+            ["ip unnumbered <Lo0>", "ip vrf <forwarding a>", "rate-limit <input 8000 1>", "shutdown <>"];
         let expected = expected.map(|command| format!("lcp:interface-config={command}"));
         assert_eq!(formatted_items(|b| _ = b.vendor(9, 1, pair)), expected);
     }

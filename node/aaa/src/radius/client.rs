@@ -232,18 +232,11 @@ impl Client {
 
     fn remove(&mut self, now: Duration, removed: EndpointId) {
         let endpoint = self.endpoints.remove(&removed);
-        let its_timers = [
-            ClientTimer::Probe,
-            ClientTimer::Watchdog,
-            ClientTimer::Capacity,
-            ClientTimer::Health,
-        ]
-        .map(|timer| timer(removed));
+        let its_timers =
+            [ClientTimer::Probe, ClientTimer::Watchdog, ClientTimer::Capacity, ClientTimer::Health]
+                .map(|timer| timer(removed));
         self.timers.retain(|(_, timer)| !its_timers.contains(timer));
-        for token in endpoint
-            .into_iter()
-            .flat_map(|endpoint| endpoint.waiting.into_tokens())
-        {
+        for token in endpoint.into_iter().flat_map(|endpoint| endpoint.waiting.into_tokens()) {
             let exchange = self.exchanges.get_mut(&token);
             if let Some(exchange) = exchange.filter(|exchange| exchange.queued_on == Some(removed)) {
                 exchange.queued_on = None;
@@ -255,9 +248,7 @@ impl Client {
             let Some(exchange) = self.exchanges.get_mut(&token) else {
                 continue;
             };
-            let is_affected = exchange
-                .active()
-                .is_some_and(|attempt| attempt.endpoint == removed);
+            let is_affected = exchange.active().is_some_and(|attempt| attempt.endpoint == removed);
             exchange.attempts.retain(|attempt| attempt.endpoint != removed);
             if is_affected && exchange.queued_on.is_none() {
                 self.set_exchange_timer(token, now);
@@ -289,8 +280,7 @@ impl Client {
         }
         request.content.fits()?;
         let token = request.token;
-        self.exchanges
-            .insert(token, Box::new(PendingRadiusRequest::new(now, request)));
+        self.exchanges.insert(token, Box::new(PendingRadiusRequest::new(now, request)));
         self.next_attempt(now, random, token);
         Ok(())
     }
@@ -301,8 +291,7 @@ impl Client {
         let Some(exchange) = self.exchanges.remove(&token) else {
             return;
         };
-        self.timers
-            .remove(&(exchange.timer, ClientTimer::Exchange(token)));
+        self.timers.remove(&(exchange.timer, ClientTimer::Exchange(token)));
         for attempt in exchange.attempts.into_iter().filter(|attempt| !attempt.is_lost) {
             if let Some(endpoint) = self.endpoints.get_mut(&attempt.endpoint) {
                 endpoint.release(attempt.slot);
@@ -330,10 +319,7 @@ impl Client {
                 return self.outputs.push_back(Output::Dropped { server, why });
             }
         };
-        let (group, server) = (
-            endpoint.settings.group.clone(),
-            endpoint.settings.address.to_string(),
-        );
+        let (group, server) = (endpoint.settings.group.clone(), endpoint.settings.address.to_string());
         match open.by {
             OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck => {
                 endpoint.release(slot);
@@ -352,12 +338,7 @@ impl Client {
                 if let Some(measurement) = self.measurement(id) {
                     measurement.on_reply(now);
                 }
-                self.outputs.push_back(Output::Answered {
-                    token,
-                    group,
-                    server,
-                    reply,
-                });
+                self.outputs.push_back(Output::Answered { token, group, server, reply });
             }
         }
         self.update_health(now, id, Event::Answered);
@@ -391,12 +372,7 @@ impl Client {
         let lost = |attempt: &&mut retransmission::ServerAttempt| {
             attempt.endpoint == id && attempt.slot.socket == socket
         };
-        for attempt in exchange
-            .attempts
-            .iter_mut()
-            .filter(lost)
-            .filter(|attempt| !attempt.is_lost)
-        {
+        for attempt in exchange.attempts.iter_mut().filter(lost).filter(|attempt| !attempt.is_lost) {
             attempt.is_lost = true;
             endpoint.release(attempt.slot);
         }

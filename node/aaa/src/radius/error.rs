@@ -70,11 +70,7 @@ pub struct AttributeValueError {
 
 impl fmt::Display for AttributeValueError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            vendor,
-            kind,
-            expected,
-        } = self;
+        let Self { vendor, kind, expected } = self;
         write!(f, "{}: {expected}", name(*kind, *vendor))
     }
 }

@@ -28,14 +28,9 @@ pub struct Packet<'a> {
 impl<'a> Packet<'a> {
     /// Parses a packet and checks all lengths. Octets beyond the Length field are ignored as padding.
     pub fn parse(received: &'a [u8]) -> Result<Self, PacketParseError> {
-        let header = received
-            .first_chunk::<HEADER>()
-            .ok_or(PacketParseError::Short(received.len()))?;
+        let header = received.first_chunk::<HEADER>().ok_or(PacketParseError::Short(received.len()))?;
         let length = u16::from_be_bytes([header[2], header[3]]);
-        let wrong = PacketParseError::Length {
-            length,
-            received: received.len(),
-        };
+        let wrong = PacketParseError::Length { length, received: received.len() };
         let octets = match usize::from(length) {
             length @ HEADER..=MAX_PACKET_LEN => received.get(..length).ok_or(wrong)?,
             _ => return Err(wrong),
@@ -68,9 +63,7 @@ impl<'a> Packet<'a> {
 
     /// Returns the Authenticator field.
     pub fn authenticator(&self) -> [u8; 16] {
-        *self.octets[4..]
-            .first_chunk()
-            .expect("a packet is not shorter than its header")
+        *self.octets[4..].first_chunk().expect("a packet is not shorter than its header")
     }
 
     /// Returns the packet's bytes without padding.
@@ -125,11 +118,7 @@ mod tests {
 
     fn packet(attributes: &[u8]) -> Vec<u8> {
         let mut octets = vec![2, 9];
-        octets.extend(
-            u16::try_from(HEADER + attributes.len())
-                .expect("short")
-                .to_be_bytes(),
-        );
+        octets.extend(u16::try_from(HEADER + attributes.len()).expect("short").to_be_bytes());
         octets.extend([7; 16]);
         octets.extend(attributes);
         octets
@@ -142,10 +131,7 @@ mod tests {
         let packet = Packet::parse(&octets).expect("padding is ignored");
         assert_eq!((packet.code(), packet.id()), (Code(2), 9));
         assert_eq!(packet.authenticator(), [7; 16]);
-        let all: Vec<_> = packet
-            .with_offsets()
-            .map(|(at, a)| (at, a.kind, a.value))
-            .collect();
+        let all: Vec<_> = packet.with_offsets().map(|(at, a)| (at, a.kind, a.value)).collect();
         assert_eq!(all, [(22, 1, &b"bob"[..]), (29, 1, &b"x"[..])]);
         assert_eq!(packet.first(1).map(|a| a.value), Some(&b"bob"[..]));
         assert_eq!(packet.all(1).count(), 2);
@@ -163,21 +149,14 @@ mod tests {
         ] {
             let kind = 6;
             let octets = packet(attributes);
-            let expected = PacketParseError::Attribute {
-                kind,
-                offset: at,
-                length,
-            };
+            let expected = PacketParseError::Attribute { kind, offset: at, length };
             assert_eq!(Packet::parse(&octets), Err(expected), "{attributes:?}");
         }
         assert_eq!(Packet::parse(&[2; 19]), Err(PacketParseError::Short(19)));
         for (length, received) in [(19_u16, 20_usize), (21, 20), (4097, 5000), (0, 20)] {
             let mut octets = vec![0; received];
             octets[2..4].copy_from_slice(&length.to_be_bytes());
-            assert_eq!(
-                Packet::parse(&octets),
-                Err(PacketParseError::Length { length, received })
-            );
+            assert_eq!(Packet::parse(&octets), Err(PacketParseError::Length { length, received }));
         }
         let mut longest = vec![1; 0];
         for _ in 0..(MAX_PACKET_LEN - HEADER) / 4 {

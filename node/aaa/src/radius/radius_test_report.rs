@@ -104,21 +104,16 @@ pub fn report(packet: &Packet<'_>, request: &AccessRequestInfo<'_>, config: &Con
     let (reply, attributes) = match packet.code() {
         Code::ACCESS_ACCEPT => (
             "Access-Accept",
-            reading
-                .findings
-                .iter()
-                .map(|finding| attribute_report(finding, fallback))
-                .collect(),
+            reading.findings.iter().map(|finding| attribute_report(finding, fallback)).collect(),
         ),
         Code::ACCESS_CHALLENGE => ("Access-Challenge", reject_attribute_reports(packet)),
         _ => ("Access-Reject", reject_attribute_reports(packet)),
     };
     let granted = match reading.decision {
         LoginDecision::Accept(profile) => granted(*profile, request, config, lac),
-        LoginDecision::Refuse(refusal) => Err(refusal
-            .why
-            .unwrap_or("the server rejected the user name or the password")
-            .to_owned()),
+        LoginDecision::Refuse(refusal) => {
+            Err(refusal.why.unwrap_or("the server rejected the user name or the password").to_owned())
+        }
         LoginDecision::Unusable(why) | LoginDecision::UnknownName(_, why) => Err(why),
     };
     Report {
@@ -136,10 +131,9 @@ pub fn report(packet: &Packet<'_>, request: &AccessRequestInfo<'_>, config: &Con
 
 fn attribute_report(finding: &AttributeResult<'_>, fallback: Option<&str>) -> AttributeReport {
     let (action, detail) = match (&finding.outcome, fallback) {
-        (Outcome::UnknownName(_), Some(policy)) => (
-            "applied",
-            format!("unknown name, so [aaa] unknown_policy applies: {policy}"),
-        ),
+        (Outcome::UnknownName(_), Some(policy)) => {
+            ("applied", format!("unknown name, so [aaa] unknown_policy applies: {policy}"))
+        }
         (Outcome::Applied, _) => ("applied", finding.detail()),
         (Outcome::IgnoredOnPurpose | Outcome::Ignored(_) | Outcome::Invalid(_), _) => {
             ("ignored", finding.detail())
@@ -185,11 +179,7 @@ fn granted(
     }
     let mut space = config.default_space();
     if is_local {
-        request
-            .context
-            .policies
-            .complete_login(&mut profile)
-            .map_err(|unknown| unknown.to_string())?;
+        request.context.policies.complete_login(&mut profile).map_err(|unknown| unknown.to_string())?;
         space =
             crate::vrf::select(config, request.name, &mut profile.vrf).map_err(|error| error.to_string())?;
         crate::bonding::check(config, &profile, false).map_err(|obstacle| obstacle.to_string())?;
@@ -199,8 +189,7 @@ fn granted(
             .map_err(|misfit| misfit.to_string())?;
     }
     let pool = |name: &Option<String>| {
-        name.as_ref()
-            .map_or("default pool".to_owned(), |name| format!("pool {name}"))
+        name.as_ref().map_or("default pool".to_owned(), |name| format!("pool {name}"))
     };
     let prefix = |prefix: &Option<PrefixAssignment>| match prefix {
         Some(PrefixAssignment::Fixed(net)) => net.to_string(),
@@ -222,11 +211,7 @@ fn granted(
         .map(|date| u32::try_from(date.saturating_sub(request.context.time.unix_s)).unwrap_or(u32::MAX));
     let timeouts = until_expiry.into_iter().chain([profile.session_timeout_s]);
     Ok(GrantedSettings {
-        switched_to: profile
-            .next
-            .iter()
-            .map(|next| next.endpoint.to_string())
-            .collect(),
+        switched_to: profile.next.iter().map(|next| next.endpoint.to_string()).collect(),
         ipv4,
         link_prefix: prefix(&profile.link_prefix),
         delegated_prefix: prefix(&profile.delegated_prefix),
@@ -239,9 +224,7 @@ fn granted(
         filters: profile.service.filters,
         filter_rules: profile.service.rules,
         session_timeout_seconds: timeouts.filter(|seconds| *seconds > 0).min().unwrap_or(0),
-        quota: profile
-            .quota
-            .map(|limits| quota::report(&limits, Usage::default())),
+        quota: profile.quota.map(|limits| quota::report(&limits, Usage::default())),
         idle_timeout_seconds: profile.idle_timeout_s,
     })
 }
@@ -289,12 +272,8 @@ fn format_value(item: &ClassifiedAttribute<'_>) -> String {
 
 fn format_tagged(item: &ClassifiedAttribute<'_>) -> String {
     let a = &item.value;
-    let is_number = [
-        attribute::TUNNEL_TYPE,
-        attribute::TUNNEL_MEDIUM_TYPE,
-        attribute::TUNNEL_PREFERENCE,
-    ]
-    .contains(&a.kind);
+    let is_number = [attribute::TUNNEL_TYPE, attribute::TUNNEL_MEDIUM_TYPE, attribute::TUNNEL_PREFERENCE]
+        .contains(&a.kind);
     let (tag, value) = match a.tagged_u24() {
         Ok((tag, number)) if is_number && a.vendor.is_none() => (tag, number.to_string()),
         _ => (a.tagged_octets().0, names::text(a.tagged_octets().1)),
@@ -307,9 +286,5 @@ fn format_tagged(item: &ClassifiedAttribute<'_>) -> String {
 
 fn hexadecimal(bytes: &[u8]) -> String {
     let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    if digits.is_empty() {
-        digits
-    } else {
-        format!("0x{digits}")
-    }
+    if digits.is_empty() { digits } else { format!("0x{digits}") }
 }

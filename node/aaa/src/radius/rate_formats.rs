@@ -73,10 +73,7 @@ impl RateAndBurst {
             _ => return Err(INVALID_RATE),
         };
         let count = Some(digits).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
-        Self::new(
-            count.and_then(|digits| digits.parse().ok()).ok_or(INVALID_RATE)?,
-            unit,
-        )
+        Self::new(count.and_then(|digits| digits.parse().ok()).ok_or(INVALID_RATE)?, unit)
     }
 }
 
@@ -91,10 +88,7 @@ pub fn is_rate_like(text: &str) -> bool {
 pub fn parse_pair(text: &str, unit: u64) -> ParseResult<[RateAndBurst; 2]> {
     let text = text.split_ascii_whitespace().next().unwrap_or_default();
     let (first, second) = text.split_once(SEPARATORS).unwrap_or((text, text));
-    Ok([
-        RateAndBurst::parse(first, unit)?,
-        RateAndBurst::parse(second, unit)?,
-    ])
+    Ok([RateAndBurst::parse(first, unit)?, RateAndBurst::parse(second, unit)?])
 }
 
 /// Parses `input` or `output`, from the viewpoint of the router's subscriber interface.
@@ -123,10 +117,7 @@ pub fn rate_limit(arguments: &str) -> ParseResult<ScopedRateLimit> {
     };
     Ok(ScopedRateLimit {
         direction: cisco_direction(direction).ok_or(WRONG)?,
-        limit: RateAndBurst {
-            burst: burst.parse().map_err(|_| WRONG)?,
-            ..RateAndBurst::parse(rate, 1)?
-        },
+        limit: RateAndBurst { burst: burst.parse().map_err(|_| WRONG)?, ..RateAndBurst::parse(rate, 1)? },
         traffic,
     })
 }
@@ -139,30 +130,22 @@ pub fn traffic_shape(arguments: &str) -> ParseResult<ScopedRateLimit> {
         ["group", _, rate, ..] => (RateLimitScope::Class, rate),
         _ => return Err("must be \"traffic-shape rate BIT/S\""),
     };
-    Ok(ScopedRateLimit {
-        direction: Direction::Down,
-        limit: RateAndBurst::parse(rate, 1)?,
-        traffic,
-    })
+    Ok(ScopedRateLimit { direction: Direction::Down, limit: RateAndBurst::parse(rate, 1)?, traffic })
 }
 
 /// Parses `add-class(sub,(CLASSES),ACTION,...)`. Returns `None` unless the actions include `shape(RATE)` or
 /// `police(RATE,...)`.
 pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Option<ScopedRateLimit>> {
     const WRONG: &str = "must be \"add-class(sub,(class-default),shape(BIT/S))\", or the same with police()";
-    let text = text
-        .split_ascii_whitespace()
-        .collect::<String>()
-        .to_ascii_lowercase();
+    let text = text.split_ascii_whitespace().collect::<String>().to_ascii_lowercase();
     let classes = text.strip_prefix("add-class(sub,(").ok_or(WRONG)?;
     let (classes, actions) = classes.split_once(')').ok_or(WRONG)?;
     let mut limits = Vec::new();
     for (action, arguments) in actions.split(')').filter_map(|action| action.split_once('(')) {
         match action.trim_start_matches(',') {
-            "shape" | "police" => limits.push(RateAndBurst::parse(
-                arguments.split(',').next().unwrap_or_default(),
-                unit,
-            )?),
+            "shape" | "police" => {
+                limits.push(RateAndBurst::parse(arguments.split(',').next().unwrap_or_default(), unit)?)
+            }
             // An unsupported variant, such as a percentage of the interface's speed.
             other if other.contains("shape") || other.contains("police") => return Err(WRONG),
             _ => {}
@@ -172,11 +155,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Opt
     Ok(limits.into_iter().reduce(stricter).map(|limit| ScopedRateLimit {
         direction,
         limit,
-        traffic: if is_default {
-            RateLimitScope::All
-        } else {
-            RateLimitScope::Class
-        },
+        traffic: if is_default { RateLimitScope::All } else { RateLimitScope::Class },
     }))
 }
 
@@ -185,11 +164,7 @@ pub fn qos_class(text: &str, direction: Direction, unit: u64) -> ParseResult<Opt
 pub fn account_info(text: &str) -> ParseResult<Vec<(Direction, RateAndBurst)>> {
     const WRONG: &str = "must be \"QU;BIT/S;D;BIT/S\", with optional bursts";
     let mut limits = Vec::new();
-    let mut fields = text
-        .split(';')
-        .map(str::trim)
-        .filter(|field| !field.is_empty())
-        .peekable();
+    let mut fields = text.split(';').map(str::trim).filter(|field| !field.is_empty()).peekable();
     while let Some(field) = fields.next() {
         let direction = match field {
             "U" | "u" => Direction::Up,
@@ -258,26 +233,10 @@ mod tests {
         assert_eq!(rates("2000000b"), Ok([2 * MEGA, 2 * MEGA]));
         assert_eq!(rates("0/10"), Ok([0, 10_000]), "0 is no limit");
         assert_eq!(rates("10M/50M 20M/100M 8M/40M 5/5 8"), Ok([10 * MEGA, 50 * MEGA]));
-        for wrong in [
-            "10/",
-            "1M2",
-            "401G",
-            "1000000M/1",
-            "10/20/30",
-            "99999999999999999999",
-        ] {
+        for wrong in ["10/", "1M2", "401G", "1000000M/1", "10/20/30", "99999999999999999999"] {
             assert!(is_rate_like(wrong) && rates(wrong).is_err(), "{wrong}");
         }
-        for wrong in [
-            "",
-            " ",
-            "fast",
-            "1T",
-            "+5",
-            "1,2000/2000",
-            "customers-in",
-            "10-customers",
-        ] {
+        for wrong in ["", " ", "fast", "1T", "+5", "1,2000/2000", "customers-in", "10-customers"] {
             assert!(!is_rate_like(wrong) && rates(wrong).is_err(), "{wrong}");
         }
     }
@@ -285,14 +244,8 @@ mod tests {
     #[test]
     fn cisco_rate_limit_output_is_downstream() {
         let read = |text| {
-            rate_limit(text).map(|parsed| {
-                (
-                    parsed.direction,
-                    parsed.limit.rate,
-                    parsed.limit.burst,
-                    parsed.traffic,
-                )
-            })
+            rate_limit(text)
+                .map(|parsed| (parsed.direction, parsed.limit.rate, parsed.limit.burst, parsed.traffic))
         };
         assert_eq!(
             read("output access-group 101 20000000 256000 512000 conform-action transmit exceed-action drop"),
@@ -314,18 +267,12 @@ mod tests {
                 .map(|parsed| parsed.map(|parsed| (parsed.limit.rate, parsed.traffic)))
         };
         for (text, expected) in [
-            (
-                "add-class(sub, (class-default), shape(2000000))",
-                Some((2 * MEGA, RateLimitScope::All)),
-            ),
+            ("add-class(sub, (class-default), shape(2000000))", Some((2 * MEGA, RateLimitScope::All))),
             (
                 "add-class(sub,(class-default),queue-limit(30),police(64000,0,0,transmit,drop,drop))",
                 Some((64_000, RateLimitScope::All)),
             ),
-            (
-                "add-class(sub,(class-default,voip),shape(64000))",
-                Some((64_000, RateLimitScope::Class)),
-            ),
+            ("add-class(sub,(class-default,voip),shape(64000))", Some((64_000, RateLimitScope::Class))),
             ("add-class(sub,(voip),set-ip-dscp(46))", None),
         ] {
             assert_eq!(read(text), Ok(expected), "{text}");
@@ -345,10 +292,7 @@ mod tests {
         let limit = |rate| RateAndBurst { rate, burst: 0 };
         let both = vec![(Direction::Up, limit(MEGA)), (Direction::Down, limit(2 * MEGA))];
         assert_eq!(account_info("U;1000000;D;2000000"), Ok(both.clone()));
-        assert_eq!(
-            account_info("U;1000000;187500;375000;D;2000000;375000;"),
-            Ok(both.clone())
-        );
+        assert_eq!(account_info("U;1000000;187500;375000;D;2000000;375000;"), Ok(both.clone()));
         assert_eq!(account_info("D;2000000"), Ok(both[1..].to_vec()));
         for wrong in ["", "U", "U;D;2000000", "X;1000", "U;9"] {
             assert!(account_info(wrong).is_err(), "{wrong}");

@@ -41,12 +41,7 @@ impl Default for AttributeContext<'_> {
     fn default() -> Self {
         static EMPTY: LazyLock<(Policies, AttributeSettings)> = LazyLock::new(Default::default);
         let (policies, settings) = &*EMPTY;
-        Self {
-            policies,
-            settings,
-            time: WallTime::default(),
-            stores_quotas: true,
-        }
+        Self { policies, settings, time: WallTime::default(), stores_quotas: true }
     }
 }
 
@@ -91,10 +86,7 @@ impl<'c> RateAndFilterCollector<'c> {
     /// `[[rate_attribute]]`. Returns `None` for any other attribute. `index` is its index in the `findings`
     /// that `finish` receives.
     pub fn take(&mut self, index: usize, item: &ClassifiedAttribute<'_>) -> Option<Outcome> {
-        self.rates.source = RateLimitSource {
-            place: index,
-            is_configured: false,
-        };
+        self.rates.source = RateLimitSource { place: index, is_configured: false };
         let taken = match (self.apply_configured_rate(item), item.action) {
             (Some(taken), _) => taken,
             (None, Action::Service(kind)) => self.apply_known_format(index, item, kind),
@@ -126,12 +118,7 @@ impl<'c> RateAndFilterCollector<'c> {
             rules,
             ..ServiceSettings::default()
         };
-        RequestedRatesAndFilters {
-            service,
-            up,
-            down,
-            lists,
-        }
+        RequestedRatesAndFilters { service, up, down, lists }
     }
 
     /// Applies a matching `[[rate_attribute]]`, which overrides the attribute table. It does not apply to
@@ -189,12 +176,12 @@ impl<'c> RateAndFilterCollector<'c> {
     ) -> ApplyResult {
         let policies = self.context.policies;
         match kind {
-            Kind::Rate(direction, unit) => self
-                .rates
-                .set(direction, RateAndBurst::new(integer(item)?, unit)?),
-            Kind::PeakRate(direction) => self
-                .rates
-                .add_fallback(direction, RateAndBurst::new(integer(item)?, 1)?),
+            Kind::Rate(direction, unit) => {
+                self.rates.set(direction, RateAndBurst::new(integer(item)?, unit)?)
+            }
+            Kind::PeakRate(direction) => {
+                self.rates.add_fallback(direction, RateAndBurst::new(integer(item)?, 1)?)
+            }
             Kind::ZteRate(direction) => self.rates.set(direction, rate_formats::zte(integer(item)?)?),
             Kind::MpdLimit => self.rates.add_scoped(rate_formats::mpd_limit(text(item)?)?),
             Kind::AscendDataRate => self.rates.add_ascend(RateAndBurst::new(integer(item)?, 1)?),
@@ -217,18 +204,14 @@ impl<'c> RateAndFilterCollector<'c> {
             Kind::MikrotikRate => match text(item)? {
                 name if policies.knows(name) => return self.filter(name, FilterScope::ALL),
                 rate => self.rates.set_all(
-                    [Direction::Up, Direction::Down]
-                        .into_iter()
-                        .zip(rate_formats::parse_pair(rate, 1)?),
+                    [Direction::Up, Direction::Down].into_iter().zip(rate_formats::parse_pair(rate, 1)?),
                 ),
             },
             Kind::Throttle => match text(item)? {
                 "no" => {}
                 "yes" => return self.filter(THROTTLED, FilterScope::ALL),
                 rate => self.rates.set_all(
-                    [Direction::Down, Direction::Up]
-                        .into_iter()
-                        .zip(rate_formats::parse_pair(rate, KILO)?),
+                    [Direction::Down, Direction::Up].into_iter().zip(rate_formats::parse_pair(rate, KILO)?),
                 ),
             },
             Kind::RateLimit => self.rates.add_scoped(rate_formats::rate_limit(text(item)?)?),
@@ -249,8 +232,7 @@ impl<'c> RateAndFilterCollector<'c> {
             Kind::FilterRules => self.access.add_filter_rule(index, item.value.value),
             Kind::Acl(direction, family) => match text(item)? {
                 entry if super::cisco_acl::is_entry(entry) => {
-                    self.access
-                        .add_entry(index, (direction, family), item.sequence, entry)?;
+                    self.access.add_entry(index, (direction, family), item.sequence, entry)?;
                 }
                 name => return self.filter(name, FilterScope::of(direction, family)),
             },
@@ -319,12 +301,7 @@ impl<'c> RateAndFilterCollector<'c> {
         if !text.contains('(') {
             return self.policy(text, direction);
         }
-        let configured = self
-            .context
-            .settings
-            .rates
-            .iter()
-            .find(|rate| rate.name == item.name);
+        let configured = self.context.settings.rates.iter().find(|rate| rate.name == item.name);
         let Some(limit) = rate_formats::qos_class(text, direction, configured.map_or(1, |rate| rate.unit))?
         else {
             return Ok(Outcome::Ignored("only shape() and police() have an effect"));
@@ -349,8 +326,5 @@ fn integer(item: &ClassifiedAttribute<'_>) -> Result<u64, &'static str> {
 fn text<'a>(item: &ClassifiedAttribute<'a>) -> Result<&'a str, &'static str> {
     let mut untagged = item.value;
     untagged.value = untagged.tagged_octets().1;
-    untagged
-        .text()
-        .map(str::trim_start)
-        .map_err(|wrong| wrong.expected)
+    untagged.text().map(str::trim_start).map_err(|wrong| wrong.expected)
 }

@@ -97,10 +97,7 @@ pub fn read<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedR
         }
         _ => None,
     };
-    ParsedReply {
-        decision: LoginDecision::Refuse(refusal(packet, why)),
-        findings: Vec::new(),
-    }
+    ParsedReply { decision: LoginDecision::Refuse(refusal(packet, why)), findings: Vec::new() }
 }
 
 fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> ParsedReply<'a> {
@@ -119,10 +116,8 @@ fn read_accept<'a>(packet: &Packet<'a>, request: &AccessRequestInfo<'_>) -> Pars
     };
     profile.identity.server_group = request.group.to_owned();
     let is_switched = !profile.next.is_empty();
-    let (mut service, mut network) = (
-        rates_and_filters::RateAndFilterCollector::new(request.context),
-        AddressAttributeReader::default(),
-    );
+    let (mut service, mut network) =
+        (rates_and_filters::RateAndFilterCollector::new(request.context), AddressAttributeReader::default());
     let mut volume = QuotaCollector::default();
     let mut mppe = mppe::MppeCollector::default();
     for (index, AttributeResult { item, outcome }) in findings.iter_mut().enumerate() {
@@ -277,19 +272,11 @@ fn apply_session_attribute(
 fn refusal(packet: &Packet<'_>, why: Option<&'static str>) -> AccessRejectReason {
     let ms_chap = ms_chap::error(packet);
     let messages = packet.all(attribute::REPLY_MESSAGE);
-    let mut message: Vec<u8> = messages
-        .flat_map(|a| a.value)
-        .copied()
-        .take(LONGEST_MESSAGE)
-        .collect();
+    let mut message: Vec<u8> = messages.flat_map(|a| a.value).copied().take(LONGEST_MESSAGE).collect();
     if let Some(error) = ms_chap.as_ref().filter(|_| message.is_empty()) {
         message.clone_from(&error.message);
     }
-    AccessRejectReason {
-        message,
-        ms_chap_error: ms_chap.map(|error| error.code),
-        why,
-    }
+    AccessRejectReason { message, ms_chap_error: ms_chap.map(|error| error.code), why }
 }
 
 #[cfg(test)]

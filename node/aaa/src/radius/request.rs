@@ -49,9 +49,7 @@ impl RequestContent {
         facts: &ReportedSessionInfo<'_>,
     ) -> Result<Self, AccessRequestError> {
         let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
-        packet
-            .message_authenticator()
-            .octets(attribute::USER_NAME, &request.name);
+        packet.message_authenticator().octets(attribute::USER_NAME, &request.name);
         let password = credentials(&mut packet, &request.credential)?;
         if let Some(address) = last_address(facts.row) {
             packet.ipv4(attribute::FRAMED_IP_ADDRESS, address);
@@ -66,18 +64,13 @@ impl RequestContent {
         let mut packet = Builder::new(Code::STATUS_SERVER, 0);
         packet.message_authenticator();
         nas_attributes(&mut packet, nas);
-        Self {
-            packet,
-            password: None,
-        }
+        Self { packet, password: None }
     }
 
     /// Builds an Access-Request with a random password, which a server is expected to reject.
     pub fn login_check(nas: &NasIdentity, random: [u8; 16]) -> Self {
         let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
-        packet
-            .message_authenticator()
-            .text(attribute::USER_NAME, CHECK_USER);
+        packet.message_authenticator().text(attribute::USER_NAME, CHECK_USER);
         nas_attributes(&mut packet, nas);
         // FreeRADIUS takes an unprintable password as a sign of a wrong shared secret.
         let password = Some(Secret::new(random.map(|byte| b'a' + byte % 26)));
@@ -86,9 +79,7 @@ impl RequestContent {
 
     /// Decodes an Accounting-Request. Returns `None` for any other packet.
     pub fn from_accounting_packet(octets: &[u8]) -> Option<Self> {
-        let parsed = super::Packet::parse(octets)
-            .ok()
-            .filter(|it| it.code() == Code::ACCOUNTING_REQUEST)?;
+        let parsed = super::Packet::parse(octets).ok().filter(|it| it.code() == Code::ACCOUNTING_REQUEST)?;
         let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
         for attribute in parsed.attributes() {
             packet.octets(attribute.kind, attribute.value);
@@ -98,10 +89,7 @@ impl RequestContent {
 
     /// Wraps the attributes of an Accounting-Request (RFC 2866 §4.1).
     pub fn accounting(packet: Builder) -> Self {
-        Self {
-            packet,
-            password: None,
-        }
+        Self { packet, password: None }
     }
 
     /// Encodes the packet for one server. Also returns the Request Authenticator for verifying the reply,
@@ -118,10 +106,7 @@ impl RequestContent {
             return Ok((packet.finish_access(secret, random)?, random));
         }
         let octets = packet.finish_request(secret)?;
-        let field = octets[4..]
-            .first_chunk()
-            .copied()
-            .expect("a packet is not shorter than its header");
+        let field = octets[4..].first_chunk().copied().expect("a packet is not shorter than its header");
         Ok((octets, field))
     }
 
@@ -136,10 +121,8 @@ impl RequestContent {
         let mut packet = self.packet.clone();
         if let Some(password) = &self.password {
             let hidden = authenticator::hide_password(password.expose(), secret, random);
-            packet.octets(
-                attribute::USER_PASSWORD,
-                &hidden.ok_or(AttributeTooLong(attribute::USER_PASSWORD))?,
-            );
+            packet
+                .octets(attribute::USER_PASSWORD, &hidden.ok_or(AttributeTooLong(attribute::USER_PASSWORD))?);
         }
         if packet.code() != Code::ACCOUNTING_REQUEST {
             packet.message_authenticator();
@@ -167,31 +150,21 @@ fn credentials(packet: &mut Builder, credential: &Credential) -> Result<Option<S
             Err(AccessRequestError::Password)
         }
         Credential::Pap { password } => Ok(Some(password.clone())),
-        Credential::ChapMd5 {
-            id,
-            challenge,
-            response,
-        } => {
+        Credential::ChapMd5 { id, challenge, response } => {
             packet
                 .octets(attribute::CHAP_PASSWORD, &[&[*id], &response[..]].concat())
                 .octets(attribute::CHAP_CHALLENGE, challenge);
             Ok(None)
         }
-        Credential::MsChapV2 {
-            id,
-            challenge,
-            response,
-        } => {
+        Credential::MsChapV2 { id, challenge, response } => {
             // RFC 2548 §2.3.2: identifier, flags (zero), peer challenge, reserved, response. The Flags octet
             // at the end of the PPP response is omitted.
             let (value, _flags) = response.split_at(48);
-            packet
-                .vendor(vendor::MICROSOFT, microsoft::MS_CHAP_CHALLENGE, challenge)
-                .vendor(
-                    vendor::MICROSOFT,
-                    microsoft::MS_CHAP2_RESPONSE,
-                    &[&[*id, 0], value].concat(),
-                );
+            packet.vendor(vendor::MICROSOFT, microsoft::MS_CHAP_CHALLENGE, challenge).vendor(
+                vendor::MICROSOFT,
+                microsoft::MS_CHAP2_RESPONSE,
+                &[&[*id, 0], value].concat(),
+            );
             Ok(None)
         }
     }
@@ -217,11 +190,7 @@ mod tests {
     const RANDOM: [u8; 16] = [7; 16];
 
     fn nas() -> NasIdentity {
-        NasIdentity {
-            identifier: "isp-1".to_owned(),
-            ipv4: Some([192, 0, 2, 1].into()),
-            ipv6: None,
-        }
+        NasIdentity { identifier: "isp-1".to_owned(), ipv4: Some([192, 0, 2, 1].into()), ipv6: None }
     }
 
     fn row() -> SessionRow {
@@ -250,10 +219,7 @@ mod tests {
     }
 
     fn access(credential: Credential) -> Vec<u8> {
-        let request = AuthRequest {
-            name: b"bob".to_vec(),
-            credential,
-        };
+        let request = AuthRequest { name: b"bob".to_vec(), credential };
         let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("packet fits");
         let (octets, field) = content.encode(9, SECRET, RANDOM).expect("packet fits");
         assert_eq!(field, RANDOM);
@@ -261,9 +227,7 @@ mod tests {
     }
 
     fn pap() -> Credential {
-        Credential::Pap {
-            password: Secret::new(*b"hello"),
-        }
+        Credential::Pap { password: Secret::new(*b"hello") }
     }
 
     #[test]
@@ -272,13 +236,7 @@ mod tests {
         let packet = verify_request(&octets, SECRET).expect("signed");
         assert_eq!((packet.code(), packet.id()), (Code::ACCESS_REQUEST, 9));
         assert_eq!(packet.attributes().next().map(|a| a.kind), Some(80));
-        let text = |kind: u8| {
-            packet
-                .first(kind)
-                .and_then(|a| a.text().ok())
-                .unwrap_or_default()
-                .to_owned()
-        };
+        let text = |kind: u8| packet.first(kind).and_then(|a| a.text().ok()).unwrap_or_default().to_owned();
         let number = |kind: u8| packet.first(kind).and_then(|a| a.u32().ok());
         for (kind, expected) in [
             (1, "bob"),
@@ -309,11 +267,7 @@ mod tests {
 
     #[test]
     fn chap_and_ms_chap_credentials_are_encoded() {
-        let octets = access(Credential::ChapMd5 {
-            id: 5,
-            challenge: vec![1; 16],
-            response: [2; 16],
-        });
+        let octets = access(Credential::ChapMd5 { id: 5, challenge: vec![1; 16], response: [2; 16] });
         let packet = Packet::parse(&octets).expect("well-formed");
         let value = |kind: u8| packet.first(kind).map(|a| a.value.to_vec());
         assert_eq!(value(3), Some([&[5][..], &[2; 16]].concat()));
@@ -321,11 +275,7 @@ mod tests {
         assert_eq!(value(2), None);
         let mut response = [3; 49];
         response[48] = 9;
-        let octets = access(Credential::MsChapV2 {
-            id: 6,
-            challenge: [4; 16],
-            response,
-        });
+        let octets = access(Credential::MsChapV2 { id: 6, challenge: [4; 16], response });
         let packet = Packet::parse(&octets).expect("well-formed");
         let of_vendor: Vec<_> = packet.all(26).flat_map(|a| a.of_vendor()).collect();
         assert_eq!((of_vendor[0].kind, of_vendor[0].value), (11, &[4; 16][..]));
@@ -339,13 +289,8 @@ mod tests {
             let request = AuthRequest { name, credential };
             RequestContent::access(&request, &nas(), &facts(&row())).map(|_| ())
         };
-        assert_eq!(
-            ask(Vec::new(), Credential::None),
-            Err(AccessRequestError::NoCredentials)
-        );
-        let long = Credential::Pap {
-            password: Secret::new([b'x'; 129]),
-        };
+        assert_eq!(ask(Vec::new(), Credential::None), Err(AccessRequestError::NoCredentials));
+        let long = Credential::Pap { password: Secret::new([b'x'; 129]) };
         assert_eq!(ask(b"bob".to_vec(), long), Err(AccessRequestError::Password));
         assert_eq!(ask(vec![b'x'; 254], pap()), Err(AttributeTooLong(1).into()));
     }
@@ -355,14 +300,8 @@ mod tests {
         let mut row = row();
         row.calling_number = vec![b'1'; 1000];
         let long_name = vec![b'l'; 1000];
-        let facts = ReportedSessionInfo {
-            lac_name: &long_name,
-            ..facts(&row)
-        };
-        let request = AuthRequest {
-            name: b"bob".to_vec(),
-            credential: pap(),
-        };
+        let facts = ReportedSessionInfo { lac_name: &long_name, ..facts(&row) };
+        let request = AuthRequest { name: b"bob".to_vec(), credential: pap() };
         let content = RequestContent::access(&request, &nas(), &facts).expect("packet fits");
         let (octets, _) = content.encode(1, SECRET, RANDOM).expect("packet fits");
         let packet = Packet::parse(&octets).expect("well-formed");
@@ -372,10 +311,7 @@ mod tests {
 
     #[test]
     fn no_password_in_debug() {
-        let request = AuthRequest {
-            name: b"bob".to_vec(),
-            credential: pap(),
-        };
+        let request = AuthRequest { name: b"bob".to_vec(), credential: pap() };
         let content = RequestContent::access(&request, &nas(), &facts(&row())).expect("packet fits");
         assert!(!format!("{content:?}").contains("hello"));
         assert!(content.is_same(&content.clone()));

@@ -66,9 +66,7 @@ fn vpdn_pair<'a>(a: &Attribute<'a>) -> Option<(u8, String, &'a [u8])> {
     let (key, value) = split_pair(rest);
     let key = String::from_utf8_lossy(key.trim_ascii()).to_ascii_lowercase();
     let end = value.iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
-    prefix
-        .eq_ignore_ascii_case(b"vpdn:")
-        .then(|| (tag, key, &value[..end]))
+    prefix.eq_ignore_ascii_case(b"vpdn:").then(|| (tag, key, &value[..end]))
 }
 
 /// All instances of one attribute under one tag; `None` is an instance that makes its tunnel unusable.
@@ -204,9 +202,7 @@ impl TunnelCollector {
             |tagged: &TaggedTunnelAttributes| tagged.endpoints.is_empty() && !tagged.types.contains(&None);
         let untagged = (!self.tags.values().any(takes_endpoints)).then_some(&defaults);
         let tunnels = self.tags.values().chain(untagged);
-        let mut all: Vec<NextLns> = tunnels
-            .flat_map(|tagged| tagged.lns_candidates(&defaults))
-            .collect();
+        let mut all: Vec<NextLns> = tunnels.flat_map(|tagged| tagged.lns_candidates(&defaults)).collect();
         all.sort_by_key(|next| next.priority);
         let mut found: Vec<NextLns> = Vec::new();
         for next in all {
@@ -238,10 +234,7 @@ impl TaggedTunnelAttributes {
             let preference = instance(own_or(&self.preferences, &defaults.preferences), position);
             let lnss = list.iter().map(|(group, endpoint)| NextLns {
                 endpoint: endpoint.clone(),
-                priority: LnsPriority {
-                    preference: preference.copied().unwrap_or(u32::MAX),
-                    group: *group,
-                },
+                priority: LnsPriority { preference: preference.copied().unwrap_or(u32::MAX), group: *group },
                 secret: secret.clone(),
                 assignment: assignment.clone().unwrap_or_default(),
                 host_name: host_name.clone(),

@@ -44,9 +44,6 @@ fn selected<'a>(item: &ClassifiedAttribute<'_>, words: &[&'a str]) -> Option<&'a
 }
 
 fn of_route<'a>(words: &[&'a str]) -> Vec<Option<&'a str>> {
-    let keywords = words
-        .iter()
-        .enumerate()
-        .filter(|(_, word)| word.eq_ignore_ascii_case("vrf"));
+    let keywords = words.iter().enumerate().filter(|(_, word)| word.eq_ignore_ascii_case("vrf"));
     keywords.map(|(at, _)| words.get(at + 1).copied()).collect()
 }

@@ -32,14 +32,8 @@ fn the_most_specific_setting_wins_and_a_reseller_stays_in_its_vrfs() {
         let mut profile = SubscriberProfile::default();
         profile.vrf.named.extend(attribute.map(str::to_owned));
         profile.service.policy = policy.to_owned();
-        Policies::of(&config)
-            .complete_login(&mut profile)
-            .expect("a known policy");
+        Policies::of(&config).complete_login(&mut profile).expect("a known policy");
         let space = select(&config, user.as_bytes(), &mut profile.vrf).ok();
-        assert_eq!(
-            space.map(AddressSpace::name),
-            expected,
-            "{user} {attribute:?} {policy}"
-        );
+        assert_eq!(space.map(AddressSpace::name), expected, "{user} {attribute:?} {policy}");
     }
 }

@@ -14,10 +14,7 @@ const SHORTEST_PREFIX: u8 = 10;
 
 pub(super) fn pools(config: &Config, reader: &Reader) {
     if config.pools.is_empty() && config.pseudowires.is_empty() {
-        reader.mistake(
-            "pool",
-            "at least one [[pool]] is required for subscriber addresses",
-        );
+        reader.mistake("pool", "at least one [[pool]] is required for subscriber addresses");
     }
     let mut by_vrf = HashMap::<_, NetIndex<_>>::new();
     for (index, pool) in config.pools.iter().enumerate() {
@@ -49,22 +46,14 @@ pub(super) fn pools(config: &Config, reader: &Reader) {
 
 fn gateway(index: usize, pool: &PoolConfig, reader: &Reader) {
     let key = format!("pool[{index}].gateway");
-    let PoolConfig {
-        gateway, prefixes, ..
-    } = pool;
+    let PoolConfig { gateway, prefixes, .. } = pool;
     let gateway = *gateway;
     let inside = prefixes.iter().any(|prefix| is_host(*prefix, gateway));
     let counts = inside && !pool.skips(gateway);
     if !prefixes.is_empty() && unusable(gateway) {
-        reader.mistake(
-            &key,
-            format!("{gateway} cannot be a gateway: it is not a unicast address"),
-        );
+        reader.mistake(&key, format!("{gateway} cannot be a gateway: it is not a unicast address"));
     } else if prefixes.iter().any(|prefix| prefix.contains(&gateway)) && !inside {
-        reader.mistake(
-            &key,
-            format!("{gateway} is the network or the broadcast address of its prefix"),
-        );
+        reader.mistake(&key, format!("{gateway} is the network or the broadcast address of its prefix"));
     } else if !prefixes.is_empty() && pool.hosts() <= u64::from(counts) {
         reader.mistake(
             &key,

@@ -23,10 +23,7 @@ pub(super) fn check(lacs: &[LacConfig], reader: &Reader) {
     for (index, lac) in lacs.iter().enumerate() {
         let name = lac.host_name.as_str();
         let candidates = ["*", name].into_iter().filter_map(|name| earlier.get(name));
-        if let Some(first) = candidates
-            .filter_map(|earlier| earlier.covering(&lac.addresses))
-            .min()
-        {
+        if let Some(first) = candidates.filter_map(|earlier| earlier.covering(&lac.addresses)).min() {
             let text = format!(
                 "never applies: the earlier profile \"{}\" matches every LAC that this profile matches",
                 lacs[first].name
@@ -54,9 +51,7 @@ impl PrecedingLacProfiles {
         };
         // A covering profile must contain every network, so try only the profiles that contain the least
         // common one.
-        let rarest = addresses
-            .iter()
-            .min_by_key(|net| having(net).map(Vec::len).sum::<usize>());
+        let rarest = addresses.iter().min_by_key(|net| having(net).map(Vec::len).sum::<usize>());
         let candidates = rarest.into_iter().flat_map(having).flatten().copied();
         candidates.filter(covers).chain(self.anywhere).min()
     }

@@ -17,13 +17,9 @@ pub(super) fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], rea
     let own = InfrastructureAddresses::in_space(space);
     let pool_names: HashSet<&String> = space.pools().map(|pool| &pool.name).collect();
     let of_pools = space.pools();
-    let prefixes: NetIndex<&String> = of_pools
-        .flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name)))
-        .collect();
-    let multi_line = config
-        .policies
-        .iter()
-        .filter(|policy| policy.line_metric().is_some());
+    let prefixes: NetIndex<&String> =
+        of_pools.flat_map(|pool| pool.prefixes.iter().map(|prefix| (*prefix, &pool.name))).collect();
+    let multi_line = config.policies.iter().filter(|policy| policy.line_metric().is_some());
     let multi_line: HashSet<&String> = multi_line.map(|policy| &policy.name).collect();
     for &(index, user) in users {
         addresses::check_user(&own, index, user, reader);
@@ -31,10 +27,7 @@ pub(super) fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], rea
             && !pool_names.contains(name)
         {
             let text = match config.pool(name) {
-                Some(_) => format!(
-                    "the pool \"{name}\" is not in the user's VRF \"{}\"",
-                    space.name()
-                ),
+                Some(_) => format!("the pool \"{name}\" is not in the user's VRF \"{}\"", space.name()),
                 None => format!("there is no [[pool]] named \"{name}\""),
             };
             reader.mistake(&format!("user[{index}].pool"), text);
@@ -51,14 +44,8 @@ pub(super) fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], rea
         if let Err(text) = fixed_address(&prefixes, pool, address) {
             reader.mistake(&key, text);
         }
-        if let Some(other) = fixed
-            .insert(address, user)
-            .filter(|other| !other.shares_line_group(user))
-        {
-            reader.mistake(
-                &key,
-                format!("{address} is already assigned to the user \"{}\"", other.name),
-            );
+        if let Some(other) = fixed.insert(address, user).filter(|other| !other.shares_line_group(user)) {
+            reader.mistake(&key, format!("{address} is already assigned to the user \"{}\"", other.name));
         }
         if user.max_sessions.is_some_and(|sessions| sessions > 1) && !is_multi_line {
             let text =
@@ -85,9 +72,7 @@ fn fixed_address(
         ));
     }
     if !is_host(prefix, address) {
-        return Err(format!(
-            "{address} is the network or the broadcast address of its prefix"
-        ));
+        return Err(format!("{address} is the network or the broadcast address of its prefix"));
     }
     Ok(())
 }

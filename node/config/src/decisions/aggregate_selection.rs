@@ -7,10 +7,7 @@ use crate::{AggregateConfig, AggregateTerms, Config};
 impl AggregateTerms<'_> {
     fn has_policy(&self, name: &str) -> bool {
         self.policy == name
-            || self
-                .policy
-                .split_once('/')
-                .is_some_and(|(up, down)| up == name || down == name)
+            || self.policy.split_once('/').is_some_and(|(up, down)| up == name || down == name)
     }
 }
 
@@ -41,9 +38,7 @@ impl AggregateConfig {
                 realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()))
             })
             && allows(&self.policies, |name| session.has_policy(name))
-            && allows(&self.classes, |pattern| {
-                session.classes.iter().any(|class| pattern.matches(class))
-            })
+            && allows(&self.classes, |pattern| session.classes.iter().any(|class| pattern.matches(class)))
     }
 }
 
@@ -75,10 +70,7 @@ impl Config {
             }
         }
         if !membership.is_empty() {
-            let policies = self
-                .policies
-                .iter()
-                .filter(|policy| session.has_policy(&policy.name));
+            let policies = self.policies.iter().filter(|policy| session.has_policy(&policy.name));
             membership.weight = policies.map(|policy| policy.weight).max().unwrap_or(1);
         }
         membership
@@ -86,11 +78,7 @@ impl Config {
 
     /// Whether the session's policy has `rate_mode = "police"`. If it has one policy per direction, both must.
     pub fn polices(&self, session: &AggregateTerms<'_>) -> bool {
-        let mut own = self
-            .policies
-            .iter()
-            .filter(|policy| session.has_policy(&policy.name))
-            .peekable();
+        let mut own = self.policies.iter().filter(|policy| session.has_policy(&policy.name)).peekable();
         own.peek().is_some() && own.all(|policy| policy.polices())
     }
 }

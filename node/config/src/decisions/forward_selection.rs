@@ -27,9 +27,7 @@ impl Config {
             let is_realm =
                 |known: &String| realm.is_some_and(|realm| realm.eq_ignore_ascii_case(known.as_bytes()));
             let is_user = |pattern: &Pattern| {
-                user.into_iter()
-                    .chain(whole.as_deref())
-                    .any(|name| pattern.matches(name))
+                user.into_iter().chain(whole.as_deref()).any(|name| pattern.matches(name))
             };
             let takes_any_name = forward.realms.is_empty() && forward.users.is_empty();
             (forward.lacs.is_empty() || forward.lacs.iter().any(|name| name == lac))

@@ -32,9 +32,7 @@ impl Config {
     /// Returns the IPsec mode of outbound tunnels. `name` identifies a `[[forward]]`, a `[[site]]`, or the
     /// pseudowires of a `[[lac]]`.
     pub fn ipsec_mode_of_peer(&self, name: &str) -> Option<Mode> {
-        let lac = name
-            .strip_prefix(holdfast_lns::rows::ethernet::PREFIX)
-            .and_then(|lac| self.lac_named(lac));
+        let lac = name.strip_prefix(holdfast_lns::rows::ethernet::PREFIX).and_then(|lac| self.lac_named(lac));
         let is_routed = lac.is_some_and(|lac| lac.ipsec == LacIpsec::Routed)
             || self.routed_peers().any(|routed| routed == name);
         is_routed.then_some(Mode::Routed)

@@ -20,9 +20,7 @@ impl LacConfig {
 impl Config {
     /// Whether an allowed LAC profile matches this source address.
     pub fn may_be_lac(&self, address: IpAddr) -> bool {
-        self.lacs
-            .iter()
-            .any(|lac| lac.allowed && lac.matches_address(address))
+        self.lacs.iter().any(|lac| lac.allowed && lac.matches_address(address))
     }
 
     /// Returns the first profile, in file order, that matches a LAC's host name and source address. A LAC

@@ -44,9 +44,7 @@ impl Config {
     /// The `[[realm]]` of a user name.
     pub fn realm_of(&self, name: &[u8]) -> Option<&crate::RealmConfig> {
         let realm = self.login.realm_of(name)?;
-        self.realms
-            .iter()
-            .find(|known| realm.eq_ignore_ascii_case(known.name.as_bytes()))
+        self.realms.iter().find(|known| realm.eq_ignore_ascii_case(known.name.as_bytes()))
     }
 
     /// Returns the RADIUS server groups that authenticate the user `name` from a LAC with this profile. An
@@ -58,9 +56,7 @@ impl Config {
         let lac = || self.lac_named(profile);
         match self.realm_of(name) {
             Some(realm) => &realm.radius,
-            None => lac()
-                .and_then(|lac| lac.radius.as_deref())
-                .unwrap_or(&self.aaa.radius),
+            None => lac().and_then(|lac| lac.radius.as_deref()).unwrap_or(&self.aaa.radius),
         }
     }
 }

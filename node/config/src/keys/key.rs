@@ -63,9 +63,7 @@ pub fn list<T: Scalar + FieldValue>() -> Key<Vec<T>> {
 
 /// A list of values that the type `S` parses.
 pub fn list_of<S: Scalar + 'static, T: FieldValue>(convert: fn(S) -> T) -> Key<Vec<T>> {
-    let key = Key::new(S::KIND, move |s, key| {
-        Some(s.list(key)?.into_iter().map(convert).collect())
-    });
+    let key = Key::new(S::KIND, move |s, key| Some(s.list(key)?.into_iter().map(convert).collect()));
     key.with(|key| key.is_list = true)
 }
 
@@ -88,9 +86,7 @@ pub fn duration(range: RangeInclusive<Duration>) -> Key<Duration> {
 
 /// A duration that is written as a number of seconds, in this range.
 pub fn seconds(range: RangeInclusive<u64>) -> Key<Duration> {
-    number(range)
-        .map(Duration::from_secs)
-        .formatted_with(|time| time.as_secs().to_string())
+    number(range).map(Duration::from_secs).formatted_with(|time| time.as_secs().to_string())
 }
 
 /// A secret, and a second key `file_key` that names a file with the secret instead. `what` names the secret in
@@ -122,10 +118,7 @@ pub fn combined<S: 'static, T: FieldValue>(
 
 /// A field that no key sets. The section's rules function, which runs after all keys are read, fills it in.
 pub fn no_key<T: FieldValue + Default>() -> Key<T> {
-    Key {
-        keys: Vec::new(),
-        ..Key::new(KeyValueType::Text, |_, _| Some(T::default()))
-    }
+    Key { keys: Vec::new(), ..Key::new(KeyValueType::Text, |_, _| Some(T::default())) }
 }
 
 impl<T: FieldValue> Key<T> {
@@ -139,10 +132,7 @@ impl<T: FieldValue> Key<T> {
     /// A missing key is `None`. The manual shows `meaning` as the default.
     pub fn optional(self, meaning: &'static str) -> Key<Option<T>> {
         let Self { keys, read, show, .. } = self;
-        let key = Key {
-            keys,
-            ..Key::new(KeyValueType::Text, move |s, key| read(s, key).map(Some))
-        };
+        let key = Key { keys, ..Key::new(KeyValueType::Text, move |s, key| read(s, key).map(Some)) };
         key.unset(meaning, None)
             .formatted_with(move |value| value.as_ref().map_or_else(|| "not set".to_owned(), &show))
     }

@@ -183,9 +183,7 @@ const TLS: &str = "\"tls\"\nca = \"/ca\"\ncertificate = \"/certificate\"\nkey = 
 
 /// Every key, with the header of its section.
 fn keys() -> impl Iterator<Item = (String, &'static KeyInfo)> {
-    SECTIONS
-        .iter()
-        .flat_map(|section| (section.keys)().into_iter().map(|key| (section.header(), key)))
+    SECTIONS.iter().flat_map(|section| (section.keys)().into_iter().map(|key| (section.header(), key)))
 }
 
 /// Values to try instead of the sample's.
@@ -196,10 +194,7 @@ fn candidates(key: &KeyInfo) -> Vec<String> {
     }
     // The example hashes contain the placeholder `HASH`, so substitute valid digits.
     if key.name.ends_with("_hash") {
-        all = all
-            .iter()
-            .map(|form| form.replace("HASH", &"0".repeat(64)))
-            .collect();
+        all = all.iter().map(|form| form.replace("HASH", &"0".repeat(64))).collect();
     }
     // Secret files are not read in this test, so the path is used as the content.
     if key.name.ends_with("cookie_file") {
@@ -270,16 +265,10 @@ fn omitting_a_key_equals_setting_its_default() {
                 let is_same = |(with, without): (&String, &String)| {
                     parse(with).is_ok_and(|with| parse(without) == Ok(with))
                 };
-                assert!(
-                    with.iter().zip(&without).any(is_same),
-                    "{name}: {default} is not the default"
-                );
+                assert!(with.iter().zip(&without).any(is_same), "{name}: {default} is not the default");
             }
             MissingKeyBehaviour::Described(meaning) if !meaning.starts_with("required") => {}
-            _ => assert!(
-                without.iter().any(|text| parse(text).is_err()),
-                "{name} may be missing"
-            ),
+            _ => assert!(without.iter().any(|text| parse(text).is_err()), "{name} may be missing"),
         }
     }
 }
@@ -294,21 +283,15 @@ fn errors_name_the_ranges_and_choices() {
             found.join("\n")
         };
         if let Some([low, high]) = key.range() {
-            let found = errors(
-                &high
-                    .parse::<u64>()
-                    .map_or("999999h".to_owned(), |high| (high + 1).to_string()),
-            );
+            let found =
+                errors(&high.parse::<u64>().map_or("999999h".to_owned(), |high| (high + 1).to_string()));
             let expected = format!("is out of range: {low} to {high}");
             assert!(found.contains(&expected), "{name}: {expected}: {found}");
         } else if key.examples.is_empty() {
             let found = errors("7");
             for choice in key.named_values() {
                 let choice = choice.trim_matches(['[', ']', '"']);
-                assert!(
-                    found.contains(choice),
-                    "{name}: {choice} is not a valid choice: {found}"
-                );
+                assert!(found.contains(choice), "{name}: {choice} is not a valid choice: {found}");
             }
         }
     }
@@ -321,20 +304,14 @@ fn a_reload_applies_a_key_unless_it_is_declared_to_need_a_restart() {
         let name = format!("{section} {}", key.name);
         assert!(!key.description.is_empty(), "{name} has no doc comment");
         let candidates = candidates(key);
-        let texts = candidates
-            .iter()
-            .flat_map(|value| samples(&section, key.name, Some(value)));
+        let texts = candidates.iter().flat_map(|value| samples(&section, key.name, Some(value)));
         let changed = texts
             .filter_map(|text| parse(&text).ok())
             .find(|config| *config != running)
             .unwrap_or_else(|| panic!("{name} needs an example that changes the sample: {candidates:?}"));
         let reload = ReloadDiff::between(&running, &changed);
         let reported = (!reload.applied.is_empty(), !reload.needs_restart.is_empty());
-        assert_eq!(
-            reported,
-            (!key.needs_restart, key.needs_restart),
-            "{name}: {reload:?}"
-        );
+        assert_eq!(reported, (!key.needs_restart, key.needs_restart), "{name}: {reload:?}");
         let mut expected = if key.needs_restart { &running } else { &changed }.clone();
         // This lists the files that the configuration names, even if their secrets wait for a restart.
         expected.secret_files.clone_from(&changed.secret_files);

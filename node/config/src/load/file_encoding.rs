@@ -99,10 +99,6 @@ mod tests {
     fn latin_1_is_rejected_with_the_line_number() {
         let error = decode(b"[node]\r\nname = \"gr\xf6\xdfte\"\r\n".to_vec()).expect_err("no UTF-8");
         assert_eq!(error.line, Some(2));
-        assert!(
-            error.text.contains("0xf6") && error.text.contains("iconv"),
-            "{}",
-            error.text
-        );
+        assert!(error.text.contains("0xf6") && error.text.contains("iconv"), "{}", error.text);
     }
 }

@@ -29,10 +29,7 @@ impl LineNumbers {
     pub fn of(text: &str) -> Result<Self, SyntaxError> {
         let starts = LineStarts::of(text);
         let document = Document::parse(text).map_err(|error| syntax_error(text, &starts, &error))?;
-        let mut lines = KeyIndexer {
-            starts,
-            found: BTreeMap::new(),
-        };
+        let mut lines = KeyIndexer { starts, found: BTreeMap::new() };
         lines.item("", document.as_item());
         Ok(Self(lines.found))
     }
@@ -51,9 +48,7 @@ impl LineNumbers {
 
 fn syntax_error(text: &str, starts: &LineStarts, error: &TomlError) -> SyntaxError {
     let line = error.span().map(|span| starts.line(span.start));
-    let foreign = line
-        .and_then(|line| text.lines().nth(line - 1))
-        .and_then(lookalike_character_error);
+    let foreign = line.and_then(|line| text.lines().nth(line - 1)).and_then(lookalike_character_error);
     let text = match foreign {
         Some(text) => text,
         None => format!("not valid TOML: {}", error.message().trim().replace('\n', ", ")),
@@ -166,11 +161,7 @@ impl KeyIndexer {
 
 /// Returns `section.key`, or only the key at the top level.
 pub fn join(path: &str, key: &str) -> String {
-    if path.is_empty() {
-        key.to_owned()
-    } else {
-        format!("{path}.{key}")
-    }
+    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }
 
 #[cfg(test)]

@@ -71,13 +71,7 @@ pub struct RawValue {
 impl Reader {
     /// `variables` maps each overridden key to the name of its environment variable.
     pub fn new(file: PathBuf, variables: BTreeMap<String, String>, secrets: SecretFileAccess) -> Self {
-        Self {
-            file,
-            variables,
-            secrets,
-            secrets_read: RefCell::default(),
-            mistakes: RefCell::default(),
-        }
+        Self { file, variables, secrets, secrets_read: RefCell::default(), mistakes: RefCell::default() }
     }
 
     /// Whether any error has been recorded.
@@ -110,11 +104,8 @@ impl Reader {
 
     /// Returns all errors: first those in the file, sorted by line, then those in the environment.
     pub fn into_mistakes(self, lines: &LineNumbers) -> Vec<ValidationError> {
-        let placed = |(key, text): (String, String)| ValidationError {
-            place: self.place(lines, &key),
-            key,
-            text,
-        };
+        let placed =
+            |(key, text): (String, String)| ValidationError { place: self.place(lines, &key), key, text };
         let mut errors: Vec<ValidationError> = self.mistakes.take().into_iter().map(placed).collect();
         errors.sort_by(|a, b| (&a.place, &a.key).cmp(&(&b.place, &b.key)));
         errors
@@ -124,10 +115,7 @@ impl Reader {
         let whole = key.split('[').next().unwrap_or(key);
         match self.variables.get(key).or_else(|| self.variables.get(whole)) {
             Some(variable) => Location::Environment(variable.clone()),
-            None => Location::File {
-                path: self.file.clone(),
-                line: lines.line(key),
-            },
+            None => Location::File { path: self.file.clone(), line: lines.line(key) },
         }
     }
 }
@@ -139,13 +127,7 @@ impl<'r> Section<'r> {
     }
 
     fn new(reader: &'r Reader, path: String, values: Map<String, Value>) -> Self {
-        Self {
-            reader,
-            path,
-            values,
-            known: Vec::new(),
-            given: Vec::new(),
-        }
+        Self { reader, path, values, known: Vec::new(), given: Vec::new() }
     }
 
     /// Calls `read` with a section that belongs to no file, to obtain defaults. The section is empty, or has one
@@ -154,11 +136,7 @@ impl<'r> Section<'r> {
         let reader = Reader::new(PathBuf::new(), BTreeMap::new(), SecretFileAccess::Unread);
         let value = |(key, text): (&str, &str)| (key.to_owned(), Value::new(Some(&String::new()), text));
         let result = read(Section::root(&reader, entry.into_iter().map(value).collect()));
-        assert!(
-            !reader.has_mistakes(),
-            "a default is invalid: {:?}",
-            reader.mistakes
-        );
+        assert!(!reader.has_mistakes(), "a default is invalid: {:?}", reader.mistakes);
         result
     }
 
@@ -207,10 +185,7 @@ impl<'r> Section<'r> {
 
     /// Records an error at a key of this table, and discards an earlier error at that key.
     pub fn replace_error(&self, key: &str, text: &str) {
-        self.reader
-            .mistakes
-            .borrow_mut()
-            .insert(self.path_of(key), text.to_owned());
+        self.reader.mistakes.borrow_mut().insert(self.path_of(key), text.to_owned());
     }
 
     /// Whether the file or the environment has the key, even with an invalid value.
@@ -240,10 +215,7 @@ impl<'r> Section<'r> {
             None => Map::new(),
             Some(ValueKind::Table(values)) => values,
             Some(other) => {
-                self.add_error(
-                    key,
-                    format!("must be a section, [{key}], not {}", kind_name(&other)),
-                );
+                self.add_error(key, format!("must be a section, [{key}], not {}", kind_name(&other)));
                 Map::new()
             }
         };
@@ -258,10 +230,7 @@ impl<'r> Section<'r> {
 
     /// Reads each `[[key]]`.
     pub fn each<T: DeclaredSection>(&mut self, key: &'static str, rules: fn(&mut T, &Section<'_>)) -> Vec<T> {
-        self.sections(key)
-            .into_iter()
-            .map(|section| section.read_with(rules))
-            .collect()
+        self.sections(key).into_iter().map(|section| section.read_with(rules)).collect()
     }
 
     /// Returns the tables `[[key]]` in file order.
@@ -270,10 +239,7 @@ impl<'r> Section<'r> {
             None => Vec::new(),
             Some(ValueKind::Array(values)) => values,
             Some(other) => {
-                self.add_error(
-                    key,
-                    format!("must be written as [[{key}]], not as {}", kind_name(&other)),
-                );
+                self.add_error(key, format!("must be written as [[{key}]], not as {}", kind_name(&other)));
                 Vec::new()
             }
         };
@@ -282,9 +248,7 @@ impl<'r> Section<'r> {
             let path = format!("{}[{index}]", self.path_of(key));
             match value.kind {
                 ValueKind::Table(values) => sections.push(Section::new(self.reader, path, values)),
-                other => self
-                    .reader
-                    .mistake(&path, format!("must be a table, not {}", kind_name(&other))),
+                other => self.reader.mistake(&path, format!("must be a table, not {}", kind_name(&other))),
             }
         }
         sections
@@ -331,10 +295,7 @@ impl<'r> Section<'r> {
             ValueKind::String(ref text) if value.origin().is_some() => {
                 let origin = value.origin().map(str::to_owned);
                 let element = |text: &str| Value::new(origin.as_ref(), text.trim().to_owned());
-                text.split(',')
-                    .filter(|text| !text.trim().is_empty())
-                    .map(element)
-                    .collect()
+                text.split(',').filter(|text| !text.trim().is_empty()).map(element).collect()
             }
             other => {
                 self.add_error(key, format!("must be a list, [...], not {}", kind_name(&other)));
@@ -377,10 +338,7 @@ impl<'r> Section<'r> {
 
     fn convert<T: Scalar>(&self, path: &str, value: Value) -> Option<T> {
         let from_environment = value.origin().is_some();
-        let result = T::from_raw(&RawValue {
-            kind: value.kind,
-            from_environment,
-        });
+        let result = T::from_raw(&RawValue { kind: value.kind, from_environment });
         result.map_err(|text| self.reader.mistake(path, text)).ok()
     }
 }
@@ -419,9 +377,9 @@ impl Scalar for bool {
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::Boolean(value) => Ok(*value),
-            ValueKind::String(text) if raw.from_environment => text
-                .parse()
-                .map_err(|_| format!("must be true or false, not \"{text}\"")),
+            ValueKind::String(text) if raw.from_environment => {
+                text.parse().map_err(|_| format!("must be true or false, not \"{text}\""))
+            }
             other => Err(format!("must be true or false, not {}", kind_name(other))),
         }
     }
@@ -431,10 +389,9 @@ impl Scalar for i64 {
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         match &raw.kind {
             ValueKind::I64(value) => Ok(*value),
-            ValueKind::String(text) if raw.from_environment => text
-                .trim()
-                .parse()
-                .map_err(|_| format!("must be a whole number, not \"{text}\"")),
+            ValueKind::String(text) if raw.from_environment => {
+                text.trim().parse().map_err(|_| format!("must be a whole number, not \"{text}\""))
+            }
             other => Err(format!("must be a whole number, not {}", kind_name(other))),
         }
     }
@@ -445,10 +402,7 @@ impl Scalar for Duration {
         match &raw.kind {
             ValueKind::String(text) => duration::parse(text),
             ValueKind::I64(value) => Err(format!("needs a unit: \"{value}s\" or \"{value}ms\"")),
-            other => Err(format!(
-                "must be a duration such as \"60s\", not {}",
-                kind_name(other)
-            )),
+            other => Err(format!("must be a duration such as \"60s\", not {}", kind_name(other))),
         }
     }
 }

@@ -44,10 +44,7 @@ impl Section<'_> {
             return here;
         };
         if is_here {
-            self.add_error(
-                file_key,
-                format!("cannot be set together with {key}; remove one of the two"),
-            );
+            self.add_error(file_key, format!("cannot be set together with {key}; remove one of the two"));
             return here;
         }
         let read = self.secret_from_file(Path::new(&path));
@@ -105,19 +102,13 @@ mod tests {
         for (lac, expected) in [
             ("secret_file = \"empty\"", "empty is empty"),
             ("secret_file = \"none\"", "none cannot be read"),
-            (
-                "secret = \"a\"\nsecret_file = \"carrier\"",
-                "cannot be set together with secret",
-            ),
+            ("secret = \"a\"\nsecret_file = \"carrier\"", "cannot be set together with secret"),
         ] {
             let Err(LoadError::Mistakes(errors)) = load(lac) else {
                 panic!("{lac} was accepted");
             };
             let text = errors[0].to_string();
-            assert!(
-                text.contains(expected) && text.contains("lac[0].secret_file"),
-                "{text}"
-            );
+            assert!(text.contains(expected) && text.contains("lac[0].secret_file"), "{text}");
             assert_eq!(errors.len(), 1, "{errors:?}");
         }
     }

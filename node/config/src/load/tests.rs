@@ -26,9 +26,8 @@ fn conflicts_are_found_with_their_lines_among_many_entries() {
     let user = |name: &str, prefix: &str| {
         format!("[[user]]\nname = \"{name}\"\npassword = \"p\"\ndelegated_prefix = \"{prefix}\"\n")
     };
-    let mut text: String = (0..ENTRIES)
-        .map(|n| user(&format!("u{n}"), &format!("2001:db8:{n:x}::/48")))
-        .collect();
+    let mut text: String =
+        (0..ENTRIES).map(|n| user(&format!("u{n}"), &format!("2001:db8:{n:x}::/48"))).collect();
     text += &user("inside", "2001:db8:10:100::/56");
     text += &user("around", "2001:db8:20::/44");
     let Err(LoadError::Mistakes(errors)) = test_config::parse(&text) else {
@@ -38,10 +37,7 @@ fn conflicts_are_found_with_their_lines_among_many_entries() {
     assert_eq!(found.len(), 2, "{found:?}");
     for (at, other) in ["\"u16\"", "\"u32\""].into_iter().enumerate() {
         let line = format!("h.toml:{}:", 6 + 4 * (ENTRIES + at + 1));
-        assert!(
-            found[at].starts_with(&line) && found[at].contains(other),
-            "{found:?}"
-        );
+        assert!(found[at].starts_with(&line) && found[at].contains(other), "{found:?}");
     }
 }
 

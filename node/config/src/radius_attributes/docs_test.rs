@@ -23,22 +23,17 @@ fn section(action: Action) -> &'static str {
 }
 
 fn line(row: &AttributeGroup) -> String {
-    let names = row
-        .attributes
-        .iter()
-        .map(|known| match (known.vendor, known.key) {
-            (None, _) => format!("{} ({})", known.name, known.kind),
-            (Some(vendor), "") => format!("{} (26.{vendor}.{})", known.name, known.kind),
-            (Some(_), key) => format!("`{key}`"),
-        });
+    let names = row.attributes.iter().map(|known| match (known.vendor, known.key) {
+        (None, _) => format!("{} ({})", known.name, known.kind),
+        (Some(vendor), "") => format!("{} (26.{vendor}.{})", known.name, known.kind),
+        (Some(_), key) => format!("`{key}`"),
+    });
     format!("| {} | {} |", names.collect::<Vec<_>>().join(", "), row.effect)
 }
 
 /// Returns the rows of the first table below a heading, without its header.
 fn documented(heading: &str) -> Vec<&'static str> {
-    let below = PAGE
-        .lines()
-        .skip_while(|line| line.strip_prefix("## ") != Some(heading));
+    let below = PAGE.lines().skip_while(|line| line.strip_prefix("## ") != Some(heading));
     let table = below.skip_while(|line| !line.starts_with('|'));
     table.take_while(|line| line.starts_with('|')).skip(2).collect()
 }

@@ -22,9 +22,7 @@ type AttributeWithGroup = (&'static KnownAttribute, &'static AttributeGroup);
 /// Indexes the attribute table by vendor and type number. Cisco AV pairs are not included.
 static BY_NUMBER: LazyLock<HashMap<(Option<u32>, u8), AttributeWithGroup>> = LazyLock::new(|| {
     let plain = table::all().filter(|(known, _)| known.key.is_empty());
-    plain
-        .map(|entry| ((entry.0.vendor, entry.0.kind), entry))
-        .collect()
+    plain.map(|entry| ((entry.0.vendor, entry.0.kind), entry)).collect()
 });
 
 /// Cisco's pairs and interface commands.
@@ -44,19 +42,12 @@ pub struct AttributeName {
 impl AttributeName {
     /// Names an attribute by its vendor and type number.
     pub fn new(vendor: Option<u32>, kind: u8) -> Self {
-        Self {
-            vendor,
-            kind: Some(kind),
-            key: String::new(),
-        }
+        Self { vendor, kind: Some(kind), key: String::new() }
     }
 
     /// Names a Vendor-Specific attribute whose content cannot be parsed.
     pub fn of_vendor(vendor: u32) -> Self {
-        Self {
-            vendor: Some(vendor),
-            ..Self::default()
-        }
+        Self { vendor: Some(vendor), ..Self::default() }
     }
 
     /// Names a Cisco AV pair by its key, which must not include the `#NUMBER` suffix.
@@ -101,10 +92,7 @@ impl AttributeName {
     }
 
     fn keyed(key: String) -> Self {
-        Self {
-            key,
-            ..Self::new(Some(CISCO), cisco::AV_PAIR)
-        }
+        Self { key, ..Self::new(Some(CISCO), cisco::AV_PAIR) }
     }
 
     /// The key of a Cisco pair; empty for other attributes.
@@ -139,10 +127,7 @@ impl AttributeName {
 
     /// Parses a numeric name such as `231`, `26.9.1` or `26.429`.
     fn from_numbers(text: &str) -> Option<Self> {
-        let numbers: Vec<u32> = text
-            .split('.')
-            .map(|part| part.parse().ok())
-            .collect::<Option<_>>()?;
+        let numbers: Vec<u32> = text.split('.').map(|part| part.parse().ok()).collect::<Option<_>>()?;
         let is_vendor_specific = numbers[0] == u32::from(attribute::VENDOR_SPECIFIC);
         match numbers[..] {
             [kind] if !is_vendor_specific => Some(Self::new(None, kind.try_into().ok()?)),
@@ -168,9 +153,7 @@ fn named() -> impl Iterator<Item = (&'static str, AttributeName)> {
     let standard = (1..=u8::MAX).filter(|kind| *kind != attribute::VENDOR_SPECIFIC);
     let standard =
         standard.filter_map(|kind| Some((dictionary::name(kind)?, AttributeName::new(None, kind))));
-    table::all()
-        .map(|(known, _)| (known.name, AttributeName::new(known.vendor, known.kind)))
-        .chain(standard)
+    table::all().map(|(known, _)| (known.name, AttributeName::new(known.vendor, known.kind))).chain(standard)
 }
 
 /// Parses the output of [`fmt::Display`], and shorter forms such as `26.9.1` and `ip:vrf-id`.
@@ -181,9 +164,7 @@ impl FromStr for AttributeName {
         let lower = text.trim().to_ascii_lowercase();
         let by_name = || named().find(|(name, _)| name.eq_ignore_ascii_case(&lower));
         let key = lower.strip_prefix(&AV_PAIR.to_ascii_lowercase());
-        let key = key
-            .and_then(|rest| rest.strip_prefix([' ', ':', '=']))
-            .map(str::trim);
+        let key = key.and_then(|rest| rest.strip_prefix([' ', ':', '='])).map(str::trim);
         Self::from_numbers(lower.strip_prefix("attr-").unwrap_or(&lower))
             .or_else(|| by_name().map(|(_, name)| name))
             .or_else(|| Self::from_key(key.or(lower.contains(':').then_some(&lower))?))
@@ -224,14 +205,8 @@ enum CiscoAvPairPrefix {
 
 fn split_key(key: &str) -> (CiscoAvPairPrefix, &str) {
     let (protocol, name) = key.split_once(':').unwrap_or(("", key));
-    let name = name
-        .strip_prefix("ipv4_")
-        .or(name.strip_prefix("ipv4-"))
-        .unwrap_or(name);
-    match (
-        protocol,
-        name.strip_prefix("ipv6_").or(name.strip_prefix("ipv6-")),
-    ) {
+    let name = name.strip_prefix("ipv4_").or(name.strip_prefix("ipv4-")).unwrap_or(name);
+    match (protocol, name.strip_prefix("ipv6_").or(name.strip_prefix("ipv6-"))) {
         ("vpdn", _) => (CiscoAvPairPrefix::Vpdn, name),
         (_, Some(name)) => (CiscoAvPairPrefix::Ipv6, name),
         ("ipv6", None) => (CiscoAvPairPrefix::Ipv6, name),
@@ -259,11 +234,7 @@ mod tests {
     fn every_attribute_of_the_table_is_listed_once_and_found_by_its_name() {
         for (known, row) in table::all() {
             let found = name(&format!("{} {}", known.name, known.key));
-            assert_eq!(
-                (found.vendor, found.kind),
-                (known.vendor, Some(known.kind)),
-                "{known:?}"
-            );
+            assert_eq!((found.vendor, found.kind), (known.vendor, Some(known.kind)), "{known:?}");
             assert!(found.row().is_some_and(|own| std::ptr::eq(own, row)), "{known:?}");
             assert_eq!(name(&found.to_string()), found);
         }
@@ -286,18 +257,9 @@ mod tests {
             ("ipv6:ipv6-vrf", "Cisco-AVPair ip:vrf"),
             ("ipv6:route", "Cisco-AVPair ipv6:route"),
             ("shell:priv\n\"lvl", "Cisco-AVPair shell:priv??lvl"),
-            (
-                "lcp:interface-config=ip  VRF forwarding x",
-                "Cisco-AVPair lcp:interface-config=ip vrf",
-            ),
-            (
-                "ip:interface-config=ppp chap password x",
-                "Cisco-AVPair lcp:interface-config=ppp chap",
-            ),
-            (
-                "lcp:interface-config=mtu 1492",
-                "Cisco-AVPair lcp:interface-config=mtu",
-            ),
+            ("lcp:interface-config=ip  VRF forwarding x", "Cisco-AVPair lcp:interface-config=ip vrf"),
+            ("ip:interface-config=ppp chap password x", "Cisco-AVPair lcp:interface-config=ppp chap"),
+            ("lcp:interface-config=mtu 1492", "Cisco-AVPair lcp:interface-config=mtu"),
         ] {
             assert_eq!(name(text).to_string(), shown);
         }
@@ -316,11 +278,7 @@ mod tests {
             ("vpdn:*", "vpdn:tunnel-id", true),
             ("lcp:interface-config", "lcp:interface-config=ip vrf", true),
             ("lcp:interface-config=ip", "lcp:interface-config=ip vrf", true),
-            (
-                "lcp:interface-config=ip",
-                "lcp:interface-config=ipv6 policy",
-                false,
-            ),
+            ("lcp:interface-config=ip", "lcp:interface-config=ipv6 policy", false),
             ("User-Name", "26.9.1", false),
         ] {
             assert_eq!(name(wide).covers(&name(narrow)), expected, "{wide} {narrow}");

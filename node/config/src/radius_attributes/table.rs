@@ -54,26 +54,15 @@ const fn standard(kind: u8) -> KnownAttribute {
 
 /// A number outside Vendor-Specific that a vendor uses without an assignment by IANA.
 const fn unassigned(kind: u8, name: &'static str) -> KnownAttribute {
-    KnownAttribute {
-        vendor: None,
-        kind,
-        name,
-        key: "",
-    }
+    KnownAttribute { vendor: None, kind, name, key: "" }
 }
 
 const fn vsa(vendor: u32, kind: u8, name: &'static str) -> KnownAttribute {
-    KnownAttribute {
-        vendor: Some(vendor),
-        ..unassigned(kind, name)
-    }
+    KnownAttribute { vendor: Some(vendor), ..unassigned(kind, name) }
 }
 
 const fn pair(key: &'static str) -> KnownAttribute {
-    KnownAttribute {
-        key,
-        ..vsa(CISCO, cisco::AV_PAIR, "Cisco-AVPair")
-    }
+    KnownAttribute { key, ..vsa(CISCO, cisco::AV_PAIR, "Cisco-AVPair") }
 }
 
 macro_rules! command {

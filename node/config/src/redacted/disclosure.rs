@@ -108,10 +108,7 @@ impl Disclosure {
         let text = match value {
             _ if self == Secret => return SECRET.into(),
             Value::Array(items) => {
-                return items
-                    .iter()
-                    .map(|item| self.apply(key, item, is_valid, personal))
-                    .collect();
+                return items.iter().map(|item| self.apply(key, item, is_valid, personal)).collect();
             }
             Value::Boolean(flag) => return (*flag.value()).into(),
             Value::Integer(number) => number.value().to_string(),

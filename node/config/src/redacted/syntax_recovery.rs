@@ -18,11 +18,7 @@ pub(super) fn parse(text: &str) -> Recovered {
         let text = lines.join("\n");
         let offset = match text.parse::<DocumentMut>() {
             Ok(document) => {
-                return Recovered {
-                    table: document.into_table(),
-                    text,
-                    error_lines,
-                };
+                return Recovered { table: document.into_table(), text, error_lines };
             }
             Err(error) => error.span().map_or(0, |span| span.start),
         };
@@ -41,11 +37,7 @@ pub(super) fn parse(text: &str) -> Recovered {
         Some((text.parse::<DocumentMut>().ok()?.into_table(), text))
     });
     let (table, text) = start.unwrap_or_default();
-    Recovered {
-        table,
-        text,
-        error_lines,
-    }
+    Recovered { table, text, error_lines }
 }
 
 /// Returns how many lines an error in the first one makes unreadable.

@@ -20,10 +20,7 @@ fn every_key_is_classified_once() {
     assert_eq!(unclassified, [], "add these keys to redacted/disclosure.rs");
     for (section, _, names) in disclosure::KEYS {
         for name in names.split(' ') {
-            assert!(
-                known.remove(&(section, name)),
-                "{section}.{name} is unknown or repeated"
-            );
+            assert!(known.remove(&(section, name)), "{section}.{name} is unknown or repeated");
         }
     }
 }
@@ -32,19 +29,9 @@ fn every_key_is_classified_once() {
 fn no_key_that_can_be_read_from_a_file_is_shown() {
     let mut count = 0;
     for section in SECTIONS {
-        for name in (section.keys)()
-            .iter()
-            .filter_map(|key| key.name.strip_suffix("_file"))
-        {
-            let text = format!(
-                "{}\n{name} = 'planted'\n{name}_file = '/planted'",
-                section.header()
-            );
-            assert_eq!(
-                redacted(&text, Included).matches("\"<secret>\"").count(),
-                2,
-                "{text}"
-            );
+        for name in (section.keys)().iter().filter_map(|key| key.name.strip_suffix("_file")) {
+            let text = format!("{}\n{name} = 'planted'\n{name}_file = '/planted'", section.header());
+            assert_eq!(redacted(&text, Included).matches("\"<secret>\"").count(), 2, "{text}");
             count += 1;
         }
     }
@@ -72,10 +59,7 @@ fn secrets_in_unexpected_places_are_not_shown() {
         "[aaa]\nnas_identifier = 'https://me:planted@host'",
     ] {
         let shown = redacted(&format!("[tun]\nmtu = 1400\n{text}\n"), Included);
-        assert!(
-            !shown.contains("planted") && !shown.contains("7777777"),
-            "{shown}"
-        );
+        assert!(!shown.contains("planted") && !shown.contains("7777777"), "{shown}");
         assert!(shown.contains("mtu = 1400"), "{text}: {shown}");
         shown.parse::<toml_edit::DocumentMut>().expect("valid TOML");
     }
@@ -90,15 +74,9 @@ fn environment_overrides_are_redacted_like_the_file() {
         ("HOLDFAST_RADIUS__SECRET", "planted"),
         ("TOKEN", "planted"),
     ];
-    let config = LenientConfig::parse(
-        "",
-        variables.map(|(name, value)| (name.into(), value.into())).into(),
-    );
+    let config = LenientConfig::parse("", variables.map(|(name, value)| (name.into(), value.into())).into());
     let shown = config.redacted(Included).to_lowercase();
-    assert!(
-        shown.contains("id = 3 # from the environment") && !shown.contains("planted"),
-        "{shown}"
-    );
+    assert!(shown.contains("id = 3 # from the environment") && !shown.contains("planted"), "{shown}");
     assert_eq!(config.node(), NodeId::new(3));
 }
 
@@ -115,17 +93,10 @@ fn personal_data_is_shown_only_on_request() {
 
 #[test]
 fn node_is_found_despite_syntax_errors() {
-    for error in [
-        "group = no quotes",
-        "group = 'open",
-        "group = ['a',\n'b'",
-        "group = '''open",
-        "group = {",
-    ] {
-        let config = LenientConfig::parse(
-            &format!("[api]\nsocket = '/s'\n{error}\n[node]\nid = 2\n"),
-            Vec::new(),
-        );
+    for error in ["group = no quotes", "group = 'open", "group = ['a',\n'b'", "group = '''open", "group = {"]
+    {
+        let config =
+            LenientConfig::parse(&format!("[api]\nsocket = '/s'\n{error}\n[node]\nid = 2\n"), Vec::new());
         assert_eq!(config.socket(), Path::new("/s"), "{error}");
         assert!(config.redacted(Withheld).contains("not valid TOML"));
     }
@@ -134,8 +105,7 @@ fn node_is_found_despite_syntax_errors() {
 #[test]
 fn retention_applies_despite_errors() {
     let variable = ("HOLDFAST_HISTORY__TIMELINE_DAYS".to_owned(), "2".to_owned());
-    let history = LenientConfig::parse("[history]\ndays = 1\nmegabytes = 'x'", vec![variable])
-        .storage()
-        .history;
+    let history =
+        LenientConfig::parse("[history]\ndays = 1\nmegabytes = 'x'", vec![variable]).storage().history;
     assert_eq!((history.days, history.timeline_days), (1, 2));
 }

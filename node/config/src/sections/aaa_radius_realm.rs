@@ -182,9 +182,7 @@ section! {
 impl RealmConfig {
     /// Whether the realm's users may be in the VRF with this name.
     pub fn allows_vrf(&self, vrf: &str) -> bool {
-        self.allowed_vrfs
-            .as_ref()
-            .is_none_or(|allowed| allowed.iter().any(|name| name == vrf))
+        self.allowed_vrfs.as_ref().is_none_or(|allowed| allowed.iter().any(|name| name == vrf))
     }
 }
 
@@ -203,10 +201,7 @@ pub(crate) fn aaa_rules(aaa: &mut AaaConfig, s: &Section<'_>, servers: &[RadiusC
 /// sections, which is the default priority.
 pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position: usize) {
     if server.transport != Transport::Udp {
-        for (key, port) in [
-            ("auth_port", &mut server.auth_port),
-            ("acct_port", &mut server.acct_port),
-        ] {
+        for (key, port) in [("auth_port", &mut server.auth_port), ("acct_port", &mut server.acct_port)] {
             if !s.is_set(key) {
                 *port = TLS_PORT;
             }
@@ -219,17 +214,11 @@ pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position:
     }
     if !server.status_server.is_zero() && server.status_server < SHORTEST_STATUS {
         let shortest = duration::format(SHORTEST_STATUS);
-        s.add_error(
-            "status_server",
-            format!("must be \"0s\" (disabled) or at least {shortest}"),
-        );
+        s.add_error("status_server", format!("must be \"0s\" (disabled) or at least {shortest}"));
     }
     let (auth_port, acct_port) = (server.auth_port, server.acct_port);
     if auth_port == 0 && acct_port == 0 {
-        s.add_error(
-            "auth_port",
-            "auth_port and acct_port are both 0, so the server would never be used",
-        );
+        s.add_error("auth_port", "auth_port and acct_port are both 0, so the server would never be used");
     }
     server.label = format!("{} {} {auth_port} {acct_port}", server.group, server.address);
 }
@@ -252,10 +241,7 @@ fn transport(keys: TransportKeys, s: &Section<'_>) -> Transport {
 
 pub(crate) fn realm_rules(realm: &mut RealmConfig, s: &Section<'_>) {
     if realm.name.contains('@') {
-        s.add_error(
-            "name",
-            "must be the part of a user name after the @, without the @",
-        );
+        s.add_error("name", "must be the part of a user name after the @, without the @");
     }
     realm.name.make_ascii_lowercase();
 }
@@ -266,21 +252,13 @@ pub fn check(config: &Config, reader: &Reader) {
     let known: HashSet<&String> = config.radius.iter().map(|server| &server.group).collect();
     let mut groups = vec![("aaa.radius".to_owned(), &config.aaa.radius)];
     for (index, lac) in config.lacs.iter().enumerate() {
-        groups.extend(
-            lac.radius
-                .as_ref()
-                .map(|radius| (format!("lac[{index}].radius"), radius)),
-        );
+        groups.extend(lac.radius.as_ref().map(|radius| (format!("lac[{index}].radius"), radius)));
     }
     for (index, realm) in config.realms.iter().enumerate() {
         groups.push((format!("realm[{index}].radius"), &realm.radius));
     }
     for (key, named) in groups {
-        for (position, group) in named
-            .iter()
-            .enumerate()
-            .filter(|(_, group)| !known.contains(group))
-        {
+        for (position, group) in named.iter().enumerate().filter(|(_, group)| !known.contains(group)) {
             let text = format!("there is no [[radius]] with group = \"{group}\"");
             reader.mistake(&format!("{key}[{position}]"), text);
         }
@@ -304,10 +282,7 @@ pub fn check(config: &Config, reader: &Reader) {
     if let Some(name) = &config.aaa.default_policy
         && !config.policies.iter().any(|policy| policy.name == *name)
     {
-        reader.mistake(
-            "aaa.default_policy",
-            format!("there is no [[policy]] named {name:?}"),
-        );
+        reader.mistake("aaa.default_policy", format!("there is no [[policy]] named {name:?}"));
     }
     if let Some(name) = &config.aaa.quota_policy
         && !config.policies.iter().any(|policy| policy.name == *name)

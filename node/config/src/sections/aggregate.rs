@@ -46,15 +46,8 @@ pub struct AggregateTerms<'a> {
 }
 
 pub(crate) fn aggregate_rules(aggregate: &mut AggregateConfig, s: &Section<'_>) {
-    if aggregate
-        .realms
-        .iter()
-        .any(|realm| realm.contains('@') || realm.is_empty())
-    {
-        s.add_error(
-            "realms",
-            "each realm must be the part of a user name after the @, without the @",
-        );
+    if aggregate.realms.iter().any(|realm| realm.contains('@') || realm.is_empty()) {
+        s.add_error("realms", "each realm must be the part of a user name after the @, without the @");
     }
 }
 
@@ -65,10 +58,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     for (index, aggregate) in config.aggregates.iter().enumerate() {
         let report = |key: &str, text: String| reader.mistake(&format!("aggregate[{index}].{key}"), text);
         if index == AGGREGATES_MAX {
-            return report(
-                "name",
-                format!("there are more than {AGGREGATES_MAX} [[aggregate]] sections"),
-            );
+            return report("name", format!("there are more than {AGGREGATES_MAX} [[aggregate]] sections"));
         }
         for name in aggregate.lacs.iter().filter(|name| !lacs.contains(name)) {
             report("lacs", format!("there is no [[lac]] named \"{name}\""));
@@ -76,10 +66,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         for name in aggregate.policies.iter().filter(|name| !policies.contains(name)) {
             report("policies", format!("there is no [[policy]] named \"{name}\""));
         }
-        if let Some(earlier) = config.aggregates[..index]
-            .iter()
-            .find(|earlier| overlap(earlier, aggregate))
-        {
+        if let Some(earlier) = config.aggregates[..index].iter().find(|earlier| overlap(earlier, aggregate)) {
             let text = format!(
                 "selects sessions that the aggregate \"{}\" already has; merge the two, or select different sessions",
                 earlier.name
@@ -97,9 +84,7 @@ fn overlap(one: &AggregateConfig, other: &AggregateConfig) -> bool {
     }
     one.kind() == other.kind()
         && share(&one.lacs, &other.lacs, PartialEq::eq)
-        && share(&one.realms, &other.realms, |one, other| {
-            one.eq_ignore_ascii_case(other)
-        })
+        && share(&one.realms, &other.realms, |one, other| one.eq_ignore_ascii_case(other))
         && share(&one.policies, &other.policies, PartialEq::eq)
         && share(&one.classes, &other.classes, PartialEq::eq)
 }
@@ -131,51 +116,32 @@ mod tests {
         ]));
         let classes = [b"x".to_vec(), b"r7:1".to_vec()];
         let of = |lac, user: &str, policy, classes| {
-            let membership = config.membership(
-                &AggregateTerms {
-                    lac,
-                    user: user.as_bytes(),
-                    policy,
-                    classes,
-                },
-                number_of,
-            );
+            let membership =
+                config.membership(&AggregateTerms { lac, user: user.as_bytes(), policy, classes }, number_of);
             (membership.numbers, membership.weight)
         };
         assert_eq!(of("b", "shop.example", "", &[]), ([5, 0, 0], 1));
         assert_eq!(of("any", "x@y@SHOP.example", "gold", &classes), ([5, 4, 1], 4));
         assert_eq!(of("b", "x@shop.example", "", &classes), ([5, 0, 2], 1));
         assert_eq!(of("b", "", "basic/gold", &[]), ([5, 0, 3], 4));
-        assert!(
-            test_config::with(POLICY)
-                .membership(&AggregateTerms::default(), number_of)
-                .is_empty()
-        );
+        assert!(test_config::with(POLICY).membership(&AggregateTerms::default(), number_of).is_empty());
     }
 
     #[test]
     fn shadowed_or_invalid_aggregates_are_rejected() {
-        let realms: Vec<_> = (0..=AGGREGATES_MAX)
-            .map(|at| format!("realms = ['r{at}']"))
-            .collect();
+        let realms: Vec<_> = (0..=AGGREGATES_MAX).map(|at| format!("realms = ['r{at}']")).collect();
         let realms: Vec<_> = realms.iter().map(String::as_str).collect();
         for (selectors, expected) in [
             (&["", ""][..], "\"n0\" already has"),
             (&["lacs = ['any']", "lacs = ['any']"], "\"n0\" already has"),
-            (
-                &["realms = ['x']", "realms = ['X']\nlacs = ['any']"],
-                "\"n0\" already has",
-            ),
+            (&["realms = ['x']", "realms = ['X']\nlacs = ['any']"], "\"n0\" already has"),
             (&["lacs = ['b']"], "there is no [[lac]] named"),
             (&["policies = ['b']"], "there is no [[policy]] named"),
             (&["realms = ['@x']"], "without the @"),
             (&realms, "more than 255"),
         ] {
-            let found = format!(
-                "{:?}",
-                test_config::parse(&file(selectors)).expect_err("a mistake")
-            )
-            .replace('\\', "");
+            let found = format!("{:?}", test_config::parse(&file(selectors)).expect_err("a mistake"))
+                .replace('\\', "");
             assert!(found.contains(expected), "{found}");
         }
         test_config::with(&file(&realms[1..]));
@@ -186,12 +152,7 @@ mod tests {
         let config = crate::test_config::with(
             "[[policy]]\nname = 'fibre'\nrate_mode = 'police'\n[[policy]]\nname = 'dsl'\n",
         );
-        let polices = |policy| {
-            config.polices(&AggregateTerms {
-                policy,
-                ..AggregateTerms::default()
-            })
-        };
+        let polices = |policy| config.polices(&AggregateTerms { policy, ..AggregateTerms::default() });
         let policies = ["fibre", "fibre/fibre", "fibre/dsl", "dsl", "removed", ""];
         assert_eq!(policies.map(polices), [true, true, false, false, false, false]);
     }

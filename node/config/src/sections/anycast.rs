@@ -73,21 +73,14 @@ impl AnycastConfig {
 
     /// The number that is added to the metric of an announced route with this tag, if the tag has a community.
     pub fn metric_offset(&self, tag: u32) -> Option<u32> {
-        self.communities
-            .iter()
-            .find(|entry| entry.tag == tag)
-            .map(TagCommunity::metric_offset)
+        self.communities.iter().find(|entry| entry.tag == tag).map(TagCommunity::metric_offset)
     }
 }
 
 /// BIRD's strings have no escapes.
 pub(super) fn check_password(key: &str, password: Option<&Secret>, reader: &Reader) {
     let bytes = password.map_or(&[][..], Secret::expose);
-    if bytes.len() > PASSWORD_MAX
-        || bytes
-            .iter()
-            .any(|byte| !(b' '..=b'~').contains(byte) || *byte == b'"')
-    {
+    if bytes.len() > PASSWORD_MAX || bytes.iter().any(|byte| !(b' '..=b'~').contains(byte) || *byte == b'"') {
         reader.mistake(
             key,
             format!("must have at most {PASSWORD_MAX} printable ASCII characters, and no double quote"),
@@ -101,10 +94,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     };
     check_password("anycast.password", anycast.password.as_ref(), reader);
     if anycast.addresses.is_empty() {
-        reader.mistake(
-            "anycast.addresses",
-            "needs at least one address for LACs to connect to",
-        );
+        reader.mistake("anycast.addresses", "needs at least one address for LACs to connect to");
     }
     if config.tun.enabled == TunMode::Never {
         reader.mistake(
@@ -113,11 +103,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         );
     }
     let listened: HashSet<IpAddr> = config.node.listen.iter().map(SocketAddr::ip).collect();
-    let gateways: HashSet<IpAddr> = config
-        .default_space()
-        .pools()
-        .map(|pool| pool.gateway.into())
-        .collect();
+    let gateways: HashSet<IpAddr> = config.default_space().pools().map(|pool| pool.gateway.into()).collect();
     let mut seen = HashSet::new();
     for (index, address) in anycast.addresses.iter().enumerate() {
         let key = format!("anycast.addresses[{index}]");

@@ -99,11 +99,7 @@ pub fn check(config: &Config, reader: &Reader) {
         if member.id != NodeId::NONE
             && let Some(first) = ids.insert(member.id, index)
         {
-            let text = format!(
-                "{} is already used by [[member]] number {} above",
-                member.id,
-                first + 1
-            );
+            let text = format!("{} is already used by [[member]] number {} above", member.id, first + 1);
             reader.mistake(&format!("member[{index}].id"), text);
         }
         if is_placeholder(&member.address) {
@@ -111,22 +107,11 @@ pub fn check(config: &Config, reader: &Reader) {
         }
         let key = format!("member[{index}].address");
         if let Some(first) = addresses.insert(&member.address, index) {
-            let text = format!(
-                "{} is already used by [[member]] number {} above",
-                member.address,
-                first + 1
-            );
+            let text = format!("{} is already used by [[member]] number {} above", member.address, first + 1);
             reader.mistake(&key, text);
         }
-        if let Some(ip) = member
-            .address
-            .ip()
-            .filter(|ip| ip.is_unspecified() || ip.is_multicast())
-        {
-            reader.mistake(
-                &key,
-                format!("{ip} is not a unicast address that other members can connect to"),
-            );
+        if let Some(ip) = member.address.ip().filter(|ip| ip.is_unspecified() || ip.is_multicast()) {
+            reader.mistake(&key, format!("{ip} is not a unicast address that other members can connect to"));
         }
     }
     let Some(cluster) = &config.cluster else {
@@ -217,9 +202,7 @@ impl Scalar for ClusterId {
 /// Whether `text` is a valid cluster ID: 1 to 64 characters that need no escaping in a URI.
 pub fn is_cluster_id(text: &str) -> bool {
     (1..=64).contains(&text.len())
-        && text
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'))
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'))
 }
 
 /// Whether `address` is the placeholder for a missing or invalid address.

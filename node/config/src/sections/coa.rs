@@ -82,10 +82,7 @@ pub fn check(config: &Config, reader: &Reader) {
     for (index, address) in listen.iter().enumerate() {
         let key = format!("coa.listen[{index}]");
         if of_l2tp.contains(address) {
-            reader.mistake(
-                &key,
-                format!("{address} is already used for L2TP ([node] listen)"),
-            );
+            reader.mistake(&key, format!("{address} is already used for L2TP ([node] listen)"));
         }
     }
     let clients = &policy.clients;
@@ -127,10 +124,7 @@ mod tests {
         for (section, port) in [("node", 1701), ("coa", 3799), ("http", 9701)] {
             let errors = parse(&format!("[{section}]\nlisten = [\"10.0.0.1\"]\n")).expect_err("no port");
             let expected = format!("{section}.listen[0]: needs a port: \"10.0.0.1:{port}\"");
-            assert!(
-                errors.iter().any(|error| error.ends_with(&expected)),
-                "{errors:?}"
-            );
+            assert!(errors.iter().any(|error| error.ends_with(&expected)), "{errors:?}");
         }
     }
 
@@ -144,12 +138,7 @@ mod tests {
         assert_eq!(coa.listen, ["0.0.0.0:3799".parse().expect("valid address")]);
         assert_eq!(coa.policy.window, Duration::from_secs(60));
         assert!(!coa.policy.require_event_timestamp);
-        let nets: Vec<_> = coa
-            .policy
-            .clients
-            .iter()
-            .map(|client| client.net.to_string())
-            .collect();
+        let nets: Vec<_> = coa.policy.clients.iter().map(|client| client.net.to_string()).collect();
         assert_eq!(nets, ["10.0.0.5/32", "10.1.0.0/16"]);
     }
 
@@ -181,20 +170,11 @@ mod tests {
         };
         let reload = ReloadDiff::between(&of(3799, "old-secret"), &of(3800, "new-secret"));
         assert_eq!(reload.config.coa.listen[0].port(), 3799);
-        assert_eq!(
-            reload.config.coa.policy.clients[0].secret,
-            Secret::new("new-secret")
-        );
+        assert_eq!(reload.config.coa.policy.clients[0].secret, Secret::new("new-secret"));
         let report = [reload.applied, reload.needs_restart].concat().join("\n");
-        assert!(
-            report.contains("coa_client 10.0.0.5/32: secret changed"),
-            "{report}"
-        );
+        assert!(report.contains("coa_client 10.0.0.5/32: secret changed"), "{report}");
         assert!(report.contains("coa.listen"), "{report}");
         assert!(!report.contains("secret\""), "{report}");
-        assert!(
-            !report.contains("new-secret") && !report.contains("old-secret"),
-            "{report}"
-        );
+        assert!(!report.contains("new-secret") && !report.contains("old-secret"), "{report}");
     }
 }

@@ -55,9 +55,7 @@ impl Portal {
         if let Ok(address) = authority.parse::<Ipv4Addr>() {
             return Some((address.into(), standard));
         }
-        let bare = authority
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'));
+        let bare = authority.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         if let Some(address) = bare.and_then(|address| address.parse::<Ipv6Addr>().ok()) {
             return Some((address.into(), standard));
         }
@@ -83,12 +81,7 @@ impl FilterConfig {
             return Vec::new();
         };
         let matches = |rule: &&Rule| {
-            let Rule {
-                action,
-                direction,
-                to,
-                ..
-            } = rule;
+            let Rule { action, direction, to, .. } = rule;
             let is_one = to.net.is_some() && !to.except && !to.ports.is_empty();
             *action == Action::Permit && *direction != Some(Direction::Out) && is_one
         };
@@ -105,23 +98,10 @@ impl FilterConfig {
             IpAddr::V4(_) => IpAddr::from(Ipv4Addr::UNSPECIFIED),
             IpAddr::V6(_) => IpAddr::from(Ipv6Addr::UNSPECIFIED),
         };
-        let filter = Filter::new(
-            &self.name,
-            self.rules.clone(),
-            DenyReply::Silence,
-            Default::default(),
-        );
-        let segment = |source, destination, flags| TransportFields::Tcp {
-            source,
-            destination,
-            flags,
-        };
-        let flow = |source, destination, transport| PacketFields {
-            source,
-            destination,
-            protocol: TCP,
-            transport,
-        };
+        let filter = Filter::new(&self.name, self.rules.clone(), DenyReply::Silence, Default::default());
+        let segment = |source, destination, flags| TransportFields::Tcp { source, destination, flags };
+        let flow =
+            |source, destination, transport| PacketFields { source, destination, protocol: TCP, transport };
         // Test a SYN from an ephemeral port, and the SYN-ACK.
         let outbound = flow(any, server, segment(50_000, port, 0x02));
         let back = flow(server, any, segment(port, 50_000, 0x12));
@@ -138,13 +118,9 @@ impl Scalar for Rule {
 impl Scalar for Portal {
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let text = raw.text()?;
-        let after = ["http://", "https://"]
-            .iter()
-            .find_map(|scheme| text.strip_prefix(scheme));
-        let is_plain = |text: &str| {
-            text.bytes()
-                .all(|octet| octet.is_ascii_graphic() && !b"\"<>\\".contains(&octet))
-        };
+        let after = ["http://", "https://"].iter().find_map(|scheme| text.strip_prefix(scheme));
+        let is_plain =
+            |text: &str| text.bytes().all(|octet| octet.is_ascii_graphic() && !b"\"<>\\".contains(&octet));
         match after {
             Some(rest) if !rest.is_empty() && !rest.starts_with(['/', '?', '#']) && is_plain(rest) => {
                 if text.len() > LOCATION_MAX {
@@ -239,9 +215,7 @@ mod tests {
              [[policy]]\nname = \"unpaid\"\nfilters = [\"garden\", \"none\"]\n",
         )
         .expect("valid config");
-        let [garden, none] = &config.filters[..] else {
-            panic!("expected two filters")
-        };
+        let [garden, none] = &config.filters[..] else { panic!("expected two filters") };
         assert_eq!((garden.rules.len(), config.policies[0].filters.len()), (2, 2));
         assert!(matches!(garden.answer(), DenyReply::Portal(_)));
         assert_eq!((none.answer(), none.rules.len()), (DenyReply::Silence, 0));
@@ -255,10 +229,7 @@ mod tests {
                 "[[filter]]\nname = \"f\"\nrules = [\"deny up ip from any to any\"]\n",
                 "filter[0].rules[0]: has \"up\" where \"in\", \"out\", \"both\" is expected",
             ),
-            (
-                "[[filter]]\nname = \"f\"\nrules = []\nanswer = \"tcp\"\n",
-                "filter[0].answer: must be",
-            ),
+            ("[[filter]]\nname = \"f\"\nrules = []\nanswer = \"tcp\"\n", "filter[0].answer: must be"),
             (
                 "[[filter]]\nname = \"f\"\nrules = []\nanswer = \"icmp\"\nportal = \"http://a/\"\n",
                 "filter[0].answer: has no effect with a portal",

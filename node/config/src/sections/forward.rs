@@ -83,17 +83,11 @@ impl Scalar for LnsAddressOrHostname {
 pub(crate) fn forward_rules(forward: &mut ForwardConfig, s: &Section<'_>) {
     let realms = &mut forward.realms;
     if realms.iter().any(|realm| realm.contains('@') || realm.is_empty()) {
-        s.add_error(
-            "realms",
-            "each realm must be the part of a user name after the @, without the @",
-        );
+        s.add_error("realms", "each realm must be the part of a user name after the @, without the @");
     }
     realms.iter_mut().for_each(|realm| realm.make_ascii_lowercase());
     if realms.is_empty() && forward.users.is_empty() && forward.lacs.is_empty() {
-        s.add_error(
-            "realms",
-            "is missing; set realms, users or lacs to select the sessions to switch",
-        );
+        s.add_error("realms", "is missing; set realms, users or lacs to select the sessions to switch");
     }
     if !(1..=ENDPOINTS_MAX).contains(&forward.endpoints.len()) {
         s.add_error("endpoints", "must list from 1 to 16 LNSs");
@@ -126,10 +120,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
 /// Warns about each `[[forward]]` whose name is reserved for RADIUS tunnels. This is not an error, because
 /// earlier releases accept such names.
 pub(crate) fn warnings(config: &Config) -> impl Iterator<Item = String> {
-    let reserved = config
-        .forwards
-        .iter()
-        .filter(|forward| is_radius_tunnel_name(&forward.name));
+    let reserved = config.forwards.iter().filter(|forward| is_radius_tunnel_name(&forward.name));
     reserved.map(|forward| format!("[[forward]] name \"{}\" {RESERVED_NAME_MESSAGE}", forward.name))
 }
 
@@ -153,9 +144,7 @@ mod tests {
         )
         .expect("valid config");
         let name = |lac, user: Option<&str>| {
-            config
-                .forward(lac, user.map(str::as_bytes))
-                .map(|found| found.name.as_str())
+            config.forward(lac, user.map(str::as_bytes)).map(|found| found.name.as_str())
         };
         assert_eq!(name("a", None), None);
         assert_eq!(name("a", Some("ada@other.example")), None);
@@ -163,36 +152,20 @@ mod tests {
         assert_eq!(name("a", Some("x@ada@SHOP.example")), Some("realm"));
         assert_eq!(name("b", None), Some("all of b"));
         assert_eq!(name("b", Some("ada@shop.example")), Some("realm"));
-        let endpoints: Vec<String> = config.forwards[1]
-            .endpoints
-            .iter()
-            .map(ToString::to_string)
-            .collect();
-        assert_eq!(
-            endpoints,
-            ["192.0.2.8:1702", "[2001:db8::8]:1701", "lns.invalid:1701"]
-        );
+        let endpoints: Vec<String> = config.forwards[1].endpoints.iter().map(ToString::to_string).collect();
+        assert_eq!(endpoints, ["192.0.2.8:1702", "[2001:db8::8]:1701", "lns.invalid:1701"]);
     }
 
     #[test]
     fn invalid_forward_sections_are_reported() {
-        let errors = |keys: &str| {
-            parse(&format!("[[forward]]\nname = \"x\"\n{keys}"))
-                .map(|_| ())
-                .unwrap_err()
-        };
+        let errors =
+            |keys: &str| parse(&format!("[[forward]]\nname = \"x\"\n{keys}")).map(|_| ()).unwrap_err();
         for (keys, expected) in [
             ("endpoints = [\"192.0.2.7\"]", "set realms, users or lacs"),
             ("realms = [\"a\"]", "from 1 to 16 LNSs"),
             ("realms = [\"a\"]\nendpoints = [\"0.0.0.0\"]", "cannot be dialled"),
-            (
-                "lacs = [\"a\"]\nendpoints = [\"192.0.2.7\"]",
-                "no [[lac]] named \"a\"",
-            ),
-            (
-                "realms = [\"a\"]\nendpoints = [\"0.0.0.0:1701\"]",
-                "cannot be dialled",
-            ),
+            ("lacs = [\"a\"]\nendpoints = [\"192.0.2.7\"]", "no [[lac]] named \"a\""),
+            ("realms = [\"a\"]\nendpoints = [\"0.0.0.0:1701\"]", "cannot be dialled"),
         ] {
             let error = errors(keys);
             assert!(error.contains(expected), "{keys}: {error}");

@@ -57,10 +57,7 @@ mod tests {
     #[test]
     fn http_is_off_by_default_and_listen_defaults_to_loopback() {
         assert_eq!(test_config::with("").http, None);
-        let expected = HttpConfig {
-            listen: vec![([127, 0, 0, 1], 9701).into()],
-            tls: None,
-        };
+        let expected = HttpConfig { listen: vec![([127, 0, 0, 1], 9701).into()], tls: None };
         assert_eq!(test_config::with("[http]\n").http, Some(expected));
     }
 }

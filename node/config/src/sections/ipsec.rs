@@ -73,19 +73,9 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     }
     let is_ipv6 =
         |endpoint: &LnsAddressOrHostname| endpoint.address().is_some_and(|address| address.is_ipv6());
-    let forwards = config
-        .forwards
-        .iter()
-        .map(|one| (one.ipsec, &one.endpoints))
-        .enumerate();
-    let sites = config
-        .sites
-        .iter()
-        .map(|one| (one.ipsec, &one.endpoints))
-        .enumerate();
-    let peers = forwards
-        .map(|peer| ("forward", peer))
-        .chain(sites.map(|peer| ("site", peer)));
+    let forwards = config.forwards.iter().map(|one| (one.ipsec, &one.endpoints)).enumerate();
+    let sites = config.sites.iter().map(|one| (one.ipsec, &one.endpoints)).enumerate();
+    let peers = forwards.map(|peer| ("forward", peer)).chain(sites.map(|peer| ("site", peer)));
     for (section, (index, (ipsec, endpoints))) in peers {
         if ipsec == PeerIpsec::Routed && endpoints.iter().any(is_ipv6) {
             reader.mistake(&format!("{section}[{index}].ipsec"), ROUTED_NEEDS_IPV4);
@@ -106,13 +96,9 @@ fn addresses(config: &Config, reader: &Reader) {
             |own: IpAddr| own == *address || own.is_unspecified() && own.is_ipv4() == address.is_ipv4();
         let mut anycast = config.anycast.iter().flat_map(|anycast| &anycast.addresses);
         if address.is_unspecified() || !listened.any(covers) {
-            report(format!(
-                "{address} is not an address on which the node listens; check node.listen"
-            ));
+            report(format!("{address} is not an address on which the node listens; check node.listen"));
         } else if config.cluster.is_some() && !anycast.any(|shared| shared == address) {
-            report(format!(
-                "add {address} to [anycast] addresses too, so that a node can announce it"
-            ));
+            report(format!("add {address} to [anycast] addresses too, so that a node can announce it"));
         }
     }
 }
@@ -128,10 +114,7 @@ fn is_overruled(lac: &LacConfig, rules: &IpsecRequirements) -> bool {
 pub(crate) fn networks(lac: &LacConfig) -> Vec<IpNet> {
     let all = |any: IpAddr| IpNet::new(any, 0).expect("0 is a valid length");
     match lac.addresses.is_empty() {
-        true => vec![
-            all(Ipv4Addr::UNSPECIFIED.into()),
-            all(Ipv6Addr::UNSPECIFIED.into()),
-        ],
+        true => vec![all(Ipv4Addr::UNSPECIFIED.into()), all(Ipv6Addr::UNSPECIFIED.into())],
         false => lac.addresses.clone(),
     }
 }
@@ -146,10 +129,7 @@ mod tests {
     const OWN_ADDRESS: &str = "[ipsec]\naddresses = [\"192.0.2.2\"]\n";
 
     fn parse(parts: &[&str]) -> Result<Config, String> {
-        let text = format!(
-            "[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n{}",
-            parts.concat()
-        );
+        let text = format!("[[pool]]\nname = \"p\"\nprefixes = [\"100.64.0.0/24\"]\n{}", parts.concat());
         Config::parse(std::path::Path::new("test.toml"), &text, []).map_err(|error| error.to_string())
     }
 
@@ -169,16 +149,9 @@ mod tests {
         ] {
             let (local, lac) = (local.parse().unwrap(), lac.parse().unwrap());
             assert_eq!(config.ipsec_mode(local, lac), mode, "{lac} to {local}");
-            assert_eq!(
-                config.ipsec_rules().mode(Some(local), lac),
-                mode,
-                "{lac} to {local}"
-            );
+            assert_eq!(config.ipsec_rules().mode(Some(local), lac), mode, "{lac} to {local}");
         }
-        assert_eq!(
-            parse(&[CARRIER]).unwrap().ipsec_rules(),
-            IpsecRequirements::default()
-        );
+        assert_eq!(parse(&[CARRIER]).unwrap().ipsec_rules(), IpsecRequirements::default());
     }
 
     #[test]
@@ -191,10 +164,7 @@ mod tests {
             ([by_name, REMOTE], "differs from that of an earlier"),
             ([&narrow, CARRIER], "differs from that of an earlier"),
             ([&over_ipv6, ""], "needs the peers' IPv4 addresses"),
-            (
-                [other_listen, OWN_ADDRESS],
-                "not an address on which the node listens",
-            ),
+            ([other_listen, OWN_ADDRESS], "not an address on which the node listens"),
         ] {
             let message = parse(&parts).unwrap_err();
             assert!(message.contains(error), "{message}");

@@ -56,10 +56,7 @@ impl PrefixPoolConfig {
     /// Returns the pool's IPv6 prefixes, each with the prefix length that a session gets from it.
     pub fn units(&self) -> impl Iterator<Item = (Ipv6Net, u8)> + '_ {
         let link = self.link.iter().map(|prefix| (*prefix, LINK_LENGTH));
-        let delegated = self
-            .delegated
-            .iter()
-            .map(|prefix| (*prefix, self.delegated_length));
+        let delegated = self.delegated.iter().map(|prefix| (*prefix, self.delegated_length));
         link.chain(delegated)
     }
 }
@@ -140,14 +137,10 @@ fn own_addresses(AddressSpace { config, vrf }: AddressSpace<'_>) -> BTreeSet<IpA
 fn pool_prefix_errors(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, length: u8) -> Vec<String> {
     let mut faults = Vec::new();
     if prefix.prefix_len() < SHORTEST_PREFIX {
-        faults.push(format!(
-            "{prefix} is too large; the shortest allowed prefix is /{SHORTEST_PREFIX}"
-        ));
+        faults.push(format!("{prefix} is too large; the shortest allowed prefix is /{SHORTEST_PREFIX}"));
     }
     if prefix.prefix_len() > length {
-        faults.push(format!(
-            "{prefix} is too small: each session gets a /{length} from it"
-        ));
+        faults.push(format!("{prefix} is too small: each session gets a /{length} from it"));
     }
     faults.extend(not_for_subscribers(own, prefix));
     faults
@@ -168,10 +161,8 @@ fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], own: &BTreeSet
     let mut fixed: NetIndex<(usize, &str)> = NetIndex::default();
     for &(index, user) in users {
         let ipv6 = &user.ipv6;
-        for (key, prefix) in [
-            ("link_prefix", ipv6.link_prefix),
-            ("delegated_prefix", ipv6.delegated_prefix),
-        ] {
+        for (key, prefix) in [("link_prefix", ipv6.link_prefix), ("delegated_prefix", ipv6.delegated_prefix)]
+        {
             let Some(prefix) = prefix else { continue };
             let key = format!("user[{index}].{key}");
             let error = length_or_address_error(own, prefix, ipv6.link_prefix == Some(prefix));
@@ -186,10 +177,7 @@ fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], own: &BTreeSet
                 *holder != index && !is_shared
             };
             if let Some((_, (_, other))) = fixed.overlapping(prefix).find(is_foreign) {
-                reader.mistake(
-                    &key,
-                    format!("{prefix} overlaps a prefix of the user \"{other}\""),
-                );
+                reader.mistake(&key, format!("{prefix} overlaps a prefix of the user \"{other}\""));
             }
             fixed.add(prefix, (index, &user.name));
         }
@@ -198,10 +186,7 @@ fn users(space: AddressSpace<'_>, users: &[(usize, &UserConfig)], own: &BTreeSet
 
 /// Returns the user's delegated prefix if it contains `net`, and otherwise `net`.
 fn outer_prefix(user: &UserPrefixes, net: IpNet) -> IpNet {
-    user.delegated_prefix
-        .map(IpNet::V6)
-        .filter(|outer| outer.contains(&net))
-        .unwrap_or(net)
+    user.delegated_prefix.map(IpNet::V6).filter(|outer| outer.contains(&net)).unwrap_or(net)
 }
 
 /// Returns an error if `prefix` cannot be a user's link prefix (with `link`) or delegated prefix. It applies
@@ -223,9 +208,7 @@ fn length_or_address_error(own: &BTreeSet<IpAddr>, prefix: Ipv6Net, link: bool) 
         return Some(format!("{prefix} must be a /{LINK_LENGTH}"));
     }
     if !(SHORTEST_PREFIX..=LINK_LENGTH).contains(&length) {
-        return Some(format!(
-            "{prefix} must have a prefix length of {SHORTEST_PREFIX} to {LINK_LENGTH}"
-        ));
+        return Some(format!("{prefix} must have a prefix length of {SHORTEST_PREFIX} to {LINK_LENGTH}"));
     }
     not_for_subscribers(own, prefix)
 }
@@ -272,10 +255,7 @@ mod tests {
         let config = parse(DUAL_STACK_POOL, "").expect("right");
         let ipv6 = &config.pools[0].ipv6;
         assert_eq!((ipv6.link.len(), ipv6.delegated_length), (1, 56));
-        assert_eq!(
-            config.prefix_units().map(|(_, unit)| unit).collect::<Vec<_>>(),
-            [64, 56]
-        );
+        assert_eq!(config.prefix_units().map(|(_, unit)| unit).collect::<Vec<_>>(), [64, 56]);
         let six = DUAL_STACK_POOL.replace("prefixes = [\"100.64.0.0/24\"]\n", "");
         let config = parse(&six, "").expect("right");
         assert!(config.gateway().is_unspecified() && config.ipv4_pools().next().is_none());
@@ -286,9 +266,7 @@ mod tests {
     #[test]
     fn invalid_pool_prefixes_are_reported() {
         let pool = |keys: &str| {
-            parse(&format!("[[pool]]\nname = \"p\"\n{keys}"), "")
-                .expect_err("a mistake")
-                .join("\n")
+            parse(&format!("[[pool]]\nname = \"p\"\n{keys}"), "").expect_err("a mistake").join("\n")
         };
         for (keys, expected) in [
             ("", "is missing; a pool needs"),
@@ -296,19 +274,13 @@ mod tests {
             ("delegated_prefixes = [\"2001:db8:9::/60\"]", "is too small"),
             ("link_prefixes = [\"2000::/8\"]", "is too large"),
             ("link_prefixes = [\"fe80::/48\"]", "is not a global unicast"),
-            (
-                "link_prefixes = [\"2001:db8:1::/48\"]",
-                "contains this node's address",
-            ),
+            ("link_prefixes = [\"2001:db8:1::/48\"]", "contains this node's address"),
             ("link_prefixes = [\"2001:db8:9::1/48\"]", "has host bits set"),
             (
                 "link_prefixes = [\"2001:db8:9::/48\"]\ndelegated_prefixes = [\"2001:db8:8::/45\"]",
                 "overlaps 2001:db8:9::/48",
             ),
-            (
-                "link_prefixes = [\"2001:db8:9::/48\"]\ndelegated_length = 65",
-                "out of range",
-            ),
+            ("link_prefixes = [\"2001:db8:9::/48\"]\ndelegated_length = 65", "out of range"),
         ] {
             let text = pool(keys);
             assert!(text.contains(expected), "{keys}: {text}");
@@ -329,21 +301,12 @@ mod tests {
     fn invalid_user_prefixes_are_reported() {
         for (user, expected) in [
             ("link_prefix = \"2001:db8:f::/60\"", "must be a /64"),
-            (
-                "delegated_prefix = \"2001:db8:200::/48\"",
-                "but is not one of its",
-            ),
-            (
-                "delegated_prefix = \"2001:db8:100::/40\"",
-                "but is not one of its",
-            ),
+            ("delegated_prefix = \"2001:db8:200::/48\"", "but is not one of its"),
+            ("delegated_prefix = \"2001:db8:100::/40\"", "but is not one of its"),
             ("delegated_prefix = \"fe80::/56\"", "is not a global unicast"),
             ("ipv6 = false\ninterface_id = \"::1\"", "has no effect"),
             ("interface_id = \"::\"", "must be an interface identifier"),
-            (
-                "interface_id = \"2001:db8::1\"",
-                "must be an interface identifier",
-            ),
+            ("interface_id = \"2001:db8::1\"", "must be an interface identifier"),
             ("ipv4 = false\nipv6 = false", "would get no address"),
             (
                 "delegated_prefix = \"2001:db8:f::/56\"\n[[user]]\nname = \"bob\"\npassword = \"p\"\nlink_prefix = \"2001:db8:f::/64\"",

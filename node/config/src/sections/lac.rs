@@ -103,10 +103,7 @@ pub(crate) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
     if !s.is_set("require_challenge") {
         lac.require_challenge = lac.secret.is_some();
     } else if lac.require_challenge && lac.secret.is_none() {
-        s.add_error(
-            "require_challenge",
-            "needs a secret to verify the LAC's challenge response",
-        );
+        s.add_error("require_challenge", "needs a secret to verify the LAC's challenge response");
     }
     if !(1..=CALLED_NUMBERS_MAX).contains(&lac.called_numbers.len()) {
         s.add_error(

@@ -89,19 +89,13 @@ choices! {
 
 pub(crate) fn login_rules(config: &mut LoginConfig, s: &Section<'_>) {
     if !config.ipv4 && !config.ipv6 {
-        s.add_error(
-            "ipv4",
-            "ipv4 and ipv6 are both false, so no subscriber could get online",
-        );
+        s.add_error("ipv4", "ipv4 and ipv6 are both false, so no subscriber could get online");
     }
     if config.shared_users.len() > SHARED_USERS_MAX {
         s.add_error("shared_users", format!("has more than {SHARED_USERS_MAX} names"));
     }
     if config.default_realm.iter().any(|realm| realm.contains('@')) {
-        s.add_error(
-            "default_realm",
-            "must not contain an @; write only the part after the @",
-        );
+        s.add_error("default_realm", "must not contain an @; write only the part after the @");
     }
 }
 
@@ -124,29 +118,15 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     for (table, pools) in lacs.chain([("login".to_owned(), &config.login.pools)]) {
         let key = |key: &str| format!("{table}.{key}");
         expect(key("pool"), DEFAULT_VRF, &pools.ipv4, "prefixes", has_ipv4);
-        expect(
-            key("link_pool"),
-            DEFAULT_VRF,
-            &pools.link,
-            "link_prefixes",
-            |pool| !pool.ipv6.link.is_empty(),
-        );
-        expect(
-            key("delegated_pool"),
-            DEFAULT_VRF,
-            &pools.delegated,
-            "delegated_prefixes",
-            |pool| !pool.ipv6.delegated.is_empty(),
-        );
+        expect(key("link_pool"), DEFAULT_VRF, &pools.link, "link_prefixes", |pool| {
+            !pool.ipv6.link.is_empty()
+        });
+        expect(key("delegated_pool"), DEFAULT_VRF, &pools.delegated, "delegated_prefixes", |pool| {
+            !pool.ipv6.delegated.is_empty()
+        });
     }
     for (index, pool) in config.pools.iter().enumerate() {
-        expect(
-            format!("pool[{index}].next"),
-            pool.vrf_name(),
-            &pool.next,
-            "prefixes",
-            has_ipv4,
-        );
+        expect(format!("pool[{index}].next"), pool.vrf_name(), &pool.next, "prefixes", has_ipv4);
     }
 }
 
@@ -166,20 +146,12 @@ mod tests {
             ))
         };
         let is_limited = |config: &crate::Config, user| {
-            let terms = crate::AggregateTerms {
-                user,
-                ..Default::default()
-            };
+            let terms = crate::AggregateTerms { user, ..Default::default() };
             config.membership(&terms, |_| 1).numbers.contains(&1)
         };
         for selector in ["realms = ['shop']", "users = ['a*@shop']"] {
             let config = with("", selector);
-            for (user, expected) in [
-                ("ada", true),
-                ("ada@shop", true),
-                ("ada@other", false),
-                ("", false),
-            ] {
+            for (user, expected) in [("ada", true), ("ada@shop", true), ("ada@other", false), ("", false)] {
                 let found = [
                     config.radius_groups("any", user.as_bytes()).is_empty(),
                     config.forward("any", Some(user.as_bytes())).is_some(),
@@ -189,10 +161,7 @@ mod tests {
                 assert_eq!(found, [expected; 4], "{user}");
             }
         }
-        assert!(is_limited(
-            &with("strip_realm = true", "realms = ['x']"),
-            b"ada@other"
-        ));
+        assert!(is_limited(&with("strip_realm = true", "realms = ['x']"), b"ada@other"));
     }
 
     #[test]
@@ -201,10 +170,7 @@ mod tests {
             ("", ["ada", "ada@a@b"]),
             ("strip_realm = true", ["ada", "ada"]),
             ("default_realm = \"isp\"", ["ada@isp", "ada@a@b"]),
-            (
-                "strip_realm = true\ndefault_realm = \"isp\"",
-                ["ada@isp", "ada@isp"],
-            ),
+            ("strip_realm = true\ndefault_realm = \"isp\"", ["ada@isp", "ada@isp"]),
         ] {
             let login = test_config::with(&format!("[login]\n{keys}\n")).login;
             let names = ["ada", "ada@a@b"].map(|name| login.radius_name(name.as_bytes()));
@@ -216,19 +182,10 @@ mod tests {
     fn invalid_login_settings_are_reported_with_their_cause() {
         for (keys, expected) in [
             ("pool = \"q\"", "there is no [[pool]] named \"q\""),
-            (
-                "[login]\nlink_pool = \"p\"",
-                "the pool \"p\" has no link_prefixes",
-            ),
-            (
-                "[login]\nipv4 = false\nipv6 = false",
-                "no subscriber could get online",
-            ),
+            ("[login]\nlink_pool = \"p\"", "the pool \"p\" has no link_prefixes"),
+            ("[login]\nipv4 = false\nipv6 = false", "no subscriber could get online"),
             ("[login]\ndefault_realm = \"@isp\"", "must not contain an @"),
-            (
-                "[[pool]]\nname = \"q\"\nprefixes = [\"10.0.0.0/24\"]\nnext = \"r\"",
-                "named \"r\"",
-            ),
+            ("[[pool]]\nname = \"q\"\nprefixes = [\"10.0.0.0/24\"]\nnext = \"r\"", "named \"r\""),
         ] {
             let error = test_config::parse(keys).expect_err(keys).to_string();
             assert!(error.contains(expected), "{keys}: {error}");

@@ -29,19 +29,11 @@ impl Mppe {
 /// Reports sections that enable MPPE without MS-CHAPv2, so that it could never be negotiated.
 pub(crate) fn check(config: &Config, reader: &Reader) {
     const NEEDS: &str = "needs MS-CHAPv2, from which MPPE takes its keys";
-    let has_ms_chap = |lac: &LacConfig| {
-        lac.auth
-            .as_ref()
-            .unwrap_or(&config.ppp.auth)
-            .contains(&AuthMethod::MsChapV2)
-    };
+    let has_ms_chap =
+        |lac: &LacConfig| lac.auth.as_ref().unwrap_or(&config.ppp.auth).contains(&AuthMethod::MsChapV2);
     for (index, lac) in config.lacs.iter().enumerate() {
         if lac.mppe != Mppe::Off && !has_ms_chap(lac) {
-            let section = if lac.auth.is_some() {
-                "this [[lac]]"
-            } else {
-                "[ppp]"
-            };
+            let section = if lac.auth.is_some() { "this [[lac]]" } else { "[ppp]" };
             reader.mistake(
                 &format!("lac[{index}].mppe"),
                 format!("{NEEDS}; add \"ms-chap-v2\" to auth in {section}"),
@@ -75,16 +67,11 @@ mod tests {
                  [[lac]]\nname = \"l\"\nhost_name = \"*\"\nmppe = \"{lac}\"\n\
                  [[user]]\nname = \"u\"\npassword = \"pw\"\nmppe = \"{user}\"\n"
             );
-            Config::parse(Path::new("h.toml"), &text, [])
-                .map(drop)
-                .map_err(|error| error.to_string())
+            Config::parse(Path::new("h.toml"), &text, []).map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(parse("ms-chap-v2", "required", "optional"), Ok(()));
         assert_eq!(parse("pap", "off", "off"), Ok(()));
-        for (lac, user, key) in [
-            ("optional", "off", "lac[0].mppe"),
-            ("off", "required", "user[0].mppe"),
-        ] {
+        for (lac, user, key) in [("optional", "off", "lac[0].mppe"), ("off", "required", "user[0].mppe")] {
             let mistake = parse("pap", lac, user).expect_err("a mistake");
             assert!(mistake.contains(&format!("{key}: needs MS-CHAPv2")), "{mistake}");
         }

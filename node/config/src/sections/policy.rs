@@ -118,11 +118,7 @@ impl PolicyConfig {
     pub fn line_rates(&self) -> [LineRatePolicy; 2] {
         [self.line_percent_up, self.line_percent_down].map(|percent| match percent {
             0 => LineRatePolicy::default(),
-            percent => LineRatePolicy {
-                percent,
-                line_type: self.line_type,
-                overhead: self.line_overhead,
-            },
+            percent => LineRatePolicy { percent, line_type: self.line_type, overhead: self.line_overhead },
         })
     }
 
@@ -164,9 +160,8 @@ impl Scalar for Rate {
             None => raw.text()?,
         };
         let unit = UNITS.iter().find(|(unit, _)| text.ends_with(*unit));
-        let (digits, factor) = unit.map_or((text, 1), |(unit, factor)| {
-            (text.trim_end_matches(*unit), *factor)
-        });
+        let (digits, factor) =
+            unit.map_or((text, 1), |(unit, factor)| (text.trim_end_matches(*unit), *factor));
         let number: Option<u64> = digits.trim_end().parse().ok();
         let rate = number.and_then(|number| number.checked_mul(factor));
         match rate {
@@ -175,13 +170,12 @@ impl Scalar for Rate {
                 "is {rate} bit/s, below the minimum of 1k; add a unit, as in \"512k\" or \"10M\""
             )),
             Some(0) => Err("must not be 0; omit the key for no rate limit".to_owned()),
-            Some(_) => Err(format!(
-                "is above {} Gbit/s; omit the key for no rate limit",
-                RATE_MAX / 1_000_000_000
-            )),
-            None => Err(format!(
-                "must be a rate in bit/s such as \"512k\", \"10M\" or \"1G\", not \"{text}\""
-            )),
+            Some(_) => {
+                Err(format!("is above {} Gbit/s; omit the key for no rate limit", RATE_MAX / 1_000_000_000))
+            }
+            None => {
+                Err(format!("must be a rate in bit/s such as \"512k\", \"10M\" or \"1G\", not \"{text}\""))
+            }
         }
     }
 }
@@ -192,35 +186,26 @@ pub fn is_valid_rate(bits: u64) -> bool {
 }
 
 pub(crate) fn policy_rules(policy: &mut PolicyConfig, s: &Section<'_>) {
-    for (burst, key, rate) in [
-        (policy.burst_up, "burst_up", policy.rate_up),
-        (policy.burst_down, "burst_down", policy.rate_down),
-    ] {
+    for (burst, key, rate) in
+        [(policy.burst_up, "burst_up", policy.rate_up), (policy.burst_down, "burst_down", policy.rate_down)]
+    {
         if burst > 0 && rate == 0 {
             s.add_error(key, "has no effect without a rate limit in the same direction");
         }
     }
     line_rules(policy, s);
     if policy.metric > 0 && policy.line_metric().is_none() {
-        s.add_error(
-            "metric",
-            "has no effect without multi_line; add multi_line = \"backup\"",
-        );
+        s.add_error("metric", "has no effect without multi_line; add multi_line = \"backup\"");
     }
-    for (timeout, key) in [
-        (policy.session_timeout, "session_timeout"),
-        (policy.idle_timeout, "idle_timeout"),
-    ] {
+    for (timeout, key) in [(policy.session_timeout, "session_timeout"), (policy.idle_timeout, "idle_timeout")]
+    {
         if timeout.subsec_nanos() > 0 {
             s.add_error(key, "must be a whole number of seconds");
         }
     }
     let count = policy.filters.len();
     if count > FILTERS_MAX {
-        s.add_error(
-            "filters",
-            format!("has {count} names; the limit is {FILTERS_MAX}"),
-        );
+        s.add_error("filters", format!("has {count} names; the limit is {FILTERS_MAX}"));
     }
 }
 
@@ -239,18 +224,8 @@ fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
         );
     }
     for (percent, key, rate, rate_key) in [
-        (
-            policy.line_percent_up,
-            "line_percent_up",
-            policy.rate_up,
-            "rate_up",
-        ),
-        (
-            policy.line_percent_down,
-            "line_percent_down",
-            policy.rate_down,
-            "rate_down",
-        ),
+        (policy.line_percent_up, "line_percent_up", policy.rate_up, "rate_up"),
+        (policy.line_percent_down, "line_percent_down", policy.rate_down, "rate_down"),
     ] {
         if percent > 0 && rate == 0 {
             s.add_error(
@@ -259,10 +234,9 @@ fn line_rules(policy: &PolicyConfig, s: &Section<'_>) {
             );
         }
     }
-    for (is_set, key) in [
-        (policy.line_type != LineType::Auto, "line_type"),
-        (policy.line_overhead.is_some(), "line_overhead"),
-    ] {
+    for (is_set, key) in
+        [(policy.line_type != LineType::Auto, "line_type"), (policy.line_overhead.is_some(), "line_overhead")]
+    {
         if is_set && !policy.follows_line() {
             s.add_error(key, "has no effect without line_percent_up or line_percent_down");
         }

@@ -48,10 +48,7 @@ impl PoolConfig {
 pub(crate) fn pool_rules(pool: &mut PoolConfig, s: &Section<'_>) {
     let lists = ["prefixes", "link_prefixes", "delegated_prefixes"];
     if !lists.iter().any(|key| s.has(key)) {
-        s.add_error(
-            "prefixes",
-            "is missing; a pool needs prefixes, link_prefixes or delegated_prefixes",
-        );
+        s.add_error("prefixes", "is missing; a pool needs prefixes, link_prefixes or delegated_prefixes");
     }
     let first_host = pool.prefixes.first().and_then(|prefix| prefix.hosts().next());
     if let Some(host) = first_host.filter(|_| !s.is_set("gateway")) {

@@ -30,10 +30,8 @@ pub(crate) fn protect_rules(ProtectConfig { networks, open }: &mut ProtectConfig
 }
 
 pub(super) fn check_lists(s: &Section<'_>, networks_key: &str, networks: &[IpNet], open: &[Rule]) {
-    for (key, length, most) in [
-        (networks_key, networks.len(), NETWORKS_MAX),
-        ("open", open.len(), OPEN_MAX),
-    ] {
+    for (key, length, most) in [(networks_key, networks.len(), NETWORKS_MAX), ("open", open.len(), OPEN_MAX)]
+    {
         if length > most {
             s.add_error(key, format!("has {length} entries; the limit is {most}"));
         }
@@ -56,14 +54,8 @@ impl Config {
             let rule = format!("permit in icmp from any to {} icmptypes 8", pool.gateway);
             rule.parse().expect("valid rule")
         });
-        let portals = self
-            .filters
-            .iter()
-            .flat_map(|filter| filter.portal_access_rules());
-        gateways
-            .chain(portals)
-            .chain(self.protect.open.iter().cloned())
-            .collect()
+        let portals = self.filters.iter().flat_map(|filter| filter.portal_access_rules());
+        gateways.chain(portals).chain(self.protect.open.iter().cloned()).collect()
     }
 }
 
@@ -93,15 +85,9 @@ mod tests {
 
     #[test]
     fn protect_open_setting_accepts_only_inbound_permit_rules() {
-        for rule in [
-            "deny in ip from any to 10.99.0.7",
-            "permit out ip from 10.99.0.7 to any",
-        ] {
+        for rule in ["deny in ip from any to 10.99.0.7", "permit out ip from 10.99.0.7 to any"] {
             let error = test_config::parse(&format!("[protect]\nopen = [\"{rule}\"]\n")).expect_err(rule);
-            assert!(
-                error.to_string().contains("must contain only permit rules"),
-                "{error}"
-            );
+            assert!(error.to_string().contains("must contain only permit rules"), "{error}");
         }
     }
 }

@@ -100,10 +100,7 @@ section! {
 impl PseudowireConfig {
     /// Returns the trunk and VLAN on which the pseudowire ends.
     pub fn attachment(&self) -> TrunkAttachment {
-        TrunkAttachment {
-            trunk: self.trunk.as_str().into(),
-            vlan: self.vlan.and_then(Vlan::new),
-        }
+        TrunkAttachment { trunk: self.trunk.as_str().into(), vlan: self.vlan.and_then(Vlan::new) }
     }
 
     /// Whether the pseudowire has no control connection.
@@ -144,10 +141,7 @@ impl PseudowireConfig {
         };
         wire.receive = format(&self.receive_cookie);
         if self.is_static() {
-            (wire.peer_id, wire.send) = (
-                self.send_session_id.unwrap_or(u32::MAX),
-                format(&self.send_cookie),
-            );
+            (wire.peer_id, wire.send) = (self.send_session_id.unwrap_or(u32::MAX), format(&self.send_cookie));
         } else if self.remote_end_id_as_text {
             wire.remote_end_id = self.id().into();
         } else {
@@ -158,10 +152,7 @@ impl PseudowireConfig {
 
     /// The value of `previous_receive_cookie`.
     pub fn previous_cookie(&self) -> Cookie {
-        self.previous_receive_cookie
-            .as_ref()
-            .and_then(cookie)
-            .unwrap_or_default()
+        self.previous_receive_cookie.as_ref().and_then(cookie).unwrap_or_default()
     }
 
     fn id(&self) -> &str {
@@ -189,68 +180,25 @@ pub(crate) fn pseudowire_rules(wire: &mut PseudowireConfig, s: &Section<'_>) {
     // Each entry has a key, whether it is set, the signalling modes that allow it, and those that require it.
     let keys: [(&str, bool, &[Signalling], &[Signalling]); 15] = [
         ("lac", wire.lac.is_some(), &[Answer, Dial], &[Answer, Dial]),
-        (
-            "peer",
-            wire.peer.is_some(),
-            &[Answer, Dial, Static, Keyed],
-            &[Dial, Static, Keyed],
-        ),
+        ("peer", wire.peer.is_some(), &[Answer, Dial, Static, Keyed], &[Dial, Static, Keyed]),
         ("peer_port", wire.peer_port != 1701, &[Dial, Static], &[]),
         ("source", wire.source.is_some(), &[Dial, Static, Keyed], &[Keyed]),
-        (
-            "transport",
-            wire.transport != SiteTransport::Udp,
-            &[Dial, Static, Keyed],
-            &[],
-        ),
-        (
-            "remote_end_id",
-            wire.remote_end_id.is_some(),
-            &[Answer, Dial],
-            &[],
-        ),
+        ("transport", wire.transport != SiteTransport::Udp, &[Dial, Static, Keyed], &[]),
+        ("remote_end_id", wire.remote_end_id.is_some(), &[Answer, Dial], &[]),
         ("remote_end_id_as_text", wire.remote_end_id_as_text, &[Dial], &[]),
         ("digest", wire.digest.is_some(), &[Dial], &[]),
         ("cookie", wire.cookie.is_some(), &[Answer, Dial], &[]),
         ("sublayer", wire.sublayer, &[Static, Keyed], &[]),
-        (
-            "send_session_id",
-            wire.send_session_id.is_some(),
-            &[Static, Keyed],
-            &[Static],
-        ),
-        (
-            "receive_session_id",
-            wire.receive_session_id.is_some(),
-            &[Static],
-            &[Static],
-        ),
-        (
-            "send_cookie",
-            wire.send_cookie.is_some(),
-            &[Static, Keyed],
-            &[Keyed],
-        ),
-        (
-            "receive_cookie",
-            wire.receive_cookie.is_some(),
-            &[Static, Keyed],
-            &[Keyed],
-        ),
-        (
-            "previous_receive_cookie",
-            wire.previous_receive_cookie.is_some(),
-            &[Static, Keyed],
-            &[],
-        ),
+        ("send_session_id", wire.send_session_id.is_some(), &[Static, Keyed], &[Static]),
+        ("receive_session_id", wire.receive_session_id.is_some(), &[Static], &[Static]),
+        ("send_cookie", wire.send_cookie.is_some(), &[Static, Keyed], &[Keyed]),
+        ("receive_cookie", wire.receive_cookie.is_some(), &[Static, Keyed], &[Keyed]),
+        ("previous_receive_cookie", wire.previous_receive_cookie.is_some(), &[Static, Keyed], &[]),
     ];
     let signalling = wire.signalling.name();
     for (key, is_set, usable, needed) in keys {
         if is_set && !usable.contains(&wire.signalling) {
-            s.add_error(
-                key,
-                format!("has no effect with signalling = \"{signalling}\"; remove it"),
-            );
+            s.add_error(key, format!("has no effect with signalling = \"{signalling}\"; remove it"));
         } else if !is_set && needed.contains(&wire.signalling) {
             s.add_error(key, format!("is required with signalling = \"{signalling}\""));
         }
@@ -262,11 +210,7 @@ pub(crate) fn pseudowire_rules(wire: &mut PseudowireConfig, s: &Section<'_>) {
     if wire.signalling == Keyed && wire.peer.is_some_and(|peer| peer.is_ipv4()) {
         s.add_error("peer", "must be an IPv6 address with signalling = \"keyed\"");
     }
-    if wire
-        .source
-        .zip(wire.peer)
-        .is_some_and(|(source, peer)| source.is_ipv4() != peer.is_ipv4())
-    {
+    if wire.source.zip(wire.peer).is_some_and(|(source, peer)| source.is_ipv4() != peer.is_ipv4()) {
         s.add_error("source", "must be of the same address family as peer");
     }
 }
@@ -278,10 +222,7 @@ fn cookie_rules(wire: &PseudowireConfig, s: &Section<'_>) {
         ("previous_receive_cookie", &wire.previous_receive_cookie),
     ];
     for (key, text) in cookies {
-        match text
-            .as_ref()
-            .map(|text| cookie(text).map(|cookie| cookie.as_bytes().len()))
-        {
+        match text.as_ref().map(|text| cookie(text).map(|cookie| cookie.as_bytes().len())) {
             Some(None) => s.add_error(key, "must be 8 or 16 hex digits"),
             Some(Some(4)) if wire.signalling == Signalling::Keyed => {
                 s.add_error(key, "must be 16 hex digits for keyed IPv6")
@@ -306,10 +247,8 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     for (index, wire) in config.pseudowires.iter().enumerate() {
         let report = |key: &str, text: String| reader.mistake(&format!("pseudowire[{index}].{key}"), text);
         let used = trunks.entry(&wire.trunk).or_default();
-        let overlapping = used
-            .get(&wire.vlan)
-            .or(used.get(&None))
-            .or(used.values().min().filter(|_| wire.vlan.is_none()));
+        let overlapping =
+            used.get(&wire.vlan).or(used.get(&None)).or(used.values().min().filter(|_| wire.vlan.is_none()));
         if let Some(other) = overlapping {
             let text = format!(
                 "{} is already used by the pseudowire \"{other}\"; each needs a VLAN of its own",
@@ -321,10 +260,7 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
         if config.tun.name == wire.trunk {
             report(
                 "trunk",
-                format!(
-                    "{} is the TUN device; use a separate interface as the trunk",
-                    wire.trunk
-                ),
+                format!("{} is the TUN device; use a separate interface as the trunk", wire.trunk),
             );
         }
         let identity = match wire.signalling {
@@ -335,19 +271,13 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
             Signalling::Keyed => ("source", format!("{:?}", wire.source)),
         };
         if !identities.insert((wire.peer, identity.clone())) {
-            report(
-                identity.0,
-                "is already used by another pseudowire of the same peer".to_owned(),
-            );
+            report(identity.0, "is already used by another pseudowire of the same peer".to_owned());
         }
         references(config, wire, report);
         peer(config, wire, report);
     }
     if trunks.len() > TRUNKS_MAX {
-        reader.mistake(
-            "pseudowire",
-            format!("the pseudowires use more than {TRUNKS_MAX} trunks"),
-        );
+        reader.mistake("pseudowire", format!("the pseudowires use more than {TRUNKS_MAX} trunks"));
     }
 }
 
@@ -373,12 +303,8 @@ fn references(config: &Config, wire: &PseudowireConfig, report: impl Fn(&str, St
             ),
         }
     }
-    let is_group = |group: &&String| {
-        config
-            .radius
-            .iter()
-            .any(|server| server.group == **group && server.acct_port != 0)
-    };
+    let is_group =
+        |group: &&String| config.radius.iter().any(|server| server.group == **group && server.acct_port != 0);
     if let Some(group) = wire.accounting.as_ref().filter(|group| !is_group(group)) {
         report(
             "accounting",
@@ -394,10 +320,9 @@ fn peer(config: &Config, wire: &PseudowireConfig, report: impl Fn(&str, String))
             Some(lac) if !lac.versions.contains(&Version::V3) => {
                 report("lac", format!("add 3 to versions in the [[lac]] \"{name}\""))
             }
-            Some(lac) if wire.peer.is_some_and(|peer| !lac.matches_address(peer)) => report(
-                "peer",
-                format!("is not among the addresses of the [[lac]] \"{name}\""),
-            ),
+            Some(lac) if wire.peer.is_some_and(|peer| !lac.matches_address(peer)) => {
+                report("peer", format!("is not among the addresses of the [[lac]] \"{name}\""))
+            }
             Some(lac) if wire.signalling == Signalling::Dial && lac.ipsec == LacIpsec::Required => {
                 report(
                     "signalling",
@@ -410,15 +335,10 @@ fn peer(config: &Config, wire: &PseudowireConfig, report: impl Fn(&str, String))
     let Some(peer) = wire.peer else { return };
     let listens = |listen: &std::net::SocketAddr| {
         listen.is_ipv4() == peer.is_ipv4()
-            && wire
-                .source
-                .is_none_or(|source| listen.ip().is_unspecified() || listen.ip() == source)
+            && wire.source.is_none_or(|source| listen.ip().is_unspecified() || listen.ip() == source)
     };
     if !config.node.listen.iter().any(listens) {
-        report(
-            "peer",
-            "[node] listen has no address of this family, or does not include source".to_owned(),
-        );
+        report("peer", "[node] listen has no address of this family, or does not include source".to_owned());
     }
     if wire.is_static() && config.ipsec_mode(wire.source.unwrap_or(peer), peer).is_some() {
         report("peer", "a [[lac]] demands IPsec of this address, and a static pseudowire cannot use IPsec; use signalling".to_owned());

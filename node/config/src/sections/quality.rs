@@ -74,9 +74,7 @@ impl Config {
     /// Whether the lines of any LAC are probed.
     pub fn probes_any_line(&self) -> bool {
         let of_lacs = self.lacs.iter().filter_map(|lac| lac.probe_interval);
-        std::iter::once(self.quality.probe_interval)
-            .chain(of_lacs)
-            .any(|interval| !interval.is_zero())
+        std::iter::once(self.quality.probe_interval).chain(of_lacs).any(|interval| !interval.is_zero())
     }
 }
 
@@ -96,23 +94,12 @@ mod tests {
         let off = "[ppp]\necho_interval = '0s'\n[history]\ndays = 0\n";
         let of = |text: &str| {
             parse(text).map(|config| {
-                (
-                    config.probe_interval(Some("a")).as_secs(),
-                    config.quality.hours,
-                    config.quality.days,
-                )
+                (config.probe_interval(Some("a")).as_secs(), config.quality.hours, config.quality.days)
             })
         };
         assert_eq!(of(""), Ok((1, 25, 30)));
         assert_eq!(of(off), Ok((0, 0, 0)));
-        assert_eq!(
-            of(&format!("probe_interval = '5s'\n{off}[quality]\nhours = 2")),
-            Ok((5, 2, 0))
-        );
-        assert!(
-            of("probe_interval = '500ms'")
-                .unwrap_err()
-                .contains("whole number of seconds")
-        );
+        assert_eq!(of(&format!("probe_interval = '5s'\n{off}[quality]\nhours = 2")), Ok((5, 2, 0)));
+        assert!(of("probe_interval = '500ms'").unwrap_err().contains("whole number of seconds"));
     }
 }

@@ -51,10 +51,7 @@ pub(crate) fn complete(settings: &mut AttributeSettings, aaa: &Section<'_>, rate
     for section in rates {
         section.read_with(|rate: &mut RateAttribute, s| {
             if settings.ignores(&rate.name) {
-                s.add_error(
-                    "name",
-                    "is also in [aaa] ignore_attributes; remove one of the two",
-                );
+                s.add_error("name", "is also in [aaa] ignore_attributes; remove one of the two");
             }
             match settings.rates.len() < ENTRIES_MAX {
                 true => settings.rates.push(rate.clone()),

@@ -101,10 +101,7 @@ pub(crate) fn site_rules(config: &mut SiteConfig, s: &Section<'_>) {
         s.add_error("password", "is longer than 255 bytes, the limit of PPP");
     }
     if !config.ipv4 && !config.ipv6 {
-        s.add_error(
-            "ipv4",
-            "ipv4 and ipv6 are both false, so the site would carry no traffic",
-        );
+        s.add_error("ipv4", "ipv4 and ipv6 are both false, so the site would carry no traffic");
     }
     if config.prefix && !config.ipv6 {
         s.add_error("prefix", "requires ipv6 = true");
@@ -131,20 +128,14 @@ fn lac_rules(config: &SiteConfig, s: &Section<'_>) {
         ("ipsec", config.ipsec != PeerIpsec::Off),
     ];
     for (key, _) in of_own_tunnel.into_iter().filter(|(_, is_set)| *is_set) {
-        s.add_error(
-            key,
-            "cannot be used with lac, because the LAC opens the tunnel; remove one of the two",
-        );
+        s.add_error(key, "cannot be used with lac, because the LAC opens the tunnel; remove one of the two");
     }
 }
 
 /// Reports conflicts between sites and other sections, invalid routes, and exceeded limits.
 pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Reader) {
     if config.sites.len() > SITES_MAX {
-        reader.mistake(
-            "site",
-            format!("there are more than {SITES_MAX} [[site]] sections"),
-        );
+        reader.mistake("site", format!("there are more than {SITES_MAX} [[site]] sections"));
     }
     let forwards: HashSet<&String> = config.forwards.iter().map(|forward| &forward.name).collect();
     let policies: HashSet<&String> = config.policies.iter().map(|policy| &policy.name).collect();
@@ -153,10 +144,7 @@ pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Rea
     for (index, site) in config.sites.iter().enumerate() {
         let report = |key: &str, text: String| reader.mistake(&format!("site[{index}].{key}"), text);
         if forwards.contains(&site.name) {
-            report(
-                "name",
-                format!("\"{}\" is already used by a [[forward]]", site.name),
-            );
+            report("name", format!("\"{}\" is already used by a [[forward]]", site.name));
         }
         if super::forward::is_radius_tunnel_name(&site.name) {
             report("name", super::forward::RESERVED_NAME_MESSAGE.to_owned());
@@ -172,11 +160,7 @@ pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Rea
         if let Some(name) = policy.filter(|name| !policies.contains(name)) {
             report("policy", format!("there is no [[policy]] named \"{name}\""));
         }
-        if config
-            .policies
-            .iter()
-            .any(|entry| Some(&entry.name) == policy && entry.follows_line())
-        {
+        if config.policies.iter().any(|entry| Some(&entry.name) == policy && entry.follows_line()) {
             report(
                 "policy",
                 "follows the speed of the line, which a site does not have; use a policy with fixed rates"
@@ -191,10 +175,7 @@ pub(crate) fn check(config: &Config, own: &InfrastructureAddresses, reader: &Rea
             let net = route.net;
             if let Some(end) = addresses().find(|end| net.contains(&end.ip())) {
                 let end = end.ip();
-                report(
-                    &key,
-                    format!("{net} contains {end}, the tunnel endpoint of this site"),
-                );
+                report(&key, format!("{net} contains {end}, the tunnel endpoint of this site"));
             } else if let Some(why) = own.forbids(&net) {
                 report(&key, format!("{net} cannot be routed to a remote site: {why}"));
             } else if site.routes[..position].iter().any(|earlier| earlier.net == net) {
@@ -240,40 +221,19 @@ mod tests {
         let end = "endpoints = [\"192.0.2.8\"]\n";
         for (keys, expected) in [
             ("name = \"a\"\n".to_owned(), "from 1 to 16 addresses"),
-            (
-                format!("name = \"taken\"\n{end}"),
-                "is already used by a [[forward]]",
-            ),
+            (format!("name = \"taken\"\n{end}"), "is already used by a [[forward]]"),
             ("name = \"a\"\nlac = \"x\"\n".to_owned(), "requires call_number"),
-            (
-                "name = \"a\"\nlac = \"x\"\ncall_number = \"1\"\n".to_owned(),
-                "there is no [[lac]]",
-            ),
-            (
-                format!("name = \"a\"\nlac = \"x\"\ncall_number = \"1\"\n{end}"),
-                "cannot be used with lac",
-            ),
+            ("name = \"a\"\nlac = \"x\"\ncall_number = \"1\"\n".to_owned(), "there is no [[lac]]"),
+            (format!("name = \"a\"\nlac = \"x\"\ncall_number = \"1\"\n{end}"), "cannot be used with lac"),
             (format!("name = \"radius:x\"\n{end}"), "RADIUS servers request"),
-            (
-                format!("name = \"a\"\n{end}routes = [\"192.0.2.0/24\"]\n"),
-                "the tunnel endpoint of this site",
-            ),
+            (format!("name = \"a\"\n{end}routes = [\"192.0.2.0/24\"]\n"), "the tunnel endpoint of this site"),
             (
                 format!("name = \"a\"\n{end}routes = [\"100.64.0.0/16\"]\n"),
                 "cannot be routed to a remote site",
             ),
-            (
-                format!("name = \"a\"\n{end}policy = \"none\"\n"),
-                "there is no [[policy]]",
-            ),
-            (
-                format!("name = \"a\"\n{end}peer_user = \"us\"\n"),
-                "must differ from user",
-            ),
-            (
-                format!("name = \"a\"\n{end}ipv4 = false\nipv6 = false\n"),
-                "would carry no traffic",
-            ),
+            (format!("name = \"a\"\n{end}policy = \"none\"\n"), "there is no [[policy]]"),
+            (format!("name = \"a\"\n{end}peer_user = \"us\"\n"), "must differ from user"),
+            (format!("name = \"a\"\n{end}ipv4 = false\nipv6 = false\n"), "would carry no traffic"),
         ] {
             let error = parse(&keys).map(|_| ()).expect_err(&keys);
             assert!(error.contains(expected), "{keys}: {error}");

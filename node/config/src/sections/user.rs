@@ -56,9 +56,6 @@ impl UserConfig {
 
 pub(crate) fn user_rules(user: &mut UserConfig, s: &Section<'_>) {
     if !user.ipv4 && !user.ipv6.enabled {
-        s.add_error(
-            "ipv4",
-            "ipv4 and ipv6 are both false, so the user would get no address",
-        );
+        s.add_error("ipv4", "ipv4 and ipv6 are both false, so the user would get no address");
     }
 }

@@ -57,13 +57,10 @@ impl Scalar for CookieLength {
 
     fn from_raw(raw: &RawValue) -> Result<Self, String> {
         let bytes = i64::from_raw(raw)?;
-        u8::try_from(bytes)
-            .ok()
-            .and_then(Self::new)
-            .ok_or_else(|| match bytes {
-                0..=8 => format!("must be 0, 4 or 8, not {bytes}"),
-                _ => format!("{bytes} is out of range: 0 to 8"),
-            })
+        u8::try_from(bytes).ok().and_then(Self::new).ok_or_else(|| match bytes {
+            0..=8 => format!("must be 0, 4 or 8, not {bytes}"),
+            _ => format!("{bytes} is out of range: 0 to 8"),
+        })
     }
 
     fn show(&self) -> Option<String> {
@@ -109,43 +106,26 @@ impl Config {
         let answers = self.l2tp.over_ip && self.lacs.iter().any(|lac| lac.versions.contains(&Version::V3));
         answers
             || self.sites.iter().any(|site| site.transport == SiteTransport::Ip)
-            || self
-                .pseudowires
-                .iter()
-                .any(|wire| wire.transport() == v3::Transport::Ip)
+            || self.pseudowires.iter().any(|wire| wire.transport() == v3::Transport::Ip)
     }
 
     /// The Router ID for L2TPv3.
     pub fn router_id(&self) -> u32 {
-        let shared = self
-            .anycast
-            .iter()
-            .flat_map(|anycast| &anycast.addresses)
-            .copied();
-        let own = shared
-            .chain(self.node.listen.iter().map(SocketAddr::ip))
-            .find_map(|address| match address {
+        let shared = self.anycast.iter().flat_map(|anycast| &anycast.addresses).copied();
+        let own =
+            shared.chain(self.node.listen.iter().map(SocketAddr::ip)).find_map(|address| match address {
                 IpAddr::V4(address) if !address.is_unspecified() => Some(address),
                 _ => None,
             });
-        self.l2tp
-            .router_id
-            .or(own)
-            .map_or_else(|| fnv1a(&self.node.host_name) as u32, Ipv4Addr::to_bits)
+        self.l2tp.router_id.or(own).map_or_else(|| fnv1a(&self.node.host_name) as u32, Ipv4Addr::to_bits)
     }
 }
 
 pub(crate) fn lac_rules(lac: &LacConfig, s: &Section<'_>) {
-    let keys = [
-        ("previous_secret", lac.previous_secret.is_some()),
-        ("cookie", lac.cookie.is_some()),
-    ];
+    let keys = [("previous_secret", lac.previous_secret.is_some()), ("cookie", lac.cookie.is_some())];
     common_rules(&lac.versions, &keys, s);
     if lac.require_digest && (lac.secret.is_none() || lac.versions != [Version::V3]) {
-        s.add_error(
-            "require_digest",
-            "needs a secret and versions = [3]; set both, or remove this key",
-        );
+        s.add_error("require_digest", "needs a secret and versions = [3]; set both, or remove this key");
     }
 }
 
@@ -160,36 +140,21 @@ pub(crate) fn site_rules(site: &SiteConfig, s: &Section<'_>) {
     ];
     common_rules(&site.versions, &keys, s);
     if site.versions.contains(&Version::V3) && site.call_number.is_some() {
-        s.add_error(
-            "versions",
-            "must be [2] with call_number, because outgoing calls need L2TPv2",
-        );
+        s.add_error("versions", "must be [2] with call_number, because outgoing calls need L2TPv2");
     }
     if site.versions.contains(&Version::V2) && site.transport == SiteTransport::Ip {
-        s.add_error(
-            "transport",
-            "\"ip\" needs versions = [3], because L2TPv2 works only over UDP",
-        );
+        s.add_error("transport", "\"ip\" needs versions = [3], because L2TPv2 works only over UDP");
     }
 }
 
 /// Checks `versions`, and rejects L2TPv3 keys if version 3 is disabled. `keys` lists those keys, each with
 /// whether it is set.
 fn common_rules(versions: &[Version], keys: &[(&str, bool)], s: &Section<'_>) {
-    if !matches!(
-        versions,
-        [_] | [Version::V2, Version::V3] | [Version::V3, Version::V2]
-    ) {
+    if !matches!(versions, [_] | [Version::V2, Version::V3] | [Version::V3, Version::V2]) {
         s.add_error("versions", "must be [2], [3] or [2, 3]");
     }
-    for (key, _) in keys
-        .iter()
-        .filter(|(_, is_set)| *is_set && !versions.contains(&Version::V3))
-    {
-        s.add_error(
-            key,
-            "applies only to L2TPv3; add 3 to versions, or remove this key",
-        );
+    for (key, _) in keys.iter().filter(|(_, is_set)| *is_set && !versions.contains(&Version::V3)) {
+        s.add_error(key, "applies only to L2TPv3; add 3 to versions, or remove this key");
     }
 }
 
@@ -216,11 +181,7 @@ mod tests {
                 "",
                 "needs a secret and versions = [3]",
             ),
-            (
-                "versions = [3]\nrequire_digest = true",
-                "",
-                "needs a secret and versions = [3]",
-            ),
+            ("versions = [3]\nrequire_digest = true", "", "needs a secret and versions = [3]"),
             ("", "sequencing = true", "applies only to L2TPv3"),
             ("", "versions = [2, 3]\ntransport = 'ip'", "needs versions = [3]"),
         ] {

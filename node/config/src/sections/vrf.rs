@@ -80,10 +80,8 @@ impl VrfConfig {
 
 pub(crate) fn vrf_rules(vrf: &mut VrfConfig, s: &Section<'_>) {
     // Both names appear in printed commands and in BIRD's configuration.
-    let has_only = |text: &str, others: &str| {
-        text.chars()
-            .all(|c| c.is_ascii_alphanumeric() || others.contains(c))
-    };
+    let has_only =
+        |text: &str, others: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c));
     if !s.is_set("device") {
         vrf.device.clone_from(&vrf.name);
     }
@@ -91,15 +89,9 @@ pub(crate) fn vrf_rules(vrf: &mut VrfConfig, s: &Section<'_>) {
         vrf.table = TABLES_FROM + u32::from(vrf.id);
     }
     if vrf.name.split(':').next() == Some(DEFAULT_VRF) {
-        s.add_error(
-            "name",
-            "\"default\" is the name of the host's main routing table; choose another name",
-        );
+        s.add_error("name", "\"default\" is the name of the host's main routing table; choose another name");
     } else if !has_only(&vrf.name, "-_.:") {
-        s.add_error(
-            "name",
-            "may contain only letters, digits and the characters - _ . :",
-        );
+        s.add_error("name", "may contain only letters, digits and the characters - _ . :");
     } else if !has_only(&vrf.device, "-_.") || vrf.device.len() > INTERFACE_NAME_MAX {
         s.add_error(
             "device",
@@ -124,32 +116,24 @@ pub(crate) fn check(config: &Config, reader: &Reader) {
     let mut used = HashMap::new();
     for (index, vrf) in config.vrfs.iter().enumerate() {
         let key = |key: &str| format!("vrf[{index}].{key}");
-        let values = [
-            ("id", vrf.id.to_string()),
-            ("device", vrf.device.clone()),
-            ("table", vrf.table.to_string()),
-        ];
-        if let Some((name, other)) = values
-            .into_iter()
-            .find_map(|value| Some((value.0, used.insert(value, &vrf.name)?)))
+        let values =
+            [("id", vrf.id.to_string()), ("device", vrf.device.clone()), ("table", vrf.table.to_string())];
+        if let Some((name, other)) =
+            values.into_iter().find_map(|value| Some((value.0, used.insert(value, &vrf.name)?)))
         {
             reader.mistake(&key(name), format!("is already used by the VRF \"{other}\""));
         }
         if (253..=255).contains(&vrf.table) || config.anycast.as_ref().is_some_and(|it| it.table == vrf.table)
         {
-            reader.mistake(
-                &key("table"),
-                "is reserved by Linux or by [anycast] table; choose another table",
-            );
+            reader.mistake(&key("table"), "is reserved by Linux or by [anycast] table; choose another table");
         }
         match &config.anycast {
             None if !vrf.neighbours.is_empty() => {
                 reader.mistake(&key("neighbours"), "needs the section [anycast]")
             }
-            Some(anycast) if vrf.neighbour_as == Some(anycast.local_as) => reader.mistake(
-                &key("neighbour_as"),
-                "must differ from [anycast] local_as (use eBGP)",
-            ),
+            Some(anycast) if vrf.neighbour_as == Some(anycast.local_as) => {
+                reader.mistake(&key("neighbour_as"), "must differ from [anycast] local_as (use eBGP)")
+            }
             Some(_) | None => {}
         }
         anycast::check_password(&key("password"), vrf.password.as_ref(), reader);
@@ -174,12 +158,7 @@ fn check_unknown_policy(config: &Config, reader: &Reader) {
 }
 
 fn check_references(config: &Config, reader: &Reader) {
-    let names: HashSet<&str> = config
-        .vrfs
-        .iter()
-        .map(|vrf| vrf.name.as_str())
-        .chain([DEFAULT_VRF])
-        .collect();
+    let names: HashSet<&str> = config.vrfs.iter().map(|vrf| vrf.name.as_str()).chain([DEFAULT_VRF]).collect();
     let check = |section: &str, index: usize, key: &str, named: &[String]| {
         for name in named.iter().filter(|name| !names.contains(name.as_str())) {
             reader.mistake(
@@ -199,12 +178,7 @@ fn check_references(config: &Config, reader: &Reader) {
     }
     for (index, realm) in config.realms.iter().enumerate() {
         check("realm", index, "vrf", realm.vrf.as_slice());
-        check(
-            "realm",
-            index,
-            "allowed_vrfs",
-            realm.allowed_vrfs.as_deref().unwrap_or_default(),
-        );
+        check("realm", index, "allowed_vrfs", realm.allowed_vrfs.as_deref().unwrap_or_default());
         if realm.vrf.as_ref().is_some_and(|vrf| !realm.allows_vrf(vrf)) {
             reader.mistake(&format!("realm[{index}].vrf"), "must be one of allowed_vrfs");
         }
@@ -215,11 +189,7 @@ fn check_references(config: &Config, reader: &Reader) {
 fn check_policies(config: &Config, reader: &Reader) {
     let vrfs = config.vrfs_of_policies();
     let check = |key: String, policy: &Option<String>, own: Option<&str>, why: &str| {
-        if let Some(vrf) = policy
-            .as_deref()
-            .and_then(|name| vrfs.get(name))
-            .filter(|vrf| own != Some(vrf))
-        {
+        if let Some(vrf) = policy.as_deref().and_then(|name| vrfs.get(name)).filter(|vrf| own != Some(vrf)) {
             reader.mistake(&key, format!("this policy selects the VRF \"{vrf}\", but {why}"));
         }
     };
@@ -245,18 +215,8 @@ fn check_policies(config: &Config, reader: &Reader) {
             "a pseudowire is not routed",
         );
     }
-    for (index, user) in config
-        .users
-        .iter()
-        .enumerate()
-        .filter(|(_, user)| user.vrf.is_some())
-    {
-        check(
-            format!("user[{index}].policy"),
-            &user.policy,
-            user.vrf.as_deref(),
-            "the user has another one",
-        );
+    for (index, user) in config.users.iter().enumerate().filter(|(_, user)| user.vrf.is_some()) {
+        check(format!("user[{index}].policy"), &user.policy, user.vrf.as_deref(), "the user has another one");
     }
 }
 

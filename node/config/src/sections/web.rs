@@ -98,10 +98,7 @@ default_from_keys!(WebConfig);
 impl WebConfig {
     /// The origin of the console at one of its addresses.
     pub fn url(&self, address: SocketAddr) -> String {
-        format!(
-            "{}://{address}",
-            if self.tls.is_some() { "https" } else { "http" }
-        )
+        format!("{}://{address}", if self.tls.is_some() { "https" } else { "http" })
     }
 }
 
@@ -134,20 +131,14 @@ impl Config {
 
 pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
     let wrong = |key: &str, what: &str| {
-        let key = if s.has(key) {
-            key.to_owned()
-        } else {
-            format!("{key}_file")
-        };
+        let key = if s.has(key) { key.to_owned() } else { format!("{key}_file") };
         s.add_error(
             &key,
             format!("is not a valid hash; create one with \"holdfast account {what}\", and never put the {what} itself here"),
         );
     };
     let is_token_hash = |hash: &Secret| {
-        let parts = str::from_utf8(hash.expose())
-            .ok()
-            .and_then(|text| text.split_once(':'));
+        let parts = str::from_utf8(hash.expose()).ok().and_then(|text| text.split_once(':'));
         parts.is_some_and(|(scheme, digest)| {
             [TOKEN_SCHEME, LIMITED_TOKEN_SCHEME].contains(&scheme) && is_digest(digest)
         })
@@ -155,28 +146,15 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
     // Skip hashes in files that were not read. The Helm chart is validated without its secret files.
     let is_read = |key: &str| s.has(key) || s.reads_secret_files();
     if is_read("password_hash")
-        && account
-            .password_hash
-            .as_ref()
-            .is_some_and(|hash| PasswordHash::parse(hash).is_none())
+        && account.password_hash.as_ref().is_some_and(|hash| PasswordHash::parse(hash).is_none())
     {
         wrong("password_hash", "password");
     }
-    if is_read("token_hash")
-        && account
-            .token_hash
-            .as_ref()
-            .is_some_and(|hash| !is_token_hash(hash))
-    {
+    if is_read("token_hash") && account.token_hash.as_ref().is_some_and(|hash| !is_token_hash(hash)) {
         wrong("token_hash", "token");
     }
     account_limits::rules(account, s);
-    let keys = [
-        "password_hash",
-        "password_hash_file",
-        "token_hash",
-        "token_hash_file",
-    ];
+    let keys = ["password_hash", "password_hash_file", "token_hash", "token_hash_file"];
     if !keys.into_iter().any(|key| s.has(key)) {
         s.add_error(
             "password_hash",
@@ -186,11 +164,7 @@ pub(crate) fn account_rules(account: &mut AccountConfig, s: &Section<'_>) {
 }
 
 pub(crate) fn web_rules(web: &mut WebConfig, s: &Section<'_>) {
-    if web
-        .trusted_proxies
-        .iter()
-        .any(|network| network.prefix_len() == 0)
-    {
+    if web.trusted_proxies.iter().any(|network| network.prefix_len() == 0) {
         s.add_error(
             "trusted_proxies",
             "would let every client choose its own address; list only the proxies",
@@ -200,11 +174,7 @@ pub(crate) fn web_rules(web: &mut WebConfig, s: &Section<'_>) {
 }
 
 pub(crate) fn check(config: &Config, reader: &Reader) {
-    check_unique_names(
-        "account",
-        config.accounts.iter().map(|account| account.name.as_str()),
-        reader,
-    );
+    check_unique_names("account", config.accounts.iter().map(|account| account.name.as_str()), reader);
     if config.accounts.len() > ACCOUNTS_MAX {
         let text = format!("there can be at most {ACCOUNTS_MAX} accounts; remove some");
         reader.mistake(&format!("account[{ACCOUNTS_MAX}].name"), text);
@@ -257,10 +227,7 @@ pub(crate) fn warning(config: &Config) -> Option<String> {
 
 /// Whether `text` is 256 bits in lower-case hexadecimal.
 fn is_digest(text: &str) -> bool {
-    text.len() == 64
-        && text
-            .bytes()
-            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+    text.len() == 64 && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 #[cfg(test)]
@@ -283,9 +250,8 @@ mod tests {
         test_config::with("[web]\nlisten = [\"[::1]:80\", \"127.1.2.3:80\"]\n");
         test_config::with("[web]\nlisten = [\"0.0.0.0:80\"]\ncertificate = \"/a\"\nkey = \"/b\"\n");
         for address in ["0.0.0.0:80", "[::]:80", "192.0.2.1:80"] {
-            let error = test_config::parse(&format!("[web]\nlisten = [\"{address}\"]\n"))
-                .unwrap_err()
-                .to_string();
+            let error =
+                test_config::parse(&format!("[web]\nlisten = [\"{address}\"]\n")).unwrap_err().to_string();
             assert!(error.contains("clear text"), "{error}");
         }
     }
@@ -295,30 +261,16 @@ mod tests {
         let digest = "0".repeat(64);
         let wrong = [
             (account("a", ""), "password_hash: is missing"),
-            (
-                account("a", "password_hash = \"my secret\""),
-                "is not a valid hash",
-            ),
+            (account("a", "password_hash = \"my secret\""), "is not a valid hash"),
             (account("a", "token_hash = \"my secret\""), "is not a valid hash"),
-            (
-                account("a", &format!("password_hash = \"pbkdf2-sha256:1:s:{digest}\"")),
-                "is not a valid hash",
-            ),
-            (
-                account("a", &token()) + &account("b", &token()),
-                "earlier account",
-            ),
+            (account("a", &format!("password_hash = \"pbkdf2-sha256:1:s:{digest}\"")), "is not a valid hash"),
+            (account("a", &token()) + &account("b", &token()), "earlier account"),
         ];
         for (text, hint) in wrong {
             let error = test_config::parse(&text).unwrap_err().to_string();
             assert!(error.contains(hint) && !error.contains("my secret"), "{error}");
         }
         let config = test_config::with(&account("a", &token()));
-        assert!(
-            config
-                .warnings()
-                .iter()
-                .any(|text| text.contains("no effect without [web]"))
-        );
+        assert!(config.warnings().iter().any(|text| text.contains("no effect without [web]")));
     }
 }

@@ -18,22 +18,13 @@ impl Scalar for Route {
             format!("must be a prefix with an optional metric, such as \"192.0.2.0/28 5\", not \"{text}\"")
         };
         let mut words = text.split_ascii_whitespace();
-        let net: IpNet = words
-            .next()
-            .and_then(|word| word.parse().ok())
-            .ok_or_else(wrong)?;
-        let metric = words
-            .next()
-            .map_or(Ok(DEFAULT_METRIC), str::parse)
-            .map_err(|_| wrong())?;
+        let net: IpNet = words.next().and_then(|word| word.parse().ok()).ok_or_else(wrong)?;
+        let metric = words.next().map_or(Ok(DEFAULT_METRIC), str::parse).map_err(|_| wrong())?;
         if words.next().is_some() {
             return Err(wrong());
         }
         if net.trunc() != net {
-            return Err(format!(
-                "\"{net}\" has host bits set; the prefix is \"{}\"",
-                net.trunc()
-            ));
+            return Err(format!("\"{net}\" has host bits set; the prefix is \"{}\"", net.trunc()));
         }
         Ok(Self { net, metric })
     }
@@ -50,17 +41,11 @@ pub fn check_pools(space: AddressSpace<'_>, reader: &Reader) {
             if let Some((address, what)) = own.within(&net) {
                 reader.mistake(&key, format!("{prefix} contains {address}, {what}"));
             } else if let Some(name) = overlapping_reserved_range(&net) {
-                reader.mistake(
-                    &key,
-                    format!("{prefix} cannot be used for subscribers: it overlaps {name}"),
-                );
+                reader.mistake(&key, format!("{prefix} cannot be used for subscribers: it overlaps {name}"));
             }
         }
         if let Some((address, what)) = own.within(&IpNet::from(std::net::IpAddr::V4(pool.gateway))) {
-            reader.mistake(
-                &format!("pool[{index}].gateway"),
-                format!("{address} is already {what}"),
-            );
+            reader.mistake(&format!("pool[{index}].gateway"), format!("{address} is already {what}"));
         }
     }
 }
@@ -96,10 +81,7 @@ pub fn check_user(own: &InfrastructureAddresses, index: usize, user: &UserConfig
         if let Some(why) = own.forbids(&route.net) {
             reader.mistake(&key, format!("{} cannot be assigned to a user: {why}", route.net));
         }
-        if user.routes[..position]
-            .iter()
-            .any(|earlier| earlier.net == route.net)
-        {
+        if user.routes[..position].iter().any(|earlier| earlier.net == route.net) {
             reader.mistake(&key, format!("{} is listed twice", route.net));
         }
     }
@@ -130,18 +112,9 @@ mod tests {
                routes = [\"192.0.2.0/28 5\", \"2001:db8::/48\"]\n";
         let config = parse(&text).expect("valid config");
         assert_eq!(config.ppp.address_conflict, AddressConflict::Replace);
-        let routes: Vec<_> = config.users[0]
-            .routes
-            .iter()
-            .map(|route| (route.net.to_string(), route.metric))
-            .collect();
-        assert_eq!(
-            routes,
-            [
-                ("192.0.2.0/28".to_owned(), 5),
-                ("2001:db8::/48".to_owned(), DEFAULT_METRIC)
-            ]
-        );
+        let routes: Vec<_> =
+            config.users[0].routes.iter().map(|route| (route.net.to_string(), route.metric)).collect();
+        assert_eq!(routes, [("192.0.2.0/28".to_owned(), 5), ("2001:db8::/48".to_owned(), DEFAULT_METRIC)]);
         assert!(!config.pools[0].drain);
     }
 
@@ -153,10 +126,7 @@ mod tests {
             )))
         };
         for block in ["100.64.0.0/10", "2001:db8::/32"] {
-            assert_eq!(
-                with_block(block).expect("valid config").whole_networks()[1].to_string(),
-                block
-            );
+            assert_eq!(with_block(block).expect("valid config").whole_networks()[1].to_string(), block);
         }
         for (block, text) in [
             ("192.0.2.0/24", "contains 192.0.2.1"),
@@ -165,28 +135,19 @@ mod tests {
             ("10.0.0.1/8", "host bits"),
         ] {
             let error = with_block(block).expect_err(block);
-            assert!(
-                error.contains("login.fixed_blocks[0]") && error.contains(text),
-                "{error}"
-            );
+            assert!(error.contains("login.fixed_blocks[0]") && error.contains(text), "{error}");
         }
     }
 
     #[test]
     fn invalid_routes_are_rejected() {
         for (route, text) in [
-            (
-                "192.0.2.1/28",
-                "has host bits set; the prefix is \"192.0.2.0/28\"",
-            ),
+            ("192.0.2.1/28", "has host bits set; the prefix is \"192.0.2.0/28\""),
             ("192.0.2.0/28 x", "must be a prefix"),
             ("192.0.2.0/28 1 2", "must be a prefix"),
             ("", "must be a prefix"),
             ("0.0.0.0/0", "it is the default route"),
-            (
-                "100.64.0.0/16",
-                "it contains 100.64.0.1, the gateway of the pool \"p\"",
-            ),
+            ("100.64.0.0/16", "it contains 100.64.0.1, the gateway of the pool \"p\""),
         ] {
             let text_of =
                 with("") + &format!("[[user]]\nname = \"a\"\npassword = \"x\"\nroutes = [\"{route}\"]\n");

@@ -8,11 +8,8 @@ pub const METRICS_PER_TAG: u32 = 1_000;
 pub const TAG_MAX: u32 = 1_000_000;
 
 /// The well-known communities of RFC 1997 and RFC 7999.
-const NAMES: [(&str, &str); 3] = [
-    ("no-export", "65535:65281"),
-    ("no-advertise", "65535:65282"),
-    ("blackhole", "65535:666"),
-];
+const NAMES: [(&str, &str); 3] =
+    [("no-export", "65535:65281"), ("no-advertise", "65535:65282"), ("blackhole", "65535:666")];
 
 /// A community for the routes with one tag, written as `TAG=COMMUNITY`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,23 +33,14 @@ impl TagCommunity {
 
     fn parse(text: &str) -> Option<Self> {
         let (tag, value) = text.split_once('=')?;
-        let named = NAMES
-            .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(value.trim()));
+        let named = NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(value.trim()));
         let parts = named.map_or(value.trim(), |(_, numbers)| numbers).split(':');
-        let community = match parts
-            .map(|part| part.parse().ok())
-            .collect::<Option<Vec<u32>>>()?[..]
-        {
+        let community = match parts.map(|part| part.parse().ok()).collect::<Option<Vec<u32>>>()?[..] {
             [asn, value] => Community::Standard(asn.try_into().ok()?, value.try_into().ok()?),
             [asn, first, second] => Community::Large(asn, first, second),
             _ => return None,
         };
-        let tag = tag
-            .trim()
-            .parse()
-            .ok()
-            .filter(|tag| (1..=TAG_MAX).contains(tag))?;
+        let tag = tag.trim().parse().ok().filter(|tag| (1..=TAG_MAX).contains(tag))?;
         Some(Self { tag, community })
     }
 }
@@ -77,20 +65,10 @@ mod tests {
     fn standard_large_and_named_communities_are_parsed() {
         let parse = |text| TagCommunity::parse(text).map(|one| (one.tag, one.community));
         assert_eq!(parse("5=65001:100"), Some((5, Community::Standard(65_001, 100))));
-        assert_eq!(
-            parse("6 = No-Export"),
-            Some((6, Community::Standard(0xffff, 0xff01)))
-        );
+        assert_eq!(parse("6 = No-Export"), Some((6, Community::Standard(0xffff, 0xff01))));
         assert_eq!(parse("7=70000:1:2"), Some((7, Community::Large(70_000, 1, 2))));
-        for wrong in [
-            "65001:100",
-            "0=1:1",
-            "1000001=1:1",
-            "5=70000:1",
-            "5=1",
-            "5=1:2:3:4",
-            "5=1:1)); accept",
-        ] {
+        for wrong in ["65001:100", "0=1:1", "1000001=1:1", "5=70000:1", "5=1", "5=1:2:3:4", "5=1:1)); accept"]
+        {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }

@@ -14,14 +14,8 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let number: u64 = number.parse().map_err(|_| error())?;
-    let (_, factor) = UNITS
-        .iter()
-        .find(|(name, _)| *name == unit.trim())
-        .ok_or_else(error)?;
-    number
-        .checked_mul(*factor)
-        .map(Duration::from_millis)
-        .ok_or_else(error)
+    let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit.trim()).ok_or_else(error)?;
+    number.checked_mul(*factor).map(Duration::from_millis).ok_or_else(error)
 }
 
 /// The inverse of [`parse`]. Uses the largest unit that is exact, and drops fractions of a millisecond.
@@ -40,14 +34,9 @@ mod tests {
 
     #[test]
     fn durations_round_trip() {
-        for (text, milliseconds) in [
-            ("500ms", 500),
-            ("60ms", 60),
-            ("59s", 59_000),
-            ("5m", 300_000),
-            ("1h", 3_600_000),
-            ("0s", 0),
-        ] {
+        for (text, milliseconds) in
+            [("500ms", 500), ("60ms", 60), ("59s", 59_000), ("5m", 300_000), ("1h", 3_600_000), ("0s", 0)]
+        {
             assert_eq!(parse(text), Ok(Duration::from_millis(milliseconds)));
             assert_eq!(format(Duration::from_millis(milliseconds)), text);
         }
@@ -57,16 +46,9 @@ mod tests {
 
     #[test]
     fn invalid_durations_are_rejected() {
-        for text in [
-            "",
-            "60",
-            "s",
-            "-1s",
-            "1.5s",
-            "60seconds",
-            "99999999999999999999s",
-            "18446744073709551615h",
-        ] {
+        for text in
+            ["", "60", "s", "-1s", "1.5s", "60seconds", "99999999999999999999s", "18446744073709551615h"]
+        {
             assert!(parse(text).is_err(), "{text}");
         }
     }

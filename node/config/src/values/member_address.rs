@@ -87,10 +87,7 @@ impl FromStr for MemberAddress {
         match port.parse() {
             _ if !is_host_name(host) => Err(form()),
             Ok(0) => Err(no_port(text)),
-            Ok(port) => Ok(Self::Named {
-                host: host.to_lowercase(),
-                port,
-            }),
+            Ok(port) => Ok(Self::Named { host: host.to_lowercase(), port }),
             Err(_) => Err(form()),
         }
     }
@@ -103,12 +100,7 @@ mod tests {
     #[test]
     fn parses_ip_addresses_and_dns_names_with_ports() {
         let parse = |text: &str| text.parse::<MemberAddress>().map(|address| address.to_string());
-        for text in [
-            "10.0.0.1:1710",
-            "[2001:db8::1]:1710",
-            "lns-0.lns.isp.svc:1710",
-            "lns_2:99",
-        ] {
+        for text in ["10.0.0.1:1710", "[2001:db8::1]:1710", "lns-0.lns.isp.svc:1710", "lns_2:99"] {
             assert_eq!(parse(text).as_deref(), Ok(text));
         }
         assert_eq!(parse("LNS-1.Example.:1710").as_deref(), Ok("lns-1.example.:1710"));

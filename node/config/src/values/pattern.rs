@@ -27,10 +27,7 @@ impl Pattern {
             if pattern.get(p) == Some(&b'*') {
                 retry = Some((p, n));
                 p += 1;
-            } else if pattern
-                .get(p)
-                .is_some_and(|c| *c == b'?' || c.eq_ignore_ascii_case(&name[n]))
-            {
+            } else if pattern.get(p).is_some_and(|c| *c == b'?' || c.eq_ignore_ascii_case(&name[n])) {
                 p += 1;
                 n += 1;
             } else if let Some((star, taken)) = retry {
@@ -73,11 +70,7 @@ mod tests {
             ("", "a", false),
         ];
         for (pattern, name, expected) in cases {
-            assert_eq!(
-                Pattern::new(*pattern).matches(name.as_bytes()),
-                *expected,
-                "{pattern} on {name}"
-            );
+            assert_eq!(Pattern::new(*pattern).matches(name.as_bytes()), *expected, "{pattern} on {name}");
         }
     }
 

@@ -97,20 +97,11 @@ impl InfrastructureAddresses {
         let Some(vrf) = space.vrf else {
             return Self::but_gateways(space.config);
         };
-        let none = Self {
-            allows_summaries: true,
-            ..Self::default()
-        };
-        let own = vrf
-            .neighbours
-            .iter()
-            .fold(none, |own, router| own.and(*router, "a BGP neighbour of the VRF"));
-        let gateway = vrf
-            .gateway
-            .filter(|gateway| space.pools().all(|pool| pool.gateway != *gateway));
-        gateway.into_iter().fold(own, |own, gateway| {
-            own.and(gateway.into(), "the gateway of the VRF")
-        })
+        let none = Self { allows_summaries: true, ..Self::default() };
+        let own =
+            vrf.neighbours.iter().fold(none, |own, router| own.and(*router, "a BGP neighbour of the VRF"));
+        let gateway = vrf.gateway.filter(|gateway| space.pools().all(|pool| pool.gateway != *gateway));
+        gateway.into_iter().fold(own, |own, gateway| own.and(gateway.into(), "the gateway of the VRF"))
     }
 
     /// Like [`Self::of`], but without the pools' gateways. No pool may contain any of these addresses.
@@ -134,28 +125,20 @@ impl InfrastructureAddresses {
             }
         }
         if let Some(cluster) = &config.cluster {
-            note(
-                cluster.listen.ip(),
-                "this node's address in cluster.listen".to_owned(),
-            );
+            note(cluster.listen.ip(), "this node's address in cluster.listen".to_owned());
         }
         for member in &config.members {
             if let Some(ip) = member.address.ip() {
                 note(ip, format!("the address of member {}", member.id));
             }
         }
-        Self {
-            addresses: own,
-            allows_summaries: false,
-        }
+        Self { addresses: own, allows_summaries: false }
     }
 
     /// Adds an address, such as that of the subscriber's LAC. `what` describes it.
     pub fn and(mut self, address: IpAddr, what: &str) -> Self {
         let rank = self.addresses.len();
-        self.addresses
-            .entry(address)
-            .or_insert_with(|| (rank, what.to_owned()));
+        self.addresses.entry(address).or_insert_with(|| (rank, what.to_owned()));
         self
     }
 
@@ -171,10 +154,7 @@ impl InfrastructureAddresses {
         if net.prefix_len() == 0 {
             return (!self.allows_summaries).then(|| "it is the default route".to_owned());
         }
-        if let Some((address, what)) = self
-            .within(net)
-            .filter(|_| !self.allows_summaries || is_host(net))
-        {
+        if let Some((address, what)) = self.within(net).filter(|_| !self.allows_summaries || is_host(net)) {
             return Some(match net.addr() == address && is_host(net) {
                 true => format!("it is {what}"),
                 false => format!("it contains {address}, {what}"),
@@ -207,8 +187,7 @@ pub fn check(profile: &SubscriberProfile, own: &InfrastructureAddresses) -> Resu
         return Err(AssignmentError::Routes(profile.routes.len()));
     }
     fixed(profile).try_for_each(|net| {
-        own.forbids(&net)
-            .map_or(Ok(()), |why| Err(AssignmentError::Network { net, why }))
+        own.forbids(&net).map_or(Ok(()), |why| Err(AssignmentError::Network { net, why }))
     })
 }
 
@@ -260,18 +239,12 @@ mod tests {
     fn own() -> InfrastructureAddresses {
         InfrastructureAddresses::default()
             .and([192, 0, 2, 1].into(), "the anycast address")
-            .and(
-                "2001:db8::1".parse().expect("valid address"),
-                "the anycast address",
-            )
+            .and("2001:db8::1".parse().expect("valid address"), "the anycast address")
     }
 
     fn with_route(net: &str) -> SubscriberProfile {
         let net = net.parse().expect("a network");
-        SubscriberProfile {
-            routes: vec![Route { net, metric: 1 }],
-            ..SubscriberProfile::default()
-        }
+        SubscriberProfile { routes: vec![Route { net, metric: 1 }], ..SubscriberProfile::default() }
     }
 
     #[test]
@@ -293,10 +266,7 @@ mod tests {
             ("ff02::/16", "it overlaps the multicast range"),
         ] {
             let error = check(&with_route(net), &own()).expect_err(net);
-            assert_eq!(
-                error.to_string(),
-                format!("cannot assign {net} to the subscriber: {why}")
-            );
+            assert_eq!(error.to_string(), format!("cannot assign {net} to the subscriber: {why}"));
         }
         for net in ["192.0.2.2/32", "198.51.100.0/24", "10.0.0.0/8", "2001:db8:1::/48"] {
             assert_eq!(check(&with_route(net), &own()), Ok(()), "{net}");
@@ -311,16 +281,10 @@ mod tests {
         };
         assert!(check(&address, &own()).is_err());
         let prefix = PrefixAssignment::Fixed("2001:db8::/56".parse().expect("a prefix"));
-        let prefix = SubscriberProfile {
-            delegated_prefix: Some(prefix),
-            ..SubscriberProfile::default()
-        };
+        let prefix = SubscriberProfile { delegated_prefix: Some(prefix), ..SubscriberProfile::default() };
         assert!(check(&prefix, &own()).is_err());
         let routes = vec![with_route("198.51.100.0/24").routes[0]; ROUTES_MAX + 1];
-        let many = SubscriberProfile {
-            routes,
-            ..SubscriberProfile::default()
-        };
+        let many = SubscriberProfile { routes, ..SubscriberProfile::default() };
         assert_eq!(check(&many, &own()), Err(AssignmentError::Routes(ROUTES_MAX + 1)));
     }
 

@@ -55,17 +55,9 @@ impl OutputBatch {
 
 fn message_info(output: &Output) -> Option<SendOrderInput> {
     match output {
-        Output::Control {
-            tunnel,
-            peer,
-            datagram,
-            ..
-        } => Some(SendOrderInput {
-            peer: *peer,
-            tunnel: *tunnel,
-            session: None,
-            bytes: datagram.len(),
-        }),
+        Output::Control { tunnel, peer, datagram, .. } => {
+            Some(SendOrderInput { peer: *peer, tunnel: *tunnel, session: None, bytes: datagram.len() })
+        }
         Output::Frame { route, frame, .. } => Some(SendOrderInput {
             peer: route.peer,
             tunnel: Some(route.tunnel),

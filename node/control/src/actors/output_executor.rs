@@ -70,17 +70,11 @@ impl OutputExecutor {
         while let Some(output) = self.context.poll_output() {
             match output {
                 Output::StartTunnel(id) => {
-                    _ = self
-                        .tunnels
-                        .borrow_mut()
-                        .insert(id, TunnelActor::start(self.clone(), id))
+                    _ = self.tunnels.borrow_mut().insert(id, TunnelActor::start(self.clone(), id))
                 }
                 Output::StopTunnel(id) => _ = self.tunnels.borrow_mut().remove(&id),
                 Output::StartSession(ids) => {
-                    _ = self
-                        .sessions
-                        .borrow_mut()
-                        .insert(ids, SessionActor::start(self.clone(), ids))
+                    _ = self.sessions.borrow_mut().insert(ids, SessionActor::start(self.clone(), ids))
                 }
                 Output::StopSession(ids) => _ = self.sessions.borrow_mut().remove(&ids),
                 Output::Deliver(message) => self.deliver(message, false),
@@ -147,17 +141,12 @@ impl OutputExecutor {
             has_datagrams |= !matches!(output, Output::AskRadius(..));
             // If the packet thread's queue is full, the drop is counted there.
             match output {
-                Output::Control {
-                    tunnel,
-                    local,
-                    peer,
-                    datagram,
-                } => _ = node.dataplane.queue_control(index, tunnel, local, peer, datagram),
-                Output::Frame {
-                    route,
-                    frame,
-                    fresh_until,
-                } => _ = node.dataplane.queue_ppp(route, frame, fresh_until),
+                Output::Control { tunnel, local, peer, datagram } => {
+                    _ = node.dataplane.queue_control(index, tunnel, local, peer, datagram)
+                }
+                Output::Frame { route, frame, fresh_until } => {
+                    _ = node.dataplane.queue_ppp(route, frame, fresh_until)
+                }
                 Output::AskRadius(request, callback) => node.radius.ask(*request, callback),
                 _ => unreachable!("only outputs for other threads are batched"),
             }

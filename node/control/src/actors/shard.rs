@@ -89,13 +89,7 @@ impl ShardActor {
         progress: Arc<ProgressReporter>,
     ) -> Self {
         let executor = OutputExecutor::new(node, index);
-        Self {
-            engine: ShardEngine::new(executor.context.clone()),
-            executor,
-            inbox,
-            progress,
-            _alive: alive,
-        }
+        Self { engine: ShardEngine::new(executor.context.clone()), executor, inbox, progress, _alive: alive }
     }
 
     fn run(&mut self, work: impl FnOnce(&mut ShardEngine)) {
@@ -117,15 +111,10 @@ impl Actor for ShardActor {
         });
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
-        ctx.wait(
-            actix::fut::wrap_future(inbox).map(|inbox, shard: &mut Self, ctx: &mut Self::Context| {
-                shard.engine.note_start(inbox.packets.len());
-                ctx.add_stream(InboxStream {
-                    inbox,
-                    packets_in_turn: 0,
-                });
-            }),
-        );
+        ctx.wait(actix::fut::wrap_future(inbox).map(|inbox, shard: &mut Self, ctx: &mut Self::Context| {
+            shard.engine.note_start(inbox.packets.len());
+            ctx.add_stream(InboxStream { inbox, packets_in_turn: 0 });
+        }));
     }
 }
 

@@ -52,17 +52,9 @@ pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram
     if !shared.config.load().may_be_lac(from.ip()) {
         return refuse_unknown_source(shard, from, to, datagram);
     }
-    let request = PendingSccrq {
-        from,
-        to,
-        datagram: datagram.to_vec(),
-        relayed,
-    };
+    let request = PendingSccrq { from, to, datagram: datagram.to_vec(), relayed };
     let busy = exceeded_backlog_limit(shard);
-    let limit = |over| {
-        busy.filter(|_| over == ExceededLimit::TableBusy)
-            .unwrap_or(limit(over))
-    };
+    let limit = |over| busy.filter(|_| over == ExceededLimit::TableBusy).unwrap_or(limit(over));
     let decision = admission(shared).judge(shared.now().monotonic, &request, busy.is_some());
     match decision {
         AdmissionDecision::Admitted => on_admitted(shard, &request),
@@ -87,10 +79,7 @@ pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram
 fn on_admitted(shard: &ShardContext, request: &PendingSccrq) {
     if open_tunnel(shard, request) {
         let now = shard.now().monotonic;
-        shard
-            .starts
-            .borrow_mut()
-            .note_tunnel(now, shard.commit_time.get());
+        shard.starts.borrow_mut().note_tunnel(now, shard.commit_time.get());
     } else {
         admission(&shard.shared).half_open_ended(request.from.ip());
     }
@@ -100,12 +89,7 @@ fn on_admitted(shard: &ShardContext, request: &PendingSccrq) {
 /// for it. If so, the caller must leave it in the half-open count, which the session table's thread
 /// maintains.
 fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
-    let PendingSccrq {
-        from,
-        to,
-        ref datagram,
-        relayed,
-    } = *request;
+    let PendingSccrq { from, to, ref datagram, relayed } = *request;
     let shared = &shard.shared;
     let config = shared.config.load();
     let mut reservation = shared.directory.place();
@@ -121,11 +105,7 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
         }
         return false;
     };
-    let find = |host_name: &[u8]| {
-        config
-            .lac(host_name, from.ip())
-            .map(|lac| profile(shared, lac, from))
-    };
+    let find = |host_name: &[u8]| config.lac(host_name, from.ip()).map(|lac| profile(shared, lac, from));
     match sccrq_validation::parse_initial_message(datagram, local, find) {
         Ok(InitialMessage::Request(candidate)) => {
             let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
@@ -151,11 +131,7 @@ fn on_stop(shard: &ShardContext, from: SocketAddr, to: SocketAddr, peer_tunnel: 
 }
 
 fn admission(shared: &ControlPlaneState) -> MutexGuard<'_, TunnelAdmission> {
-    shared
-        .gate
-        .admission
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
+    shared.gate.admission.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const fn limit(over: ExceededLimit) -> Limit {
@@ -220,14 +196,8 @@ fn on_candidate(
                 let epoch = shared.table.published().own_epoch(local.group());
                 let proposed = epoch.is_some_and(|epoch| {
                     let generation = Life::first_of(epoch).get();
-                    let create = CreateTunnel {
-                        life: generation,
-                        row: Some(row),
-                    };
-                    let reply = ProposalReplyTarget::Birth {
-                        tunnel: local,
-                        key: Some(key),
-                    };
+                    let create = CreateTunnel { life: generation, row: Some(row) };
+                    let reply = ProposalReplyTarget::Birth { tunnel: local, key: Some(key) };
                     shared.table.propose(reply, create)
                 });
                 if !proposed {
@@ -286,16 +256,9 @@ fn forward_to_tunnel(
     let shared = &shard.shared;
     let datagram = datagram.to_vec();
     if shared.table.published().owns(tunnel) {
-        shared
-            .shard_of(tunnel)
-            .send(ShardInput::Control { tunnel, datagram });
+        shared.shard_of(tunnel).send(ShardInput::Control { tunnel, datagram });
     } else {
-        let packet = InboundMessage::Control {
-            from,
-            to,
-            tunnel: tunnel.get(),
-            datagram,
-        };
+        let packet = InboundMessage::Control { from, to, tunnel: tunnel.get(), datagram };
         owner_relay::relay_to_owner(shard, tunnel, packet);
     }
 }

@@ -24,10 +24,7 @@ impl CalledNumberFilter for CalledNumberPolicy {
         };
         let opened_with = config.lac_named(&facts.profile);
         let matching = config.lac(&facts.host_name, facts.peer.ip());
-        opened_with
-            .into_iter()
-            .chain(matching)
-            .find_map(|lac| refusal(lac, number))
+        opened_with.into_iter().chain(matching).find_map(|lac| refusal(lac, number))
     }
 }
 

@@ -124,10 +124,7 @@ impl ShardContext {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let has_waiting = self.starts.borrow().has_waiting() || self.restores.borrow().has_waiting();
         let turn = has_waiting.then(|| self.now().monotonic + ShardEngine::TURN);
-        let (timer, check) = (
-            self.timers.borrow().poll_timeout(),
-            self.setup_checks.borrow().poll_timeout(),
-        );
+        let (timer, check) = (self.timers.borrow().poll_timeout(), self.setup_checks.borrow().poll_timeout());
         [turn, timer, check].into_iter().flatten().min()
     }
 
@@ -138,15 +135,11 @@ impl ShardContext {
             Output::Deliver(ActorMessage::Tunnel(tunnel, _))
             | Output::Offer(ActorMessage::Tunnel(tunnel, _)) => {
                 let image = self.restores.borrow_mut().take(*tunnel);
-                image
-                    .into_iter()
-                    .for_each(|image| self.send_to_tunnel(*tunnel, TunnelInput::Restore(image)));
+                image.into_iter().for_each(|image| self.send_to_tunnel(*tunnel, TunnelInput::Restore(image)));
             }
             Output::Deliver(ActorMessage::Session(ids, _)) | Output::Offer(ActorMessage::Session(ids, _)) => {
                 let waiting = self.starts.borrow_mut().take(*ids);
-                waiting
-                    .into_iter()
-                    .for_each(|start| session::start_actor(self, *ids, start));
+                waiting.into_iter().for_each(|start| session::start_actor(self, *ids, start));
             }
             _ => {}
         }
@@ -181,18 +174,12 @@ impl ShardContext {
 
     pub(super) fn has_session(&self, ids: SessionIds) -> bool {
         let sessions = self.sessions.borrow();
-        sessions
-            .get(&ids.0)
-            .is_some_and(|of_tunnel| of_tunnel.contains(&ids.1))
+        sessions.get(&ids.0).is_some_and(|of_tunnel| of_tunnel.contains(&ids.1))
     }
 
     /// Returns whether the session is new.
     pub(super) fn add_session(&self, (tunnel, session): SessionIds) -> bool {
-        self.sessions
-            .borrow_mut()
-            .entry(tunnel)
-            .or_default()
-            .insert(session)
+        self.sessions.borrow_mut().entry(tunnel).or_default().insert(session)
     }
 
     pub(super) fn remove_session(&self, (tunnel, session): SessionIds) {

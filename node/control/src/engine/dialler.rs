@@ -99,9 +99,7 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
     // A tunnel that was just opened is waited for, unless it is established and full already.
     let is_full = |tunnel: TunnelId| {
         let facts = shared.directory.tunnel(tunnel);
-        let available = shared
-            .directory
-            .dialled(&target.name, address, |id| id == tunnel, most);
+        let available = shared.directory.dialled(&target.name, address, |id| id == tunnel, most);
         facts.is_some_and(|facts| facts.state == TunnelState::Established) && available.is_none()
     };
     if known.opening(now, &destination).is_none_or(is_full) {
@@ -135,15 +133,11 @@ fn open(
     };
     let destination = TunnelDestination::new(&target.name, address, &target.offer);
     known.note_opening(now.monotonic, local, destination, target.offer.clone());
-    let settings = Settings {
-        tie_breaker,
-        ..settings(&config, target.offer.clone(), Some(shard.random_block()))
-    };
+    let settings =
+        Settings { tie_breaker, ..settings(&config, target.offer.clone(), Some(shard.random_block())) };
     let transport = target.v3.map_or(Transport::Udp, |(_, transport)| transport);
     let ends = tunnel_addresses(&config, target.source, address, transport);
-    let offer = target
-        .v3
-        .map(|(offer, _)| (l2tpv3_settings::new_local_params(shard, &config), offer));
+    let offer = target.v3.map(|(offer, _)| (l2tpv3_settings::new_local_params(shard, &config), offer));
     let mut row = first_row(now, settings, local, &target.name, ends, offer);
     store_dialled_endpoint(&mut row, &target.endpoint);
     store_mode(&mut row, mode);
@@ -154,23 +148,14 @@ fn open(
 pub(super) fn open_static(shard: &ShardContext, name: &str, ends: (Option<SocketAddr>, SocketAddr)) {
     let mut reservation = shard.shared.directory.place();
     if let Some(local) = accept::draw_tunnel_id(shard, &mut reservation, None) {
-        create(
-            &shard.shared,
-            local,
-            static_tunnel(shard.now(), local, name, ends),
-        );
+        create(&shard.shared, local, static_tunnel(shard.now(), local, name, ends));
     }
 }
 
 fn create(shared: &ControlPlaneState, tunnel: TunnelId, row: TunnelRow) {
     if let Some(epoch) = shared.table.published().own_epoch(tunnel.group()) {
-        let create = CreateTunnel {
-            life: Life::first_of(epoch).get(),
-            row: Some(row),
-        };
-        shared
-            .table
-            .propose(ProposalReplyTarget::Birth { tunnel, key: None }, create);
+        let create = CreateTunnel { life: Life::first_of(epoch).get(), row: Some(row) };
+        shared.table.propose(ProposalReplyTarget::Birth { tunnel, key: None }, create);
     }
 }
 
@@ -183,27 +168,16 @@ pub(super) fn tunnel_addresses(
     transport: Transport,
 ) -> (Option<SocketAddr>, SocketAddr) {
     let is_fit = |own: &IpAddr| own.is_ipv4() == to.is_ipv4() && !own.is_unspecified();
-    let listen = config
-        .node
-        .listen
-        .iter()
-        .find(|listen| listen.is_ipv4() == to.is_ipv4());
+    let listen = config.node.listen.iter().find(|listen| listen.is_ipv4() == to.is_ipv4());
     let others = own_addresses(config).filter(|own| !config.ipsec.addresses.contains(own));
     let own = source.into_iter().chain(others).find(is_fit);
     let end = |ip, port| SocketAddr::new(ip, if transport == Transport::Ip { 0 } else { port });
-    (
-        own.zip(listen).map(|(own, listen)| end(own, listen.port())),
-        end(to.ip(), to.port()),
-    )
+    (own.zip(listen).map(|(own, listen)| end(own, listen.port())), end(to.ip(), to.port()))
 }
 
 /// The addresses that LACs dial.
 pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
-    let shared = config
-        .anycast
-        .iter()
-        .flat_map(|anycast| &anycast.addresses)
-        .copied();
+    let shared = config.anycast.iter().flat_map(|anycast| &anycast.addresses).copied();
     shared.chain(config.node.listen.iter().map(SocketAddr::ip))
 }
 
@@ -221,9 +195,7 @@ fn settings(
     challenge: Option<[u8; 16]>,
 ) -> Settings {
     Settings {
-        host_name: host_name
-            .unwrap_or_else(|| config.node.host_name.clone())
-            .into_bytes(),
+        host_name: host_name.unwrap_or_else(|| config.node.host_name.clone()).into_bytes(),
         challenge: challenge.filter(|_| secret.is_some()),
         secret,
         permissive: true,
@@ -262,12 +234,7 @@ pub fn on_closed(
     endpoints(shared).note_closed(now, tunnel, refusal);
     // After an LNS restarts, its old tunnel times out long after a new one works. That timeout must not mark
     // the LNS as unresponsive.
-    let has_successor = || {
-        shared
-            .directory
-            .dialled(name, endpoint, |_| true, usize::MAX)
-            .is_some()
-    };
+    let has_successor = || shared.directory.dialled(name, endpoint, |_| true, usize::MAX).is_some();
     if is_silent && !has_successor() {
         endpoints(shared).note_silent(now, endpoint);
     }

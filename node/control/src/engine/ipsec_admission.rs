@@ -87,13 +87,7 @@ pub(super) fn preferred_groups(
             own.into_iter().map(|group| vec![group]).collect()
         }
         Some(Mode::Transport) => {
-            let members: Vec<_> = shared
-                .config
-                .load()
-                .members
-                .iter()
-                .map(|member| member.id)
-                .collect();
+            let members: Vec<_> = shared.config.load().members.iter().map(|member| member.id).collect();
             tiers(&own, &members)
         }
         Some(Mode::Routed) | None => vec![own],

@@ -24,11 +24,7 @@ pub(super) fn is_supported(shared: &ControlPlaneState) -> bool {
 /// Generates the router ID, ID suffix and nonce for a new control connection.
 pub(super) fn new_local_params(shard: &ShardContext, config: &Config) -> Local {
     let id_suffix = shard.entropy.borrow_mut().next_u16();
-    Local {
-        router_id: config.router_id(),
-        id_suffix,
-        nonce: shard.random_block(),
-    }
+    Local { router_id: config.router_id(), id_suffix, nonce: shard.random_block() }
 }
 
 /// Returns a tunnel's L2TPv3 settings, or `None` if its `[[lac]]` or `[[site]]` has been removed. If a
@@ -40,12 +36,8 @@ pub(super) fn settings(
     profile: &str,
 ) -> Option<V3Settings> {
     let config = shared.config.load();
-    let matching = || {
-        shared
-            .directory
-            .tunnel(tunnel)
-            .and_then(|facts| config.lac(&facts.host_name, facts.peer.ip()))
-    };
+    let matching =
+        || shared.directory.tunnel(tunnel).and_then(|facts| config.lac(&facts.host_name, facts.peer.ip()));
     let (current, previous, cookie) = match initiator {
         Initiator::Peer => {
             let lac = config.lac_named(profile).or_else(matching)?;

@@ -39,19 +39,12 @@ pub struct TunnelTeardown {
 
 impl TunnelTeardown {
     pub(super) fn new(shard: &ShardContext, tunnel: TunnelId, result: ResultCode, cause: u32) -> Self {
-        Self {
-            sessions: shard.sessions_of(tunnel).into_iter(),
-            result,
-            cause,
-        }
+        Self { sessions: shard.sessions_of(tunnel).into_iter(), result, cause }
     }
 
     /// Sends the next batch of Terminate-Requests. Returns the pause before the following batch, if there is one.
     pub(super) fn send_batch(&mut self, shard: &ShardContext) -> Option<Duration> {
-        self.sessions
-            .by_ref()
-            .take(BATCH_SIZE)
-            .for_each(|ids| send_terminate_request(shard, ids));
+        self.sessions.by_ref().take(BATCH_SIZE).for_each(|ids| send_terminate_request(shard, ids));
         (self.sessions.len() > 0).then_some(PAUSE)
     }
 }

@@ -40,21 +40,8 @@ pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMes
     let published = shard.shared.table.published();
     let group = tunnel.group();
     let (owner, epoch) = (published.owner(group), published.epoch(group));
-    let Some(members) = shard
-        .shared
-        .cluster
-        .as_ref()
-        .filter(|members| members.is_alive(owner))
-    else {
-        return hold(
-            shard,
-            tunnel,
-            epoch.next(),
-            HeldPacket {
-                packet,
-                relayed: false,
-            },
-        );
+    let Some(members) = shard.shared.cluster.as_ref().filter(|members| members.is_alive(owner)) else {
+        return hold(shard, tunnel, epoch.next(), HeldPacket { packet, relayed: false });
     };
     send(shard, &**members, owner, epoch, packet);
 }
@@ -76,12 +63,7 @@ pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datag
         .map(|id| published.owner(id.group()))
     {
         Some(owner) => {
-            let packet = InboundMessage::Control {
-                from,
-                to,
-                tunnel: 0,
-                datagram: datagram.to_vec(),
-            };
+            let packet = InboundMessage::Control { from, to, tunnel: 0, datagram: datagram.to_vec() };
             send(shard, &**members, owner, Epoch::new(0), packet);
         }
         None => shard.shared.metrics.count(Counter::RelaysDropped),
@@ -138,15 +120,7 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessag
         return Some(packet);
     }
     if epoch > published.epoch(tunnel.group()) {
-        hold(
-            shard,
-            tunnel,
-            epoch,
-            HeldPacket {
-                packet,
-                relayed: true,
-            },
-        );
+        hold(shard, tunnel, epoch, HeldPacket { packet, relayed: true });
     } else if is_planted(Bug::RelayedTwice) {
         relay_to_owner(shard, tunnel, packet);
     } else {
@@ -160,10 +134,7 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessag
 /// Whether a packet for one of this node's tunnels arrives too late: its group is being handed over, and the table
 /// would reject any further change from this node.
 pub fn is_for_next_owner(shard: &ShardContext, tunnel: TunnelId, packet: &InboundMessage) -> bool {
-    let is_from_lac = matches!(
-        packet,
-        InboundMessage::Control { .. } | InboundMessage::Ppp { .. }
-    );
+    let is_from_lac = matches!(packet, InboundMessage::Control { .. } | InboundMessage::Ppp { .. });
     is_from_lac
         && shard.shared.gate.departures.is_leaving(tunnel.group())
         && shard.shared.table.published().owns(tunnel)
@@ -251,12 +222,7 @@ fn is_negotiating(row: &SessionRow) -> bool {
 fn to_relay(shard: &ShardContext, epoch: Epoch, packet: InboundMessage) -> Option<RelayedControlMessage> {
     let epoch = u64::from(epoch.get());
     match packet {
-        InboundMessage::Control {
-            from,
-            to,
-            tunnel,
-            datagram,
-        } => Some(RelayedControlMessage {
+        InboundMessage::Control { from, to, tunnel, datagram } => Some(RelayedControlMessage {
             epoch,
             from,
             to,
@@ -264,11 +230,7 @@ fn to_relay(shard: &ShardContext, epoch: Epoch, packet: InboundMessage) -> Optio
             session: None,
             octets: datagram,
         }),
-        InboundMessage::Ppp {
-            tunnel,
-            session,
-            frame,
-        } => {
+        InboundMessage::Ppp { tunnel, session, frame } => {
             let facts = shard.shared.directory.tunnel(tunnel)?;
             Some(RelayedControlMessage {
                 epoch,
@@ -307,10 +269,7 @@ mod tests {
         let first: Vec<Group> = (1..=50).map(node).collect();
         let again: Vec<Group> = (1..=50).map(node).collect();
         let moved = first.iter().zip(&again).filter(|(first, again)| first != again);
-        assert!(
-            moved.count() <= 2,
-            "an ID changes only if its group ran out of IDs"
-        );
+        assert!(moved.count() <= 2, "an ID changes only if its group ran out of IDs");
         assert_eq!(BTreeSet::from_iter(first), BTreeSet::from(groups));
     }
 
@@ -321,14 +280,8 @@ mod tests {
         assert!(!is_negotiating(&row));
         row.set_state(SessionState::Connected);
         assert!(is_negotiating(&row));
-        let ncps = vec![NcpRow {
-            open: true,
-            ..NcpRow::default()
-        }];
-        row.ppp = Some(PppRow {
-            ncps,
-            ..PppRow::default()
-        });
+        let ncps = vec![NcpRow { open: true, ..NcpRow::default() }];
+        row.ppp = Some(PppRow { ncps, ..PppRow::default() });
         assert!(!is_negotiating(&row));
     }
 }

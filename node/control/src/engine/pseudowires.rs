@@ -150,11 +150,8 @@ impl PseudowireDialState {
 
     fn reconcile(&mut self, shard: &ShardContext, config: &Config) {
         let (circuits, now) = (shard.shared.directory.circuits(), shard.now().monotonic);
-        let wires: BTreeMap<&str, _> = config
-            .pseudowires
-            .iter()
-            .map(|wire| (wire.name.as_str(), wire))
-            .collect();
+        let wires: BTreeMap<&str, _> =
+            config.pseudowires.iter().map(|wire| (wire.name.as_str(), wire)).collect();
         let peers: BTreeSet<_> = config.pseudowires.iter().filter_map(|wire| wire.peer).collect();
         circuits.retain(|name| wires.contains_key(name), |peer| peers.contains(&peer));
         self.sessions.retain(|name, _| wires.contains_key(name.as_str()));
@@ -163,11 +160,8 @@ impl PseudowireDialState {
             let wire = wires.get(name.as_str()).copied();
             let mut is_replaced = false;
             for (_, ids) in status.sessions.iter().rev() {
-                let is_open = shard
-                    .shared
-                    .directory
-                    .session(ids.0, ids.1)
-                    .is_some_and(|facts| facts.row.is_open());
+                let is_open =
+                    shard.shared.directory.session(ids.0, ids.1).is_some_and(|facts| facts.row.is_open());
                 if runs_on_shard(shard, ids.0)
                     && let Some(order) = reconcile_command(&shard.shared, config, *ids, wire, is_replaced)
                 {
@@ -197,15 +191,9 @@ fn reconcile_command(
     is_replaced: bool,
 ) -> Option<TunnelCommand> {
     let clear = |why, detail| Some(TunnelCommand::ClearCircuit(session, why, detail));
-    let (carrier, facts) = (
-        shared.directory.tunnel(tunnel)?,
-        shared.directory.session(tunnel, session)?,
-    );
+    let (carrier, facts) = (shared.directory.tunnel(tunnel)?, shared.directory.session(tunnel, session)?);
     let Some(wire) = wire else {
-        return clear(
-            Why::Operator,
-            "the [[pseudowire]] was removed from the configuration",
-        );
+        return clear(Why::Operator, "the [[pseudowire]] was removed from the configuration");
     };
     let (stored, requested) = (facts.row.ethernet()?, facts.row.pseudowire()?);
     let wanted = circuit(shared, config, wire);
@@ -242,9 +230,7 @@ fn matches_dial_settings(tunnel: &TunnelIndexEntry, wire: &PseudowireConfig) -> 
     let has_ends = || {
         header::transport(&tunnel.peer) == wire.transport()
             && tunnel.dialled_address().port() == wire.peer_port
-            && wire
-                .source
-                .is_none_or(|source| tunnel.local.is_some_and(|local| local.ip() == source))
+            && wire.source.is_none_or(|source| tunnel.local.is_some_and(|local| local.ip() == source))
     };
     wire.signalling != Signalling::Dial || tunnel.initiator == Initiator::Peer || has_ends()
 }
@@ -254,10 +240,5 @@ fn static_addresses(
     wire: &PseudowireConfig,
     peer: IpAddr,
 ) -> (Option<SocketAddr>, SocketAddr) {
-    dialler::tunnel_addresses(
-        config,
-        wire.source,
-        SocketAddr::new(peer, wire.peer_port),
-        wire.transport(),
-    )
+    dialler::tunnel_addresses(config, wire.source, SocketAddr::new(peer, wire.peer_port), wire.transport())
 }

@@ -45,26 +45,13 @@ pub fn check(shared: &ControlPlaneState) -> QuotaCheck {
 /// The traffic of a session on this node, plus what the other members have reported.
 pub fn usage(shared: &ControlPlaneState, ids: SessionIds, row: &SessionRow) -> Usage {
     let id = &row.acct_session_id;
-    let here = shared
-        .directory
-        .counted(ids, id)
-        .map(|totals| (&totals).into())
-        .unwrap_or_default();
-    bytes(
-        shared
-            .counters
-            .get()
-            .map_or(here, |counters| counters.preview(id, here)[1]),
-    )
+    let here = shared.directory.counted(ids, id).map(|totals| (&totals).into()).unwrap_or_default();
+    bytes(shared.counters.get().map_or(here, |counters| counters.preview(id, here)[1]))
 }
 
 /// Returns the session's accounting ID if its counters must be reported.
 fn check_session(shared: &ControlPlaneState, ids: SessionIds) -> Option<String> {
-    let limits = shared
-        .directory
-        .quotas()
-        .get(ids)
-        .filter(|it| !quota::is_throttled(it))?;
+    let limits = shared.directory.quotas().get(ids).filter(|it| !quota::is_throttled(it))?;
     let (counters, session) = (shared.counters.get()?, shared.directory.session(ids.0, ids.1)?);
     let (id, here) = (&session.row.acct_session_id, (&session.shared.totals()).into());
     let [recorded, current] = counters.preview(id, here).map(bytes);
@@ -74,16 +61,10 @@ fn check_session(shared: &ControlPlaneState, ids: SessionIds) -> Option<String> 
     // Assume that every member has as much unreported traffic as this one. That is no underestimate for the member
     // with the most, so at least that member reports once the limit is reached.
     let extrapolate = |recorded: u64, current: u64| {
-        recorded.saturating_add(
-            current
-                .saturating_sub(recorded)
-                .saturating_mul(MEMBERS_MAX as u64),
-        )
+        recorded.saturating_add(current.saturating_sub(recorded).saturating_mul(MEMBERS_MAX as u64))
     };
-    let possible = Usage {
-        up: extrapolate(recorded.up, current.up),
-        down: extrapolate(recorded.down, current.down),
-    };
+    let possible =
+        Usage { up: extrapolate(recorded.up, current.up), down: extrapolate(recorded.down, current.down) };
     (current != recorded && quota::used_up(&limits, possible).is_some()).then(|| {
         counters.count(id, here);
         id.clone()
@@ -91,8 +72,5 @@ fn check_session(shared: &ControlPlaneState, ids: SessionIds) -> Option<String> 
 }
 
 fn bytes(totals: TrafficTotals) -> Usage {
-    Usage {
-        up: totals.rx_octets,
-        down: totals.tx_octets,
-    }
+    Usage { up: totals.rx_octets, down: totals.tx_octets }
 }

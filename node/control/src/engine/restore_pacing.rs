@@ -67,30 +67,21 @@ mod tests {
 
     #[test]
     fn large_failover_is_restored_in_batches_and_delays_no_new_tunnel() {
-        let (mut queue, id) = (RestoreQueue::default(), |id| {
-            TunnelId::new(id).expect("nonzero ID")
-        });
+        let (mut queue, id) = (RestoreQueue::default(), |id| TunnelId::new(id).expect("nonzero ID"));
         let half = SESSIONS_PER_TURN / 2;
-        let at_once = [
-            (1, half),
-            (2, half),
-            (3, 9 * half),
-            (4, 1),
-            (5, 0),
-            (6, 1),
-            (7, half),
-        ]
-        .map(|(number, sessions)| {
-            let image = TunnelSnapshot {
-                row: Arc::default(),
-                sessions: vec![Arc::default(); sessions],
-                life: Life::new(1),
-                extensions: Default::default(),
-                resting: Vec::new(),
-                replaced: Vec::new(),
-            };
-            queue.offer(id(number), Box::new(image)).is_some()
-        });
+        let at_once = [(1, half), (2, half), (3, 9 * half), (4, 1), (5, 0), (6, 1), (7, half)].map(
+            |(number, sessions)| {
+                let image = TunnelSnapshot {
+                    row: Arc::default(),
+                    sessions: vec![Arc::default(); sessions],
+                    life: Life::new(1),
+                    extensions: Default::default(),
+                    resting: Vec::new(),
+                    replaced: Vec::new(),
+                };
+                queue.offer(id(number), Box::new(image)).is_some()
+            },
+        );
         assert_eq!(at_once, [true, true, false, false, true, false, false]);
         assert!(queue.take(id(6)).is_some());
         let turns = [(); 2].map(|()| Vec::from_iter(queue.take_due().iter().map(|(id, _)| id.get())));

@@ -52,10 +52,7 @@ pub(super) fn refresh_state(shard: &ShardContext) {
     if resumes || (outage.is_some() && outage != state.outage) {
         let (tunnels, restores) = (shard.tunnels.borrow(), shard.restores.borrow());
         for (index, tunnel) in (0..).zip(tunnels.iter().filter(|tunnel| !restores.is_waiting(**tunnel))) {
-            shard.set_timer(
-                TimerKey::Tunnel(*tunnel),
-                Some(now.monotonic + WAKE_SPACING * index),
-            );
+            shard.set_timer(TimerKey::Tunnel(*tunnel), Some(now.monotonic + WAKE_SPACING * index));
         }
     }
     if resumes {
@@ -86,20 +83,13 @@ fn is_riding(shard: &ShardContext) -> bool {
         return false;
     };
     let now = shard.shared.clock.since_boot();
-    now < until
-        && shard
-            .shared
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.fresh_until() <= now)
+    now < until && shard.shared.cluster.as_ref().is_some_and(|cluster| cluster.fresh_until() <= now)
 }
 
 fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool {
     let shared = &shard.shared;
-    let Some(facts) = shared
-        .directory
-        .tunnel(tunnel)
-        .filter(|facts| should_keep_alive(shared, tunnel, facts))
+    let Some(facts) =
+        shared.directory.tunnel(tunnel).filter(|facts| should_keep_alive(shared, tunnel, facts))
     else {
         return false;
     };
@@ -108,10 +98,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     let replies = match replies(shared, responder, tunnel, &facts, datagram) {
         Ok(replies) => replies,
         Err(why) => {
-            shared.metrics.add(
-                Counter::RideThroughOutOfRange,
-                u64::from(why == NoAckReason::OutOfRange),
-            );
+            shared.metrics.add(Counter::RideThroughOutOfRange, u64::from(why == NoAckReason::OutOfRange));
             return false;
         }
     };
@@ -125,12 +112,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
     trace_events::trace_discarded(shared, tunnel, datagram);
     for datagram in replies {
         let (local, peer) = (facts.local, facts.peer);
-        shard.emit(Output::Control {
-            tunnel: Some(tunnel),
-            local,
-            peer,
-            datagram,
-        });
+        shard.emit(Output::Control { tunnel: Some(tunnel), local, peer, datagram });
     }
     true
 }

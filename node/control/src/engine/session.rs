@@ -135,10 +135,7 @@ pub(super) fn start(
     proxy: Option<Box<Proxy>>,
     is_new: bool,
 ) {
-    let (start, mut starts) = (
-        SessionStartParams { row, proxy, is_new },
-        shard.starts.borrow_mut(),
-    );
+    let (start, mut starts) = (SessionStartParams { row, proxy, is_new }, shard.starts.borrow_mut());
     if starts.take(ids).is_none() && !shard.add_session(ids) {
         drop(starts);
         return restore(shard, ids, start);
@@ -148,16 +145,13 @@ pub(super) fn start(
         shard.shared.metrics.hit(Limit::Negotiations);
     }
     drop(starts);
-    at_once
-        .into_iter()
-        .for_each(|start| start_actor(shard, ids, start));
+    at_once.into_iter().for_each(|start| start_actor(shard, ids, start));
 }
 
 /// Starts the actors of the sessions whose turn it is.
 pub(super) fn start_due(shard: &ShardContext, now: Duration) {
     let due = shard.starts.borrow_mut().take_due(now, shard.commit_time.get());
-    due.into_iter()
-        .for_each(|(ids, start)| start_actor(shard, ids, start));
+    due.into_iter().for_each(|(ids, start)| start_actor(shard, ids, start));
 }
 
 pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: SessionStartParams) {
@@ -199,21 +193,13 @@ pub(super) fn send(shard: &ShardContext, (tunnel, session): SessionIds, frame: V
     // A valid lease does not prove ownership: a node that has lost this tunnel gets a new lease once it has
     // applied that loss, which may be before this actor is stopped.
     if shared.table.published().owns(tunnel) {
-        shard.emit(Output::Frame {
-            route,
-            frame,
-            fresh_until,
-        });
+        shard.emit(Output::Frame { route, frame, fresh_until });
     }
 }
 
 /// When this node's lease ends. `None` on a standalone node, which needs no lease.
 fn lease_end(shard: &ShardContext) -> Option<Duration> {
-    let cluster = shard
-        .shared
-        .cluster
-        .as_ref()
-        .filter(|_| !is_planted(Bug::StaleOwnerSpeaks))?;
+    let cluster = shard.shared.cluster.as_ref().filter(|_| !is_planted(Bug::StaleOwnerSpeaks))?;
     Some(cluster.fresh_until())
 }
 
@@ -253,11 +239,7 @@ impl SessionEngine {
             SessionInput::Frame(frame) => {
                 self.trace(|| SessionEvent::Came(&frame));
                 // If the frame was relayed, no packet thread of this node has seen it.
-                if let Some(shared) = self
-                    .shared
-                    .as_ref()
-                    .filter(|_| self.shard.shared.cluster.is_some())
-                {
+                if let Some(shared) = self.shared.as_ref().filter(|_| self.shard.shared.cluster.is_some()) {
                     shared.note_received(self.shard.now().monotonic.as_millis() as u64);
                 }
                 let on_error = self.shared.as_ref().filter(|_| mppe::is_decryption_error(&frame));
@@ -318,12 +300,9 @@ impl SessionEngine {
 
     /// The largest packet for the subscriber that this node may send, regardless of the subscriber's MRU.
     fn max_packet_size(&self) -> u16 {
-        let max_mtu = self
-            .path
-            .as_ref()
-            .map_or(inner_mtu::UNLIMITED, |(tunnel, overhead)| {
-                inner_mtu::inner_mtu(tunnel.path_mtu(), *overhead)
-            });
+        let max_mtu = self.path.as_ref().map_or(inner_mtu::UNLIMITED, |(tunnel, overhead)| {
+            inner_mtu::inner_mtu(tunnel.path_mtu(), *overhead)
+        });
         max_mtu.min(self.shard.shared.config.load().ppp.mtu)
     }
 
@@ -491,21 +470,17 @@ impl SessionEngine {
     fn request(&self, request: SessionRequest) {
         if let SessionRequest::Put { serial, row, .. } = &request {
             if is_planted(Bug::LeavingOpenNotCommitted) && !row.is_open() {
-                return self
-                    .shard
-                    .send_to_session(self.ids(), SessionCommand::Accepted(*serial));
+                return self.shard.send_to_session(self.ids(), SessionCommand::Accepted(*serial));
             }
             if is_planted(Bug::ConfigureAckEarly) && row.is_open() {
-                self.shard
-                    .send_to_session(self.ids(), SessionCommand::Accepted(*serial));
+                self.shard.send_to_session(self.ids(), SessionCommand::Accepted(*serial));
             }
         }
         self.send_to_tunnel(TunnelInput::Request(self.id, request));
     }
 
     fn wake_at(&self, deadline: Option<Duration>) {
-        self.shard
-            .set_timer(TimerKey::Session(self.tunnel, self.id), deadline);
+        self.shard.set_timer(TimerKey::Session(self.tunnel, self.id), deadline);
     }
 
     /// Sets the session's timer to `deadline`, or earlier if the expiry date must be checked first.

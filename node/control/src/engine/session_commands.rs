@@ -39,10 +39,7 @@ pub fn outcome(shared: &ControlPlaneState, order: &RemoteSessionCommand) -> Opti
     // If the row records the request's ID, the quota and the expiry date were committed with it and need no check.
     let limits = order.change.quota.filter(|_| order.change.order.is_none());
     let lacks_quota = limits.is_some_and(|limits| !limits.are_in(stored.as_deref()));
-    let date = order
-        .change
-        .expires_unix_s
-        .filter(|_| order.change.order.is_none());
+    let date = order.change.expires_unix_s.filter(|_| order.change.order.is_none());
     let lacks_date = date.is_some() && date != order.ids().and_then(|ids| shared.directory.expiry(ids));
     outcome.filter(|outcome| *outcome != RemoteCommandOutcome::Done || !(lacks_date || lacks_quota))
 }

@@ -166,11 +166,7 @@ impl SetupPacer {
     pub(super) fn note_tunnel(&mut self, now: Duration, commit_time: Duration) {
         if now >= self.period_ends {
             self.new_tunnels = 0;
-            let least = if now < self.busy_until {
-                TUNNEL_PERIOD_BUSY
-            } else {
-                ShardEngine::TURN
-            };
+            let least = if now < self.busy_until { TUNNEL_PERIOD_BUSY } else { ShardEngine::TURN };
             self.period_ends = now + commit_time.clamp(least, TUNNEL_PERIOD_MAX);
         }
         self.new_tunnels += 1;
@@ -212,9 +208,7 @@ impl SetupPacer {
         while let Some((_, ids)) = self.entered.pop_front_if(|(since, _)| *since + timeout <= now) {
             self.finish(ids);
         }
-        let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first())
-            .take(OPEN_PER_TURN)
-            .collect();
+        let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first()).take(OPEN_PER_TURN).collect();
         while self.window.len() < self.limits.negotiations
             && let Some(ids) = self.queue.pop_front()
         {
@@ -242,54 +236,32 @@ mod tests {
     const T0: Duration = Duration::ZERO;
 
     fn ids(number: usize) -> SessionIds {
-        TunnelId::new(1)
-            .zip(SessionId::new(number as u16))
-            .expect("nonzero ID")
+        TunnelId::new(1).zip(SessionId::new(number as u16)).expect("nonzero ID")
     }
 
     /// Offers sessions, and returns how many start immediately.
     fn offer(starts: &mut SetupPacer, row: SessionRow, numbers: impl Iterator<Item = usize>) -> usize {
         let row = Arc::new(row);
-        let start = || SessionStartParams {
-            row: row.clone(),
-            proxy: None,
-            is_new: true,
-        };
-        numbers
-            .filter_map(|number| starts.offer(T0, ids(number), start()))
-            .count()
+        let start = || SessionStartParams { row: row.clone(), proxy: None, is_new: true };
+        numbers.filter_map(|number| starts.offer(T0, ids(number), start())).count()
     }
 
     fn due(starts: &mut SetupPacer, now: Duration, commit_time: Duration) -> Vec<SessionIds> {
-        starts
-            .take_due(now, commit_time)
-            .into_iter()
-            .map(|(ids, _)| ids)
-            .collect()
+        starts.take_due(now, commit_time).into_iter().map(|(ids, _)| ids).collect()
     }
 
     #[test]
     fn calls_beyond_the_window_are_queued_in_fifo_order() {
         let mut starts = SetupPacer::default();
         assert_eq!(
-            offer(
-                &mut starts,
-                SessionRow::default(),
-                (1..=NEGOTIATIONS_MAX + 4).rev()
-            ),
+            offer(&mut starts, SessionRow::default(), (1..=NEGOTIATIONS_MAX + 4).rev()),
             NEGOTIATIONS_MAX
         );
         assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
         assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
         assert!(starts.take(ids(3)).is_some(), "the caller hangs up");
-        [100, 101]
-            .into_iter()
-            .for_each(|number| starts.finish(ids(number)));
-        assert_eq!(
-            offer(&mut starts, SessionRow::default(), 9_000..9_001),
-            0,
-            "calls start in order"
-        );
+        [100, 101].into_iter().for_each(|number| starts.finish(ids(number)));
+        assert_eq!(offer(&mut starts, SessionRow::default(), 9_000..9_001), 0, "calls start in order");
         assert_eq!(due(&mut starts, T0, T0), [4, 2].map(ids));
     }
 
@@ -306,10 +278,7 @@ mod tests {
         (0..NEW_TUNNELS_MIN).for_each(|_| starts.note_tunnel(T0, T0));
         assert!(!starts.admits_tunnel(T0));
         starts.update_limits(T0, BATCH_COMMANDS_MAX);
-        assert_eq!(
-            due(&mut starts, T0, T0).len(),
-            NEGOTIATIONS_MAX - NEGOTIATIONS_MIN
-        );
+        assert_eq!(due(&mut starts, T0, T0).len(), NEGOTIATIONS_MAX - NEGOTIATIONS_MIN);
         assert!(starts.admits_tunnel(T0));
         (1..=1_000).for_each(|number| starts.finish(ids(number)));
         assert_eq!(
@@ -320,10 +289,8 @@ mod tests {
 
     #[test]
     fn stuck_calls_free_their_setup_slot_sooner_on_an_idle_node() {
-        for (commit_time, timeout) in [
-            (T0, WINDOW_TIMEOUT_MIN),
-            (Duration::from_secs(9), WINDOW_TIMEOUT_MAX),
-        ] {
+        for (commit_time, timeout) in [(T0, WINDOW_TIMEOUT_MIN), (Duration::from_secs(9), WINDOW_TIMEOUT_MAX)]
+        {
             let mut starts = SetupPacer::default();
             offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
             assert!(due(&mut starts, timeout / 2, commit_time).is_empty());
@@ -368,11 +335,7 @@ mod tests {
             state: SessionState::Connected.into(),
             sequencing_required,
             ppp: Some(PppRow {
-                ncps: vec![NcpRow {
-                    protocol: 0x8021,
-                    open: true,
-                    ..NcpRow::default()
-                }],
+                ncps: vec![NcpRow { protocol: 0x8021, open: true, ..NcpRow::default() }],
                 ..PppRow::default()
             }),
             ..SessionRow::default()
@@ -381,9 +344,6 @@ mod tests {
         assert_eq!(offer(&mut starts, open(false), 1..=OPEN_PER_TURN + 2), 0);
         assert_eq!(offer(&mut starts, open(true), 9_000..9_001), 1);
         assert!(!starts.is_full() && starts.take(ids(7)).is_some());
-        assert_eq!(
-            [(); 3].map(|()| due(&mut starts, T0, T0).len()),
-            [OPEN_PER_TURN, 1, 0]
-        );
+        assert_eq!([(); 3].map(|()| due(&mut starts, T0, T0).len()), [OPEN_PER_TURN, 1, 0]);
     }
 }

@@ -24,11 +24,7 @@ pub struct StalePacketFilter {
 impl StalePacketFilter {
     /// Records that the thread is running. It must be called regularly, even while no packets arrive.
     pub fn note_running(&mut self, now: Duration) {
-        if self
-            .last_run
-            .replace(now)
-            .is_some_and(|ran| now >= ran + SETUP_MESSAGE_MAX_AGE)
-        {
+        if self.last_run.replace(now).is_some_and(|ran| now >= ran + SETUP_MESSAGE_MAX_AGE) {
             self.resumed = Some(now);
         }
     }
@@ -43,11 +39,7 @@ impl StalePacketFilter {
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
     pub fn is_stale(&mut self, now: Duration, packet: &InboundMessage, waiting: usize) -> bool {
         self.note_running(now);
-        if self
-            .resumed
-            .take()
-            .is_some_and(|resumed| now < resumed + SETUP_MESSAGE_MAX_AGE)
-        {
+        if self.resumed.take().is_some_and(|resumed| now < resumed + SETUP_MESSAGE_MAX_AGE) {
             (self.left, self.keeps_sccrqs) = (1 + waiting, false);
         }
         let is_old = self.left > 0;
@@ -89,29 +81,18 @@ mod tests {
     fn only_setup_packets_queued_during_a_stall_are_dropped() {
         let mut stale = StalePacketFilter::default();
         assert!(!is_stale(&mut stale, 5_000, CONFIGURE_REQUEST, 0));
-        assert!(
-            !is_stale(&mut stale, 5_900, CONFIGURE_REQUEST, 0),
-            "a short stall"
-        );
+        assert!(!is_stale(&mut stale, 5_900, CONFIGURE_REQUEST, 0), "a short stall");
         stale.note_running(Duration::from_secs(9));
         assert!(is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 2));
         assert!(!is_stale(&mut stale, 9_000, ECHO_REQUEST, 2));
         assert!(is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 1));
-        assert!(
-            !is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 0),
-            "it arrived later"
-        );
+        assert!(!is_stale(&mut stale, 9_000, CONFIGURE_REQUEST, 0), "it arrived later");
     }
 
     #[test]
     fn startup_always_drops_queued_ppp_setup_and_a_slow_startup_also_drops_sccrqs() {
         let address = ([192, 0, 2, 1], 1701).into();
-        let sccrq = InboundMessage::Control {
-            from: address,
-            to: address,
-            tunnel: 0,
-            datagram: Vec::new(),
-        };
+        let sccrq = InboundMessage::Control { from: address, to: address, tunnel: 0, datagram: Vec::new() };
         for (start_ms, is_slow) in [(900, false), (5_000, true)] {
             let (mut stale, now) = (StalePacketFilter::default(), Duration::from_millis(start_ms));
             stale.note_start(now, Duration::ZERO, 2);

@@ -46,19 +46,14 @@ impl ShardEngine {
 
     /// A shard without tunnels. They come from [`restore_tunnels`].
     pub fn new(context: Rc<ShardContext>) -> Self {
-        Self {
-            context,
-            stale: StalePacketFilter::default(),
-            of_tunnels: 0,
-        }
+        Self { context, stale: StalePacketFilter::default(), of_tunnels: 0 }
     }
 
     /// Must be called before the first input, with the number of queued packets. A starting process queues
     /// packets until the cluster confirms which tunnels it owns, which takes long without a quorum.
     pub fn note_start(&mut self, waiting: usize) {
         let shared = &self.context.shared;
-        self.stale
-            .note_start(shared.clock.since_boot(), shared.started, waiting);
+        self.stale.note_start(shared.clock.since_boot(), shared.started, waiting);
         // Tunnels can be restored before the first turn, and must not send if the node rides through.
         ride_through::refresh_state(&self.context);
     }
@@ -121,48 +116,31 @@ impl ShardEngine {
     pub fn handle_input(&mut self, input: ShardInput) {
         self.stale.note_running(self.context.shared.clock.since_boot());
         match input {
-            ShardInput::ChangeVerdict {
-                tunnel,
-                life,
-                revision,
-                refusal,
-            } => {
-                let verdict = TunnelInput::Verdict {
-                    life,
-                    revision,
-                    refusal,
-                };
+            ShardInput::ChangeVerdict { tunnel, life, revision, refusal } => {
+                let verdict = TunnelInput::Verdict { life, revision, refusal };
                 self.context.send_to_tunnel(tunnel, verdict);
             }
             ShardInput::RemovalVerdict { tunnel, refusal } => {
                 self.context.send_to_tunnel(tunnel, TunnelInput::Removed(refusal))
             }
-            ShardInput::Birth {
-                tunnel,
-                image,
-                refusal,
-            } => self.on_restore_result(tunnel, image, refusal),
+            ShardInput::Birth { tunnel, image, refusal } => self.on_restore_result(tunnel, image, refusal),
             ShardInput::Reclaim { tunnel } => tunnel::start_with_new_generation(&self.context, tunnel),
             ShardInput::GroupTaken { group } => self.on_group_taken(group),
             ShardInput::Replay { group } => self.replay(group),
             ShardInput::SessionBirth { tunnel, session, row } => match row {
-                Some(row) => self
-                    .context
-                    .send_to_session((tunnel, session), SessionInput::Recover(row)),
+                Some(row) => self.context.send_to_session((tunnel, session), SessionInput::Recover(row)),
                 None => session::stop(&self.context, tunnel, session),
             },
-            ShardInput::Replaced { tunnel, session } => self
-                .context
-                .send_to_tunnel(tunnel, TunnelCommand::ClearReplaced(session)),
-            ShardInput::Control { tunnel, datagram } => self
-                .context
-                .send_to_tunnel(tunnel, TunnelInput::Datagram(None, datagram)),
+            ShardInput::Replaced { tunnel, session } => {
+                self.context.send_to_tunnel(tunnel, TunnelCommand::ClearReplaced(session))
+            }
+            ShardInput::Control { tunnel, datagram } => {
+                self.context.send_to_tunnel(tunnel, TunnelInput::Datagram(None, datagram))
+            }
             ShardInput::Tunnel { tunnel, order } => self.on_tunnel_command(tunnel, order),
-            ShardInput::Session {
-                tunnel,
-                session,
-                order,
-            } => self.dispatch_session_command((tunnel, session), order),
+            ShardInput::Session { tunnel, session, order } => {
+                self.dispatch_session_command((tunnel, session), order)
+            }
             ShardInput::InjectPanic => panic!("injected into shard {}", self.context.index),
         }
     }
@@ -171,17 +149,14 @@ impl ShardEngine {
     /// so their tunnel ends them.
     fn dispatch_session_command(&self, ids: SessionIds, order: SessionCommand) {
         let is_served = || self.context.shared.directory.undecodable().serves(ids);
-        let clear = |why| {
-            self.context
-                .send_to_tunnel(ids.0, TunnelCommand::ClearUndecodable(ids.1, why))
-        };
+        let clear = |why| self.context.send_to_tunnel(ids.0, TunnelCommand::ClearUndecodable(ids.1, why));
         match order {
             SessionCommand::Close(why) if !is_served() => clear(why),
             // The subscriber is redialling, and must not be locked out by a session that does not work.
             SessionCommand::Probe if !is_served() => clear(Why::Replaced),
-            SessionCommand::Close(why) if self.is_ethernet(ids) => self
-                .context
-                .send_to_tunnel(ids.0, TunnelCommand::ClearCircuit(ids.1, why, "")),
+            SessionCommand::Close(why) if self.is_ethernet(ids) => {
+                self.context.send_to_tunnel(ids.0, TunnelCommand::ClearCircuit(ids.1, why, ""))
+            }
             order => self.context.send_to_session(ids, order),
         }
     }
@@ -225,30 +200,16 @@ impl ShardEngine {
     fn deliver(&self, packet: InboundMessage, relayed: bool) {
         match packet {
             InboundMessage::Relayed { .. } => {}
-            InboundMessage::Disconnect {
-                tunnel,
-                session: Some(session),
-            } => self.dispatch_session_command((tunnel, session), SessionCommand::administrative_end()),
-            InboundMessage::Disconnect {
-                tunnel,
-                session: None,
-            } => self
-                .context
-                .send_to_tunnel(tunnel, TunnelCommand::administrative_end()),
-            InboundMessage::Control {
-                tunnel: 0,
-                from,
-                to,
-                datagram,
-            } => {
+            InboundMessage::Disconnect { tunnel, session: Some(session) } => {
+                self.dispatch_session_command((tunnel, session), SessionCommand::administrative_end())
+            }
+            InboundMessage::Disconnect { tunnel, session: None } => {
+                self.context.send_to_tunnel(tunnel, TunnelCommand::administrative_end())
+            }
+            InboundMessage::Control { tunnel: 0, from, to, datagram } => {
                 accept::on_sccrq(&self.context, from, to, &datagram, relayed);
             }
-            InboundMessage::Control {
-                tunnel,
-                from,
-                datagram,
-                ..
-            } => {
+            InboundMessage::Control { tunnel, from, datagram, .. } => {
                 let Some(tunnel) = TunnelId::new(tunnel) else {
                     return;
                 };
@@ -258,14 +219,9 @@ impl ShardEngine {
                     return reclaim_tunnel(&self.context.shared, tunnel);
                 }
                 let input = TunnelInput::Datagram(Some(from), datagram);
-                self.context
-                    .emit(Output::Offer(ActorMessage::Tunnel(tunnel, input)));
+                self.context.emit(Output::Offer(ActorMessage::Tunnel(tunnel, input)));
             }
-            InboundMessage::Ppp {
-                tunnel,
-                session,
-                frame,
-            } => {
+            InboundMessage::Ppp { tunnel, session, frame } => {
                 if self.context.closing.borrow().contains(&tunnel) {
                     return;
                 }
@@ -277,25 +233,16 @@ impl ShardEngine {
                 let message = ActorMessage::Session((tunnel, session), SessionInput::Frame(frame));
                 self.context.emit(Output::Offer(message));
             }
-            InboundMessage::Mppe {
-                tunnel,
-                session,
-                request,
-            } => {
-                self.context
-                    .send_to_session((tunnel, session), SessionCommand::Checkpoint(request));
+            InboundMessage::Mppe { tunnel, session, request } => {
+                self.context.send_to_session((tunnel, session), SessionCommand::Checkpoint(request));
             }
-            InboundMessage::SequenceLow {
-                tunnel,
-                session,
-                reserved,
-            } if self.is_ethernet((tunnel, session)) => {
-                self.context
-                    .send_to_tunnel(tunnel, TunnelCommand::ReserveNumbers(session, reserved));
+            InboundMessage::SequenceLow { tunnel, session, reserved }
+                if self.is_ethernet((tunnel, session)) =>
+            {
+                self.context.send_to_tunnel(tunnel, TunnelCommand::ReserveNumbers(session, reserved));
             }
             InboundMessage::SequenceLow { tunnel, session, .. } => {
-                self.context
-                    .send_to_session((tunnel, session), SessionCommand::ReserveSequence);
+                self.context.send_to_session((tunnel, session), SessionCommand::ReserveSequence);
             }
         }
     }
@@ -306,10 +253,7 @@ impl ShardEngine {
         let facts = self.context.shared.directory.session(tunnel, session);
         // Tunnel switching: the next LNS sent this frame before the packet threads had linked the outbound
         // call to the subscriber's call.
-        if let Some((caller, _)) = facts
-            .as_ref()
-            .and_then(|facts| SessionKind::of(&facts.row).caller())
-        {
+        if let Some((caller, _)) = facts.as_ref().and_then(|facts| SessionKind::of(&facts.row).caller()) {
             // A Terminate-Request is only a copy of a forwarded frame, and the subscriber must not get it twice.
             if !is_terminate_request(&frame) {
                 session::send(&self.context, caller, frame);
@@ -322,8 +266,7 @@ impl ShardEngine {
             // Drop Echo-Replies. No actor awaits one yet, and replies to probes would trigger the restore of
             // all tunnels at once.
             if probe::EchoReply::parse(&frame).is_none() {
-                self.context
-                    .send_to_session((tunnel, session), SessionInput::Frame(frame));
+                self.context.send_to_session((tunnel, session), SessionInput::Frame(frame));
             }
             return;
         }
@@ -341,10 +284,7 @@ impl ShardEngine {
     fn on_group_taken(&self, group: Group) {
         let published = self.context.shared.table.published();
         if published.own_groups().any(|own| own == group) {
-            self.context
-                .taken_at
-                .borrow_mut()
-                .insert(group, self.context.now());
+            self.context.taken_at.borrow_mut().insert(group, self.context.now());
         } else if is_planted(Bug::EpochUnchecked) {
             return;
         } else {
@@ -352,11 +292,7 @@ impl ShardEngine {
         }
         let first = TunnelId::new((u16::from(group.get()) << 8).max(1)).expect("nonzero ID");
         let tunnels = self.context.tunnels.borrow();
-        let of_group: Vec<_> = tunnels
-            .range(first..)
-            .copied()
-            .take_while(|id| id.group() == group)
-            .collect();
+        let of_group: Vec<_> = tunnels.range(first..).copied().take_while(|id| id.group() == group).collect();
         drop(tunnels);
         for tunnel in of_group {
             tunnel::stop(&self.context, tunnel);
@@ -368,11 +304,7 @@ impl ShardEngine {
         let now = self.context.now().monotonic;
         let early = self.context.early.borrow_mut().take_group(now, group);
         for ((tunnel, session), frame) in early {
-            let packet = InboundMessage::Ppp {
-                tunnel,
-                session,
-                frame,
-            };
+            let packet = InboundMessage::Ppp { tunnel, session, frame };
             owner_relay::relay_to_owner(&self.context, tunnel, packet);
         }
     }
@@ -462,11 +394,6 @@ pub(super) fn reclaim_tunnel(shared: &ControlPlaneState, tunnel: TunnelId) {
     let Some(generation) = shared.new_life(tunnel) else {
         return;
     };
-    let command = Reclaim {
-        tunnel_id: u32::from(tunnel.get()),
-        life: generation.get(),
-    };
-    shared
-        .table
-        .propose(ProposalReplyTarget::Birth { tunnel, key: None }, command);
+    let command = Reclaim { tunnel_id: u32::from(tunnel.get()), life: generation.get() };
+    shared.table.propose(ProposalReplyTarget::Birth { tunnel, key: None }, command);
 }

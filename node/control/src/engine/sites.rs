@@ -206,17 +206,13 @@ pub fn why_not_dialled(
 ) -> Option<String> {
     if let Some(lac) = &site.lac {
         let Some(tunnel) = callable.current(shared, lac) else {
-            return Some(format!(
-                "no LAC of [[lac]] {lac} has a tunnel and announces Bearer Capabilities"
-            ));
+            return Some(format!("no LAC of [[lac]] {lac} has a tunnel and announces Bearer Capabilities"));
         };
         let refused = || shared.calls_refused(tunnel, lac).map(|why| why.text());
         return blocking_reason(shared, site).or_else(refused).map(str::to_owned);
     }
     shared.table.published().own_epoch(group_of_name(&site.name))?;
-    blocking_reason(shared, site)
-        .map(str::to_owned)
-        .or_else(|| unresolved(shared, site))
+    blocking_reason(shared, site).map(str::to_owned).or_else(|| unresolved(shared, site))
 }
 
 /// Closes the tunnel if it belongs to this shard and is not being closed already.
@@ -234,11 +230,7 @@ pub(super) fn runs_on_shard(shard: &ShardContext, tunnel: TunnelId) -> bool {
 
 /// Has a tunnel place the call to a site: an outgoing call if the site has a number, and otherwise an incoming call.
 pub(super) fn place_call(core: &mut Tunnel, now: Now, site: &SiteConfig) {
-    let stored = Site {
-        name: site.name.clone(),
-        wants_prefix: site.prefix,
-        delegated: None,
-    };
+    let stored = Site { name: site.name.clone(), wants_prefix: site.prefix, delegated: None };
     match &site.call_number {
         Some(number) => core.call_site(now, stored, number.as_bytes()),
         None => core.dial_out(now, stored, site.v3().as_ref()),
@@ -267,11 +259,7 @@ mod tests {
             })
             .collect();
         assert_eq!(tried, [all[0], all[1], all[2], all[0], all[1]]);
-        assert_eq!(
-            next_endpoint(&all[1..], Some(all[0])),
-            Some(all[1]),
-            "the last endpoint was removed"
-        );
+        assert_eq!(next_endpoint(&all[1..], Some(all[0])), Some(all[1]), "the last endpoint was removed");
         assert_eq!(next_endpoint(&[], Some(all[0])), None);
     }
 }

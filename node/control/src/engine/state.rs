@@ -132,18 +132,12 @@ impl UsersPoliciesAndPools {
 
     /// The usage of the IPv4 pools of all VRFs.
     pub fn pool_status(&self, now: Duration) -> Vec<PoolStatus> {
-        self.lock_pools()
-            .values()
-            .flat_map(|pools| pools.status(now))
-            .collect()
+        self.lock_pools().values().flat_map(|pools| pools.status(now)).collect()
     }
 
     /// The usage of the IPv6 pools of all VRFs.
     pub fn prefix_status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
-        self.lock_prefixes()
-            .values()
-            .flat_map(|pools| pools.status(now))
-            .collect()
+        self.lock_prefixes().values().flat_map(|pools| pools.status(now)).collect()
     }
 
     /// The unknown policy and filter names, locked.
@@ -195,9 +189,7 @@ impl ControlPlaneState {
     /// The time up to which the other nodes have reported their traffic counts; see
     /// [`ClusterView::traffic_reported_until`]. It must be read before the counters.
     pub fn traffic_reported_until(&self) -> Duration {
-        self.cluster
-            .as_ref()
-            .map_or(Duration::MAX, |cluster| cluster.traffic_reported_until())
+        self.cluster.as_ref().map_or(Duration::MAX, |cluster| cluster.traffic_reported_until())
     }
 
     /// Builds the state at process start, from the `table` loaded from disk. For `carries`, see
@@ -205,10 +197,9 @@ impl ControlPlaneState {
     pub fn new(handles: EngineHandles, table: &Table, carries: bool) -> Self {
         let (config, now) = (handles.config.load_full(), handles.clock.since_boot());
         let AddressPools { pools, prefixes } = build_pools(&config, handles.cluster.as_deref(), table, now);
-        handles.metrics.set_limit(
-            Limit::RideThroughReplies,
-            super::ride_through::REPLIES_PER_SECOND_MAX.into(),
-        );
+        handles
+            .metrics
+            .set_limit(Limit::RideThroughReplies, super::ride_through::REPLIES_PER_SECOND_MAX.into());
         let cluster_id = config.cluster.as_ref().map(|cluster| &cluster.id);
         let subscribers = UsersPoliciesAndPools {
             users: ArcSwap::from_pointee(LocalUsers::from_config(&config)),
@@ -268,10 +259,7 @@ impl ControlPlaneState {
 
     /// The wall clock and its time zone.
     pub fn wall_time(&self) -> WallTime {
-        WallTime {
-            unix_s: self.clock.unix().as_secs(),
-            zone: self.clock.zone(),
-        }
+        WallTime { unix_s: self.clock.unix().as_secs(), zone: self.clock.zone() }
     }
 
     /// Queues a command for a tunnel of any shard of this node.
@@ -281,11 +269,7 @@ impl ControlPlaneState {
 
     /// Queues a command for a session of any shard of this node.
     pub fn order_session(&self, (tunnel, session): SessionIds, order: SessionCommand) {
-        self.shard_of(tunnel).send(ShardInput::Session {
-            tunnel,
-            session,
-            order,
-        });
+        self.shard_of(tunnel).send(ShardInput::Session { tunnel, session, order });
     }
 
     /// Whether the node is being shut down.
@@ -299,9 +283,7 @@ impl ControlPlaneState {
             return known.clone();
         }
         let built = accept::link_config(&self.config.load(), profile);
-        self.subscribers
-            .link_configs
-            .insert(profile.to_owned(), built.clone());
+        self.subscribers.link_configs.insert(profile.to_owned(), built.clone());
         built
     }
 
@@ -318,20 +300,11 @@ impl ControlPlaneState {
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
             (Limit::OutsideNetworks, NON_POOL_NETWORKS_MAX),
-            (
-                Limit::SharedNetworks,
-                holdfast_cluster::limits::SHARED_NETWORKS_MAX,
-            ),
-            (
-                Limit::LinesPerAddress,
-                holdfast_cluster::limits::LINES_PER_ADDRESS_MAX,
-            ),
+            (Limit::SharedNetworks, holdfast_cluster::limits::SHARED_NETWORKS_MAX),
+            (Limit::LinesPerAddress, holdfast_cluster::limits::LINES_PER_ADDRESS_MAX),
             (Limit::TableEntries, SESSIONS_MAX),
             (Limit::TunnelIds, u16::MAX.into()),
-            (
-                Limit::AccountingOutbox,
-                outbox_max(self.table.published().version()),
-            ),
+            (Limit::AccountingOutbox, outbox_max(self.table.published().version())),
             (Limit::SessionsPerTunnel, l2tp.max_sessions_per_tunnel),
         ];
         for (limit, bound) in bounds {
@@ -378,15 +351,10 @@ fn build_pools(
 ) -> AddressPools {
     let (mut pools, mut prefixes) = (PerVrf::<Pools>::default(), PerVrf::default());
     if let Some(cluster) = cluster {
-        pools
-            .default
-            .set_isolation_wait(isolation::wait(cluster.isolation_limit()));
+        pools.default.set_isolation_wait(isolation::wait(cluster.isolation_limit()));
     }
     holdfast_aaa::vrf::configure_pools(config, &mut pools, &mut prefixes);
     pools.iter_mut().for_each(|(_, pools)| pools.seed(table, now));
     prefixes.iter_mut().for_each(|(_, pools)| pools.seed(table, now));
-    AddressPools {
-        pools: Arc::new(Mutex::new(pools)),
-        prefixes: Arc::new(Mutex::new(prefixes)),
-    }
+    AddressPools { pools: Arc::new(Mutex::new(pools)), prefixes: Arc::new(Mutex::new(prefixes)) }
 }

@@ -38,10 +38,7 @@ pub enum SessionEvent<'a> {
 impl SessionEvent<'_> {
     /// The event for the end of the PPP link.
     pub fn over(reason: &Reason) -> Self {
-        Self::Words(format!(
-            "PPP ended: {}",
-            disconnect_reasons::cause(reason.why(), &reason.detail)
-        ))
+        Self::Words(format!("PPP ended: {}", disconnect_reasons::cause(reason.why(), &reason.detail)))
     }
 
     /// The event for an accepted or rejected login.
@@ -56,10 +53,7 @@ impl SessionEvent<'_> {
 fn describe_grant(grant: &AuthorizedLogin) -> String {
     let networks = [grant.link_prefix, grant.delegated_prefix].into_iter().flatten();
     let address = grant.address.map(|address| address.to_string());
-    let mut what: Vec<String> = address
-        .into_iter()
-        .chain(networks.map(|net| net.to_string()))
-        .collect();
+    let mut what: Vec<String> = address.into_iter().chain(networks.map(|net| net.to_string())).collect();
     let policy = &grant.profile.service.policy;
     what.extend((!policy.is_empty()).then(|| format!("policy {policy}")));
     what.join(", ")
@@ -149,16 +143,9 @@ pub fn trace_packet(shared: &ControlPlaneState, copy: &CapturedPacket) {
         _ => protocol::IPV4,
     };
     let frame = frame::encode(protocol, &copy.packet);
-    let event = if copy.came {
-        SessionEvent::Came(&frame)
-    } else {
-        SessionEvent::Sent(&frame)
-    };
+    let event = if copy.came { SessionEvent::Came(&frame) } else { SessionEvent::Sent(&frame) };
     let subject = subscriber(shared, copy.session.0, &facts.row);
-    let line = TraceEvent {
-        at_us: copy.at_us,
-        ..line(shared, copy.session, &facts.row, &subject, &event)
-    };
+    let line = TraceEvent { at_us: copy.at_us, ..line(shared, copy.session, &facts.row, &subject, &event) };
     shared.table.published().tracer.tell_packet(&subject, &line);
 }
 
@@ -184,9 +171,7 @@ pub fn trace_control(shared: &ControlPlaneState, tunnel: TunnelId, inbound: bool
 pub(super) fn trace_discarded(shared: &ControlPlaneState, tunnel: TunnelId, datagram: &[u8]) {
     if shared.table.published().tracer.is_active() {
         let mut call = TracedControlMessage::read(datagram);
-        call.text = call
-            .text
-            .map(|text| text + " (acknowledged and discarded: no quorum)");
+        call.text = call.text.map(|text| text + " (acknowledged and discarded: no quorum)");
         trace_decoded_control(shared, tunnel, true, call);
     }
 }
@@ -198,16 +183,9 @@ fn trace_decoded_control(
     call: TracedControlMessage,
 ) {
     let Some(text) = call.text else { return };
-    let subject = TraceSubject {
-        calling_number: call.calling_number,
-        ..subject(shared, tunnel)
-    };
-    let line = TraceEvent {
-        came: inbound,
-        text,
-        datagram: call.datagram,
-        ..of_tunnel(shared, tunnel, &subject)
-    };
+    let subject = TraceSubject { calling_number: call.calling_number, ..subject(shared, tunnel) };
+    let line =
+        TraceEvent { came: inbound, text, datagram: call.datagram, ..of_tunnel(shared, tunnel, &subject) };
     shared.table.published().tracer.tell(&subject, &line);
 }
 
@@ -268,10 +246,7 @@ fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) ->
         calling_number: row.calling_number.clone(),
         address: address(row).map(IpAddr::V4),
         prefixes: prefixes_of_row(row),
-        vrf: row
-            .id()
-            .map(|session| shared.directory.vrfs().name((tunnel, session)))
-            .unwrap_or_default(),
+        vrf: row.id().map(|session| shared.directory.vrfs().name((tunnel, session))).unwrap_or_default(),
         ..subject(shared, tunnel)
     }
 }
@@ -279,9 +254,7 @@ fn subscriber(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) ->
 fn subject(shared: &ControlPlaneState, tunnel: TunnelId) -> TraceSubject {
     let facts = shared.directory.tunnel(tunnel);
     TraceSubject {
-        lac: facts
-            .as_ref()
-            .map_or_else(Vec::new, |facts| facts.host_name.to_vec()),
+        lac: facts.as_ref().map_or_else(Vec::new, |facts| facts.host_name.to_vec()),
         lac_address: facts.map(|facts| facts.peer.ip()),
         ..TraceSubject::default()
     }

@@ -175,10 +175,7 @@ fn stop_sessions(shard: &ShardContext, tunnel: TunnelId, is_removed: impl Fn(Ses
 /// once.
 pub(super) fn report_call_not_placed(shared: &ControlPlaneState, caller: &Caller, reason: Reason) {
     if let Some(ids) = caller.ids() {
-        let onwards = OutboundCallResult {
-            attempt: caller.attempt,
-            outcome: Err(Arc::new(reason)),
-        };
+        let onwards = OutboundCallResult { attempt: caller.attempt, outcome: Err(Arc::new(reason)) };
         shared.order_session(ids, SessionCommand::Onwards(Box::new(onwards)));
     }
 }
@@ -229,9 +226,7 @@ impl TunnelEngine {
                 });
             }
             TunnelInput::Verdict { life, .. } if self.generation != Some(life) => {}
-            TunnelInput::Verdict {
-                revision, refusal, ..
-            } => {
+            TunnelInput::Verdict { revision, refusal, .. } => {
                 self.run_without_limit_check(|core, now| core.handle_verdict(now, revision, refusal));
             }
             TunnelInput::Removed(refusal) => {
@@ -306,8 +301,7 @@ impl TunnelEngine {
     /// Wakes the actor at the core's deadline, or earlier for the audit.
     fn set_timer(&self, deadline: Option<Duration>) {
         let audit = self.audit.as_ref().map(|audit| audit.poll_timeout());
-        self.shard
-            .set_timer(TimerKey::Tunnel(self.id), deadline.into_iter().chain(audit).min());
+        self.shard.set_timer(TimerKey::Tunnel(self.id), deadline.into_iter().chain(audit).min());
     }
 
     fn v3_settings(&self) -> Option<holdfast_lns::tunnel::V3Settings> {
@@ -339,13 +333,7 @@ impl TunnelEngine {
             Command::ProposeRemoval => self.propose_removal(),
             Command::StartSession { session, row, proxy } => {
                 let begins = !self.negotiating.remove(&session);
-                match self
-                    .shard
-                    .shared
-                    .directory
-                    .undecodable()
-                    .serves((self.id, session))
-                {
+                match self.shard.shared.directory.undecodable().serves((self.id, session)) {
                     true => session::start(&self.shard, (self.id, session), row, proxy, begins),
                     false => session::stop(&self.shard, self.id, session),
                 }
@@ -355,8 +343,7 @@ impl TunnelEngine {
             Command::Skipped(messages) => self.on_skipped(messages),
             Command::Audit => self.start_audit(),
             Command::SessionAccepted { session, serial } => {
-                self.shard
-                    .send_to_session((self.id, session), SessionCommand::Accepted(serial));
+                self.shard.send_to_session((self.id, session), SessionCommand::Accepted(serial));
             }
             Command::NotBrought { caller, reason } => {
                 report_call_not_placed(&self.shard.shared, &caller, reason)
@@ -407,37 +394,20 @@ impl TunnelEngine {
             change.received = None;
         }
         let (generation, revision) = (Life::new(change.life), change.revision);
-        let reply = ProposalReplyTarget::Change {
-            tunnel: self.id,
-            life: generation,
-            revision,
-        };
+        let reply = ProposalReplyTarget::Change { tunnel: self.id, life: generation, revision };
         let command = ExtendedCommand::from(change).with_extensions(extensions);
         self.shard.shared.table.queue_proposal(reply, command);
         self.shard.proposals.update(|count| count + 1);
         if is_planted(Bug::OutputBeforeAcceptance) {
             let refusal = None;
-            self.shard.send_to_tunnel(
-                self.id,
-                TunnelInput::Verdict {
-                    life: generation,
-                    revision,
-                    refusal,
-                },
-            );
+            self.shard.send_to_tunnel(self.id, TunnelInput::Verdict { life: generation, revision, refusal });
         }
     }
 
     fn propose_removal(&self) {
         let generation = self.core.as_ref().map_or(0, |core| core.life().get());
-        let command = RemoveTunnel {
-            tunnel_id: u32::from(self.id.get()),
-            life: generation,
-        };
-        self.shard
-            .shared
-            .table
-            .propose(ProposalReplyTarget::Removal { tunnel: self.id }, command);
+        let command = RemoveTunnel { tunnel_id: u32::from(self.id.get()), life: generation };
+        self.shard.shared.table.propose(ProposalReplyTarget::Removal { tunnel: self.id }, command);
     }
 
     fn clear_replaced(&mut self, session: SessionId) {
@@ -471,8 +441,7 @@ impl TunnelEngine {
         let node = shared.clone();
         shared.table.query(move |table| {
             let row = session_row(table, tunnel, session);
-            node.shard_of(tunnel)
-                .send(ShardInput::SessionBirth { tunnel, session, row });
+            node.shard_of(tunnel).send(ShardInput::SessionBirth { tunnel, session, row });
         });
     }
 
@@ -567,9 +536,7 @@ impl TunnelEngine {
             }
             TunnelCommand::CallSite(name) => {
                 let config = self.shard.shared.config.load_full();
-                if let Some(site) = config
-                    .site(&name)
-                    .filter(|site| site.lac.as_ref() == Some(&self.profile))
+                if let Some(site) = config.site(&name).filter(|site| site.lac.as_ref() == Some(&self.profile))
                 {
                     self.run(|core, now| sites::place_call(core, now, site));
                 }

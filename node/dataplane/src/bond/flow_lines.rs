@@ -78,9 +78,7 @@ impl FlowLines {
         };
         let key = place.line.load(Relaxed);
         let mut line = lines.clone().find(|line| line.key == key).unwrap_or(fastest);
-        let bytes = place
-            .bytes
-            .fetch_add(if is_bulk { view.length as u32 } else { 0 }, Relaxed);
+        let bytes = place.bytes.fetch_add(if is_bulk { view.length as u32 } else { 0 }, Relaxed);
         if let age_ms @ REVIEW_MS.. = place.age_ms(now_ms) {
             let kbit_s = bytes / age_ms * 8;
             if line.is_full && kbit_s >= BULK_KBIT_S {
@@ -117,10 +115,7 @@ impl FlowLines {
 impl Place {
     /// Another thread's clock can be slightly ahead.
     fn age_ms(&self, now_ms: u32) -> u32 {
-        now_ms
-            .wrapping_sub(self.reviewed_ms.load(Relaxed))
-            .cast_signed()
-            .unsigned_abs()
+        now_ms.wrapping_sub(self.reviewed_ms.load(Relaxed)).cast_signed().unsigned_abs()
     }
 
     fn is_used(&self, now_ms: u32) -> bool {

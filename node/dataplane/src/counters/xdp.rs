@@ -24,8 +24,7 @@ impl XdpFlowSlot {
         let limit = self.limit.load(Relaxed);
         if limit as u32 != 0 {
             let rest = limit & !u64::from(RatePart::WHOLE.0);
-            self.limit
-                .store(rest | part.map_or(0, |part| part.0.into()), Relaxed);
+            self.limit.store(rest | part.map_or(0, |part| part.0.into()), Relaxed);
         }
     }
 
@@ -35,12 +34,7 @@ impl XdpFlowSlot {
         for (field, byte) in self.way.iter().zip(flow) {
             field.store(*byte, Relaxed);
         }
-        for (field, word) in self
-            .counted
-            .iter()
-            .chain([&self.until, &self.limit])
-            .zip(rest.as_chunks().0)
-        {
+        for (field, word) in self.counted.iter().chain([&self.until, &self.limit]).zip(rest.as_chunks().0) {
             field.store(u64::from_ne_bytes(*word), Relaxed);
         }
     }
@@ -90,13 +84,9 @@ impl XdpTotals {
 
 impl XdpCounters {
     pub(super) fn totals(&self) -> XdpTotals {
-        let earlier = self
-            .earlier
-            .as_ref()
-            .map(|earlier| earlier.retiring.iter().fold(earlier.ended, XdpTotals::plus));
-        self.current
-            .iter()
-            .fold(earlier.unwrap_or_default(), XdpTotals::plus)
+        let earlier =
+            self.earlier.as_ref().map(|earlier| earlier.retiring.iter().fold(earlier.ended, XdpTotals::plus));
+        self.current.iter().fold(earlier.unwrap_or_default(), XdpTotals::plus)
     }
 
     pub(super) fn begin(&mut self, slots: SessionXdpSlots) {
@@ -117,8 +107,7 @@ impl XdpCounters {
         let earlier = self.earlier.get_or_insert_default();
         earlier.ended = earlier.ended.plus(&slots);
         let ended = earlier.ended;
-        self.earlier
-            .take_if(|earlier| earlier.retiring.is_empty() && ended == XdpTotals::default());
+        self.earlier.take_if(|earlier| earlier.retiring.is_empty() && ended == XdpTotals::default());
         Some(ended.counts)
     }
 }
@@ -128,10 +117,8 @@ mod tests {
     use super::*;
 
     fn slots(packets: u64) -> SessionXdpSlots {
-        let slots = SessionXdpSlots {
-            directions: Box::leak(Box::default()),
-            policed: Box::leak(Box::default()),
-        };
+        let slots =
+            SessionXdpSlots { directions: Box::leak(Box::default()), policed: Box::leak(Box::default()) };
         slots.directions[1].counted[0].store(packets, Relaxed);
         slots.policed[0].store(2 * packets, Relaxed);
         slots
@@ -139,10 +126,7 @@ mod tests {
 
     #[test]
     fn totals_stay_exact_when_slots_are_released_in_any_order() {
-        let expected = XdpTotals {
-            counts: [0, 0, 12, 0],
-            policed: [24, 0],
-        };
+        let expected = XdpTotals { counts: [0, 0, 12, 0], policed: [24, 0] };
         for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
             let (mut fast, all) = (XdpCounters::default(), [0, 5, 7].map(slots));
             all.into_iter().for_each(|slots| fast.begin(slots));

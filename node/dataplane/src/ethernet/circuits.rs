@@ -60,12 +60,7 @@ pub struct EthernetPseudowireTable {
 impl EthernetPseudowire {
     /// Creates a pseudowire that is not attached yet.
     pub fn new(entry: EthernetPseudowireEntry) -> Self {
-        Self {
-            entry,
-            attached: None,
-            broadcasts: Default::default(),
-            requested_at: Duration::ZERO,
-        }
+        Self { entry, attached: None, broadcasts: Default::default(), requested_at: Duration::ZERO }
     }
 
     /// Returns whether this node may use the trunk for the pseudowire, provided that it holds a lease (the
@@ -185,10 +180,7 @@ impl EthernetPseudowireTable {
         let transport = header::transport(&from);
         let id = transport.session_id(datagram)?;
         // The IPv6 flow label and scope ID are not part of the peer's identity.
-        let by_id = self.fixed.get(&StaticPseudowireKey::Id(
-            SocketAddr::new(from.ip(), from.port()),
-            id,
-        ));
+        let by_id = self.fixed.get(&StaticPseudowireKey::Id(SocketAddr::new(from.ip(), from.port()), id));
         let keyed = || {
             self.fixed
                 .get(&StaticPseudowireKey::Keyed(from.ip(), to))
@@ -204,11 +196,7 @@ impl EthernetPseudowireTable {
                 let before = std::mem::replace(&mut known.entry, entry).fixed;
                 self.remove_static_key(ids, before);
             }
-            None => {
-                _ = self
-                    .by_session
-                    .insert(v3::session_id(ids), EthernetPseudowire::new(entry))
-            }
+            None => _ = self.by_session.insert(v3::session_id(ids), EthernetPseudowire::new(entry)),
         }
         if let Some(key) = key {
             self.fixed.entry(key).or_default().push(ids);
@@ -225,8 +213,7 @@ impl EthernetPseudowireTable {
         let attachment = &circuit.entry.attachment;
         let known = self.trunks.iter().position(|(name, _)| *name == attachment.trunk);
         let at = known.unwrap_or_else(|| {
-            self.trunks
-                .push((attachment.trunk.clone(), vec![None; SLOTS].into()));
+            self.trunks.push((attachment.trunk.clone(), vec![None; SLOTS].into()));
             self.trunks.len() - 1
         });
         let slot = &mut self.trunks[at].1[slot(attachment.vlan)];

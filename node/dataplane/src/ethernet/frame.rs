@@ -70,15 +70,10 @@ impl<'a> ReceivedFrame<'a> {
             return Ok(Self { bytes, split: None });
         }
         let network = payload_start(bytes);
-        let split = usize::from(offload.checksum_start)
-            .checked_sub(network)
-            .and_then(|start| {
-                let offload = VnetHeader {
-                    checksum_start: start as u16,
-                    ..*offload
-                };
-                GsoSplitLayout::new(&offload, bytes.get(network..)?).ok()
-            });
+        let split = usize::from(offload.checksum_start).checked_sub(network).and_then(|start| {
+            let offload = VnetHeader { checksum_start: start as u16, ..*offload };
+            GsoSplitLayout::new(&offload, bytes.get(network..)?).ok()
+        });
         let split = Some((network, split.ok_or(DropReason::TrunkOffload)?));
         Ok(Self { bytes, split })
     }
@@ -110,11 +105,8 @@ impl<'a> ReceivedFrame<'a> {
 /// Returns the offset of the payload, after all tags and the EtherType. It may be beyond the end of a
 /// truncated frame.
 pub fn payload_start(frame: &[u8]) -> usize {
-    let is_tag = |at: &usize| {
-        frame
-            .get(*at..at + 2)
-            .is_some_and(|kind| kind == CUSTOMER_TAG || kind == SERVICE_TAG)
-    };
+    let is_tag =
+        |at: &usize| frame.get(*at..at + 2).is_some_and(|kind| kind == CUSTOMER_TAG || kind == SERVICE_TAG);
     HEADER + TAG * (ADDRESSES..).step_by(TAG).take_while(is_tag).count()
 }
 
@@ -130,18 +122,13 @@ pub fn is_group(address: &[u8]) -> bool {
 
 /// Whether a switch would act on the frame itself: STP, LACP, LLDP and 802.1X, and Cisco's PVST+, CDP, VTP and DTP.
 pub fn is_link_control(frame: &[u8]) -> bool {
-    matches!(
-        frame,
-        [0x01, 0x80, 0xc2, 0, 0, 0..=0x0f, ..] | [0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcc | 0xcd, ..]
-    )
+    matches!(frame, [0x01, 0x80, 0xc2, 0, 0, 0..=0x0f, ..] | [0x01, 0x00, 0x0c, 0xcc, 0xcc, 0xcc | 0xcd, ..])
 }
 
 /// Writes the addresses of `frame`, then `tag`, then `frame[rest]`. Returns the length, or `None` if that does not fit.
 pub fn retag(frame: &[u8], rest: Range<usize>, tag: Option<Tag>, out: &mut [u8]) -> Option<usize> {
     let tag = tag.as_ref().map_or(&[][..], |tag| &tag.0);
-    let (addresses, out) = out
-        .get_mut(..ADDRESSES + tag.len() + rest.len())?
-        .split_at_mut(ADDRESSES);
+    let (addresses, out) = out.get_mut(..ADDRESSES + tag.len() + rest.len())?.split_at_mut(ADDRESSES);
     addresses.copy_from_slice(&frame[..ADDRESSES]);
     out[..tag.len()].copy_from_slice(tag);
     out[tag.len()..].copy_from_slice(&frame[rest]);
@@ -154,10 +141,7 @@ pub fn announcement(host: Mac, vlan: Option<Vlan>, out: &mut [u8]) -> usize {
     const RARP_REQUEST: [u8; 10] = [0x80, 0x35, 0, 1, 0x08, 0x00, 6, 4, 0, 3];
     let mut frame = [0; MIN_FRAME_LEN];
     let parts: [&[u8]; 6] = [&[0xff; 6], &host, &RARP_REQUEST, &host, &[0; 4], &host];
-    frame
-        .iter_mut()
-        .zip(parts.into_iter().flatten())
-        .for_each(|(to, byte)| *to = *byte);
+    frame.iter_mut().zip(parts.into_iter().flatten()).for_each(|(to, byte)| *to = *byte);
     let tag = vlan.map(|vlan| Tag::of(vlan, None));
     retag(&frame, ADDRESSES..MIN_FRAME_LEN, tag, out).expect("the buffer holds a minimum-size frame")
 }

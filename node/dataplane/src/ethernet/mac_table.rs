@@ -53,10 +53,8 @@ impl MacTable {
         }
         let is_free = |slot: &&AtomicU64| slot.load(Relaxed) == FREE;
         let is_idle = |slot: &&AtomicU64| age(slot.load(Relaxed), now) > AGE_IDLE_S;
-        let slot = self
-            .candidate_slots(key)
-            .find(is_free)
-            .or_else(|| self.candidate_slots(key).find(is_idle));
+        let slot =
+            self.candidate_slots(key).find(is_free).or_else(|| self.candidate_slots(key).find(is_idle));
         slot.inspect(|slot| self.set(slot, entry)).is_some()
     }
 
@@ -104,8 +102,7 @@ impl MacTable {
     }
 
     fn find(&self, key: u64) -> Option<&AtomicU64> {
-        self.candidate_slots(key)
-            .find(|slot| slot.load(Relaxed) & !u64::from(u16::MAX) == key)
+        self.candidate_slots(key).find(|slot| slot.load(Relaxed) & !u64::from(u16::MAX) == key)
     }
 
     /// Returns the slots in which `key` can be stored. A peer that chooses colliding addresses fills only its
@@ -135,9 +132,5 @@ fn second(now: Duration) -> u16 {
 /// Returns the entry's age in seconds, clamped at 0 because another thread's clock reading can be slightly
 /// later than `now`.
 fn age(entry: u64, now: Duration) -> u16 {
-    second(now)
-        .wrapping_sub(entry as u16)
-        .cast_signed()
-        .max(0)
-        .cast_unsigned()
+    second(now).wrapping_sub(entry as u16).cast_signed().max(0).cast_unsigned()
 }

@@ -13,19 +13,12 @@ use crate::{DropReason, ForwardingTable, TableUpdate, checksum};
 const NOW: Duration = Duration::from_secs(1_000);
 const HOST: Mac = [2, 0, 0, 0, 0, 1];
 const UNICAST: Mac = [2, 0, 0, 0, 0, 2];
-const POLICY: ShardSettings = ShardSettings {
-    shard: 0,
-    shards: SHARDS,
-    own_address: std::net::Ipv4Addr::UNSPECIFIED,
-    has_tun: true,
-};
+const POLICY: ShardSettings =
+    ShardSettings { shard: 0, shards: SHARDS, own_address: std::net::Ipv4Addr::UNSPECIFIED, has_tun: true };
 
 fn entry(vlan: u16, carries_tag: bool) -> EthernetPseudowireEntry {
     EthernetPseudowireEntry {
-        attachment: TrunkAttachment {
-            trunk: "trunk".into(),
-            vlan: Vlan::new(vlan),
-        },
+        attachment: TrunkAttachment { trunk: "trunk".into(), vlan: Vlan::new(vlan) },
         carries_tag,
         broadcast_rate: 3,
         link_control: false,
@@ -42,9 +35,7 @@ fn frame(to: Mac, tags: &[u8]) -> Vec<u8> {
 
 fn on_trunk(circuit: &mut EthernetPseudowire, frame: &[u8]) -> Result<Vec<u8>, DropReason> {
     let mut out = [0xee; 100];
-    circuit
-        .to_trunk(NOW, frame, &mut out)
-        .map(|length| out[..length].to_vec())
+    circuit.to_trunk(NOW, frame, &mut out).map(|length| out[..length].to_vec())
 }
 
 /// Adds session 10 of a tunnel, with a cookie of eight bytes `c0`.
@@ -55,19 +46,10 @@ fn add(
     circuit: EthernetPseudowireEntry,
 ) {
     let (mut carrier, mut owner) = (tunnel(id), session(id, 10, [10, 0, 0, id as u8]));
-    pseudowire(
-        &mut carrier,
-        &mut owner,
-        transport,
-        format(8, 0xc0, false),
-        Format::default(),
-    );
+    pseudowire(&mut carrier, &mut owner, transport, format(8, 0xc0, false), Format::default());
     owner.open = open;
     table.apply(TableUpdate::Tunnel(carrier));
-    table.apply(TableUpdate::Circuit(
-        (tunnel_id(id), session_id(10)),
-        Box::new(circuit),
-    ));
+    table.apply(TableUpdate::Circuit((tunnel_id(id), session_id(10)), Box::new(circuit)));
     table.apply(TableUpdate::Session(owner));
 }
 
@@ -90,10 +72,9 @@ fn classify_static_message(
             &mut message,
             1,
         )? {
-            UplinkAction::Ethernet {
-                session,
-                frame: range,
-            } if message[range.clone()] == frame(UNICAST, &[]) => {
+            UplinkAction::Ethernet { session, frame: range }
+                if message[range.clone()] == frame(UNICAST, &[]) =>
+            {
                 Ok(table.tunnel_of(table.session(session)).id.get())
             }
             UplinkAction::Drop(reason) => Err(reason),
@@ -107,27 +88,15 @@ fn v_02_a_short_frame_is_padded_and_one_without_a_header_is_dropped() {
     let mut circuit = EthernetPseudowire::new(entry(0, false));
     let short = &frame(UNICAST, &[])[..14];
     assert_eq!(on_trunk(&mut circuit, short), Ok([short, &[0; 46]].concat()));
-    assert_eq!(
-        on_trunk(&mut circuit, &short[..13]),
-        Err(DropReason::MalformedFrame)
-    );
-    assert_eq!(
-        on_trunk(&mut circuit, &[&UNICAST[..], &[0xff; 8]].concat()),
-        Err(DropReason::MalformedFrame)
-    );
+    assert_eq!(on_trunk(&mut circuit, &short[..13]), Err(DropReason::MalformedFrame));
+    assert_eq!(on_trunk(&mut circuit, &[&UNICAST[..], &[0xff; 8]].concat()), Err(DropReason::MalformedFrame));
 }
 
 #[test]
 fn v_43_no_frame_passes_before_the_session_is_open() {
     for (open, expected) in [
         (false, UplinkAction::Drop(DropReason::NotOpen)),
-        (
-            true,
-            UplinkAction::Ethernet {
-                session: 0,
-                frame: 16..76,
-            },
-        ),
+        (true, UplinkAction::Ethernet { session: 0, frame: 16..76 }),
     ] {
         let mut table = ForwardingTable::new(&[]);
         add(&mut table, 4, (Transport::Udp, open), entry(7, false));
@@ -138,37 +107,20 @@ fn v_43_no_frame_passes_before_the_session_is_open() {
             None,
             &frame([0xc0, 0x21, 1, 1, 0, 4], &[]),
         );
-        assert_eq!(
-            uplink::classify(&mut table, &POLICY, peer(), &mut message, 1),
-            expected
-        );
+        assert_eq!(uplink::classify(&mut table, &POLICY, peer(), &mut message, 1), expected);
     }
 }
 
 #[test]
 fn v_44_tags_from_the_peer_cannot_select_another_vlan() {
     let (theirs, ours) = ([0x81, 0, 0xa3, 0xe7], [0x81, 0, 0, 7]);
-    let (mut port, mut vlan) = (
-        EthernetPseudowire::new(entry(7, false)),
-        EthernetPseudowire::new(entry(7, true)),
-    );
-    assert_eq!(
-        on_trunk(&mut port, &frame(UNICAST, &[])),
-        Ok(frame(UNICAST, &ours))
-    );
-    assert_eq!(
-        on_trunk(&mut port, &frame(UNICAST, &theirs)),
-        Ok(frame(UNICAST, &[ours, theirs].concat()))
-    );
-    assert_eq!(
-        on_trunk(&mut vlan, &frame(UNICAST, &theirs)),
-        Ok(frame(UNICAST, &[0x81, 0, 0xa0, 7]))
-    );
+    let (mut port, mut vlan) =
+        (EthernetPseudowire::new(entry(7, false)), EthernetPseudowire::new(entry(7, true)));
+    assert_eq!(on_trunk(&mut port, &frame(UNICAST, &[])), Ok(frame(UNICAST, &ours)));
+    assert_eq!(on_trunk(&mut port, &frame(UNICAST, &theirs)), Ok(frame(UNICAST, &[ours, theirs].concat())));
+    assert_eq!(on_trunk(&mut vlan, &frame(UNICAST, &theirs)), Ok(frame(UNICAST, &[0x81, 0, 0xa0, 7])));
     for tags in [&[][..], &[0x88, 0xa8, 0, 9]] {
-        assert_eq!(
-            on_trunk(&mut vlan, &frame(UNICAST, tags)),
-            Err(DropReason::MalformedFrame)
-        );
+        assert_eq!(on_trunk(&mut vlan, &frame(UNICAST, tags)), Err(DropReason::MalformedFrame));
     }
     let to_peer = |vlan, carries_tag| {
         EthernetPseudowire::new(entry(vlan, carries_tag)).to_peer(NOW, &frame(UNICAST, &[]), Some(Tag(ours)))
@@ -181,39 +133,22 @@ fn v_44_tags_from_the_peer_cannot_select_another_vlan() {
 
 #[test]
 fn v_47_keyed_ipv6_accepts_any_session_id_and_either_cookie() {
-    let (mut table, from) = (
-        ForwardingTable::new(&[]),
-        "[2001:db8::1]:0".parse::<SocketAddr>().expect("valid address"),
-    );
+    let (mut table, from) =
+        (ForwardingTable::new(&[]), "[2001:db8::1]:0".parse::<SocketAddr>().expect("valid address"));
     let circuit = EthernetPseudowireEntry {
-        fixed: Some(StaticPseudowireKey::Keyed(
-            from.ip(),
-            "2001:db8::2".parse().expect("valid address"),
-        )),
+        fixed: Some(StaticPseudowireKey::Keyed(from.ip(), "2001:db8::2".parse().expect("valid address"))),
         previous_cookie: Some(format(8, 0xb0, false).cookie),
         ..entry(7, false)
     };
     add(&mut table, 5, (Transport::Ip, true), circuit);
-    assert_eq!(
-        classify_static_message(&mut table, from, "2001:db8::2", u32::MAX, 0xc0),
-        Some(Ok(5))
-    );
-    assert_eq!(
-        classify_static_message(&mut table, from, "2001:db8::2", 1, 0xb0),
-        Some(Ok(5))
-    );
+    assert_eq!(classify_static_message(&mut table, from, "2001:db8::2", u32::MAX, 0xc0), Some(Ok(5)));
+    assert_eq!(classify_static_message(&mut table, from, "2001:db8::2", 1, 0xb0), Some(Ok(5)));
     assert_eq!(
         classify_static_message(&mut table, from, "2001:db8::2", 1, 0xa0),
         Some(Err(DropReason::Cookie))
     );
-    assert_eq!(
-        classify_static_message(&mut table, from, "2001:db8::2", 0, 0xc0),
-        None
-    );
-    assert_eq!(
-        classify_static_message(&mut table, from, "2001:db8::3", 1, 0xc0),
-        None
-    );
+    assert_eq!(classify_static_message(&mut table, from, "2001:db8::2", 0, 0xc0), None);
+    assert_eq!(classify_static_message(&mut table, from, "2001:db8::3", 1, 0xc0), None);
 }
 
 #[test]
@@ -226,10 +161,7 @@ fn v_48_two_static_peers_may_use_the_same_session_id() {
             &mut table,
             id,
             (Transport::Udp, true),
-            EthernetPseudowireEntry {
-                fixed: Some(StaticPseudowireKey::Id(peer, 1)),
-                ..entry(id, false)
-            },
+            EthernetPseudowireEntry { fixed: Some(StaticPseudowireKey::Id(peer, 1)), ..entry(id, false) },
         );
     }
     assert_eq!(
@@ -246,22 +178,13 @@ fn v_48_two_static_peers_may_use_the_same_session_id() {
 #[test]
 fn broadcasts_are_limited_in_each_direction_and_bpdus_do_not_pass() {
     let (mut circuit, broadcast) = (EthernetPseudowire::new(entry(7, false)), frame([0xff; 6], &[]));
-    let passed = (0..10)
-        .filter(|_| on_trunk(&mut circuit, &broadcast).is_ok())
-        .count();
-    assert_eq!(
-        (passed, on_trunk(&mut circuit, &broadcast)),
-        (3, Err(DropReason::BroadcastRate))
-    );
+    let passed = (0..10).filter(|_| on_trunk(&mut circuit, &broadcast).is_ok()).count();
+    assert_eq!((passed, on_trunk(&mut circuit, &broadcast)), (3, Err(DropReason::BroadcastRate)));
     assert!(
         on_trunk(&mut circuit, &frame(UNICAST, &[])).is_ok()
             && circuit.to_peer(NOW, &broadcast, None).is_ok()
     );
-    assert!(
-        circuit
-            .to_trunk(NOW + Duration::from_secs(1), &broadcast, &mut [0; 100])
-            .is_ok()
-    );
+    assert!(circuit.to_trunk(NOW + Duration::from_secs(1), &broadcast, &mut [0; 100]).is_ok());
     let bpdu = frame([0x01, 0x80, 0xc2, 0, 0, 0], &[]);
     assert_eq!(circuit.to_peer(NOW, &bpdu, None), Err(DropReason::LinkControl));
     circuit.entry.link_control = true;
@@ -272,12 +195,8 @@ fn broadcasts_are_limited_in_each_direction_and_bpdus_do_not_pass() {
 fn only_an_attached_pseudowire_receives_frames_of_its_vlan() {
     let (mut table, ids) = (ForwardingTable::new(&[]), (tunnel_id(4), session_id(10)));
     add(&mut table, 4, (Transport::Udp, true), entry(7, false));
-    let tags = [
-        Some(Tag([0x81, 0, 0xe0, 7])),
-        Some(Tag([0x81, 0, 0, 8])),
-        Some(Tag([0x88, 0xa8, 0, 7])),
-        None,
-    ];
+    let tags =
+        [Some(Tag([0x81, 0, 0xe0, 7])), Some(Tag([0x81, 0, 0, 8])), Some(Tag([0x88, 0xa8, 0, 7])), None];
     let takes = |table: &ForwardingTable| tags.map(|tag| table.circuits().on_trunk("trunk", tag).is_some());
     assert_eq!(takes(&table), [false; 4]);
     table.apply(TableUpdate::Attach(ids, true));
@@ -291,17 +210,10 @@ fn only_an_attached_pseudowire_receives_frames_of_its_vlan() {
 
 #[test]
 fn mac_table_is_bounded_and_entries_expire() {
-    let (stations, mac) = (MacTable::new(256), |number: u16| {
-        [2, 0, 0, 0, (number >> 8) as u8, number as u8]
-    });
+    let (stations, mac) = (MacTable::new(256), |number: u16| [2, 0, 0, 0, (number >> 8) as u8, number as u8]);
     assert!((0..256).all(|number| stations.learn(mac(number), NOW)));
     assert!(stations.take_changed() && stations.learn(mac(0), NOW) && !stations.take_changed());
-    assert!(
-        (256..5_000)
-            .filter(|number| stations.learn(mac(*number), NOW))
-            .count()
-            <= 256
-    );
+    assert!((256..5_000).filter(|number| stations.learn(mac(*number), NOW)).count() <= 256);
     let later = NOW + Duration::from_secs(3_000);
     assert!(
         stations.learn(mac(9_999), later) && stations.learn(mac(9_998), later),
@@ -309,10 +221,7 @@ fn mac_table_is_bounded_and_entries_expire() {
     );
     stations.expire(later + Duration::from_secs(1_000));
     stations.forget(mac(9_998));
-    assert_eq!(
-        stations.from(0).map(|(_, mac)| mac).collect::<Vec<_>>(),
-        [mac(9_999)]
-    );
+    assert_eq!(stations.from(0).map(|(_, mac)| mac).collect::<Vec<_>>(), [mac(9_999)]);
 }
 
 #[test]
@@ -355,17 +264,8 @@ fn tagged_gro_frame_is_segmented_correctly() {
     assert_eq!(received.frames(), 2);
     for (number, payload) in [&b"012345"[..], b"6789"].into_iter().enumerate() {
         let mut out = [0; 100];
-        let length = received
-            .write(number, Some(Tag([0x81, 0, 0, 7])), &mut out)
-            .expect("packet fits");
-        assert_eq!(
-            (&out[12..22], &out[62..length]),
-            (&[&[0x81, 0, 0, 7][..], &inner].concat()[..], payload)
-        );
-        assert_eq!(
-            (pseudo(length - 42) + checksum::sum(&out[42..length])) % 0xffff,
-            0,
-            "the TCP checksum"
-        );
+        let length = received.write(number, Some(Tag([0x81, 0, 0, 7])), &mut out).expect("packet fits");
+        assert_eq!((&out[12..22], &out[62..length]), (&[&[0x81, 0, 0, 7][..], &inner].concat()[..], payload));
+        assert_eq!((pseudo(length - 42) + checksum::sum(&out[42..length])) % 0xffff, 0, "the TCP checksum");
     }
 }

@@ -74,9 +74,7 @@ impl PacketFields {
     /// Source and destination port.
     pub fn ports(&self) -> Option<(u16, u16)> {
         match self.transport {
-            TransportFields::Tcp {
-                source, destination, ..
-            }
+            TransportFields::Tcp { source, destination, .. }
             | TransportFields::Udp { source, destination } => Some((source, destination)),
             TransportFields::Elsewhere | TransportFields::Icmp(_) | TransportFields::Other => None,
         }
@@ -103,11 +101,7 @@ impl TransportLocation {
             let offset = usize::from(offset) * 8;
             return Some(Self { protocol, at, offset });
         }
-        let mut location = Self {
-            protocol,
-            at,
-            offset: 0,
-        };
+        let mut location = Self { protocol, at, offset: 0 };
         for _ in 0..=EXTENSIONS_MAX {
             let header = packet.get(location.at..view.length)?;
             let length = match (location.protocol, header) {
@@ -139,15 +133,10 @@ fn transport(location: &TransportLocation, packet: &[u8]) -> Option<TransportFie
     let header = packet.get(location.at..).unwrap_or_default();
     let port = |at: usize| Some(u16::from_be_bytes(*header.get(at..)?.first_chunk()?));
     Some(match location.protocol {
-        TCP => TransportFields::Tcp {
-            source: port(0)?,
-            destination: port(2)?,
-            flags: *header.get(TCP_FLAGS)?,
-        },
-        UDP => TransportFields::Udp {
-            source: port(0)?,
-            destination: port(2)?,
-        },
+        TCP => {
+            TransportFields::Tcp { source: port(0)?, destination: port(2)?, flags: *header.get(TCP_FLAGS)? }
+        }
+        UDP => TransportFields::Udp { source: port(0)?, destination: port(2)? },
         ICMP | ICMPV6 => TransportFields::Icmp(*header.first()?),
         _ => TransportFields::Other,
     })
@@ -198,30 +187,17 @@ mod tests {
     #[test]
     fn extracts_ports_tcp_flags_and_icmp_types() {
         let syn = flow(&tcp_v4()).expect("headers are complete");
-        let tcp = TransportFields::Tcp {
-            source: 4000,
-            destination: 80,
-            flags: 2,
-        };
-        assert_eq!(
-            (syn.protocol, syn.transport, syn.ports()),
-            (TCP, tcp, Some((4000, 80)))
-        );
+        let tcp = TransportFields::Tcp { source: 4000, destination: 80, flags: 2 };
+        assert_eq!((syn.protocol, syn.transport, syn.ports()), (TCP, tcp, Some((4000, 80))));
         let mut echo = Vec::new();
         PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
             .icmpv4_echo_request(1, 1)
             .write(&mut echo, &[])
             .expect("write to a Vec");
-        assert_eq!(
-            flow(&echo).map(|flow| flow.transport),
-            Some(TransportFields::Icmp(8))
-        );
+        assert_eq!(flow(&echo).map(|flow| flow.transport), Some(TransportFields::Icmp(8)));
         let mut other = tcp_v4();
         other[9] = 50;
-        assert_eq!(
-            flow(&other).map(|flow| (flow.protocol, flow.ports())),
-            Some((50, None))
-        );
+        assert_eq!(flow(&other).map(|flow| (flow.protocol, flow.ports())), Some((50, None)));
     }
 
     #[test]
@@ -231,26 +207,13 @@ mod tests {
         for extensions in [
             &[][..],
             &[(HOP_BY_HOP, hop)],
-            &[
-                (HOP_BY_HOP, hop),
-                (ROUTING, routing),
-                (AUTHENTICATION, authentication),
-            ],
+            &[(HOP_BY_HOP, hop), (ROUTING, routing), (AUTHENTICATION, authentication)],
             &[(DESTINATION, hop); EXTENSIONS_MAX],
         ] {
             let found = flow(&udp_with_extension_headers(extensions)).expect("headers are complete");
-            assert_eq!(
-                (found.protocol, found.ports()),
-                (UDP, Some((5, 53))),
-                "{extensions:?}"
-            );
+            assert_eq!((found.protocol, found.ports()), (UDP, Some((5, 53))), "{extensions:?}");
         }
-        assert_eq!(
-            flow(&udp_with_extension_headers(
-                &[(DESTINATION, hop); EXTENSIONS_MAX + 1]
-            )),
-            None
-        );
+        assert_eq!(flow(&udp_with_extension_headers(&[(DESTINATION, hop); EXTENSIONS_MAX + 1])), None);
         let mut cut = udp_with_extension_headers(&[(HOP_BY_HOP, hop)]);
         cut[41] = 200;
         assert_eq!(flow(&cut), None, "longer than the packet");
@@ -275,14 +238,8 @@ mod tests {
         for (offset, expected) in [(0, None), (185, Some(TransportFields::Elsewhere))] {
             let header =
                 Ipv6FragmentHeader::new(UDP.into(), offset.try_into().expect("thirteen bits"), true, 7);
-            let found = transport(&udp_with_extension_headers(&[(
-                FRAGMENT,
-                &header.to_bytes()[1..],
-            )]));
-            let first = TransportFields::Udp {
-                source: 5,
-                destination: 53,
-            };
+            let found = transport(&udp_with_extension_headers(&[(FRAGMENT, &header.to_bytes()[1..])]));
+            let first = TransportFields::Udp { source: 5, destination: 53 };
             assert_eq!(found, expected.or(Some(first)));
         }
     }

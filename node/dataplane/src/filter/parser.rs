@@ -40,25 +40,14 @@ impl FromStr for Rule {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut words = text.split_ascii_whitespace().peekable();
         let action = parse_keyword(&mut words, &[("permit", Action::Permit), ("deny", Action::Deny)])?;
-        let directions = [
-            ("in", Some(Direction::In)),
-            ("out", Some(Direction::Out)),
-            ("both", None),
-        ];
+        let directions = [("in", Some(Direction::In)), ("out", Some(Direction::Out)), ("both", None)];
         let direction = parse_keyword(&mut words, &directions)?;
         let protocol = protocol(words.next().unwrap_or_default())?;
         parse_keyword(&mut words, &[("from", ())])?;
         let from = parse_endpoint(&mut words, direction != Some(Direction::Out))?;
         parse_keyword(&mut words, &[("to", ())])?;
         let to = parse_endpoint(&mut words, direction == Some(Direction::Out))?;
-        let rule = Self {
-            action,
-            direction,
-            protocol,
-            from,
-            to,
-            options: options(&mut words)?,
-        };
+        let rule = Self { action, direction, protocol, from, to, options: options(&mut words)? };
         check_consistency(&rule)?;
         Ok(rule)
     }
@@ -88,13 +77,7 @@ fn protocol(word: &str) -> Result<Option<u8>, String> {
     let number = known.map(|(_, number)| *number).or_else(|| word.parse().ok());
     number.filter(|number| *number > 0).map(Some).ok_or_else(|| {
         let names: Vec<&str> = PROTOCOLS.iter().map(|(name, _)| *name).collect();
-        expected(
-            &format!(
-                "a protocol (ip for any, {} or a number from 1 to 255)",
-                names.join(", ")
-            ),
-            word,
-        )
+        expected(&format!("a protocol (ip for any, {} or a number from 1 to 255)", names.join(", ")), word)
     })
 }
 
@@ -124,16 +107,11 @@ fn net(word: &str) -> Result<IpNet, String> {
     if let Ok(address) = word.parse::<IpAddr>() {
         return Ok(address.into());
     }
-    let net: IpNet = word
-        .parse()
-        .map_err(|_| expected("any, assigned, an address or a prefix", word))?;
+    let net: IpNet = word.parse().map_err(|_| expected("any, assigned, an address or a prefix", word))?;
     if net.trunc() == net {
         Ok(net)
     } else {
-        Err(format!(
-            "has \"{word}\", which has host bits set; the prefix is \"{}\"",
-            net.trunc()
-        ))
+        Err(format!("has \"{word}\", which has host bits set; the prefix is \"{}\"", net.trunc()))
     }
 }
 
@@ -147,12 +125,8 @@ fn ranges<T: FromStr + PartialOrd + Copy>(
         (low <= high).then_some(low..=high)
     };
     let all: Option<Vec<_>> = word.split(',').map(range).collect();
-    all.map(Vec::into_boxed_slice).ok_or_else(|| {
-        expected(
-            &format!("{what}, a range (LOW-HIGH) or a list of these (\"A,B-C\")"),
-            word,
-        )
-    })
+    all.map(Vec::into_boxed_slice)
+        .ok_or_else(|| expected(&format!("{what}, a range (LOW-HIGH) or a list of these (\"A,B-C\")"), word))
 }
 
 fn options(words: &mut Words<'_>) -> Result<Options, String> {
@@ -164,10 +138,7 @@ fn options(words: &mut Words<'_>) -> Result<Options, String> {
             "frag" => options.fragment = true,
             "icmptypes" => options.icmp_types = ranges(words.next().unwrap_or_default(), "a type")?,
             other => {
-                return Err(expected(
-                    "established, setup, frag, icmptypes or the end of the rule",
-                    other,
-                ));
+                return Err(expected("established, setup, frag, icmptypes or the end of the rule", other));
             }
         }
     }
@@ -176,13 +147,7 @@ fn options(words: &mut Words<'_>) -> Result<Options, String> {
 
 /// Rejects a rule that no packet could ever match.
 fn check_consistency(rule: &Rule) -> Result<(), String> {
-    let Rule {
-        protocol,
-        from,
-        to,
-        options,
-        ..
-    } = rule;
+    let Rule { protocol, from, to, options, .. } = rule;
     let has = |needed: &[u8]| protocol.is_some_and(|protocol| needed.contains(&protocol));
     let needs = |used: bool, what: &str, needed: &[u8], names: &str| match used && !has(needed) {
         true => Err(format!("has {what}, which requires protocol {names}")),
@@ -192,12 +157,7 @@ fn check_consistency(rule: &Rule) -> Result<(), String> {
     needs(with_ports, "a port", &[TCP, UDP], "tcp or udp")?;
     needs(options.established, "established", &[TCP], "tcp")?;
     needs(options.setup, "setup", &[TCP], "tcp")?;
-    needs(
-        !options.icmp_types.is_empty(),
-        "icmptypes",
-        &[ICMP, ICMPV6],
-        "icmp or ipv6-icmp",
-    )?;
+    needs(!options.icmp_types.is_empty(), "icmptypes", &[ICMP, ICMPV6], "icmp or ipv6-icmp")?;
     let families: Vec<bool> = [from, to]
         .iter()
         .filter_map(|end| Some(end.net?.addr().is_ipv4()))
@@ -225,26 +185,17 @@ mod tests {
             action: Action::Permit,
             direction: Some(Direction::In),
             protocol: Some(TCP),
-            from: End {
-                ports: Box::new([1024..=65535]),
-                ..End::default()
-            },
+            from: End { ports: Box::new([1024..=65535]), ..End::default() },
             to: End {
                 net: Some("192.0.2.0/24".parse().expect("a prefix")),
                 except: false,
                 ports: Box::new([80..=80, 443..=443, 8000..=8080]),
             },
-            options: Options {
-                setup: true,
-                ..Options::default()
-            },
+            options: Options { setup: true, ..Options::default() },
         };
         assert_eq!(read, expected);
         let read = rule("deny both ipv6-icmp from any to !2001:db8::1 icmptypes 1-4,128");
-        assert_eq!(
-            (read.action, read.direction, read.protocol),
-            (Action::Deny, None, Some(ICMPV6))
-        );
+        assert_eq!((read.action, read.direction, read.protocol), (Action::Deny, None, Some(ICMPV6)));
         assert!(read.to.except && read.from == End::default());
         assert_eq!(*read.options.icmp_types, [1..=4, 128..=128]);
         assert_eq!(rule("permit out 47 from any to assigned").protocol, Some(47));
@@ -263,48 +214,21 @@ mod tests {
             ("permit in ip any to any", "\"from\""),
             ("permit in ip from any", "ends where \"to\""),
             ("permit in ip from any to", "ends where any, assigned"),
-            (
-                "permit in ip from any to assigned",
-                "\"assigned\" on the remote side",
-            ),
-            (
-                "permit out ip from assigned to any",
-                "\"assigned\" on the remote side",
-            ),
-            (
-                "permit in ip from any to 192.0.2.1/24",
-                "the prefix is \"192.0.2.0/24\"",
-            ),
-            (
-                "permit in ip from any to example.net",
-                "\"example.net\" where any",
-            ),
+            ("permit in ip from any to assigned", "\"assigned\" on the remote side"),
+            ("permit out ip from assigned to any", "\"assigned\" on the remote side"),
+            ("permit in ip from any to 192.0.2.1/24", "the prefix is \"192.0.2.0/24\""),
+            ("permit in ip from any to example.net", "\"example.net\" where any"),
             ("permit in ip from any to !any", "\"any\" where"),
             ("permit in tcp from any to any 80-", "a port, a range"),
             ("permit in tcp from any to any 90-80", "a port, a range"),
             ("permit in tcp from any to any 65536", "a port, a range"),
-            (
-                "permit in ip from any to any 80",
-                "a port, which requires protocol tcp or udp",
-            ),
-            (
-                "permit in udp from any to any setup",
-                "setup, which requires protocol tcp",
-            ),
-            (
-                "permit in udp from any to any established",
-                "established, which requires protocol tcp",
-            ),
-            (
-                "permit in tcp from any to any icmptypes 8",
-                "icmptypes, which requires protocol icmp",
-            ),
+            ("permit in ip from any to any 80", "a port, which requires protocol tcp or udp"),
+            ("permit in udp from any to any setup", "setup, which requires protocol tcp"),
+            ("permit in udp from any to any established", "established, which requires protocol tcp"),
+            ("permit in tcp from any to any icmptypes 8", "icmptypes, which requires protocol icmp"),
             ("permit in icmp from any to any icmptypes 256", "a type, a range"),
             ("permit in icmp from any to any icmptypes", "ends where a type"),
-            (
-                "permit in ip from any to any tcpflags syn",
-                "\"tcpflags\" where established",
-            ),
+            ("permit in ip from any to any tcpflags syn", "\"tcpflags\" where established"),
             ("permit in ip from 10.0.0.1 to 2001:db8::1", "mixes IPv4 and IPv6"),
             ("permit in icmp from any to 2001:db8::1", "mixes IPv4 and IPv6"),
             ("permit in ipv6-icmp from any to 192.0.2.1", "mixes IPv4 and IPv6"),

@@ -86,9 +86,7 @@ impl Redirect {
         let response = format!(
             "HTTP/1.1 302 Found\r\nLocation: {location}\r\nCache-Control: no-store\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
         );
-        Self {
-            response: response.into_bytes().into(),
-        }
+        Self { response: response.into_bytes().into() }
     }
 
     /// Writes the packet that answers a segment.
@@ -105,10 +103,7 @@ impl Redirect {
         };
         // SYN and FIN each consume one sequence number (RFC 9293 §3.4).
         let ends = u32::from(segment.flags & SYN != 0) + u32::from(segment.flags & FIN != 0);
-        let next = segment
-            .number
-            .wrapping_add(segment.payload.len() as u32)
-            .wrapping_add(ends);
+        let next = segment.number.wrapping_add(segment.payload.len() as u32).wrapping_add(ends);
         Some(PortalReplyInfo {
             length: write(segment, flags, (number, next), payload, out),
             redirects: !payload.is_empty(),
@@ -189,9 +184,9 @@ mod tests {
         let mut tcp = TcpHeader::new(4000, 80, 77, 1000);
         change(&mut tcp);
         let written = match v6 {
-            true => PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64)
-                .tcp_header(tcp)
-                .write(&mut packet, payload),
+            true => {
+                PacketBuilder::ipv6([0x20; 16], [0x2a; 16], 64).tcp_header(tcp).write(&mut packet, payload)
+            }
             false => PacketBuilder::ipv4([10, 0, 0, 1], [192, 0, 2, 9], 64)
                 .tcp_header(tcp)
                 .write(&mut packet, payload),
@@ -207,10 +202,7 @@ mod tests {
         let mut out = [0xee; MAX_ANSWER];
         let PortalReplyInfo { length, redirects } = Redirect::new(LOCATION).answer(&segment, &mut out)?;
         let back = IpHeaderView::parse(&out[..length]).expect("well formed");
-        assert_eq!(
-            (back.source, back.destination, back.length),
-            (view.destination, view.source, length)
-        );
+        assert_eq!((back.source, back.destination, back.length), (view.destination, view.source, length));
         let sliced = SlicedPacket::from_ip(&out[..length]).expect("well formed");
         let (Some(net), Some(TransportSlice::Tcp(tcp))) = (&sliced.net, &sliced.transport) else {
             panic!("no TCP")
@@ -242,11 +234,7 @@ mod tests {
                     (tcp.sequence_number, tcp.acknowledgment_number) = (78, acknowledged);
                 }
             };
-            assert_eq!(
-                reply_to(&segment(v6, then(false, first), &[])),
-                None,
-                "the handshake's end"
-            );
+            assert_eq!(reply_to(&segment(v6, then(false, first), &[])), None, "the handshake's end");
             let request = b"GET / HTTP/1.1\r\nHost: example.org\r\n\r\n";
             let (page, body) = reply_to(&segment(v6, then(false, first), request)).expect("an answer");
             assert!(page.fin && page.psh && page.ack);

@@ -81,11 +81,7 @@ impl Rule {
     /// conditions does not match it, which is harmless because the fragment is useless without the first one.
     pub fn fits(&self, direction: Direction, flow: &PacketFields) -> bool {
         let mirrored = self.direction.is_none() && direction == Direction::Out;
-        let (from, to) = if mirrored {
-            (&self.to, &self.from)
-        } else {
-            (&self.from, &self.to)
-        };
+        let (from, to) = if mirrored { (&self.to, &self.from) } else { (&self.from, &self.to) };
         self.direction.is_none_or(|own| own == direction)
             && self.protocol.is_none_or(|protocol| protocol == flow.protocol)
             && from.matches_address(flow.source)
@@ -152,11 +148,7 @@ mod tests {
     }
 
     fn tcp(source: u16, destination: u16, flags: u8) -> TransportFields {
-        TransportFields::Tcp {
-            source,
-            destination,
-            flags,
-        }
+        TransportFields::Tcp { source, destination, flags }
     }
 
     fn rule_matches(rule: &str, direction: Direction, flow: &PacketFields) -> bool {
@@ -187,27 +179,11 @@ mod tests {
             assert_eq!(rule_matches(rule, Direction::In, &connect), expected, "{rule}");
         }
         let answer = flow("192.0.2.1", SUBSCRIBER, TCP, tcp(443, 4000, SYN | ACK));
-        assert!(rule_matches(
-            "deny out tcp from any to any established",
-            Direction::Out,
-            &answer
-        ));
-        assert!(!rule_matches(
-            "deny out tcp from any to any setup",
-            Direction::Out,
-            &answer
-        ));
+        assert!(rule_matches("deny out tcp from any to any established", Direction::Out, &answer));
+        assert!(!rule_matches("deny out tcp from any to any setup", Direction::Out, &answer));
         let echo = flow(SUBSCRIBER, "192.0.2.1", ICMP, TransportFields::Icmp(8));
-        assert!(rule_matches(
-            "deny in icmp from any to any icmptypes 0,8",
-            Direction::In,
-            &echo
-        ));
-        assert!(!rule_matches(
-            "deny in icmp from any to any icmptypes 3-5",
-            Direction::In,
-            &echo
-        ));
+        assert!(rule_matches("deny in icmp from any to any icmptypes 0,8", Direction::In, &echo));
+        assert!(!rule_matches("deny in icmp from any to any icmptypes 3-5", Direction::In, &echo));
     }
 
     #[test]
@@ -219,10 +195,7 @@ mod tests {
         assert!(rule_matches(rule, Direction::In, &query) && rule_matches(rule, Direction::Out, &answers));
         assert!(!rule_matches(rule, Direction::Out, &query) && !rule_matches(rule, Direction::In, &answers));
         let other = flow("192.0.2.53", SUBSCRIBER, UDP, udp(54, 53));
-        assert!(
-            !rule_matches(rule, Direction::Out, &other),
-            "a port of the server's"
-        );
+        assert!(!rule_matches(rule, Direction::Out, &other), "a port of the server's");
     }
 
     #[test]

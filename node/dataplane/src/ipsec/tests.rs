@@ -54,12 +54,7 @@ fn open(table: &mut ForwardingTable, id: u16, peer: SocketAddr, ipsec: Option<Mo
 fn receive(table: &ForwardingTable, id: u16, from: SocketAddr, mark: u32, interface: u32) -> bool {
     let [high, low] = id.to_be_bytes();
     let zlb = [0xc8, 2, 0, 12, high, low, 0, 0, 0, 0, 0, 0];
-    admits(
-        table,
-        table.ipsec().arrival(from, LNS, mark, interface),
-        LNS,
-        &zlb,
-    )
+    admits(table, table.ipsec().arrival(from, LNS, mark, interface), LNS, &zlb)
 }
 
 fn egress(table: &ForwardingTable, id: u16, payload: PayloadKind) -> Option<(SocketAddr, IpsecPath)> {
@@ -81,10 +76,7 @@ fn sccrq_needs_the_ipsec_protection_of_the_first_matching_rule() {
         ("10.0.0.1", 0, ETHERNET, true),
     ] {
         let admitted = receive(&table, 0, at(from, 1701), mark, interface);
-        assert_eq!(
-            admitted, is_admitted,
-            "{from}, mark {mark}, interface {interface}"
-        );
+        assert_eq!(admitted, is_admitted, "{from}, mark {mark}, interface {interface}");
     }
 }
 
@@ -101,11 +93,7 @@ fn clients_behind_one_nat_each_use_their_own_sa() {
     }
     receive(&table, 4, at(NAT, 1701), 2, ETHERNET);
     let (_, via) = egress(&table, 4, PayloadKind::Data).unwrap();
-    assert_eq!(
-        via,
-        IpsecPath::Sa(number(1)),
-        "a neighbour cannot take the tunnel"
-    );
+    assert_eq!(via, IpsecPath::Sa(number(1)), "a neighbour cannot take the tunnel");
 }
 
 #[test]
@@ -113,12 +101,7 @@ fn ip_protocol_115_is_protected_only_in_routed_mode() {
     let table = table();
     let sccrq = [0, 0, 0, 0, 0xc8, 3, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
     let is_admitted = |ip, mark, interface| {
-        admits(
-            &table,
-            table.ipsec().arrival(at(ip, 0), LNS, mark, interface),
-            LNS,
-            &sccrq,
-        )
+        admits(&table, table.ipsec().arrival(at(ip, 0), LNS, mark, interface), LNS, &sccrq)
     };
     assert!(!is_admitted(NAT, 1, ETHERNET) && !is_admitted("203.0.113.7", 0, ETHERNET));
     assert!(is_admitted("203.0.113.7", 0, VTI));
@@ -146,16 +129,9 @@ fn a_routed_tunnel_uses_only_an_ipsec_interface() {
     let (mut table, lac) = (table(), at("203.0.113.1", 1701));
     open(&mut table, 4, lac, Some(Mode::Routed));
     assert!(receive(&table, 4, lac, 0, VTI) && !receive(&table, 4, lac, 0, ETHERNET));
-    for (route, expected) in [
-        (0, None),
-        (ETHERNET, None),
-        (VTI, Some(IpsecPath::Interface(number(VTI)))),
-    ] {
+    for (route, expected) in [(0, None), (ETHERNET, None), (VTI, Some(IpsecPath::Interface(number(VTI))))] {
         table.tunnel(4).unwrap().shared.set_channel(route);
-        assert_eq!(
-            egress(&table, 4, PayloadKind::Control).map(|(_, via)| via),
-            expected
-        );
+        assert_eq!(egress(&table, 4, PayloadKind::Control).map(|(_, via)| via), expected);
     }
     open(&mut table, 5, at("2001:db8::1", 1701), Some(Mode::Routed));
     table.tunnel(5).unwrap().shared.set_channel(VTI);
@@ -181,10 +157,7 @@ fn reply_to_an_ipsec_peer_without_a_tunnel_is_never_sent_in_clear_text() {
     let via = |peer| Some(table.ipsec().stray_egress(None, peer, PayloadKind::Control)?.1);
     assert_eq!(via(at(NAT, 4500)), Some(IpsecPath::Sa(number(1))));
     assert_eq!(via(at(NAT, 1701)), None);
-    assert_eq!(
-        via(at("203.0.113.1", 1701)),
-        Some(IpsecPath::Interface(number(VTI)))
-    );
+    assert_eq!(via(at("203.0.113.1", 1701)), Some(IpsecPath::Interface(number(VTI))));
     assert_eq!(via(at("10.0.0.1", 1701)), Some(IpsecPath::Plain));
 }
 

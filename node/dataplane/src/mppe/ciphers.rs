@@ -42,18 +42,13 @@ impl Ciphers {
 
     pub(crate) fn set_anchor(&mut self, group: Group, is_anchor: bool) {
         self.is_anchor[group.index()] = is_anchor;
-        self.by_group[group.index()]
-            .values_mut()
-            .for_each(Cipher::take_over);
+        self.by_group[group.index()].values_mut().for_each(Cipher::take_over);
     }
 
     pub(crate) fn put(&mut self, ids: SessionIds, stored: Option<&KeyCheckpoint>) {
         let ciphers = &mut self.by_group[ids.0.group().index()];
         match stored {
-            Some(stored) => ciphers
-                .entry(ids)
-                .or_insert_with(|| Cipher::new(*stored))
-                .follow(*stored),
+            Some(stored) => ciphers.entry(ids).or_insert_with(|| Cipher::new(*stored)).follow(*stored),
             None => _ = ciphers.remove(&ids),
         }
     }

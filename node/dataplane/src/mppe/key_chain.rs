@@ -28,11 +28,7 @@ pub struct KeyChain {
 impl KeyChain {
     /// The position before the first packet (RFC 3079 §3.3).
     pub fn new(start: &[u8; 16]) -> Self {
-        Self {
-            start: *start,
-            key: digest(start, start),
-            next: 0,
-        }
+        Self { start: *start, key: digest(start, start), next: 0 }
     }
 
     /// The number of the next packet.
@@ -81,11 +77,7 @@ impl KeyChain {
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (start, rest) = bytes.split_first_chunk()?;
         let (key, next) = rest.split_first_chunk()?;
-        Some(Self {
-            start: *start,
-            key: *key,
-            next: u64::from_be_bytes(next.try_into().ok()?),
-        })
+        Some(Self { start: *start, key: *key, next: u64::from_be_bytes(next.try_into().ok()?) })
     }
 }
 
@@ -120,10 +112,7 @@ mod tests {
     #[test]
     fn the_initial_key_is_that_of_rfc_3079_section_3_5_3() {
         let chain = KeyChain::new(&0x8b7c_dc14_9b99_3a1b_a118_cb15_3f56_dccb_u128.to_be_bytes());
-        assert_eq!(
-            u128::from_be_bytes(chain.key),
-            0x405c_b224_7a79_56e6_e211_007a_e27b_22d4
-        );
+        assert_eq!(u128::from_be_bytes(chain.key), 0x405c_b224_7a79_56e6_e211_007a_e27b_22d4);
         let mut message = *b"test message";
         rc4(&chain.key).apply_keystream(&mut message);
         assert_eq!(message, 0x8184_8317_df68_8462_72fb_5abe_u128.to_be_bytes()[4..]);

@@ -20,16 +20,10 @@ use crate::{DropReason, checksum};
 const FREE_STEPS: u64 = 8;
 
 /// The per-session limit: steps per millisecond, and the burst size. A step takes about a microsecond.
-const SESSION_SEARCH_LIMIT: KeySearchLimit = KeySearchLimit {
-    per_ms: 64,
-    most: 64 * COUNTS as i64,
-};
+const SESSION_SEARCH_LIMIT: KeySearchLimit = KeySearchLimit { per_ms: 64, most: 64 * COUNTS as i64 };
 
 /// The limit for all sessions of a packet thread together.
-const THREAD_SEARCH_LIMIT: KeySearchLimit = KeySearchLimit {
-    per_ms: 400,
-    most: COUNTS as i64,
-};
+const THREAD_SEARCH_LIMIT: KeySearchLimit = KeySearchLimit { per_ms: 400, most: COUNTS as i64 };
 
 /// The session's cost is divided by this factor if the steps lead to a valid packet, so that it keeps up
 /// under heavy loss.
@@ -121,17 +115,10 @@ impl Receiver {
             return Err(DropReason::Undecryptable);
         }
         let (mut tried, mut steps) = (self.position, gap.saturating_sub(FREE_STEPS));
-        let needed = if gap <= FREE_STEPS {
-            KeyMatchConfidence::Weak
-        } else {
-            KeyMatchConfidence::Strong
-        };
+        let needed = if gap <= FREE_STEPS { KeyMatchConfidence::Weak } else { KeyMatchConfidence::Strong };
         let mut is_valid = try_key(&mut tried, count, body, needed, &is_own);
         if !is_valid && may_search {
-            tried = self
-                .search
-                .filter(|search| search.next() > tried.next())
-                .unwrap_or(tried);
+            tried = self.search.filter(|search| search.next() > tried.next()).unwrap_or(tried);
             // Skip ahead. Otherwise the peer's next packet would be tried in the same wrong cycle of the
             // 12-bit count as its last one.
             tried.advance_to(tried.next() + COUNTS / 2);
@@ -162,10 +149,7 @@ impl Receiver {
 impl KeySearchBudget {
     fn allows(&mut self, now_ms: u64, limit: KeySearchLimit) -> bool {
         let elapsed = i64::try_from(now_ms.saturating_sub(self.at_ms)).unwrap_or(i64::MAX);
-        self.steps = self
-            .steps
-            .saturating_sub(elapsed.saturating_mul(limit.per_ms))
-            .max(0);
+        self.steps = self.steps.saturating_sub(elapsed.saturating_mul(limit.per_ms)).max(0);
         self.at_ms = now_ms;
         self.steps < limit.most
     }
@@ -221,7 +205,5 @@ fn ipv6_proof(packet: &[u8], length: usize, is_own: &impl Fn(IpAddr) -> bool) ->
     let stated = IPV6_HEADER + usize::from(u16::from_be_bytes([fixed[4], fixed[5]]));
     let source = Ipv6Addr::from(*fixed[8..].first_chunk::<16>()?);
     let is_own = matches!(source.to_bits() >> 64, LINK_LOCAL | 0) || is_own(source.into());
-    is_own
-        .then_some(KeyMatchConfidence::Strong)
-        .or((stated == length).then_some(KeyMatchConfidence::Weak))
+    is_own.then_some(KeyMatchConfidence::Strong).or((stated == length).then_some(KeyMatchConfidence::Weak))
 }

@@ -19,10 +19,7 @@ fn plaintext_packet(source: IpAddr) -> Vec<u8> {
         IpAddr::V6(source) => (0x57, PacketBuilder::ipv6(source.octets(), [0x20; 16], 64)),
     };
     let mut packet = vec![0, 0, 0, protocol];
-    builder
-        .udp(5, 5)
-        .write(&mut packet, &[7; 90])
-        .expect("write to a Vec");
+    builder.udp(5, 5).write(&mut packet, &[7; 90]).expect("write to a Vec");
     packet
 }
 
@@ -46,8 +43,7 @@ impl TestLink {
 
     fn receive(&mut self, packet: &mut [u8]) -> Result<(), DropReason> {
         let is_own = |source| source == IpAddr::from(SUBSCRIBER);
-        self.receiver
-            .decrypt(self.now_ms, &mut self.thread, packet, is_own)
+        self.receiver.decrypt(self.now_ms, &mut self.thread, packet, is_own)
     }
 
     /// The subscriber's next `lost` packets are lost, and the one after them arrives.
@@ -89,10 +85,8 @@ fn decrypts_ipv4_and_ipv6_across_gaps_and_count_wraparound() {
 
 #[test]
 fn large_coherency_count_jump_is_rejected_for_a_foreign_ipv6_source() {
-    let (mut line, foreign) = (
-        TestLink::new(),
-        plaintext_packet("2001:db8::1".parse().expect("valid address")),
-    );
+    let (mut line, foreign) =
+        (TestLink::new(), plaintext_packet("2001:db8::1".parse().expect("valid address")));
     assert_eq!(line.send(3, &foreign), Ok(()));
     assert_eq!(line.send(100, &foreign), Err(DropReason::Undecryptable));
     line.now_ms += 100;
@@ -107,14 +101,7 @@ fn late_replayed_and_malformed_packets_change_nothing() {
     assert_eq!(line.ping(0), Ok(()));
     assert_eq!(line.receive(&mut late.clone()), Err(DropReason::SequenceOld));
     line.now_ms += 60_000;
-    for packet in [
-        &late[..],
-        &[],
-        &[0x90],
-        &[0x90, 2],
-        &[0x90, 2, 0],
-        &[0x10, 2, 0, 0x21],
-    ] {
+    for packet in [&late[..], &[], &[0x90], &[0x90, 2], &[0x90, 2, 0], &[0x10, 2, 0, 0x21]] {
         assert_eq!(line.receive(&mut packet.to_vec()), Err(DropReason::Undecryptable));
     }
     assert_eq!(line.ping(0), Ok(()));
@@ -174,11 +161,7 @@ impl Cluster {
         self.now += REQUEST_INTERVAL;
         let request = self.nodes[self.owner].poll_request(self.now);
         if let Some(row) = request.and_then(|request| self.row.after(&request)) {
-            assert_eq!(
-                row.after(&request.expect("it has a row")),
-                None,
-                "a duplicate changes nothing"
-            );
+            assert_eq!(row.after(&request.expect("it has a row")), None, "a duplicate changes nothing");
             self.row = row;
             self.nodes.iter_mut().for_each(|node| node.follow(row));
         }

@@ -241,9 +241,7 @@ impl Coalescer {
         };
         // Otherwise use a free slot (NONE wraps to 0), or the slot of the oldest run.
         slots.clone().find(same_flow).unwrap_or_else(|| {
-            slots
-                .min_by_key(|at| self.open[*at].wrapping_add(1))
-                .expect("a bucket has slots")
+            slots.min_by_key(|at| self.open[*at].wrapping_add(1)).expect("a bucket has slots")
         })
     }
 
@@ -275,31 +273,19 @@ impl Coalescer {
 
     /// Adds a packet that cannot be coalesced.
     fn add_single(&mut self, at: Range<usize>) {
-        let layout = HeaderLayout {
-            kind: GsoType::Whole,
-            ip: 0,
-            headers: 0,
-        };
+        let layout = HeaderLayout { kind: GsoType::Whole, ip: 0, headers: 0 };
         self.start_run(at, CoalescingGroup::single(layout));
     }
 
     fn start_run(&mut self, at: Range<usize>, run: CoalescingGroup) {
         let piece = u16::try_from(self.pieces.len()).expect("piece count fits u16");
-        self.runs.push(CoalescingGroup {
-            first: piece,
-            last: piece,
-            ..run
-        });
+        self.runs.push(CoalescingGroup { first: piece, last: piece, ..run });
         self.push_piece(at);
     }
 
     fn push_piece(&mut self, location: Range<usize>) {
         let octet = |at| u32::try_from(at).expect("buffer offsets fit u32");
-        self.pieces.push(PacketSlice {
-            start: octet(location.start),
-            end: octet(location.end),
-            next: NONE,
-        });
+        self.pieces.push(PacketSlice { start: octet(location.start), end: octet(location.end), next: NONE });
     }
 }
 
@@ -440,9 +426,7 @@ impl CoalescingGroup {
 }
 
 fn length_field(length: usize) -> [u8; 2] {
-    u16::try_from(length)
-        .expect("a run's length fits the field")
-        .to_be_bytes()
+    u16::try_from(length).expect("a run's length fits the field").to_be_bytes()
 }
 
 fn word(octets: &[u8], at: usize) -> u16 {
@@ -476,11 +460,7 @@ pub fn classify_packet(packet: &[u8]) -> PacketClass {
 fn flow_v4(packet: &[u8]) -> Option<HeaderLayout> {
     let whole = ip::fragment_word(packet) == (false, 0);
     let plain = packet[0] == IPV4_PLAIN && whole && usize::from(word(packet, 2)) == packet.len();
-    if plain {
-        layout(packet, IPV4_HEADER, packet[9], GsoType::Tcp4)
-    } else {
-        None
-    }
+    if plain { layout(packet, IPV4_HEADER, packet[9], GsoType::Tcp4) } else { None }
 }
 
 fn flow_v6(packet: &[u8], protocol: u8) -> Option<HeaderLayout> {

@@ -141,11 +141,7 @@ fn parse_layout(header: &VnetHeader, packet: &[u8], view: &IpHeaderView) -> Opti
     let transport = usize::from(header.checksum_start);
     // Require `checksum_start` to point at the outermost transport header. The kernel also merges TCP inside
     // tunnels, and splitting that would leave wrong lengths in the inner headers.
-    let upper = if ipv4 {
-        Some((view.protocol, view.header))
-    } else {
-        ip::upper_layer(packet, view)
-    };
+    let upper = if ipv4 { Some((view.protocol, view.header)) } else { ip::upper_layer(packet, view) };
     let follows = upper == Some((if udp { UDP } else { TCP }, transport));
     let fragment = ipv4 && ip::fragment_word(packet) != (false, 0);
     let checksum = usize::from(header.checksum_offset);
@@ -182,9 +178,7 @@ pub fn finish_checksum(header: &VnetHeader, packet: &mut [u8]) -> Result<(), Dro
     let offset = usize::from(header.checksum_offset);
     let summed = packet.get_mut(start..).ok_or(DropReason::MalformedIp)?;
     let sum = checksum::sum(summed);
-    let field = summed
-        .get_mut(offset..offset + 2)
-        .ok_or(DropReason::MalformedIp)?;
+    let field = summed.get_mut(offset..offset + 2).ok_or(DropReason::MalformedIp)?;
     field.copy_from_slice(&inverted(sum, offset == UDP_CHECKSUM).to_be_bytes());
     Ok(())
 }

@@ -79,12 +79,7 @@ impl VnetHeader {
         let mut octets = [0; VNET_HEADER];
         octets[0] = if self.needs_checksum { NEEDS_CHECKSUM } else { 0 };
         octets[1] = if self.ecn { kind | GSO_ECN } else { kind };
-        let words = [
-            self.header_length,
-            self.segment,
-            self.checksum_start,
-            self.checksum_offset,
-        ];
+        let words = [self.header_length, self.segment, self.checksum_start, self.checksum_offset];
         for (word, field) in words.iter().zip(octets[2..].chunks_exact_mut(2)) {
             field.copy_from_slice(&word.to_ne_bytes());
         }
@@ -114,10 +109,7 @@ mod tests {
         assert_eq!(VnetHeader::decode(header.encode()), Some(header));
         assert_eq!(VnetHeader::default().encode(), [0; VNET_HEADER]);
         for kind in [GsoType::Whole, GsoType::Tcp6, GsoType::Udp] {
-            let header = VnetHeader {
-                kind,
-                ..VnetHeader::default()
-            };
+            let header = VnetHeader { kind, ..VnetHeader::default() };
             assert_eq!(VnetHeader::decode(header.encode()), Some(header));
         }
     }

@@ -186,10 +186,7 @@ impl LineProber {
     /// Excludes the unanswered probes from the loss statistics, because their replies may get lost inside the
     /// cluster.
     pub fn exclude_probes_from_loss(&mut self) {
-        let awaited = self
-            .probes
-            .iter_mut()
-            .filter(|probe| probe.outcome == ProbeStatus::Pending);
+        let awaited = self.probes.iter_mut().filter(|probe| probe.outcome == ProbeStatus::Pending);
         awaited.for_each(|probe| probe.outcome = ProbeStatus::Excluded);
     }
 
@@ -203,10 +200,7 @@ impl LineProber {
         if probe.is_outdated {
             return self.classifier.record_outdated(is_lost);
         }
-        meter.note_outcomes(
-            self.classifier.record(is_lost, plan.interval_s),
-            self.classifier.echoes(),
-        );
+        meter.note_outcomes(self.classifier.record(is_lost, plan.interval_s), self.classifier.echoes());
         if self.classifier.period_s() != period {
             self.probes.iter_mut().for_each(|probe| probe.is_outdated = true);
         }

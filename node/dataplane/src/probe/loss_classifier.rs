@@ -165,11 +165,7 @@ impl LossClassifier {
         };
         if is_suspect {
             self.begin_trial(window, lost, interval_s);
-            self.rest = if self.rest == 0 {
-                TRIAL_GAP_FIRST
-            } else {
-                TRIAL_GAP_LATER
-            };
+            self.rest = if self.rest == 0 { TRIAL_GAP_FIRST } else { TRIAL_GAP_LATER };
         } else {
             self.rest = self.rest.max(TRIAL_GAP_FIRST);
         }
@@ -194,17 +190,11 @@ impl LossClassifier {
         match (is_lost, needed, grace) {
             (true, _, 0) => self.enter(ClassifierPhase::Watching),
             (true, needed, grace) => {
-                self.phase = ClassifierPhase::Trial {
-                    needed,
-                    grace: grace - 1,
-                };
+                self.phase = ClassifierPhase::Trial { needed, grace: grace - 1 };
             }
             (false, 1, _) => self.enter(ClassifierPhase::Confirming),
             (false, needed, _) => {
-                self.phase = ClassifierPhase::Trial {
-                    needed: needed - 1,
-                    grace: 0,
-                };
+                self.phase = ClassifierPhase::Trial { needed: needed - 1, grace: 0 };
             }
         }
     }

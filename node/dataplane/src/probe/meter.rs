@@ -74,18 +74,14 @@ impl LineQualityMeter {
     }
 
     pub(super) fn note_reply(&self, round_trip_us: u32) {
-        for (extreme, new) in [
-            (&self.shortest_us, !round_trip_us),
-            (&self.longest_us, round_trip_us),
-        ] {
+        for (extreme, new) in [(&self.shortest_us, !round_trip_us), (&self.longest_us, round_trip_us)] {
             // A load costs far less than an update.
             if new > extreme.load(Relaxed) {
                 extreme.fetch_max(new, Relaxed);
             }
         }
         self.replies.fetch_add(REPLY + u64::from(round_trip_us), Relaxed);
-        self.latest_ms
-            .store(round_trip_us.div_ceil(1_000).min(u8::MAX.into()) as u8, Relaxed);
+        self.latest_ms.store(round_trip_us.div_ceil(1_000).min(u8::MAX.into()) as u8, Relaxed);
     }
 
     /// The latest round-trip time since the last call, up to 255 ms.
@@ -94,10 +90,7 @@ impl LineQualityMeter {
     }
 
     pub(super) fn note_outcomes(&self, outcomes: ProbeLossCounts, echoes: EchoBehaviour) {
-        self.outcomes.fetch_add(
-            u64::from(outcomes.probes) << 32 | u64::from(outcomes.lost),
-            Relaxed,
-        );
+        self.outcomes.fetch_add(u64::from(outcomes.probes) << 32 | u64::from(outcomes.lost), Relaxed);
         self.echoes.store(echoes as u8, Relaxed);
     }
 
@@ -128,17 +121,9 @@ impl LineQualityMeter {
     /// call this.
     pub fn remember(&self, reading: &LineQualitySample, seconds: u64) {
         let weight = TREND_S / (TREND_S + seconds as f32);
-        let new = [
-            reading.probes,
-            reading.lost,
-            reading.replies,
-            reading.round_trip_sum_us,
-        ];
+        let new = [reading.probes, reading.lost, reading.replies, reading.round_trip_sum_us];
         for (sum, new) in self.trend.iter().zip(new) {
-            sum.store(
-                (f32::from_bits(sum.load(Relaxed)) * weight + new as f32).to_bits(),
-                Relaxed,
-            );
+            sum.store((f32::from_bits(sum.load(Relaxed)) * weight + new as f32).to_bits(), Relaxed);
         }
     }
 
@@ -157,10 +142,7 @@ impl LineQualityMeter {
         let (replies, round_trip_sum_us) = (timed / REPLY, timed % REPLY);
         // A reply that arrives between these reads has its extremes in one reading and its sum in the other.
         let extremes = round_trip_sum_us.checked_div(replies).map(|mean| {
-            let (shortest, longest) = (
-                !self.shortest_us.swap(0, Relaxed),
-                self.longest_us.swap(0, Relaxed),
-            );
+            let (shortest, longest) = (!self.shortest_us.swap(0, Relaxed), self.longest_us.swap(0, Relaxed));
             (mean.min(shortest.into()), mean.max(longest.into()))
         });
         let (round_trip_min_us, round_trip_max_us) = extremes.unwrap_or_default();
@@ -172,11 +154,8 @@ impl LineQualityMeter {
             round_trip_sum_us,
             round_trip_min_us,
             round_trip_max_us,
-            echoes: [
-                EchoBehaviour::Normal,
-                EchoBehaviour::Ignored,
-                EchoBehaviour::RateLimited,
-            ][usize::from(self.echoes.swap(0, Relaxed))],
+            echoes: [EchoBehaviour::Normal, EchoBehaviour::Ignored, EchoBehaviour::RateLimited]
+                [usize::from(self.echoes.swap(0, Relaxed))],
             bytes: [more(0, totals.sent_octets), more(1, totals.received_octets)],
             packets: [more(2, totals.sent_packets), more(3, totals.received_packets)],
             drops: [

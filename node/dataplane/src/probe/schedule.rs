@@ -30,19 +30,12 @@ pub struct ProbeSchedule {
 impl ProbeSchedule {
     /// `now` is the time since boot.
     pub fn new(now: Duration) -> Self {
-        Self {
-            lines: BTreeMap::new(),
-            tick: tick(now),
-            next_ids: 0,
-            quiet_until: 0,
-        }
+        Self { lines: BTreeMap::new(), tick: tick(now), next_ids: 0, quiet_until: 0 }
     }
 
     /// Adds a line, unless it is known.
     pub fn add(&mut self, ids: SessionIds) {
-        self.lines
-            .entry(key(ids))
-            .or_insert_with(|| LineProber::new(hash(ids) as u16));
+        self.lines.entry(key(ids)).or_insert_with(|| LineProber::new(hash(ids) as u16));
         self.quiet_until = 0;
     }
 
@@ -77,20 +70,13 @@ impl ProbeSchedule {
         std::array::from_fn(|_| {
             let (key, line) = slot.next()?;
             self.next_ids = (key & u64::from(u32::MAX)) + 1;
-            Some((
-                (TunnelId::new((key >> 16) as u16)?, SessionId::new(*key as u16)?),
-                line,
-            ))
+            Some(((TunnelId::new((key >> 16) as u16)?, SessionId::new(*key as u16)?), line))
         })
     }
 
     /// How long the thread may sleep, in whole milliseconds.
     pub fn wait(&self, now: Duration) -> Duration {
-        Duration::from_millis(
-            self.quiet_until
-                .saturating_mul(SLOT_MS)
-                .saturating_sub(now.as_millis() as u64),
-        )
+        Duration::from_millis(self.quiet_until.saturating_mul(SLOT_MS).saturating_sub(now.as_millis() as u64))
     }
 
     /// After a stall: skips the visits that were missed, and forgets all probes in flight.
@@ -109,11 +95,7 @@ impl ProbeSchedule {
         let (second, slot) = (self.tick - self.tick % SLOTS, self.tick % SLOTS);
         match self.lines.range((slot << 32) + self.next_ids..).next() {
             Some((key, _)) => Some((second + (key >> 32), *key)),
-            None => self
-                .lines
-                .keys()
-                .next()
-                .map(|key| (second + SLOTS + (key >> 32), *key)),
+            None => self.lines.keys().next().map(|key| (second + SLOTS + (key >> 32), *key)),
         }
     }
 }

@@ -7,12 +7,7 @@ use super::*;
 use crate::SessionTotals;
 use crate::samples::entries::{session_id, tunnel_id};
 
-const PLAN: ProbeSettings = ProbeSettings {
-    node: 7,
-    interval_s: 1,
-    is_prober: true,
-    keepalive_s: 0,
-};
+const PLAN: ProbeSettings = ProbeSettings { node: 7, interval_s: 1, is_prober: true, keepalive_s: 0 };
 const MS: Duration = Duration::from_millis(1);
 
 /// A probed line with a simulated CPE. The CPE is a closure that gets the time in milliseconds and returns
@@ -47,8 +42,7 @@ impl LineFixture {
             if self.line.visit(PLAN, &self.meter) {
                 let id = self.line.send(now);
                 self.sent += 1;
-                self.replies
-                    .extend(cpe(self.second * 1_000).map(|delay| (now + delay * MS, id)));
+                self.replies.extend(cpe(self.second * 1_000).map(|delay| (now + delay * MS, id)));
             }
         }
         self.meter.take(&SessionTotals::default())
@@ -58,9 +52,7 @@ impl LineFixture {
 /// Returns a seeded generator of pseudo-random numbers below 100.
 fn random_percent(mut seed: u64) -> impl FnMut() -> u64 {
     move || {
-        seed = seed
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 33) % 100
     }
 }
@@ -69,19 +61,14 @@ fn token_bucket(period_ms: u64, burst: u64) -> impl FnMut(u64) -> Option<u32> {
     let mut full_at = 0;
     move |now| {
         let next = full_at.max(now) + period_ms;
-        (next <= now + burst * period_ms)
-            .then(|| full_at = next)
-            .map(|()| 10)
+        (next <= now + burst * period_ms).then(|| full_at = next).map(|()| 10)
     }
 }
 
 #[test]
 fn a_reply_names_the_node_that_sent_the_probe() {
     let mut frame = request(5, 0x0102_0304, 7);
-    assert_eq!(
-        frame,
-        *b"\xff\x03\xc0\x21\x09\x05\x00\x0c\x01\x02\x03\x04HF\0\x07"
-    );
+    assert_eq!(frame, *b"\xff\x03\xc0\x21\x09\x05\x00\x0c\x01\x02\x03\x04HF\0\x07");
     assert_eq!(EchoReply::parse(&frame), None);
     frame[4] = ECHO_REPLY;
     let reply = |sender| Some(EchoReply { id: 5, sender });
@@ -107,11 +94,7 @@ fn latency_is_measured_and_a_late_reply_is_a_loss() {
     let mut bench = LineFixture::new();
     let reading = bench.run(101, |now| Some(if now % 2_000 == 0 { 10 } else { 30 }));
     assert_eq!((reading.replies, reading.probes, reading.lost), (100, 97, 0));
-    let times = [
-        reading.round_trip_min_us,
-        reading.round_trip_sum_us,
-        reading.round_trip_max_us,
-    ];
+    let times = [reading.round_trip_min_us, reading.round_trip_sum_us, reading.round_trip_max_us];
     assert_eq!(times, [10_000, 2_000_000, 30_000]);
     let reading = bench.run(20, |_| Some(3_900));
     assert_eq!((reading.lost, reading.round_trip_max_us), (0, 3_900_000));
@@ -133,21 +116,10 @@ fn a_cpe_that_never_answers_has_no_loss_and_is_probed_rarely() {
 
 #[test]
 fn a_rate_limit_is_not_reported_as_loss() {
-    for (period_ms, burst) in [
-        (1_300, 1),
-        (2_000, 1),
-        (3_000, 1),
-        (5_000, 3),
-        (10_000, 1),
-        (2_000, 5),
-    ] {
+    for (period_ms, burst) in [(1_300, 1), (2_000, 1), (3_000, 1), (5_000, 3), (10_000, 1), (2_000, 5)] {
         let (mut bench, mut cpe) = (LineFixture::new(), token_bucket(period_ms, burst));
         let reading = bench.run(1_500, &mut cpe);
-        assert_eq!(
-            (reading.lost, reading.echoes),
-            (0, EchoBehaviour::RateLimited),
-            "{period_ms} {burst}"
-        );
+        assert_eq!((reading.lost, reading.echoes), (0, EchoBehaviour::RateLimited), "{period_ms} {burst}");
         let reading = bench.run(600, |_| None);
         assert!(reading.lost >= 20, "real loss still shows: {reading:?}");
     }
@@ -157,21 +129,11 @@ fn a_rate_limit_is_not_reported_as_loss() {
 fn cpe_rate_limit_with_a_large_burst_is_eventually_detected() {
     let mut answered = (0, 0);
     let mut ten_per_minute = |now| {
-        answered = (
-            now / 60_000,
-            if answered.0 == now / 60_000 {
-                answered.1 + 1
-            } else {
-                1
-            },
-        );
+        answered = (now / 60_000, if answered.0 == now / 60_000 { answered.1 + 1 } else { 1 });
         (answered.1 <= 10).then_some(10)
     };
-    let cpes: [&mut dyn FnMut(u64) -> Option<u32>; 3] = [
-        &mut ten_per_minute,
-        &mut token_bucket(4_000, 20),
-        &mut token_bucket(2_000, 40),
-    ];
+    let cpes: [&mut dyn FnMut(u64) -> Option<u32>; 3] =
+        [&mut ten_per_minute, &mut token_bucket(4_000, 20), &mut token_bucket(2_000, 40)];
     for mut cpe in cpes {
         let mut bench = LineFixture::new();
         bench.run(1_800, &mut cpe);
@@ -183,23 +145,16 @@ fn cpe_rate_limit_with_a_large_burst_is_eventually_detected() {
 #[test]
 fn real_loss_is_reported_at_its_true_value() {
     let mut misclassified = 0;
-    for (percent, seed) in [1, 4, 10, 25, 50, 80]
-        .into_iter()
-        .flat_map(|percent| (0..40).map(move |seed| (percent, seed)))
+    for (percent, seed) in
+        [1, 4, 10, 25, 50, 80].into_iter().flat_map(|percent| (0..40).map(move |seed| (percent, seed)))
     {
         let mut roll = random_percent(seed);
         let reading = LineFixture::new().run(3_000, |_| (roll() >= percent).then_some(10));
         let measured = 100.0 * reading.lost as f64 / reading.probes as f64;
         misclassified += u32::from(reading.echoes != EchoBehaviour::Normal);
-        assert!(
-            (measured - percent as f64).abs() < 5.0,
-            "{percent} {seed}: {reading:?}"
-        );
+        assert!((measured - percent as f64).abs() < 5.0, "{percent} {seed}: {reading:?}");
     }
-    assert!(
-        misclassified <= 2,
-        "{misclassified} of 240 lines were misclassified as rate-limited"
-    );
+    assert!(misclassified <= 2, "{misclassified} of 240 lines were misclassified as rate-limited");
 }
 
 #[test]
@@ -210,10 +165,7 @@ fn periodic_or_temporary_loss_is_not_classified_as_a_rate_limit() {
         (count % 3 != 0).then_some(10)
     };
     let reading = LineFixture::new().run(300, every_third);
-    assert_eq!(
-        (reading.echoes, reading.lost),
-        (EchoBehaviour::Normal, reading.probes / 3)
-    );
+    assert_eq!((reading.echoes, reading.lost), (EchoBehaviour::Normal, reading.probes / 3));
     let reading = LineFixture::new().run(300, |now| (now > 16_000 || now % 2_000 != 0).then_some(10));
     assert_eq!((reading.echoes, reading.lost), (EchoBehaviour::Normal, 8));
 }
@@ -238,11 +190,7 @@ fn replies_are_dispatched_by_the_probing_node_id() {
     assert_eq!(receive(&mut line, id, None), ReplyAction::Keepalive);
     assert_eq!(receive(&mut line, id, Some(7)), ReplyAction::Stray);
     let id = line.send(Duration::ZERO);
-    assert_eq!(
-        receive(&mut line, id, None),
-        ReplyAction::Keepalive,
-        "this CPE copies data"
-    );
+    assert_eq!(receive(&mut line, id, None), ReplyAction::Keepalive, "this CPE copies data");
     let passed = (0..100).filter(|_| receive(&mut line, id, Some(8)) == ReplyAction::Pass(8));
     assert_eq!(passed.count(), 4);
     assert_eq!(receive(&mut line, id, Some(7)), ReplyAction::Measured);
@@ -250,13 +198,7 @@ fn replies_are_dispatched_by_the_probing_node_id() {
 
 #[test]
 fn session_owner_gets_one_probe_reply_per_keepalive_period() {
-    let (mut line, plan) = (
-        LineProber::new(3),
-        ProbeSettings {
-            keepalive_s: 20,
-            ..PLAN
-        },
-    );
+    let (mut line, plan) = (LineProber::new(3), ProbeSettings { keepalive_s: 20, ..PLAN });
     let mut keepalive_due = || {
         line.visit(plan, &LineQualityMeter::default());
         line.take_keepalive()
@@ -267,11 +209,7 @@ fn session_owner_gets_one_probe_reply_per_keepalive_period() {
 
 #[test]
 fn long_interval_needs_full_visits_only_around_each_probe() {
-    let plan = ProbeSettings {
-        interval_s: 50,
-        keepalive_s: 20,
-        ..PLAN
-    };
+    let plan = ProbeSettings { interval_s: 50, keepalive_s: 20, ..PLAN };
     let run = |may_skip: bool| {
         let (mut line, meter) = (LineProber::new(10), LineQualityMeter::default());
         let (mut full_visits, mut probes, mut keepalives) = (0, Vec::new(), 0);
@@ -309,11 +247,7 @@ fn sessions_are_scheduled_once_per_second_and_evenly_spread() {
         now += schedule.wait(now);
     }
     assert_eq!(visits.len(), 10_000);
-    assert!(
-        visits
-            .values()
-            .all(|at| at[..] == [at[0], at[0] + 1_000, at[0] + 2_000])
-    );
+    assert!(visits.values().all(|at| at[..] == [at[0], at[0] + 1_000, at[0] + 2_000]));
 }
 
 proptest! {

@@ -88,10 +88,7 @@ impl Aggregates {
     /// Creates the state with all aggregates unlimited.
     pub fn new(shards: usize) -> Self {
         let lines = |count| (0..count).map(|_| CacheLine::default()).collect();
-        Self {
-            settings: lines(NUMBERS),
-            counters: lines(shards * NUMBERS),
-        }
+        Self { settings: lines(NUMBERS), counters: lines(shards * NUMBERS) }
     }
 
     /// Sets a level, and the bytes that the aggregate adds to each packet.
@@ -105,29 +102,17 @@ impl Aggregates {
     pub fn carried(&self, number: u8, direction: Direction) -> AggregateBytes {
         let lines = || self.counters.iter().skip(number.into()).step_by(NUMBERS);
         let sum = |first: usize| {
-            lines().fold(0, |sum: u64, line| {
-                sum.wrapping_add(line.0[first + direction as usize].load(Relaxed))
-            })
+            lines()
+                .fold(0, |sum: u64, line| sum.wrapping_add(line.0[first + direction as usize].load(Relaxed)))
         };
-        AggregateBytes {
-            all: sum(0),
-            held: sum(HELD),
-        }
+        AggregateBytes { all: sum(0), held: sum(HELD) }
     }
 
     /// The session's lowest share in bit/s, and the aggregate that it is from.
     pub(super) fn share(&self, member: AggregateMembership, direction: Direction) -> Option<(u64, u8)> {
-        let level = |number: u8| {
-            (
-                self.settings[usize::from(number)].0[direction as usize].load(Relaxed),
-                number,
-            )
-        };
-        let (level, number) = member
-            .numbers()
-            .map(level)
-            .filter(|(level, _)| *level > 0)
-            .min()?;
+        let level =
+            |number: u8| (self.settings[usize::from(number)].0[direction as usize].load(Relaxed), number);
+        let (level, number) = member.numbers().map(level).filter(|(level, _)| *level > 0).min()?;
         Some((level * u64::from(member.weight), number))
     }
 
@@ -206,10 +191,7 @@ mod tests {
     fn lowest_limit_applies_and_delayed_bytes_are_attributed_to_it() {
         let (aggregates, buckets) = (Arc::new(Aggregates::new(2)), SessionBuckets::default());
         buckets.join(&aggregates);
-        let membership = AggregateMembership {
-            numbers: [1, 0, 255],
-            weight: 2,
-        };
+        let membership = AggregateMembership { numbers: [1, 0, 255], weight: 2 };
         buckets.set(&RateLimits::new((0, 0), (10_000, 0)).within(membership, false));
         let send = |levels: [u64; 2]| {
             aggregates.set(1, Direction::Down, levels[0], 0);
@@ -222,14 +204,8 @@ mod tests {
             [[0, 0], [6_000, 0], [4_000, 3_000], [1_000, 3_000]].map(send),
             [10_000, 10_000, 6_000, 2_000]
         );
-        assert_eq!(
-            aggregates.carried(1, Direction::Down),
-            AggregateBytes { all: 400, held: 100 }
-        );
-        assert_eq!(
-            aggregates.carried(255, Direction::Down),
-            AggregateBytes { all: 480, held: 120 }
-        );
+        assert_eq!(aggregates.carried(1, Direction::Down), AggregateBytes { all: 400, held: 100 });
+        assert_eq!(aggregates.carried(255, Direction::Down), AggregateBytes { all: 480, held: 120 });
         assert_eq!(aggregates.carried(1, Direction::Up), AggregateBytes::default());
 
         aggregates.set(1, Direction::Up, 7_000, 0);

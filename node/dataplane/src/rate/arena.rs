@@ -17,10 +17,7 @@ pub(super) struct PacketList {
 
 impl Default for PacketList {
     fn default() -> Self {
-        Self {
-            head: NONE,
-            tail: NONE,
-        }
+        Self { head: NONE, tail: NONE }
     }
 }
 
@@ -73,11 +70,7 @@ impl PacketArena {
         };
         let start = at as usize * SLOT_BYTES;
         self.octets[start..start + length].copy_from_slice(packet);
-        self.slots[at as usize] = PacketSlot {
-            next: NONE,
-            length: length as u16,
-            since,
-        };
+        self.slots[at as usize] = PacketSlot { next: NONE, length: length as u16, since };
         match list.tail {
             NONE => list.head = at,
             tail => self.slots[tail as usize].next = at,
@@ -134,9 +127,6 @@ mod tests {
         assert_eq!(pop(1), Some(b"bb".to_vec()));
         assert!(lists.iter().all(|list| list.head == NONE && list.tail == NONE));
         assert!(arena.push(&mut lists[0], &[0; SLOT_BYTES], now));
-        assert!(
-            !arena.push(&mut lists[0], &[0; SLOT_BYTES + 1], now),
-            "too large to queue"
-        );
+        assert!(!arena.push(&mut lists[0], &[0; SLOT_BYTES + 1], now), "too large to queue");
     }
 }

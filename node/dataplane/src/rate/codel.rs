@@ -44,11 +44,7 @@ impl Codel {
         if !self.dropping {
             self.dropping = true;
             let recently = now.saturating_sub(self.drop_next) < interval * 16;
-            self.count = if recently && self.count > 2 {
-                self.count - 2
-            } else {
-                1
-            };
+            self.count = if recently && self.count > 2 { self.count - 2 } else { 1 };
             self.drop_next = now + self.drop_interval(interval);
             return true;
         }
@@ -91,9 +87,8 @@ mod tests {
     #[test]
     fn burst_passes_but_a_standing_queue_gets_increasing_drops() {
         let mut codel = Codel::default();
-        let drops: Vec<u64> = (0..500)
-            .filter(|at| codel.should_drop(ms(1000 + at), ms(20), 9_000, TARGET))
-            .collect();
+        let drops: Vec<u64> =
+            (0..500).filter(|at| codel.should_drop(ms(1000 + at), ms(20), 9_000, TARGET)).collect();
         assert_eq!(drops[0], 100, "after an interval");
         let pauses: Vec<u64> = drops.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert!(pauses.is_sorted_by(|one, next| one >= next), "{pauses:?}");
@@ -114,9 +109,7 @@ mod tests {
     fn drop_rate_is_resumed_if_the_queue_returns_soon() {
         let mut codel = Codel::default();
         let late = |codel: &mut Codel, from: u64| {
-            (from..from + 600)
-                .filter(|at| codel.should_drop(ms(*at), ms(20), 9_000, TARGET))
-                .count()
+            (from..from + 600).filter(|at| codel.should_drop(ms(*at), ms(20), 9_000, TARGET)).count()
         };
         let first = late(&mut codel, 1_000);
         assert!(!codel.should_drop(ms(1_601), ms(1), 9_000, TARGET));

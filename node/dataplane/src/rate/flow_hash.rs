@@ -17,15 +17,10 @@ impl FlowId {
             TCP | UDP if !is_fragment => view.header..view.header + 4,
             _ => 0..0,
         };
-        let bytes = [addresses, ports]
-            .into_iter()
-            .filter_map(|range| packet.get(range));
+        let bytes = [addresses, ports].into_iter().filter_map(|range| packet.get(range));
         // FNV-1a. It needs no key, because a collision affects only flows of the same session.
         let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        let hash = bytes
-            .flatten()
-            .chain([&view.protocol])
-            .fold(0xcbf2_9ce4_8422_2325, step);
+        let hash = bytes.flatten().chain([&view.protocol]).fold(0xcbf2_9ce4_8422_2325, step);
         Self((hash.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32)
     }
 }

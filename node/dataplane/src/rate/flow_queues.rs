@@ -43,11 +43,7 @@ struct RoundRobin {
 }
 
 impl RoundRobin {
-    const EMPTY: Self = Self {
-        numbers: [0; FLOWS],
-        first: 0,
-        len: 0,
-    };
+    const EMPTY: Self = Self { numbers: [0; FLOWS], first: 0, len: 0 };
 
     fn front(&self) -> Option<usize> {
         (self.len > 0).then(|| self.numbers[self.first].into())
@@ -118,9 +114,7 @@ impl FairQueue {
 
     /// Drops the oldest packet of the flow with the most bytes, and returns whether there was one.
     pub(super) fn drop_fattest(&mut self, arena: &mut PacketArena) -> bool {
-        let largest = self
-            .numbers_in_use()
-            .max_by_key(|number| self.flows[*number].bytes);
+        let largest = self.numbers_in_use().max_by_key(|number| self.flows[*number].bytes);
         largest.is_some_and(|number| self.remove(arena, number, |_| {}).is_some())
     }
 
@@ -149,11 +143,7 @@ impl FairQueue {
         while let Some(number) = self.next_flow() {
             let flow = &self.flows[number];
             if let Some((next, since)) = arena.peek(&flow.list) {
-                let since = if next.len() == flow.bytes as usize {
-                    now
-                } else {
-                    since
-                };
+                let since = if next.len() == flow.bytes as usize { now } else { since };
                 if !may_leave(next, now.saturating_sub(since)) {
                     break;
                 }
@@ -161,9 +151,7 @@ impl FairQueue {
             let copy = |packet: &[u8]| out[..packet.len()].copy_from_slice(packet);
             let (length, since) = self.remove(arena, number, copy).expect("the flow has a packet");
             let flow = &mut self.flows[number];
-            let is_late = flow
-                .codel
-                .should_drop(now, now.saturating_sub(since), flow.bytes as usize, target);
+            let is_late = flow.codel.should_drop(now, now.saturating_sub(since), flow.bytes as usize, target);
             if !is_late || ecn::mark(&mut out[..length]) {
                 flow.deficit -= length as i32;
                 (popped.length, popped.is_marked) = (Some(length), is_late);
@@ -223,10 +211,7 @@ impl FairQueue {
         };
         // Keep the CoDel state if the same flow returns to this queue.
         if flow.id != id {
-            *flow = FlowQueue {
-                id,
-                ..FlowQueue::default()
-            };
+            *flow = FlowQueue { id, ..FlowQueue::default() };
         }
         flow.deficit = QUANTUM;
         self.in_use |= 1 << number;
@@ -236,8 +221,7 @@ impl FairQueue {
 
     fn numbers_in_use(&self) -> impl Iterator<Item = usize> + use<> {
         let rest = std::iter::successors(Some(self.in_use), |bits| Some(bits & bits.wrapping_sub(1)));
-        rest.take_while(|bits| *bits != 0)
-            .map(|bits| bits.trailing_zeros() as usize)
+        rest.take_while(|bits| *bits != 0).map(|bits| bits.trailing_zeros() as usize)
     }
 }
 

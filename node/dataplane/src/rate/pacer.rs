@@ -26,11 +26,7 @@ pub struct ReleasePacer {
 
 impl Default for ReleasePacer {
     fn default() -> Self {
-        Self {
-            started: Duration::ZERO,
-            packets: 0,
-            pause_max: PAUSE_MAX,
-        }
+        Self { started: Duration::ZERO, packets: 0, pause_max: PAUSE_MAX }
     }
 }
 
@@ -72,10 +68,7 @@ mod tests {
             (0..packets).for_each(|_| pacer.count_packet());
             pacer.paused_until().as_micros()
         };
-        assert_eq!(
-            [0, 5, 500].map(|packets| pause_us(packets, &[0])),
-            [0, 200, 2_000]
-        );
+        assert_eq!([0, 5, 500].map(|packets| pause_us(packets, &[0])), [0, 200, 2_000]);
         assert_eq!(pause_us(500, &[4_000, 100_000]), 1_000);
     }
 }

@@ -89,11 +89,8 @@ mod tests {
     /// Packets per second that a limit lets pass.
     fn packet_rate(limit: RateLimit, bytes: usize) -> f64 {
         let bucket = TokenBucket::default();
-        let in_millisecond = |at| {
-            (0..)
-                .take_while(|_| bucket.take(&limit, Duration::from_millis(at), bytes))
-                .count()
-        };
+        let in_millisecond =
+            |at| (0..).take_while(|_| bucket.take(&limit, Duration::from_millis(at), bytes)).count();
         in_millisecond(0);
         (1..=10_000).map(in_millisecond).sum::<usize>() as f64 / 10.0
     }
@@ -112,33 +109,18 @@ mod tests {
         ];
         for (medium, overhead, bytes, on_line) in cases {
             for fixed in [0, 2_000_000, 6_000_000, 7_900_000, 50_000_000] {
-                let line = AccessLine {
-                    rate: SPEED,
-                    medium,
-                    overhead,
-                };
+                let line = AccessLine { rate: SPEED, medium, overhead };
                 let limit = RateLimit::on_line(fixed, 0, Some(line)).expect("a limit");
-                let by_fixed = if fixed == 0 {
-                    f64::MAX
-                } else {
-                    fixed as f64 / 8.0 / bytes as f64
-                };
+                let by_fixed = if fixed == 0 { f64::MAX } else { fixed as f64 / 8.0 / bytes as f64 };
                 let ratio = packet_rate(limit, bytes) / by_fixed.min(SPEED as f64 / 8.0 / on_line);
-                assert!(
-                    (0.985..1.012).contains(&ratio),
-                    "{line:?}, {fixed} bit/s, {bytes} bytes: {ratio}"
-                );
+                assert!((0.985..1.012).contains(&ratio), "{line:?}, {fixed} bit/s, {bytes} bytes: {ratio}");
             }
         }
     }
 
     #[test]
     fn each_segment_of_a_gso_packet_is_charged_the_overhead() {
-        let line = AccessLine {
-            rate: 8_000_000,
-            medium: Medium::Ethernet,
-            overhead: 50,
-        };
+        let line = AccessLine { rate: 8_000_000, medium: Medium::Ethernet, overhead: 50 };
         let limit = RateLimit::on_line(0, 1_600, Some(line)).expect("a limit");
         // The shortest burst is 4 ms, which is 4,000 bytes here.
         let passes = |bytes| TokenBucket::default().take_all(&limit, Duration::ZERO, bytes, 1_000);
@@ -148,11 +130,7 @@ mod tests {
     #[test]
     fn fixed_rate_applies_at_any_line_rate() {
         for rate in [0, 1, 64, u64::MAX] {
-            let line = AccessLine {
-                rate,
-                medium: Medium::Atm,
-                overhead: u8::MAX,
-            };
+            let line = AccessLine { rate, medium: Medium::Atm, overhead: u8::MAX };
             let limit = RateLimit::on_line(1_000_000, 0, Some(line)).expect("a limit");
             assert!(limit.ip_rate() <= 1_000_000);
         }

@@ -82,11 +82,7 @@ impl RateLimits {
     /// Creates limits from `(rate, burst)` pairs. Rates are in bit/s, and 0 means unlimited. Bursts are in
     /// bytes, and 0 selects the default.
     pub fn new(up: (u64, u32), down: (u64, u32)) -> Self {
-        Self {
-            up: RateLimit::new(up.0, up.1),
-            down: RateLimit::new(down.0, down.1),
-            ..Self::default()
-        }
+        Self { up: RateLimit::new(up.0, up.1), down: RateLimit::new(down.0, down.1), ..Self::default() }
     }
 
     /// Like [`Self::new`], for a session whose excess traffic is dropped instead of queued.
@@ -103,10 +99,7 @@ impl RateLimits {
     pub fn policing(self, bursts: [u32; 2]) -> Self {
         let policed = |limit: Option<RateLimit>, burst| {
             limit.map(|limit| match burst {
-                0 => RateLimit {
-                    burst: limit.burst.max(steps(SUBSCRIBER_POLICED_BURST)),
-                    ..limit
-                },
+                0 => RateLimit { burst: limit.burst.max(steps(SUBSCRIBER_POLICED_BURST)), ..limit },
                 _ => limit,
             })
         };
@@ -126,12 +119,7 @@ impl RateLimits {
         }
         let highest =
             RateLimit::with_default_burst(RATE_MAX, 0, if is_switched { POLICED_BURST } else { BURST });
-        Self {
-            up: self.up.or(highest),
-            down: self.down.or(highest),
-            membership,
-            ..self
-        }
+        Self { up: self.up.or(highest), down: self.down.or(highest), membership, ..self }
     }
 
     /// Returns whether no limit applies in either direction.
@@ -190,11 +178,7 @@ impl RateLimit {
             0 => steps(default).max(cost(BURST_MIN)),
             octets => cost(u64::from(octets)),
         };
-        Some(Self {
-            rate,
-            burst: burst.max(steps(BURST_TIME_MIN)),
-            overhead: Overhead::default(),
-        })
+        Some(Self { rate, burst: burst.max(steps(BURST_TIME_MIN)), overhead: Overhead::default() })
     }
 
     /// Returns how long it takes to send `octets` bytes at this rate.
@@ -223,9 +207,7 @@ impl RateLimit {
         Some(XdpRateLimit {
             price: (exact >> excess) as u32,
             shift: SHIFT_MAX.checked_sub(excess)? as u8,
-            burst: u32::try_from(self.burst >> BURST_SHIFT)
-                .ok()
-                .filter(|burst| burst >> 30 == 0)?,
+            burst: u32::try_from(self.burst >> BURST_SHIFT).ok().filter(|burst| burst >> 30 == 0)?,
             overhead: [self.overhead.bytes, self.overhead.weight],
         })
     }
@@ -300,11 +282,7 @@ impl TokenBucket {
         let (packed, burst) = (self.rate.load(Relaxed), self.burst.load(Relaxed));
         let [.., bytes, weight] = packed.to_be_bytes();
         let (rate, overhead) = (packed >> 16, Overhead { bytes, weight });
-        (rate > 0).then_some(RateLimit {
-            rate,
-            burst,
-            overhead,
-        })
+        (rate > 0).then_some(RateLimit { rate, burst, overhead })
     }
 
     /// Charges a packet and returns `true` if the limit allows it at `now` (time since boot).
@@ -314,17 +292,8 @@ impl TokenBucket {
 
     /// Like [`Self::take`], for policing. The last part of the burst is reserved for small frames.
     pub fn police(&self, limit: &RateLimit, now: Duration, bytes: usize) -> bool {
-        let reserved = if bytes <= POLICED_SMALL {
-            0
-        } else {
-            limit.burst / SMALL_FRAME_RESERVE_DIVISOR
-        };
-        advance(
-            self.virtual_clock(),
-            now,
-            limit.burst - reserved,
-            limit.cost(bytes),
-        )
+        let reserved = if bytes <= POLICED_SMALL { 0 } else { limit.burst / SMALL_FRAME_RESERVE_DIVISOR };
+        advance(self.virtual_clock(), now, limit.burst - reserved, limit.cost(bytes))
     }
 
     /// Charges a packet if it may bypass the queue. The queued packets then wait longer, so the rate holds.
@@ -339,12 +308,7 @@ impl TokenBucket {
             QueueBypassReason::Small => steps(PRIORITY_BURST),
             QueueBypassReason::Voice => 2 * steps(PRIORITY_BURST),
         };
-        let passes = advance(
-            &self.priority_until,
-            now,
-            burst,
-            PRIORITY_SHARE * limit.cost(bytes),
-        );
+        let passes = advance(&self.priority_until, now, burst, PRIORITY_SHARE * limit.cost(bytes));
         if passes {
             self.charge(limit, now, bytes);
         }
@@ -355,11 +319,7 @@ impl TokenBucket {
     /// burst.
     pub fn take_all(&self, limit: &RateLimit, now: Duration, bytes: usize, largest: usize) -> bool {
         let charged = |bytes| {
-            if bytes == 0 {
-                0
-            } else {
-                limit.overhead.charged(bytes)
-            }
+            if bytes == 0 { 0 } else { limit.overhead.charged(bytes) }
         };
         let cost = limit.cost_of_charged(bytes / largest * charged(largest) + charged(bytes % largest));
         let now = steps(now);
@@ -429,39 +389,22 @@ mod tests {
 
     #[test]
     fn throughput_is_within_three_percent_at_any_rate() {
-        for rate in [
-            64_000,
-            128_000,
-            1_000_000,
-            50_000_000,
-            1_000_000_000,
-            10_000_000_000,
-        ] {
+        for rate in [64_000, 128_000, 1_000_000, 50_000_000, 1_000_000_000, 10_000_000_000] {
             // Use only large packets at high rates. Otherwise the test would count more than a billion
             // packets.
-            let sizes = if rate < 1_000_000_000 {
-                &[64, 576, 1500][..]
-            } else {
-                &[1500]
-            };
+            let sizes = if rate < 1_000_000_000 { &[64, 576, 1500][..] } else { &[1500] };
             for &octets in sizes {
                 let limit = RateLimit::new(rate, 0).expect("a rate");
                 let passed = passed(&TokenBucket::default(), &limit, Duration::from_secs(5), octets);
                 let ratio = passed as f64 * 8.0 / (rate as f64 * 10.0);
-                assert!(
-                    (0.97..1.03).contains(&ratio),
-                    "{rate} bit/s, {octets} octets: {ratio}"
-                );
+                assert!((0.97..1.03).contains(&ratio), "{rate} bit/s, {octets} octets: {ratio}");
                 // After the initial burst, the rate is exact.
                 let bucket = TokenBucket::default();
                 self::passed(&bucket, &limit, Duration::from_secs(5), octets);
                 let steady = self::passed(&bucket, &limit, Duration::from_secs(15), octets);
                 let ratio = steady as f64 * 8.0 / (rate as f64 * 10.0);
                 let packet = octets as f64 * 8.0 / (rate as f64 * 10.0);
-                assert!(
-                    (ratio - 1.0).abs() <= 0.001 + packet,
-                    "{rate} bit/s, {octets} octets: {ratio}"
-                );
+                assert!((ratio - 1.0).abs() <= 0.001 + packet, "{rate} bit/s, {octets} octets: {ratio}");
             }
         }
     }
@@ -474,10 +417,7 @@ mod tests {
         while bucket.police(&limit, now, 1000) {
             large += 1;
         }
-        assert_eq!(
-            large, 71,
-            "seven eighths of the burst, and the one that goes beyond"
-        );
+        assert_eq!(large, 71, "seven eighths of the burst, and the one that goes beyond");
         let mut small = 0;
         while bucket.police(&limit, now, 100) {
             small += 1;
@@ -494,10 +434,7 @@ mod tests {
         let limit = RateLimit::new(8_000_000, 80_000).expect("a rate");
         let (bucket, now) = (TokenBucket::default(), Duration::from_secs(1));
         assert!(bucket.take_all(&limit, now, 50_000, 1_000));
-        assert!(
-            !bucket.take_all(&limit, now, 50_000, 1_000),
-            "no tokens are consumed"
-        );
+        assert!(!bucket.take_all(&limit, now, 50_000, 1_000), "no tokens are consumed");
         assert!(bucket.take_all(&limit, now, 30_000, 1_000));
         assert!(!bucket.take_all(&limit, now, 1, 1_000));
         assert!(bucket.take_all(&limit, now + limit.time_of(1_000), 1_000, 1_000));
@@ -511,18 +448,12 @@ mod tests {
             for octets in [20, 1500, 65_535] {
                 let cost = (octets as u64 * u64::from(xdp_limit.price)) >> xdp_limit.shift;
                 let exact = limit.cost(octets);
-                assert!(
-                    cost.abs_diff(exact) <= 1 + exact / 1_000_000,
-                    "{rate} bit/s: {cost}, not {exact}"
-                );
+                assert!(cost.abs_diff(exact) <= 1 + exact / 1_000_000, "{rate} bit/s: {cost}, not {exact}");
             }
             assert!(limit.burst.abs_diff(u64::from(xdp_limit.burst) << 16) < 1 << 16);
         }
         assert_eq!(RateLimit::new(29, 0).and_then(|limit| limit.tariff()), None);
-        assert_eq!(
-            RateLimit::new(30, u32::MAX).and_then(|limit| limit.tariff()),
-            None
-        );
+        assert_eq!(RateLimit::new(30, u32::MAX).and_then(|limit| limit.tariff()), None);
     }
 
     #[test]
@@ -549,16 +480,12 @@ mod tests {
             let threads: Vec<_> = (0..4)
                 .map(|_| {
                     scope.spawn(|| {
-                        (0..offered)
-                            .filter(|_| bucket.take(&limit, Duration::from_secs(1), 1000))
-                            .count() as u64
+                        (0..offered).filter(|_| bucket.take(&limit, Duration::from_secs(1), 1000)).count()
+                            as u64
                     })
                 })
                 .collect();
-            threads
-                .into_iter()
-                .map(|thread| thread.join().expect("no panic"))
-                .sum()
+            threads.into_iter().map(|thread| thread.join().expect("no panic")).sum()
         });
         // 10 ms of 100 Mbit/s are 125,000 bytes.
         assert_eq!(passed, 125 + 1);

@@ -48,10 +48,7 @@ impl SessionBuckets {
     /// limit and its shares of aggregates.
     pub fn rate(&self, direction: Direction) -> Option<LimitAndBucket<'_>> {
         let whole = self.undivided(direction)?;
-        Some((
-            self.part(direction).map_or(whole, |part| whole.divided(part)),
-            self.bucket(direction),
-        ))
+        Some((self.part(direction).map_or(whole, |part| whole.divided(part)), self.bucket(direction)))
     }
 
     /// Returns this node's part of the rate while the session is busy; see [`super::division`].

@@ -137,10 +137,7 @@ impl Shaper {
         view: &IpHeaderView,
         now: Duration,
     ) -> EnqueueResult {
-        match self
-            .open(ids, || now)
-            .filter(|(_, arena)| arena.free() > PACKETS_MAX / 2)
-        {
+        match self.open(ids, || now).filter(|(_, arena)| arena.free() > PACKETS_MAX / 2) {
             Some((queue, arena)) => {
                 enqueue(queue, arena, (FlowId::of(packet, view), packet), now, usize::MAX)
             }
@@ -203,9 +200,7 @@ impl Shaper {
             return DequeueResult::default();
         }
         waiting.waits = 0;
-        let popped = waiting
-            .queue
-            .pop(arena, now, rate.as_ref().map(|(limit, _)| limit), out);
+        let popped = waiting.queue.pop(arena, now, rate.as_ref().map(|(limit, _)| limit), out);
         match (popped.length, rate) {
             (Some(length), Some((limit, bucket))) => bucket.charge(&limit, now, length),
             (Some(_), None) => {}
@@ -248,10 +243,7 @@ impl Shaper {
                 number
             }
         };
-        Some((
-            &mut self.waiting.get_mut(number)?.queue,
-            self.arena.as_deref_mut()?,
-        ))
+        Some((&mut self.waiting.get_mut(number)?.queue, self.arena.as_deref_mut()?))
     }
 
     fn retire(&mut self, number: u32) {

@@ -45,12 +45,7 @@ impl ConstantRateFlow {
 }
 
 fn sender(port: u16, bytes: usize, tos: u8, rate: u64) -> ConstantRateFlow {
-    ConstantRateFlow {
-        port,
-        bytes,
-        tos,
-        rate,
-    }
+    ConstantRateFlow { port, bytes, tos, rate }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -102,10 +97,7 @@ impl ShapedLink {
     fn offer(&mut self, sender: &ConstantRateFlow, now: Duration) {
         let (packet, view) = sender.packet(now);
         self.flows.entry(sender.port).or_default().offered += 1;
-        match self
-            .shaper
-            .offer(IDS, &packet, &view, now, (self.limit, &self.bucket))
-        {
+        match self.shaper.offer(IDS, &packet, &view, now, (self.limit, &self.bucket)) {
             EnqueueResult::Send => self.record_sent(&packet, now),
             EnqueueResult::Waits { dropped } => self.dropped += u64::from(dropped),
             EnqueueResult::Full => panic!("one session cannot fill the shaper"),
@@ -116,9 +108,7 @@ impl ShapedLink {
         let mut out = [0; SLOT_BYTES];
         while let Some((number, _)) = self.shaper.take_due(now) {
             loop {
-                let popped = self
-                    .shaper
-                    .pop(number, now, Some((self.limit, &self.bucket)), &mut out);
+                let popped = self.shaper.pop(number, now, Some((self.limit, &self.bucket)), &mut out);
                 self.dropped += u64::from(popped.dropped);
                 let Some(length) = popped.length else { break };
                 assert_eq!(popped.is_marked, out[1] & ecn::ECN == ecn::CE);
@@ -132,20 +122,13 @@ impl ShapedLink {
             self.drain(due.max(now));
         }
         let offered: u64 = self.flows.values().map(|flow| flow.offered).sum();
-        assert_eq!(
-            self.passed.len() as u64 + self.dropped,
-            offered,
-            "each packet leaves or is counted"
-        );
+        assert_eq!(self.passed.len() as u64 + self.dropped, offered, "each packet leaves or is counted");
     }
 
     fn record_sent(&mut self, packet: &[u8], now: Duration) {
         assert_eq!(checksum::of(&packet[..20]), 0);
         let sent = Duration::from_micros(u64::from_be_bytes(*packet[28..].first_chunk().expect("a time")));
-        let flow = self
-            .flows
-            .entry(u16::from_be_bytes([packet[20], packet[21]]))
-            .or_default();
+        let flow = self.flows.entry(u16::from_be_bytes([packet[20], packet[21]])).or_default();
         assert!(sent >= flow.last_sent, "a flow stays in order");
         flow.last_sent = sent;
         flow.passed += 1;
@@ -156,9 +139,7 @@ impl ShapedLink {
 
     /// Returns these senders' fraction of all forwarded bytes.
     fn share(&self, senders: &[ConstantRateFlow]) -> f64 {
-        let theirs = senders
-            .iter()
-            .map(|sender| self.flows[&sender.port].passed * sender.bytes as u64);
+        let theirs = senders.iter().map(|sender| self.flows[&sender.port].passed * sender.bytes as u64);
         theirs.sum::<u64>() as f64 / self.passed.iter().map(|(_, bytes)| *bytes).sum::<usize>() as f64
     }
 }
@@ -195,28 +176,17 @@ fn the_rate_holds_within_two_percent_for_any_packet_size() {
         let line = ShapedLink::run(rate, &[sender(1, bytes, 0, 2 * rate)]);
         let in_time = line.passed.iter().filter(|(at, _)| *at <= ms(3_000));
         let ratio = (in_time.count() * bytes * 8) as f64 / (3 * rate) as f64;
-        assert!(
-            (0.98..1.02).contains(&ratio),
-            "{rate} bit/s, {bytes} bytes: {ratio}"
-        );
+        assert!((0.98..1.02).contains(&ratio), "{rate} bit/s, {bytes} bytes: {ratio}");
     }
 }
 
 #[test]
 fn voice_has_no_delay_or_loss_alongside_bulk_flows() {
-    for (flows, calls) in [
-        (1, voice_calls(200, EF)),
-        (32, voice_calls(200, EF)),
-        (32, voice_calls(280, 0)),
-    ] {
+    for (flows, calls) in [(1, voice_calls(200, EF)), (32, voice_calls(200, EF)), (32, voice_calls(280, 0))] {
         let line = ShapedLink::run(10 * MBIT, &[bulk(flows, 10 * MBIT), calls.clone()].concat());
         assert!(line.dropped > 1_000);
         for flow in calls.iter().map(|call| line.flows[&call.port]) {
-            assert_eq!(
-                (flow.passed, flow.longest_wait),
-                (150, Duration::ZERO),
-                "beside {flows} flows"
-            );
+            assert_eq!((flow.passed, flow.longest_wait), (150, Duration::ZERO), "beside {flows} flows");
         }
     }
 }
@@ -225,10 +195,7 @@ fn voice_has_no_delay_or_loss_alongside_bulk_flows() {
 fn sparse_flow_of_large_packets_is_not_delayed_by_bulk_flows() {
     let video = sender(5_000, 1_200, 0, 200_000);
     let flow = ShapedLink::run(50 * MBIT, &[bulk(32, 50 * MBIT), vec![video]].concat()).flows[&video.port];
-    assert!(
-        flow.passed == flow.offered && flow.longest_wait < ms(10),
-        "{flow:?}"
-    );
+    assert!(flow.passed == flow.offered && flow.longest_wait < ms(10), "{flow:?}");
 }
 
 #[test]
@@ -242,15 +209,11 @@ fn a_bulk_flow_gains_nothing_from_ef_or_from_small_packets() {
 
 #[test]
 fn priority_is_limited_to_a_quarter_of_the_rate_and_voice_comes_first() {
-    let (limit, bucket) = (
-        RateLimit::new(8 * MBIT, 0).expect("a rate"),
-        TokenBucket::default(),
-    );
+    let (limit, bucket) = (RateLimit::new(8 * MBIT, 0).expect("a rate"), TokenBucket::default());
     let (mut small, mut voice) = (0, 0);
     for now in (0..1_000).map(ms) {
-        small += (0..10)
-            .filter(|_| bucket.take_ahead(&limit, now, 100, super::QueueBypassReason::Small))
-            .count();
+        small +=
+            (0..10).filter(|_| bucket.take_ahead(&limit, now, 100, super::QueueBypassReason::Small)).count();
         voice += usize::from(bucket.take_ahead(&limit, now, 100, super::QueueBypassReason::Voice));
     }
     assert_eq!(voice, 1_000);
@@ -261,60 +224,30 @@ fn priority_is_limited_to_a_quarter_of_the_rate_and_voice_comes_first() {
 fn standing_queue_marks_ecn_flows_and_drops_from_non_ecn_flows() {
     let [with, without] =
         [ECT, 0].map(|tos| ShapedLink::run(10 * MBIT, &[sender(1, 1_000, tos, 10_300_000)]));
-    assert!(
-        with.dropped == 0 && with.flows[&1].marked > 10,
-        "{:?}",
-        with.flows
-    );
-    assert!(
-        without.dropped > 10 && without.flows[&1].marked == 0,
-        "{:?}",
-        without.flows
-    );
+    assert!(with.dropped == 0 && with.flows[&1].marked > 10, "{:?}", with.flows);
+    assert!(without.dropped > 10 && without.flows[&1].marked == 0, "{:?}", without.flows);
 }
 
 #[test]
 fn queue_delay_is_bounded_for_a_flow_that_ignores_ecn_marks() {
     let flow = ShapedLink::run(10 * MBIT, &[sender(1, 1_000, ECT, 11 * MBIT)]).flows[&1];
-    assert!(
-        flow.passed < flow.offered && flow.longest_wait <= ms(126),
-        "{flow:?}"
-    );
+    assert!(flow.passed < flow.offered && flow.longest_wait <= ms(126), "{flow:?}");
 }
 
 #[test]
 fn flooded_sessions_leave_buffer_space_for_others() {
-    let (limit, mut shaper) = (
-        RateLimit::new(1_000 * MBIT, 1_600).expect("a rate"),
-        Shaper::default(),
-    );
+    let (limit, mut shaper) = (RateLimit::new(1_000 * MBIT, 1_600).expect("a rate"), Shaper::default());
     let (packet, view) = sender(1, 1_000, 0, 0).packet(ms(0));
     let buckets = Vec::from_iter((0..=100).map(|_| TokenBucket::default()));
-    buckets
-        .iter()
-        .for_each(|bucket| bucket.charge(&limit, ms(0), 1_000_000));
+    buckets.iter().for_each(|bucket| bucket.charge(&limit, ms(0), 1_000_000));
     let mut offer = |session: u16| {
-        shaper.offer(
-            (4, session),
-            &packet,
-            &view,
-            ms(0),
-            (limit, &buckets[usize::from(session)]),
-        )
+        shaper.offer((4, session), &packet, &view, ms(0), (limit, &buckets[usize::from(session)]))
     };
-    assert!(
-        (0..30_000)
-            .filter(|at| offer(1 + at % 100) == EnqueueResult::Full)
-            .count()
-            > 10_000
-    );
+    assert!((0..30_000).filter(|at| offer(1 + at % 100) == EnqueueResult::Full).count() > 10_000);
     assert!((0..50).all(|_| offer(0) == EnqueueResult::Waits { dropped: 0 }));
 
     let long = [&packet[..], &[0; SLOT_BYTES]].concat();
-    assert_eq!(
-        shaper.offer((4, 0), &long, &view, ms(0), (limit, &buckets[0])),
-        EnqueueResult::Full
-    );
+    assert_eq!(shaper.offer((4, 0), &long, &view, ms(0), (limit, &buckets[0])), EnqueueResult::Full);
     let mut queued = 0;
     while let Some((number, _)) = shaper.take_due(ms(1_000)) {
         queued += shaper.discard(number);

@@ -24,10 +24,7 @@ impl ForwardingTable {
                 && self.is_active(line)
                 && !downlink::lacks_ipsec(self, line)
         };
-        let others = self
-            .routes_of(self.session(first))
-            .equals_of(first, destination)
-            .filter(is_usable);
+        let others = self.routes_of(self.session(first)).equals_of(first, destination).filter(is_usable);
         [first].into_iter().chain(others).take(BOND_LINES_MAX)
     }
 
@@ -39,10 +36,7 @@ impl ForwardingTable {
         view: &IpHeaderView,
     ) -> impl Iterator<Item = u32> + Clone {
         self.bond_lines(first, view.destination).filter(move |line| {
-            *line == first
-                || self
-                    .filters(*line)
-                    .is_none_or(|set| set.permits(Direction::Out, view, packet))
+            *line == first || self.filters(*line).is_none_or(|set| set.permits(Direction::Out, view, packet))
         })
     }
 
@@ -59,20 +53,12 @@ impl ForwardingTable {
             })
         };
         let lines = self.permitted_lines(first, packet, view).filter_map(load);
-        Some(
-            self.bond_flows
-                .get(&first)?
-                .select(now, (packet, view), lines)?
-                .index,
-        )
+        Some(self.bond_flows.get(&first)?.select(now, (packet, view), lines)?.index)
     }
 
     /// The bonded lines whose MTU the last update may have changed.
     pub(crate) fn changed_bond_lines(&self) -> impl Iterator<Item = SessionIds> {
-        let lines = self
-            .changed_bonds
-            .iter()
-            .filter_map(|index| self.sessions.get(*index));
+        let lines = self.changed_bonds.iter().filter_map(|index| self.sessions.get(*index));
         lines.map(|line| (self.tunnel_of(line).id, line.id))
     }
 
@@ -104,8 +90,6 @@ impl ForwardingTable {
     fn bonded_with(&self, index: u32) -> impl Iterator<Item = u32> {
         let line = self.session(index);
         let others = self.routes_of(line).sharing(line.address, &line.routes);
-        others
-            .filter(|other| self.session(*other).bond.is_some())
-            .chain([index])
+        others.filter(|other| self.session(*other).bond.is_some()).chain([index])
     }
 }

@@ -24,10 +24,7 @@ fn route(table: &ForwardingTable, last: u8) -> Option<(u16, u16)> {
 #[test]
 fn two_tunnels_can_use_the_same_session_id() {
     let table = table();
-    assert_eq!(
-        (route(&table, 1), route(&table, 9)),
-        (Some((1, 10)), Some((2, 10)))
-    );
+    assert_eq!((route(&table, 1), route(&table, 9)), (Some((1, 10)), Some((2, 10))));
     assert_eq!(table.sizes(), (2, 4));
 }
 
@@ -73,10 +70,7 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
     assert!(!table.session_mut(index).receive.accept(499), "499 is old");
     entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::default()));
     table.apply(TableUpdate::Session(entry));
-    assert!(
-        table.session_mut(index).receive.accept(499),
-        "a new session resets the sequence"
-    );
+    assert!(table.session_mut(index).receive.accept(499), "a new session resets the sequence");
 }
 
 #[test]
@@ -93,11 +87,8 @@ fn shared_route(first: (u32, u64), second: (u32, u64)) -> ForwardingTable {
     let mut table = table();
     for (id, octet, (metric, opened_ms)) in [(10, 1, first), (20, 2, second)] {
         let mut entry = session(1, id, [10, 0, 0, octet]);
-        entry.routes = vec![SessionRoute {
-            net: "192.0.2.0/28".parse().expect("a prefix"),
-            metric,
-            opened_ms,
-        }];
+        entry.routes =
+            vec![SessionRoute { net: "192.0.2.0/28".parse().expect("a prefix"), metric, opened_ms }];
         table.apply(TableUpdate::Session(entry));
     }
     table
@@ -109,12 +100,9 @@ fn lower_metric_wins_a_shared_route_and_the_other_is_the_backup() {
         let index = table.route([192, 0, 2, 5].into())?;
         Some(table.session(index).id.get())
     };
-    for (first, second, has) in [
-        ((1, 9), (2, 9), 10),
-        ((2, 9), (1, 9), 20),
-        ((1, 8), (1, 9), 20),
-        ((1, 9), (1, 8), 10),
-    ] {
+    for (first, second, has) in
+        [((1, 9), (2, 9), 10), ((2, 9), (1, 9), 20), ((1, 8), (1, 9), 20), ((1, 9), (1, 8), 10)]
+    {
         let mut table = shared_route(first, second);
         assert_eq!(holder(&table), Some(has), "{first:?} {second:?}");
         let other = if has == 10 { 20 } else { 10 };
@@ -158,18 +146,10 @@ fn session_mtu_follows_the_path_mtu_to_the_lac() {
     numbered.sequencing = true;
     table.apply(TableUpdate::Session(numbered));
     let mtu = |table: &ForwardingTable| {
-        [1, 2, 9].map(|last| {
-            table
-                .session(table.route(IpAddr::from([10, 0, 0, last])).expect("a route"))
-                .mtu
-        })
+        [1, 2, 9].map(|last| table.session(table.route(IpAddr::from([10, 0, 0, last])).expect("a route")).mtu)
     };
     assert_eq!(mtu(&table), [1400; 3]);
-    for (takes, expected) in [
-        (1300, [1262, 1258, 1400]),
-        (1500, [1400; 3]),
-        (50, [MIN_MTU, MIN_MTU, 1400]),
-    ] {
+    for (takes, expected) in [(1300, [1262, 1258, 1400]), (1500, [1400; 3]), (50, [MIN_MTU, MIN_MTU, 1400])] {
         entry.shared.set_path_mtu(takes);
         table.apply(TableUpdate::Path(tunnel_id(1)));
         assert_eq!(mtu(&table), expected);
@@ -181,9 +161,5 @@ fn session_mtu_follows_the_path_mtu_to_the_lac() {
 
 #[test]
 fn session_fits_into_a_cache_line() {
-    assert!(
-        std::mem::size_of::<Session>() <= 64,
-        "{}",
-        std::mem::size_of::<Session>()
-    );
+    assert!(std::mem::size_of::<Session>() <= 64, "{}", std::mem::size_of::<Session>());
 }

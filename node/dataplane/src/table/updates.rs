@@ -70,15 +70,7 @@ impl ForwardingTable {
             self.endpoints.add(local.ip());
         }
         let index = self.tunnel_index[usize::from(entry.tunnel.get())];
-        let TunnelEntry {
-            tunnel: id,
-            peer,
-            local,
-            is_v3,
-            ipsec,
-            is_dialled,
-            shared,
-        } = entry;
+        let TunnelEntry { tunnel: id, peer, local, is_v3, ipsec, is_dialled, shared } = entry;
         self.ipsec.is_in_use |= ipsec.is_some();
         if let Some(known) = self.tunnels.get_mut(index) {
             let old = std::mem::replace(&mut known.local, local);
@@ -113,15 +105,8 @@ impl ForwardingTable {
         };
         let mut bonded = Vec::new();
         for index in &tunnel.sessions {
-            let session = self
-                .sessions
-                .get_mut(*index)
-                .expect("a tunnel lists sessions that exist");
-            session.mtu = effective_mtu(
-                tunnel,
-                session,
-                &encapsulation(&self.wires, session, || tunnel.id),
-            );
+            let session = self.sessions.get_mut(*index).expect("a tunnel lists sessions that exist");
+            session.mtu = effective_mtu(tunnel, session, &encapsulation(&self.wires, session, || tunnel.id));
             bonded.extend(session.bond.map(|_| *index));
         }
         bonded.into_iter().for_each(|index| self.note_bond_change(index));
@@ -146,8 +131,7 @@ impl ForwardingTable {
             return;
         };
         let key = key(entry.tunnel.get(), entry.session.get());
-        self.ciphers
-            .put((entry.tunnel, entry.session), entry.mppe.as_deref());
+        self.ciphers.put((entry.tunnel, entry.session), entry.mppe.as_deref());
         entry.shared.buckets.set(&entry.limits);
         entry.shared.set_takes(entry.mtu);
         entry.shared.set_interface_id(entry.interface_id);
@@ -184,10 +168,7 @@ impl ForwardingTable {
         let index = match self.session_index.get(&key).copied() {
             Some(index) => {
                 self.note_bond_change(index);
-                let known = self
-                    .sessions
-                    .get_mut(index)
-                    .expect("the index names sessions that exist");
+                let known = self.sessions.get_mut(index).expect("the index names sessions that exist");
                 if Arc::ptr_eq(&known.shared, &session.shared) {
                     session.receive = known.receive;
                 } else {
@@ -199,8 +180,7 @@ impl ForwardingTable {
             }
             None => {
                 let index = self.sessions.insert(session);
-                self.positions
-                    .resize(self.positions.len().max(index as usize + 1), 0);
+                self.positions.resize(self.positions.len().max(index as usize + 1), 0);
                 self.positions[index as usize] = tunnel.sessions.len() as u16;
                 tunnel.sessions.push(index);
                 self.session_index.insert(key, index);
@@ -232,10 +212,7 @@ impl ForwardingTable {
         let Some(removed) = self.drop_session(tunnel, index) else {
             return;
         };
-        let tunnel = self
-            .tunnels
-            .get_mut(removed.tunnel.into())
-            .expect("a tunnel outlives its sessions");
+        let tunnel = self.tunnels.get_mut(removed.tunnel.into()).expect("a tunnel outlives its sessions");
         let position = self.positions[index as usize];
         tunnel.sessions.swap_remove(position.into());
         if let Some(moved) = tunnel.sessions.get(usize::from(position)) {

@@ -27,37 +27,22 @@ pub(super) fn classify(
     if let IpAddr::V4(gateway) = view.destination
         && vrf.gateways.contains(&gateway)
     {
-        let echo = UplinkAction::Echo {
-            session: index,
-            packet,
-        };
-        return icmp::is_echo_request(octets, view, gateway)
-            .then_some(echo)
-            .ok_or(DropReason::Protected);
+        let echo = UplinkAction::Echo { session: index, packet };
+        return icmp::is_echo_request(octets, view, gateway).then_some(echo).ok_or(DropReason::Protected);
     }
-    if vrf
-        .protected
-        .stops(table.routes_of(session), session, view, octets)
-    {
+    if vrf.protected.stops(table.routes_of(session), session, view, octets) {
         return Err(unless_broadcast(view, DropReason::Protected));
     }
     if session.mss_clamp {
         mss::clamp(octets, view, session.mtu);
     }
-    Ok(UplinkAction::Packet {
-        session: index,
-        packet,
-    })
+    Ok(UplinkAction::Packet { session: index, packet })
 }
 
 /// Whether only summary routes of the session contain `destination`. A hub site must reach the other sites in them.
 pub(super) fn is_summarized(table: &ForwardingTable, index: u32, destination: IpAddr) -> bool {
     let session = table.session(index);
-    let is_at_other_site = || {
-        table
-            .route_in(session.vrf, destination)
-            .is_some_and(|other| other != index)
-    };
+    let is_at_other_site = || table.route_in(session.vrf, destination).is_some_and(|other| other != index);
     let mut routes = session.routes.iter().filter(|route| route.contains(&destination));
     !session.vrf.is_default()
         && (routes.all(|route| route.prefix_len() <= SUMMARY_LENGTH_MAX) || is_at_other_site())

@@ -37,22 +37,12 @@ impl UplinkFixture {
         sequenced.sequencing = true;
         let mut dual = session(4, 13, [10, 0, 0, 4]);
         dual.ipv6 = true;
-        dual.routes = vec![
-            "2001:db8::/56".parse().expect("a prefix"),
-            "10.8.0.0/24".parse().expect("a prefix"),
-        ];
+        dual.routes =
+            vec!["2001:db8::/56".parse().expect("a prefix"), "10.8.0.0/24".parse().expect("a prefix")];
         for entry in [closed, sequenced, dual] {
             table.apply(TableUpdate::Session(entry));
         }
-        Self {
-            table,
-            policy: ShardSettings {
-                shard: 0,
-                shards: SHARDS,
-                own_address: OWN,
-                has_tun: true,
-            },
-        }
+        Self { table, policy: ShardSettings { shard: 0, shards: SHARDS, own_address: OWN, has_tun: true } }
     }
 
     fn input(&mut self, datagram: &[u8]) -> UplinkAction {
@@ -64,17 +54,12 @@ impl UplinkFixture {
     }
 
     fn session(&self, id: u16) -> &Session {
-        self.table
-            .session(self.table.find_session(4, id).expect("session exists"))
+        self.table.session(self.table.find_session(4, id).expect("session exists"))
     }
 
     /// Returns when the last datagram arrived from the tunnel's peer.
     fn tunnel_last_received(&self) -> Option<std::time::Duration> {
-        self.table
-            .tunnel(4)
-            .expect("session exists")
-            .shared
-            .last_received()
+        self.table.tunnel(4).expect("session exists").shared.last_received()
     }
 
     fn dropped(&self, id: u16, reason: DropReason) -> u64 {
@@ -116,13 +101,7 @@ fn user_data_goes_to_the_tun_without_padding() {
     };
     assert_eq!((bench.table.session(session).id.get(), packet), (10, 10..41));
     let now = Some(std::time::Duration::from_millis(5));
-    assert_eq!(
-        (
-            bench.session(10).shared.last_received(),
-            bench.tunnel_last_received()
-        ),
-        (now, now)
-    );
+    assert_eq!((bench.session(10).shared.last_received(), bench.tunnel_last_received()), (now, now));
 }
 
 #[test]
@@ -147,10 +126,7 @@ fn control_message_goes_to_the_control_plane_without_padding() {
     assert_eq!(bench.input(&zlb), UplinkAction::Control { tunnel: 4, end: 12 });
     let unknown_peer = "203.0.113.9:4444".parse().expect("valid address");
     let sccrq = [0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0];
-    assert_eq!(
-        bench.input_from(unknown_peer, &sccrq),
-        UplinkAction::Control { tunnel: 0, end: 12 }
-    );
+    assert_eq!(bench.input_from(unknown_peer, &sccrq), UplinkAction::Control { tunnel: 0, end: 12 });
 }
 
 #[test]
@@ -184,10 +160,7 @@ fn only_the_first_reply_on_an_outbound_tunnel_may_change_port() {
     let mut from =
         |from: &str, datagram: &[u8]| bench.input_from(from.parse().expect("valid address"), datagram);
     let spoof = UplinkAction::Drop(DropReason::Spoof);
-    assert_eq!(
-        from("192.0.2.1:1702", &zlb),
-        UplinkAction::Control { tunnel: 4, end: 12 }
-    );
+    assert_eq!(from("192.0.2.1:1702", &zlb), UplinkAction::Control { tunnel: 4, end: 12 });
     assert_eq!(from("192.0.2.2:1701", &zlb), spoof);
     assert_eq!(from("192.0.2.1:1702", &data(10, None, &from_subscriber())), spoof);
 }
@@ -196,10 +169,7 @@ fn only_the_first_reply_on_an_outbound_tunnel_may_change_port() {
 fn datagram_for_another_shards_tunnel_is_passed_to_that_shard() {
     let mut bench = UplinkFixture::new();
     bench.policy.shard = 1;
-    assert_eq!(
-        bench.input(&data(10, None, &from_subscriber())),
-        UplinkAction::Foreign { shard: 0 }
-    );
+    assert_eq!(bench.input(&data(10, None, &from_subscriber())), UplinkAction::Foreign { shard: 0 });
 }
 
 #[test]
@@ -207,15 +177,9 @@ fn s_90_data_for_an_unknown_tunnel_or_session_is_dropped() {
     let mut bench = UplinkFixture::new();
     let mut unknown_tunnel = data(10, None, &from_subscriber());
     unknown_tunnel[3] = 8;
-    assert_eq!(
-        bench.input(&unknown_tunnel),
-        UplinkAction::Drop(DropReason::UnknownTunnel)
-    );
+    assert_eq!(bench.input(&unknown_tunnel), UplinkAction::Drop(DropReason::UnknownTunnel));
     unknown_tunnel[3] = 0;
-    assert_eq!(
-        bench.input(&unknown_tunnel),
-        UplinkAction::Drop(DropReason::UnknownTunnel)
-    );
+    assert_eq!(bench.input(&unknown_tunnel), UplinkAction::Drop(DropReason::UnknownTunnel));
     for session in [0, 99] {
         let verdict = bench.input(&data(session, None, &from_subscriber()));
         assert_eq!(verdict, UplinkAction::Drop(DropReason::UnknownSession));
@@ -228,11 +192,7 @@ fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
     let mut bench = UplinkFixture::new();
     let (tunnel, session) = (tunnel_id(4), session_id(99));
     let request = [0xff, 3, 0xc0, 0x21, 1, 1, 0, 4];
-    let early = UplinkAction::Early {
-        tunnel,
-        session,
-        frame: 6..14,
-    };
+    let early = UplinkAction::Early { tunnel, session, frame: 6..14 };
     assert_eq!(bench.input(&data(99, None, &request)), early);
     for (what, session, frame) in [
         ("no session", 0, &request[..]),
@@ -249,35 +209,18 @@ fn s_91_configure_request_for_a_not_yet_known_session_is_kept() {
 fn s_91_only_ppp_control_frames_pass_before_the_session_opens() {
     let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4([10, 0, 0, 2], [192, 0, 2, 9], 53));
-    assert_eq!(
-        bench.input(&data(11, None, &frame)),
-        UplinkAction::Drop(DropReason::NotOpen)
-    );
+    assert_eq!(bench.input(&data(11, None, &frame)), UplinkAction::Drop(DropReason::NotOpen));
     assert_eq!(bench.dropped(11, DropReason::NotOpen), 1);
     let lcp = data(11, None, &[0xff, 3, 0xc0, 0x21, 1, 1, 0, 4]);
     let (tunnel, session) = (tunnel_id(4), session_id(11));
-    assert_eq!(
-        bench.input(&lcp),
-        UplinkAction::Ppp {
-            tunnel,
-            session,
-            frame: 6..14
-        }
-    );
+    assert_eq!(bench.input(&lcp), UplinkAction::Ppp { tunnel, session, frame: 6..14 });
 }
 
 #[test]
 fn s_92_frames_without_protocol_or_information_drop() {
     let mut bench = UplinkFixture::new();
-    let frames: [&[u8]; 7] = [
-        &[],
-        &[0xff, 3],
-        &[0xff, 3, 0x21],
-        &[0x21],
-        &[0xff, 3, 0],
-        &[0xff, 3, 0, 0x21],
-        &[0xc0, 0x21],
-    ];
+    let frames: [&[u8]; 7] =
+        [&[], &[0xff, 3], &[0xff, 3, 0x21], &[0x21], &[0xff, 3, 0], &[0xff, 3, 0, 0x21], &[0xc0, 0x21]];
     for frame in frames {
         assert_eq!(
             bench.input(&data(10, None, frame)),
@@ -307,14 +250,7 @@ fn s_94_even_protocol_number_goes_to_the_control_plane() {
     let (tunnel, session) = (tunnel_id(4), session_id(10));
     for frame in [[0xff, 3, 0x00, 0x20, 1], [0xff, 3, 0x80, 0x99, 1]] {
         let verdict = bench.input(&data(10, None, &frame));
-        assert_eq!(
-            verdict,
-            UplinkAction::Ppp {
-                tunnel,
-                session,
-                frame: 6..11
-            }
-        );
+        assert_eq!(verdict, UplinkAction::Ppp { tunnel, session, frame: 6..11 });
     }
 }
 
@@ -337,10 +273,7 @@ fn s_97_lac_may_stop_sending_ns_if_sequencing_is_not_required() {
     let mut bench = UplinkFixture::new();
     for ns in [Some(0), Some(1), None, Some(2), None] {
         let verdict = bench.input(&data(10, ns, &from_subscriber()));
-        assert!(
-            matches!(verdict, UplinkAction::Packet { .. }),
-            "{ns:?}: {verdict:?}"
-        );
+        assert!(matches!(verdict, UplinkAction::Packet { .. }), "{ns:?}: {verdict:?}");
     }
     assert_eq!(
         bench.input(&data(10, Some(1), &from_subscriber())),
@@ -371,10 +304,7 @@ fn without_a_tun_only_pings_to_the_node_are_answered() {
     assert!(
         matches!(bench.input(&ping(OWN.octets())), UplinkAction::Echo { packet, .. } if packet == (10..46))
     );
-    assert_eq!(
-        bench.input(&ping([192, 0, 2, 9])),
-        UplinkAction::Drop(DropReason::NoTun)
-    );
+    assert_eq!(bench.input(&ping([192, 0, 2, 9])), UplinkAction::Drop(DropReason::NoTun));
 }
 
 #[test]
@@ -427,22 +357,14 @@ proptest! {
 
 /// An LCP Echo-Request, or with code 10 its reply, in a PPP frame.
 fn lcp_echo(code: u8, magic: u32) -> Vec<u8> {
-    [
-        &[0xff, 3, 0xc0, 0x21, code, 3, 0, 12][..],
-        &magic.to_be_bytes(),
-        b"data",
-    ]
-    .concat()
+    [&[0xff, 3, 0xc0, 0x21, code, 3, 0, 12][..], &magic.to_be_bytes(), b"data"].concat()
 }
 
 #[test]
 fn lcp_echo_on_an_open_link_is_answered_in_the_data_plane() {
     let mut bench = UplinkFixture::new();
     let index = bench.table.find_session(4, 10).expect("session exists");
-    let answered = |packet| UplinkAction::LcpEcho {
-        session: index,
-        packet,
-    };
+    let answered = |packet| UplinkAction::LcpEcho { session: index, packet };
     let (request, now) = (lcp_echo(9, 9), std::time::Duration::from_millis(5));
     assert_eq!(bench.input(&data(10, None, &request)), answered(10..22));
     assert_eq!(bench.input(&data(10, None, &request[2..])), answered(8..20));
@@ -466,9 +388,6 @@ fn lcp_echoes_not_answered_in_the_data_plane_go_to_the_control_plane() {
         ("too short for a magic number", data(10, None, &request[..10])),
     ];
     for (what, datagram) in cases {
-        assert!(
-            matches!(bench.input(&datagram), UplinkAction::Ppp { .. }),
-            "{what}"
-        );
+        assert!(matches!(bench.input(&datagram), UplinkAction::Ppp { .. }), "{what}");
     }
 }

@@ -54,11 +54,7 @@ impl<'a> AddressIndex<'a> {
 
     /// Creates an empty index in zeroed memory.
     pub fn new(nodes: &'a [RadixNode], capacity: XdpSessionCapacity) -> Self {
-        Self {
-            nodes,
-            unused: node_ranges(capacity),
-            overflows: 0,
-        }
+        Self { nodes, unused: node_ranges(capacity), overflows: 0 }
     }
 
     /// Applies [`super::MapUpdate::Address`]. Returns false if the index has no room. The result for an
@@ -66,8 +62,7 @@ impl<'a> AddressIndex<'a> {
     pub fn set_address(&mut self, address: Ipv4Addr, slot: Option<u32>) -> bool {
         let [path @ .., last] = address.octets();
         let node = self.descend(IPV4, &path);
-        node.inspect(|node| claim(&node[usize::from(last)], ADDRESS, slot))
-            .is_some()
+        node.inspect(|node| claim(&node[usize::from(last)], ADDRESS, slot)).is_some()
     }
 
     /// Applies [`super::MapUpdate::Prefix`]. The kernel's trie needs the update too.
@@ -82,9 +77,7 @@ impl<'a> AddressIndex<'a> {
         };
         let cells = &node[usize::from(bytes[depth])..];
         match u32::from(prefix.prefix_len()) - 8 * depth as u32 {
-            bits @ ..=8 => cells[..256 >> bits]
-                .iter()
-                .for_each(|cell| claim(cell, bits, slot)),
+            bits @ ..=8 => cells[..256 >> bits].iter().for_each(|cell| claim(cell, bits, slot)),
             _ => claim(&cells[0], INCOMPLETE, None),
         }
     }
@@ -102,10 +95,7 @@ impl<'a> AddressIndex<'a> {
             if cell.load(Relaxed) >> RANK_SHIFT < INCOMPLETE {
                 let child = self.unused[root].next();
                 self.overflows += u64::from(child.is_none());
-                cell.store(
-                    child.map_or(INCOMPLETE << RANK_SHIFT, |child| IS_NODE | child),
-                    Release,
-                );
+                cell.store(child.map_or(INCOMPLETE << RANK_SHIFT, |child| IS_NODE | child), Release);
             }
             let cell = cell.load(Relaxed);
             (cell & IS_NODE != 0).then(|| &nodes[(cell & VALUE) as usize])
@@ -122,10 +112,7 @@ fn node_ranges(capacity: XdpSessionCapacity) -> [Range<u32>; 2] {
 fn claim(cell: &AtomicU32, rank: u32, slot: Option<u32>) {
     if cell.load(Relaxed) >> RANK_SHIFT <= rank {
         // A program that sees the slot's number must see its contents too.
-        cell.store(
-            rank << RANK_SHIFT | slot.filter(|slot| *slot <= VALUE).unwrap_or(0),
-            Release,
-        );
+        cell.store(rank << RANK_SHIFT | slot.filter(|slot| *slot <= VALUE).unwrap_or(0), Release);
     }
 }
 
@@ -169,10 +156,7 @@ mod tests {
             assert!(index.set_address(address, slot));
             index.set_prefix(IpAddr::from(address).into(), Some(SLOW_PATH));
             assert_eq!(find(&nodes, address.into()), slot);
-            for prefix in [
-                format!("2001:db8:0:{number:x}::/64"),
-                format!("3fff:0:{number:x}::/48"),
-            ] {
+            for prefix in [format!("2001:db8:0:{number:x}::/64"), format!("3fff:0:{number:x}::/48")] {
                 let prefix: IpNet = prefix.parse().expect("a prefix");
                 index.set_prefix(prefix, slot);
                 assert_eq!(find(&nodes, prefix.broadcast()), slot);

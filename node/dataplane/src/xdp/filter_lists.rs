@@ -154,11 +154,7 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>
         return Some(Vec::new());
     }
     let is_from_subscriber = direction == Direction::In || rule.direction.is_none();
-    let (near, far) = if is_from_subscriber {
-        (&rule.from, &rule.to)
-    } else {
-        (&rule.to, &rule.from)
-    };
+    let (near, far) = if is_from_subscriber { (&rule.from, &rule.to) } else { (&rule.to, &rule.from) };
     let (Some((near_net, not_near)), Some((far_net, not_far))) = (address(near, v6), address(far, v6)) else {
         return Some(Vec::new());
     };
@@ -183,14 +179,8 @@ fn translate(rule: &Rule, direction: Direction, v6: bool) -> Option<Vec<XdpRule>
     };
     let has_ports = !(near.ports.is_empty() && far.ports.is_empty());
     let (near, far) = (ports(near, has_ports), ports(far, has_ports));
-    let pairs = near
-        .iter()
-        .flat_map(|near| far.iter().map(move |far| (*near, *far)));
-    let entries = pairs.map(|(near_ports, far_ports)| XdpRule {
-        near_ports,
-        far_ports,
-        ..entry
-    });
+    let pairs = near.iter().flat_map(|near| far.iter().map(move |far| (*near, *far)));
+    let entries = pairs.map(|(near_ports, far_ports)| XdpRule { near_ports, far_ports, ..entry });
     Some(entries.take(RULES_MAX + 1).collect())
 }
 
@@ -216,7 +206,5 @@ fn ports(end: &End, needs_ports: bool) -> Vec<[u32; 2]> {
         return vec![[0, if needs_ports { NO_PORT - 1 } else { NO_PORT }]];
     }
     let ranges = end.ports.iter();
-    ranges
-        .map(|range| [u32::from(*range.start()), u32::from(*range.end())])
-        .collect()
+    ranges.map(|range| [u32::from(*range.start()), u32::from(*range.end())]).collect()
 }

@@ -133,35 +133,22 @@ impl FlowEntryPair {
             return None;
         }
         let (outside, ends) = outer_header_fields(tunnel.peer, local)?;
-        let entry = FlowEntry {
-            lac_port: tunnel.peer.port().to_be_bytes(),
-            ..outside
-        };
+        let entry = FlowEntry { lac_port: tunnel.peer.port().to_be_bytes(), ..outside };
         let (theirs, words, extras, version) = match table.encapsulation(session) {
             Encapsulation::V2(tunnel, session) => (key((tunnel, session)), [0; 2], None, 0),
             Encapsulation::V3(wire) if switched.is_some() || wire.receive.sequencing => return None,
             Encapsulation::V3(wire) => {
                 let [(up, from), (down, to)] = [wire.receive, wire.send].map(extra_words);
-                (
-                    wire.peer_id,
-                    [up, down],
-                    (up + down > 0).then_some(V3HeaderFields([from, to])),
-                    VERSION_3,
-                )
+                (wire.peer_id, [up, down], (up + down > 0).then_some(V3HeaderFields([from, to])), VERSION_3)
             }
         };
         let membership = session.shared.buckets.membership();
         let flags = (u32::from(!membership.is_empty()) * IS_MEMBER)
             | (u32::from(session.shared.buckets.is_policed()) * IS_POLICED);
         let flows = |entry| {
-            let (up, down) = (
-                with_rate_limit(entry, session.up_limit())?,
-                with_rate_limit(entry, session.down_limit())?,
-            );
-            let both = [
-                (up, key((tunnel.id, session.id)), words[0]),
-                (down, theirs, words[1]),
-            ];
+            let (up, down) =
+                (with_rate_limit(entry, session.up_limit())?, with_rate_limit(entry, session.down_limit())?);
+            let both = [(up, key((tunnel.id, session.id)), words[0]), (down, theirs, words[1])];
             let both = both.map(|(entry, ids, words): (FlowEntry, u32, u8)| FlowEntry {
                 ids: ids.to_be_bytes(),
                 shift_and_words: entry.shift_and_words | words << 6,
@@ -169,13 +156,7 @@ impl FlowEntryPair {
                 burst: entry.burst | flags,
                 ..entry
             });
-            Some(Self {
-                both,
-                ends,
-                extras,
-                membership,
-                tunnel: tunnel.id.get(),
-            })
+            Some(Self { both, ends, extras, membership, tunnel: tunnel.id.get() })
         };
         if let Some(to) = switched {
             let max_mtu = inner_mtu::inner_mtu(tunnel.shared.path_mtu(), inner_mtu::overhead(&tunnel.peer));
@@ -187,11 +168,7 @@ impl FlowEntryPair {
             };
             return flows(switched);
         }
-        let special = [
-            (session.ipv6, IPV6),
-            (session.mss_clamp, CLAMP),
-            (session.bond.is_some(), BONDED),
-        ];
+        let special = [(session.ipv6, IPV6), (session.mss_clamp, CLAMP), (session.bond.is_some(), BONDED)];
         let special = special.iter().filter(|(applies, _)| *applies);
         let entry = FlowEntry {
             inner: session.address.map_or([0; 4], |address| address.octets()),
@@ -228,19 +205,8 @@ impl FlowEntryPair {
 /// Adds a rate limit to `entry`. Returns `None` if the XDP program cannot represent the limit.
 fn with_rate_limit(entry: FlowEntry, limit: Option<RateLimit>) -> Option<FlowEntry> {
     let Some(limit) = limit else { return Some(entry) };
-    let XdpRateLimit {
-        price,
-        shift,
-        burst,
-        overhead,
-    } = limit.tariff()?;
-    Some(FlowEntry {
-        price,
-        shift_and_words: shift,
-        overhead,
-        burst,
-        ..entry
-    })
+    let XdpRateLimit { price, shift, burst, overhead } = limit.tariff()?;
+    Some(FlowEntry { price, shift_and_words: shift, overhead, burst, ..entry })
 }
 
 /// Returns the length in words and the bytes of the cookie and an all-zero sublayer. A packet whose sublayer
@@ -273,10 +239,7 @@ fn outer_header_fields(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, O
         (IpAddr::V6(lac), IpAddr::V6(lns)) => {
             let (lac, lns) = (lac.octets(), lns.octets());
             let sum = fold(sum(&lac) + sum(&lns)).into();
-            let entry = FlowEntry {
-                traits: traits | OUTER6,
-                ..FlowEntry::default()
-            };
+            let entry = FlowEntry { traits: traits | OUTER6, ..FlowEntry::default() };
             Some((entry, Some(Ipv6Endpoints { lac, lns, sum })))
         }
         _ => None,
@@ -286,9 +249,7 @@ fn outer_header_fields(lac: SocketAddr, lns: SocketAddr) -> Option<(FlowEntry, O
 /// Sums 16-bit words in native byte order.
 fn sum(octets: &[u8]) -> u32 {
     let words = octets.chunks_exact(2);
-    words
-        .map(|word| u32::from(u16::from_ne_bytes([word[0], word[1]])))
-        .sum()
+    words.map(|word| u32::from(u16::from_ne_bytes([word[0], word[1]]))).sum()
 }
 
 fn fold(sum: u32) -> u16 {

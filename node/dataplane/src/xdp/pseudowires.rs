@@ -34,10 +34,7 @@ pub(super) struct XdpPseudowireIndex {
 
 impl XdpPseudowireIndex {
     pub fn on(trunks: &[String]) -> Self {
-        Self {
-            trunks: trunks.to_vec(),
-            ..Self::default()
-        }
+        Self { trunks: trunks.to_vec(), ..Self::default() }
     }
 
     /// Adds the Ethernet fields to a session's flow entries if it is a pseudowire. Returns `None` if the
@@ -52,10 +49,7 @@ impl XdpPseudowireIndex {
         let Some(circuit) = table.circuits().get((tunnel.id, session.id)) else {
             return Some(flows);
         };
-        let (attachment, wire) = (
-            &circuit.entry.attachment,
-            *table.encapsulation(session).pseudowire()?,
-        );
+        let (attachment, wire) = (&circuit.entry.attachment, *table.encapsulation(session).pseudowire()?);
         let number = self
             .trunks
             .iter()

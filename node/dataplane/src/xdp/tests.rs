@@ -31,10 +31,7 @@ impl MockXdpMaps {
     fn apply(&mut self, change: MapUpdate) -> Option<u32> {
         match change {
             MapUpdate::Write(flows, _) => {
-                assert!(
-                    !self.is_referenced(flows.pair()),
-                    "a slot is written while referenced"
-                );
+                assert!(!self.is_referenced(flows.pair()), "a slot is written while referenced");
                 self.flows.insert(flows.pair(), *flows);
             }
             MapUpdate::Ids(ids, slot) => set(&mut self.ids, ids, slot),
@@ -60,10 +57,7 @@ impl MockXdpMaps {
 
     fn slots(&self) -> impl Iterator<Item = u32> {
         let names = self.ids.values().chain(self.addresses.values());
-        names
-            .chain(self.prefixes.values())
-            .chain(self.vrf_prefixes.values())
-            .copied()
+        names.chain(self.prefixes.values()).chain(self.vrf_prefixes.values()).copied()
     }
 
     fn is_referenced(&self, pair: u32) -> bool {
@@ -85,12 +79,8 @@ impl MockXdpMaps {
     /// Returns the local IDs of the sessions that could now receive a packet for `address`, given that the
     /// address lookup may miss.
     fn receivers(&self, address: Ipv4Addr) -> impl Iterator<Item = [u8; 4]> {
-        let slots = [self.find(address), self.find_prefix(address)]
-            .into_iter()
-            .flatten();
-        slots
-            .filter(|slot| *slot != SLOW_PATH)
-            .map(|slot| self.flows[&(slot / 2)].both[0].ids)
+        let slots = [self.find(address), self.find_prefix(address)].into_iter().flatten();
+        slots.filter(|slot| *slot != SLOW_PATH).map(|slot| self.flows[&(slot / 2)].both[0].ids)
     }
 }
 
@@ -101,10 +91,7 @@ fn update() -> impl Strategy<Value = TableUpdate> {
     let put = entry.prop_map(|((tunnel, id), last, net, kind, ipv6, vrf)| {
         let mut entry = session(tunnel, id, [10, 0, 0, last]);
         (entry.ipv6, entry.vrf) = (ipv6, VrfId(vrf.saturating_sub(2)));
-        let routes = [
-            format!("2001:db8:{net}::/48"),
-            format!("10.0.0.{}/{}", net & 2, 30 + net),
-        ];
+        let routes = [format!("2001:db8:{net}::/48"), format!("10.0.0.{}/{}", net & 2, 30 + net)];
         entry.routes = routes.iter().map(|net| net.parse().expect("a prefix")).collect();
         match kind {
             0 => entry.open = false,
@@ -137,10 +124,7 @@ fn plan() -> XdpUpdateTranslator {
 
 #[test]
 fn session_above_capacity_is_counted_and_gets_the_next_free_slot() {
-    let mut plan = XdpUpdateTranslator {
-        capacity: XdpSessionCapacity::new(2),
-        ..plan()
-    };
+    let mut plan = XdpUpdateTranslator { capacity: XdpSessionCapacity::new(2), ..plan() };
     plan.apply(TableUpdate::Tunnel(tunnel(4)));
     for id in 1..=4 {
         plan.apply(TableUpdate::Session(session(4, id.into(), [10, 0, 0, id])));
@@ -184,10 +168,7 @@ fn check(plan: &XdpUpdateTranslator, maps: &MockXdpMaps) -> Result<(), TestCaseE
             let holder = plan.table.route_in(vrf, address.into());
             let mut nets = std::iter::successors(Some(host_prefix(address)), IpNet::supernet);
             let found = nets.find_map(|net| maps.vrf_prefixes.get(&(vrf, net)).copied());
-            prop_assert_eq!(
-                found,
-                holder.map(|index| plan.slot_of(index).unwrap_or(SLOW_PATH))
-            );
+            prop_assert_eq!(found, holder.map(|index| plan.slot_of(index).unwrap_or(SLOW_PATH)));
         }
     }
     for session in (4..6).flat_map(|tunnel| plan.table.sessions_of(tunnel)) {
@@ -257,10 +238,6 @@ fn flow_entries_of_rate_limited_and_switched_sessions_are_correct() {
     let switched = TableUpdate::Onward((tunnel_id(4), session_id(10)), Some(to));
     let [up, down] = written(plan.apply(switched)).expect("session is offloaded");
     assert_eq!((up.ids, down.ids[2..].to_vec()), ([0, 4, 0, 10], vec![0x70, 10]));
-    assert_eq!(
-        (down.inner, down.price > 0),
-        (up.inner, true),
-        "a share of an aggregate needs the rate"
-    );
+    assert_eq!((down.inner, down.price > 0), (up.inner, true), "a share of an aggregate needs the rate");
     assert_eq!((up.inner, up.price, up.mtu), ([0, 5, 0, 11], 0, u16::MAX));
 }

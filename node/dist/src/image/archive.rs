@@ -101,11 +101,7 @@ fn descriptor(kind: &str, octets: &[u8]) -> Value {
 }
 
 fn digest_of(octets: &[u8]) -> String {
-    let hex = digest(&SHA256, octets)
-        .as_ref()
-        .iter()
-        .map(|octet| format!("{octet:02x}"))
-        .collect::<String>();
+    let hex = digest(&SHA256, octets).as_ref().iter().map(|octet| format!("{octet:02x}")).collect::<String>();
     format!("sha256:{hex}")
 }
 
@@ -122,10 +118,7 @@ mod tests {
         for (name, whole) in [
             ("holdfast:1", "docker.io/library/holdfast:1"),
             ("isp/holdfast:1", "docker.io/isp/holdfast:1"),
-            (
-                "registry.isp.example/holdfast:1",
-                "registry.isp.example/holdfast:1",
-            ),
+            ("registry.isp.example/holdfast:1", "registry.isp.example/holdfast:1"),
             ("localhost:5000/holdfast:1", "localhost:5000/holdfast:1"),
             ("localhost/holdfast:1", "localhost/holdfast:1"),
         ] {

@@ -26,15 +26,8 @@ const CAPABILITIES: [u8; 20] = {
 /// A directory, file or symbolic link in the image.
 #[derive(Debug)]
 enum LayerEntry {
-    Directory {
-        mode: u32,
-        owner: u32,
-    },
-    File {
-        mode: u32,
-        bytes: Vec<u8>,
-        privileged: bool,
-    },
+    Directory { mode: u32, owner: u32 },
+    File { mode: u32, bytes: Vec<u8>, privileged: bool },
     Link(String),
 }
 
@@ -51,45 +44,21 @@ impl FileTree {
 
     /// Adds a world-readable file.
     pub fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
-        self.add(
-            path,
-            LayerEntry::File {
-                mode: 0o644,
-                bytes: text.into(),
-                privileged: false,
-            },
-        );
+        self.add(path, LayerEntry::File { mode: 0o644, bytes: text.into(), privileged: false });
     }
 
     /// Adds an executable and its shared libraries, and returns the libraries' paths on the build host. If
     /// `privileged` is set, the executable gets [`CAPABILITIES`], limited to those that the container has.
     pub fn program(&mut self, path: &str, from: &Path, privileged: bool) -> Result<Vec<PathBuf>> {
         let octets = read(from)?;
-        self.add(
-            path,
-            LayerEntry::File {
-                mode: 0o755,
-                bytes: octets,
-                privileged,
-            },
-        );
+        self.add(path, LayerEntry::File { mode: 0o755, bytes: octets, privileged });
         let output = run(Command::new("ldd").arg(from))?;
         let mut libraries = Vec::new();
         for library in output.lines().filter_map(parse_ldd_line) {
-            let name = Path::new(library)
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy();
+            let name = Path::new(library).file_name().unwrap_or_default().to_string_lossy();
             let target = library_path(&name);
             let octets = read(Path::new(library))?;
-            self.add(
-                &target,
-                LayerEntry::File {
-                    mode: 0o755,
-                    bytes: octets,
-                    privileged: false,
-                },
-            );
+            self.add(&target, LayerEntry::File { mode: 0o755, bytes: octets, privileged: false });
             libraries.push(library.into());
         }
         Ok(libraries)
@@ -103,10 +72,7 @@ impl FileTree {
     fn add(&mut self, path: &str, entry: LayerEntry) {
         let mut above = Path::new(path).parent();
         while let Some(dir) = above.filter(|dir| !dir.as_os_str().is_empty()) {
-            let dir_entry = LayerEntry::Directory {
-                mode: 0o755,
-                owner: 0,
-            };
+            let dir_entry = LayerEntry::Directory { mode: 0o755, owner: 0 };
             self.0.entry(format!("{}/", dir.display())).or_insert(dir_entry);
             above = dir.parent();
         }
@@ -135,11 +101,7 @@ impl FileTree {
                     header.set_mode(0o777);
                     archive.append_link(&mut header, path, to)?;
                 }
-                LayerEntry::File {
-                    mode,
-                    bytes,
-                    privileged,
-                } => {
+                LayerEntry::File { mode, bytes, privileged } => {
                     if *privileged {
                         archive.append_pax_extensions([(
                             "SCHILY.xattr.security.capability",
@@ -210,34 +172,14 @@ mod tests {
         let mut reader = tar::Archive::new(archive.as_slice());
         let entries = reader.entries().expect("an archive");
         let names: Vec<String> = entries
-            .map(|entry| {
-                entry
-                    .expect("whole")
-                    .path()
-                    .expect("a path")
-                    .display()
-                    .to_string()
-            })
+            .map(|entry| entry.expect("whole").path().expect("a path").display().to_string())
             .collect();
-        assert_eq!(
-            names,
-            [
-                "etc/",
-                "etc/passwd",
-                "lib64",
-                "var/",
-                "var/lib/",
-                "var/lib/holdfast/"
-            ]
-        );
+        assert_eq!(names, ["etc/", "etc/passwd", "lib64", "var/", "var/lib/", "var/lib/holdfast/"]);
     }
 
     #[test]
     fn loader_path_depends_on_the_architecture() {
-        assert_eq!(
-            library_path("ld-linux-x86-64.so.2"),
-            "usr/lib64/ld-linux-x86-64.so.2"
-        );
+        assert_eq!(library_path("ld-linux-x86-64.so.2"), "usr/lib64/ld-linux-x86-64.so.2");
         assert_eq!(library_path("ld-linux-aarch64.so.1"), "lib/ld-linux-aarch64.so.1");
         assert_eq!(library_path("libc.so.6"), "usr/lib/libc.so.6");
     }

@@ -24,14 +24,9 @@ pub fn generate(libraries: &[Package], files: &[PathBuf]) -> Result<String> {
             "licenses": [{ "expression": licence.replace('/', " OR ") }],
         })
     });
-    let packages: BTreeSet<String> = files
-        .iter()
-        .map(|file| owning_package(file))
-        .collect::<Result<_>>()?;
-    let packages: Vec<Value> = packages
-        .iter()
-        .map(|package| debian_component(package))
-        .collect::<Result<_>>()?;
+    let packages: BTreeSet<String> = files.iter().map(|file| owning_package(file)).collect::<Result<_>>()?;
+    let packages: Vec<Value> =
+        packages.iter().map(|package| debian_component(package)).collect::<Result<_>>()?;
     let bill = json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",

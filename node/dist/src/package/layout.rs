@@ -13,32 +13,16 @@ use md5::{Digest, Md5};
 
 /// The files from `node/package`: name, installation path, and whether the file is executable.
 const FILES: &[(&str, &str, bool)] = &[
-    (
-        "holdfast.service",
-        "usr/lib/systemd/system/holdfast.service",
-        false,
-    ),
-    (
-        "holdfast-watch.service",
-        "usr/lib/systemd/system/holdfast-watch.service",
-        false,
-    ),
-    (
-        "holdfast-keeper.service",
-        "usr/lib/systemd/system/holdfast-keeper.service",
-        false,
-    ),
+    ("holdfast.service", "usr/lib/systemd/system/holdfast.service", false),
+    ("holdfast-watch.service", "usr/lib/systemd/system/holdfast-watch.service", false),
+    ("holdfast-keeper.service", "usr/lib/systemd/system/holdfast-keeper.service", false),
     ("sysctl.conf", "usr/lib/sysctl.d/50-holdfast.conf", false),
     ("bird-include", "usr/lib/holdfast/bird-include", true),
     ("needrestart", "etc/needrestart/restart.d/holdfast.service", true),
 ];
 /// The maintainer scripts and control files for dpkg, and whether each is executable.
-const SCRIPTS: &[(&str, bool)] = &[
-    ("postinst", true),
-    ("prerm", true),
-    ("postrm", true),
-    ("triggers", false),
-];
+const SCRIPTS: &[(&str, bool)] =
+    &[("postinst", true), ("prerm", true), ("postrm", true), ("triggers", false)];
 /// Debian's formats require a maintainer's email address. The project has none, so this names the local
 /// administrator.
 const MAINTAINER: &str = "Local build <root@localhost>";
@@ -61,15 +45,8 @@ pub fn lay_out(root: &Path, sources: &Path, program: &Path) -> Result<()> {
         install_file(&sources.join(&page), &manual.join(&page), false)?;
     }
     let example = manual.join("examples/holdfast.toml");
-    write(
-        &example,
-        &holdfast_config::starter("CHANGE-THIS", "CHANGE-THIS-TOO"),
-    )?;
-    install_file(
-        &sources.join("helm/monitoring/alerts.yml"),
-        &manual.join("examples/alerts.yml"),
-        false,
-    )?;
+    write(&example, &holdfast_config::starter("CHANGE-THIS", "CHANGE-THIS-TOO"))?;
+    install_file(&sources.join("helm/monitoring/alerts.yml"), &manual.join("examples/alerts.yml"), false)?;
     install_file(
         &sources.join("helm/monitoring/dashboard.json"),
         &manual.join("examples/dashboard.json"),
@@ -84,11 +61,7 @@ pub fn pages(sources: &Path) -> Result<Vec<PathBuf>> {
     for directory in ["", "docs", "docs/design"] {
         let path = sources.join(directory);
         let listed = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
-        pages.extend(
-            listed
-                .flatten()
-                .map(|entry| Path::new(directory).join(entry.file_name())),
-        );
+        pages.extend(listed.flatten().map(|entry| Path::new(directory).join(entry.file_name())));
     }
     pages.retain(|path| path.extension().is_some_and(|end| end == "md"));
     Ok(pages)
@@ -139,17 +112,10 @@ pub fn write_control_files(
     let (from, debian) = (sources.join("node/package"), root.join("DEBIAN"));
     let (mut sums, mut octets, mut settings) = (String::new(), 0, String::new());
     for file in files(root)? {
-        let name = file
-            .strip_prefix(root)
-            .expect("below the root")
-            .display()
-            .to_string();
+        let name = file.strip_prefix(root).expect("below the root").display().to_string();
         let content = fs::read(&file).map_err(|source| Error::io(&file, source))?;
         octets += content.len();
-        let sum: String = Md5::digest(&content)
-            .iter()
-            .map(|octet| format!("{octet:02x}"))
-            .collect();
+        let sum: String = Md5::digest(&content).iter().map(|octet| format!("{octet:02x}")).collect();
         sums += &format!("{sum}  {name}\n");
         if name.starts_with("etc/") {
             settings += &format!("/{name}\n");
@@ -176,10 +142,7 @@ pub fn write_control_files(
 /// Returns all files below a directory, sorted by path.
 fn files(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir)
-        .map_err(|source| Error::io(dir, source))?
-        .flatten()
-    {
+    for entry in fs::read_dir(dir).map_err(|source| Error::io(dir, source))?.flatten() {
         match entry.path() {
             below if below.is_dir() => found.extend(files(&below)?),
             file => found.push(file),

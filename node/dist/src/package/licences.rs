@@ -74,11 +74,7 @@ struct DependencyKind {
 /// Writes `copyright`, `LICENSE-MIT` and `LICENCES.gz` into the package's documentation directory.
 pub fn write(sources: &Path, to: &Path) -> Result<()> {
     write_file(&to.join("copyright"), COPYRIGHT)?;
-    install_file(
-        &sources.join("node/bpf/LICENSE-MIT"),
-        &to.join("LICENSE-MIT"),
-        false,
-    )?;
+    install_file(&sources.join("node/bpf/LICENSE-MIT"), &to.join("LICENSE-MIT"), false)?;
     let others = to.join("LICENCES");
     write_file(&others, &texts(&libraries(sources)?))?;
     run(Command::new("gzip").arg("-9n").arg(others)).map(drop)
@@ -114,16 +110,9 @@ pub fn texts(libraries: &[Package]) -> String {
 
 /// Returns the package IDs of `program` and of its transitive normal dependencies.
 fn transitive_dependencies<'a>(resolve: &'a DependencyGraph, program: &str) -> BTreeSet<&'a str> {
-    let nodes: BTreeMap<&str, &DependencyNode> = resolve
-        .nodes
-        .iter()
-        .map(|node| (node.id.as_str(), node))
-        .collect();
-    let mut left: Vec<&str> = nodes
-        .get_key_value(program)
-        .map(|(id, _)| *id)
-        .into_iter()
-        .collect();
+    let nodes: BTreeMap<&str, &DependencyNode> =
+        resolve.nodes.iter().map(|node| (node.id.as_str(), node)).collect();
+    let mut left: Vec<&str> = nodes.get_key_value(program).map(|(id, _)| *id).into_iter().collect();
     let mut found = BTreeSet::new();
     while let Some(id) = left.pop() {
         if !found.insert(id) {
@@ -140,20 +129,9 @@ fn transitive_dependencies<'a>(resolve: &'a DependencyGraph, program: &str) -> B
 fn notices(manifest: &Path) -> Vec<String> {
     let siblings = manifest.parent().and_then(|dir| fs::read_dir(dir).ok());
     let is_notice = |path: &PathBuf| {
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .to_uppercase();
-        ["LICENSE", "LICENCE", "COPYING", "NOTICE", "COPYRIGHT"]
-            .iter()
-            .any(|start| name.starts_with(start))
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_uppercase();
+        ["LICENSE", "LICENCE", "COPYING", "NOTICE", "COPYRIGHT"].iter().any(|start| name.starts_with(start))
     };
-    let files = siblings
-        .into_iter()
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(is_notice);
+    let files = siblings.into_iter().flatten().flatten().map(|entry| entry.path()).filter(is_notice);
     files.filter_map(|file| fs::read_to_string(file).ok()).collect()
 }

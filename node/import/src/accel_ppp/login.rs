@@ -21,16 +21,12 @@ impl OptionConverter<'_> {
         self.family("ipv4", true);
         let ipv6 = self.family("ipv6", false);
         if ipv6 && !self.modules.has("ipv6_nd") {
-            self.draft
-                .warn(SourceLocation::default_of("[modules] ipv6_nd"), NO_ND);
+            self.draft.warn(SourceLocation::default_of("[modules] ipv6_nd"), NO_ND);
         }
-        self.draft
-            .warn(SourceLocation::default_of("source addresses"), SPOOFING);
+        self.draft.warn(SourceLocation::default_of("source addresses"), SPOOFING);
         self.duplicates();
         if let Some((_, setting)) = self.positive("radius", "strip-realm") {
-            self.draft
-                .section("login")
-                .set("strip_realm", ValueWithOrigin::new(true, setting.origin));
+            self.draft.section("login").set("strip_realm", ValueWithOrigin::new(true, setting.origin));
         }
         self.copy_text(("radius", "default-realm"), ("login", "default_realm"));
         NegotiatedAddressFamilies { ipv6 }
@@ -60,9 +56,7 @@ impl OptionConverter<'_> {
                 "is not deny, allow, prefer or require, so it is read as deny, as in accel-ppp",
             ),
         }
-        self.draft
-            .section("login")
-            .set(key, ValueWithOrigin::new(false, origin));
+        self.draft.section("login").set(key, ValueWithOrigin::new(false, origin));
         false
     }
 

@@ -8,22 +8,11 @@ use crate::draft::ValueWithOrigin;
 use crate::source::SourceLocation;
 
 /// The modules for authentication methods, with our names for them.
-const METHODS: [(&str, &str); 3] = [
-    ("auth_mschap_v2", "ms-chap-v2"),
-    ("auth_chap_md5", "chap-md5"),
-    ("auth_pap", "pap"),
-];
+const METHODS: [(&str, &str); 3] =
+    [("auth_mschap_v2", "ms-chap-v2"), ("auth_chap_md5", "chap-md5"), ("auth_pap", "pap")];
 /// Modules whose function is built into Holdfast.
-const BUILT_IN: [&str; 8] = [
-    "l2tp",
-    "radius",
-    "chap-secrets",
-    "shaper",
-    "ippool",
-    "ipv6pool",
-    "ipv6_nd",
-    "ipv6_dhcp",
-];
+const BUILT_IN: [&str; 8] =
+    ["l2tp", "radius", "chap-secrets", "shaper", "ippool", "ipv6pool", "ipv6_nd", "ipv6_dhcp"];
 /// Sections that are not imported unless their module is loaded.
 const SECTIONS: [(&str, &str); 5] = [
     ("radius", "radius"),
@@ -72,15 +61,11 @@ impl OptionConverter<'_> {
             }
         }
         if methods.is_empty() {
-            self.draft
-                .warn(SourceLocation::default_of("[modules]"), NO_METHOD);
+            self.draft.warn(SourceLocation::default_of("[modules]"), NO_METHOD);
         } else {
             self.draft.section("ppp").list("auth", methods);
         }
-        for (section, module) in SECTIONS
-            .into_iter()
-            .filter(|(_, module)| !self.modules.has(module))
-        {
+        for (section, module) in SECTIONS.into_iter().filter(|(_, module)| !self.modules.has(module)) {
             for setting in self.settings.take_all(section, |_| true) {
                 self.draft.leave(
                     setting.origin,

@@ -40,8 +40,7 @@ impl OptionConverter<'_> {
         let has_ccp = self.number("ppp", "ccp").is_none_or(|(number, _)| number > 0);
         let [of_l2tp, of_ppp] = ["l2tp", "ppp"].map(|section| self.mode(section));
         if let (Some(_), Some((_, overridden))) = (&of_l2tp, &of_ppp) {
-            self.draft
-                .leave(overridden.clone(), "is overridden by [l2tp] mppe");
+            self.draft.leave(overridden.clone(), "is overridden by [l2tp] mppe");
         }
         let follows_radius = self.modules.has("radius") && has_ccp && of_l2tp.is_none();
         if self.modules.has("radius") && !follows_radius {
@@ -70,9 +69,7 @@ impl OptionConverter<'_> {
         follows_radius: bool,
     ) {
         let others = ["auth_pap", "auth_chap_md5"];
-        let reorders = others
-            .iter()
-            .any(|other| self.modules.is_before(other, MS_CHAP_V2));
+        let reorders = others.iter().any(|other| self.modules.is_before(other, MS_CHAP_V2));
         let (value, note) = match mode {
             MppeMode::Deny => (None, follows_radius.then_some(STRICTER_DENY)),
             // Enabling MPPE would put MS-CHAPv2 first for every subscriber. Do not do that for a default that
@@ -85,13 +82,7 @@ impl OptionConverter<'_> {
         let mut notes = Vec::from_iter(note);
         if let Some(value) = value {
             let origin = Some(origin.clone()).filter(|origin| !origin.is_default());
-            lac.set(
-                "mppe",
-                ValueWithOrigin {
-                    origin,
-                    ..ValueWithOrigin::own(value)
-                },
-            );
+            lac.set("mppe", ValueWithOrigin { origin, ..ValueWithOrigin::own(value) });
             notes.push(MODES);
             notes.extend(reorders.then_some(REORDERED));
         }

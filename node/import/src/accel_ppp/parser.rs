@@ -82,10 +82,8 @@ impl Settings {
             match &found {
                 None => found = Some(setting),
                 Some(first) => {
-                    let text = format!(
-                        "line {} sets it already, and the first value applies",
-                        first.origin.line
-                    );
+                    let text =
+                        format!("line {} sets it already, and the first value applies", first.origin.line);
                     draft.leave(setting.origin, text);
                 }
             }
@@ -96,17 +94,13 @@ impl Settings {
     /// Removes and returns all options of a section that match the predicate `fits`.
     pub fn take_all(&mut self, section: &str, fits: impl Fn(&Setting) -> bool) -> Vec<Setting> {
         let all = self.sections.get_mut(section);
-        all.map_or_else(Vec::new, |all| {
-            all.extract_if(.., |setting| fits(setting)).collect()
-        })
+        all.map_or_else(Vec::new, |all| all.extract_if(.., |setting| fits(setting)).collect())
     }
 
     /// Returns the options that were not taken, each with the name of its section.
     pub fn into_rest(self) -> impl Iterator<Item = (String, Setting)> {
         let of_section = |(section, settings): (String, Vec<Setting>)| {
-            settings
-                .into_iter()
-                .map(move |setting| (section.clone(), setting))
+            settings.into_iter().map(move |setting| (section.clone(), setting))
         };
         self.sections.into_iter().flat_map(of_section)
     }
@@ -115,10 +109,7 @@ impl Settings {
         if self.depth > 0 {
             self.depth -= usize::from(text.starts_with('}'));
             self.depth += usize::from(text.ends_with('{'));
-            draft.leave(
-                line.origin("{ }"),
-                "is a sub-option in braces, which the import does not use",
-            );
+            draft.leave(line.origin("{ }"), "is a sub-option in braces, which the import does not use");
             return;
         }
         if let Some(rest) = text.strip_prefix('[') {
@@ -172,20 +163,13 @@ mod tests {
 
     #[test]
     fn sections_references_and_includes_are_parsed() {
-        let file = |name: &str, text: &str| SourceFile {
-            name: name.into(),
-            octets: text.into(),
-        };
+        let file = |name: &str, text: &str| SourceFile { name: name.into(), octets: text.into() };
         let first = "[l2tp]\n  secret = a#b c \n#secret=x\n$include more\nport=${host-name}\n[ip-pool]\n10.0.0.2-9,name=p\n";
         let mut find = |name: &str| Ok(file(name, "host-name=lns\nhost-name=two\n"));
         let mut files = Files::new(file("f", first), &mut find).expect("small enough");
         let mut draft = DraftConfig::default();
         let mut settings = Settings::read(&mut files, &mut draft).expect("few files");
-        let mut value = |name| {
-            settings
-                .take("l2tp", name, &mut draft)
-                .and_then(|setting| setting.value)
-        };
+        let mut value = |name| settings.take("l2tp", name, &mut draft).and_then(|setting| setting.value);
         assert_eq!(value("secret").as_deref(), Some("a#b c"));
         assert_eq!(value("port").as_deref(), Some("lns"));
         assert_eq!(value("host-name").as_deref(), Some("lns"));

@@ -35,12 +35,8 @@ struct AddressKind {
     has: fn(&ImportedPool) -> bool,
 }
 
-const IPV4: AddressKind = AddressKind {
-    option: "ip-pool",
-    key: "pool",
-    module: "ippool",
-    has: |pool| !pool.ranges.is_empty(),
-};
+const IPV4: AddressKind =
+    AddressKind { option: "ip-pool", key: "pool", module: "ippool", has: |pool| !pool.ranges.is_empty() };
 const LINK: AddressKind = AddressKind {
     option: "ipv6-pool",
     key: "link_pool",
@@ -79,10 +75,7 @@ struct ImportedPool {
 fn get_or_insert_pool<'p>(pools: &'p mut Vec<ImportedPool>, name: &str) -> &'p mut ImportedPool {
     let index = pools.iter().position(|pool| pool.name == name);
     let index = index.unwrap_or_else(|| {
-        pools.push(ImportedPool {
-            name: name.to_owned(),
-            ..ImportedPool::default()
-        });
+        pools.push(ImportedPool { name: name.to_owned(), ..ImportedPool::default() });
         pools.len() - 1
     });
     &mut pools[index]
@@ -117,20 +110,15 @@ impl OptionConverter<'_> {
             self.default_pool(&DELEGATED, &mut pools, &unnamed);
         }
         match (pools.iter().any(IPV4.has), &gateway) {
-            (true, _) if !self.modules.has(IPV4.module) => self
-                .draft
-                .warn(SourceLocation::default_of("[modules] ippool"), NO_IPPOOL),
-            (true, _) if !has_default => self
-                .draft
-                .warn(SourceLocation::default_of("[ip-pool]"), NO_DEFAULT),
+            (true, _) if !self.modules.has(IPV4.module) => {
+                self.draft.warn(SourceLocation::default_of("[modules] ippool"), NO_IPPOOL)
+            }
+            (true, _) if !has_default => self.draft.warn(SourceLocation::default_of("[ip-pool]"), NO_DEFAULT),
             (false, Some((_, origin))) => self.draft.warn(origin.clone(), ONLY_GATEWAY),
             _ => {}
         }
         if self.modules.has("radius") && !gateways.radius {
-            self.draft.warn(
-                SourceLocation::default_of("[radius] gw-ip-address"),
-                NO_RADIUS_GATEWAY,
-            );
+            self.draft.warn(SourceLocation::default_of("[radius] gw-ip-address"), NO_RADIUS_GATEWAY);
         }
         if pools.is_empty() {
             get_or_insert_pool(&mut pools, "");
@@ -153,21 +141,14 @@ impl OptionConverter<'_> {
     fn gateway(&mut self) -> (Option<(Ipv4Addr, SourceLocation)>, SourcesWithGateway) {
         let settings =
             ["ip-pool", "radius", "chap-secrets"].map(|section| self.take(section, "gw-ip-address"));
-        let gateways = SourcesWithGateway {
-            radius: settings[1].is_some(),
-            chap_secrets: settings[2].is_some(),
-        };
+        let gateways =
+            SourcesWithGateway { radius: settings[1].is_some(), chap_secrets: settings[2].is_some() };
         let mut found: Option<(Ipv4Addr, SourceLocation)> = None;
         for setting in settings.into_iter().flatten() {
-            let address = setting
-                .text()
-                .split(['/', ' ', '\t'])
-                .next()
-                .and_then(|address| address.parse().ok());
+            let address =
+                setting.text().split(['/', ' ', '\t']).next().and_then(|address| address.parse().ok());
             match (address, &found) {
-                (None, _) => self
-                    .draft
-                    .warn(setting.origin, "is left out: it is not an IPv4 address"),
+                (None, _) => self.draft.warn(setting.origin, "is left out: it is not an IPv4 address"),
                 (Some(address), None) => found = Some((address, setting.origin)),
                 (Some(address), Some((first, _))) if address == *first => {}
                 (Some(_), Some((first, _))) => {
@@ -186,13 +167,10 @@ impl OptionConverter<'_> {
         let line = setting
             .raw
             .strip_prefix("tunnel")
-            .map_or(setting.raw.as_str(), |rest| {
-                rest.trim_start_matches([' ', '\t', '='])
-            });
+            .map_or(setting.raw.as_str(), |rest| rest.trim_start_matches([' ', '\t', '=']));
         let range = line.split([',', ' ', '\t']).next().unwrap_or_default();
         let Some((first, last)) = parse_cidr_range(range).or_else(|| parse_last_octet_range(range)) else {
-            self.draft
-                .warn(setting.origin, "is left out: it is neither a prefix nor a range");
+            self.draft.warn(setting.origin, "is left out: it is neither a prefix nor a range");
             return;
         };
         if parameter_value(line, "allocator").is_some_and(|kind| kind != "p2p") {
@@ -203,10 +181,8 @@ impl OptionConverter<'_> {
         }
         // The older syntax for a pool's name is a bare word after the comma.
         let bare = line.split(',').nth(1).filter(|word| !word.contains('='));
-        let pool = get_or_insert_pool(
-            pools,
-            parameter_value(line, "name").or(bare).unwrap_or_default().trim(),
-        );
+        let pool =
+            get_or_insert_pool(pools, parameter_value(line, "name").or(bare).unwrap_or_default().trim());
         let origin = setting.origin.clone();
         if let Some(next) = parameter_value(line, "next") {
             pool.next = Some(ValueWithOrigin::new(next, origin.clone()));
@@ -217,20 +193,13 @@ impl OptionConverter<'_> {
     /// Converts a line `PREFIX,LENGTH`, from which each session gets a prefix of that length.
     fn prefix(&mut self, setting: Setting, pools: &mut Vec<ImportedPool>) {
         let is_delegated = setting.name == "delegate";
-        let line = if is_delegated {
-            setting.value.clone().unwrap_or_default()
-        } else {
-            setting.raw.clone()
-        };
+        let line = if is_delegated { setting.value.clone().unwrap_or_default() } else { setting.raw.clone() };
         let mut fields = line.split(',');
-        let prefix = fields
-            .next()
-            .and_then(|prefix| prefix.trim().parse::<Ipv6Net>().ok());
+        let prefix = fields.next().and_then(|prefix| prefix.trim().parse::<Ipv6Net>().ok());
         let length = fields.next().and_then(|length| length.trim().parse::<i64>().ok());
         let origin = setting.origin;
         let (Some(prefix), Some(length)) = (prefix, length) else {
-            self.draft
-                .warn(origin, "is left out: it is not of the form PREFIX/LENGTH,LENGTH");
+            self.draft.warn(origin, "is left out: it is not of the form PREFIX/LENGTH,LENGTH");
             return;
         };
         if parameter_value(&line, "next").is_some() {
@@ -253,10 +222,7 @@ impl OptionConverter<'_> {
         } else if length == 64 {
             pool.link.push(item);
         } else {
-            self.draft.warn(
-                origin,
-                "is left out: Holdfast gives each link a /64, and no other length",
-            );
+            self.draft.warn(origin, "is left out: Holdfast gives each link a /64, and no other length");
         }
     }
 
@@ -264,9 +230,7 @@ impl OptionConverter<'_> {
     fn default_pool(&mut self, kind: &AddressKind, pools: &mut [ImportedPool], unnamed: &str) -> bool {
         let setting = self.take("l2tp", kind.option);
         let wanted = setting.as_ref().map_or("", Setting::text);
-        let pool = pools
-            .iter_mut()
-            .find(|pool| pool.name == wanted && (kind.has)(pool));
+        let pool = pools.iter_mut().find(|pool| pool.name == wanted && (kind.has)(pool));
         let Some(pool) = pool.filter(|_| self.modules.has(kind.module)) else {
             if let Some(setting) = setting {
                 self.draft.warn(
@@ -295,32 +259,18 @@ impl OptionConverter<'_> {
         if !families.ipv6 {
             let why = "was not in use, because [ppp] ipv6 does not allow IPv6";
             let options = [LINK, DELEGATED].map(|kind| self.take("l2tp", kind.option));
-            unused.extend(
-                options
-                    .into_iter()
-                    .flatten()
-                    .map(|setting| (Some(setting.origin), why)),
-            );
-            unused.extend(
-                pools
-                    .iter_mut()
-                    .flat_map(|pool| pool.link.drain(..))
-                    .map(|item| (item.origin, why)),
-            );
+            unused.extend(options.into_iter().flatten().map(|setting| (Some(setting.origin), why)));
+            unused
+                .extend(pools.iter_mut().flat_map(|pool| pool.link.drain(..)).map(|item| (item.origin, why)));
         }
         if !families.ipv6 || !self.modules.has(DELEGATED.module) {
             let why = "was not in use: prefix delegation needs [ppp] ipv6, and ipv6_dhcp in [modules]";
             unused.extend(
-                pools
-                    .iter_mut()
-                    .flat_map(|pool| pool.delegated.drain(..))
-                    .map(|item| (item.origin, why)),
+                pools.iter_mut().flat_map(|pool| pool.delegated.drain(..)).map(|item| (item.origin, why)),
             );
         }
         for (origin, why) in unused {
-            origin
-                .into_iter()
-                .for_each(|origin| self.draft.leave(origin, why));
+            origin.into_iter().for_each(|origin| self.draft.leave(origin, why));
         }
         pools.retain(|pool| [IPV4, LINK, DELEGATED].iter().any(|kind| (kind.has)(pool)));
     }
@@ -359,10 +309,7 @@ fn table(pool: ImportedPool, gateway: Option<(Ipv4Addr, SourceLocation)>) -> Dra
             table.set("gateway", ValueWithOrigin::new(gateway.to_string(), origin));
         }
     }
-    for (key, prefixes) in [
-        ("link_prefixes", pool.link),
-        ("delegated_prefixes", pool.delegated),
-    ] {
+    for (key, prefixes) in [("link_prefixes", pool.link), ("delegated_prefixes", pool.delegated)] {
         if !prefixes.is_empty() {
             table.list(key, prefixes);
         }

@@ -18,10 +18,7 @@ const TIMEOUT: &str = "3s";
 const UNSUPPORTED_PARAMETERS: [(&str, &str); 4] = [
     ("req-limit", unsupported::REQUEST_LIMIT),
     ("max-fail", unsupported::SERVER_FAILURES),
-    (
-        "weight",
-        "servers of the same priority get equal shares of the requests",
-    ),
+    ("weight", "servers of the same priority get equal shares of the requests"),
     ("bind-device", "requests follow the host's routing table"),
 ];
 
@@ -57,39 +54,27 @@ impl RadiusServer {
         let address = fields.next()?.trim().parse().ok()?;
         let secret = fields.next()?.to_owned();
         let ports = ["auth-port", "acct-port"];
-        let parts = fields
-            .enumerate()
-            .map(|(index, part)| match part.split_once('=') {
-                Some((name, value)) => (name.trim().to_owned(), value.trim().to_owned()),
-                None if part.trim().parse::<u16>().is_ok() && index < ports.len() => {
-                    (ports[index].to_owned(), part.trim().to_owned())
-                }
-                None if part.is_empty() && index < ports.len() => (ports[index].to_owned(), "0".to_owned()),
-                None => (part.trim().to_owned(), String::new()),
-            });
-        Some(Self {
-            address,
-            secret,
-            parts: parts.collect(),
-            setting: setting.clone(),
-        })
+        let parts = fields.enumerate().map(|(index, part)| match part.split_once('=') {
+            Some((name, value)) => (name.trim().to_owned(), value.trim().to_owned()),
+            None if part.trim().parse::<u16>().is_ok() && index < ports.len() => {
+                (ports[index].to_owned(), part.trim().to_owned())
+            }
+            None if part.is_empty() && index < ports.len() => (ports[index].to_owned(), "0".to_owned()),
+            None => (part.trim().to_owned(), String::new()),
+        });
+        Some(Self { address, secret, parts: parts.collect(), setting: setting.clone() })
     }
 
     /// Parses `ADDRESS[:PORT],SECRET`, the value of the older options `auth-server` and `acct-server`.
     fn parse_single_purpose(setting: &Setting, used: &str, unused: &str) -> Option<Self> {
         let (place, secret) = setting.text().split_once(',')?;
-        let (address, port) = place
-            .split_once(':')
-            .map_or((place, None), |(address, port)| (address, Some(port)));
-        let parts = [Some((unused, "0")), port.map(|port| (used, port))]
-            .into_iter()
-            .flatten();
+        let (address, port) =
+            place.split_once(':').map_or((place, None), |(address, port)| (address, Some(port)));
+        let parts = [Some((unused, "0")), port.map(|port| (used, port))].into_iter().flatten();
         Some(Self {
             address: address.trim().parse().ok()?,
             secret: secret.to_owned(),
-            parts: parts
-                .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
-                .collect(),
+            parts: parts.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect(),
             setting: setting.clone(),
         })
     }
@@ -114,10 +99,8 @@ impl OptionConverter<'_> {
         if !self.modules.has("radius") {
             return;
         }
-        self.draft
-            .warn(SourceLocation::default_of("RADIUS replies"), REPLIES);
-        self.draft
-            .warn(SourceLocation::default_of("RADIUS requests"), REQUESTS);
+        self.draft.warn(SourceLocation::default_of("RADIUS replies"), REPLIES);
+        self.draft.warn(SourceLocation::default_of("RADIUS requests"), REQUESTS);
         self.copy_text(("radius", "nas-identifier"), ("aaa", "nas_identifier"));
         self.copy_text(("radius", "nas-ip-address"), ("aaa", "nas_ip_address"));
         let interim = self.number("radius", "acct-interim-interval");
@@ -128,10 +111,7 @@ impl OptionConverter<'_> {
         let servers = self.servers();
         let [rest, older] = ["fail-timeout", "fail-time"].map(|name| self.number("radius", name));
         if let (Some(_), Some((_, older))) = (&rest, &older) {
-            self.draft.leave(
-                older.origin.clone(),
-                "is overridden by fail-timeout, its newer name",
-            );
+            self.draft.leave(older.origin.clone(), "is overridden by fail-timeout, its newer name");
         }
         let timers = [
             ("timeout", self.positive("radius", "timeout")),
@@ -152,13 +132,10 @@ impl OptionConverter<'_> {
         for setting in self.settings.take_all("radius", is_server) {
             match RadiusServer::read(&setting) {
                 Some(server) if endpoints.insert(server.identity()) => servers.push(server),
-                Some(_) => self
-                    .draft
-                    .leave(setting.origin, "repeats an earlier server with the same ports"),
-                None => self.draft.warn(
-                    setting.origin,
-                    "is left out: it is not of the form ADDRESS,SECRET,...",
-                ),
+                Some(_) => self.draft.leave(setting.origin, "repeats an earlier server with the same ports"),
+                None => {
+                    self.draft.warn(setting.origin, "is left out: it is not of the form ADDRESS,SECRET,...")
+                }
             }
         }
         servers
@@ -172,18 +149,14 @@ impl OptionConverter<'_> {
     ) -> DraftTable {
         let origin = &server.setting.origin;
         let mut table = DraftTable::new("radius", Some(origin.clone()));
-        table.set(
-            "address",
-            ValueWithOrigin::new(server.address.to_string(), origin.clone()),
-        );
+        table.set("address", ValueWithOrigin::new(server.address.to_string(), origin.clone()));
         table.set("secret", self.secret(&server.secret, &server.setting));
         for (part, key) in [("auth-port", "auth_port"), ("acct-port", "acct_port")] {
             match server.parameter(part).map(str::parse::<u16>) {
                 Some(Ok(port)) => drop(table.set(key, ValueWithOrigin::new(i64::from(port), origin.clone()))),
-                Some(Err(_)) => self.draft.warn(
-                    origin.clone(),
-                    format!("{part} is not a port; the standard port is used"),
-                ),
+                Some(Err(_)) => self
+                    .draft
+                    .warn(origin.clone(), format!("{part} is not a port; the standard port is used")),
                 None => {}
             }
         }
@@ -194,12 +167,8 @@ impl OptionConverter<'_> {
         set_timers(&mut table, server, timers);
         // accel-ppp did not check the signature of replies even with `blast-protection`, which only signs
         // requests.
-        table
-            .set("require_message_authenticator", ValueWithOrigin::own("auto"))
-            .remark(UNSIGNED_REPLIES);
-        for (part, why) in UNSUPPORTED_PARAMETERS
-            .iter()
-            .filter(|(part, _)| server.parameter(part).is_some())
+        table.set("require_message_authenticator", ValueWithOrigin::own("auto")).remark(UNSIGNED_REPLIES);
+        for (part, why) in UNSUPPORTED_PARAMETERS.iter().filter(|(part, _)| server.parameter(part).is_some())
         {
             self.draft.leave(origin.clone(), format!("{part}: {why}"));
         }
@@ -210,20 +179,11 @@ impl OptionConverter<'_> {
     fn dae_server(&mut self) -> Option<(SocketAddr, String, Setting)> {
         let Some(setting) = self.take("radius", "dae-server") else {
             let setting = self.take("radius", "dm_coa_secret")?;
-            return Some((
-                DEFAULT_COA_LISTEN,
-                setting.value.clone().unwrap_or_default(),
-                setting,
-            ));
+            return Some((DEFAULT_COA_LISTEN, setting.value.clone().unwrap_or_default(), setting));
         };
         let value = setting.value.clone().unwrap_or_default();
         let (listen, secret) = value.split_once(',').unwrap_or((&value, ""));
-        let without_port = || {
-            Some(SocketAddr::new(
-                listen.trim().parse().ok()?,
-                DEFAULT_COA_LISTEN.port(),
-            ))
-        };
+        let without_port = || Some(SocketAddr::new(listen.trim().parse().ok()?, DEFAULT_COA_LISTEN.port()));
         let Some(listen) = listen.trim().parse().ok().or_else(without_port) else {
             self.draft
                 .warn(setting.origin, "is left out, so Disconnect-Requests are not received: it is not of the form ADDRESS:PORT,SECRET");
@@ -239,8 +199,7 @@ impl OptionConverter<'_> {
         let allowed = self.take("radius", "dae-allowed");
         let Some((listen, secret, setting)) = self.dae_server() else {
             if let Some(allowed) = allowed {
-                self.draft
-                    .leave(allowed.origin, "has no effect without dae-server");
+                self.draft.leave(allowed.origin, "has no effect without dae-server");
             }
             return;
         };
@@ -275,10 +234,7 @@ impl OptionConverter<'_> {
                 // secret.
                 None => self.draft.warn(
                     allowed.origin.clone(),
-                    format!(
-                        "entry {} is left out: it is neither an address nor a prefix",
-                        index + 1
-                    ),
+                    format!("entry {} is left out: it is neither an address nor a prefix", index + 1),
                 ),
             }
         }
@@ -286,17 +242,13 @@ impl OptionConverter<'_> {
             true => net.addr().to_string(),
             false => net.to_string(),
         };
-        nets.into_iter()
-            .map(|net| ValueWithOrigin::new(item(net), allowed.origin.clone()))
-            .collect()
+        nets.into_iter().map(|net| ValueWithOrigin::new(item(net), allowed.origin.clone())).collect()
     }
 }
 
 /// Sets a server's timers from the global options, and then from its own parameters, which take precedence.
 fn set_timers(table: &mut DraftTable, server: &RadiusServer, timers: &[GlobalTimerOption]) {
-    table
-        .set("timeout", ValueWithOrigin::own(TIMEOUT))
-        .remark("The default of accel-ppp.");
+    table.set("timeout", ValueWithOrigin::own(TIMEOUT)).remark("The default of accel-ppp.");
     for (key, timer) in timers {
         let Some((number, setting)) = timer else { continue };
         let origin = setting.origin.clone();
@@ -306,9 +258,7 @@ fn set_timers(table: &mut DraftTable, server: &RadiusServer, timers: &[GlobalTim
         };
         table.set(key, item);
     }
-    let rest = server
-        .parameter("fail-timeout")
-        .or_else(|| server.parameter("fail-time"));
+    let rest = server.parameter("fail-timeout").or_else(|| server.parameter("fail-time"));
     let rest = rest.and_then(|rest| rest.parse::<u32>().ok());
     if let Some(seconds) = rest.filter(|seconds| *seconds > 0) {
         let origin = server.setting.origin.clone();

@@ -60,18 +60,14 @@ impl OptionConverter<'_> {
             return Ok(());
         }
         let has_radius = self.modules.has("radius");
-        let name = path
-            .as_ref()
-            .and_then(|setting| setting.value.as_deref())
-            .unwrap_or(FILE);
+        let name = path.as_ref().and_then(|setting| setting.value.as_deref()).unwrap_or(FILE);
         let lines = match files.more(name)? {
             Ok(lines) => lines,
             Err(why) if has_radius => {
                 let why = format!(
                     "was not in use, because radius is loaded, and its users are not imported: {why}"
                 );
-                self.draft
-                    .leave(SourceLocation::default_of("[modules] chap-secrets"), why);
+                self.draft.leave(SourceLocation::default_of("[modules] chap-secrets"), why);
                 return Ok(());
             }
             Err(why) => {
@@ -94,13 +90,8 @@ impl OptionConverter<'_> {
             self.user(line, &mut known);
         }
         if self.draft.all("radius").next().is_some() {
-            self.draft
-                .section("aaa")
-                .set("local", ValueWithOrigin::own("never"));
-            self.draft.warn(
-                SourceLocation::default_of("[modules] chap-secrets"),
-                BESIDE_RADIUS,
-            );
+            self.draft.section("aaa").set("local", ValueWithOrigin::own("never"));
+            self.draft.warn(SourceLocation::default_of("[modules] chap-secrets"), BESIDE_RADIUS);
         }
         Ok(())
     }
@@ -142,10 +133,7 @@ impl OptionConverter<'_> {
                 self.draft.warn(origin.clone(), NO_GATEWAY);
             }
         }
-        if let Some(policy) = rest
-            .first()
-            .and_then(|text| self.policy_for(text, &origin, known))
-        {
+        if let Some(policy) = rest.first().and_then(|text| self.policy_for(text, &origin, known)) {
             user.set("policy", policy);
         }
         self.draft.add(user);
@@ -275,10 +263,7 @@ mod tests {
     #[test]
     fn fields_are_split_at_whitespace_outside_quotes() {
         assert_eq!(fields("ada\t*  pa#ss * 10/5"), ["ada", "*", "pa#ss", "*", "10/5"]);
-        assert_eq!(
-            fields(r#""a b" '*' "say \"x\\y\"""#),
-            ["a b", "*", "say \"x\\y\""]
-        );
+        assert_eq!(fields(r#""a b" '*' "say \"x\\y\"""#), ["a b", "*", "say \"x\\y\""]);
         assert_eq!(fields("x \"open"), ["x", "open"]);
         assert!(fields("  ").is_empty());
     }

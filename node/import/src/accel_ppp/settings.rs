@@ -40,10 +40,7 @@ impl OptionConverter<'_> {
             let listen = vec![ValueWithOrigin::new(format!("{address}:{port}"), origin)];
             self.draft.section("node").list("listen", listen);
         }
-        let host_name = self
-            .draft
-            .section("node")
-            .set("host_name", ValueWithOrigin::own("accel-ppp"));
+        let host_name = self.draft.section("node").set("host_name", ValueWithOrigin::own("accel-ppp"));
         host_name.remark("The default of accel-ppp. A LAC may check it.");
         self.copy_text(("l2tp", "host-name"), ("node", "host_name"));
         for (key, default) in L2TP_TIMERS {
@@ -79,19 +76,12 @@ impl OptionConverter<'_> {
 
     fn dns6(&mut self) {
         let mut servers = Vec::new();
-        for setting in self.settings.take_all("ipv6-dns", |setting| {
-            setting.name == "dns" || setting.value.is_none()
-        }) {
-            match setting
-                .value
-                .as_deref()
-                .unwrap_or(&setting.name)
-                .parse::<Ipv6Addr>()
-            {
+        for setting in
+            self.settings.take_all("ipv6-dns", |setting| setting.name == "dns" || setting.value.is_none())
+        {
+            match setting.value.as_deref().unwrap_or(&setting.name).parse::<Ipv6Addr>() {
                 Ok(address) => servers.push(ValueWithOrigin::new(address.to_string(), setting.origin)),
-                Err(_) => self
-                    .draft
-                    .warn(setting.origin, "is left out: it is not an IPv6 address"),
+                Err(_) => self.draft.warn(setting.origin, "is left out: it is not an IPv6 address"),
             }
         }
         if !servers.is_empty() {
@@ -105,21 +95,13 @@ impl OptionConverter<'_> {
             Some((size, setting)) => (size, Some(setting.origin)),
             None => (default, None),
         };
-        let limits = [
-            limit("l2tp", "ppp-max-mtu", L2TP_MAX_MTU),
-            limit("ppp", "max-mtu", PPP_MAX_MTU),
-        ];
+        let limits = [limit("l2tp", "ppp-max-mtu", L2TP_MAX_MTU), limit("ppp", "max-mtu", PPP_MAX_MTU)];
         for key in ["mtu", "mru"] {
-            let own = self
-                .positive("ppp", key)
-                .map(|(size, setting)| (size, Some(setting.origin)));
+            let own = self.positive("ppp", key).map(|(size, setting)| (size, Some(setting.origin)));
             let smallest = own.iter().chain(&limits).min_by_key(|(size, _)| *size);
             let (size, origin) = smallest.expect("there are two limits").clone();
             let is_default = origin.is_none();
-            let item = ValueWithOrigin {
-                value: i64::from(size).into(),
-                origin,
-            };
+            let item = ValueWithOrigin { value: i64::from(size).into(), origin };
             let entry = self.draft.section("ppp").set(key, item);
             if is_default && key == "mtu" {
                 entry.remark("accel-ppp capped MTU and MRU at this size by default ([l2tp] ppp-max-mtu, [ppp] max-mtu).");
@@ -135,13 +117,9 @@ impl OptionConverter<'_> {
         let timeout = self.positive("ppp", "lcp-echo-timeout");
         let Some((seconds, setting)) = interval else {
             for (_, setting) in [failures, timeout].into_iter().flatten() {
-                self.draft
-                    .leave(setting.origin, "has no effect without lcp-echo-interval");
+                self.draft.leave(setting.origin, "has no effect without lcp-echo-interval");
             }
-            let entry = self
-                .draft
-                .section("ppp")
-                .set("echo_interval", ValueWithOrigin::own("0s"));
+            let entry = self.draft.section("ppp").set("echo_interval", ValueWithOrigin::own("0s"));
             entry.remark("accel-ppp sent no LCP Echo-Requests. Remove this line to detect dead sessions.");
             return;
         };
@@ -149,10 +127,7 @@ impl OptionConverter<'_> {
         let both = [timeout, failures].into_iter().flatten();
         let count = both.reduce(|(a, setting), (b, _)| (a.saturating_add(b), setting));
         let ppp = self.draft.section("ppp");
-        ppp.set(
-            "echo_interval",
-            ValueWithOrigin::new(format!("{seconds}s"), setting.origin.clone()),
-        );
+        ppp.set("echo_interval", ValueWithOrigin::new(format!("{seconds}s"), setting.origin.clone()));
         match count {
             Some((count, setting)) => {
                 let most = i64::from(count.min(ECHO_FAILURES_MAX));
@@ -191,10 +166,7 @@ impl OptionConverter<'_> {
                 .remark("The notes at the top of this file give the reason.");
             self.draft.warn(origin, why);
         }
-        if let Some(setting) = self
-            .take("l2tp", "secret")
-            .filter(|secret| !secret.text().is_empty())
-        {
+        if let Some(setting) = self.take("l2tp", "secret").filter(|secret| !secret.text().is_empty()) {
             lac.set("secret", self.secret(setting.text(), &setting));
         }
         if let Some((number, setting)) = self.number("l2tp", "avp_permissive") {
@@ -211,26 +183,22 @@ impl OptionConverter<'_> {
         let mut items = Vec::new();
         let mut is_disabled = false;
         for setting in self.settings.take_all("client-ip-range", |_| true) {
-            let nets: Vec<Ipv4Net> = match (
-                setting.name.parse::<Ipv4Net>(),
-                parse_last_octet_range(&setting.name),
-            ) {
-                (Ok(net), _) => vec![net.trunc()],
-                (_, Some((first, last))) => Ipv4Subnets::new(first, last, 0).collect(),
-                _ if setting.name == "disable" => vec![Ipv4Net::default()],
-                _ => {
-                    self.draft.warn(
-                        setting.origin,
-                        "is left out, as in accel-ppp: it is neither a prefix nor a range",
-                    );
-                    continue;
-                }
-            };
+            let nets: Vec<Ipv4Net> =
+                match (setting.name.parse::<Ipv4Net>(), parse_last_octet_range(&setting.name)) {
+                    (Ok(net), _) => vec![net.trunc()],
+                    (_, Some((first, last))) => Ipv4Subnets::new(first, last, 0).collect(),
+                    _ if setting.name == "disable" => vec![Ipv4Net::default()],
+                    _ => {
+                        self.draft.warn(
+                            setting.origin,
+                            "is left out, as in accel-ppp: it is neither a prefix nor a range",
+                        );
+                        continue;
+                    }
+                };
             is_disabled |= nets.contains(&Ipv4Net::default());
-            items.extend(
-                nets.iter()
-                    .map(|net| ValueWithOrigin::new(net.to_string(), setting.origin.clone())),
-            );
+            items
+                .extend(nets.iter().map(|net| ValueWithOrigin::new(net.to_string(), setting.origin.clone())));
         }
         (!is_disabled).then_some(items)
     }

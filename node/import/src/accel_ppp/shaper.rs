@@ -62,9 +62,8 @@ impl RateAndTimeoutDefaults {
         let mut policy = DraftTable::new("policy", None);
         policy.set("name", name);
         if let Some(((down, up), origin)) = rates {
-            for (key, bits) in [("rate_down", down), ("rate_up", up)]
-                .into_iter()
-                .filter(|(_, bits)| *bits > 0)
+            for (key, bits) in
+                [("rate_down", down), ("rate_up", up)].into_iter().filter(|(_, bits)| *bits > 0)
             {
                 policy.set(key, ValueWithOrigin::new(format_rate(bits), origin.clone()));
             }
@@ -82,9 +81,7 @@ impl OptionConverter<'_> {
         let multiplier = self.multiplier();
         match (self.modules.has("radius"), self.modules.has("shaper")) {
             (true, true) => self.rate_attributes(multiplier.as_ref()),
-            (true, false) => self
-                .draft
-                .warn(SourceLocation::default_of("[modules] shaper"), NO_SHAPER),
+            (true, false) => self.draft.warn(SourceLocation::default_of("[modules] shaper"), NO_SHAPER),
             (false, _) => {}
         }
         let [of_l2tp, common] = ["l2tp", "common"].map(|section| self.positive(section, "session-timeout"));
@@ -98,22 +95,15 @@ impl OptionConverter<'_> {
         };
         if limits.has_default_rate || limits.session_timeout.is_some() {
             let rates = rates.as_ref().map(|(rates, origin)| (*rates, origin));
-            self.draft
-                .add(limits.policy(ValueWithOrigin::own(DEFAULT_POLICY), rates));
-            self.draft
-                .section("aaa")
-                .set("default_policy", ValueWithOrigin::own(DEFAULT_POLICY));
+            self.draft.add(limits.policy(ValueWithOrigin::own(DEFAULT_POLICY), rates));
+            self.draft.section("aaa").set("default_policy", ValueWithOrigin::own(DEFAULT_POLICY));
         }
         limits
     }
 
     fn multiplier(&mut self) -> Option<(f64, Setting)> {
         let setting = self.take("shaper", "rate-multiplier")?;
-        let number = setting
-            .text()
-            .split_ascii_whitespace()
-            .next()
-            .and_then(|word| word.parse::<f64>().ok());
+        let number = setting.text().split_ascii_whitespace().next().and_then(|word| word.parse::<f64>().ok());
         let Some(multiplier) = number.filter(|number| number.is_finite() && *number > 0.0) else {
             self.draft.warn(
                 setting.origin,
@@ -129,10 +119,8 @@ impl OptionConverter<'_> {
         let setting = self.take("shaper", "rate-limit")?;
         let origin = setting.origin.clone();
         let Some((down, rest)) = leading_number(setting.text()) else {
-            self.draft.warn(
-                origin,
-                "is left out, so there is no default rate limit: it is not DOWN/UP in kbit/s",
-            );
+            self.draft
+                .warn(origin, "is left out, so there is no default rate limit: it is not DOWN/UP in kbit/s");
             return None;
         };
         let (up, rest) = match rest.strip_prefix('/') {
@@ -157,17 +145,15 @@ impl OptionConverter<'_> {
         let [down, up] =
             [down, up].map(|own| self.attribute(vendor.as_ref(), own.as_ref().or(both.as_ref())));
         let name = |item: &Option<ValueWithOrigin>| {
-            item.as_ref()
-                .and_then(|item| item.value.as_str().map(str::to_owned))
+            item.as_ref().and_then(|item| item.value.as_str().map(str::to_owned))
         };
         let names = [name(&down), name(&up)];
         // Scripts get all attributes of the reply, and may have used Filter-Id.
         if !names.contains(&Some(FILTER_ID.to_owned())) && !self.modules.has("pppd_compat") {
             self.ignore_attribute(FILTER_ID);
         }
-        let unit = multiplier
-            .filter(|(multiplier, _)| *multiplier != 1.0)
-            .map(|multiplier| self.unit(multiplier));
+        let unit =
+            multiplier.filter(|(multiplier, _)| *multiplier != 1.0).map(|multiplier| self.unit(multiplier));
         let uses = match names[0] == names[1] {
             true => vec![(down, "both")],
             false => vec![(down, "down"), (up, "up")],
@@ -183,10 +169,7 @@ impl OptionConverter<'_> {
             let mut table = DraftTable::new("rate_attribute", origin);
             table.set("name", name);
             table.set("direction", ValueWithOrigin::own(direction));
-            table.set(
-                "unit",
-                unit.clone().unwrap_or_else(|| ValueWithOrigin::own(KBIT as i64)),
-            );
+            table.set("unit", unit.clone().unwrap_or_else(|| ValueWithOrigin::own(KBIT as i64)));
             self.draft.add(table);
         }
     }
@@ -208,10 +191,7 @@ impl OptionConverter<'_> {
             return Some(ValueWithOrigin::own(FILTER_ID));
         };
         let text = attr.map_or(FILTER_ID_TYPE, Setting::text);
-        let name = match (
-            text.parse::<u8>(),
-            vendor.map(|vendor| vendor_number(vendor.text())),
-        ) {
+        let name = match (text.parse::<u8>(), vendor.map(|vendor| vendor_number(vendor.text()))) {
             (Err(_), _) | (Ok(_), None) => Some(text.to_owned()),
             (Ok(kind), Some(vendor)) => vendor.map(|vendor| format!("26.{vendor}.{kind}")),
         };
@@ -242,8 +222,5 @@ fn vendor_number(text: &str) -> Option<u32> {
 pub(super) fn format_rate(bits: u64) -> String {
     let units = [(1_000_000_000, "G"), (1_000_000, "M"), (1_000, "k")];
     let unit = units.into_iter().find(|(unit, _)| bits.is_multiple_of(*unit));
-    unit.map_or_else(
-        || bits.to_string(),
-        |(unit, name)| format!("{}{name}", bits / unit),
-    )
+    unit.map_or_else(|| bits.to_string(), |(unit, name)| format!("{}{name}", bits / unit))
 }

@@ -57,27 +57,11 @@ const CHANGES: &[UnsupportedOptions] = &[
         &["AdvManagedFlag"],
         "subscribers form their address by SLAAC; DHCPv6 only delegates prefixes",
     ),
-    (
-        "ipv6-pool",
-        &["attr-address", "attr-prefix", "vendor"],
-        POOL6_ATTRIBUTE,
-    ),
-    (
-        "ipv6-pool",
-        &["gw-ip6-address"],
-        "Holdfast has only a link-local address on a subscriber's link",
-    ),
-    (
-        "l2tp",
-        &["hide-avps"],
-        "Holdfast reads hidden AVPs, but sends its own to the LAC unhidden",
-    ),
+    ("ipv6-pool", &["attr-address", "attr-prefix", "vendor"], POOL6_ATTRIBUTE),
+    ("ipv6-pool", &["gw-ip6-address"], "Holdfast has only a link-local address on a subscriber's link"),
+    ("l2tp", &["hide-avps"], "Holdfast reads hidden AVPs, but sends its own to the LAC unhidden"),
     ("ppp", &["ipv6-peer-intf-id"], INTERFACE_ID),
-    (
-        "pppd-compat",
-        &["ip-pre-up", "ip-up", "ip-down", "ip-change", "radattr-prefix"],
-        SCRIPTS,
-    ),
+    ("pppd-compat", &["ip-pre-up", "ip-up", "ip-down", "ip-change", "radattr-prefix"], SCRIPTS),
     (
         "radius",
         &["acct-delay-time", "acct-delay-start"],
@@ -88,11 +72,7 @@ const CHANGES: &[UnsupportedOptions] = &[
         &["acct-timeout"],
         "sessions stay up while accounting servers do not answer, and Starts and Stops are delivered later",
     ),
-    (
-        "radius",
-        &["attr-tunnel-type"],
-        "this attribute is not sent; requests carry Tunnel-Type = L2TP",
-    ),
+    ("radius", &["attr-tunnel-type"], "this attribute is not sent; requests carry Tunnel-Type = L2TP"),
     (
         "radius",
         &["bind"],
@@ -104,11 +84,7 @@ const CHANGES: &[UnsupportedOptions] = &[
         &["require-nas-identification"],
         "a Disconnect-Request or CoA-Request may omit the NAS attributes; any that it includes must match",
     ),
-    (
-        "shaper",
-        &["burst-factor", "down-burst-factor", "up-burst-factor"],
-        BURST,
-    ),
+    ("shaper", &["burst-factor", "down-burst-factor", "up-burst-factor"], BURST),
     (
         "shaper",
         &["fwmark"],
@@ -125,109 +101,41 @@ const CHANGES: &[UnsupportedOptions] = &[
 
 /// Unsupported options that do not affect the service.
 const UNUSED: &[UnsupportedOptions] = &[
-    (
-        "auth",
-        &["challenge-name"],
-        "the name in a CHAP challenge is [node] host_name",
-    ),
-    (
-        "auth",
-        &["max-failure"],
-        "a rejected subscriber has to dial again",
-    ),
-    (
-        "auth",
-        &["timeout"],
-        "`[ppp] setup_timeout` and `[aaa] patience` limit the time for authentication",
-    ),
+    ("auth", &["challenge-name"], "the name in a CHAP challenge is [node] host_name"),
+    ("auth", &["max-failure"], "a rejected subscriber has to dial again"),
+    ("auth", &["timeout"], "`[ppp] setup_timeout` and `[aaa] patience` limit the time for authentication"),
     ("chap-secrets", &["username-hash"], "user names are not hashed"),
     ("common", &["max-starting"], ADMISSION),
     ("common", &["sid-case", "sid-source", "seq-file"], SESSION_IDS),
-    (
-        "common",
-        &["netns-run-dir", "nl-rcv-buffer", "nl-snd-buffer"],
-        KERNEL,
-    ),
-    (
-        "ip-pool",
-        &["shuffle"],
-        "the address that has been free the longest is assigned next",
-    ),
+    ("common", &["netns-run-dir", "nl-rcv-buffer", "nl-snd-buffer"], KERNEL),
+    ("ip-pool", &["shuffle"], "the address that has been free the longest is assigned next"),
     ("ip-pool", &["gw"], "each [[pool]] has one gateway"),
-    (
-        "ip-pool",
-        &["reload-orphan"],
-        "sessions keep their addresses when a [[pool]] changes",
-    ),
+    ("ip-pool", &["reload-orphan"], "sessions keep their addresses when a [[pool]] changes"),
     ("ipv6-dns", &["lifetime"], IPV6_TIMERS),
-    (
-        "ipv6-pool",
-        &["reload-orphan"],
-        "sessions keep their prefixes when a [[pool]] changes",
-    ),
-    (
-        "l2tp",
-        &["dataseq"],
-        "data packets have sequence numbers if the LAC requires them",
-    ),
+    ("ipv6-pool", &["reload-orphan"], "sessions keep their prefixes when a [[pool]] changes"),
+    ("l2tp", &["dataseq"], "data packets have sequence numbers if the LAC requires them"),
     ("l2tp", &["dictionary", "dir300_quirk"], "is not needed"),
     ("l2tp", &["ifname"], KERNEL),
-    (
-        "l2tp",
-        &["reorder-timeout"],
-        "data packets are forwarded in the order in which they arrive",
-    ),
-    (
-        "l2tp",
-        &["use-ephemeral-ports"],
-        "Holdfast replies from the port that the LAC dialled",
-    ),
+    ("l2tp", &["reorder-timeout"], "data packets are forwarded in the order in which they arrive"),
+    ("l2tp", &["use-ephemeral-ports"], "Holdfast replies from the port that the LAC dialled"),
     ("l2tp", &["verbose"], LOG),
-    (
-        "ppp",
-        &["accomp", "pcomp"],
-        "Holdfast accepts compressed PPP headers",
-    ),
+    ("ppp", &["accomp", "pcomp"], "Holdfast accepts compressed PPP headers"),
     ("ppp", &["ccp-max-configure"], NEGOTIATION),
     ("ppp", &["ipv6-accept-peer-intf-id", "ipv6-intf-id"], INTERFACE_ID),
-    (
-        "ppp",
-        &["max-configure", "max-failure", "max-terminate", "timeout"],
-        NEGOTIATION,
-    ),
-    (
-        "ppp",
-        &["min-mtu"],
-        "Holdfast accepts a smaller MRU from a subscriber",
-    ),
+    ("ppp", &["max-configure", "max-failure", "max-terminate", "timeout"], NEGOTIATION),
+    ("ppp", &["min-mtu"], "Holdfast accepts a smaller MRU from a subscriber"),
     ("ppp", &["unit-cache", "unit-preallocate"], KERNEL),
     ("ppp", &["verbose"], LOG),
-    (
-        "radius",
-        &["acct-interim-jitter"],
-        "Interim-Updates are spread out automatically",
-    ),
-    (
-        "radius",
-        &["acct-on"],
-        "Accounting-On is sent once, at the first start with an empty data directory",
-    ),
-    (
-        "radius",
-        &["blast-protection"],
-        "every Access-Request has a Message-Authenticator",
-    ),
+    ("radius", &["acct-interim-jitter"], "Interim-Updates are spread out automatically"),
+    ("radius", &["acct-on"], "Accounting-On is sent once, at the first start with an empty data directory"),
+    ("radius", &["blast-protection"], "every Access-Request has a Message-Authenticator"),
     (
         "radius",
         &["dictionary"],
         "is not needed: docs/radius-attributes.md lists the attributes that Holdfast reads",
     ),
     ("radius", &["dm_coa_secret"], "is overridden by dae-server"),
-    (
-        "radius",
-        &["framed-route-strict"],
-        "an invalid route is ignored and logged",
-    ),
+    ("radius", &["framed-route-strict"], "an invalid route is ignored and logged"),
     ("radius", &["interim-verbose", "verbose"], LOG),
     ("radius", &["max-fail"], SERVER_FAILURES),
     ("radius", &["nas-port-id-in-req"], "NAS-Port-Id is always sent"),
@@ -262,10 +170,7 @@ const UNUSED: &[UnsupportedOptions] = &[
 const SECTIONS: &[(&[&str], &str)] = &[
     (&["cli"], "the holdfast commands use a local socket (see [api])"),
     (&["connlimit"], ADMISSION),
-    (
-        &["core"],
-        "is not needed: Holdfast runs one packet thread per core, and logs to standard error",
-    ),
+    (&["core"], "is not needed: Holdfast runs one packet thread per core, and logs to standard error"),
     (&["dhcpv4", "ipoe", "pppoe", "pptp", "sstp"], OTHER_ACCESS),
     (&["ipv6-dhcp", "ipv6-nd"], IPV6_TIMERS),
     (&["log", "log-pgsql"], LOG),
@@ -289,10 +194,7 @@ const CHANGED_MODULES: &[(&[&str], &str)] = &[
 const UNUSED_MODULES: &[(&[&str], &str)] = &[
     (&["connlimit"], ADMISSION),
     (&["log_file", "log_pgsql", "log_syslog", "log_tcp"], LOG),
-    (
-        &["logwtmp"],
-        "sessions are recorded by RADIUS accounting and in [history]",
-    ),
+    (&["logwtmp"], "sessions are recorded by RADIUS accounting and in [history]"),
     (&["metrics", "net-snmp"], METRICS),
     (&["path"], "Holdfast loads no modules"),
     (&["pppd_compat", "sigchld"], "Holdfast runs no scripts"),
@@ -306,10 +208,7 @@ pub(super) fn note_option(section: &str, setting: Setting, draft: &mut DraftConf
             |(of, names, _): &&UnsupportedOptions| *of == section && names.contains(&setting.name.as_str());
         rows.iter().find(fits).map(|(_, _, why)| *why)
     };
-    match (
-        find(CHANGES),
-        find(UNUSED).or_else(|| find_note(SECTIONS, section)),
-    ) {
+    match (find(CHANGES), find(UNUSED).or_else(|| find_note(SECTIONS, section))) {
         (Some(_), _) if setting.text() == "0" => draft.leave(setting.origin, "is disabled"),
         (Some(why), _) => draft.warn(setting.origin, why),
         (None, Some(why)) => draft.leave(setting.origin, why),
@@ -325,10 +224,9 @@ pub(super) fn note_module(name: &str, origin: SourceLocation, draft: &mut DraftC
     match (find_note(CHANGED_MODULES, name), find_note(UNUSED_MODULES, name)) {
         (Some(why), _) => draft.warn(origin, why),
         (None, Some(why)) => draft.leave(origin, why),
-        (None, None) => draft.warn(
-            origin,
-            "is left out: the import does not know this module; check the spelling",
-        ),
+        (None, None) => {
+            draft.warn(origin, "is left out: the import does not know this module; check the spelling")
+        }
     }
 }
 

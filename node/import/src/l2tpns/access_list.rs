@@ -17,20 +17,8 @@ const DENIES_MORE: &str = "now denies more traffic, because a filter rule cannot
                            or this wildcard mask; check the [[filter]]";
 
 /// l2tpns accepts any prefix of these keywords, and tries them in this order.
-const KEYWORDS: [&str; 12] = [
-    "ip",
-    "udp",
-    "tcp",
-    "any",
-    "host",
-    "eq",
-    "neq",
-    "gt",
-    "lt",
-    "range",
-    "established",
-    "fragments",
-];
+const KEYWORDS: [&str; 12] =
+    ["ip", "udp", "tcp", "any", "host", "eq", "neq", "gt", "lt", "range", "established", "fragments"];
 
 /// A part of a rule in Holdfast's filter syntax.
 #[derive(Debug, PartialEq, Eq)]
@@ -53,23 +41,14 @@ pub struct AccessList {
 impl AccessList {
     /// Creates an empty list.
     pub fn new(name: &str, is_extended: bool, origin: SourceLocation) -> Self {
-        Self {
-            name: name.to_owned(),
-            is_extended,
-            origin,
-            rules: Vec::new(),
-        }
+        Self { name: name.to_owned(), is_extended, origin, rules: Vec::new() }
     }
 
     /// Converts and adds a rule. Adds a warning if the rule cannot be converted exactly.
     pub fn rule(&mut self, action: &str, words: &[&str], origin: SourceLocation, draft: &mut DraftConfig) {
         let keyword = |word: &str| KEYWORDS.into_iter().find(|keyword| keyword.starts_with(word));
         let words: Vec<&str> = words.iter().map(|word| keyword(word).unwrap_or(word)).collect();
-        let found = if self.is_extended {
-            extended(&words)
-        } else {
-            standard(&words)
-        };
+        let found = if self.is_extended { extended(&words) } else { standard(&words) };
         let Some(ConvertedRuleClause { text, is_exact }) = found else {
             return draft.warn(origin, UNREADABLE);
         };
@@ -93,10 +72,8 @@ impl AccessList {
                 ValueWithOrigin::own(format!("{action} {direction} ip from any to any"))
             });
             let mut filter = DraftTable::new("filter", Some(self.origin.clone()));
-            filter.set(
-                "name",
-                ValueWithOrigin::new(format!("{}.{direction}", self.name), self.origin.clone()),
-            );
+            filter
+                .set("name", ValueWithOrigin::new(format!("{}.{direction}", self.name), self.origin.clone()));
             filter.list("rules", rules.chain(ends).collect());
             draft.add(filter);
         }
@@ -185,19 +162,13 @@ mod tests {
         let exact =
             |found: Option<ConvertedRuleClause>| found.filter(|found| found.is_exact).map(|found| found.text);
         for (rule, expected) in [
-            (
-                "tcp any any match-all +syn -ack",
-                Some("tcp from any to any setup"),
-            ),
+            ("tcp any any match-all +syn -ack", Some("tcp from any to any setup")),
             ("tcp any any eq 25", Some("tcp from any to any 25")),
             (
                 "tcp any host 192.0.2.1 range 80 443 established",
                 Some("tcp from any to 192.0.2.1 80-443 established"),
             ),
-            (
-                "udp 10.0.0.0 0.0.255.255 gt 1023 any",
-                Some("udp from 10.0.0.0/16 1024-65535 to any"),
-            ),
+            ("udp 10.0.0.0 0.0.255.255 gt 1023 any", Some("udp from 10.0.0.0/16 1024-65535 to any")),
             ("ip any any fragments", Some("ip from any to any frag")),
             ("tcp any any match-any +syn", None),
             ("ip 10.0.0.0 0.255.0.255 any", None),
@@ -206,10 +177,7 @@ mod tests {
         ] {
             assert_eq!(exact(extended(&words(rule))).as_deref(), expected, "{rule}");
         }
-        assert_eq!(
-            exact(standard(&words("host 192.0.2.1"))).as_deref(),
-            Some("ip from 192.0.2.1 to any")
-        );
+        assert_eq!(exact(standard(&words("host 192.0.2.1"))).as_deref(), Some("ip from 192.0.2.1 to any"));
         assert_eq!(standard(&words("any any any")), None);
     }
 }

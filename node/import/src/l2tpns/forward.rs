@@ -55,10 +55,7 @@ impl SetForwardCommand {
             table.set("secret", item(self.secret.clone()));
         }
         if let Some((address, origin)) = source {
-            table.set(
-                "source",
-                ValueWithOrigin::new(address.to_string(), origin.clone()),
-            );
+            table.set("source", ValueWithOrigin::new(address.to_string(), origin.clone()));
         }
         table
     }

@@ -34,27 +34,19 @@ impl UnconvertedVariables<'_> {
                 .map(|name| ValueWithOrigin::new(name, guests.origin.clone()));
             login.list("shared_users", names.collect());
         }
-        let conflict = self
-            .draft
-            .section("ppp")
-            .set("address_conflict", ValueWithOrigin::own("replace"));
+        let conflict = self.draft.section("ppp").set("address_conflict", ValueWithOrigin::own("replace"));
         conflict.remark("l2tpns gives an address to the new session, even if another user has it.");
         match self.take("ipv6_prefix").filter(|prefix| prefix.value != "::") {
             Some(prefix) => self.draft.warn(prefix.origin, ONE_IPV6_PREFIX),
             None => {
-                let ipv6 = self
-                    .draft
-                    .section("login")
-                    .set("ipv6", ValueWithOrigin::own(false));
+                let ipv6 = self.draft.section("login").set("ipv6", ValueWithOrigin::own(false));
                 ipv6.remark("l2tpns negotiates no IPv6 without ipv6_prefix.");
             }
         }
         match self.boolean("kill_timedout_sessions") {
             Some((false, _)) => {}
             Some((true, origin)) => self.draft.warn(origin, ZERO_TIMEOUT),
-            None => self
-                .draft
-                .warn(SourceLocation::default_of("kill_timedout_sessions"), ZERO_TIMEOUT),
+            None => self.draft.warn(SourceLocation::default_of("kill_timedout_sessions"), ZERO_TIMEOUT),
         }
     }
 
@@ -62,20 +54,14 @@ impl UnconvertedVariables<'_> {
     pub(super) fn switching(&mut self, forwards: Vec<SetForwardCommand>) {
         let source = self.address("bind_address_remotelns");
         if let Some((true, origin)) = self.boolean("disable_lac_func") {
-            self.draft
-                .section("aaa")
-                .set("forward", ValueWithOrigin::new(false, origin));
+            self.draft.section("aaa").set("forward", ValueWithOrigin::new(false, origin));
             let unused = forwards.into_iter().map(|forward| forward.origin);
             for origin in unused.chain(source.map(|(_, origin)| origin)) {
-                self.draft
-                    .leave(origin, "was not in use, because disable_lac_func is set");
+                self.draft.leave(origin, "was not in use, because disable_lac_func is set");
             }
             return;
         }
-        let entry = self
-            .draft
-            .section("aaa")
-            .set("forward", ValueWithOrigin::own(true));
+        let entry = self.draft.section("aaa").set("forward", ValueWithOrigin::own(true));
         entry.remark(
             "l2tpns applies the tunnel attributes of an Access-Accept unless disable_lac_func is set (see \
              docs/tunnel-switching.md).",
@@ -102,13 +88,7 @@ impl UnconvertedVariables<'_> {
         policy.set("name", ValueWithOrigin::own("throttled"));
         for key in ["rate_up", "rate_down"].into_iter().filter(|_| speed > 0) {
             let value = format!("{speed}k").into();
-            policy.set(
-                key,
-                ValueWithOrigin {
-                    value,
-                    origin: origin.clone(),
-                },
-            );
+            policy.set(key, ValueWithOrigin { value, origin: origin.clone() });
         }
         self.draft.add(policy);
     }

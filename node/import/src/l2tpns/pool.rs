@@ -23,9 +23,7 @@ pub fn ranges(
         Some(several) => split_list(several).next(),
         None => value("bind_address"),
     };
-    let used = lines
-        .iter()
-        .filter(|line| !line.text.is_empty() && !line.text.trim_start().starts_with('#'));
+    let used = lines.iter().filter(|line| !line.text.is_empty() && !line.text.trim_start().starts_with('#'));
     let mut ranges = Vec::new();
     for line in used {
         // l2tpns ignores what follows the prefix length.
@@ -36,10 +34,7 @@ pub fn ranges(
             None => (None, text),
         };
         if server.is_some() && server != own {
-            draft.leave(
-                origin,
-                "applies to an l2tpns server with a different bind_address",
-            );
+            draft.leave(origin, "applies to an l2tpns server with a different bind_address");
             continue;
         }
         let single = |text: &str| text.parse::<Ipv4Addr>().ok().map(|address| (address, address));
@@ -63,53 +58,28 @@ mod tests {
     use crate::source::SourceLocation;
 
     fn first_range(variables: &[(&str, &str)], text: &str) -> Option<String> {
-        let origin = SourceLocation {
-            file: 0,
-            line: 1,
-            what: "set".into(),
-        };
+        let origin = SourceLocation { file: 0, line: 1, what: "set".into() };
         let variable = |(name, value): &(&str, &str)| {
-            let variable = Variable {
-                value: (*value).to_owned(),
-                origin: origin.clone(),
-                is_latin1: false,
-            };
+            let variable = Variable { value: (*value).to_owned(), origin: origin.clone(), is_latin1: false };
             ((*name).to_owned(), variable)
         };
-        let line = SourceLine {
-            file: 1,
-            number: 1,
-            text: text.to_owned(),
-            is_latin1: false,
-        };
+        let line = SourceLine { file: 1, number: 1, text: text.to_owned(), is_latin1: false };
         let variables = variables.iter().map(variable).collect();
         let ranges = ranges(&[line], &variables, &mut DraftConfig::default());
-        ranges
-            .first()
-            .map(|range| format!("{}-{}", range.first, range.last))
+        ranges.first().map(|range| format!("{}-{}", range.first, range.last))
     }
 
     #[test]
     fn prefix_with_host_bits_means_the_whole_network() {
-        assert_eq!(
-            first_range(&[], "10.30.0.5/24").as_deref(),
-            Some("10.30.0.0-10.30.0.255")
-        );
-        assert_eq!(
-            first_range(&[], "10.30.0.5").as_deref(),
-            Some("10.30.0.5-10.30.0.5")
-        );
+        assert_eq!(first_range(&[], "10.30.0.5/24").as_deref(), Some("10.30.0.0-10.30.0.255"));
+        assert_eq!(first_range(&[], "10.30.0.5").as_deref(), Some("10.30.0.5-10.30.0.5"));
         assert_eq!(first_range(&[], "10.30.0.5-9"), None);
     }
 
     #[test]
     fn per_server_lines_match_only_the_first_bind_address() {
         let single = ("bind_address", "192.0.2.9");
-        for several in [
-            "192.0.2.1,192.0.2.2",
-            "192.0.2.1, 192.0.2.2",
-            " 192.0.2.1 192.0.2.2",
-        ] {
+        for several in ["192.0.2.1,192.0.2.2", "192.0.2.1, 192.0.2.2", " 192.0.2.1 192.0.2.2"] {
             let variables = [single, ("bind_multi_address", several)];
             let is_ours = |line| first_range(&variables, line).is_some();
             assert!(is_ours("192.0.2.1:10.5.0.0/24"), "{several}");

@@ -48,10 +48,7 @@ pub(super) fn convert_variables(
     draft: &mut DraftConfig,
 ) {
     draft.warn(SourceLocation::default_of("multilink"), MULTILINK);
-    let mut variables = UnconvertedVariables {
-        left: variables,
-        draft,
-    };
+    let mut variables = UnconvertedVariables { left: variables, draft };
     let listen = variables.node();
     variables.ppp();
     variables.login();
@@ -82,8 +79,7 @@ impl UnconvertedVariables<'_> {
         match read(&variable.value) {
             Some(value) => Some((value, variable.origin)),
             None => {
-                self.draft
-                    .warn(variable.origin, format!("is left out: it is not {kind}"));
+                self.draft.warn(variable.origin, format!("is left out: it is not {kind}"));
                 None
             }
         }
@@ -106,18 +102,12 @@ impl UnconvertedVariables<'_> {
     /// Takes a boolean. As in l2tpns, every value other than `yes`, `true` and `1` is false.
     pub(super) fn boolean(&mut self, name: &str) -> Option<(bool, SourceLocation)> {
         let variable = self.take(name)?;
-        let yes = ["yes", "true", "1"]
-            .iter()
-            .any(|yes| variable.value.eq_ignore_ascii_case(yes));
+        let yes = ["yes", "true", "1"].iter().any(|yes| variable.value.eq_ignore_ascii_case(yes));
         Some((yes, variable.origin))
     }
 
     fn secret(&mut self, name: &str) -> Option<ValueWithOrigin> {
-        let Variable {
-            value,
-            origin,
-            is_latin1,
-        } = self.take(name)?;
+        let Variable { value, origin, is_latin1 } = self.take(name)?;
         if is_latin1 && !value.is_ascii() {
             self.draft.warn(origin.clone(), NOT_UTF8);
         }
@@ -135,15 +125,11 @@ impl UnconvertedVariables<'_> {
             self.draft.section("node").list("listen", items.collect());
         }
         if let Some(Variable { value, origin, .. }) = self.take("tundevicename") {
-            self.draft
-                .section("tun")
-                .set("name", ValueWithOrigin::new(value, origin));
+            self.draft.section("tun").set("name", ValueWithOrigin::new(value, origin));
         }
         if let Some((silent, origin)) = self.boolean("disable_sending_hello") {
             let interval = if silent { "0s" } else { "60s" };
-            self.draft
-                .section("l2tp")
-                .set("hello_interval", ValueWithOrigin::new(interval, origin));
+            self.draft.section("l2tp").set("hello_interval", ValueWithOrigin::new(interval, origin));
         }
         listen
     }
@@ -155,18 +141,14 @@ impl UnconvertedVariables<'_> {
             self.draft.warn(SourceLocation::default_of("hostname"), HOST_NAME);
         }
         if let Some(Variable { value, origin, .. }) = single {
-            self.draft
-                .section("node")
-                .set("name", ValueWithOrigin::new(value, origin));
+            self.draft.section("node").set("name", ValueWithOrigin::new(value, origin));
         }
         let Some(Variable { value, origin, .. }) = several else {
             return;
         };
         let mut names = super::split_list(&value);
         if let Some(first) = names.next() {
-            self.draft
-                .section("node")
-                .set("host_name", ValueWithOrigin::new(first, origin.clone()));
+            self.draft.section("node").set("host_name", ValueWithOrigin::new(first, origin.clone()));
         }
         if names.next().is_some() {
             self.draft.warn(
@@ -181,16 +163,13 @@ impl UnconvertedVariables<'_> {
             return self.address("bind_address").into_iter().collect();
         };
         if let Some(single) = self.take("bind_address") {
-            self.draft
-                .leave(single.origin, "is overridden by bind_multi_address");
+            self.draft.leave(single.origin, "is overridden by bind_multi_address");
         }
         let mut listen = Vec::new();
         for text in super::split_list(&value) {
             match text.parse() {
                 Ok(address) => listen.push((address, origin.clone())),
-                Err(_) => self
-                    .draft
-                    .warn(origin.clone(), "an entry is left out: it is not an IPv4 address"),
+                Err(_) => self.draft.warn(origin.clone(), "an entry is left out: it is not an IPv4 address"),
             }
         }
         listen
@@ -210,9 +189,8 @@ impl UnconvertedVariables<'_> {
 
     fn dns_servers(&mut self, key: &'static str, servers: [Option<(impl ToString, SourceLocation)>; 2]) {
         let servers = servers.into_iter().flatten();
-        let items: Vec<ValueWithOrigin> = servers
-            .map(|(server, origin)| ValueWithOrigin::new(server.to_string(), origin))
-            .collect();
+        let items: Vec<ValueWithOrigin> =
+            servers.map(|(server, origin)| ValueWithOrigin::new(server.to_string(), origin)).collect();
         if !items.is_empty() {
             self.draft.section("ppp").list(key, items);
         }
@@ -220,10 +198,7 @@ impl UnconvertedVariables<'_> {
 
     fn authentication(&mut self) {
         let Some(Variable { value, origin, .. }) = self.take("radius_authtypes") else {
-            let entry = self
-                .draft
-                .section("ppp")
-                .list("auth", vec![ValueWithOrigin::own("pap")]);
+            let entry = self.draft.section("ppp").list("auth", vec![ValueWithOrigin::own("pap")]);
             entry.remark(
                 "l2tpns uses PAP by default. CHAP requires cleartext passwords on the RADIUS server.",
             );
@@ -235,8 +210,7 @@ impl UnconvertedVariables<'_> {
                 word if "pap".starts_with(word) => "pap",
                 word if "chap".starts_with(word) => "chap-md5",
                 _ => {
-                    self.draft
-                        .warn(origin.clone(), "an entry is left out: it is neither pap nor chap");
+                    self.draft.warn(origin.clone(), "an entry is left out: it is neither pap nor chap");
                     continue;
                 }
             };
@@ -264,20 +238,8 @@ impl UnconvertedVariables<'_> {
         let failures = i64::try_from(timeout.div_ceil(interval).max(1)).unwrap_or(i64::MAX);
         let ppp = self.draft.section("ppp");
         let origin = interval_origin.or_else(|| timeout_origin.clone());
-        ppp.set(
-            "echo_interval",
-            ValueWithOrigin {
-                value: format!("{interval}s").into(),
-                origin,
-            },
-        );
-        ppp.set(
-            "echo_failures",
-            ValueWithOrigin {
-                value: failures.into(),
-                origin: timeout_origin,
-            },
-        );
+        ppp.set("echo_interval", ValueWithOrigin { value: format!("{interval}s").into(), origin });
+        ppp.set("echo_failures", ValueWithOrigin { value: failures.into(), origin: timeout_origin });
     }
 
     /// Writes `[aaa]`, `[[radius]]`, `[accounting]`, `[coa]` and `[[coa_client]]`.
@@ -303,10 +265,8 @@ impl UnconvertedVariables<'_> {
                 let address = ValueWithOrigin::new(address.to_string(), origin.clone());
                 self.draft.section("aaa").set("nas_ip_address", address);
             }
-            self.draft
-                .warn(SourceLocation::default_of("RADIUS replies"), REPLIES);
-            self.draft
-                .warn(SourceLocation::default_of("RADIUS requests"), REQUESTS);
+            self.draft.warn(SourceLocation::default_of("RADIUS replies"), REPLIES);
+            self.draft.warn(SourceLocation::default_of("RADIUS requests"), REQUESTS);
             coa_and_interim::interim(self.number("radius_interim"), self.draft);
             self.dynamic_authorization(&secret.unwrap_or_else(|| ValueWithOrigin::own("")));
             return;
@@ -326,16 +286,9 @@ impl UnconvertedVariables<'_> {
         let ports = ["primary_radius_port", "secondary_radius_port"];
         let [first, second] = ports.map(|name| self.read(name, port, "a port"));
         let is_used = [is_asked[0] || is_asked[1] && second.is_none(), is_asked[1]];
-        for (port, _) in [&first, &second]
-            .into_iter()
-            .zip(is_used)
-            .filter(|(_, is_used)| !is_used)
-        {
+        for (port, _) in [&first, &second].into_iter().zip(is_used).filter(|(_, is_used)| !is_used) {
             if let Some((_, origin)) = port {
-                self.draft.leave(
-                    origin.clone(),
-                    "has no effect: no RADIUS server uses this port setting",
-                );
+                self.draft.leave(origin.clone(), "has no effect: no RADIUS server uses this port setting");
             }
         }
         // In l2tpns, 0 means not set.
@@ -352,10 +305,7 @@ impl UnconvertedVariables<'_> {
         let at = |port: u16| format!("0.0.0.0:{port}");
         let (address, origin) = match port.filter(|(port, _)| *port > 0) {
             Some((port, origin)) => (ValueWithOrigin::new(at(port), origin.clone()), origin),
-            None => (
-                ValueWithOrigin::own(at(DAE_PORT)),
-                SourceLocation::default_of("radius_dae_port"),
-            ),
+            None => (ValueWithOrigin::own(at(DAE_PORT)), SourceLocation::default_of("radius_dae_port")),
         };
         coa_and_interim::listen(address, None, secret, origin, self.draft);
     }
@@ -379,18 +329,14 @@ impl UnconvertedVariables<'_> {
             Some((port, origin)) => {
                 server.set("auth_port", ValueWithOrigin::new(i64::from(port), origin));
             }
-            None => server
-                .set("auth_port", ValueWithOrigin::own(i64::from(RADIUS_PORT)))
-                .remark(
-                    "No port was set. Debian's l2tpns uses port 1812; builds from older sources use 1645.",
-                ),
+            None => server.set("auth_port", ValueWithOrigin::own(i64::from(RADIUS_PORT))).remark(
+                "No port was set. Debian's l2tpns uses port 1812; builds from older sources use 1645.",
+            ),
         }
         // The accounting port is the authentication port plus 1. Port 0 disables accounting.
         let acct_port = if accounting { auth_port + 1 } else { 0 };
         server.set("acct_port", ValueWithOrigin::own(i64::from(acct_port)));
-        server
-            .set("require_message_authenticator", ValueWithOrigin::own("auto"))
-            .remark(UNSIGNED_REPLIES);
+        server.set("require_message_authenticator", ValueWithOrigin::own("auto")).remark(UNSIGNED_REPLIES);
         self.draft.add(server);
     }
 
@@ -431,10 +377,7 @@ impl UnconvertedVariables<'_> {
         let mut lac = DraftTable::new("lac", None);
         lac.set("name", ValueWithOrigin::own("any"));
         lac.set("host_name", ValueWithOrigin::own("*"));
-        if let Some(secret) = self
-            .secret("l2tp_secret")
-            .filter(|secret| secret.value.as_str() != Some(""))
-        {
+        if let Some(secret) = self.secret("l2tp_secret").filter(|secret| secret.value.as_str() != Some("")) {
             lac.set("secret", secret);
             lac.set("require_challenge", ValueWithOrigin::own(false)).remark(
                 "l2tpns answers a LAC's tunnel challenge but does not challenge the LAC. Remove this line \
@@ -442,10 +385,7 @@ impl UnconvertedVariables<'_> {
             );
         }
         if let Some((mtu, origin)) = self.number("l2tp_mtu") {
-            lac.set(
-                "path_mtu",
-                ValueWithOrigin::new(i64::try_from(mtu).unwrap_or(i64::MAX), origin),
-            );
+            lac.set("path_mtu", ValueWithOrigin::new(i64::try_from(mtu).unwrap_or(i64::MAX), origin));
         }
         self.draft.add(lac);
     }

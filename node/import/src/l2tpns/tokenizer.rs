@@ -35,10 +35,7 @@ mod tests {
     #[test]
     fn quotes_comments_and_whitespace_are_handled_as_in_libcli() {
         for (line, expected) in [
-            (
-                "set l2tp_secret \"a b\\c\"",
-                &["set", "l2tp_secret", "a b\\c"][..],
-            ),
+            ("set l2tp_secret \"a b\\c\"", &["set", "l2tp_secret", "a b\\c"][..]),
             ("  set\tdebug   3  # loud", &["set", "debug", "3"]),
             ("set x \"it's\"", &["set", "x", "it's"]),
             ("set x ''", &["set", "x", ""]),

@@ -19,19 +19,13 @@ const CHANGES: &[UnsupportedNames] = &[
         &["accounting_dir", "account_all_origin"],
         "Holdfast writes no usage files; bill from RADIUS accounting, or read \"holdfast sessions --json\"",
     ),
-    (
-        &["auth_tunnel_change_addr_src"],
-        "a tunnel stays bound to the LAC address that opened it",
-    ),
+    (&["auth_tunnel_change_addr_src"], "a tunnel stays bound to the LAC address that opened it"),
     (
         &["bind_portremotelns"],
         "tunnels to other LNSs use the port of [node] listen as their source port; check the firewalls on \
          the path",
     ),
-    (
-        &["default_ipv6_domain_list"],
-        "subscribers get no DNS search list",
-    ),
+    (&["default_ipv6_domain_list"], "subscribers get no DNS search list"),
     (
         &["disable_no_spoof"],
         "Holdfast always drops packets whose source address does not belong to the subscriber; a network \
@@ -41,10 +35,7 @@ const CHANGES: &[UnsupportedNames] = &[
         &["no_throttle_local_IP"],
         "traffic between subscribers is no longer exempt: a rate limit applies to all packets of a session",
     ),
-    (
-        &["packet_limit"],
-        "there is no limit on packets per second; a [[policy]] limits the rate in bit/s",
-    ),
+    (&["packet_limit"], "there is no limit on packets per second; a [[policy]] limits the rate in bit/s"),
     (&["pppoe_if_to_bind"], PPPOE),
     (
         &["radius_bind_min", "radius_bind_max"],
@@ -54,10 +45,7 @@ const CHANGES: &[UnsupportedNames] = &[
 
 /// Unsupported variables that do not affect the service.
 const UNUSED: &[UnsupportedNames] = &[
-    (
-        &["cli_bind_address"],
-        "the holdfast commands use a local socket (see [api])",
-    ),
+    (&["cli_bind_address"], "the holdfast commands use a local socket (see [api])"),
     (
         &[
             "cluster_address",
@@ -72,59 +60,27 @@ const UNUSED: &[UnsupportedNames] = &[
     ),
     (&["debug", "log_file"], LOG),
     (
-        &[
-            "dhcp6_preferred_lifetime",
-            "dhcp6_server_duid",
-            "dhcp6_valid_lifetime",
-            "dns6_lifetime",
-        ],
+        &["dhcp6_preferred_lifetime", "dhcp6_server_duid", "dhcp6_valid_lifetime", "dns6_lifetime"],
         "Holdfast uses its own lifetimes and DUID",
     ),
-    (
-        &["dump_speed"],
-        "[http] serves traffic metrics (see docs/monitoring.md)",
-    ),
+    (&["dump_speed"], "[http] serves traffic metrics (see docs/monitoring.md)"),
     (&["icmp_rate"], "ICMP errors are rate-limited automatically"),
-    (
-        &["iftun_address"],
-        "the interface needs no address; subscribers see the gateway of their [[pool]]",
-    ),
+    (&["iftun_address"], "the interface needs no address; subscribers see the gateway of their [[pool]]"),
     (
         &["lock_pages", "multi_read_count", "scheduler_fifo"],
         "is not needed: Holdfast runs one packet thread per core",
     ),
-    (
-        &["nexthop", "nexthop6", "nexthop_address", "nexthop6_address"],
-        BGP,
-    ),
-    (
-        &["pid_file"],
-        "is not needed: the service manager tracks the process",
-    ),
-    (
-        &["ppp_keepalive"],
-        "[ppp] echo_interval controls LCP Echo-Requests",
-    ),
+    (&["nexthop", "nexthop6", "nexthop_address", "nexthop6_address"], BGP),
+    (&["pid_file"], "is not needed: the service manager tracks the process"),
+    (&["ppp_keepalive"], "[ppp] echo_interval controls LCP Echo-Requests"),
     (
         &["ppp_max_configure", "ppp_max_failure", "ppp_restart_time"],
         "[ppp] setup_timeout limits the negotiation",
     ),
-    (
-        &["pppoe_ac_name", "pppoe_only_equal_svc_name", "pppoe_service_name"],
-        PPPOE,
-    ),
-    (
-        &["random_device"],
-        "Holdfast uses the system's random number generator",
-    ),
-    (
-        &["send_garp"],
-        "addresses are announced by BGP (see docs/routers.md)",
-    ),
-    (
-        &["throttle_buckets"],
-        "is not needed: each session has its own token bucket",
-    ),
+    (&["pppoe_ac_name", "pppoe_only_equal_svc_name", "pppoe_service_name"], PPPOE),
+    (&["random_device"], "Holdfast uses the system's random number generator"),
+    (&["send_garp"], "addresses are announced by BGP (see docs/routers.md)"),
+    (&["throttle_buckets"], "is not needed: each session has its own token bucket"),
     (&["udp_port"], "set the port in [node] listen"),
 ];
 
@@ -155,25 +111,19 @@ const UNUSED_PLUGINS: &[UnsupportedNames] = &[
         "is not needed: Holdfast has built-in support for Cisco-AVPair throttle= and service-policy",
     ),
     (&["sessionctl"], "\"holdfast disconnect\" ends sessions"),
-    (
-        &["setrxspeed"],
-        "connect speeds are reported as the LAC sends them",
-    ),
+    (&["setrxspeed"], "connect speeds are reported as the LAC sends them"),
 ];
 
 /// Adds the note for a variable that no other part of the import has converted.
 pub(super) fn note_variable(name: &str, variable: Variable, draft: &mut DraftConfig) {
-    let is_off = ["", "0", "no", "false"]
-        .iter()
-        .any(|off| variable.value.eq_ignore_ascii_case(off));
+    let is_off = ["", "0", "no", "false"].iter().any(|off| variable.value.eq_ignore_ascii_case(off));
     match (find_note(CHANGES, name), find_note(UNUSED, name)) {
         (Some(_), _) if is_off => draft.leave(variable.origin, "is disabled"),
         (Some(why), _) => draft.warn(variable.origin, why),
         (None, Some(why)) => draft.leave(variable.origin, why),
-        (None, None) => draft.warn(
-            variable.origin,
-            "is left out: l2tpns has no such variable; check the spelling",
-        ),
+        (None, None) => {
+            draft.warn(variable.origin, "is left out: l2tpns has no such variable; check the spelling")
+        }
     }
 }
 
@@ -182,10 +132,9 @@ pub(super) fn note_plugin(name: &str, origin: SourceLocation, draft: &mut DraftC
     match (find_note(CHANGED_PLUGINS, name), find_note(UNUSED_PLUGINS, name)) {
         (Some(why), _) => draft.warn(origin, why),
         (None, Some(why)) => draft.leave(origin, why),
-        (None, None) => draft.warn(
-            origin,
-            "Holdfast loads no plugins, so the functions of this plugin are not available",
-        ),
+        (None, None) => {
+            draft.warn(origin, "Holdfast loads no plugins, so the functions of this plugin are not available")
+        }
     }
 }
 

@@ -16,21 +16,12 @@ fn import_with_modules(modules: &str, rest: &str, users: &str) -> ImportResult {
     let modules = modules.replace(' ', "\n");
     let text = format!("[modules]\n{modules}\n[radius]\nserver=10.1.0.1,x\n{rest}");
     let mut find = |_: &str| Ok(source_file("users", users));
-    import(
-        SourceFormat::AccelPpp,
-        source_file("old.conf", &text),
-        &mut find,
-        Path::new("n"),
-    )
-    .expect("format matches")
+    import(SourceFormat::AccelPpp, source_file("old.conf", &text), &mut find, Path::new("n"))
+        .expect("format matches")
 }
 
 fn import_with_options(rest: &str) -> ImportResult {
-    import_with_modules(
-        &format!("{MODULES} shaper"),
-        &format!("{rest}\n{RANGE}{POOL}"),
-        "",
-    )
+    import_with_modules(&format!("{MODULES} shaper"), &format!("{rest}\n{RANGE}{POOL}"), "")
 }
 
 #[test]
@@ -78,18 +69,12 @@ fn lacs_are_denied_if_accel_ppp_denied_them_or_mppe_is_impossible() {
             import_with_modules(MODULES, &format!("[client-ip-range]\nlac.example\n{POOL}"), ""),
             "[client-ip-range]",
         ),
-        (
-            import_with_modules("pppoe radius ippool", &format!("{RANGE}{POOL}"), ""),
-            "[modules] l2tp",
-        ),
+        (import_with_modules("pppoe radius ippool", &format!("{RANGE}{POOL}"), ""), "[modules] l2tp"),
         (import_with_options("[ppp]\nmppe=require"), "requires MPPE"),
     ] {
         let lacs = config(&imported).lacs;
-        let allowed: Vec<_> = lacs
-            .iter()
-            .filter(|lac| lac.allowed)
-            .map(|lac| format!("{:?}", lac.addresses))
-            .collect();
+        let allowed: Vec<_> =
+            lacs.iter().filter(|lac| lac.allowed).map(|lac| format!("{:?}", lac.addresses)).collect();
         assert_eq!(allowed, ["[127.0.0.1/32]"], "{cause}");
         expect_warning(&imported, cause);
     }
@@ -99,18 +84,9 @@ fn lacs_are_denied_if_accel_ppp_denied_them_or_mppe_is_impossible() {
 #[test]
 fn mppe_is_imported_where_ms_chap_v2_is_loaded() {
     use holdfast_config::Mppe;
-    for (value, mode) in [
-        ("require", Mppe::Required),
-        ("prefer", Mppe::Optional),
-        ("deny", Mppe::Off),
-    ] {
+    for (value, mode) in [("require", Mppe::Required), ("prefer", Mppe::Optional), ("deny", Mppe::Off)] {
         let rest = format!("{RANGE}{POOL}[ppp]\nmppe={value}");
-        let lacs = config(&import_with_modules(
-            "l2tp auth_mschap_v2 radius ippool",
-            &rest,
-            "",
-        ))
-        .lacs;
+        let lacs = config(&import_with_modules("l2tp auth_mschap_v2 radius ippool", &rest, "")).lacs;
         assert_eq!((lacs[0].allowed, lacs[0].mppe), (true, mode));
     }
 }
@@ -122,34 +98,10 @@ fn mppe_follows_the_default_and_the_precedence_of_accel_ppp() {
     for (first, lines, mode, follows_radius, note) in [
         ("", "", Optional, true, "offers MPPE to every client"),
         ("auth_pap", "", Off, true, "is now unencrypted"),
-        (
-            "auth_pap",
-            "[ppp]\nmppe=prefere",
-            Optional,
-            true,
-            "offers MS-CHAPv2 first",
-        ),
-        (
-            "",
-            "[l2tp]\nmppe=allow",
-            Optional,
-            false,
-            "offers MPPE to every client",
-        ),
-        (
-            "",
-            "[ppp]\nmppe=require\nccp=0",
-            Off,
-            false,
-            "ccp=0 disabled MPPE",
-        ),
-        (
-            "",
-            "[ppp]\nmppe=require\n[l2tp]\nmppe=no",
-            Required,
-            true,
-            "made MPPE optional",
-        ),
+        ("auth_pap", "[ppp]\nmppe=prefere", Optional, true, "offers MS-CHAPv2 first"),
+        ("", "[l2tp]\nmppe=allow", Optional, false, "offers MPPE to every client"),
+        ("", "[ppp]\nmppe=require\nccp=0", Off, false, "ccp=0 disabled MPPE"),
+        ("", "[ppp]\nmppe=require\n[l2tp]\nmppe=no", Required, true, "made MPPE optional"),
         ("", "[ppp]\nmppe=deny", Off, true, "still gave MPPE"),
     ] {
         let modules = format!("l2tp {first} auth_mschap_v2 radius ippool");
@@ -176,31 +128,15 @@ fn warnings_on_defaults_and_combinations_appear_only_if_relevant() {
             import_with_options(""),
             "counted it from the request",
         ),
-        (
-            import_with_options(""),
-            import_with_options("acct-timeout=0"),
-            "whose accounting got no answer",
-        ),
-        (
-            import_with_options("acct-on=0"),
-            import_with_options("acct-on=1"),
-            "Accounting-On: ",
-        ),
+        (import_with_options(""), import_with_options("acct-timeout=0"), "whose accounting got no answer"),
+        (import_with_options("acct-on=0"), import_with_options("acct-on=1"), "Accounting-On: "),
         (
             import_with_options(nas),
             import_with_options(&format!("{nas}\nbind=10.1.0.8")),
             "from nas-ip-address",
         ),
-        (
-            import_with_options(""),
-            import_with_options("[common]\ncheck-ip=1"),
-            "have the same address",
-        ),
-        (
-            ordered("l2tp ippool radius"),
-            ordered("l2tp radius ippool"),
-            "is loaded before radius",
-        ),
+        (import_with_options(""), import_with_options("[common]\ncheck-ip=1"), "have the same address"),
+        (ordered("l2tp ippool radius"), ordered("l2tp radius ippool"), "is loaded before radius"),
     ] {
         expect_warning(&applies, note);
         assert!(!other.text.contains(note), "{note}");
@@ -214,11 +150,8 @@ fn named_pool_is_the_default_only_if_the_l2tp_section_selects_it() {
             "{RANGE}[ppp]\nipv6=allow\n[l2tp]\n{options}\n[ip-pool]\n10.0.0.0/24,name=unpaid\n10.1.0.0/24,name=default,next=unpaid\n\
              [ipv6-pool]\n2001:db8:100::/48,64,name=unpaid\n2001:db8:200::/48,64\ndelegate=2001:db8:400::/40,56,name=pd\n"
         );
-        let config = config(&import_with_modules(
-            &format!("{MODULES} ipv6pool ipv6_nd ipv6_dhcp"),
-            &rest,
-            "",
-        ));
+        let config =
+            config(&import_with_modules(&format!("{MODULES} ipv6pool ipv6_nd ipv6_dhcp"), &rest, ""));
         assert!(config.pools.iter().all(|pool| !pool.default));
         assert_eq!(config.pools[1].next.as_deref(), Some("unpaid"));
         let pools = config.login.pools;
@@ -247,14 +180,8 @@ fn rate_attributes_keep_their_unit_and_direction() {
         ("attr=Filter-Id", "Filter-Id both 1000"),
         ("vendor=Cisco\nattr=Cisco-AVPair", ""),
         ("rate-multiplier=1000", "Filter-Id both 1000000"),
-        (
-            "vendor=Mikrotik\nattr=Mikrotik-Rate-Limit",
-            "Mikrotik-Rate-Limit both 1000",
-        ),
-        (
-            "vendor=Mikrotik\nattr=8\nrate-multiplier=0.001",
-            "26.14988.8 both 1",
-        ),
+        ("vendor=Mikrotik\nattr=Mikrotik-Rate-Limit", "Mikrotik-Rate-Limit both 1000"),
+        ("vendor=Mikrotik\nattr=8\nrate-multiplier=0.001", "26.14988.8 both 1"),
         ("attr-down=231", "231 down 1000 Filter-Id up 1000"),
     ] {
         assert_eq!(written(options), expected, "{options}");
@@ -277,46 +204,26 @@ fn session_timeout_and_user_rates_are_imported_as_policies() {
     ));
     assert_eq!(config.aaa.default_policy.as_deref(), Some("default"));
     let policies = config.policies.iter();
-    let policies: Vec<_> = policies
-        .map(|p| {
-            (
-                p.name.as_str(),
-                p.rate_down,
-                p.rate_up,
-                p.session_timeout.as_secs(),
-            )
-        })
-        .collect();
-    let expected = [
-        ("default", 2_000_000, 1_000_000, 3600),
-        ("10/5", 10_000_000, 5_000_000, 3600),
-        ("0", 0, 0, 3600),
-    ];
+    let policies: Vec<_> =
+        policies.map(|p| (p.name.as_str(), p.rate_down, p.rate_up, p.session_timeout.as_secs())).collect();
+    let expected =
+        [("default", 2_000_000, 1_000_000, 3600), ("10/5", 10_000_000, 5_000_000, 3600), ("0", 0, 0, 3600)];
     assert_eq!(policies, expected);
 }
 
 #[test]
 fn user_with_an_unknown_pool_is_not_imported() {
     let rest = format!("[chap-secrets]\ngw-ip-address=10.0.0.1\n{RANGE}{POOL}");
-    let imported = import_with_modules(
-        "l2tp auth_pap chap-secrets ippool",
-        &rest,
-        "ada * a blocked\nbob * b *\n",
-    );
+    let imported =
+        import_with_modules("l2tp auth_pap chap-secrets ippool", &rest, "ada * a blocked\nbob * b *\n");
     assert_eq!(config(&imported).users.len(), 1);
     expect_warning(&imported, "user ada: is left out");
 }
 
 #[test]
 fn legacy_auth_server_and_acct_server_options_are_imported() {
-    let config = config(&import_with_options(
-        "auth-server=10.1.0.2:1645,a\nacct-server=10.1.0.3,b",
-    ));
-    let ports: Vec<_> = config
-        .radius
-        .iter()
-        .map(|server| (server.auth_port, server.acct_port))
-        .collect();
+    let config = config(&import_with_options("auth-server=10.1.0.2:1645,a\nacct-server=10.1.0.3,b"));
+    let ports: Vec<_> = config.radius.iter().map(|server| (server.auth_port, server.acct_port)).collect();
     assert_eq!(ports, [(1812, 1813), (1645, 0), (0, 1813)]);
 }
 
@@ -335,8 +242,6 @@ fn unsupported_options_are_listed_at_the_top_of_the_file() {
         let top = text.split("\n[").next().expect("a first part");
         assert!(top.contains(what), "{what}: {top}");
     }
-    let off = import_with_options("[auth]\nnoauth=0")
-        .notes
-        .texts(NoteSeverity::Change);
+    let off = import_with_options("[auth]\nnoauth=0").notes.texts(NoteSeverity::Change);
     assert!(!off.join("\n").contains("noauth"));
 }

@@ -11,13 +11,8 @@ fn import_with_commands(lines: &str) -> ImportResult {
         true => Ok(source_file("ip_pool", "10.0.0.0/24 # homes: north\n")),
         false => Err("there is none".to_owned()),
     };
-    import(
-        SourceFormat::L2tpns,
-        source_file("old", &text),
-        &mut find,
-        Path::new("n"),
-    )
-    .expect("format matches")
+    import(SourceFormat::L2tpns, source_file("old", &text), &mut find, Path::new("n"))
+        .expect("format matches")
 }
 
 #[test]
@@ -29,30 +24,21 @@ fn defaults_are_those_of_l2tpns() {
     assert_eq!(config.login.duplicate, Duplicate::Replace);
     assert_eq!(config.ppp.address_conflict, AddressConflict::Replace);
     assert!(config.accounting.interim_interval.is_zero());
-    assert_eq!(
-        (config.ppp.echo_interval.as_secs(), config.ppp.echo_failures),
-        (10, 24)
-    );
+    assert_eq!((config.ppp.echo_interval.as_secs(), config.ppp.echo_failures), (10, 24));
     expect_warning(&imported, "Session-Timeout = 0");
 }
 
 #[test]
 fn guest_accounts_and_duplicate_login_rules_are_converted() {
-    let login = config(&import_with_commands(
-        "set guest_account \"guest, trial\"\nload plugin stripdomain\n",
-    ))
-    .login;
+    let login =
+        config(&import_with_commands("set guest_account \"guest, trial\"\nload plugin stripdomain\n")).login;
     let rules = ["Guest", "trial", "ada"].map(|user| login.duplicate_of(user));
     assert_eq!(rules, [Duplicate::Allow, Duplicate::Allow, Duplicate::Replace]);
     assert!(login.strip_realm);
-    let config = config(&import_with_commands(
-        "set allow_duplicate_users yes\nset kill_timedout_sessions no\n",
-    ));
+    let config =
+        config(&import_with_commands("set allow_duplicate_users yes\nset kill_timedout_sessions no\n"));
     assert_eq!(config.login.duplicate, Duplicate::Allow);
-    assert!(
-        !config.ppp.echo_interval.is_zero(),
-        "that variable is about Session-Timeout"
-    );
+    assert!(!config.ppp.echo_interval.is_zero(), "that variable is about Session-Timeout");
 }
 
 #[test]
@@ -64,14 +50,9 @@ fn setforward_matches_any_part_of_the_user_name() {
     assert_eq!(secret("ada/shop@carrier.example"), Some(Secret::new("new")));
     assert_eq!(secret("ada@b.example"), Some(Secret::new("s")));
     assert_eq!(secret("ada@carrier.example"), None);
-    let off = config(&import_with_commands(&format!(
-        "{lines}set disable_lac_func yes\n"
-    )));
+    let off = config(&import_with_commands(&format!("{lines}set disable_lac_func yes\n")));
     assert!(off.forwards.is_empty() && !off.aaa.forward);
-    expect_warning(
-        &import_with_commands("setforward @a lns.example 1701 hush\n"),
-        "setforward: is left out",
-    );
+    expect_warning(&import_with_commands("setforward @a lns.example 1701 hush\n"), "setforward: is left out");
 }
 
 #[test]
@@ -81,10 +62,7 @@ fn a_filter_never_permits_more_than_its_access_list() {
          ip access-list extended a\npermit tcp any h 192.0.2.1 estab\n",
     );
     config(&imported);
-    let rules = imported
-        .text
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix('"')?.split('"').next());
+    let rules = imported.text.lines().filter_map(|line| line.trim().strip_prefix('"')?.split('"').next());
     let expected = [
         "deny in ip from any to 10.0.0.0/16",
         "permit in tcp from any to 192.0.2.1 established",
@@ -103,12 +81,6 @@ fn unsupported_plugins_and_variables_are_listed_at_the_top() {
     for what in ["load plugin garden: ", "set packet_limit: "] {
         expect_warning(&imported, what);
     }
-    assert!(
-        !imported
-            .notes
-            .texts(NoteSeverity::Change)
-            .join("\n")
-            .contains("spoof")
-    );
+    assert!(!imported.notes.texts(NoteSeverity::Change).join("\n").contains("spoof"));
     assert_eq!(config(&imported).policies[0].rate_down, 28_000);
 }

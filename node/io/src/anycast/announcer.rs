@@ -142,33 +142,15 @@ impl BirdTableAnnouncer {
     ) -> io::Result<Self> {
         let netlink = Netlink::open()?;
         let seen = restored.load(Ordering::Acquire);
-        let present: BTreeMap<_, _> = link
-            .left_routes(table)?
-            .into_iter()
-            .map(|route| (route, seen))
-            .collect();
+        let present: BTreeMap<_, _> =
+            link.left_routes(table)?.into_iter().map(|route| (route, seen)).collect();
         let mut wanted = DesiredRoutes::new(always);
         wanted.mark_dirty(present.keys().map(|(net, _)| *net));
-        Ok(Self {
-            netlink,
-            link,
-            table,
-            wanted,
-            is_left: !present.is_empty(),
-            present,
-            seen,
-            restored,
-        })
+        Ok(Self { netlink, link, table, wanted, is_left: !present.is_empty(), present, seen, restored })
     }
 
     fn route(&self, (to, metric): (IpNet, u32)) -> Route {
-        Route {
-            to,
-            interface: self.link.index(),
-            table: self.table,
-            protocol: ROUTE_PROTOCOL,
-            metric,
-        }
+        Route { to, interface: self.link.index(), table: self.table, protocol: ROUTE_PROTOCOL, metric }
     }
 
     /// Brings the kernel route for `net` to the desired state. Adds before it removes, so that a change of
@@ -180,10 +162,7 @@ impl BirdTableAnnouncer {
             added = self.netlink.add_route(&self.route(key));
             self.present.extend(added.is_ok().then_some((key, self.seen)));
         }
-        let present = self
-            .present
-            .range((net, 0)..=(net, u32::MAX))
-            .map(|(key, _)| *key);
+        let present = self.present.range((net, 0)..=(net, u32::MAX)).map(|(key, _)| *key);
         for key in present.filter(|key| Some(*key) != wanted).collect::<Vec<_>>() {
             self.netlink.remove_route(&self.route(key))?;
             self.present.remove(&key);
@@ -212,19 +191,12 @@ impl Announcer for BirdTableAnnouncer {
             self.wanted.mark_dirty(self.present.keys().map(|(net, _)| *net));
         }
         let due = self.wanted.take_due().into_iter();
-        let failures: Vec<_> = due
-            .filter_map(|net| Some((net, self.sync_route(net).err()?)))
-            .collect();
+        let failures: Vec<_> = due.filter_map(|net| Some((net, self.sync_route(net).err()?))).collect();
         self.wanted.mark_dirty(failures.iter().map(|(net, _)| *net));
         let (table, failed) = (self.table, failures.len());
         match failures.into_iter().next() {
             None => Ok(self.wanted.is_settled()),
-            Some((to, source)) => Err(AnnounceError::Route {
-                to,
-                table,
-                failed,
-                source,
-            }),
+            Some((to, source)) => Err(AnnounceError::Route { to, table, failed, source }),
         }
     }
 }

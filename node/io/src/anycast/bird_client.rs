@@ -61,20 +61,8 @@ impl BirdClient {
     /// As for [`Self::ask`].
     pub fn connected_vrfs(&mut self) -> io::Result<BTreeSet<VrfId>> {
         let answer = self.query("show protocols \"holdfast_vrf*_router*\"")?;
-        let id = |line: &str| {
-            line.split_once("holdfast_vrf")?
-                .1
-                .split_once('_')?
-                .0
-                .parse()
-                .ok()
-                .map(VrfId)
-        };
-        Ok(answer
-            .lines()
-            .filter(|line| line.contains(" Established"))
-            .filter_map(id)
-            .collect())
+        let id = |line: &str| line.split_once("holdfast_vrf")?.1.split_once('_')?.0.parse().ok().map(VrfId);
+        Ok(answer.lines().filter(|line| line.contains(" Established")).filter_map(id).collect())
     }
 
     /// Sends a read-only command, and returns the reply with its codes.
@@ -148,10 +136,7 @@ fn routers(answer: &str) -> BgpNeighbours {
             ("BGP state", value) if !is_in_vrf => state = Some(value == "Established"),
             ("Neighbor address", value) => {
                 // A link-local address is followed by "%" and its interface.
-                let address = value
-                    .split('%')
-                    .next()
-                    .and_then(|text| text.parse::<IpAddr>().ok());
+                let address = value.split('%').next().and_then(|text| text.parse::<IpAddr>().ok());
                 if let (Some(address), Some(is_up)) = (address, state) {
                     let router: &mut BgpNeighbourState = routers.entry(address).or_default();
                     router.is_up |= is_up;
@@ -208,16 +193,10 @@ mod tests {
 
     #[test]
     fn parses_neighbour_state_and_exported_route_counts() {
-        let up = BgpNeighbourState {
-            is_up: true,
-            announced: 4,
-        };
+        let up = BgpNeighbourState { is_up: true, announced: 4 };
         let expected = [
             ("10.1.1.1".parse().expect("valid address"), up),
-            (
-                "fe80::1".parse().expect("valid address"),
-                BgpNeighbourState::default(),
-            ),
+            ("fe80::1".parse().expect("valid address"), BgpNeighbourState::default()),
         ];
         assert_eq!(routers(ANSWER), expected.into());
         assert!(routers("0000 \n").is_empty());

@@ -84,10 +84,7 @@ pub fn configuration(config: &Config, log: &str) -> Result<String, BirdConfigErr
     for address in &anycast.addresses {
         let family = Family::of(*address);
         if !anycast.neighbours.iter().any(|n| Family::of(*n) == family) {
-            return Err(BirdConfigError::NoNeighbour {
-                address: *address,
-                family: family.name(),
-            });
+            return Err(BirdConfigError::NoNeighbour { address: *address, family: family.name() });
         }
     }
     let families: Vec<Family> = [Family::V4, Family::V6]
@@ -135,11 +132,7 @@ fn write(
     writeln!(to, "\nprotocol device {{\n\tscan time 10;\n}}\n")?;
     let bfd = !anycast.bfd_interval.is_zero();
     // Without a VRF of its own, a protocol would also use the interfaces of the other VRFs.
-    let vrf = if config.vrfs.is_empty() {
-        ""
-    } else {
-        "\tvrf default;\n"
-    };
+    let vrf = if config.vrfs.is_empty() { "" } else { "\tvrf default;\n" };
     write_bfd(to, anycast, "", vrf)?;
     for family in families {
         write_tables(to, config, anycast, *family)?;
@@ -156,10 +149,7 @@ fn write(
             "",
         )?;
     }
-    config
-        .vrfs
-        .iter()
-        .try_for_each(|vrf| vrfs::write(to, anycast, vrf))
+    config.vrfs.iter().try_for_each(|vrf| vrfs::write(to, anycast, vrf))
 }
 
 /// `name` is empty or ends with a space, and `options` are complete lines.
@@ -185,11 +175,7 @@ fn password_option(password: Option<&Secret>) -> String {
 /// routes to the kernel's main table.
 fn write_tables(to: &mut String, config: &Config, anycast: &AnycastConfig, family: Family) -> fmt::Result {
     let (channel, table) = (family.channel(), anycast.table);
-    writeln!(
-        to,
-        "# {}: learn the routes that Holdfast wants announced.",
-        family.name()
-    )?;
+    writeln!(to, "# {}: learn the routes that Holdfast wants announced.", family.name())?;
     writeln!(
         to,
         "{channel} table holdfast{family};\n\n\
@@ -199,10 +185,8 @@ fn write_tables(to: &mut String, config: &Config, anycast: &AnycastConfig, famil
          protocol pipe holdfast_pipe{family} {{\n\ttable master{family};\n\tpeer table holdfast{family};\n\
          \timport all;\n\texport none;\n}}\n"
     )?;
-    let ours: Vec<IpNet> = always_announced(config)
-        .into_iter()
-        .filter(|net| Family::of(net.addr()) == family)
-        .collect();
+    let ours: Vec<IpNet> =
+        always_announced(config).into_iter().filter(|net| Family::of(net.addr()) == family).collect();
     if !ours.is_empty() {
         writeln!(
             to,
@@ -231,12 +215,7 @@ fn write_filter(
     let ours = families
         .iter()
         .map(|family| format!("proto = \"holdfast_learn{family}\""))
-        .chain(
-            config
-                .vrfs
-                .first()
-                .map(|_| "proto ~ \"holdfast_vrf*_learn?\"".to_owned()),
-        )
+        .chain(config.vrfs.first().map(|_| "proto ~ \"holdfast_vrf*_learn?\"".to_owned()))
         .collect::<Vec<_>>()
         .join(" || ");
     // The thousands of a metric are the route's tag, and BIRD has no operator for the remainder.
@@ -272,11 +251,7 @@ fn write_communities(to: &mut String, anycast: &AnycastConfig) -> fmt::Result {
                 format!("bgp_large_community.add(({asn}, {first}, {second}))")
             }
         };
-        writeln!(
-            to,
-            "\tif krt_metric / {METRICS_PER_TAG} = {} then {add};",
-            entry.tag
-        )?;
+        writeln!(to, "\tif krt_metric / {METRICS_PER_TAG} = {} then {add};", entry.tag)?;
     }
     Ok(())
 }
@@ -320,10 +295,7 @@ mod tests {
 
     #[test]
     fn generation_fails_without_anycast_or_matching_neighbours() {
-        assert_eq!(
-            configuration(&config(""), "syslog"),
-            Err(BirdConfigError::NoAnycast)
-        );
+        assert_eq!(configuration(&config(""), "syslog"), Err(BirdConfigError::NoAnycast));
         let no_v6_router =
             config("[anycast]\naddresses = [\"192.0.2.1\", \"2001:db8::1\"]\nneighbours = [\"10.1.1.1\"]\n");
         let error = configuration(&no_v6_router, "syslog").expect_err("no IPv6 router");

@@ -38,10 +38,7 @@ pub(crate) struct DesiredRoutes {
 
 impl DesiredRoutes {
     pub(crate) fn new(always: Vec<IpNet>) -> Self {
-        Self {
-            always,
-            ..Self::default()
-        }
+        Self { always, ..Self::default() }
     }
 
     pub(crate) fn set(&mut self, now: &Announcement, outside: SubscriberRouteChanges) {
@@ -56,18 +53,12 @@ impl DesiredRoutes {
             return;
         }
         let before = mem::replace(&mut self.announcement, now.clone());
-        self.urgent
-            .extend(before.slices.symmetric_difference(&now.slices));
+        self.urgent.extend(before.slices.symmetric_difference(&now.slices));
         self.urgent.extend(now.wholes.difference(&before.wholes));
         self.replaced.extend(before.wholes.difference(&now.wholes));
         if before.standing != now.standing {
-            self.urgent.extend(
-                self.always
-                    .iter()
-                    .chain(&now.wholes)
-                    .chain(&now.slices)
-                    .chain(&self.replaced),
-            );
+            self.urgent
+                .extend(self.always.iter().chain(&now.wholes).chain(&now.slices).chain(&self.replaced));
             self.others.append(&mut self.outside.keys().copied().collect());
         } else if before.owned != now.owned {
             let moved = &before.owned ^ &now.owned;
@@ -98,11 +89,7 @@ impl DesiredRoutes {
 
     /// Takes the next batch of networks to update.
     pub(crate) fn take_due(&mut self) -> Vec<IpNet> {
-        let batch: Vec<_> = self
-            .others
-            .extract_if(self.cursor.., |_| true)
-            .take(BATCH)
-            .collect();
+        let batch: Vec<_> = self.others.extract_if(self.cursor.., |_| true).take(BATCH).collect();
         self.cursor = batch.get(BATCH - 1).copied().unwrap_or_default();
         let mut due = Vec::from_iter(mem::take(&mut self.urgent).into_iter().chain(batch));
         if self.others.is_empty() {
@@ -122,12 +109,7 @@ impl DesiredRoutes {
 
     /// The metric of a network's route; `None` if it should have none.
     pub(crate) fn metric(&self, net: IpNet) -> Option<u32> {
-        let Announcement {
-            standing,
-            slices,
-            owned,
-            ..
-        } = &self.announcement;
+        let Announcement { standing, slices, owned, .. } = &self.announcement;
         let group = self.outside.get(&net);
         let is_own = slices.contains(&net) || group.is_some_and(|group| owned.contains(group));
         let of_level = match standing {
@@ -159,14 +141,8 @@ mod tests {
 
     #[test]
     fn each_announcement_level_yields_the_expected_metrics() {
-        let all = [
-            "192.0.2.1/32",
-            "100.64.0.0/16",
-            "100.64.1.0/24",
-            "203.0.113.7/32",
-            "198.51.100.0/28",
-        ]
-        .map(net);
+        let all =
+            ["192.0.2.1/32", "100.64.0.0/16", "100.64.1.0/24", "203.0.113.7/32", "198.51.100.0/28"].map(net);
         let [address, pool, slice, first, second] = all;
         let (mut wanted, mut kernel) = (DesiredRoutes::new(vec![address]), BTreeMap::new());
         let mut metrics = |level, own| {
@@ -176,10 +152,7 @@ mod tests {
                 slices: [slice].into(),
                 owned: [Group::new(own)].into(),
             };
-            wanted.set(
-                &announcement,
-                [(first, Some(Group::new(1))), (second, Some(Group::new(2)))].into(),
-            );
+            wanted.set(&announcement, [(first, Some(Group::new(1))), (second, Some(Group::new(2)))].into());
             kernel.extend(wanted.take_due().into_iter().map(|net| (net, wanted.metric(net))));
             all.map(|net| kernel[&net].unwrap_or(0))
         };
@@ -203,12 +176,7 @@ mod tests {
         assert_eq!(wanted.take_due(), [block, address]);
 
         announcement.wholes.clear();
-        wanted.set(
-            &announcement,
-            (0..2_000)
-                .map(|number| (host(number), Some(Group::new(1))))
-                .collect(),
-        );
+        wanted.set(&announcement, (0..2_000).map(|number| (host(number), Some(Group::new(1)))).collect());
         let due = [wanted.take_due(), wanted.take_due()].concat();
         assert_eq!((due.len(), due.last()), (2_001, Some(&block)));
         wanted.set(&announcement, [(host(7), None)].into());
@@ -216,9 +184,6 @@ mod tests {
 
         wanted.set(&Announcement::default(), [].into());
         let due = wanted.take_due();
-        assert_eq!(
-            (due[0], due.len(), wanted.is_settled()),
-            (address, 1 + BATCH, false)
-        );
+        assert_eq!((due[0], due.len(), wanted.is_settled()), (address, 1 + BATCH, false));
     }
 }

@@ -53,11 +53,7 @@ impl Heartbeat {
             late: false,
         };
         let timer = Arc::new(RedundantTimer::new(HEARTBEAT_INTERVAL, sender));
-        let mut heartbeat = Self {
-            restored,
-            stop: Arc::default(),
-            threads: Vec::new(),
-        };
+        let mut heartbeat = Self { restored, stop: Arc::default(), threads: Vec::new() };
         let primary = timer.clone();
         let (arming, armed) = mpsc::channel::<()>();
         heartbeat.spawn("heart", move |stop| {

@@ -92,28 +92,19 @@ impl ParentConnection {
             return Err(ParentError::Orphan);
         }
         // The parent blocked these signals for its signalfd, and this process inherited the mask.
-        handled_signals()
-            .thread_unblock()
-            .map_err(failed("unblocking signals"))?;
+        handled_signals().thread_unblock().map_err(failed("unblocking signals"))?;
         let line = io::stdin().as_fd().try_clone_to_owned();
-        let socket = UnixDatagram::from(line.map_err(|source| ParentError::Io {
-            step: "standard input",
-            source,
-        })?);
+        let socket =
+            UnixDatagram::from(line.map_err(|source| ParentError::Io { step: "standard input", source })?);
         Self::from_socket(socket)
     }
 
     /// Wraps an existing socket.
     pub(super) fn from_socket(socket: UnixDatagram) -> Result<Self, ParentError> {
-        socket.set_nonblocking(true).map_err(|source| ParentError::Io {
-            step: "heartbeat socket",
-            source,
-        })?;
-        Ok(Self {
-            socket,
-            crash_signal: None,
-            has_sent: AtomicBool::new(false),
-        })
+        socket
+            .set_nonblocking(true)
+            .map_err(|source| ParentError::Io { step: "heartbeat socket", source })?;
+        Ok(Self { socket, crash_signal: None, has_sent: AtomicBool::new(false) })
     }
 
     /// Sets the signal that accompanies the first heartbeat.
@@ -194,9 +185,7 @@ pub fn run() -> Result<ExitCode, ParentError> {
 
 /// Returns the signals that the parent forwards to the child, plus SIGCHLD.
 fn handled_signals() -> SigSet {
-    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD]
-        .into_iter()
-        .collect()
+    [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD].into_iter().collect()
 }
 
 impl ParentProcess {
@@ -246,11 +235,7 @@ impl ParentProcess {
             PollFd::new(self.line.as_fd(), PollFlags::POLLIN),
             PollFd::new(signals.as_fd(), PollFlags::POLLIN),
         ];
-        fds.extend(
-            self.crash
-                .iter()
-                .map(|crash| PollFd::new(crash.as_fd(), PollFlags::POLLIN)),
-        );
+        fds.extend(self.crash.iter().map(|crash| PollFd::new(crash.as_fd(), PollFlags::POLLIN)));
         match poll(&mut fds, poll_timeout_until(self.watch.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
@@ -329,18 +314,12 @@ pub(super) fn poll_timeout_until(due: Option<Duration>) -> PollTimeout {
 }
 
 fn failed(step: &'static str) -> impl Fn(Errno) -> ParentError {
-    move |error| ParentError::Io {
-        step,
-        source: error.into(),
-    }
+    move |error| ParentError::Io { step, source: error.into() }
 }
 
 fn exit_code(status: ExitStatus) -> ExitCode {
-    let code = status
-        .code()
-        .or_else(|| status.signal().map(|signal| SIGNAL_EXIT_CODE_BASE + signal));
-    code.and_then(|code| u8::try_from(code).ok())
-        .map_or(ExitCode::FAILURE, ExitCode::from)
+    let code = status.code().or_else(|| status.signal().map(|signal| SIGNAL_EXIT_CODE_BASE + signal));
+    code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
 #[cfg(test)]

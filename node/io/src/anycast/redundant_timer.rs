@@ -74,10 +74,7 @@ impl<T> RedundantTimer<T> {
 /// Returns every second CPU of `all`.
 fn half(all: &CpuSet, role: TimerRole) -> nix::Result<CpuSet> {
     let mut half = CpuSet::new();
-    members(all)
-        .skip(role as usize)
-        .step_by(2)
-        .try_for_each(|cpu| half.set(cpu))?;
+    members(all).skip(role as usize).step_by(2).try_for_each(|cpu| half.set(cpu))?;
     Ok(half)
 }
 

@@ -95,12 +95,9 @@ impl AnycastService {
         let Some(anycast) = &config.anycast else {
             return Ok(None);
         };
-        let heartbeat = parent
-            .map(|parent| Heartbeat::start(parent, link.clone(), progress.clone()))
-            .transpose()?;
-        let restored = heartbeat
-            .as_ref()
-            .map_or_else(Default::default, Heartbeat::restored);
+        let heartbeat =
+            parent.map(|parent| Heartbeat::start(parent, link.clone(), progress.clone())).transpose()?;
+        let restored = heartbeat.as_ref().map_or_else(Default::default, Heartbeat::restored);
         let mut addresses = bird_config::addresses(config);
         // Only one node announces the IPsec addresses. It gets them through `NetworksToAnnounce::slices`
         // instead.
@@ -112,11 +109,7 @@ impl AnycastService {
         let thread = std::thread::Builder::new()
             .name("announcer".into())
             .spawn(move || serve(&for_thread, announcer, &restored))?;
-        Ok(Some(Self {
-            heartbeat,
-            shared,
-            thread: Some(thread),
-        }))
+        Ok(Some(Self { heartbeat, shared, thread: Some(thread) }))
     }
 
     /// Sets the announcement level. The caller must repeat this about every 100 ms, because a level that was
@@ -172,9 +165,7 @@ impl AnycastService {
 
     /// Returns a counter of how often the link was set up again. The link has lost its routes each time.
     pub fn restored(&self) -> Arc<AtomicU64> {
-        self.heartbeat
-            .as_ref()
-            .map_or_else(Default::default, Heartbeat::restored)
+        self.heartbeat.as_ref().map_or_else(Default::default, Heartbeat::restored)
     }
 
     /// Stops the announcer and leaves the current routes in place for as long as the TUN device exists, even
@@ -196,9 +187,7 @@ impl AnycastService {
         let (desired, timeout) = self
             .shared
             .changed
-            .wait_timeout_while(desired, WITHDRAW_TIMEOUT, |desired| {
-                desired.done < desired.revision
-            })
+            .wait_timeout_while(desired, WITHDRAW_TIMEOUT, |desired| desired.done < desired.revision)
             .unwrap_or_else(PoisonError::into_inner);
         drop(desired);
         if timeout.timed_out() {
@@ -285,11 +274,7 @@ mod tests {
             _: SubscriberRouteChanges,
         ) -> Result<bool, AnnounceError> {
             let fails = |left: u64| left.checked_sub(1);
-            if self
-                .failures
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, fails)
-                .is_ok()
-            {
+            if self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fails).is_ok() {
                 return Err(AnnounceError::Route {
                     to: "192.0.2.1/32".parse().expect("a prefix"),
                     table: 1701,
@@ -314,16 +299,8 @@ mod tests {
             let shared = Arc::new(SharedDesiredState::default());
             let (for_thread, announcer, count) = (shared.clone(), notes.clone(), restored.clone());
             let thread = std::thread::spawn(move || serve(&for_thread, announcer, &count));
-            let presence = AnycastService {
-                heartbeat: None,
-                shared,
-                thread: Some(thread),
-            };
-            Self {
-                presence,
-                notes,
-                restored,
-            }
+            let presence = AnycastService { heartbeat: None, shared, thread: Some(thread) };
+            Self { presence, notes, restored }
         }
 
         #[track_caller]

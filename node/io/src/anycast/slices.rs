@@ -36,11 +36,7 @@ impl PoolSliceUsage {
     /// Creates the index for these IPv4 pools and IPv6 prefix pools. Each prefix pool comes with the length
     /// of the prefixes that it assigns.
     pub fn new(pools: Vec<IpNet>, prefix_pools: Vec<(Ipv6Net, u8)>) -> Self {
-        Self {
-            pools,
-            prefix_pools,
-            ..Self::default()
-        }
+        Self { pools, prefix_pools, ..Self::default() }
     }
 
     /// Adds or removes an address or prefix of a session in `group`. Returns whether that changes which group
@@ -73,33 +69,19 @@ impl PoolSliceUsage {
     /// Returns the slice that contains `net`, or `None` if it is outside all pools.
     fn slice_of(&self, net: IpNet) -> Option<IpNet> {
         let IpNet::V6(prefix) = net else {
-            return Some(slice(
-                *self.pools.iter().find(|pool| pool.contains(&net))?,
-                net.addr(),
-            ));
+            return Some(slice(*self.pools.iter().find(|pool| pool.contains(&net))?, net.addr()));
         };
-        let (pool, unit) = self
-            .prefix_pools
-            .iter()
-            .find(|(pool, _)| pool.contains(&prefix))?;
+        let (pool, unit) = self.prefix_pools.iter().find(|(pool, _)| pool.contains(&prefix))?;
         let slice = ipv6_slice_containing(*pool, *unit, prefix);
         // A fixed prefix can be larger than a slice.
-        Some(if slice.contains(&prefix) {
-            slice.into()
-        } else {
-            net
-        })
+        Some(if slice.contains(&prefix) { slice.into() } else { net })
     }
 }
 
 /// Returns the group with the most addresses. The lowest group wins a tie.
 fn majority_group(groups: &BTreeMap<Group, u32>) -> Option<Group> {
     // `max_by_key` returns the last of equal elements.
-    groups
-        .iter()
-        .rev()
-        .max_by_key(|(_, count)| **count)
-        .map(|(group, _)| *group)
+    groups.iter().rev().max_by_key(|(_, count)| **count).map(|(group, _)| *group)
 }
 
 #[cfg(test)]
@@ -111,11 +93,7 @@ mod tests {
     }
 
     fn announced(slices: &PoolSliceUsage, group: u8) -> Vec<String> {
-        slices
-            .announced(&[Group::new(group)].into())
-            .iter()
-            .map(IpNet::to_string)
-            .collect()
+        slices.announced(&[Group::new(group)].into()).iter().map(IpNet::to_string).collect()
     }
 
     #[test]
@@ -153,10 +131,8 @@ mod tests {
 
     #[test]
     fn empty_slice_is_withdrawn_and_unknown_removals_are_ignored() {
-        let (mut slices, address) = (
-            PoolSliceUsage::new(vec![net("100.64.0.0/16")], Vec::new()),
-            net("100.64.1.1/32"),
-        );
+        let (mut slices, address) =
+            (PoolSliceUsage::new(vec![net("100.64.0.0/16")], Vec::new()), net("100.64.1.1/32"));
         assert!(!slices.set(address, Group::new(7), false));
         assert!(slices.set(address, Group::new(7), true));
         assert!(!slices.set(address, Group::new(8), false));

@@ -46,16 +46,8 @@ impl SubscriberRoutes {
         self.pools = pools.to_vec();
         self.covered = pools.iter().chain(blocks).map(|net| (*net, ())).collect();
         let former = before.pools.into_iter().chain(before.former.into_keys());
-        self.former = former
-            .filter(|net| !self.is_covered(*net))
-            .map(|net| (net, 0))
-            .collect();
-        self.wholes = pools
-            .iter()
-            .chain(blocks)
-            .chain(self.former.keys())
-            .copied()
-            .collect();
+        self.former = former.filter(|net| !self.is_covered(*net)).map(|net| (net, 0)).collect();
+        self.wholes = pools.iter().chain(blocks).chain(self.former.keys()).copied().collect();
         before.changed.extend(before.wholes.union(&self.wholes));
         before.changed.extend(before.claims.iter().map(|(net, _)| net));
         self.changed = before.changed;
@@ -77,11 +69,7 @@ impl SubscriberRoutes {
             return;
         }
         if let Some((_, users)) = self.former.iter_mut().find(|(former, _)| former.contains(&net)) {
-            *users = if is_gained {
-                *users + 1
-            } else {
-                users.saturating_sub(1)
-            };
+            *users = if is_gained { *users + 1 } else { users.saturating_sub(1) };
         } else if rank.is_some() {
             self.networks -= usize::from(self.group_of(net).is_some());
             match is_gained {
@@ -135,36 +123,20 @@ mod tests {
     }
 
     fn rank(group: u16, metric: u32, opened_ms: u64) -> Option<RoutePreference> {
-        Some((
-            metric,
-            Reverse(opened_ms),
-            TunnelId::new(group << 8).zip(SessionId::new(1))?,
-        ))
+        Some((metric, Reverse(opened_ms), TunnelId::new(group << 8).zip(SessionId::new(1))?))
     }
 
     #[test]
     fn network_inside_a_pool_or_block_gets_no_route_of_its_own() {
-        let (mut outside, wholes) = (
-            SubscriberRoutes::default(),
-            ["100.64.0.0/16", "2001:db8::/32"].map(net),
-        );
+        let (mut outside, wholes) =
+            (SubscriberRoutes::default(), ["100.64.0.0/16", "2001:db8::/32"].map(net));
         outside.configure(&wholes[..1], &wholes[1..]);
         assert_eq!(outside.take_changed(), wholes);
-        let all = [
-            "100.64.3.0/24",
-            "2001:db8:1::/56",
-            "203.0.113.7/32",
-            "2001:db8::/31",
-        ]
-        .map(net);
+        let all = ["100.64.3.0/24", "2001:db8:1::/56", "203.0.113.7/32", "2001:db8::/31"].map(net);
         for (is_gained, count) in [(true, 2), (false, 0)] {
-            all.iter()
-                .for_each(|net| outside.set(*net, rank(1, 1, 1), is_gained));
+            all.iter().for_each(|net| outside.set(*net, rank(1, 1, 1), is_gained));
             outside.set(net("203.0.113.8/32"), None, is_gained);
-            assert_eq!(
-                (&outside.take_changed()[..], outside.networks()),
-                (&all[2..], count)
-            );
+            assert_eq!((&outside.take_changed()[..], outside.networks()), (&all[2..], count));
         }
     }
 
@@ -185,18 +157,12 @@ mod tests {
 
     #[test]
     fn removed_pool_stays_announced_while_in_use_but_removed_block_does_not() {
-        let (mut outside, pools) = (
-            SubscriberRoutes::default(),
-            ["10.0.0.0/24", "10.9.0.0/24"].map(net),
-        );
+        let (mut outside, pools) = (SubscriberRoutes::default(), ["10.0.0.0/24", "10.9.0.0/24"].map(net));
         outside.configure(&pools, &[net("10.5.0.0/24")]);
         outside.configure(&[], &[]);
         let used = ["10.0.0.7/32", "10.0.0.16/28", "10.5.0.1/32"].map(net);
         used.iter().for_each(|net| outside.set(*net, rank(1, 1, 1), true));
-        assert_eq!(
-            used.map(|net| outside.group_of(net).is_some()),
-            [false, false, true]
-        );
+        assert_eq!(used.map(|net| outside.group_of(net).is_some()), [false, false, true]);
         for net in &used[..2] {
             outside.forget_unused();
             assert_eq!(*outside.wholes(), [pools[0]].into());

@@ -94,13 +94,8 @@ pub fn run(device: &str) -> Result<(), WatchProcessError> {
         auxiliary_process::signals([Signal::SIGTERM, Signal::SIGINT]).map_err(failed("signalfd"))?;
     let netlink = permitted_netlink()?;
     let listener = Listener::open(device).map_err(|source| match source.kind() {
-        io::ErrorKind::AddrInUse => WatchProcessError::Taken {
-            device: device.to_owned(),
-        },
-        _ => WatchProcessError::Io {
-            step: "listening for the daemon",
-            source,
-        },
+        io::ErrorKind::AddrInUse => WatchProcessError::Taken { device: device.to_owned() },
+        _ => WatchProcessError::Io { step: "listening for the daemon", source },
     })?;
     let now = clock::since_boot();
     let mut process = WatchProcess {
@@ -126,10 +121,7 @@ pub fn run(device: &str) -> Result<(), WatchProcessError> {
 /// Opens a netlink socket and verifies that it may set links down. The test uses a nonexistent interface,
 /// because the kernel checks the permission first.
 fn permitted_netlink() -> Result<Netlink, WatchProcessError> {
-    let io = |source| WatchProcessError::Io {
-        step: "netlink",
-        source,
-    };
+    let io = |source| WatchProcessError::Io { step: "netlink", source };
     let mut netlink = Netlink::open().map_err(io)?;
     match netlink.set_link(NO_INTERFACE, false) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Err(WatchProcessError::NotPermitted),
@@ -169,11 +161,7 @@ impl WatchProcess {
         ];
         let servers = self.daemon.iter().chain(&self.pending);
         fds.extend(servers.map(|server| PollFd::new(server.as_fd(), PollFlags::POLLIN)));
-        fds.extend(
-            self.crash
-                .iter()
-                .map(|crash| PollFd::new(crash.as_fd(), PollFlags::POLLIN)),
-        );
+        fds.extend(self.crash.iter().map(|crash| PollFd::new(crash.as_fd(), PollFlags::POLLIN)));
         match poll(&mut fds, poll_timeout_until(self.watchdog.poll_timeout())) {
             Ok(_) | Err(Errno::EINTR) => Ok(()),
             Err(error) => Err(failed("poll")(error)),
@@ -251,9 +239,7 @@ impl WatchProcess {
         let device = &self.device;
         match server.pid {
             // The daemon is in another PID namespace.
-            0 => log_to_stderr(format_args!(
-                "receiving heartbeats from the daemon with TUN device {device}"
-            )),
+            0 => log_to_stderr(format_args!("receiving heartbeats from the daemon with TUN device {device}")),
             pid => log_to_stderr(format_args!(
                 "receiving heartbeats from the daemon with TUN device {device}, process {pid}"
             )),
@@ -282,8 +268,5 @@ impl WatchProcess {
 }
 
 fn failed(step: &'static str) -> impl Fn(Errno) -> WatchProcessError {
-    move |error| WatchProcessError::Io {
-        step,
-        source: error.into(),
-    }
+    move |error| WatchProcessError::Io { step, source: error.into() }
 }

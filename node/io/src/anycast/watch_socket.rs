@@ -188,11 +188,7 @@ impl Listener {
         let (socket, _) = self.socket.accept().ok()?;
         socket.set_nonblocking(true).ok()?;
         let (uid, pid) = peer(&socket).ok()?;
-        Some(if is_trusted_user(uid) {
-            Ok(DaemonConnection { socket, pid })
-        } else {
-            Err(uid)
-        })
+        Some(if is_trusted_user(uid) { Ok(DaemonConnection { socket, pid }) } else { Err(uid) })
     }
 }
 
@@ -326,9 +322,7 @@ mod tests {
             server.beat(HeartbeatMessage::of(7));
         }
         let mut others: Vec<_> = (0..100).map(|_| WatchProcessConnection::new(&device)).collect();
-        others
-            .iter_mut()
-            .for_each(|other| other.beat(HeartbeatMessage::of(7)));
+        others.iter_mut().for_each(|other| other.beat(HeartbeatMessage::of(7)));
         drop(listener);
     }
 

@@ -41,10 +41,7 @@ impl HeartbeatMessage {
 
     /// The heartbeat of a node that other nodes can replace.
     pub const fn of(interface: u32) -> Self {
-        Self {
-            interface,
-            is_indispensable: false,
-        }
+        Self { interface, is_indispensable: false }
     }
 
     /// Encodes the message. A watch process of an earlier release reads only the first four bytes.
@@ -55,10 +52,7 @@ impl HeartbeatMessage {
 
     pub(super) fn decode(message: &[u8]) -> Option<Self> {
         let (interface, flag) = message.split_first_chunk()?;
-        Some(Self {
-            interface: u32::from_ne_bytes(*interface),
-            is_indispensable: flag.starts_with(&[1]),
-        })
+        Some(Self { interface: u32::from_ne_bytes(*interface), is_indispensable: flag.starts_with(&[1]) })
     }
 }
 
@@ -73,16 +67,11 @@ pub struct WatchdogTimeouts {
 
 impl WatchdogTimeouts {
     /// The timeouts of the parent process, which sets the link down after three missed heartbeats.
-    pub const PARENT: Self = Self {
-        silence: Duration::from_millis(300),
-        dead: Some(Duration::from_secs(60)),
-    };
+    pub const PARENT: Self =
+        Self { silence: Duration::from_millis(300), dead: Some(Duration::from_secs(60)) };
     /// The timeouts of the watch process. It waits for five missed heartbeats, so that the parent process
     /// acts first if it can.
-    pub const BESIDE_BIRD: Self = Self {
-        silence: Duration::from_millis(500),
-        dead: None,
-    };
+    pub const BESIDE_BIRD: Self = Self { silence: Duration::from_millis(500), dead: None };
 }
 
 /// The action to take after a timeout.
@@ -215,17 +204,10 @@ mod tests {
     #[test]
     fn missing_heartbeats_set_the_link_down_and_then_kill_the_daemon() {
         let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
-        assert_eq!(
-            run(&mut watch, ms(1_000_000)),
-            [],
-            "there is no timeout during startup"
-        );
+        assert_eq!(run(&mut watch, ms(1_000_000)), [], "there is no timeout during startup");
         watch.handle_beat(ms(1_000), HeartbeatMessage::of(7));
         let actions = run(&mut watch, ms(1_000_000));
-        assert_eq!(
-            actions,
-            [(ms(1_300), Action::LinkDown), (ms(61_000), Action::Kill)]
-        );
+        assert_eq!(actions, [(ms(1_300), Action::LinkDown), (ms(61_000), Action::Kill)]);
         watch.handle_beat(ms(61_001), HeartbeatMessage::of(7));
         assert_eq!(run(&mut watch, ms(1_000_000)), [], "the daemon is already killed");
     }
@@ -251,10 +233,7 @@ mod tests {
         watch.handle_farewell();
         assert_eq!(run(&mut watch, ms(9_000_000)), [], "the daemon has exited");
         watch.handle_beat(ms(9_000_000), HeartbeatMessage::of(7));
-        assert_eq!(
-            run(&mut watch, ms(10_000_000)),
-            [(ms(9_000_500), Action::LinkDown)]
-        );
+        assert_eq!(run(&mut watch, ms(10_000_000)), [(ms(9_000_500), Action::LinkDown)]);
     }
 
     #[test]
@@ -280,15 +259,9 @@ mod tests {
 
     #[test]
     fn node_that_no_other_can_replace_has_a_longer_timeout() {
-        let beat = HeartbeatMessage {
-            interface: 7,
-            is_indispensable: true,
-        };
+        let beat = HeartbeatMessage { interface: 7, is_indispensable: true };
         assert_eq!(HeartbeatMessage::decode(&beat.encode()), Some(beat));
-        assert_eq!(
-            HeartbeatMessage::decode(&beat.encode()[..4]),
-            Some(HeartbeatMessage::of(7))
-        );
+        assert_eq!(HeartbeatMessage::decode(&beat.encode()[..4]), Some(HeartbeatMessage::of(7)));
         let mut watch = HeartbeatWatchdog::new(WatchdogTimeouts::PARENT, ms(0));
         watch.handle_beat(ms(100), beat);
         assert_eq!(run(&mut watch, ms(9_000)), [(ms(3_100), Action::LinkDown)]);

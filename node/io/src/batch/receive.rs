@@ -92,11 +92,7 @@ impl ReceiveBatch {
     pub(crate) fn receive(&mut self, socket: &ShardSocket) -> io::Result<usize> {
         self.reset_headers();
         self.has_ip_headers = socket.is_raw() && socket.address.is_ipv4();
-        let most = if std::mem::take(&mut self.one) {
-            1
-        } else {
-            self.wanted
-        };
+        let most = if std::mem::take(&mut self.one) { 1 } else { self.wanted };
         // SAFETY: every header points to buffers of `self`, which is borrowed for the whole call. No buffer
         // has moved since `new`, and `most` does not exceed the number of headers.
         let result = unsafe {
@@ -110,10 +106,7 @@ impl ReceiveBatch {
         };
         if result < 0 {
             let error = io::Error::last_os_error();
-            let nothing = matches!(
-                error.kind(),
-                io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-            );
+            let nothing = matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted);
             return if nothing { Ok(0) } else { Err(error) };
         }
         self.used = result as usize;
@@ -134,12 +127,7 @@ impl ReceiveBatch {
     /// Returns the number of datagrams in the last batch.
     #[cfg(test)]
     pub(crate) fn datagrams(&self) -> u64 {
-        (0..self.used)
-            .map(|at| {
-                self.get(at)
-                    .map_or(1, |message| message.segments.datagrams() as u64)
-            })
-            .sum()
+        (0..self.used).map(|at| self.get(at).map_or(1, |message| message.segments.datagrams() as u64)).sum()
     }
 
     /// Returns message `at` of the last [`ReceiveBatch::receive`], or `None` if its source is not an IP
@@ -346,19 +334,12 @@ mod tests {
                 let message = receive.get(0).expect("a source address");
                 assert_eq!(message.segments.size(), usize::from(size));
                 let flags = receive.vectors.headers[0].msg_hdr.msg_flags;
-                assert_eq!(
-                    flags & libc::MSG_CTRUNC,
-                    0,
-                    "the control messages are not truncated"
-                );
+                assert_eq!(flags & libc::MSG_CTRUNC, 0, "the control messages are not truncated");
             }
             lac.send_to(&[1; 80], socket.address).expect("send on loopback");
             assert_eq!(receive.receive(&socket).expect("a socket"), 1);
             let message = receive.get(0).expect("a source address");
-            assert_eq!(
-                (message.segments.size(), message.to),
-                (80, Some(socket.address.ip()))
-            );
+            assert_eq!((message.segments.size(), message.to), (80, Some(socket.address.ip())));
         }
     }
 
@@ -378,11 +359,7 @@ mod tests {
         };
         assert_eq!(received(true, 10), [10], "the batch size has not adapted yet");
         assert_eq!(received(true, 50), [32, 16, 2]);
-        assert_eq!(
-            received(true, 20),
-            [16, 4],
-            "two large messages raise the batch size"
-        );
+        assert_eq!(received(true, 20), [16, 4], "two large messages raise the batch size");
         assert_eq!(received(true, 20), [8, 4, 4, 4]);
         assert_eq!(received(false, 130), [4, 8, 16, 32, 64, 6]);
     }

@@ -14,11 +14,7 @@ pub(crate) struct Segments {
 impl Segments {
     /// Splits the range `range` into datagrams of `size` bytes.
     pub(crate) fn new(range: Range<usize>, size: usize) -> Self {
-        Self {
-            empty: range.is_empty(),
-            left: range,
-            size: size.max(1),
-        }
+        Self { empty: range.is_empty(), left: range, size: size.max(1) }
     }
 
     /// Returns the size of each datagram but the last.
@@ -61,10 +57,6 @@ mod tests {
         assert_eq!(cut(10..16, 3), [10..13, 13..16]);
         assert_eq!(cut(10..17, 3), [10..13, 13..16, 16..17]);
         assert_eq!(cut(10..12, 3), std::slice::from_ref(&(10..12)));
-        assert_eq!(
-            cut(10..10, 0),
-            std::slice::from_ref(&(10..10)),
-            "an empty datagram is one segment"
-        );
+        assert_eq!(cut(10..10, 0), std::slice::from_ref(&(10..10)), "an empty datagram is one segment");
     }
 }

@@ -129,10 +129,7 @@ impl SendBatch {
             refusals: 0,
             held_back: 0,
         };
-        let lacking = sockets
-            .iter()
-            .filter(|socket| !socket.is_raw() && !supports_gso(socket))
-            .count();
+        let lacking = sockets.iter().filter(|socket| !socket.is_raw() && !supports_gso(socket)).count();
         let sockets: Vec<_> = sockets.iter().map(segmentation).collect();
         if lacking > 0 {
             NO_GSO_WARNING.call_once(|| {
@@ -275,10 +272,7 @@ impl SendBatch {
         while at < count {
             let bursts = &self.bursts.all()[at..];
             let socket = bursts[0].destination.socket;
-            let run = bursts
-                .iter()
-                .take_while(|burst| burst.destination.socket == socket)
-                .count();
+            let run = bursts.iter().take_while(|burst| burst.destination.socket == socket).count();
             // SAFETY: `prepare` has just pointed the first `count` headers to buffers of `self`, which is
             // borrowed through the call.
             let result = unsafe {
@@ -438,10 +432,7 @@ impl SendmmsgBuffers {
             let mut header: msghdr = unsafe { std::mem::zeroed() };
             header.msg_iov = self.iovecs[pieces.clone()].as_mut_ptr();
             header.msg_iovlen = pieces.len() as _;
-            self.headers[at] = mmsghdr {
-                msg_hdr: header,
-                msg_len: 0,
-            };
+            self.headers[at] = mmsghdr { msg_hdr: header, msg_len: 0 };
             self.write_destination(at, &burst.destination);
             if burst.datagrams > 1 {
                 self.write_segment(at, burst.size as u16);
@@ -469,11 +460,7 @@ impl SendmmsgBuffers {
         // `data`; all live through the call.
         let result =
             unsafe { libc::sendmsg(socket.as_fd().as_raw_fd(), &raw const header, libc::MSG_DONTWAIT) };
-        if result < 0 {
-            Err(io::Error::last_os_error())
-        } else {
-            Ok(())
-        }
+        if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
     }
 
     /// Fills in the address and the ancillary data of header `at`.
@@ -503,10 +490,7 @@ impl SendmmsgBuffers {
 /// Builds an iovec for sending. The cast to a mutable pointer is harmless, because the kernel only reads the
 /// data.
 fn to_iovec(data: &[u8]) -> iovec {
-    iovec {
-        iov_base: data.as_ptr().cast_mut().cast(),
-        iov_len: data.len(),
-    }
+    iovec { iov_base: data.as_ptr().cast_mut().cast(), iov_len: data.len() }
 }
 
 /// Writes the ancillary data for the mark, TOS, source address and interface, and returns its length.
@@ -514,10 +498,7 @@ fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> us
     let tos = c_int::from(destination.tos);
     let (used, interface) = match destination.via {
         IpsecPath::Plain => (0, 0),
-        IpsecPath::Sa(mark) => (
-            put_control(control, 0, libc::SOL_SOCKET, libc::SO_MARK, &mark.get()),
-            0,
-        ),
+        IpsecPath::Sa(mark) => (put_control(control, 0, libc::SOL_SOCKET, libc::SO_MARK, &mark.get()), 0),
         IpsecPath::Interface(interface) => (0, interface.get()),
     };
     match destination.to {
@@ -531,9 +512,7 @@ fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> us
             let info = libc::in_pktinfo {
                 // The kernel uses this interface even if it has no route there.
                 ipi_ifindex: interface as c_int,
-                ipi_spec_dst: libc::in_addr {
-                    s_addr: u32::from_ne_bytes(source.octets()),
-                },
+                ipi_spec_dst: libc::in_addr { s_addr: u32::from_ne_bytes(source.octets()) },
                 ipi_addr: libc::in_addr { s_addr: 0 },
             };
             put_control(control, used, libc::IPPROTO_IP, libc::IP_PKTINFO, &info)
@@ -543,12 +522,8 @@ fn put_destination(control: &mut [u8; CONTROL], destination: &Destination) -> us
             let Some(IpAddr::V6(source)) = destination.source else {
                 return used;
             };
-            let info = libc::in6_pktinfo {
-                ipi6_addr: libc::in6_addr {
-                    s6_addr: source.octets(),
-                },
-                ipi6_ifindex: 0,
-            };
+            let info =
+                libc::in6_pktinfo { ipi6_addr: libc::in6_addr { s6_addr: source.octets() }, ipi6_ifindex: 0 };
             put_control(control, used, libc::IPPROTO_IPV6, libc::IPV6_PKTINFO, &info)
         }
     }

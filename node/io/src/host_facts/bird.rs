@@ -8,12 +8,7 @@ use holdfast_telemetry::redaction::{PersonalData, mask_addresses};
 use super::section;
 use crate::anycast::bird_client::BirdClient;
 
-const COMMANDS: [&str; 4] = [
-    "show status",
-    "show protocols all",
-    "show bfd sessions",
-    "show memory",
-];
+const COMMANDS: [&str; 4] = ["show status", "show protocols all", "show bfd sessions", "show memory"];
 /// The reply codes of the version, the status, the protocol list, the memory use and the BFD sessions.
 const SHOWN_CODES: [&str; 7] = ["1000", "1011", "0013", "2002", "1002", "1018", "1020"];
 /// The reply code of a protocol's details, and how the shown details begin. Others, such as descriptions, are free
@@ -45,9 +40,7 @@ fn shown_lines(reply: &str) -> String {
             code = line.get(..4).unwrap_or_default();
             line.get(5..).unwrap_or_default()
         });
-        let is_listed = SHOWN_DETAILS
-            .split(',')
-            .any(|start| text.trim_start().starts_with(start));
+        let is_listed = SHOWN_DETAILS.split(',').any(|start| text.trim_start().starts_with(start));
         if SHOWN_CODES.contains(&code) || (code == DETAILS_CODE && is_listed) {
             shown.push(text);
         }

@@ -25,10 +25,7 @@ pub fn kernel() -> String {
     let modules = modules.lines().filter(|line| !line.starts_with('('));
     let modules: BTreeSet<_> = modules.filter_map(|line| line.split(' ').next()).collect();
     let mut text = section("/proc/sys", &settings("/proc/sys", SYSCTLS));
-    text += &section(
-        "selected boot parameters",
-        &boot_parameters(&read("/proc/cmdline")),
-    );
+    text += &section("selected boot parameters", &boot_parameters(&read("/proc/cmdline")));
     text += &section("CPU", model.unwrap_or_default());
     text += &section("modules", &Vec::from_iter(modules).join(" "));
     text.extend(FILES.split(' ').map(|file| section(file, &read(file))));
@@ -38,31 +35,13 @@ pub fn kernel() -> String {
 /// Describes this process's memory, limits and cgroup, and what each thread waits for.
 pub fn own_process() -> String {
     let thread = |task: std::fs::DirEntry| {
-        ["comm", "wchan", "schedstat"]
-            .map(|name| read(task.path().join(name)))
-            .join("\t")
-            + "\n"
+        ["comm", "wchan", "schedstat"].map(|name| read(task.path().join(name))).join("\t") + "\n"
     };
-    let tasks = std::fs::read_dir("/proc/self/task")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let mut text = section(
-        "threads: name, wchan, schedstat",
-        &tasks.map(thread).collect::<String>(),
-    );
+    let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let mut text = section("threads: name, wchan, schedstat", &tasks.map(thread).collect::<String>());
     text.extend(["/proc/self/status", "/proc/self/limits"].map(|file| section(file, &read(file))));
-    if let Some(group) = read("/proc/self/cgroup")
-        .lines()
-        .find_map(|line| line.strip_prefix("0::"))
-    {
-        let files = [
-            "cpu.max",
-            "cpu.stat",
-            "memory.max",
-            "memory.current",
-            "memory.events",
-        ];
+    if let Some(group) = read("/proc/self/cgroup").lines().find_map(|line| line.strip_prefix("0::")) {
+        let files = ["cpu.max", "cpu.stat", "memory.max", "memory.current", "memory.events"];
         text.extend(files.map(|file| section(file, &read(format!("/sys/fs/cgroup{group}/{file}")))));
     }
     text
@@ -71,11 +50,7 @@ pub fn own_process() -> String {
 fn boot_parameters(command_line: &str) -> String {
     let unquoted: String = command_line.split('"').step_by(2).collect();
     let words = unquoted.split_whitespace().take_while(|word| *word != "--");
-    let is_listed = |word: &&str| {
-        BOOT_PARAMETERS
-            .split(' ')
-            .any(|name| word.split('=').next() == Some(name))
-    };
+    let is_listed = |word: &&str| BOOT_PARAMETERS.split(' ').any(|name| word.split('=').next() == Some(name));
     Vec::from_iter(words.filter(is_listed)).join(" ")
 }
 

@@ -19,11 +19,7 @@ const LINK_FILES: &str = "operstate speed duplex carrier_changes tx_queue_len de
 pub fn interfaces(personal: PersonalData) -> io::Result<String> {
     let mut netlink = Netlink::open()?;
     let (links, addresses) = (netlink.links()?, netlink.all_addresses()?);
-    let mut text = format!(
-        "{} of {} interfaces\n\n",
-        links.len().min(INTERFACES_MAX),
-        links.len()
-    );
+    let mut text = format!("{} of {} interfaces\n\n", links.len().min(INTERFACES_MAX), links.len());
     for link in links.iter().take(INTERFACES_MAX) {
         let mut facts = describe(link);
         // A TUN or PPP interface can have an address that was assigned to a site or a subscriber.
@@ -43,23 +39,17 @@ pub fn routes(personal: PersonalData) -> io::Result<String> {
         |table, protocol, interface| format!("table {table} protocol {protocol} interface {interface}");
     Netlink::open()?.for_each_route(|route, gateway| {
         let version = if route.to.addr().is_ipv4() { 4 } else { 6 };
-        *counts
-            .entry((version, route.table, route.protocol, route.interface))
-            .or_default() += 1;
+        *counts.entry((version, route.table, route.protocol, route.interface)).or_default() += 1;
         if (route.to.prefix_len() == 0 || personal == PersonalData::Included) && listed.len() < ROUTES_MAX {
-            let via = gateway
-                .map(|address| format!(" via {address}"))
-                .unwrap_or_default();
+            let via = gateway.map(|address| format!(" via {address}")).unwrap_or_default();
             let origin = origin(route.table, route.protocol, route.interface);
             listed.push(format!("{}{via} {origin} metric {}", route.to, route.metric));
         }
     })?;
     let title = format!("{} of {} routes", listed.len(), counts.values().sum::<u64>());
-    let counts = counts
-        .into_iter()
-        .map(|((version, table, protocol, interface), count)| {
-            format!("IPv{version} {}: {count}\n", origin(table, protocol, interface))
-        });
+    let counts = counts.into_iter().map(|((version, table, protocol, interface), count)| {
+        format!("IPv{version} {}: {count}\n", origin(table, protocol, interface))
+    });
     Ok(section("number of routes", &counts.collect::<String>()) + &section(&title, &listed.join("\n")))
 }
 
@@ -76,20 +66,10 @@ fn describe(link: &Link) -> String {
         ("parent", link.below.map(|index| index.to_string())),
         ("master", link.master.map(|index| index.to_string())),
         ("vlan", link.vlan.map(|vlan| vlan.id.to_string())),
-        (
-            "bond",
-            link.bond
-                .map(|bond| format!("{} {}", bond.mode, bond.hash_policy)),
-        ),
+        ("bond", link.bond.map(|bond| format!("{} {}", bond.mode, bond.hash_policy))),
         ("qdiscs", Some(Vec::from_iter(link.qdiscs.clone()).join(" "))),
-        (
-            "native XDP",
-            driver_features::supports_native_xdp(link.index).map(|it| it.to_string()),
-        ),
-        (
-            "strips VLAN tags",
-            driver_features::strips_tags(link.index).map(|it| it.to_string()),
-        ),
+        ("native XDP", driver_features::supports_native_xdp(link.index).map(|it| it.to_string())),
+        ("strips VLAN tags", driver_features::strips_tags(link.index).map(|it| it.to_string())),
         ("XDP program", Some(link.program.to_string())),
     ];
     let line = |(what, value): (&str, Option<String>)| {

@@ -28,10 +28,7 @@ pub(crate) struct PacketBundle {
 impl PacketBundle {
     /// Creates a bundle with one packet.
     pub(crate) fn with_packet(tunnel: u16, packet: &[u8]) -> Self {
-        Self {
-            bytes: [&header(tunnel, packet)[..], packet].concat(),
-            packets: 1,
-        }
+        Self { bytes: [&header(tunnel, packet)[..], packet].concat(), packets: 1 }
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -47,9 +47,7 @@ impl Key {
             Secret::Fixed(key) => LessSafeKey::clone(key),
             Secret::Rotating(secret) => {
                 let info: [&[u8]; 2] = [&lane.to_be_bytes(), &(number / DATAGRAMS_PER_KEY).to_be_bytes()];
-                let key = secret
-                    .expand(&info, &AES_256_GCM)
-                    .expect("a key is short enough for HKDF");
+                let key = secret.expand(&info, &AES_256_GCM).expect("a key is short enough for HKDF");
                 LessSafeKey::new(key.into())
             }
         }
@@ -99,13 +97,8 @@ mod tests {
     fn only_a_rotating_key_changes_with_the_lane_and_the_number() {
         let mut cache = CipherCache::default();
         let mut distinct = |key: Key| {
-            let datagrams = [
-                (0, 0),
-                (0, DATAGRAMS_PER_KEY - 1),
-                (0, DATAGRAMS_PER_KEY),
-                (1, DATAGRAMS_PER_KEY),
-                (0, 1),
-            ];
+            let datagrams =
+                [(0, 0), (0, DATAGRAMS_PER_KEY - 1), (0, DATAGRAMS_PER_KEY), (1, DATAGRAMS_PER_KEY), (0, 1)];
             BTreeSet::from(datagrams.map(|(lane, number)| tag(cache.get(&key, lane, number)))).len()
         };
         assert_eq!(distinct(Key::rotating(1, &[1; KEY_BYTES])), 3);

@@ -37,11 +37,7 @@ pub(crate) struct RejectedDatagram;
 
 impl Receiver {
     pub(crate) fn new(transport: Arc<dyn InterNodeTransport>) -> Self {
-        Self {
-            transport,
-            senders: BTreeMap::new(),
-            has_gap: false,
-        }
+        Self { transport, senders: BTreeMap::new(), has_gap: false }
     }
 
     /// Whether a datagram has gone missing since the last call.
@@ -70,10 +66,7 @@ impl Receiver {
         let body = body.ok_or(RejectedDatagram)?;
         let lane = self.senders.entry((node, header.lane)).or_default();
         if lane.key != header.key {
-            *lane = PerSenderState {
-                key: header.key,
-                ..PerSenderState::default()
-            };
+            *lane = PerSenderState { key: header.key, ..PerSenderState::default() };
         }
         self.has_gap |= lane.reassembly.is_after_gap(&header);
         if !lane.reassembly.add(&header, body, take) {

@@ -81,11 +81,7 @@ impl Sender {
     ) -> Self {
         Self {
             transport,
-            lane: SendState {
-                id,
-                local,
-                refused: 0,
-            },
+            lane: SendState { id, local, refused: 0 },
             outboxes: Vec::new(),
             stream_limit: PerSecondLimiter::default(),
         }
@@ -241,8 +237,7 @@ impl UdpReachability {
     }
 
     fn is_overdue(&self, now: Duration) -> bool {
-        self.unconfirmed_since
-            .is_some_and(|since| now >= since + PROBE_TIMEOUT)
+        self.unconfirmed_since.is_some_and(|since| now >= since + PROBE_TIMEOUT)
     }
 
     /// Whether a probe is due. The caller must then send it.

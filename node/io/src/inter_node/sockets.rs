@@ -40,15 +40,9 @@ pub(crate) fn open(cluster: BorrowedFd<'_>, shards: usize) -> io::Result<Vec<Soc
         // The group exists only when a second socket has joined, because `cluster` was bound without the option.
         if shard == 0 {
             let magic = u32::from_be_bytes(wire::MAGIC);
-            socket::attach(
-                &cluster,
-                steering::by_lane(magic, wire::LANE_AT as u32, shards as u32),
-            )?;
+            socket::attach(&cluster, steering::by_lane(magic, wire::LANE_AT as u32, shards as u32))?;
         }
-        Ok(Sockets {
-            receiving,
-            sending: local,
-        })
+        Ok(Sockets { receiving, sending: local })
     };
     (0..shards).map(open).collect()
 }
@@ -65,20 +59,12 @@ impl LocalEndpoint {
     pub(super) fn connect(mut self, member: SocketAddr) -> io::Result<SendingSocket> {
         let socket = self.socket()?;
         // With Don't Fragment set, a probe shows whether the path carries full datagrams.
-        socket::set_option(
-            &socket,
-            libc::IPPROTO_IP,
-            libc::IP_MTU_DISCOVER,
-            libc::IP_PMTUDISC_PROBE,
-        )?;
+        socket::set_option(&socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, libc::IP_PMTUDISC_PROBE)?;
         self.address.set_port(0);
         socket.bind(&self.address.into())?;
         socket.connect(&member.into())?;
         let socket = UdpSocket::from(socket);
-        Ok(SendingSocket {
-            is_segmented: set_segmented(&socket, true),
-            socket,
-        })
+        Ok(SendingSocket { is_segmented: set_segmented(&socket, true), socket })
     }
 
     fn socket(self) -> io::Result<Socket> {
@@ -111,17 +97,12 @@ impl SendingSocket {
                 result => return result,
             }
         }
-        datagrams
-            .chunks(wire::DATAGRAM)
-            .try_for_each(|datagram| self.send_message(datagram))
+        datagrams.chunks(wire::DATAGRAM).try_for_each(|datagram| self.send_message(datagram))
     }
 
     /// Tries twice, because a connected socket fails once after an ICMP error for an earlier datagram.
     fn send_message(&self, message: &[u8]) -> io::Result<()> {
-        self.socket
-            .send(message)
-            .or_else(|_| self.socket.send(message))
-            .map(drop)
+        self.socket.send(message).or_else(|_| self.socket.send(message)).map(drop)
     }
 }
 

@@ -42,10 +42,7 @@ impl LoopbackCluster {
         let to_other = Destination::new(other.local_addr().expect("a bound socket"), other_key);
         Arc::new(Self {
             other: (other, Arc::new(to_other)),
-            destination: Arc::new(Destination::new(
-                socket.local_addr().expect("a bound socket"),
-                key,
-            )),
+            destination: Arc::new(Destination::new(socket.local_addr().expect("a bound socket"), key)),
             socket,
             is_old_release: AtomicBool::new(false),
             by_stream: Mutex::default(),
@@ -63,11 +60,7 @@ impl InterNodeTransport for LoopbackCluster {
     }
 
     fn destination(&self, node: NodeId) -> Option<Arc<Destination>> {
-        let destination = if node == OWNER {
-            &self.destination
-        } else {
-            &self.other.1
-        };
+        let destination = if node == OWNER { &self.destination } else { &self.other.1 };
         (!self.is_old_release.load(Relaxed)).then(|| destination.clone())
     }
 
@@ -97,21 +90,15 @@ struct InterNodeFixture {
     sockets: Vec<ShardSocket>,
 }
 
-const POLICY: ShardSettings = ShardSettings {
-    shard: 1,
-    shards: 3,
-    own_address: std::net::Ipv4Addr::UNSPECIFIED,
-    has_tun: true,
-};
+const POLICY: ShardSettings =
+    ShardSettings { shard: 1, shards: 3, own_address: std::net::Ipv4Addr::UNSPECIFIED, has_tun: true };
 
 impl InterNodeFixture {
     fn new() -> Self {
         let cluster = LoopbackCluster::new();
         let sockets = sockets::open(cluster.socket(), POLICY.shards).expect("the sockets open");
-        let (sockets, mut sending): (Vec<_>, Vec<_>) = sockets
-            .into_iter()
-            .map(|both| (both.receiving, both.sending))
-            .unzip();
+        let (sockets, mut sending): (Vec<_>, Vec<_>) =
+            sockets.into_iter().map(|both| (both.receiving, both.sending)).unzip();
         Self {
             sender: Sender::new(cluster.clone(), sending.remove(0), 4),
             receiver: Receiver::new(cluster.clone()),
@@ -142,9 +129,7 @@ impl InterNodeFixture {
         let mut packets = Vec::new();
         for mut datagram in self.datagrams() {
             let take = |_, packet: &[u8]| packets.push(packet.to_vec());
-            let received = self
-                .receiver
-                .receive(Duration::from_millis(ms), &POLICY, &mut datagram, take);
+            let received = self.receiver.receive(Duration::from_millis(ms), &POLICY, &mut datagram, take);
             assert_eq!(received, Ok(()));
         }
         packets
@@ -156,19 +141,14 @@ fn packets_use_tls_until_a_udp_probe_is_confirmed() {
     let mut bed = InterNodeFixture::new();
     assert_eq!(bed.send(0, b"first"), Ok(Transport::Stream));
     assert!(bed.receive(0).is_empty());
-    let packets: Vec<_> = (0..200_usize)
-        .map(|at| vec![at as u8; [1_500, 64, 9_000][at % 3]])
-        .collect();
+    let packets: Vec<_> = (0..200_usize).map(|at| vec![at as u8; [1_500, 64, 9_000][at % 3]]).collect();
     for some in packets.chunks(20) {
         for packet in some {
             assert_eq!(bed.send(1, packet), Ok(Transport::Datagram));
         }
         assert_eq!(bed.receive(1), some);
     }
-    assert_eq!(
-        bed.send(3_600_000, b"after an idle hour"),
-        Ok(Transport::Datagram)
-    );
+    assert_eq!(bed.send(3_600_000, b"after an idle hour"), Ok(Transport::Datagram));
     assert_eq!(*bed.cluster.by_stream.lock().expect("not poisoned"), [b"first"]);
 }
 
@@ -177,22 +157,11 @@ fn packets_fall_back_to_tls_while_udp_is_blocked() {
     let mut bed = InterNodeFixture::new();
     let mut step = |ms, is_blocked| {
         let transport = bed.send(ms, b"data").expect("it is sent");
-        _ = if is_blocked {
-            bed.datagrams()
-        } else {
-            bed.receive(ms)
-        };
+        _ = if is_blocked { bed.datagrams() } else { bed.receive(ms) };
         transport
     };
     use Transport::{Datagram, Stream};
-    let steps = [
-        (0, false),
-        (200, true),
-        (600, true),
-        (700, true),
-        (5_000, false),
-        (5_001, false),
-    ];
+    let steps = [(0, false), (200, true), (600, true), (700, true), (5_000, false), (5_001, false)];
     let transports = steps.map(|(ms, is_blocked)| step(ms, is_blocked));
     assert_eq!(transports, [Stream, Datagram, Datagram, Stream, Stream, Datagram]);
 }
@@ -215,32 +184,21 @@ fn a_replay_is_refused_by_every_thread() {
     let probe = bed.datagrams().remove(0);
     let mut receive = |shard| {
         let policy = ShardSettings { shard, ..POLICY };
-        bed.receiver
-            .receive(Duration::ZERO, &policy, &mut probe.clone(), |_, _| {})
+        bed.receiver.receive(Duration::ZERO, &policy, &mut probe.clone(), |_, _| {})
     };
-    assert_eq!(
-        [0, 1, 1].map(&mut receive),
-        [Err(RejectedDatagram), Ok(()), Err(RejectedDatagram)]
-    );
+    assert_eq!([0, 1, 1].map(&mut receive), [Err(RejectedDatagram), Ok(()), Err(RejectedDatagram)]);
 }
 
 #[test]
 fn other_datagrams_still_reach_the_cluster_socket() {
     let bed = InterNodeFixture::new();
     let socket = &bed.cluster.socket;
-    socket
-        .set_read_timeout(Some(Duration::from_secs(20)))
-        .expect("a valid timeout");
+    socket.set_read_timeout(Some(Duration::from_secs(20))).expect("a valid timeout");
     for length in 1..40 {
         let member = UdpSocket::bind("127.0.0.1:0").expect("a socket");
         let to = socket.local_addr().expect("a bound socket");
-        member
-            .send_to(&vec![length; length.into()], to)
-            .expect("send on loopback");
-        assert_eq!(
-            socket.recv(&mut [0; 64]).expect("a datagram arrives"),
-            usize::from(length)
-        );
+        member.send_to(&vec![length; length.into()], to).expect("send on loopback");
+        assert_eq!(socket.recv(&mut [0; 64]).expect("a datagram arrives"), usize::from(length));
     }
 }
 
@@ -249,9 +207,7 @@ fn datagrams_for_another_member_do_not_look_like_loss() {
     let mut bed = InterNodeFixture::new();
     let tunnel = TunnelId::new(7).expect("not zero");
     for ms in [0, 200, 400] {
-        bed.sender
-            .send_to(Duration::from_millis(ms), NodeId::new(3), tunnel, b"other")
-            .expect("it is sent");
+        bed.sender.send_to(Duration::from_millis(ms), NodeId::new(3), tunnel, b"other").expect("it is sent");
         bed.send(ms, b"data").expect("it is sent");
         assert_eq!(bed.receive(ms).len(), usize::from(ms > 0));
         assert!(!bed.receiver.take_gap());
@@ -272,21 +228,13 @@ fn an_icmp_error_does_not_fail_the_next_datagram() {
 #[test]
 fn packets_use_tls_if_the_socket_cannot_connect() {
     let mut cluster = LoopbackCluster::new();
-    let other_family = Destination::new(
-        "[::1]:0".parse().expect("an address"),
-        cluster.destination.key.clone(),
-    );
+    let other_family =
+        Destination::new("[::1]:0".parse().expect("an address"), cluster.destination.key.clone());
     other_family.note_confirmed(0);
     Arc::get_mut(&mut cluster).expect("not shared yet").destination = Arc::new(other_family);
     let local = sockets::open(cluster.socket(), 1).expect("the sockets open")[0].sending;
-    let (mut sender, tunnel) = (
-        Sender::new(cluster, local, 0),
-        TunnelId::new(7).expect("not zero"),
-    );
+    let (mut sender, tunnel) = (Sender::new(cluster, local, 0), TunnelId::new(7).expect("not zero"));
     for ms in [0, 1, 200] {
-        assert_eq!(
-            sender.send(Duration::from_millis(ms), tunnel, b"data"),
-            Ok(Transport::Stream)
-        );
+        assert_eq!(sender.send(Duration::from_millis(ms), tunnel, b"data"), Ok(Transport::Stream));
     }
 }

@@ -98,11 +98,7 @@ impl Batch {
             let (nonce, header) = (nonce(lane, *number), Aad::from(&*header));
             let cipher = self.cipher.get(key, lane, *number);
             let sealed = cipher.seal_in_place_separate_tag(nonce, header, body);
-            tag.copy_from_slice(
-                sealed
-                    .expect("a datagram is short enough for the cipher")
-                    .as_ref(),
-            );
+            tag.copy_from_slice(sealed.expect("a datagram is short enough for the cipher").as_ref());
             *number += 1;
         }
         &self.bytes
@@ -197,8 +193,7 @@ impl Reassembly {
         }
         self.next = header.number.saturating_add(1);
         let from = if self.partial.is_empty() { header.first } else { 0 };
-        self.partial
-            .extend_from_slice(body.get(usize::from(from)..).unwrap_or_default());
+        self.partial.extend_from_slice(body.get(usize::from(from)..).unwrap_or_default());
         let mut at = 0;
         while let Some((tunnel, packet)) = bundle::record(&self.partial, at) {
             at = packet.end;
@@ -254,9 +249,8 @@ mod tests {
             if let Some(header) = Header::parse(&datagram)
                 && let Some(body) = header.open(&key(), &mut CipherCache::default(), &mut datagram)
             {
-                reassembly.add(&header, body, |tunnel, packet| {
-                    packets.push((tunnel.into(), packet.to_vec()))
-                });
+                reassembly
+                    .add(&header, body, |tunnel, packet| packets.push((tunnel.into(), packet.to_vec())));
             }
         }
         packets
@@ -264,10 +258,7 @@ mod tests {
 
     fn packets() -> impl Strategy<Value = Vec<Vec<u8>>> {
         let length = prop_oneof![0..100_usize, BODY - 8..BODY + 4, 0..=MAX_DATAGRAM];
-        prop::collection::vec(
-            (length, any::<u8>()).prop_map(|(length, byte)| vec![byte; length]),
-            1..60,
-        )
+        prop::collection::vec((length, any::<u8>()).prop_map(|(length, byte)| vec![byte; length]), 1..60)
     }
 
     proptest! {

@@ -53,10 +53,7 @@ pub fn find(
         let key = (state.source, state.destination, state.mark.max(state.set_mark));
         by_ends.entry(key).or_default().push(state);
     }
-    let passing: Vec<_> = policies
-        .iter()
-        .filter(|policy| policy.action == Action::Pass)
-        .collect();
+    let passing: Vec<_> = policies.iter().filter(|policy| policy.action == Action::Pass).collect();
     let (mut usable, mut unusable) = (Vec::new(), Vec::new());
     for policy in policies {
         let Some((local, peer)) = l2tp_endpoints(policy, ports) else {
@@ -81,10 +78,7 @@ pub fn find(
     }
     usable.sort_by_key(|(added, sa)| (*added, sa.mark));
     let associations = usable.into_iter().map(|(_, sa)| sa).collect();
-    FoundAssociations {
-        associations,
-        unusable,
-    }
+    FoundAssociations { associations, unusable }
 }
 
 /// Returns the local and remote endpoints if the policy encrypts L2TP in transport mode.
@@ -92,12 +86,8 @@ fn l2tp_endpoints(policy: &Policy, ports: &[u16]) -> Option<(SocketAddr, SocketA
     let ((local, local_port), (peer, peer_port)) = (policy.source, policy.destination);
     let local_port = ports.iter().find(|port| [0, **port].contains(&local_port))?;
     let peer_port = if peer_port == 0 { USUAL_PORT } else { peer_port };
-    (policy.action == Action::Transport && policy.is_for_local_udp()).then(|| {
-        (
-            (local.addr(), *local_port).into(),
-            (peer.addr(), peer_port).into(),
-        )
-    })
+    (policy.action == Action::Transport && policy.is_for_local_udp())
+        .then(|| ((local.addr(), *local_port).into(), (peer.addr(), peer_port).into()))
 }
 
 fn check(
@@ -120,9 +110,7 @@ fn check(
 
 fn association(mark: Mark, peer: SocketAddr, outbound: &XfrmState, before: &SasAndInterfaces) -> SaPair {
     let nat_port = outbound.nat_ports.map(|(_, to)| to);
-    let known = before
-        .marked(mark.get(), peer.ip())
-        .filter(|known| known.nat_port == nat_port);
+    let known = before.marked(mark.get(), peer.ip()).filter(|known| known.nat_port == nat_port);
     let nat = if nat_port.is_some() { ", NAT" } else { "" };
     SaPair {
         mark,
@@ -174,12 +162,7 @@ pub(super) mod tests {
     }
 
     fn found(clients: &[(Policy, [XfrmState; 2])], other: &[Policy]) -> FoundAssociations {
-        let policies: Vec<_> = clients
-            .iter()
-            .map(|(policy, _)| policy)
-            .chain(other)
-            .cloned()
-            .collect();
+        let policies: Vec<_> = clients.iter().map(|(policy, _)| policy).chain(other).cloned().collect();
         let states: Vec<_> = clients.iter().flat_map(|(_, states)| states.clone()).collect();
         find(&policies, &states, &[1701], &SasAndInterfaces::default())
     }
@@ -199,25 +182,12 @@ pub(super) mod tests {
     fn unmarked_bypassed_or_ambiguous_sa_is_not_used() {
         let mut sets_no_mark = client(1, 4500);
         sets_no_mark.1[1].set_mark = 0;
-        let bypass = Policy {
-            priority: 175_000,
-            mark: (0, 0),
-            action: Action::Pass,
-            ..client(1, 4500).0
-        };
+        let bypass = Policy { priority: 175_000, mark: (0, 0), action: Action::Pass, ..client(1, 4500).0 };
         for (clients, other, why) in [
             (vec![client(0, 4500)], None, UnusablePolicyReason::NoMark),
             (vec![sets_no_mark], None, UnusablePolicyReason::NoMark),
-            (
-                vec![client(1, 4500)],
-                Some(bypass),
-                UnusablePolicyReason::Bypassed,
-            ),
-            (
-                vec![client(1, 4500), client(1, 61_000)],
-                None,
-                UnusablePolicyReason::Ambiguous,
-            ),
+            (vec![client(1, 4500)], Some(bypass), UnusablePolicyReason::Bypassed),
+            (vec![client(1, 4500), client(1, 61_000)], None, UnusablePolicyReason::Ambiguous),
         ] {
             let found = found(&clients, other.as_slice());
             assert!(found.associations.is_empty(), "{why:?}");

@@ -42,17 +42,9 @@ pub fn find<'a>(
     let mut all: HashMap<(IpAddr, IpAddr, u32), XfrmEntriesOfMark<'a>> = HashMap::new();
     for policy in policies.iter().filter(|policy| policy.mark.0 != 0) {
         let [local, remote] = policy.local_and_remote().map(|(net, _)| net.addr());
-        all.entry((local, remote, policy.mark.0))
-            .or_default()
-            .policies
-            .push(policy);
+        all.entry((local, remote, policy.mark.0)).or_default().policies.push(policy);
     }
-    all.retain(|_, marked| {
-        marked
-            .policies
-            .iter()
-            .all(|policy| is_ours(policy, rules, listen))
-    });
+    all.retain(|_, marked| marked.policies.iter().all(|policy| is_ours(policy, rules, listen)));
     for state in states {
         let (from, to) = state.nat_ports.unzip();
         if let Some(marked) = all.get_mut(&(state.source, state.destination, state.mark)) {
@@ -62,14 +54,8 @@ pub fn find<'a>(
         }
     }
     OrphanedSasAndPolicies {
-        states: all
-            .values()
-            .flat_map(XfrmEntriesOfMark::replaced_states)
-            .collect(),
-        policies: all
-            .values()
-            .flat_map(XfrmEntriesOfMark::replaced_policies)
-            .collect(),
+        states: all.values().flat_map(XfrmEntriesOfMark::replaced_states).collect(),
+        policies: all.values().flat_map(XfrmEntriesOfMark::replaced_policies).collect(),
     }
 }
 
@@ -91,14 +77,11 @@ impl<'a> XfrmEntriesOfMark<'a> {
     fn replaced_states(&self) -> impl Iterator<Item = &'a XfrmState> {
         let newest =
             [&self.outbound, &self.inbound].map(|states| states.iter().max_by_key(|(state, _)| state.added));
-        self.outbound
-            .iter()
-            .chain(&self.inbound)
-            .filter_map(move |(old, old_port)| {
-                let [(outbound, port), (inbound, inbound_port)] = [newest[0]?, newest[1]?];
-                let is_older = old.added < outbound.added.min(inbound.added);
-                (is_older && port == inbound_port && port != old_port).then_some(*old)
-            })
+        self.outbound.iter().chain(&self.inbound).filter_map(move |(old, old_port)| {
+            let [(outbound, port), (inbound, inbound_port)] = [newest[0]?, newest[1]?];
+            let is_older = old.added < outbound.added.min(inbound.added);
+            (is_older && port == inbound_port && port != old_port).then_some(*old)
+        })
     }
 
     /// Returns the policies that a later negotiation has superseded. strongSwan overwrites an old policy only
@@ -119,10 +102,7 @@ mod tests {
     use crate::ipsec::associations::tests::client;
 
     fn orphans<'a>(policies: &'a [Policy], states: &'a [XfrmState]) -> OrphanedSasAndPolicies<'a> {
-        let rules = IpsecRequirements {
-            addresses: vec![[192, 0, 2, 1].into()],
-            peers: Vec::new(),
-        };
+        let rules = IpsecRequirements { addresses: vec![[192, 0, 2, 1].into()], peers: Vec::new() };
         find(policies, states, &rules, &[([0; 4], 1701).into()])
     }
 
@@ -141,10 +121,7 @@ mod tests {
         let rekeyed = old.clone().map(|state| XfrmState { added: 9000, ..state });
         let [_, moved] = client(1, 61_000).1;
         for states in [vec![old[0].clone(), moved], [old, rekeyed].concat()] {
-            assert_eq!(
-                orphans(std::slice::from_ref(&policy), &states),
-                OrphanedSasAndPolicies::default()
-            );
+            assert_eq!(orphans(std::slice::from_ref(&policy), &states), OrphanedSasAndPolicies::default());
         }
     }
 
@@ -152,11 +129,7 @@ mod tests {
     fn an_old_policy_for_another_port_is_an_orphan() {
         let (old, states) = client(1, 4500);
         for (added, count) in [(1, 0), (60, 1)] {
-            let new = Policy {
-                destination: (old.destination.0, 0),
-                added,
-                ..old
-            };
+            let new = Policy { destination: (old.destination.0, 0), added, ..old };
             assert_eq!(orphans(&[old.clone(), new], &states).policies, vec![&old; count]);
         }
     }
@@ -166,39 +139,16 @@ mod tests {
         let (ours, old) = client(1, 4500);
         let states = [old, client(1, 61_000).1].concat();
         for foreign in [
-            Policy {
-                source: (ours.source.0, 4789),
-                ..ours
-            },
-            Policy {
-                source: (ours.source.0, 0),
-                ..ours
-            },
+            Policy { source: (ours.source.0, 4789), ..ours },
+            Policy { source: (ours.source.0, 0), ..ours },
             Policy { protocol: 6, ..ours },
-            Policy {
-                mark: (1, 0xff),
-                ..ours
-            },
-            Policy {
-                interface_id: 7,
-                ..ours
-            },
-            Policy {
-                action: Action::Tunnel,
-                ..ours
-            },
+            Policy { mark: (1, 0xff), ..ours },
+            Policy { interface_id: 7, ..ours },
+            Policy { action: Action::Tunnel, ..ours },
         ] {
             let both = [foreign, Policy { added: 60, ..ours }];
-            assert_eq!(
-                orphans(&both[..1], &states),
-                OrphanedSasAndPolicies::default(),
-                "{both:?}"
-            );
-            assert_eq!(
-                orphans(&both, &states),
-                OrphanedSasAndPolicies::default(),
-                "{both:?}"
-            );
+            assert_eq!(orphans(&both[..1], &states), OrphanedSasAndPolicies::default(), "{both:?}");
+            assert_eq!(orphans(&both, &states), OrphanedSasAndPolicies::default(), "{both:?}");
         }
         let listen = [([0; 4], 1701).into()];
         assert_eq!(

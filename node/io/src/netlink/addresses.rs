@@ -29,9 +29,7 @@ impl Netlink {
         let mut question = NetlinkRequest::new(libc::RTM_GETADDR, libc::NLM_F_DUMP);
         question.push_bytes(&[libc::AF_INET as u8, 0, 0, 0, 0, 0, 0, 0]);
         let mut addresses = Vec::new();
-        self.request_dump(question, |_, message| {
-            addresses.extend(parse_interface_address(message))
-        })?;
+        self.request_dump(question, |_, message| addresses.extend(parse_interface_address(message)))?;
         Ok(addresses)
     }
 
@@ -43,10 +41,7 @@ impl Netlink {
             let (head, attributes) = message.split_at_checked(ADDRESS_HEADER)?;
             let address =
                 attribute(attributes, libc::IFA_LOCAL).or(attribute(attributes, libc::IFA_ADDRESS))?;
-            Some((
-                parse_u32(&head[4..])?,
-                IpNet::new(parse_address(address)?, head[1]).ok()?,
-            ))
+            Some((parse_u32(&head[4..])?, IpNet::new(parse_address(address)?, head[1]).ok()?))
         };
         let mut addresses = Vec::new();
         self.request_dump(question, |_, message| addresses.extend(parse(message)))?;
@@ -62,9 +57,7 @@ impl Netlink {
         question.push_bytes(&[0; ADDRESS_HEADER]);
         let mut interfaces = Vec::new();
         self.request_dump(question, |_, message| {
-            let head = message
-                .first_chunk::<ADDRESS_HEADER>()
-                .filter(|head| head[3] != libc::RT_SCOPE_LINK);
+            let head = message.first_chunk::<ADDRESS_HEADER>().filter(|head| head[3] != libc::RT_SCOPE_LINK);
             interfaces.extend(head.and_then(|head| parse_u32(&head[4..])));
         })?;
         Ok(interfaces)

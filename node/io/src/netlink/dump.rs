@@ -57,9 +57,7 @@ fn message_type(message: &[u8], sequence: u32) -> Option<u16> {
 
 /// Parses the error code in the final message of a dump.
 fn dump_result(message: &[u8]) -> io::Result<()> {
-    let error = message[HEADER..]
-        .first_chunk()
-        .map_or(0, |error| i32::from_ne_bytes(*error));
+    let error = message[HEADER..].first_chunk().map_or(0, |error| i32::from_ne_bytes(*error));
     match error {
         0 => Ok(()),
         error => Err(io::Error::from_raw_os_error(error.wrapping_neg())),
@@ -82,12 +80,7 @@ mod tests {
 
     #[test]
     fn datagram_is_split_into_messages_and_truncation_is_tolerated() {
-        let answer = [
-            message(24, 3, b"one"),
-            message(24, 2, b"old"),
-            message(24, 3, b"two"),
-        ]
-        .concat();
+        let answer = [message(24, 3, b"one"), message(24, 2, b"old"), message(24, 3, b"two")].concat();
         let read = |answer: &[u8]| {
             let ours = Messages(answer).filter(|message| message_type(message, 3).is_some());
             ours.map(|message| message[HEADER..].to_vec()).collect::<Vec<_>>()

@@ -65,14 +65,11 @@ impl Netlink {
     pub(crate) fn find_firewall(&mut self, tun: &str) -> io::Result<Option<HostFirewall>> {
         let own = [table_name(tun), port_guard::table_name(tun)];
         let mut found = None;
-        let result = self.request_dump(
-            netfilter_dump_request(libc::AF_UNSPEC, GET_CHAINS),
-            |_, message| {
-                found = found
-                    .take()
-                    .or_else(|| parse_filtering_chain(message).filter(|(table, _)| !own.contains(table)));
-            },
-        );
+        let result = self.request_dump(netfilter_dump_request(libc::AF_UNSPEC, GET_CHAINS), |_, message| {
+            found = found
+                .take()
+                .or_else(|| parse_filtering_chain(message).filter(|(table, _)| !own.contains(table)));
+        });
         match result {
             // The kernel has no nf_tables.
             Err(error) if is_unsupported(&error) => {}
@@ -112,17 +109,15 @@ impl Netlink {
 
 /// Detects iptables-legacy through /proc, for kernels that cannot list netfilter hooks, such as Debian's.
 fn find_legacy_tables_in_proc() -> Option<HostFirewall> {
-    LEGACY_MODULES.iter().find_map(
-        |module| match fs::read(format!("/proc/thread-self/net/{module}_names")) {
-            Ok(names) => (!names.is_empty()).then_some(HostFirewall::Legacy),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            // Only root may read the file.
-            Err(_) => {
-                let modules = fs::read_to_string("/proc/modules").unwrap_or_default();
-                (!is_unused(module, &modules)).then_some(HostFirewall::Unknown)
-            }
-        },
-    )
+    LEGACY_MODULES.iter().find_map(|module| match fs::read(format!("/proc/thread-self/net/{module}_names")) {
+        Ok(names) => (!names.is_empty()).then_some(HostFirewall::Legacy),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        // Only root may read the file.
+        Err(_) => {
+            let modules = fs::read_to_string("/proc/modules").unwrap_or_default();
+            (!is_unused(module, &modules)).then_some(HostFirewall::Unknown)
+        }
+    })
 }
 
 /// Returns whether `module` is loaded but has no users. systemd loads `ip_tables` on every host, but each
@@ -135,10 +130,7 @@ fn is_unused(module: &str, modules: &str) -> bool {
 
 /// Returns whether the error means that the kernel lacks the subsystem.
 fn is_unsupported(error: &io::Error) -> bool {
-    matches!(
-        error.raw_os_error(),
-        Some(libc::EINVAL | libc::ENOENT | libc::EOPNOTSUPP)
-    )
+    matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOENT | libc::EOPNOTSUPP))
 }
 
 fn netfilter_dump_request(family: libc::c_int, kind: u16) -> NetlinkRequest {
@@ -194,10 +186,7 @@ mod tests {
     #[test]
     fn unused_iptables_module_has_no_tables() {
         let modules = "ip6_tables 36864 1 ip6table_nat, Live 0x0\nip_tables 36864 0 - Live 0x0\n";
-        assert_eq!(
-            LEGACY_MODULES.map(|module| is_unused(module, modules)),
-            [true, false]
-        );
+        assert_eq!(LEGACY_MODULES.map(|module| is_unused(module, modules)), [true, false]);
         assert!(!is_unused("ip_tables", ""), "the module is built in");
     }
 
@@ -217,11 +206,7 @@ mod tests {
         for (family, hook, policy, uses, expected) in cases {
             let message = chain(family, hook, policy, uses);
             let expected = expected.then(|| ("t".to_owned(), "c".to_owned()));
-            assert_eq!(
-                parse_filtering_chain(&message),
-                expected,
-                "{family} {hook} {policy} {uses}"
-            );
+            assert_eq!(parse_filtering_chain(&message), expected, "{family} {hook} {policy} {uses}");
             for length in 0..message.len() {
                 let _ = parse_filtering_chain(&message[..length]);
             }

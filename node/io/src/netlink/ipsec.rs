@@ -128,20 +128,12 @@ impl Policy {
             index: 0,
             added: 0,
         };
-        [
-            policy(GUARD_ALLOW, u32::MAX, Action::Pass),
-            policy(GUARD_BLOCK, 0, Action::Block),
-        ]
+        [policy(GUARD_ALLOW, u32::MAX, Action::Pass), policy(GUARD_BLOCK, 0, Action::Block)]
     }
 
     /// Returns whether this policy equals `wanted`, apart from the fields that the kernel assigns.
     pub fn is_installed_form_of(&self, wanted: &Self) -> bool {
-        *wanted
-            == Self {
-                index: 0,
-                added: 0,
-                ..*self
-            }
+        *wanted == Self { index: 0, added: 0, ..*self }
     }
 
     /// Returns the local and the remote end of the policy's selector.
@@ -154,9 +146,8 @@ impl Policy {
 
     /// Returns whether the policy can apply to packets without a mark, and so to packets on the fast path.
     pub fn applies_to_plain_traffic(&self) -> bool {
-        let is_guard = Self::guard(self.source.0, self.source.1)
-            .iter()
-            .any(|guard| self.is_installed_form_of(guard));
+        let is_guard =
+            Self::guard(self.source.0, self.source.1).iter().any(|guard| self.is_installed_form_of(guard));
         self.direction <= FORWARD && self.mark.0 == 0 && self.interface_id == 0 && !is_guard
     }
 
@@ -182,14 +173,7 @@ impl Policy {
             let net = IpNet::new(read_ip(&info[address..], read_u16(info, 40))?, info[length]).ok()?;
             // A port range is treated like any port.
             let is_exact = read_u16(info, port + 2) == u16::MAX;
-            Some((
-                net,
-                if is_exact {
-                    u16::from_be(read_u16(info, port))
-                } else {
-                    0
-                },
-            ))
+            Some((net, if is_exact { u16::from_be(read_u16(info, port)) } else { 0 }))
         };
         let templates = attribute(attributes, TEMPLATES).unwrap_or_default();
         let mut templates = templates.chunks_exact(TEMPLATE);
@@ -203,9 +187,7 @@ impl Policy {
             added: u64::from_ne_bytes(*info[136..].first_chunk()?),
             direction: info[160],
             mark: parse_mark(attributes),
-            interface_id: attribute(attributes, INTERFACE_ID)
-                .and_then(parse_u32)
-                .unwrap_or(0),
+            interface_id: attribute(attributes, INTERFACE_ID).and_then(parse_u32).unwrap_or(0),
             action: match esp.map(|template| template[48]) {
                 _ if info[161] != 0 => Action::Block,
                 Some(TRANSPORT_MODE) => Action::Transport,
@@ -301,9 +283,7 @@ impl Netlink {
     /// Waits for the next change of a policy or SA. An error, such as an overflow, is reported as a change.
     pub(crate) fn next_ipsec_notice(&mut self, limit: Duration) -> XfrmNotification {
         // A timeout of zero would wait for ever.
-        let _ = self
-            .socket
-            .set_read_timeout(Some(limit.max(Duration::from_millis(1))));
+        let _ = self.socket.set_read_timeout(Some(limit.max(Duration::from_millis(1))));
         let mut buffer = [0; MAX_REPLY_LEN];
         match self.socket.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => XfrmNotification::Nothing,
@@ -312,9 +292,7 @@ impl Netlink {
                 let is_added = |message: &&[u8]| [NEW_POLICY, UPDATE_POLICY].contains(&read_u16(message, 4));
                 let added = Messages(&buffer[..length]).filter(is_added);
                 XfrmNotification::Changed(
-                    added
-                        .filter_map(|message| Policy::parse(&message[HEADER..]))
-                        .collect(),
+                    added.filter_map(|message| Policy::parse(&message[HEADER..])).collect(),
                 )
             }
         }

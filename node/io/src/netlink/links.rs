@@ -133,9 +133,7 @@ fn parse_link(message: &[u8]) -> Option<Link> {
     let of = |kind: u16| attribute(attributes, kind);
     let number = |kind: u16| of(kind).and_then(parse_u32);
     let info = of(libc::IFLA_LINKINFO).unwrap_or_default();
-    let kind = attribute(info, libc::IFLA_INFO_KIND)
-        .map(parse_c_string)
-        .unwrap_or_default();
+    let kind = attribute(info, libc::IFLA_INFO_KIND).map(parse_c_string).unwrap_or_default();
     let data = attribute(info, libc::IFLA_INFO_DATA).unwrap_or_default();
     let is_ethernet = u16::from_ne_bytes([head[2], head[3]]) == libc::ARPHRD_ETHER;
     let address = of(libc::IFLA_ADDRESS).and_then(|address| address.try_into().ok());
@@ -144,9 +142,7 @@ fn parse_link(message: &[u8]) -> Option<Link> {
         name: parse_c_string(of(libc::IFLA_IFNAME)?),
         vlan: (kind == "vlan").then(|| parse_vlan(data)).flatten(),
         bond: (kind == "bond").then(|| parse_bond(data)),
-        vrf_table: attribute(data, VRF_TABLE)
-            .filter(|_| kind == "vrf")
-            .and_then(parse_u32),
+        vrf_table: attribute(data, VRF_TABLE).filter(|_| kind == "vrf").and_then(parse_u32),
         is_up: parse_u32(&head[8..12])? & libc::IFF_UP as u32 != 0,
         kind,
         address: address.filter(|_| is_ethernet),
@@ -173,40 +169,20 @@ fn parse_vlan(data: &[u8]) -> Option<Vlan> {
 
 fn parse_bond(data: &[u8]) -> Bond {
     // In the order of their numbers in if_bonding.h.
-    const MODES: &[&str] = &[
-        "balance-rr",
-        "active-backup",
-        "balance-xor",
-        "broadcast",
-        "802.3ad",
-        "balance-tlb",
-        "balance-alb",
-    ];
-    const HASH_POLICIES: &[&str] = &[
-        "layer2",
-        "layer3+4",
-        "layer2+3",
-        "encap2+3",
-        "encap3+4",
-        "vlan+srcmac",
-    ];
+    const MODES: &[&str] =
+        &["balance-rr", "active-backup", "balance-xor", "broadcast", "802.3ad", "balance-tlb", "balance-alb"];
+    const HASH_POLICIES: &[&str] = &["layer2", "layer3+4", "layer2+3", "encap2+3", "encap3+4", "vlan+srcmac"];
     let name = |kind, names: &[&'static str]| {
         let number = attribute(data, kind).and_then(<[u8]>::first);
         let name = number.and_then(|number| names.get(usize::from(*number)));
         name.copied().unwrap_or("unknown")
     };
-    Bond {
-        mode: name(BOND_MODE, MODES),
-        hash_policy: name(BOND_HASH_POLICY, HASH_POLICIES),
-    }
+    Bond { mode: name(BOND_MODE, MODES), hash_policy: name(BOND_HASH_POLICY, HASH_POLICIES) }
 }
 
 /// Decodes a NUL-terminated string.
 pub(super) fn parse_c_string(octets: &[u8]) -> String {
-    let end = octets
-        .iter()
-        .position(|octet| *octet == 0)
-        .unwrap_or(octets.len());
+    let end = octets.iter().position(|octet| *octet == 0).unwrap_or(octets.len());
     String::from_utf8_lossy(&octets[..end]).into_owned()
 }
 
@@ -229,10 +205,8 @@ mod tests {
         let protocol = (protocol as u16).to_be_bytes();
         let id = 7u16.to_ne_bytes();
         let data = [&[(VLAN_ID, &id[..]), (VLAN_PROTOCOL, &protocol)], more].concat();
-        let info = attributes(&[
-            (libc::IFLA_INFO_KIND, b"vlan\0"),
-            (libc::IFLA_INFO_DATA, &attributes(&data)),
-        ]);
+        let info =
+            attributes(&[(libc::IFLA_INFO_KIND, b"vlan\0"), (libc::IFLA_INFO_DATA, &attributes(&data))]);
         let program = attributes(&[(PROGRAM_ID, &5u32.to_ne_bytes())]);
         head.extend(attributes(&[
             (libc::IFLA_IFNAME, b"eth1.7\0"),
@@ -258,11 +232,7 @@ mod tests {
             mtu: 1500,
             below: Some(3),
             master: None,
-            vlan: Some(Vlan {
-                id: 7,
-                is_plain: true,
-                has_priorities: false,
-            }),
+            vlan: Some(Vlan { id: 7, is_plain: true, has_priorities: false }),
             bond: None,
             qdiscs: ["htb".into()].into(),
             program: 5,
@@ -271,17 +241,9 @@ mod tests {
         let message_of = message(libc::ETH_P_8021Q, &[]);
         assert_eq!(parse_link(&message_of).as_ref(), Some(&expected));
         for length in 0..message_of.len() {
-            assert_ne!(
-                parse_link(&message_of[..length]).as_ref(),
-                Some(&expected),
-                "{length}"
-            );
+            assert_ne!(parse_link(&message_of[..length]).as_ref(), Some(&expected), "{length}");
         }
-        expected.vlan = Some(Vlan {
-            id: 7,
-            is_plain: false,
-            has_priorities: true,
-        });
+        expected.vlan = Some(Vlan { id: 7, is_plain: false, has_priorities: true });
         let provider = message(0x88a8, &[(VLAN_PRIORITIES, &[0; 8])]);
         assert_eq!(parse_link(&provider), Some(expected));
     }

@@ -95,12 +95,8 @@ mod tests {
             message.extend([10, 0, 2, 0, 2, 2, 2, 2, 2, 2, 0, 0]);
             message
         };
-        let found = |mac, is_learnt| Neighbour {
-            interface: 7,
-            address: [10, 0, 0, 1].into(),
-            mac,
-            is_learnt,
-        };
+        let found =
+            |mac, is_learnt| Neighbour { interface: 7, address: [10, 0, 0, 1].into(), mac, is_learnt };
         let cases = [
             (REACHABLE, found(Some([2; 6]), true)),
             (STALE, found(Some([2; 6]), true)),

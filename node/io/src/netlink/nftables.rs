@@ -38,9 +38,9 @@ pub(super) fn send_batch(batch: &[u8]) -> io::Result<Socket> {
         let mut answer = [0; 4096];
         let length = socket.read(&mut answer)?;
         let word = |at: usize| {
-            answer[..length].get(at..at + 4).map_or(0, |octets| {
-                i32::from_ne_bytes(octets.try_into().expect("four octets"))
-            })
+            answer[..length]
+                .get(at..at + 4)
+                .map_or(0, |octets| i32::from_ne_bytes(octets.try_into().expect("four octets")))
         };
         if word(4) as u16 == libc::NLMSG_ERROR as u16 {
             return match word(HEADER) {
@@ -110,12 +110,7 @@ pub(super) fn rule(table: &str, chain: &str, expressions: &[Vec<u8>], action: Ve
     let mut request = message(NEW_RULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND);
     request.attribute(1, &nul_terminated(table));
     request.attribute(2, &nul_terminated(chain));
-    let all: Vec<_> = expressions
-        .iter()
-        .cloned()
-        .chain([action])
-        .map(|one| (1 | NESTED, one))
-        .collect();
+    let all: Vec<_> = expressions.iter().cloned().chain([action]).map(|one| (1 | NESTED, one)).collect();
     request.attribute(4 | NESTED, &attributes(&all));
     request
 }
@@ -144,28 +139,20 @@ pub(super) fn differs_from(value: &[u8]) -> Vec<u8> {
 
 pub(super) fn drop_packet() -> Vec<u8> {
     let code = attributes(&[(1, libc::NF_DROP.to_be_bytes().to_vec())]);
-    let parts = [
-        (1, libc::NFT_REG_VERDICT.to_be_bytes().to_vec()),
-        (2 | NESTED, attributes(&[(2 | NESTED, code)])),
-    ];
+    let parts =
+        [(1, libc::NFT_REG_VERDICT.to_be_bytes().to_vec()), (2 | NESTED, attributes(&[(2 | NESTED, code)]))];
     attributes(&[(1, nul_terminated("immediate")), (2 | NESTED, attributes(&parts))])
 }
 
 fn compare(operator: libc::c_int, value: &[u8]) -> Vec<u8> {
     let value = attributes(&[(1, value.to_vec())]);
-    let parts = [
-        (1, REGISTER.to_be_bytes().to_vec()),
-        (2, operator.to_be_bytes().to_vec()),
-        (3 | NESTED, value),
-    ];
+    let parts =
+        [(1, REGISTER.to_be_bytes().to_vec()), (2, operator.to_be_bytes().to_vec()), (3 | NESTED, value)];
     attributes(&[(1, nul_terminated("cmp")), (2 | NESTED, attributes(&parts))])
 }
 
 pub(super) fn expression(name: &str, words: &[(u16, u32)]) -> Vec<u8> {
-    let words: Vec<_> = words
-        .iter()
-        .map(|(kind, word)| (*kind, word.to_be_bytes().to_vec()))
-        .collect();
+    let words: Vec<_> = words.iter().map(|(kind, word)| (*kind, word.to_be_bytes().to_vec())).collect();
     match words.is_empty() {
         true => attributes(&[(1, nul_terminated(name))]),
         false => attributes(&[(1, nul_terminated(name)), (2 | NESTED, attributes(&words))]),

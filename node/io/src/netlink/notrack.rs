@@ -57,21 +57,9 @@ fn build_ruleset(tun: &str, ports: &[u16], flags: u32) -> Vec<u8> {
         table_message(NEW_TABLE, libc::NLM_F_CREATE, &table, Some(flags)),
         chain(&table, "in", PREROUTING),
         chain(&table, "out", OUTPUT),
-        rule(
-            &table,
-            "in",
-            &[meta(INPUT_INTERFACE), equals(&padded_interface_name(tun))],
-        ),
-        rule(
-            &table,
-            "in",
-            &[fib_output_interface(), equals(&padded_interface_name(tun))],
-        ),
-        rule(
-            &table,
-            "out",
-            &[meta(OUTPUT_INTERFACE), equals(&padded_interface_name(tun))],
-        ),
+        rule(&table, "in", &[meta(INPUT_INTERFACE), equals(&padded_interface_name(tun))]),
+        rule(&table, "in", &[fib_output_interface(), equals(&padded_interface_name(tun))]),
+        rule(&table, "out", &[meta(OUTPUT_INTERFACE), equals(&padded_interface_name(tun))]),
     ];
     if ports.contains(&0) {
         messages.extend(

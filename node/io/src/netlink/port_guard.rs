@@ -38,11 +38,7 @@ pub fn guard_ports(tun: &str, ports: &[&str]) -> io::Result<()> {
         chain.attribute(3, &nul_terminated(port));
         chain.attribute(
             4 | NESTED,
-            &attributes(&[
-                (1, word(libc::NF_NETDEV_INGRESS)),
-                (2, word(0)),
-                (3, nul_terminated(port)),
-            ]),
+            &attributes(&[(1, word(libc::NF_NETDEV_INGRESS)), (2, word(0)), (3, nul_terminated(port))]),
         );
         chain.attribute(5, &word(libc::NF_DROP));
         chain.attribute(7, &nul_terminated("filter"));

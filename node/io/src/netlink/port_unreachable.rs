@@ -58,14 +58,8 @@ impl Layout {
         [
             [meta(PROTOCOL), equals(&[self.protocol])],
             [transport_bytes(0, 2), equals(&self.type_and_code)],
-            [
-                transport_bytes(self.quoted_protocol_at, 1),
-                equals(&[libc::IPPROTO_UDP as u8]),
-            ],
-            [
-                transport_bytes(self.quoted_port_at, 2),
-                equals(&port.to_be_bytes()),
-            ],
+            [transport_bytes(self.quoted_protocol_at, 1), equals(&[libc::IPPROTO_UDP as u8])],
+            [transport_bytes(self.quoted_port_at, 2), equals(&port.to_be_bytes())],
             // `holdfast call` on this host can then still report that nothing is listening.
             [meta(OUTPUT_INTERFACE), differs_from(&padded_interface_name("lo"))],
         ]
@@ -99,9 +93,7 @@ mod tests {
         [("0.0.0.0", "192.0.2.1"), ("::", "2001:db8::1")].map(|(any, lns)| {
             let socket = UdpSocket::bind((any, 0)).expect("a free port");
             socket.connect((lns, port)).expect("a route");
-            socket
-                .set_read_timeout(Some(Duration::from_secs(20)))
-                .expect("a timeout");
+            socket.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
             socket
         })
     }
@@ -110,10 +102,7 @@ mod tests {
     fn assert_refused(sockets: &[UdpSocket]) {
         for socket in sockets {
             let reply = socket.send(b"x").and_then(|_| socket.recv(&mut [0]));
-            assert_eq!(
-                reply.map_err(|error| error.kind()),
-                Err(io::ErrorKind::ConnectionRefused)
-            );
+            assert_eq!(reply.map_err(|error| error.kind()), Err(io::ErrorKind::ConnectionRefused));
         }
     }
 
@@ -128,9 +117,7 @@ mod tests {
         enter_namespace("ip link set lo up");
         let (lns, lac) = (nix::unistd::gettid(), configure(2));
         let lac = std::thread::spawn(move || {
-            enter_namespace(&format!(
-                "ip link add wire type veth peer name wire netns {lns}; {lac}"
-            ));
+            enter_namespace(&format!("ip link add wire type veth peer name wire netns {lns}; {lac}"));
             [1701, 1702].map(connect)
         });
         let [l2tp, other] = lac.join().expect("the LAC's sockets");

@@ -192,10 +192,7 @@ fn next_hop_attributes(attributes: &[u8]) -> Vec<(Option<u32>, &[u8])> {
     let mut found = vec![(interface, attributes)];
     let mut hops = attribute(attributes, libc::RTA_MULTIPATH).unwrap_or_default();
     // struct rtnexthop: length with its attributes, flags, weight, interface.
-    while let Some(length) = hops
-        .first_chunk()
-        .map(|length| usize::from(u16::from_ne_bytes(*length)))
-    {
+    while let Some(length) = hops.first_chunk().map(|length| usize::from(u16::from_ne_bytes(*length))) {
         let Some(hop) = hops.get(NEXT_HOP_HEADER..length) else {
             break;
         };
@@ -222,9 +219,7 @@ fn routers(attributes: &[u8]) -> Vec<IpAddr> {
 /// Parses the gateway. A gateway of the other address family is in RTA_VIA, after a two-byte family field.
 fn parse_gateway(attributes: &[u8]) -> Option<IpAddr> {
     let via = || attribute(attributes, libc::RTA_VIA)?.get(2..);
-    attribute(attributes, libc::RTA_GATEWAY)
-        .or_else(via)
-        .and_then(parse_address)
+    attribute(attributes, libc::RTA_GATEWAY).or_else(via).and_then(parse_address)
 }
 
 pub(super) fn parse_address(octets: &[u8]) -> Option<IpAddr> {
@@ -276,11 +271,7 @@ mod tests {
 
     #[test]
     fn blackhole_reject_and_link_down_routes_are_unusable() {
-        let good = MatchedRoute {
-            prefix: 16,
-            interface: Some(7),
-            gateway: Some(ROUTER.into()),
-        };
+        let good = MatchedRoute { prefix: 16, interface: Some(7), gateway: Some(ROUTER.into()) };
         let cases = [
             (libc::RTN_UNICAST, 0, Some(good)),
             (libc::RTN_LOCAL, 0, Some(good)),
@@ -291,11 +282,7 @@ mod tests {
             (libc::RTN_PROHIBIT, 0, None),
         ];
         for (kind, flags, expected) in cases {
-            assert_eq!(
-                parse_route(&route_reply(kind, flags), 3),
-                Some(expected),
-                "{kind}, {flags:#x}"
-            );
+            assert_eq!(parse_route(&route_reply(kind, flags), 3), Some(expected), "{kind}, {flags:#x}");
         }
         assert_eq!(
             parse_route(&route_reply(libc::RTN_UNICAST, 0), 4),
@@ -318,9 +305,7 @@ mod tests {
             [&length.to_ne_bytes()[..], &[0; 2], &interface, &attributes].concat()
         };
         let far: IpAddr = "fe80::7".parse().expect("an address");
-        let IpAddr::V6(of_ipv6) = far else {
-            panic!("expected an IPv6 address")
-        };
+        let IpAddr::V6(of_ipv6) = far else { panic!("expected an IPv6 address") };
         let via = [&(libc::AF_INET6 as u16).to_ne_bytes()[..], &of_ipv6.octets()].concat();
         let next_hops = [
             next_hop(attribute(libc::RTA_GATEWAY, &ROUTER)),
@@ -331,10 +316,7 @@ mod tests {
         assert_eq!(routers(&several), [ROUTER.into(), far]);
         let hop = |router| Hop { interface: 7, router };
         assert_eq!(hops(&several), [Some(ROUTER.into()), None, Some(far)].map(hop));
-        assert_eq!(
-            routers(&attribute(libc::RTA_GATEWAY, &ROUTER)),
-            [IpAddr::from(ROUTER)]
-        );
+        assert_eq!(routers(&attribute(libc::RTA_GATEWAY, &ROUTER)), [IpAddr::from(ROUTER)]);
         for length in 0..several.len() {
             assert!(routers(&several[..length]).len() <= 2, "{length}");
         }
@@ -357,14 +339,8 @@ mod tests {
             let found = netlink.find_route(from, loopback).expect("answered");
             assert!(found.is_some_and(|found| found.prefix >= 8), "{found:?}");
         }
-        assert_eq!(
-            netlink.find_route(Some(foreign), loopback).expect("answered"),
-            None
-        );
+        assert_eq!(netlink.find_route(Some(foreign), loopback).expect("answered"), None);
         let loopback = std::net::Ipv6Addr::LOCALHOST.into();
-        assert!(
-            netlink.find_route(Some(foreign), loopback).is_ok(),
-            "another family's source is left out"
-        );
+        assert!(netlink.find_route(Some(foreign), loopback).is_ok(), "another family's source is left out");
     }
 }

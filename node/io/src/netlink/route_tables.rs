@@ -35,9 +35,7 @@ impl Netlink {
     /// The netlink request failed or timed out.
     pub fn own_networks(&mut self) -> io::Result<Vec<IpNet>> {
         let mut networks = Vec::new();
-        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| {
-            networks.extend(parse_local_route(route))
-        })?;
+        self.dump_routes(libc::RT_TABLE_LOCAL, 0, |route| networks.extend(parse_local_route(route)))?;
         Ok(networks)
     }
 
@@ -127,9 +125,7 @@ fn parse_local_route(route: &[u8]) -> Option<IpNet> {
     let head = route.get(..ROUTE_HEADER)?;
     let (length, table) = (head[1], head[4]);
     let to = parse_address(attribute(&route[ROUTE_HEADER..], libc::RTA_DST)?)?;
-    (table == libc::RT_TABLE_LOCAL)
-        .then(|| IpNet::new(to, length).ok())
-        .flatten()
+    (table == libc::RT_TABLE_LOCAL).then(|| IpNet::new(to, length).ok()).flatten()
 }
 
 fn parse_holdfast_route(route: &[u8], interface: u32, table: u32) -> Option<(IpNet, u32)> {

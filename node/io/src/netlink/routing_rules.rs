@@ -78,9 +78,7 @@ impl Netlink {
         let rules = self.routing_rules()?;
         // On a host with `[[vrf]]`, the TUN interface and the NICs of the fast path are in the default VRF.
         let has_own_vrfs = rules.iter().any(|rule| rule.is_ours);
-        Ok(rules
-            .iter()
-            .any(|rule| (rule.input.is_some() && !rule.is_ours) || (rule.is_vrf && !has_own_vrfs)))
+        Ok(rules.iter().any(|rule| (rule.input.is_some() && !rule.is_ours) || (rule.is_vrf && !has_own_vrfs)))
     }
 
     /// Returns whether the packets that `user` sends may be routed differently from root's.
@@ -136,15 +134,13 @@ fn parse_rule(message: &[u8]) -> Option<RoutingRule> {
     let (head, attributes) = message.split_at_checked(RULE_HEADER)?;
     let number = |kind| attribute(attributes, kind).and_then(parse_u32).unwrap_or(0);
     let is_inverted = parse_u32(&head[8..])? & INVERTED != 0;
-    [libc::AF_INET, libc::AF_INET6]
-        .contains(&head[0].into())
-        .then(|| RoutingRule {
-            is_ipv6: i32::from(head[0]) == libc::AF_INET6,
-            priority: number(PRIORITY),
-            input: attribute(attributes, INPUT_INTERFACE).map(parse_c_string),
-            needs_mark: number(MARK) != 0 && !is_inverted,
-            is_vrf: attribute(attributes, VRF).is_some(),
-            is_local: head[4] == libc::RT_TABLE_LOCAL,
-            is_ours: attribute(attributes, PROTOCOL) == Some(&[ROUTE_PROTOCOL]),
-        })
+    [libc::AF_INET, libc::AF_INET6].contains(&head[0].into()).then(|| RoutingRule {
+        is_ipv6: i32::from(head[0]) == libc::AF_INET6,
+        priority: number(PRIORITY),
+        input: attribute(attributes, INPUT_INTERFACE).map(parse_c_string),
+        needs_mark: number(MARK) != 0 && !is_inverted,
+        is_vrf: attribute(attributes, VRF).is_some(),
+        is_local: head[4] == libc::RT_TABLE_LOCAL,
+        is_ours: attribute(attributes, PROTOCOL) == Some(&[ROUTE_PROTOCOL]),
+    })
 }

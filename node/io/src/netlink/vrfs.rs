@@ -72,10 +72,7 @@ impl Netlink {
         request.attribute(libc::IFLA_LINK, &tap.index.to_ne_bytes());
         request.attribute(libc::IFLA_MASTER, &master.index.to_ne_bytes());
         let data = attributes(&[(MACVLAN_MODE, PRIVATE.to_ne_bytes().to_vec())]);
-        let info = [
-            (libc::IFLA_INFO_KIND, nul_terminated("macvlan")),
-            (libc::IFLA_INFO_DATA, data),
-        ];
+        let info = [(libc::IFLA_INFO_KIND, nul_terminated("macvlan")), (libc::IFLA_INFO_DATA, data)];
         request.attribute(libc::IFLA_LINKINFO, &attributes(&info));
         self.execute(request)
     }

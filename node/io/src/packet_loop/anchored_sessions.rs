@@ -112,10 +112,7 @@ impl Worker {
 
     fn forward_with_ids(&mut self, index: u32, kind_and_tos: [u8; 2], frame: &[u8]) {
         let ids = self.header_with_ids(index, kind_and_tos);
-        let Some(slot) = self
-            .free_slot()
-            .get_mut(HEADROOM..HEADROOM + UPSTREAM_HEADER + frame.len())
-        else {
+        let Some(slot) = self.free_slot().get_mut(HEADROOM..HEADROOM + UPSTREAM_HEADER + frame.len()) else {
             return self.count_drops_of(index, DropReason::TooBig, 1);
         };
         let (header, rest) = slot.split_at_mut(UPSTREAM_HEADER);
@@ -166,9 +163,7 @@ impl Worker {
             return 0;
         };
         self.apply_table_updates();
-        self.shard
-            .counters
-            .count_drops(DropReason::PassFull, receive.lost());
+        self.shard.counters.count_drops(DropReason::PassFull, receive.lost());
         for at in 0..count {
             for range in receive.get(at).into_iter().flat_map(|message| message.segments) {
                 self.unpack(&mut receive.octets()[range]);
@@ -185,12 +180,10 @@ impl Worker {
             return;
         };
         let (policy, bundles) = (self.shard.settings, &mut self.bundles);
-        let unpacked = members
-            .receiver
-            .receive(self.now, &policy, datagram, |tunnel, packet| {
-                let shard = TunnelId::new(tunnel).map_or(policy.shard, |tunnel| tunnel.shard(policy.shards));
-                bundles[shard].push(tunnel, packet);
-            });
+        let unpacked = members.receiver.receive(self.now, &policy, datagram, |tunnel, packet| {
+            let shard = TunnelId::new(tunnel).map_or(policy.shard, |tunnel| tunnel.shard(policy.shards));
+            bundles[shard].push(tunnel, packet);
+        });
         if members.receiver.take_gap() {
             self.probing.note_inter_node_loss(self.now);
         }
@@ -229,16 +222,10 @@ impl Worker {
     fn handle_bundle(&mut self, bundle: &mut PacketBundle) {
         self.shard.counters.count_passed_in(bundle.packets);
         if self.backlog.is_some() {
-            return self
-                .shard
-                .counters
-                .count_drops(DropReason::Backlog, bundle.packets);
+            return self.shard.counters.count_drops(DropReason::Backlog, bundle.packets);
         }
         if !self.forwards {
-            return self
-                .shard
-                .counters
-                .count_drops(DropReason::Isolated, bundle.packets);
+            return self.shard.counters.count_drops(DropReason::Isolated, bundle.packets);
         }
         let (bytes, mut at) = (&mut bundle.bytes, 0);
         while let Some((_, range)) = bundle::record(bytes, at) {
@@ -274,12 +261,9 @@ impl Worker {
 
     /// Returns the index of the session that a record names, and the record's payload.
     pub(super) fn split_ids<'r>(&mut self, record: &'r [u8]) -> Result<(u32, &'r [u8]), DropReason> {
-        let (&[_, _, a, b, c, d], frame) = record
-            .split_first_chunk::<UPSTREAM_HEADER>()
-            .ok_or(DropReason::Runt)?;
-        let index = self
-            .table
-            .find_session_again(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
+        let (&[_, _, a, b, c, d], frame) =
+            record.split_first_chunk::<UPSTREAM_HEADER>().ok_or(DropReason::Runt)?;
+        let index = self.table.find_session_again(u16::from_be_bytes([a, b]), u16::from_be_bytes([c, d]));
         Ok((index.ok_or(DropReason::UnknownSession)?, frame))
     }
 

@@ -69,9 +69,7 @@ impl Worker {
             neighbour.wake.notify();
             self.shard.counters.count_handed_over(datagrams);
         } else {
-            self.shard
-                .counters
-                .count_drops(DropReason::HandOverFull, datagrams);
+            self.shard.counters.count_drops(DropReason::HandOverFull, datagrams);
         }
     }
 

@@ -44,10 +44,7 @@ impl Worker {
     /// Answers a ping of the node's own address, or a Neighbour Solicitation for it.
     pub(super) fn answer_echo(&mut self, session: u32, request: &[u8]) {
         let shard = self.shard.settings.shard;
-        self.table
-            .session(session)
-            .shared
-            .count_received(shard, request.len());
+        self.table.session(session).shared.count_received(shard, request.len());
         self.shard.counters.count_uplink(1);
         let own = self.table.session(session).gateway();
         let packet = &mut self.free_slot()[HEADROOM..HEADROOM + request.len()];

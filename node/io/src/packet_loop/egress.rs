@@ -41,17 +41,12 @@ impl Worker {
             // IPsec.
             self.apply_table_updates();
             let result = match *message {
-                OutgoingMessage::Control {
-                    tunnel,
-                    local,
-                    peer,
-                    datagram,
-                } => self.send_control(tunnel, local, peer, &datagram),
-                OutgoingMessage::Ppp {
-                    route,
-                    frame,
-                    fresh_until,
-                } => self.send_ppp(&route, &frame, fresh_until),
+                OutgoingMessage::Control { tunnel, local, peer, datagram } => {
+                    self.send_control(tunnel, local, peer, &datagram)
+                }
+                OutgoingMessage::Ppp { route, frame, fresh_until } => {
+                    self.send_ppp(&route, &frame, fresh_until)
+                }
             };
             if let Err(reason) = result {
                 self.shard.counters.count_drop(reason);
@@ -134,11 +129,7 @@ impl Worker {
         {
             return Ok(());
         }
-        let tos = if route.sequencing {
-            SEQUENCED_TOS
-        } else {
-            CONTROL_TOS
-        };
+        let tos = if route.sequencing { SEQUENCED_TOS } else { CONTROL_TOS };
         let egress = self.egress(Some(route.tunnel), (route.local, route.peer), PayloadKind::Data);
         let destination = destination(&self.shard.sockets, route.local, egress, tos)?;
         let mut ns = None;
@@ -255,14 +246,7 @@ impl Worker {
     ) {
         let Some(reserved) = refill else { return };
         let control = &self.shard.inbound[tunnel.shard(self.shard.settings.shards)];
-        if control
-            .try_send(InboundMessage::SequenceLow {
-                tunnel,
-                session,
-                reserved,
-            })
-            .is_err()
-        {
+        if control.try_send(InboundMessage::SequenceLow { tunnel, session, reserved }).is_err() {
             shared.sequence.ask_again();
         }
     }
@@ -281,12 +265,8 @@ impl Worker {
         self.discard_outdated();
         let flushed = self.send.flush(&self.shard.sockets);
         self.shard.counters.count_sent(flushed.sent);
-        self.shard
-            .counters
-            .count_drops(DropReason::OuterTooBig, flushed.too_big);
-        self.shard
-            .counters
-            .count_drops(DropReason::SendFailed, flushed.failed);
+        self.shard.counters.count_drops(DropReason::OuterTooBig, flushed.too_big);
+        self.shard.counters.count_drops(DropReason::SendFailed, flushed.failed);
         self.shard.counters.count_fallbacks(flushed.split_bursts);
     }
 }
@@ -312,12 +292,8 @@ fn destination(
     };
     let candidates = || sockets.iter().enumerate().filter(|(_, socket)| of_family(socket));
     let exact = local.and_then(|local| candidates().find(|(_, socket)| listens(socket, local)));
-    let (socket, _) = exact
-        .or_else(|| candidates().next())
-        .ok_or(DropReason::NoSocket)?;
-    let source = local
-        .map(|local| local.ip())
-        .filter(|source| !source.is_unspecified());
+    let (socket, _) = exact.or_else(|| candidates().next()).ok_or(DropReason::NoSocket)?;
+    let source = local.map(|local| local.ip()).filter(|source| !source.is_unspecified());
     Ok(Destination {
         socket,
         to: peer,
@@ -355,13 +331,8 @@ pub(super) mod tests {
         worker: &mut Worker,
         cluster: &std::sync::Arc<LoopbackCluster>,
     ) {
-        let sockets = sockets::open(cluster.socket(), 1)
-            .expect("the sockets open")
-            .remove(0);
-        worker.inter_node = Some(InterNodeIo::new(
-            (cluster.clone(), sockets),
-            &worker.shard.settings,
-        ));
+        let sockets = sockets::open(cluster.socket(), 1).expect("the sockets open").remove(0);
+        worker.inter_node = Some(InterNodeIo::new((cluster.clone(), sockets), &worker.shard.settings));
     }
 
     /// Creates a worker with a sequenced session that is anchored on another node, and an unsequenced
@@ -388,10 +359,7 @@ pub(super) mod tests {
             .udp(53, 53)
             .write(&mut packet, &[7; 1_400])
             .expect("write to a Vec");
-        worker.table.apply(TableUpdate::RemoveSession(
-            tunnel(4).tunnel,
-            session(4, 11, [0; 4]).session,
-        ));
+        worker.table.apply(TableUpdate::RemoveSession(tunnel(4).tunnel, session(4, 11, [0; 4]).session));
         let mut entry = session(4, 10, [10, 0, 0, 1]);
         (entry.sequencing, entry.shared) = (true, worker.table.session(sequenced).shared.clone());
         worker.table.apply(TableUpdate::Session(entry));
@@ -407,14 +375,8 @@ pub(super) mod tests {
             while worker.receive_from_members(&mut receive) > 0 {}
         }
         let totals = worker.shard.counters.totals();
-        assert_eq!(
-            (totals.passed_on, totals.passed_by_stream, totals.passed_in),
-            (121, 1, 120)
-        );
-        assert_eq!(
-            (totals.dropped(DropReason::PassAstray), totals.downlink),
-            (120, 0)
-        );
+        assert_eq!((totals.passed_on, totals.passed_by_stream, totals.passed_in), (121, 1, 120));
+        assert_eq!((totals.dropped(DropReason::PassAstray), totals.downlink), (120, 0));
     }
 
     /// Receives `count` datagrams on the LAC's socket. Returns the TOS and the first L2TP header byte of
@@ -476,10 +438,7 @@ pub(super) mod tests {
         worker.flush();
         // The last packet belongs to an unsequenced session. Its DSCP is copied to the outer header, but its
         // ECN bits are not.
-        assert_eq!(
-            receive_tos_and_flags(&lac, 4),
-            [(0, 0x09), (0, 0x08), (0, 0x08), (0xb8, 0)]
-        );
+        assert_eq!(receive_tos_and_flags(&lac, 4), [(0, 0x09), (0, 0x08), (0, 0x08), (0xb8, 0)]);
     }
 
     /// The SCCRQ of a site-to-site tunnel is queued right after the table update that adds the tunnel. Its
@@ -520,10 +479,7 @@ pub(super) mod tests {
         let down = packet([192, 0, 2, 9], [10, 0, 0, 1]);
         let up = packet([10, 0, 0, 1], [192, 0, 2, 9]);
         worker.check_for_stall(&mut ReceiveBatch::new());
-        remote
-            .passed
-            .try_send(PacketBundle::with_packet(4, &down))
-            .expect("not full");
+        remote.passed.try_send(PacketBundle::with_packet(4, &down)).expect("not full");
         worker.receive_forwarded();
         nix::unistd::write(core, &down).expect("not full");
         worker.read_tun();
@@ -540,17 +496,12 @@ pub(super) mod tests {
     fn isolated_node_stops_forwarding_at_its_deadline_and_can_resume() {
         let (mut worker, remote, core) = worker();
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
-        worker
-            .table
-            .apply(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
+        worker.table.apply(TableUpdate::Session(session(4, 11, [10, 0, 0, 1])));
         // Each case has the forwarding deadline in milliseconds since boot, and the expected running totals:
         // upstream, downstream, echoes, drops.
-        for (until_ms, expected) in [
-            (u64::MAX, (1, 2, 1, 0)),
-            (1, (1, 2, 1, 4)),
-            (0, (1, 2, 1, 8)),
-            (u64::MAX, (2, 4, 2, 8)),
-        ] {
+        for (until_ms, expected) in
+            [(u64::MAX, (1, 2, 1, 0)), (1, (1, 2, 1, 4)), (0, (1, 2, 1, 8)), (u64::MAX, (2, 4, 2, 8))]
+        {
             worker.shard.forward_until_ms.store(until_ms, Relaxed);
             inject_packet_from_each_source(&mut worker, &remote, &core);
             let totals = worker.shard.counters.totals();

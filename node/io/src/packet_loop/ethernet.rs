@@ -100,15 +100,8 @@ impl Worker {
         if !is_attached {
             self.ethernet.detaches += 1;
             // The next owner may be attached already, and would send queued frames back to the peer.
-            let queued: usize = self
-                .ethernet
-                .queues
-                .iter_mut()
-                .map(|queue| queue.writer.clear())
-                .sum();
-            self.shard
-                .counters
-                .count_drops(DropReason::TrunkDown, queued as u64);
+            let queued: usize = self.ethernet.queues.iter_mut().map(|queue| queue.writer.clear()).sum();
+            self.shard.counters.count_drops(DropReason::TrunkDown, queued as u64);
         } else if ids.0.shard(self.shard.settings.shards) == self.shard.settings.shard {
             self.ethernet.announcements.begin(ids);
         }
@@ -132,11 +125,7 @@ impl Worker {
             .circuits()
             .get(ids)
             .filter(|circuit| circuit.is_attached() && self.now < self.lease)?;
-        let trunk = self
-            .ethernet
-            .trunks
-            .iter()
-            .position(|trunk| trunk.serves(&circuit.entry.attachment))?;
+        let trunk = self.ethernet.trunks.iter().position(|trunk| trunk.serves(&circuit.entry.attachment))?;
         if self.ethernet.queues[trunk].writer.frames() == FRAMES {
             self.flush_trunks();
         }
@@ -161,11 +150,9 @@ impl Worker {
                 _ if clock::since_boot() >= self.lease || is_behind() => {
                     counters.count_drops(DropReason::TrunkDown, queue.writer.clear() as u64)
                 }
-                _ => queue
-                    .writer
-                    .send(trunk.sending_socket(self.shard.settings.shard), |reason| {
-                        counters.count_drop(reason)
-                    }),
+                _ => queue.writer.send(trunk.sending_socket(self.shard.settings.shard), |reason| {
+                    counters.count_drop(reason)
+                }),
             }
         }
     }
@@ -187,9 +174,7 @@ impl Worker {
             self.shard.trunks.unlearned.fetch_add(1, Relaxed);
         }
         writer.push(length);
-        session
-            .shared
-            .count_received(self.shard.settings.shard, frame.len());
+        session.shared.count_received(self.shard.settings.shard, frame.len());
         self.shard.counters.count_uplink(1);
         Ok(())
     }
@@ -214,19 +199,11 @@ impl Worker {
             (0..count).for_each(|at| self.handle_trunk_frame(trunk, &mut reader, at));
             self.end_fragmenting();
             let total = reader.dropped(count - 1);
-            let before = self.ethernet.queues[trunk]
-                .dropped
-                .replace(total)
-                .unwrap_or(total);
-            self.shard
-                .counters
-                .count_drops(DropReason::TrunkFull, total.wrapping_sub(before).into());
+            let before = self.ethernet.queues[trunk].dropped.replace(total).unwrap_or(total);
+            self.shard.counters.count_drops(DropReason::TrunkFull, total.wrapping_sub(before).into());
         }
         self.ethernet.reader = Some(reader);
-        if received
-            .as_ref()
-            .is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL))
-        {
+        if received.as_ref().is_err_and(|error| error.raw_os_error() == Some(libc::EINVAL)) {
             self.shard.counters.count_drop(DropReason::TrunkOffload);
         }
         // A short batch does not mean that the socket is empty: it also ends at a frame whose offload type
@@ -236,10 +213,7 @@ impl Worker {
 
     fn handle_trunk_frame(&mut self, trunk: usize, reader: &mut FrameBatchReader, at: usize) {
         let (tag, circuits) = (reader.tag(at), self.table.circuits());
-        let (fresh_for, trunk) = (
-            self.ethernet.queues[trunk].fresh_for,
-            &self.ethernet.trunks[trunk],
-        );
+        let (fresh_for, trunk) = (self.ethernet.queues[trunk].fresh_for, &self.ethernet.trunks[trunk]);
         // Most frames on a trunk are for other nodes or other VLANs, so ignored frames are not counted as
         // drops.
         let Some(ids) = circuits.on_trunk(&trunk.name, tag) else {
@@ -275,26 +249,18 @@ impl Worker {
         tag: Option<Tag>,
     ) -> Result<(), DropReason> {
         let encapsulation = self.table.encapsulation(self.table.session(index));
-        let wire = *encapsulation
-            .pseudowire()
-            .filter(|wire| wire.is_active)
-            .ok_or(DropReason::CircuitDown)?;
+        let wire =
+            *encapsulation.pseudowire().filter(|wire| wire.is_active).ok_or(DropReason::CircuitDown)?;
         let head = wire.send.header_len(wire.transport);
         let tunnel = self.table.tunnel_of(self.table.session(index));
         let (mut destination, path_mtu) = (self.destination_of(tunnel, 0)?, tunnel.shared.path_mtu());
         // IPv4 needs no fragment size, because routers fragment further where necessary.
         self.begin_fragmenting(
             destination.socket,
-            if tunnel.peer.is_ipv6() {
-                path_mtu
-            } else {
-                inner_mtu::UNLIMITED
-            },
+            if tunnel.peer.is_ipv6() { path_mtu } else { inner_mtu::UNLIMITED },
         );
         let slot = &mut self.free_slot()[..crate::MAX_DATAGRAM];
-        let length = received
-            .write(number, tag, &mut slot[head..])
-            .ok_or(DropReason::TooBig)?;
+        let length = received.write(number, tag, &mut slot[head..]).ok_or(DropReason::TooBig)?;
         let session = self.table.session(index);
         let tunnel = self.table.tunnel_of(session);
         destination.exceeds_path = inner_mtu::outer_headers(&tunnel.peer) + head + length > path_mtu.into();
@@ -304,25 +270,13 @@ impl Worker {
         {
             return Err(DropReason::RateDown);
         }
-        let sequence = wire
-            .send
-            .sequencing
-            .then(|| self.next_sequence_number(index))
-            .transpose()?;
-        wire.send.write(
-            wire.transport,
-            wire.peer_id,
-            sequence,
-            &mut self.send.slot()[..head],
-        );
+        let sequence = wire.send.sequencing.then(|| self.next_sequence_number(index)).transpose()?;
+        wire.send.write(wire.transport, wire.peer_id, sequence, &mut self.send.slot()[..head]);
         if destination.exceeds_path {
             self.shard.trunks.fragmented.fetch_add(1, Relaxed);
         }
         self.send.push(&destination, 0..head + length, true);
-        self.table
-            .session(index)
-            .shared
-            .count_sent(self.shard.settings.shard, length);
+        self.table.session(index).shared.count_sent(self.shard.settings.shard, length);
         self.shard.counters.count_downlink();
         Ok(())
     }
@@ -341,12 +295,7 @@ impl Worker {
     /// Enables outer IP fragmentation on a socket (V-45), because Ethernet cannot make a sender use smaller
     /// frames. PPP sessions never use outer fragmentation.
     fn begin_fragmenting(&mut self, socket: usize, size: u16) {
-        match self
-            .ethernet
-            .fragmenting
-            .iter()
-            .find(|(known, _)| *known == socket)
-        {
+        match self.ethernet.fragmenting.iter().find(|(known, _)| *known == socket) {
             Some((_, known)) if *known == size => return,
             Some(_) => self.end_fragmenting(),
             None => {}
@@ -359,9 +308,7 @@ impl Worker {
         self.flush();
         // Discard oversized datagrams here, because the path MTU handling would parse them as PPP.
         let too_big = self.send.take_too_big().len();
-        self.shard
-            .counters
-            .count_drops(DropReason::OuterTooBig, too_big as u64);
+        self.shard.counters.count_drops(DropReason::OuterTooBig, too_big as u64);
         for (socket, _) in self.ethernet.fragmenting.drain(..) {
             self.shard.sockets[socket].set_fragmenting(None);
         }

@@ -31,9 +31,7 @@ impl Worker {
             return false;
         }
         self.count_drops_of(session, DropReason::Filter, 1);
-        let own = self
-            .errors
-            .source_for_session(self.now, &self.table, session, view.source);
+        let own = self.errors.source_for_session(self.now, &self.table, session, view.source);
         let mut answer = [0; MAX_ANSWER];
         if let Some(length) = denied.answer(&view, packet, own, &mut answer) {
             self.free_slot()[HEADROOM..HEADROOM + length].copy_from_slice(&answer[..length]);
@@ -102,10 +100,7 @@ mod tests {
         let totals = worker.shard.counters.totals();
         assert_eq!((totals.uplink, totals.dropped(DropReason::Filter)), (1, 1));
         let answer = received(&lac).expect("an answer");
-        assert_eq!(
-            (answer[9], &answer[16..20], &answer[20..22]),
-            (1, &SUBSCRIBER[..], &[3, 13][..])
-        );
+        assert_eq!((answer[9], &answer[16..20], &answer[20..22]), (1, &SUBSCRIBER[..], &[3, 13][..]));
     }
 
     #[test]

@@ -67,19 +67,15 @@ impl Worker {
         let Some(mut ring) = self.fast_ring.take() else {
             return;
         };
-        ring.read(self.now, RING_PACKETS_PER_ROUND, |vrf, packet| {
-            self.handle_ring_packet(vrf, packet)
-        });
+        ring.read(self.now, RING_PACKETS_PER_ROUND, |vrf, packet| self.handle_ring_packet(vrf, packet));
         self.fast_ring = Some(ring);
     }
 
     /// Most of these packets must wait, so they are copied straight to their queue.
     pub(super) fn handle_ring_packet(&mut self, vrf: VrfId, packet: &[u8]) {
-        let ordinary = downlink::route_in(&self.table, vrf, packet)
-            .ok()
-            .filter(|(session, view)| {
-                self.forwards && !self.tracer.is_on() && self.can_send_directly(*session, view.length)
-            });
+        let ordinary = downlink::route_in(&self.table, vrf, packet).ok().filter(|(session, view)| {
+            self.forwards && !self.tracer.is_on() && self.can_send_directly(*session, view.length)
+        });
         let Some((session, view)) = ordinary else {
             self.copy_to_read_buffer(packet);
             return self.handle_downstream_packet(vrf, &VnetHeader::default(), packet.len());
@@ -124,9 +120,7 @@ impl Worker {
             GsoType::Whole => Ok(None),
             _ => GsoSplitLayout::new(header, packet)
                 .and_then(|split| {
-                    (split.largest() <= MAX_DATAGRAM)
-                        .then_some(split)
-                        .ok_or(DropReason::MalformedIp)
+                    (split.largest() <= MAX_DATAGRAM).then_some(split).ok_or(DropReason::MalformedIp)
                 })
                 .map(Some),
         };
@@ -140,8 +134,7 @@ impl Worker {
             downlink::route_in(table, vrf, packet).and_then(|(session, view)| {
                 if self.tracer.is_on() {
                     let packet = &packet[..view.length];
-                    self.tracer
-                        .note_downlink(self.now, (table, session), (header, split.as_ref()), packet);
+                    self.tracer.note_downlink(self.now, (table, session), (header, split.as_ref()), packet);
                 }
                 downlink::apply_filters(table, session, &view, packet, packets).inspect_err(|reason| {
                     let shared = &table.session(session).shared;
@@ -151,12 +144,9 @@ impl Worker {
                     return Ok((session, view));
                 }
                 let packet = &packet[..view.length];
-                let line = table
-                    .line_of_flow(self.now, session, packet, &view)
-                    .unwrap_or(session);
+                let line = table.line_of_flow(self.now, session, packet, &view).unwrap_or(session);
                 if self.tracer.is_on() && self.tracer.ids_if_traced(table, session).is_none() {
-                    self.tracer
-                        .note_downlink(self.now, (table, line), (header, split.as_ref()), packet);
+                    self.tracer.note_downlink(self.now, (table, line), (header, split.as_ref()), packet);
                 }
                 Ok((line, view))
             })
@@ -273,17 +263,9 @@ pub(super) mod tests {
     /// on its TUN queue.
     pub(in crate::packet_loop) fn worker_with_offload() -> (Worker, OwnedFd) {
         let (mut worker, _, _) = worker();
-        let (tun, core) = socketpair(
-            AddressFamily::Unix,
-            SockType::Datagram,
-            None,
-            SockFlag::SOCK_NONBLOCK,
-        )
-        .expect("a pair");
-        let offload = EnabledOffloads {
-            header: true,
-            ..EnabledOffloads::default()
-        };
+        let (tun, core) = socketpair(AddressFamily::Unix, SockType::Datagram, None, SockFlag::SOCK_NONBLOCK)
+            .expect("a pair");
+        let offload = EnabledOffloads { header: true, ..EnabledOffloads::default() };
         worker.shard.tun = Some(TunQueue::new(tun, offload));
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
         for (id, last, open) in [(11, 1, true), (12, 2, false)] {
@@ -324,9 +306,7 @@ pub(super) mod tests {
         };
         let (header, packet) = udp_gso_packet(1);
         assert_eq!(read(&mut worker, header, &packet).downlink, 7);
-        let sent = worker
-            .table
-            .session(worker.table.find_session(4, 11).expect("it exists"));
+        let sent = worker.table.session(worker.table.find_session(4, 11).expect("it exists"));
         let sent = sent.shared.totals();
         assert_eq!((sent.sent_packets, sent.sent_octets), (7, 7 * 28 + 650));
 
@@ -342,16 +322,9 @@ pub(super) mod tests {
         worker.forwards = true;
         let no_size = VnetHeader { segment: 0, ..header };
         read(&mut worker, no_size, &packet);
-        let outside = VnetHeader {
-            kind: GsoType::Whole,
-            checksum_start: 5000,
-            ..header
-        };
+        let outside = VnetHeader { kind: GsoType::Whole, checksum_start: 5000, ..header };
         read(&mut worker, outside, &packet);
-        let too_large = VnetHeader {
-            segment: 60_000,
-            ..header
-        };
+        let too_large = VnetHeader { segment: 60_000, ..header };
         let (_, mut jumbo) = udp_gso_packet(1);
         jumbo.resize(20_000, 0);
         jumbo[2..4].copy_from_slice(&20_000u16.to_be_bytes());
@@ -402,8 +375,7 @@ pub(super) mod tests {
     fn sequenced_packets_with_different_tos_stay_in_order() {
         let (mut worker, core) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-        lac.set_read_timeout(Some(Duration::from_secs(5)))
-            .expect("a timeout");
+        lac.set_read_timeout(Some(Duration::from_secs(5))).expect("a timeout");
         let mut tunnel = tunnel(4);
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
@@ -433,15 +405,11 @@ pub(super) mod tests {
     /// ends of their TUN queues and the LAC's socket.
     fn two_shards() -> ([Worker; 2], [OwnedFd; 2], UdpSocket) {
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-        lac.set_read_timeout(Some(Duration::from_secs(5)))
-            .expect("a timeout");
+        lac.set_read_timeout(Some(Duration::from_secs(5))).expect("a timeout");
         let shared = Arc::new(SharedSessionState::new(2, SendSequence::new(0, 4096)));
         let ((first, first_core), (second, second_core)) = (worker_with_offload(), worker_with_offload());
         let mut workers = [first, second];
-        let remotes: Vec<_> = workers
-            .iter()
-            .map(|worker| worker.shard.shards[0].clone())
-            .collect();
+        let remotes: Vec<_> = workers.iter().map(|worker| worker.shard.shards[0].clone()).collect();
         for (at, worker) in workers.iter_mut().enumerate() {
             (worker.shard.settings.shard, worker.shard.settings.shards) = (at, 2);
             worker.shard.shards = remotes.clone();

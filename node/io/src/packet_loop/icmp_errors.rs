@@ -63,9 +63,8 @@ impl IcmpErrorGenerator {
         }
         let second = now.as_secs();
         let known = self.own6.filter(|(cached_at, _)| *cached_at == second);
-        let (_, own) = *self
-            .own6
-            .insert(known.unwrap_or_else(|| (second, icmp_source::source_address_for(to))));
+        let (_, own) =
+            *self.own6.insert(known.unwrap_or_else(|| (second, icmp_source::source_address_for(to))));
         own
     }
 
@@ -117,13 +116,7 @@ impl Worker {
             return self.shard.counters.count_icmp_error_withheld();
         }
         let from = self.errors.source_for_core(vrf, view.source);
-        let length = icmp::error(
-            packet,
-            &view,
-            IcmpErrorKind::Unreachable,
-            from,
-            &mut self.errors.out,
-        );
+        let length = icmp::error(packet, &view, IcmpErrorKind::Unreachable, from, &mut self.errors.out);
         self.write_error(vrf, length);
     }
 
@@ -147,9 +140,7 @@ impl Worker {
         if !self.errors.foreign_source.take(self.now, PER_SECOND) {
             return self.shard.counters.count_icmp_error_withheld();
         }
-        let from = self
-            .errors
-            .source_for_session(self.now, &self.table, session, view.source);
+        let from = self.errors.source_for_session(self.now, &self.table, session, view.source);
         let Some(length) = icmp::error(packet, &view, error, from, &mut self.errors.out) else {
             return;
         };
@@ -193,11 +184,7 @@ mod tests {
         let (mut worker, core) = worker_with_offload();
         let called = IpAddr::from([10, 0, 0, 9]);
         assert_eq!(icmp_reply_for(&mut worker, &core, 9), Some((3, 1, called)));
-        assert_eq!(
-            icmp_reply_for(&mut worker, &core, 2),
-            None,
-            "the session is not open"
-        );
+        assert_eq!(icmp_reply_for(&mut worker, &core, 2), None, "the session is not open");
         worker.errors.accepted = AcceptedSources::Device;
         let own = worker.errors.own.into();
         assert_eq!(icmp_reply_for(&mut worker, &core, 9), Some((3, 1, own)));
@@ -211,11 +198,7 @@ mod tests {
         worker.now = Duration::from_secs(7);
         for (until_ms, replied) in [(0, false), (7000, false), (7001, true)] {
             worker.shard.synced_until_ms.store(until_ms, Relaxed);
-            assert_eq!(
-                icmp_reply_for(&mut worker, &core, 9).is_some(),
-                replied,
-                "{until_ms}"
-            );
+            assert_eq!(icmp_reply_for(&mut worker, &core, 9).is_some(), replied, "{until_ms}");
         }
     }
 
@@ -234,10 +217,7 @@ mod tests {
         worker.free_slot()[HEADROOM..HEADROOM + packet.len()].copy_from_slice(&packet);
         let view = IpHeaderView::parse(&packet).expect("well formed");
         worker.send_icmp_too_big(VrfId::DEFAULT, view, 100);
-        assert_eq!(
-            worker.shard.counters.totals().icmp_errors,
-            u64::from(PER_SECOND) + 1
-        );
+        assert_eq!(worker.shard.counters.totals().icmp_errors, u64::from(PER_SECOND) + 1);
     }
 
     /// A host behind the CPE still uses an old prefix, and the CPE pings its gateway.

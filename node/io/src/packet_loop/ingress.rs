@@ -29,9 +29,7 @@ impl Worker {
     /// Handles one batch from a socket, and returns the number of its messages.
     pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
         let control = &self.shard.inbound[self.shard.settings.shard];
-        let is_control_busy = self
-            .socket_pause
-            .begin_batch(control.max_capacity() - control.capacity());
+        let is_control_busy = self.socket_pause.begin_batch(control.max_capacity() - control.capacity());
         if std::mem::take(&mut self.slept) && !is_control_busy {
             receive.limit_next_to_one();
         }
@@ -44,9 +42,7 @@ impl Worker {
             }
         };
         self.apply_table_updates();
-        self.shard
-            .counters
-            .count_drops(DropReason::SocketFull, receive.lost());
+        self.shard.counters.count_drops(DropReason::SocketFull, receive.lost());
         if receive.lost() > 0 {
             self.probing.note_overflow(self.now);
         }
@@ -58,20 +54,14 @@ impl Worker {
                 continue;
             };
             datagrams += message.segments.datagrams();
-            self.shard
-                .counters
-                .count_received(message.segments.datagrams() as u64);
+            self.shard.counters.count_received(message.segments.datagrams() as u64);
             if message.truncated {
-                self.shard
-                    .counters
-                    .count_drops(DropReason::Truncated, message.segments.datagrams() as u64);
+                self.shard.counters.count_drops(DropReason::Truncated, message.segments.datagrams() as u64);
                 continue;
             }
             // Port 0 represents IP protocol 115, so a UDP datagram from port 0 is invalid.
             if header::transport(&message.from) != header::transport(&listen) {
-                self.shard
-                    .counters
-                    .count_drops(DropReason::Spoof, message.segments.datagrams() as u64);
+                self.shard.counters.count_drops(DropReason::Spoof, message.segments.datagrams() as u64);
                 continue;
             }
             let (to, ipsec) = (message.to.unwrap_or(listen.ip()), self.table.ipsec());
@@ -120,13 +110,7 @@ impl Worker {
     #[cfg(test)]
     pub(super) fn handle_datagram(&mut self, octets: &mut [u8], from: SocketAddr, to: SocketAddr) {
         let segment = octets.len().max(1);
-        let origin = ReceiveMetadata {
-            from,
-            to,
-            segment,
-            tos: 0,
-            via: IpsecPath::Plain,
-        };
+        let origin = ReceiveMetadata { from, to, segment, tos: 0, via: IpsecPath::Plain };
         self.handle_message(origin, Segments::new(0..octets.len(), segment), octets);
         self.write_coalesced(octets);
     }
@@ -178,9 +162,7 @@ impl Worker {
             self.shard.counters.count_drop(DropReason::Truncated);
             return None;
         }
-        let ReceiveMetadata {
-            from, to, tos, via, ..
-        } = origin;
+        let ReceiveMetadata { from, to, tos, via, .. } = origin;
         let (policy, now_ms) = (&self.shard.settings, self.now.as_millis() as u64);
         let has_static = self.table.circuits().has_static();
         let action = match has_static
@@ -202,12 +184,7 @@ impl Worker {
         match action {
             UplinkAction::Control { tunnel, end } => {
                 let datagram = octets[header::control_start(header::transport(&from))..end].to_vec();
-                if self.send_to_control_plane(InboundMessage::Control {
-                    from,
-                    to,
-                    tunnel,
-                    datagram,
-                }) {
+                if self.send_to_control_plane(InboundMessage::Control { from, to, tunnel, datagram }) {
                     self.shard.counters.count_control();
                     self.socket_pause.note_control();
                 }
@@ -256,9 +233,7 @@ impl Worker {
                 let bytes = &octets[packet.clone()];
                 if self.apply_upstream_filters(session, bytes) && self.shape_upstream(session, bytes) {
                     let entry = self.table.session(session);
-                    entry
-                        .shared
-                        .count_received(self.shard.settings.shard, bytes.len());
+                    entry.shared.count_received(self.shard.settings.shard, bytes.len());
                     if entry.vrf.is_default() {
                         return Some(packet);
                     }
@@ -269,36 +244,21 @@ impl Worker {
                 self.forward_mppe_to_owner(session, &octets[frame], tos)
             }
             UplinkAction::Ethernet { session, frame } => self.handle_peer_frame(session, &octets[frame]),
-            UplinkAction::Ppp {
-                tunnel,
-                session,
-                frame,
-            } => {
+            UplinkAction::Ppp { tunnel, session, frame } => {
                 if !self.handle_probe_reply((tunnel, session), &octets[frame.clone()]) {
                     return None;
                 }
                 let frame = octets[frame].to_vec();
-                if self.send_to_control_plane(InboundMessage::Ppp {
-                    tunnel,
-                    session,
-                    frame,
-                }) {
+                if self.send_to_control_plane(InboundMessage::Ppp { tunnel, session, frame }) {
                     self.shard.counters.count_ppp();
                     self.socket_pause.note_control();
                 }
             }
-            UplinkAction::Early {
-                tunnel,
-                session,
-                frame,
-            } => self.report_early_frame(tunnel, session, &octets[frame]),
+            UplinkAction::Early { tunnel, session, frame } => {
+                self.report_early_frame(tunnel, session, &octets[frame])
+            }
             UplinkAction::Echo { session, packet } => {
-                if self.police(
-                    session,
-                    Direction::Up,
-                    packet.len(),
-                    Some(QueueBypassReason::Small),
-                ) {
+                if self.police(session, Direction::Up, packet.len(), Some(QueueBypassReason::Small)) {
                     self.answer_echo(session, &octets[packet]);
                 } else {
                     self.count_drops_of(session, DropReason::RateUp, 1);
@@ -360,11 +320,7 @@ impl Worker {
             return self.shard.counters.count_drop(DropReason::UnknownSession);
         }
         let frame = frame.to_vec();
-        if self.send_to_control_plane(InboundMessage::Ppp {
-            tunnel,
-            session,
-            frame,
-        }) {
+        if self.send_to_control_plane(InboundMessage::Ppp { tunnel, session, frame }) {
             self.shard.counters.count_ppp();
         }
     }
@@ -391,10 +347,7 @@ impl Worker {
     /// Writes one packet to the TUN device. Returns false if there is no device or the kernel's queue is
     /// full.
     pub(super) fn write_tun(&self, packet: &[u8]) -> bool {
-        self.shard
-            .tun
-            .as_ref()
-            .is_some_and(|tun| tun.write(packet).is_ok())
+        self.shard.tun.as_ref().is_some_and(|tun| tun.write(packet).is_ok())
     }
 }
 

@@ -122,11 +122,7 @@ impl Worker {
         let (probing, second) = (&mut self.probing, Duration::from_secs(1));
         if self.now >= probing.active_at + 2 * second && self.now >= probing.checked_at + second {
             probing.checked_at = self.now;
-            if self
-                .table
-                .tunnels()
-                .all(|tunnel| tunnel.shared.plan().interval_s == 0)
-            {
+            if self.table.tunnels().all(|tunnel| tunnel.shared.plan().interval_s == 0) {
                 probing.schedule.skip_second(self.now);
             }
         }
@@ -134,21 +130,14 @@ impl Worker {
 
     /// Visits the lines of one round, and returns the probes that they need.
     fn visit_lines(&mut self, began: Duration) -> [Option<DueProbe>; VISITS_PER_ROUND] {
-        let (table, is_uncertain) = (
-            &self.table,
-            !self.forwards || self.now < self.probing.local_loss_until,
-        );
-        let lines = self
-            .probing
-            .schedule
-            .next_due::<VISITS_PER_ROUND>(self.now)
-            .map(|it| {
-                let (ids, line) = it?;
-                if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
-                    return None;
-                }
-                Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
-            });
+        let (table, is_uncertain) = (&self.table, !self.forwards || self.now < self.probing.local_loss_until);
+        let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(self.now).map(|it| {
+            let (ids, line) = it?;
+            if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
+                return None;
+            }
+            Some((ids, line, table.find_session(ids.0.get(), ids.1.get())?))
+        });
         // Prefetch the lines, which drop out of the CPU cache within a second. The cache misses overlap in
         // this loop, but would be serialized between atomic updates.
         for (_, _, index) in lines.iter().flatten() {
@@ -167,11 +156,7 @@ impl Worker {
             if ignore_loss {
                 line.exclude_probes_from_loss();
             }
-            let is_ours = if session.sequencing {
-                shared.sequence.is_here()
-            } else {
-                plan.is_prober
-            };
+            let is_ours = if session.sequencing { shared.sequence.is_here() } else { plan.is_prober };
             let is_due =
                 line.visit(plan, &shared.meter) && self.forwards && is_ours && shared.onward().is_none();
             let (id, node) = (is_due.then(|| line.send(began))?, plan.node);
@@ -187,9 +172,7 @@ impl Worker {
     fn send_probe(&mut self, DueProbe { ids, index, id, node }: DueProbe) -> Option<()> {
         let session = self.table.session(index);
         let encapsulation = Some(self.table.encapsulation(session)).filter(|it| it.is_active())?;
-        let destination = self
-            .destination_of(self.table.tunnel_of(session), PROBE_TOS)
-            .ok()?;
+        let destination = self.destination_of(self.table.tunnel_of(session), PROBE_TOS).ok()?;
         let mut ns = None;
         if session.sequencing {
             let drawn = session.shared.sequence.draw();
@@ -200,8 +183,7 @@ impl Worker {
         let slot = self.free_slot();
         slot[HEADROOM..][..FRAME_BYTES].copy_from_slice(&frame);
         let start = encapsulation.write(slot, HEADROOM, ns);
-        self.send
-            .push(&destination, start..HEADROOM + FRAME_BYTES, ns.is_some());
+        self.send.push(&destination, start..HEADROOM + FRAME_BYTES, ns.is_some());
         self.shard.counters.count_probe();
         Some(())
     }
@@ -252,9 +234,7 @@ impl Worker {
             let end = clock::since_boot();
             let time =
                 end.saturating_sub(std::mem::replace(&mut self.probing.charged_until, end).max(self.now));
-            self.shard
-                .counters
-                .count_probing(time * replies / replies.max(datagrams as u32));
+            self.shard.counters.count_probing(time * replies / replies.max(datagrams as u32));
         }
     }
 

@@ -15,11 +15,8 @@ use super::Worker;
 
 /// Delays between the rounds of announcements. Several rounds are needed because a frame can be lost, and the
 /// hosts that the former owner learned last can be reported late.
-const PAUSES: [Duration; 3] = [
-    Duration::from_millis(100),
-    Duration::from_millis(400),
-    Duration::from_secs(2),
-];
+const PAUSES: [Duration; 3] =
+    [Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(2)];
 
 /// A thread sends at most [`PER_STEP`] announcements in this time.
 const STEP: Duration = Duration::from_millis(1);
@@ -47,15 +44,12 @@ struct AnnouncementCursor {
 impl PendingMacAnnouncements {
     pub(super) fn begin(&mut self, ids: SessionIds) {
         let (round, position) = (0, 0);
-        self.due
-            .insert((Duration::ZERO, AnnouncementCursor { ids, round, position }));
+        self.due.insert((Duration::ZERO, AnnouncementCursor { ids, round, position }));
     }
 
     /// How long the thread may sleep.
     pub(super) fn wait(&self, now: Duration) -> Duration {
-        self.due
-            .first()
-            .map_or(Duration::MAX, |(due, _)| due.saturating_sub(now).max(STEP))
+        self.due.first().map_or(Duration::MAX, |(due, _)| due.saturating_sub(now).max(STEP))
     }
 
     fn pop_due(&mut self, now: Duration) -> Option<(Duration, AnnouncementCursor)> {
@@ -85,21 +79,13 @@ impl Worker {
         due: Duration,
         progress: AnnouncementCursor,
     ) -> Option<(Duration, AnnouncementCursor)> {
-        let circuit = self
-            .table
-            .circuits()
-            .get(progress.ids)
-            .filter(|circuit| circuit.is_attached())?;
+        let circuit = self.table.circuits().get(progress.ids).filter(|circuit| circuit.is_attached())?;
         let vlan = circuit.entry.attachment.vlan;
         let Some((position, host)) = circuit.entry.stations.from(progress.position).next() else {
             let (round, position) = (progress.round + 1, 0);
             return Some((
                 self.now + *PAUSES.get(progress.round)?,
-                AnnouncementCursor {
-                    round,
-                    position,
-                    ..progress
-                },
+                AnnouncementCursor { round, position, ..progress },
             ));
         };
         let Some(trunk) = self.usable_trunk(progress.ids) else {

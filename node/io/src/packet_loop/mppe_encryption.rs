@@ -46,14 +46,8 @@ impl Worker {
 
     /// Empties the send batch if it has encrypted packets that a stall has made too old.
     pub(super) fn discard_outdated(&mut self) {
-        if self
-            .encrypted_until
-            .take()
-            .is_some_and(|until| clock::since_boot() >= until)
-        {
-            self.shard
-                .counters
-                .count_drops(DropReason::Backlog, self.send.discard());
+        if self.encrypted_until.take().is_some_and(|until| clock::since_boot() >= until) {
+            self.shard.counters.count_drops(DropReason::Backlog, self.send.discard());
         }
     }
 
@@ -126,8 +120,7 @@ impl Worker {
         let (policy, slot) = (&self.shard.settings, self.send.slot());
         let start = downlink::encapsulate_encrypted(&mut self.table, index, policy, slot, length, ns);
         let start = start.ok_or(DropReason::NoKey)?;
-        self.send
-            .push(&destination, start..HEADROOM + length, ns.is_some());
+        self.send.push(&destination, start..HEADROOM + length, ns.is_some());
         self.encrypted_until = self.encrypted_until.or(Some(self.keys_until()));
         self.shard.counters.count_downlink();
         Ok(())
@@ -157,10 +150,7 @@ impl Worker {
     /// Notifies the session's actor if more keys are needed or the receive position should be stored. A lost
     /// request is repeated.
     pub(super) fn request_checkpoint(&mut self, index: u32) {
-        let request = self
-            .table
-            .cipher(index)
-            .and_then(|cipher| cipher.poll_request(self.now));
+        let request = self.table.cipher(index).and_then(|cipher| cipher.poll_request(self.now));
         let Some(request) = request else { return };
         let session = self.table.session(index);
         self.send_to_control_plane(InboundMessage::Mppe {
@@ -185,16 +175,11 @@ mod tests {
     fn former_owner_sends_no_mppe_packets() {
         let (mut worker, _, _) = worker();
         worker.table.apply(TableUpdate::Tunnel(tunnel(4)));
-        worker
-            .table
-            .apply(TableUpdate::Anchor(tunnel(4).tunnel.group(), true));
+        worker.table.apply(TableUpdate::Anchor(tunnel(4).tunnel.group(), true));
         let (mut entry, mut send) = (session(4, 10, [10, 0, 0, 1]), KeyChain::new(&[7; 16]));
         for reserved in [0, 64] {
             send.advance_to(reserved);
-            entry.mppe = Some(Box::new(KeyCheckpoint {
-                send,
-                receive: KeyChain::new(&[8; 16]),
-            }));
+            entry.mppe = Some(Box::new(KeyCheckpoint { send, receive: KeyChain::new(&[8; 16]) }));
             worker.table.apply(TableUpdate::Session(entry.clone()));
         }
         worker.shapers.down.prepare();
@@ -215,15 +200,7 @@ mod tests {
             (totals.downlink, totals.dropped(DropReason::Backlog))
         };
         assert_eq!(deliver(Duration::ZERO, Duration::MAX), (1, 0));
-        assert_eq!(
-            deliver(Duration::ZERO, Duration::ZERO),
-            (2, 1),
-            "the thread stalls before it sends"
-        );
-        assert_eq!(
-            deliver(LEASE_GRACE, Duration::ZERO),
-            (2, 1),
-            "the packet waits for a lease"
-        );
+        assert_eq!(deliver(Duration::ZERO, Duration::ZERO), (2, 1), "the thread stalls before it sends");
+        assert_eq!(deliver(LEASE_GRACE, Duration::ZERO), (2, 1), "the packet waits for a lease");
     }
 }

@@ -93,9 +93,8 @@ fn with_session(worker: &mut Worker, lac: &UdpSocket, change: impl Fn(&mut Sessi
     (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
     worker.table.apply(TableUpdate::Tunnel(tunnel));
     let mut entry = session(4, 11, [10, 0, 0, 1]);
-    entry.routes = ["2020::/16", "2001:db8:0:2::/64"]
-        .map(|prefix| prefix.parse().expect("a prefix"))
-        .to_vec();
+    entry.routes =
+        ["2020::/16", "2001:db8:0:2::/64"].map(|prefix| prefix.parse().expect("a prefix")).to_vec();
     entry.shared = Arc::new(SharedSessionState::new(1, SendSequence::new(0, 4096)));
     change(&mut entry);
     worker.table.apply(TableUpdate::Session(entry));
@@ -105,17 +104,8 @@ fn with_session(worker: &mut Worker, lac: &UdpSocket, change: impl Fn(&mut Sessi
 fn totals(worker: &Worker) -> (SessionTotals, u64, u64, Vec<u64>) {
     let index = worker.table.find_session(4, 11).expect("it exists");
     let shard = worker.shard.counters.totals();
-    assert_eq!(
-        shard.dropped(DropReason::TunRefused),
-        0,
-        "the test's TUN has room"
-    );
-    (
-        worker.table.session(index).shared.totals(),
-        shard.uplink,
-        shard.downlink,
-        shard.drops,
-    )
+    assert_eq!(shard.dropped(DropReason::TunRefused), 0, "the test's TUN has room");
+    (worker.table.session(index).shared.totals(), shard.uplink, shard.downlink, shard.drops)
 }
 
 /// Simulates GRO. Returns the concatenated datagrams, and the range and segment size of each message. Only
@@ -183,13 +173,7 @@ fn assert_upstream_parity(steps: &[(PacketSpec, Option<Anomaly>)]) {
     with_session(&mut offloaded, &lac, |_| {});
     let (mut octets, messages) = simulate_gro(&datagrams);
     for (range, segment) in messages {
-        let origin = ReceiveMetadata {
-            via: Default::default(),
-            from,
-            to,
-            segment,
-            tos: 0,
-        };
+        let origin = ReceiveMetadata { via: Default::default(), from, to, segment, tos: 0 };
         offloaded.handle_message(origin, Segments::new(range, segment), &mut octets);
     }
     offloaded.write_coalesced(&mut octets);
@@ -250,12 +234,7 @@ fn run_downstream(
         let numbered = datagram[0] & 0x08 != 0;
         datagram[if numbered { 13 } else { 9 }] == 0x21
     });
-    DownstreamResult {
-        of_v4,
-        of_v6,
-        back,
-        totals: totals(&worker),
-    }
+    DownstreamResult { of_v4, of_v6, back, totals: totals(&worker) }
 }
 
 #[derive(Debug, PartialEq)]

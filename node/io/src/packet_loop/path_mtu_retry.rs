@@ -40,8 +40,7 @@ impl Worker {
             .flat_map(|first| self.table.bond_lines(first, view.destination))
             .find(|line| {
                 let entry = self.table.session(*line);
-                self.destination_of(self.table.tunnel_of(entry), 0)
-                    .is_ok_and(|peer| peer.to == to)
+                self.destination_of(self.table.tunnel_of(entry), 0).is_ok_and(|peer| peer.to == to)
                     && is_addressed_to(datagram, &self.table.encapsulation(entry))
             })?;
         if view.length <= usize::from(self.table.session(session).mtu) {
@@ -117,10 +116,7 @@ mod tests {
         assert_eq!(worker.retry_oversized(lac, &rejected(12)), None);
         assert_eq!(worker.retry_oversized(lac, &rejected(11)), Some(()));
         assert_eq!(worker.send.discard(), 3, "the packet and its two fragments");
-        assert_eq!(
-            (shared.totals().sent_packets, shared.totals().sent_octets),
-            (1, 678)
-        );
+        assert_eq!((shared.totals().sent_packets, shared.totals().sent_octets), (1, 678));
 
         send(&mut worker);
         assert_eq!(shared.totals().sent_packets, 3, "later fragments are billed");

@@ -82,10 +82,7 @@ impl Worker {
         let ids = self.queue_ids(index);
         let packet = &self.send.slot()[HEADROOM..HEADROOM + view.length];
         let others = bonding::other_limits(&self.table, index, view);
-        let offered = self
-            .shapers
-            .down
-            .offer_shared(ids, packet, view, self.now, rate, others);
+        let offered = self.shapers.down.offer_shared(ids, packet, view, self.now, rate, others);
         self.count_offered(index, offered, DropReason::RateDown)
     }
 
@@ -96,10 +93,7 @@ impl Worker {
         };
         let ids = self.queue_ids(index);
         let others = bonding::other_limits(&self.table, index, view);
-        let offered = self
-            .shapers
-            .down
-            .offer_shared(ids, packet, view, self.now, rate, others);
+        let offered = self.shapers.down.offer_shared(ids, packet, view, self.now, rate, others);
         self.count_offered(index, offered, DropReason::RateDown)
     }
 
@@ -134,10 +128,7 @@ impl Worker {
             return priority.is_some_and(|priority| bucket.take_ahead(&limit, self.now, bytes, priority));
         }
         if bucket.is_low(&limit, self.now) {
-            session
-                .shared
-                .buckets
-                .count_held(self.shard.settings.shard, direction, bytes);
+            session.shared.buckets.count_held(self.shard.settings.shard, direction, bytes);
         }
         true
     }
@@ -147,10 +138,7 @@ impl Worker {
     pub(super) fn try_bypass_queue(&self, index: u32, bytes: usize, largest: usize) -> bool {
         let rate = self.table.session(index).rate(Direction::Down);
         rate.is_none_or(|rate| {
-            let passes = self
-                .shapers
-                .down
-                .passes(self.queue_ids(index), bytes, largest, self.now, rate);
+            let passes = self.shapers.down.passes(self.queue_ids(index), bytes, largest, self.now, rate);
             if passes {
                 self.sample(index, Direction::Down, &rate.0, bytes);
             }
@@ -184,20 +172,18 @@ impl Worker {
         while let Some((number, ids)) = self.shapers.down.take_due(self.now) {
             match self.session_of_queue(ids) {
                 Ok(index) => self.drain(number, index),
-                Err(reason) => self
-                    .shard
-                    .counters
-                    .count_drops(reason, self.shapers.down.discard(number).into()),
+                Err(reason) => {
+                    self.shard.counters.count_drops(reason, self.shapers.down.discard(number).into())
+                }
             }
         }
         let (mut released, mut end) = (std::mem::take(&mut self.shapers.released), 0);
         while let Some((number, ids)) = self.shapers.up.take_due(self.now) {
             match self.session_of_queue(ids) {
                 Ok(index) => end = self.drain_upstream(number, index, &mut released, end),
-                Err(reason) => self
-                    .shard
-                    .counters
-                    .count_drops(reason, self.shapers.up.discard(number).into()),
+                Err(reason) => {
+                    self.shard.counters.count_drops(reason, self.shapers.up.discard(number).into())
+                }
             }
         }
         if end > 0 {
@@ -212,10 +198,7 @@ impl Worker {
     }
 
     fn session_of_queue(&self, (tunnel, session): SessionIds) -> Result<u32, DropReason> {
-        let index = self
-            .table
-            .find_session(tunnel, session)
-            .ok_or(DropReason::NoRoute)?;
+        let index = self.table.find_session(tunnel, session).ok_or(DropReason::NoRoute)?;
         self.forwards.then_some(index).ok_or(DropReason::Isolated)
     }
 
@@ -242,17 +225,10 @@ impl Worker {
             }
             self.free_slot();
             let rate = self.table.session(index).rate(Direction::Down);
-            let reason = if rate.is_none() && is_encrypted {
-                DropReason::NoKey
-            } else {
-                DropReason::RateDown
-            };
-            let popped = self.shapers.down.pop(
-                number,
-                self.now,
-                rate,
-                &mut self.send.slot()[V2_DATA_HEADERS_LEN..],
-            );
+            let reason =
+                if rate.is_none() && is_encrypted { DropReason::NoKey } else { DropReason::RateDown };
+            let popped =
+                self.shapers.down.pop(number, self.now, rate, &mut self.send.slot()[V2_DATA_HEADERS_LEN..]);
             let Some(length) = self.count_popped(index, popped, reason) else {
                 return;
             };
@@ -275,20 +251,13 @@ impl Worker {
                 end = 0;
             }
             let session = self.table.session(index);
-            let popped = self.shapers.up.pop(
-                number,
-                self.now,
-                session.rate(Direction::Up),
-                &mut released[end..],
-            );
+            let popped =
+                self.shapers.up.pop(number, self.now, session.rate(Direction::Up), &mut released[end..]);
             let Some(length) = self.count_popped(index, popped, DropReason::RateUp) else {
                 return end;
             };
             session.shared.count_received(self.shard.settings.shard, length);
-            session
-                .shared
-                .buckets
-                .count_held(self.shard.settings.shard, Direction::Up, length);
+            session.shared.buckets.count_held(self.shard.settings.shard, Direction::Up, length);
             self.shapers.pacer.count_packet();
             if session.vrf.is_default() {
                 self.coalesce(released, end..end + length);
@@ -371,11 +340,7 @@ mod tests {
             }
             received.len()
         };
-        assert_eq!(
-            receive(),
-            6,
-            "five packets of 128 bytes fit into the burst, and one goes beyond"
-        );
+        assert_eq!(receive(), 6, "five packets of 128 bytes fit into the burst, and one goes beyond");
         assert!(worker.shapers.wait(worker.now) > Duration::ZERO);
         while let Some(due) = worker.shapers.down.next_due() {
             assert!(due > worker.now);
@@ -402,8 +367,7 @@ mod tests {
     fn worker_at_limit() -> (Worker, UdpSocket) {
         let (mut worker, _) = worker_with_offload();
         let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-        lac.set_read_timeout(Some(Duration::from_secs(10)))
-            .expect("a timeout");
+        lac.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
         let mut tunnel = tunnel(4);
         (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
         worker.table.apply(TableUpdate::Tunnel(tunnel));
@@ -444,11 +408,7 @@ mod tests {
         }
         worker.now += Duration::from_millis(1);
         worker.send_shaped();
-        assert_eq!(
-            worker.shard.counters.totals().sent,
-            1,
-            "voice leaves before the release"
-        );
+        assert_eq!(worker.shard.counters.totals().sent, 1, "voice leaves before the release");
         worker.flush();
         for packet in [&voice, &bulk, &bulk] {
             let mut buffer = [0; 1_500];
@@ -471,10 +431,9 @@ mod tests {
         let (header, packet) = udp_gso_packet(1);
         nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("not full");
         worker.read_tun();
-        worker.table.apply(TableUpdate::RemoveSession(
-            tunnel(4).tunnel,
-            session(4, 11, [10, 0, 0, 1]).session,
-        ));
+        worker
+            .table
+            .apply(TableUpdate::RemoveSession(tunnel(4).tunnel, session(4, 11, [10, 0, 0, 1]).session));
         worker.now += Duration::from_secs(10);
         worker.send_shaped();
         assert_eq!(worker.shard.counters.totals().dropped(DropReason::NoRoute), 1);
@@ -502,11 +461,7 @@ mod tests {
         };
         assert_eq!(send(1, 1_000, 80), 6, "the burst of 10 ms");
         assert_eq!(send(2, 280, 1), 7);
-        assert_eq!(
-            shared.totals().dropped(DropReason::RateUp),
-            9,
-            "the queue holds 64 KiB"
-        );
+        assert_eq!(shared.totals().dropped(DropReason::RateUp), 9, "the queue holds 64 KiB");
 
         while let Some(due) = worker.shapers.up.next_due() {
             worker.now = due;

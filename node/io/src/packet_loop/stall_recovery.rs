@@ -141,10 +141,8 @@ impl Worker {
         let from_tun = tun.map_or(0, |tun| drain_tun(tun, self.send.read_buffer()));
         let ring = self.fast_ring.as_mut();
         let from_vrfs = self.vrf_queue.as_ref().map_or(0, |queue| {
-            (0..BACKLOG_LIMIT)
-                .map_while(|_| queue.read(self.send.read_buffer()).ok())
-                .flatten()
-                .count() as u64
+            (0..BACKLOG_LIMIT).map_while(|_| queue.read(self.send.read_buffer()).ok()).flatten().count()
+                as u64
         });
         let from_core =
             from_tun + from_vrfs + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_, _| {}) as u64);
@@ -203,13 +201,8 @@ pub(super) mod tests {
             let group = SocketGroup::open(&[any], 1).expect("a free port");
             sockets.extend(group.into_shards().into_iter().flatten());
         }
-        let (tun, core) = socketpair(
-            AddressFamily::Unix,
-            SockType::Datagram,
-            None,
-            SockFlag::SOCK_NONBLOCK,
-        )
-        .expect("a pair");
+        let (tun, core) = socketpair(AddressFamily::Unix, SockType::Datagram, None, SockFlag::SOCK_NONBLOCK)
+            .expect("a pair");
         let (mailbox, remote) = mailbox::open().expect("an eventfd");
         let shard = PacketThreadResources {
             vrf_queue_receiver: crossbeam_channel::never(),
@@ -262,12 +255,8 @@ pub(super) mod tests {
                 .passed
                 .try_send(crate::inter_node::bundle::PacketBundle::with_packet(1, b"old"))
                 .expect("not full");
-            let outgoing = OutgoingMessage::Control {
-                tunnel: None,
-                local: None,
-                peer: from,
-                datagram: b"new".to_vec(),
-            };
+            let outgoing =
+                OutgoingMessage::Control { tunnel: None, local: None, peer: from, datagram: b"new".to_vec() };
             remote.outgoing.try_send(outgoing.into()).expect("not full");
             let update = TableUpdate::RemoveTunnel(TunnelId::new(1).expect("not zero"));
             remote.updates.try_send(update.into()).expect("not full");
@@ -291,12 +280,7 @@ pub(super) mod tests {
         }
         let mailbox = &worker.shard.mailbox;
         assert_eq!(
-            (
-                mailbox.handed_over.len(),
-                mailbox.passed.len(),
-                mailbox.updates.len(),
-                mailbox.outgoing.len()
-            ),
+            (mailbox.handed_over.len(), mailbox.passed.len(), mailbox.updates.len(), mailbox.outgoing.len()),
             (0, 0, 0, COUNT)
         );
     }

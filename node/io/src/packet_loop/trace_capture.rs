@@ -20,10 +20,7 @@ pub(super) struct PacketTracer {
 
 impl PacketTracer {
     pub(super) fn new(tap: Arc<PacketCapture>) -> Self {
-        Self {
-            tap,
-            copied: PerSecondLimiter::default(),
-        }
+        Self { tap, copied: PerSecondLimiter::default() }
     }
 
     /// Returns whether any trace is active. The other methods are called only in that case.

@@ -18,12 +18,7 @@ impl Worker {
     /// received datagram.
     pub(super) fn switch_frame(&mut self, from: u32, to: SessionIds, frame: &[u8], tos: u8) {
         let shard = self.shard.settings.shard;
-        if !self.police(
-            from,
-            Direction::Up,
-            frame.len(),
-            QueueBypassReason::of_frame(frame),
-        ) {
+        if !self.police(from, Direction::Up, frame.len(), QueueBypassReason::of_frame(frame)) {
             return self.count_drops_of(from, DropReason::RateUp, 1);
         }
         match self.route_switched_frame(to, frame, tos) {
@@ -60,9 +55,7 @@ impl Worker {
         }
         let at = HEADROOM + DATA_HEADER;
         let slot = self.free_slot();
-        slot.get_mut(at..at + frame.len())
-            .ok_or(DropReason::Oversize)?
-            .copy_from_slice(frame);
+        slot.get_mut(at..at + frame.len()).ok_or(DropReason::Oversize)?.copy_from_slice(frame);
         header::write_data(slot, at, tunnel.get(), session.get(), None);
         let length = DATA_HEADER + frame.len();
         match shard.filter(|_| !is_remote) {
@@ -74,13 +67,7 @@ impl Worker {
 
     /// Sends a switched frame that another node or shard has forwarded to this thread for sequencing.
     pub(super) fn handle_forwarded_switched_frame(&mut self, message: &[u8]) -> Result<(), DropReason> {
-        let Header::Data {
-            tunnel,
-            session,
-            frame,
-            ..
-        } = header::parse(message)?
-        else {
+        let Header::Data { tunnel, session, frame, .. } = header::parse(message)? else {
             return Err(DropReason::PassAstray);
         };
         let to = self.table.find_session(tunnel, session);
@@ -96,12 +83,7 @@ impl Worker {
 
     /// Sends a frame on the session at index `to`, with a sequence number if the peer requires one.
     fn send_frame(&mut self, to: u32, frame: &[u8], tos: u8) -> Result<(), DropReason> {
-        if !self.police(
-            to,
-            Direction::Down,
-            frame.len(),
-            QueueBypassReason::of_frame(frame),
-        ) {
+        if !self.police(to, Direction::Down, frame.len(), QueueBypassReason::of_frame(frame)) {
             self.count_drops_of(to, DropReason::RateDown, 1);
             return Err(DropReason::RateDown);
         }
@@ -137,9 +119,7 @@ impl Worker {
         let slot = self.free_slot();
         // Place the datagram directly after the previous one, so that the kernel copies both at once.
         let end = head + frame.len();
-        slot.get_mut(head..end)
-            .ok_or(DropReason::Oversize)?
-            .copy_from_slice(frame);
+        slot.get_mut(head..end).ok_or(DropReason::Oversize)?.copy_from_slice(frame);
         let start = encapsulation.write(slot, head, ns);
         self.send.push(&destination, start..end, is_numbered);
         self.table.session(to).shared.count_sent(shard, frame.len());
@@ -187,10 +167,7 @@ mod tests {
         assert_eq!(ingress.route_switched_frame(to, &FRAME, 0xb8), Ok(()));
         let passed = cluster.by_stream.lock().expect("not poisoned").remove(0);
         assert_eq!(passed[0], 0, "older releases know this as a frame too");
-        assert_eq!(
-            ingress.handle_forwarded_switched_frame(&passed),
-            Err(DropReason::PassAstray)
-        );
+        assert_eq!(ingress.handle_forwarded_switched_frame(&passed), Err(DropReason::PassAstray));
 
         let (mut owner, cluster, _) = of_node(SendSequence::new(7, 4096));
         assert_eq!(owner.handle_forwarded_switched_frame(&passed), Ok(()));
@@ -208,37 +185,23 @@ mod tests {
         let (mut worker, _core) = worker_with_offload();
         let aggregates = Arc::new(Aggregates::new(worker.shard.settings.shard + 1));
         let [mut inbound, outbound] = [11, 12].map(|id| session(4, id, [10, 0, 0, id as u8]));
-        let (ids, shared) = (
-            [&inbound, &outbound].map(|leg| (leg.tunnel, leg.session)),
-            inbound.shared.clone(),
-        );
+        let (ids, shared) =
+            ([&inbound, &outbound].map(|leg| (leg.tunnel, leg.session)), inbound.shared.clone());
         shared.join(&aggregates);
-        inbound.limits = RateLimits::default().within(
-            AggregateMembership {
-                numbers: [0, 7, 0],
-                weight: 1,
-            },
-            true,
-        );
-        [inbound, outbound]
-            .into_iter()
-            .for_each(|leg| worker.table.apply(TableUpdate::Session(leg)));
+        inbound.limits =
+            RateLimits::default().within(AggregateMembership { numbers: [0, 7, 0], weight: 1 }, true);
+        [inbound, outbound].into_iter().for_each(|leg| worker.table.apply(TableUpdate::Session(leg)));
         worker.table.apply(TableUpdate::Onward(ids[0], Some(ids[1])));
         worker.table.apply(TableUpdate::Onward(ids[1], Some(ids[0])));
         worker.now = Duration::from_secs(100);
-        for (direction, from, reason) in [
-            (Direction::Up, 11, DropReason::RateUp),
-            (Direction::Down, 12, DropReason::RateDown),
-        ] {
+        for (direction, from, reason) in
+            [(Direction::Up, 11, DropReason::RateUp), (Direction::Down, 12, DropReason::RateDown)]
+        {
             // Limit aggregate 7 to 800 kbit/s. It allows a burst of 125 ms at that rate: 12,500 bytes.
             aggregates.set(7, direction, 800_000, 0);
             let mut send = |protocol: [u8; 2], bytes: usize| {
-                let mut datagram = [
-                    &[0, 2, 0, 4, 0, from, 0xff, 3][..],
-                    &protocol,
-                    &vec![0; bytes - 4],
-                ]
-                .concat();
+                let mut datagram =
+                    [&[0, 2, 0, 4, 0, from, 0xff, 3][..], &protocol, &vec![0; bytes - 4]].concat();
                 let to = worker.shard.sockets[0].address;
                 worker.handle_datagram(&mut datagram, peer(), to);
             };
@@ -247,10 +210,7 @@ mod tests {
             let carried = aggregates.carried(7, direction);
             assert_eq!((carried.all, carried.held), (13_012, 7_000));
             assert_eq!(
-                (
-                    shared.totals().dropped(reason),
-                    worker.shard.counters.totals().dropped(reason)
-                ),
+                (shared.totals().dropped(reason), worker.shard.counters.totals().dropped(reason)),
                 (7, 7)
             );
         }

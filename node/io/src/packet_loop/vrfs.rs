@@ -60,10 +60,7 @@ impl Worker {
             true => self.write_tun(packet),
             false => {
                 self.is_local(vrf)
-                    && self
-                        .vrf_queue
-                        .as_ref()
-                        .is_some_and(|queue| queue.write(vrf, packet).is_ok())
+                    && self.vrf_queue.as_ref().is_some_and(|queue| queue.write(vrf, packet).is_ok())
             }
         }
     }
@@ -75,19 +72,17 @@ impl Worker {
         let Some(relay) = self.table.vrf(session.vrf).and_then(|vrf| vrf.relay) else {
             return self.upload_here(session.vrf, packet);
         };
-        let (tunnel, header) = (
-            self.table.tunnel_of(session).id,
-            self.header_with_ids(index, [VRF_UPSTREAM << 4, 0]),
-        );
+        let (tunnel, header) =
+            (self.table.tunnel_of(session).id, self.header_with_ids(index, [VRF_UPSTREAM << 4, 0]));
         // The datagram that contained the packet had a longer header.
         let record = &mut self.scratch[..UPSTREAM_HEADER + packet.len()];
         record[..UPSTREAM_HEADER].copy_from_slice(&header);
         record[UPSTREAM_HEADER..].copy_from_slice(packet);
-        match self.inter_node.as_mut().map(|members| {
-            members
-                .sender
-                .send_to(self.now, NodeId::new(relay), tunnel, record)
-        }) {
+        match self
+            .inter_node
+            .as_mut()
+            .map(|members| members.sender.send_to(self.now, NodeId::new(relay), tunnel, record))
+        {
             Some(Ok(_)) => self.shard.counters.count_passed_on(1),
             Some(Err(_)) | None => self.count_drops_of(index, DropReason::PassFull, 1),
         }
@@ -102,15 +97,8 @@ impl Worker {
     pub(super) fn handle_relayed_upload(&mut self, record: &[u8]) -> Result<(), DropReason> {
         let (index, packet) = self.split_ids(record)?;
         let (session, view) = (self.table.session(index), IpHeaderView::parse(packet)?);
-        let vrf = self
-            .table
-            .vrf(session.vrf)
-            .filter(|vrf| vrf.is_local)
-            .ok_or(DropReason::NoVrf)?;
-        if vrf
-            .protected
-            .stops(self.table.routes_of(session), session, &view, packet)
-        {
+        let vrf = self.table.vrf(session.vrf).filter(|vrf| vrf.is_local).ok_or(DropReason::NoVrf)?;
+        if vrf.protected.stops(self.table.routes_of(session), session, &view, packet) {
             return Err(DropReason::Protected);
         }
         self.upload_here(session.vrf, packet);

@@ -67,10 +67,7 @@ mod tests {
             let layout = Layout::from_size_align(size, align).expect("a power of two");
             // SAFETY: the size is not zero.
             for block in [(); 100].map(|()| unsafe { Allocator.alloc(layout) }) {
-                assert!(
-                    !block.is_null() && block.addr().is_multiple_of(align),
-                    "{layout:?}"
-                );
+                assert!(!block.is_null() && block.addr().is_multiple_of(align), "{layout:?}");
                 // SAFETY: it was allocated with this layout.
                 unsafe { Allocator.dealloc(block, layout) };
             }

@@ -22,10 +22,7 @@ use crate::shared_memory::{self, SharedMapping};
 use crate::wake::WakeSignal;
 
 /// How long the thread of a dropped [`CrashObserver`] may go on waiting.
-const WAIT: libc::timespec = libc::timespec {
-    tv_sec: 1,
-    tv_nsec: 0,
-};
+const WAIT: libc::timespec = libc::timespec { tv_sec: 1, tv_nsec: 0 };
 
 /// An observing process. Each has its own futex, because a parent that dies with the daemon could otherwise
 /// use up the only wake-up.
@@ -153,11 +150,8 @@ struct Observation {
 
 impl CrashObserver {
     pub(crate) fn start(file: File, observer: Observer) -> io::Result<Self> {
-        let observation = Arc::new(Observation {
-            signal: CrashSignal::map(file)?,
-            observer,
-            wake: WakeSignal::new()?,
-        });
+        let observation =
+            Arc::new(Observation { signal: CrashSignal::map(file)?, observer, wake: WakeSignal::new()? });
         let weak = Arc::downgrade(&observation);
         let wait = move || while weak.upgrade().is_some_and(|one| !one.wait_for_crash()) {};
         std::thread::Builder::new().name("crash".into()).spawn(wait)?;
@@ -190,15 +184,7 @@ impl Observation {
         let futex = self.futex();
         let call = |operation: libc::c_int, value: u32| {
             // SAFETY: the futex and the timeout are valid during the call, and the kernel only reads them.
-            unsafe {
-                libc::syscall(
-                    libc::SYS_futex,
-                    futex.as_ptr(),
-                    operation,
-                    value,
-                    ptr::from_ref(&WAIT),
-                )
-            }
+            unsafe { libc::syscall(libc::SYS_futex, futex.as_ptr(), operation, value, ptr::from_ref(&WAIT)) }
         };
         // This returns at once if the futex is already marked.
         call(libc::FUTEX_WAIT, futex.load(SeqCst) & !FUTEX_OWNER_DIED);

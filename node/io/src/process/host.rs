@@ -20,11 +20,8 @@ pub fn raise_descriptor_limit() -> u64 {
 
 /// The capabilities that the node uses: the first for the TUN interface and routes, and all three for the
 /// fast path.
-const CAPABILITIES: [Capability; 3] = [
-    Capability::CAP_NET_ADMIN,
-    Capability::CAP_BPF,
-    Capability::CAP_PERFMON,
-];
+const CAPABILITIES: [Capability; 3] =
+    [Capability::CAP_NET_ADMIN, Capability::CAP_BPF, Capability::CAP_PERFMON];
 
 /// Makes the permitted capabilities effective. A container gives a non-root user none, but the binary in
 /// Holdfast's image has file capabilities. Must be called before any thread is started.
@@ -52,14 +49,9 @@ pub(crate) fn with_raw_sockets<T>(open: impl FnOnce() -> T) -> T {
 
 /// Returns the capabilities that the fast path needs and that are not effective.
 pub fn missing_fast_path_capabilities() -> Vec<&'static str> {
-    let named = [
-        (Capability::CAP_BPF, "CAP_BPF"),
-        (Capability::CAP_PERFMON, "CAP_PERFMON"),
-    ];
+    let named = [(Capability::CAP_BPF, "CAP_BPF"), (Capability::CAP_PERFMON, "CAP_PERFMON")];
     let is_missing = |capability| !caps::has_cap(None, CapSet::Effective, capability).unwrap_or(true);
-    let missing = named
-        .into_iter()
-        .filter(|(capability, _)| is_missing(*capability));
+    let missing = named.into_iter().filter(|(capability, _)| is_missing(*capability));
     missing.map(|(_, name)| name).collect()
 }
 

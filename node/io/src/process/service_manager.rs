@@ -31,10 +31,7 @@ pub fn watchdog_timeout() -> Option<Duration> {
 /// before the extension expires.
 pub fn extend_stop_timeout(text: &str, timeout: Duration) {
     let microseconds = u32::try_from(timeout.as_micros()).unwrap_or(u32::MAX);
-    send_notification(&[
-        NotifyState::ExtendTimeoutUsec(microseconds),
-        NotifyState::Status(&one_line(text)),
-    ]);
+    send_notification(&[NotifyState::ExtendTimeoutUsec(microseconds), NotifyState::Status(&one_line(text))]);
 }
 
 /// Returns whether the whole host is shutting down. This works only with systemd.

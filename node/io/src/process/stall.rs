@@ -29,10 +29,7 @@ pub(crate) struct StallDetector {
 impl StallDetector {
     /// Creates a detector for a thread that is running at `now`.
     pub(crate) fn new(now: Duration) -> Self {
-        Self {
-            ran: now,
-            waits: Duration::ZERO,
-        }
+        Self { ran: now, waits: Duration::ZERO }
     }
 
     /// Records that the thread starts to wait for at most `timeout`. Call [`Self::check`] first, because this
@@ -77,13 +74,9 @@ mod tests {
 
     #[test]
     fn late_wakeup_is_a_stall_only_beyond_the_threshold() {
-        for (slept, expected) in [
-            (10, None),
-            (50, None),
-            (250, None),
-            (251, Some(ms(201))),
-            (1050, Some(ms(1000))),
-        ] {
+        for (slept, expected) in
+            [(10, None), (50, None), (250, None), (251, Some(ms(201))), (1050, Some(ms(1000)))]
+        {
             let mut detector = detector();
             detector.begin_wait(ms(1000), ms(50));
             assert_eq!(detector.check(ms(1000 + slept)), expected, "slept {slept} ms");

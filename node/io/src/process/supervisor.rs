@@ -6,12 +6,8 @@
 use std::fs;
 
 /// Environment variables that indicate a supervisor. They are set by systemd, Kubernetes or the operator.
-const VARIABLES: [&str; 4] = [
-    "INVOCATION_ID",
-    "NOTIFY_SOCKET",
-    "KUBERNETES_SERVICE_HOST",
-    "HOLDFAST_SUPERVISED",
-];
+const VARIABLES: [&str; 4] =
+    ["INVOCATION_ID", "NOTIFY_SOCKET", "KUBERNETES_SERVICE_HOST", "HOLDFAST_SUPERVISED"];
 /// Process names of supervisors that restart their children, and of container init processes.
 const SUPERVISORS: [&str; 14] = [
     "runsv",
@@ -40,9 +36,7 @@ pub fn is_supervised() -> bool {
 fn detect_supervisor(has_variable: impl Fn(&str) -> bool, ancestors: &[(u32, String)]) -> bool {
     let is_container = |(pid, name): &(u32, String)| *pid == 1 && name == "holdfast";
     VARIABLES.into_iter().any(has_variable)
-        || ancestors
-            .iter()
-            .any(|one| is_container(one) || SUPERVISORS.contains(&one.1.as_str()))
+        || ancestors.iter().any(|one| is_container(one) || SUPERVISORS.contains(&one.1.as_str()))
 }
 
 /// Returns the PID and name of this process and its ancestors, nearest first.
@@ -50,9 +44,8 @@ fn ancestors() -> Vec<(u32, String)> {
     let mut found = Vec::new();
     let mut pid = std::process::id();
     while pid != 0 && found.len() < DEPTH {
-        let Some((name, parent)) = fs::read_to_string(format!("/proc/{pid}/stat"))
-            .ok()
-            .and_then(|stat| read_stat(&stat))
+        let Some((name, parent)) =
+            fs::read_to_string(format!("/proc/{pid}/stat")).ok().and_then(|stat| read_stat(&stat))
         else {
             break;
         };
@@ -76,32 +69,17 @@ mod tests {
     use super::*;
 
     fn is_detected(variable: &str, ancestors: &[(u32, &str)]) -> bool {
-        let ancestors: Vec<_> = ancestors
-            .iter()
-            .map(|(pid, name)| (*pid, (*name).to_owned()))
-            .collect();
+        let ancestors: Vec<_> = ancestors.iter().map(|(pid, name)| (*pid, (*name).to_owned())).collect();
         detect_supervisor(|name| name == variable, &ancestors)
     }
 
     #[test]
     fn services_and_containers_are_supervised_but_shell_children_are_not() {
         assert!(is_detected("INVOCATION_ID", &[(70, "holdfast"), (1, "systemd")]));
-        assert!(is_detected(
-            "",
-            &[(71, "holdfast"), (70, "holdfast"), (60, "runsv")]
-        ));
-        assert!(
-            is_detected("", &[(7, "holdfast"), (1, "holdfast")]),
-            "a container"
-        );
-        assert!(!is_detected(
-            "",
-            &[(70, "holdfast"), (60, "bash"), (1, "systemd")]
-        ));
-        assert!(
-            !is_detected("", &[(70, "holdfast"), (1, "systemd")]),
-            "the parent shell has exited"
-        );
+        assert!(is_detected("", &[(71, "holdfast"), (70, "holdfast"), (60, "runsv")]));
+        assert!(is_detected("", &[(7, "holdfast"), (1, "holdfast")]), "a container");
+        assert!(!is_detected("", &[(70, "holdfast"), (60, "bash"), (1, "systemd")]));
+        assert!(!is_detected("", &[(70, "holdfast"), (1, "systemd")]), "the parent shell has exited");
     }
 
     #[test]

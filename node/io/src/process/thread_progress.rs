@@ -107,18 +107,14 @@ impl ThreadProgressRegistry {
     /// Like [`Self::late`], but only for hangs that require a restart of the daemon.
     pub fn dead(&self, now: Duration) -> Option<(String, Duration)> {
         let is_spared = self.condition().is_indispensable;
-        self.longest_hung(now, |thread, silent| {
-            silent >= RESTART_TIMEOUT && (thread.forwards || !is_spared)
-        })
+        self.longest_hung(now, |thread, silent| silent >= RESTART_TIMEOUT && (thread.forwards || !is_spared))
     }
 
     /// Like [`Self::late`], but only for hangs that require withdrawing the node's routes: a hung packet
     /// thread, or a thread for which a restart is long overdue.
     pub fn fatal(&self, now: Duration) -> Option<(String, Duration)> {
-        self.longest_hung(now, |thread, _| thread.forwards).or_else(|| {
-            self.dead(now)
-                .filter(|(_, silent)| *silent >= PARENT_KILL_TIMEOUT)
-        })
+        self.longest_hung(now, |thread, _| thread.forwards)
+            .or_else(|| self.dead(now).filter(|(_, silent)| *silent >= PARENT_KILL_TIMEOUT))
     }
 
     /// The long pauses that have ended since the last call, at most one per thread, in order.
@@ -189,8 +185,7 @@ impl ThreadProgressRegistry {
         };
         let late = all.iter().map(|watched| (watched, silent(watched)));
         let late = late.filter(|(watched, silent)| *silent > watched.limit && counts(watched, *silent));
-        late.max_by_key(|(_, silent)| *silent)
-            .map(|(watched, silent)| (watched.name.clone(), silent))
+        late.max_by_key(|(_, silent)| *silent).map(|(watched, silent)| (watched.name.clone(), silent))
     }
 }
 
@@ -237,14 +232,8 @@ mod tests {
         assert_eq!(progress.fatal(at(20_000)), None);
         shard.beat(at(59_900));
         assert_eq!(progress.fatal(at(60_000)), Some(("table".into(), at(60_000))));
-        progress.set_condition(HealthAssessment {
-            health: Health::Hung,
-            is_indispensable: true,
-        });
-        assert_eq!(
-            (progress.dead(at(60_000)), progress.fatal(at(60_000))),
-            (None, None)
-        );
+        progress.set_condition(HealthAssessment { health: Health::Hung, is_indispensable: true });
+        assert_eq!((progress.dead(at(60_000)), progress.fatal(at(60_000))), (None, None));
     }
 
     #[test]

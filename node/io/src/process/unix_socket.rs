@@ -81,11 +81,7 @@ pub(crate) fn receive_bytes(socket: &impl AsRawFd) -> io::Result<(Vec<u8>, nix::
         for control in message.cmsgs().into_iter().flatten() {
             if let ControlMessageOwned::ScmRights(numbers) = control {
                 // SAFETY: the kernel has just created these descriptors, and nothing else owns them.
-                descriptors.extend(
-                    numbers
-                        .into_iter()
-                        .map(|number| unsafe { File::from_raw_fd(number) }),
-                );
+                descriptors.extend(numbers.into_iter().map(|number| unsafe { File::from_raw_fd(number) }));
             }
         }
         Ok(message.bytes)
@@ -93,10 +89,7 @@ pub(crate) fn receive_bytes(socket: &impl AsRawFd) -> io::Result<(Vec<u8>, nix::
     if length == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok((
-        bytes[..length].to_vec(),
-        withheld.map_or(Ok(descriptors.pop()), Err),
-    ))
+    Ok((bytes[..length].to_vec(), withheld.map_or(Ok(descriptors.pop()), Err)))
 }
 
 /// Retries `call` after EINTR. The kernel does not restart calls on a socket with a timeout; see signal(7).

@@ -47,18 +47,12 @@ impl MmsgBuffers {
     fn new(slot: usize) -> Self {
         // SAFETY: these are plain C structs for which all zeros is valid.
         let (vector, header) = unsafe { (std::mem::zeroed(), std::mem::zeroed()) };
-        Self {
-            bytes: vec![0; FRAMES * slot],
-            iovecs: vec![vector; FRAMES],
-            headers: vec![header; FRAMES],
-        }
+        Self { bytes: vec![0; FRAMES * slot], iovecs: vec![vector; FRAMES], headers: vec![header; FRAMES] }
     }
 
     fn set_buffer(&mut self, at: usize, start: usize, length: usize) {
-        self.iovecs[at] = iovec {
-            iov_base: self.bytes[start..start + length].as_mut_ptr().cast(),
-            iov_len: length,
-        };
+        self.iovecs[at] =
+            iovec { iov_base: self.bytes[start..start + length].as_mut_ptr().cast(), iov_len: length };
         let header = &mut self.headers[at].msg_hdr;
         (header.msg_iov, header.msg_iovlen) = (&raw mut self.iovecs[at], 1);
     }
@@ -66,10 +60,7 @@ impl MmsgBuffers {
 
 impl FrameBatchReader {
     pub(crate) fn new() -> Self {
-        Self {
-            messages: MmsgBuffers::new(READ_SLOT),
-            controls: vec![AncillaryBuffer::default(); FRAMES],
-        }
+        Self { messages: MmsgBuffers::new(READ_SLOT), controls: vec![AncillaryBuffer::default(); FRAMES] }
     }
 
     /// Reads up to [`FRAMES`] queued frames, and returns their number.
@@ -81,10 +72,8 @@ impl FrameBatchReader {
         for at in 0..FRAMES {
             self.messages.set_buffer(at, at * READ_SLOT, READ_SLOT);
             let header = &mut self.messages.headers[at].msg_hdr;
-            (header.msg_control, header.msg_controllen) = (
-                (&raw mut self.controls[at]).cast(),
-                size_of::<AncillaryBuffer>() as _,
-            );
+            (header.msg_control, header.msg_controllen) =
+                ((&raw mut self.controls[at]).cast(), size_of::<AncillaryBuffer>() as _);
         }
         let headers = self.messages.headers.as_mut_ptr();
         // SAFETY: all headers have just been pointed to buffers of `self`, which is borrowed through the call.
@@ -112,8 +101,7 @@ impl FrameBatchReader {
 
     /// Returns the socket's overflow counter at the time this frame arrived. The counter wraps.
     pub(crate) fn dropped(&self, at: usize) -> u32 {
-        self.control(at, (libc::SOL_SOCKET, libc::SO_RXQ_OVFL))
-            .unwrap_or(0)
+        self.control(at, (libc::SOL_SOCKET, libc::SO_RXQ_OVFL)).unwrap_or(0)
     }
 
     /// Returns the received frame at index `at`.
@@ -126,10 +114,7 @@ impl FrameBatchReader {
         let length = (message.msg_len as usize).min(READ_SLOT);
         let split = self.messages.bytes[at * READ_SLOT..][..length].split_first_chunk_mut::<VNET_HEADER>();
         let (offload, frame) = split.filter(|_| is_whole).ok_or(DropReason::TrunkOffload)?;
-        ReceivedFrame::new(
-            &VnetHeader::decode(*offload).ok_or(DropReason::TrunkOffload)?,
-            frame,
-        )
+        ReceivedFrame::new(&VnetHeader::decode(*offload).ok_or(DropReason::TrunkOffload)?, frame)
     }
 
     /// Reads the ancillary data with this level and type. `T` must be the plain data type that the kernel
@@ -155,11 +140,7 @@ impl FrameBatchReader {
 
 impl FrameBatchWriter {
     pub(crate) fn new() -> Self {
-        Self {
-            messages: MmsgBuffers::new(WRITE_SLOT),
-            frames: 0,
-            used: 0,
-        }
+        Self { messages: MmsgBuffers::new(WRITE_SLOT), frames: 0, used: 0 }
     }
 
     pub(crate) fn frames(&self) -> usize {
@@ -174,8 +155,7 @@ impl FrameBatchWriter {
     /// Adds the frame in [`Self::slot`].
     pub(crate) fn push(&mut self, length: usize) {
         self.messages.bytes[self.used..][..VNET_HEADER].fill(0);
-        self.messages
-            .set_buffer(self.frames, self.used, VNET_HEADER + length);
+        self.messages.set_buffer(self.frames, self.used, VNET_HEADER + length);
         self.frames += 1;
         self.used += VNET_HEADER + length;
     }
@@ -194,12 +174,7 @@ impl FrameBatchWriter {
             // SAFETY: `push` has pointed the first `frames` headers to buffers of `self`, which is borrowed
             // through the call.
             let sent = unsafe {
-                libc::sendmmsg(
-                    socket.as_raw_fd(),
-                    headers,
-                    (frames - at) as _,
-                    libc::MSG_DONTWAIT as _,
-                )
+                libc::sendmmsg(socket.as_raw_fd(), headers, (frames - at) as _, libc::MSG_DONTWAIT as _)
             };
             if sent <= 0 {
                 refused(match io::Error::last_os_error().raw_os_error() {

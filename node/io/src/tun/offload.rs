@@ -40,17 +40,9 @@ pub(super) fn negotiate(
             "the kernel's TUN driver does not support the virtio header: each packet to or from the core \
              needs its own system call, which more than halves TCP throughput"
         );
-        return EnabledOffloads {
-            lacks: 3,
-            ..EnabledOffloads::default()
-        };
+        return EnabledOffloads { lacks: 3, ..EnabledOffloads::default() };
     }
-    let mut offload = EnabledOffloads {
-        header,
-        tcp: true,
-        udp: true,
-        lacks: 0,
-    };
+    let mut offload = EnabledOffloads { header, tcp: true, udp: true, lacks: 0 };
     if set(TCP | UDP).is_ok() {
         return offload;
     }
@@ -86,11 +78,7 @@ mod tests {
         let offload = negotiate(wanted, header, |all| {
             requested.borrow_mut().push(all);
             let refused = || io::Error::from_raw_os_error(libc::EINVAL);
-            if all & !features == 0 {
-                Ok(())
-            } else {
-                Err(refused())
-            }
+            if all & !features == 0 { Ok(()) } else { Err(refused()) }
         });
         (offload, requested.into_inner())
     }
@@ -103,25 +91,10 @@ mod tests {
             udp,
             lacks: [header, tcp, udp].iter().filter(|has| !**has).count() as u8,
         };
-        assert_eq!(
-            negotiate_with_mock(true, true, 0x6f),
-            (offload(true, true, true), vec![0x6f])
-        );
-        assert_eq!(
-            negotiate_with_mock(true, true, 0x1f),
-            (offload(true, true, false), vec![0x6f, 0x0f])
-        );
-        assert_eq!(
-            negotiate_with_mock(true, true, 0),
-            (offload(true, false, false), vec![0x6f, 0x0f])
-        );
-        assert_eq!(
-            negotiate_with_mock(true, false, 0x6f),
-            (offload(false, false, false), vec![])
-        );
-        assert_eq!(
-            negotiate_with_mock(false, false, 0x6f),
-            (EnabledOffloads::default(), vec![])
-        );
+        assert_eq!(negotiate_with_mock(true, true, 0x6f), (offload(true, true, true), vec![0x6f]));
+        assert_eq!(negotiate_with_mock(true, true, 0x1f), (offload(true, true, false), vec![0x6f, 0x0f]));
+        assert_eq!(negotiate_with_mock(true, true, 0), (offload(true, false, false), vec![0x6f, 0x0f]));
+        assert_eq!(negotiate_with_mock(true, false, 0x6f), (offload(false, false, false), vec![]));
+        assert_eq!(negotiate_with_mock(false, false, 0x6f), (EnabledOffloads::default(), vec![]));
     }
 }

@@ -80,10 +80,7 @@ fn program(queues: usize, pools: &[(Ipv6Net, u8)]) -> Vec<bpf_insn> {
         with_number(code::LOAD_WORD, VALUE, IPV6_DESTINATION + 4),
         with_register(code::OR, NETWORK, VALUE),
     ]);
-    for (pool, length) in pools
-        .iter()
-        .filter(|(pool, length)| pool.prefix_len() > 0 && *length < 64)
-    {
+    for (pool, length) in pools.iter().filter(|(pool, length)| pool.prefix_len() > 0 && *length < 64) {
         let network = u128::from(pool.network()) >> (128 - pool.prefix_len());
         program.extend(first_bits(pool.prefix_len()));
         program.extend(case(network as u64, &first_bits(*length)));
@@ -106,27 +103,15 @@ fn return_queue(queues: usize) -> Vec<bpf_insn> {
 }
 
 fn load_constant(value: u64) -> [bpf_insn; 2] {
-    [
-        with_number(code::LOAD_WIDE, CONSTANT, value as u32),
-        with_number(0, 0, (value >> 32) as u32),
-    ]
+    [with_number(code::LOAD_WIDE, CONSTANT, value as u32), with_number(0, 0, (value >> 32) as u32)]
 }
 
 fn with_number(code: u8, to: u8, number: u32) -> bpf_insn {
-    bpf_insn {
-        imm: number.cast_signed(),
-        ..with_register(code, to, 0)
-    }
+    bpf_insn { imm: number.cast_signed(), ..with_register(code, to, 0) }
 }
 
 fn with_register(code: u8, to: u8, from: u8) -> bpf_insn {
-    bpf_insn {
-        code,
-        _bitfield_align_1: [],
-        _bitfield_1: bpf_insn::new_bitfield_1(to, from),
-        off: 0,
-        imm: 0,
-    }
+    bpf_insn { code, _bitfield_align_1: [], _bitfield_1: bpf_insn::new_bitfield_1(to, from), off: 0, imm: 0 }
 }
 
 fn load(program: &[bpf_insn]) -> io::Result<OwnedFd> {
@@ -147,12 +132,7 @@ fn load(program: &[bpf_insn]) -> io::Result<OwnedFd> {
     let command = bpf_cmd::BPF_PROG_LOAD as u32;
     // SAFETY: the attributes and what they point to outlive the call, and the kernel only reads them.
     match unsafe {
-        libc::syscall(
-            libc::SYS_bpf,
-            command,
-            &raw const attributes,
-            size_of::<BpfProgLoadArgs>(),
-        )
+        libc::syscall(libc::SYS_bpf, command, &raw const attributes, size_of::<BpfProgLoadArgs>())
     } {
         ..0 => Err(io::Error::last_os_error()),
         // SAFETY: the kernel has just created this descriptor, and nothing else owns it.

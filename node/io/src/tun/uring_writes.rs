@@ -144,11 +144,7 @@ impl UringWriter {
                     write_without_ring(tun, &self.iovecs[write.vectors(at)])
                 }
             };
-            let count = if taken {
-                &mut written.taken
-            } else {
-                &mut written.refused
-            };
+            let count = if taken { &mut written.taken } else { &mut written.refused };
             *count += write.packets as u64;
         }
         self.writes.clear();
@@ -193,8 +189,7 @@ impl UringWriter {
         for write in &self.writes {
             self.iovecs.push(vector(&write.header));
             let parts = self.ranges[write.ranges.clone()].iter();
-            self.iovecs
-                .extend(parts.map(|range| vector(&octets[range.clone()])));
+            self.iovecs.extend(parts.map(|range| vector(&octets[range.clone()])));
         }
     }
 }
@@ -208,10 +203,7 @@ fn write_without_ring(tun: &TunQueue, vectors: &[iovec]) -> bool {
 
 /// Builds an iovec for a write. The pointer is mutable, but the kernel only reads from it.
 fn vector(data: &[u8]) -> iovec {
-    iovec {
-        iov_base: data.as_ptr().cast_mut().cast(),
-        iov_len: data.len(),
-    }
+    iovec { iov_base: data.as_ptr().cast_mut().cast(), iov_len: data.len() }
 }
 
 #[cfg(test)]
@@ -227,17 +219,9 @@ mod tests {
     use crate::tun::EnabledOffloads;
 
     fn pair() -> (TunQueue, OwnedFd) {
-        let (tun, core) = socketpair(
-            AddressFamily::Unix,
-            SockType::SeqPacket,
-            None,
-            SockFlag::SOCK_NONBLOCK,
-        )
-        .expect("a pair");
-        let offload = EnabledOffloads {
-            header: true,
-            ..EnabledOffloads::default()
-        };
+        let (tun, core) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_NONBLOCK)
+            .expect("a pair");
+        let offload = EnabledOffloads { header: true, ..EnabledOffloads::default() };
         (TunQueue::new(tun, offload), core)
     }
 
@@ -276,10 +260,7 @@ mod tests {
     fn packets_arrive_intact_and_in_order_with_their_headers() {
         let ((tun, core), mut ring) = (pair(), ring());
         for count in [1, 5, MAX_WRITES, 2 * MAX_WRITES + 3] {
-            let expected = WriteCounts {
-                taken: count as u64,
-                refused: 0,
-            };
+            let expected = WriteCounts { taken: count as u64, refused: 0 };
             assert_eq!(write(&mut ring, &tun, count), expected);
             let mut buffer = [0; 1000];
             for at in 0..count {
@@ -317,10 +298,7 @@ mod tests {
         let replaced = unsafe { libc::dup2(nothing.as_raw_fd(), ring.ring.as_raw_fd()) };
         assert!(replaced >= 0);
         for count in [MAX_WRITES, 2 * MAX_WRITES + 3, 5] {
-            let expected = WriteCounts {
-                taken: count as u64,
-                refused: 0,
-            };
+            let expected = WriteCounts { taken: count as u64, refused: 0 };
             assert_eq!(write(&mut ring, &tun, count), expected);
             assert!(ring.is_broken());
             let mut buffer = [0; 1000];
@@ -332,10 +310,7 @@ mod tests {
     /// Uses a file that does not support RWF_NOWAIT, like TUN queues before Linux 6.4.
     #[test]
     fn unsupported_ring_writes_fall_back_to_writev() {
-        let file = std::fs::File::options()
-            .write(true)
-            .open("/proc/thread-self/comm")
-            .expect("procfs");
+        let file = std::fs::File::options().write(true).open("/proc/thread-self/comm").expect("procfs");
         let (tun, mut ring) = (TunQueue::new(file.into(), EnabledOffloads::default()), ring());
         let expected = WriteCounts { taken: 5, refused: 0 };
         assert_eq!(write(&mut ring, &tun, 5), expected);

@@ -38,11 +38,7 @@ impl HostVrf {
     /// `None` unless the host isolates the VRF.
     pub fn links(&self) -> Option<VrfLinks> {
         let own = self.interface.as_ref().ok()?;
-        Some(VrfLinks {
-            device: own.device,
-            macvlan: own.index,
-            vlans: self.vlans.clone(),
-        })
+        Some(VrfLinks { device: own.device, macvlan: own.index, vlans: self.vlans.clone() })
     }
 }
 
@@ -111,11 +107,7 @@ impl VrfHost {
             let failure = |error| vec![format!("cannot set up a macvlan interface in the VRF: {error}")];
             let uplinks = Vec::from_iter(host.uplinks(vrf));
             let is_inside = |index| {
-                uplinks
-                    .iter()
-                    .copied()
-                    .chain(host.links.get(&vrf.device))
-                    .any(|link| link.index == index)
+                uplinks.iter().copied().chain(host.links.get(&vrf.device)).any(|link| link.index == index)
             };
             let state = HostVrf {
                 name: vrf.name.clone(),
@@ -150,12 +142,7 @@ impl VrfHost {
 
     /// Removes each macvlan interface that is not in the device of its VRF, and without VRFs the TAP interface.
     fn remove_unused_interfaces(&mut self, config: &Config, host: &mut HostState) -> io::Result<()> {
-        let Some(tap) = host
-            .links
-            .get(&self.tap)
-            .filter(|link| link.kind == "tun")
-            .cloned()
-        else {
+        let Some(tap) = host.links.get(&self.tap).filter(|link| link.kind == "tun").cloned() else {
             return Ok(());
         };
         if config.vrfs.is_empty() {
@@ -181,19 +168,12 @@ impl VrfHost {
         // Before the rule that selects the tables of the VRFs, these rules would drop all packets.
         let has_valid_rules = host.shared_faults().is_empty();
         for vrf in config.vrfs.iter().filter(|_| has_valid_rules) {
-            for name in host
-                .uplinks(vrf)
-                .map(|link| link.name.clone())
-                .chain([self.interface_name(vrf)])
-            {
+            for name in host.uplinks(vrf).map(|link| link.name.clone()).chain([self.interface_name(vrf)]) {
                 wanted.extend(families.iter().map(|is_ipv6| (*is_ipv6, name.clone())));
             }
         }
         let mut changes = wanted.symmetric_difference(&present);
-        changes.try_for_each(|rule| {
-            self.netlink
-                .set_isolation_rule(rule.0, &rule.1, wanted.contains(rule))
-        })
+        changes.try_for_each(|rule| self.netlink.set_isolation_rule(rule.0, &rule.1, wanted.contains(rule)))
     }
 
     /// Completes the interface of a VRF without faults.
@@ -201,17 +181,10 @@ impl VrfHost {
         let name = self.interface_name(vrf);
         let tap = host.links.get(&self.tap).ok_or(io::ErrorKind::NotFound)?;
         for is_ipv6 in host.families() {
-            self.netlink
-                .add_unreachable_default(is_ipv6, vrf.table)
-                .or_else(unless_ipv6_is_off(is_ipv6))?;
+            self.netlink.add_unreachable_default(is_ipv6, vrf.table).or_else(unless_ipv6_is_off(is_ipv6))?;
         }
-        if host
-            .links
-            .get(&name)
-            .is_none_or(|link| link.below != Some(tap.index))
-        {
-            self.netlink
-                .add_macvlan(&name, vrf.vrf_id(), tap, &host.links[&vrf.device])?;
+        if host.links.get(&name).is_none_or(|link| link.below != Some(tap.index)) {
+            self.netlink.add_macvlan(&name, vrf.vrf_id(), tap, &host.links[&vrf.device])?;
             // The packet threads drop the kernel's redirects if this fails.
             let _ = fs::write(format!("/proc/sys/net/ipv4/conf/{name}/send_redirects"), "0");
         }
@@ -220,17 +193,10 @@ impl VrfHost {
         let resets = self.resets.entry(vrf.vrf_id()).or_default();
         for is_ipv6 in host.families() {
             *resets += u64::from(
-                self.netlink
-                    .add_daemon_neighbour(is_ipv6, index)
-                    .or_else(unless_ipv6_is_off(is_ipv6))?,
+                self.netlink.add_daemon_neighbour(is_ipv6, index).or_else(unless_ipv6_is_off(is_ipv6))?,
             );
         }
-        Ok(VrfInterface {
-            index,
-            table: vrf.table,
-            device: host.links[&vrf.device].index,
-            resets: *resets,
-        })
+        Ok(VrfInterface { index, table: vrf.table, device: host.links[&vrf.device].index, resets: *resets })
     }
 
     fn interface_name(&self, vrf: &VrfConfig) -> String {
@@ -246,22 +212,13 @@ fn fast_path_vlans(
     shows_tags: &mut BTreeMap<u32, bool>,
 ) -> BTreeMap<VrfVlan, u32> {
     let of_link = |link: &&Link| {
-        let (mac, id, index) = (
-            link.address?,
-            link.vlan.filter(|vlan| vlan.is_plain && link.is_up)?.id,
-            link.index,
-        );
-        Some(
-            host.with_members(link.below?)
-                .into_iter()
-                .map(move |nic| (VrfVlan { nic, mac, id }, index)),
-        )
+        let (mac, id, index) =
+            (link.address?, link.vlan.filter(|vlan| vlan.is_plain && link.is_up)?.id, link.index);
+        Some(host.with_members(link.below?).into_iter().map(move |nic| (VrfVlan { nic, mac, id }, index)))
     };
     let all = uplinks.iter().filter_map(of_link).flatten();
     all.filter(|(vlan, _)| {
-        *shows_tags
-            .entry(vlan.nic)
-            .or_insert_with(|| strips_tags(vlan.nic) == Some(false))
+        *shows_tags.entry(vlan.nic).or_insert_with(|| strips_tags(vlan.nic) == Some(false))
     })
     .collect()
 }

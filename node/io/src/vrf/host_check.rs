@@ -36,9 +36,7 @@ pub fn host_faults(config: &Config) -> io::Result<Vec<Vec<String>>> {
 
 impl HostState {
     pub fn read(netlink: &mut Netlink, config: &Config) -> io::Result<Self> {
-        let protocols = ["tcp", "udp"]
-            .into_iter()
-            .chain(config.uses_ip_transport().then_some("raw"));
+        let protocols = ["tcp", "udp"].into_iter().chain(config.uses_ip_transport().then_some("raw"));
         let is_shared = |protocol: &&str| {
             fs::read_to_string(format!("/proc/sys/net/ipv4/{protocol}_l3mdev_accept"))
                 .is_ok_and(|value| value.trim() != "0")
@@ -50,17 +48,13 @@ impl HostState {
     }
 
     fn new(links: Vec<Link>, rules: Vec<RoutingRule>) -> Self {
-        let mut host = Self {
-            rules,
-            ..Self::default()
-        };
+        let mut host = Self { rules, ..Self::default() };
         for link in links {
             if let Some(master) = link.master {
                 host.members.entry(master).or_default().push(link.name.clone());
             }
-            if let Some(mac) = link
-                .address
-                .filter(|_| (link.master.is_none() && link.vlan.is_none()) || link.program != 0)
+            if let Some(mac) =
+                link.address.filter(|_| (link.master.is_none() && link.vlan.is_none()) || link.program != 0)
             {
                 host.nics.entry(mac).or_insert_with(|| link.name.clone());
             }
@@ -71,34 +65,20 @@ impl HostState {
 
     /// The address families that the kernel routes by rules. `true` is IPv6.
     pub fn families(&self) -> Vec<bool> {
-        [false]
-            .into_iter()
-            .chain(self.rules.iter().any(|rule| rule.is_ipv6).then_some(true))
-            .collect()
+        [false].into_iter().chain(self.rules.iter().any(|rule| rule.is_ipv6).then_some(true)).collect()
     }
 
     /// The operator's interfaces in a VRF.
     pub fn uplinks(&self, vrf: &VrfConfig) -> impl Iterator<Item = &Link> {
-        let device = self
-            .links
-            .get(&vrf.device)
-            .filter(|device| device.vrf_table.is_some());
-        let names = device
-            .and_then(|device| self.members.get(&device.index))
-            .into_iter()
-            .flatten();
-        names
-            .filter_map(|name| self.links.get(name))
-            .filter(|link| link.address != Some(vrf.vrf_id().mac()))
+        let device = self.links.get(&vrf.device).filter(|device| device.vrf_table.is_some());
+        let names = device.and_then(|device| self.members.get(&device.index)).into_iter().flatten();
+        names.filter_map(|name| self.links.get(name)).filter(|link| link.address != Some(vrf.vrf_id().mac()))
     }
 
     /// The index of a NIC, and for a bond also those of its members.
     pub fn with_members(&self, nic: u32) -> Vec<u32> {
         let members = self.members.get(&nic).into_iter().flatten();
-        members
-            .filter_map(|name| Some(self.links.get(name)?.index))
-            .chain([nic])
-            .collect()
+        members.filter_map(|name| Some(self.links.get(name)?.index)).chain([nic]).collect()
     }
 
     /// The faults that affect all VRFs.
@@ -106,33 +86,20 @@ impl HostState {
         let sockets = self.shared_protocols.iter().map(|protocol| {
             format!("subscribers in a VRF could reach this host's services; run: sysctl net.ipv4.{protocol}_l3mdev_accept=0")
         });
-        self.families()
-            .into_iter()
-            .flat_map(|is_ipv6| self.rule_faults(is_ipv6))
-            .chain(sockets)
-            .collect()
+        self.families().into_iter().flat_map(|is_ipv6| self.rule_faults(is_ipv6)).chain(sockets).collect()
     }
 
     fn rule_faults(&self, is_ipv6: bool) -> Vec<String> {
         let (ip, later) = (if is_ipv6 { "ip -6" } else { "ip -4" }, ISOLATION_PRIORITY + 1);
-        let early = self
-            .rules
-            .iter()
-            .filter(|rule| rule.is_ipv6 == is_ipv6 && rule.priority < later);
+        let early = self.rules.iter().filter(|rule| rule.is_ipv6 == is_ipv6 && rule.priority < later);
         // Linux adds this rule together with the first VRF device.
-        let lacks_vrf_rule = !early
-            .clone()
-            .any(|rule| rule.is_vrf && rule.priority < ISOLATION_PRIORITY)
+        let lacks_vrf_rule = !early.clone().any(|rule| rule.is_vrf && rule.priority < ISOLATION_PRIORITY)
             && self.links.values().any(|link| link.vrf_table.is_some());
         let missing = lacks_vrf_rule
             .then(|| format!("no rule selects the tables of the VRFs; run: {ip} rule add pref 1000 l3mdev"));
         let leaks = early
             .filter(|rule| !rule.is_vrf && !rule.is_ours && !rule.needs_mark)
-            .filter(|rule| {
-                rule.input
-                    .as_deref()
-                    .is_none_or(|name| self.carries_vrf_packets(name))
-            });
+            .filter(|rule| rule.input.as_deref().is_none_or(|name| self.carries_vrf_packets(name)));
         let leaks = leaks.map(|&RoutingRule { priority, is_local, .. }| match is_local {
             true => format!("this host's own addresses are reachable from every VRF; run: {ip} rule add pref {later} lookup local \
                  && {ip} rule del pref {priority} lookup local"),
@@ -160,25 +127,21 @@ impl HostState {
             Some((Some(other), _)) if other != *table => Some(format!(
                 "the VRF device {device} has table {other}, not {table}; set [[vrf]] table = {other}"
             )),
-            Some((_, false)) => Some(format!(
-                "the VRF device {device} is down; run: ip link set dev {device} up"
-            )),
+            Some((_, false)) => {
+                Some(format!("the VRF device {device} is down; run: ip link set dev {device} up"))
+            }
             Some((_, true)) => None,
         };
-        let of_uplinks = self
-            .uplinks(vrf)
-            .filter_map(|link| self.fast_path_fault(config.tun.fast_path.as_deref(), link));
+        let of_uplinks =
+            self.uplinks(vrf).filter_map(|link| self.fast_path_fault(config.tun.fast_path.as_deref(), link));
         of_device.into_iter().chain(of_uplinks).collect()
     }
 
     /// The XDP program takes each frame for its NIC's MAC address as one of the default VRF. It cannot rely on the VLAN
     /// tag, which the NIC may have stripped.
     fn fast_path_fault(&self, listed: Option<&[String]>, link: &Link) -> Option<String> {
-        let (name, mac) = (
-            &link.name,
-            link.address
-                .filter(|_| listed.is_none_or(|names| !names.is_empty()))?,
-        );
+        let (name, mac) =
+            (&link.name, link.address.filter(|_| listed.is_none_or(|names| !names.is_empty()))?);
         if link.program != 0 || listed.is_some_and(|names| names.contains(name)) {
             return Some(format!(
                 "the fast path on {name} would deliver the VRF's packets in the default VRF; list only other NICs in \
@@ -211,17 +174,14 @@ mod tests {
         };
         let mut links = [link(1, "eth0"), link(2, "red"), link(3, "eth0.11")];
         (links[1].vrf_table, links[2].master) = (Some(10_001), Some(2));
-        let mut rules = Vec::from([1000, 1002, 32_766].map(|priority| RoutingRule {
-            priority,
-            ..RoutingRule::default()
-        }));
+        let mut rules = Vec::from(
+            [1000, 1002, 32_766].map(|priority| RoutingRule { priority, ..RoutingRule::default() }),
+        );
         (rules[0].is_vrf, rules[1].is_local) = (true, true);
         change(&mut links, &mut rules);
         let config = holdfast_config::test_config::with("[[vrf]]\nname = 'red'\nid = 1\n");
         let host = HostState::new(links.into(), rules);
-        [host.faults_of(&config, &config.vrfs[0]), host.shared_faults()]
-            .concat()
-            .concat()
+        [host.faults_of(&config, &config.vrfs[0]), host.shared_faults()].concat().concat()
     }
 
     #[test]
@@ -236,19 +196,10 @@ mod tests {
     #[test]
     fn each_fault_has_its_remedy() {
         assert_eq!(faults_after(|_, _| {}), "");
-        assert_eq!(
-            faults_after(|_, rules| (rules[2].priority, rules[2].needs_mark) = (9, true)),
-            ""
-        );
+        assert_eq!(faults_after(|_, rules| (rules[2].priority, rules[2].needs_mark) = (9, true)), "");
         for (faults, remedy) in [
-            (
-                faults_after(|links, _| links[1].name.clear()),
-                "type vrf table 10001",
-            ),
-            (
-                faults_after(|links, _| links[1].vrf_table = None),
-                "correct [[vrf]] device",
-            ),
+            (faults_after(|links, _| links[1].name.clear()), "type vrf table 10001"),
+            (faults_after(|links, _| links[1].vrf_table = None), "correct [[vrf]] device"),
             (faults_after(|links, _| links[1].vrf_table = Some(7)), "table = 7"),
             (faults_after(|links, _| links[1].is_up = false), "dev red up"),
             (
@@ -257,14 +208,8 @@ mod tests {
             ),
             (faults_after(|links, _| links[2].program = 9), "and restart"),
             (faults_after(|_, rules| _ = rules.remove(0)), "pref 1000 l3mdev"),
-            (
-                faults_after(|_, rules| rules[1].priority = 0),
-                "del pref 0 lookup local",
-            ),
-            (
-                faults_after(|_, rules| rules[2].priority = 220),
-                "a priority above 1002",
-            ),
+            (faults_after(|_, rules| rules[1].priority = 0), "del pref 0 lookup local"),
+            (faults_after(|_, rules| rules[2].priority = 220), "a priority above 1002"),
         ] {
             assert!(faults.ends_with(remedy), "{faults}");
         }

@@ -58,29 +58,14 @@ struct Interfaces {
 
 impl VrfRoutes {
     pub(crate) fn new(tun: u32) -> Self {
-        Self {
-            tun,
-            netlink: None,
-            vrfs: BTreeMap::new(),
-            has_announced: false,
-        }
+        Self { tun, netlink: None, vrfs: BTreeMap::new(), has_announced: false }
     }
 
     /// Sets the networks of a VRF for the next [`Self::sync`].
     pub fn set_networks(&mut self, vrf: VrfId, networks: NetworksToAnnounce, offsets: MetricOffsets) {
-        let NetworksToAnnounce {
-            wholes,
-            slices,
-            owned,
-            outside,
-        } = networks;
+        let NetworksToAnnounce { wholes, slices, owned, outside } = networks;
         let routes = self.vrfs.entry(vrf).or_default();
-        routes.announcement = Announcement {
-            standing: routes.announcement.standing,
-            wholes,
-            slices,
-            owned,
-        };
+        routes.announcement = Announcement { standing: routes.announcement.standing, wholes, slices, owned };
         routes.desired.set(&routes.announcement, outside);
         routes.desired.set_offsets(offsets);
     }
@@ -98,12 +83,7 @@ impl VrfRoutes {
         let Some(netlink) = &mut self.netlink else { return };
         for (vrf, routes) in &mut self.vrfs {
             let own = host.get(vrf).and_then(|vrf| vrf.interface.as_ref().ok().copied());
-            let interfaces = Interfaces {
-                own,
-                tun: self.tun,
-                tun_resets,
-                has_announced: self.has_announced,
-            };
+            let interfaces = Interfaces { own, tun: self.tun, tun_resets, has_announced: self.has_announced };
             routes.follow(interfaces, own.map(|_| level).unwrap_or_default());
             for net in routes.desired.take_due() {
                 if let Err(error) = routes.write(netlink, *vrf, net) {
@@ -124,13 +104,7 @@ impl VrfRoutes {
             let announced =
                 VrfConfig::of_announced_table(route.table).filter(|_| route.interface == self.tun);
             if let Some(vrf) = announced.or(vrfs.get(&route.interface).copied()) {
-                self.vrfs
-                    .entry(vrf)
-                    .or_default()
-                    .present
-                    .entry(route.to)
-                    .or_default()
-                    .push(route);
+                self.vrfs.entry(vrf).or_default().present.entry(route.to).or_default().push(route);
             }
         }
         self.netlink = Some(netlink);
@@ -148,39 +122,24 @@ impl RoutesOfVrf {
         }
         if !self.failed.is_empty() && clock::since_boot() >= self.retry_at {
             self.retry_at = clock::since_boot() + RETRY_INTERVAL;
-            self.desired
-                .mark_dirty(std::mem::take(&mut self.failed).into_iter());
+            self.desired.mark_dirty(std::mem::take(&mut self.failed).into_iter());
         }
     }
 
     /// Adds the wanted routes of a network, and then removes its other ones.
     fn write(&mut self, netlink: &mut Netlink, vrf: VrfId, to: IpNet) -> io::Result<()> {
-        let Interfaces {
-            own,
-            tun,
-            has_announced,
-            ..
-        } = self.interfaces;
-        let route = |interface, table, metric| Route {
-            to,
-            interface,
-            table,
-            protocol: ROUTE_PROTOCOL,
-            metric,
-        };
+        let Interfaces { own, tun, has_announced, .. } = self.interfaces;
+        let route =
+            |interface, table, metric| Route { to, interface, table, protocol: ROUTE_PROTOCOL, metric };
         let mut set = |route: &Route, is_wanted| match (route.interface == tun, is_wanted) {
             (true, true) => netlink.add_route(route),
             (true, false) => netlink.remove_route(route),
             (false, _) => netlink.set_vrf_route(route, is_wanted),
         };
         let is_routed = self.desired.is_routed(to);
-        let routed = own
-            .filter(|_| is_routed)
-            .map(|own| route(own.index, own.table, METRIC));
-        let announced = self
-            .desired
-            .metric(to)
-            .map(|metric| route(tun, VrfConfig::announced_table(vrf), metric));
+        let routed = own.filter(|_| is_routed).map(|own| route(own.index, own.table, METRIC));
+        let announced =
+            self.desired.metric(to).map(|metric| route(tun, VrfConfig::announced_table(vrf), metric));
         let (wanted, present) = ([routed, announced], self.present.entry(to).or_default());
         for route in wanted.iter().flatten() {
             set(route, true)?;
@@ -188,10 +147,7 @@ impl RoutesOfVrf {
         }
         let stays =
             |route: &Route| wanted.contains(&Some(*route)) || (route.interface == tun && !has_announced);
-        present
-            .iter()
-            .filter(|route| !stays(route))
-            .try_for_each(|route| set(route, false))?;
+        present.iter().filter(|route| !stays(route)).try_for_each(|route| set(route, false))?;
         present.retain(stays);
         // An empty entry makes sure that the network is routed when the interface returns.
         if present.is_empty() && !is_routed {

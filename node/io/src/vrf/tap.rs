@@ -20,18 +20,11 @@ impl TapQueue {
     /// Reads one frame, and returns the VRF and the length of its packet. `None` for the kernel's own multicast.
     pub(crate) fn read(&self, packet: &mut [u8]) -> nix::Result<Option<(VrfId, usize)>> {
         let mut header = [0; FRAME_HEADER];
-        let length = readv(
-            &self.0,
-            &mut [IoSliceMut::new(&mut header), IoSliceMut::new(packet)],
-        )?;
+        let length = readv(&self.0, &mut [IoSliceMut::new(&mut header), IoSliceMut::new(packet)])?;
         Ok(VrfId::of_frame(&header).zip(length.checked_sub(FRAME_HEADER)))
     }
 
     pub(crate) fn write(&self, vrf: VrfId, packet: &[u8]) -> nix::Result<()> {
-        writev(
-            &self.0,
-            &[IoSlice::new(&vrf.frame_header(packet)), IoSlice::new(packet)],
-        )
-        .map(drop)
+        writev(&self.0, &[IoSlice::new(&vrf.frame_header(packet)), IoSlice::new(packet)]).map(drop)
     }
 }

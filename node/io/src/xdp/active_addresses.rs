@@ -35,10 +35,7 @@ impl ActiveAddresses {
                 continue;
             };
             if callers.lacs.len() < LACS_MAX {
-                let own = tunnel
-                    .local
-                    .map(|own| own.ip())
-                    .filter(|own| !own.is_unspecified());
+                let own = tunnel.local.map(|own| own.ip()).filter(|own| !own.is_unspecified());
                 callers.lacs.insert((own, tunnel.peer.ip()));
             }
             if of_ipv4.is_some() && of_ipv6.is_some() {

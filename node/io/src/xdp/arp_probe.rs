@@ -65,9 +65,7 @@ pub fn test(ports: &mut NicAttachments, nic: u32, requests: &[ArpRequest]) -> io
     };
     let next_hops = || requests.iter().map(|request| request.next_hop);
     next_hops().for_each(|next_hop| ports.count_answers(next_hop));
-    let sent = requests
-        .iter()
-        .try_for_each(|request| ports.probe(nic, &request.frame(), BURST));
+    let sent = requests.iter().try_for_each(|request| ports.probe(nic, &request.frame(), BURST));
     let result = sent.map(|()| {
         let until = clock::since_boot() + WINDOW;
         while next_hops().all(|next_hop| ports.answers(next_hop) < REPLIES_NEEDED) {
@@ -96,20 +94,10 @@ mod tests {
             next_hop: [10, 0, 0, 1].into(),
         };
         let plain = request.frame();
-        assert_eq!(
-            plain[..14],
-            [255, 255, 255, 255, 255, 255, 2, 0, 0, 0, 0, 9, 8, 6]
-        );
+        assert_eq!(plain[..14], [255, 255, 255, 255, 255, 255, 2, 0, 0, 0, 0, 9, 8, 6]);
         assert_eq!(plain[14..22], [0, 1, 8, 0, 6, 4, 0, 1]);
-        assert_eq!(
-            plain[22..42],
-            [2, 0, 0, 0, 0, 9, 10, 0, 0, 9, 0, 0, 0, 0, 0, 0, 10, 0, 0, 1]
-        );
-        let tagged = ArpRequest {
-            vlan: Some(300),
-            next_hop_mac: Some([4; 6]),
-            ..request
-        };
+        assert_eq!(plain[22..42], [2, 0, 0, 0, 0, 9, 10, 0, 0, 9, 0, 0, 0, 0, 0, 0, 10, 0, 0, 1]);
+        let tagged = ArpRequest { vlan: Some(300), next_hop_mac: Some([4; 6]), ..request };
         let tagged = tagged.frame();
         assert_eq!(tagged[..6], [4; 6]);
         assert_eq!(tagged[12..18], [0x81, 0, 1, 44, 8, 6]);

@@ -55,14 +55,8 @@ pub(super) fn fd_number(descriptor: &impl AsFd) -> u32 {
 fn bpf(command: u32, attributes: &[u32]) -> io::Result<i32> {
     // SAFETY: for these commands, the kernel reads only the given number of bytes, which contain no pointers,
     // and treats the remaining fields as zero.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_bpf,
-            command,
-            attributes.as_ptr(),
-            size_of_val(attributes),
-        )
-    };
+    let result =
+        unsafe { libc::syscall(libc::SYS_bpf, command, attributes.as_ptr(), size_of_val(attributes)) };
     match result {
         ..0 => Err(io::Error::last_os_error()),
         _ => Ok(result as i32),

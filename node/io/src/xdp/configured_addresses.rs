@@ -28,10 +28,7 @@ pub struct ConfiguredAddresses {
 impl ConfiguredAddresses {
     /// Extracts the addresses from the configuration.
     pub fn of(config: &Config) -> Self {
-        let allowed = config
-            .lacs
-            .iter()
-            .filter(|lac| lac.allowed && lac.ipsec == LacIpsec::Off);
+        let allowed = config.lacs.iter().filter(|lac| lac.allowed && lac.ipsec == LacIpsec::Off);
         let prefixes = allowed.flat_map(|lac| &lac.addresses).take(PREFIXES_MAX);
         let listen = config.node.listen.iter().map(|address| address.ip());
         let lac_side = prefixes.filter_map(|prefix| prefix.hosts().next()).chain(listen);
@@ -39,14 +36,8 @@ impl ConfiguredAddresses {
             let mut hosts = pool.prefixes.iter().flat_map(|prefix| prefix.hosts());
             hosts.find(|host| *host != pool.gateway)
         });
-        let of_ipv6 = config
-            .prefix_units()
-            .find_map(|(prefix, _)| prefix.hosts().nth(1).map(IpAddr::V6));
-        let mut of_blocks = config
-            .login
-            .fixed_blocks
-            .iter()
-            .filter_map(|block| block.hosts().nth(1));
+        let of_ipv6 = config.prefix_units().find_map(|(prefix, _)| prefix.hosts().nth(1).map(IpAddr::V6));
+        let mut of_blocks = config.login.fixed_blocks.iter().filter_map(|block| block.hosts().nth(1));
         let routers = config.anycast.iter().flat_map(|anycast| &anycast.neighbours);
         let trunks: BTreeSet<_> = config.pseudowires.iter().map(|wire| &wire.trunk).collect();
         Self {

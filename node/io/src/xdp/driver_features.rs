@@ -43,13 +43,8 @@ pub fn strips_tags(interface: u32) -> Option<bool> {
     let (mut netlink, family) = open(b"ethtool\0")?;
     let header = attributes(&[(DEVICE, interface.to_ne_bytes().to_vec())]);
     // The answer lists the active features by name.
-    let active = query_attribute(
-        &mut netlink,
-        (family, GET_OFFLOADS),
-        (HEADER | NESTED, &header),
-        ACTIVE,
-    )
-    .ok()??;
+    let active =
+        query_attribute(&mut netlink, (family, GET_OFFLOADS), (HEADER | NESTED, &header), ACTIVE).ok()??;
     let has = |name: &[u8]| active.windows(name.len()).any(|window| window == name);
     Some(has(b"rx-vlan-hw-parse\0") || has(b"rx-vlan-stag-hw-parse\0"))
 }
@@ -57,13 +52,8 @@ pub fn strips_tags(interface: u32) -> Option<bool> {
 /// A generic netlink socket, and the ID of the family with this name.
 fn open(family: &[u8]) -> Option<(Netlink, u16)> {
     let mut netlink = Netlink::open_protocol(libc::NETLINK_GENERIC).ok()?;
-    let id = query_attribute(
-        &mut netlink,
-        (CONTROLLER, GET_FAMILY),
-        (FAMILY_NAME, family),
-        FAMILY_ID,
-    )
-    .ok()??;
+    let id =
+        query_attribute(&mut netlink, (CONTROLLER, GET_FAMILY), (FAMILY_NAME, family), FAMILY_ID).ok()??;
     Some((netlink, u16::from_ne_bytes(id.try_into().ok()?)))
 }
 

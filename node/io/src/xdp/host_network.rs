@@ -50,10 +50,7 @@ impl HostNetwork {
     /// # Errors
     /// The kernel was too busy to answer.
     pub fn read(callers: &ActiveAddresses, expected: &ConfiguredAddresses, tun: u32) -> io::Result<Self> {
-        let mut routes = RouteResolver {
-            netlink: Netlink::open()?,
-            next_hops: Vec::new(),
-        };
+        let mut routes = RouteResolver { netlink: Netlink::open()?, next_hops: Vec::new() };
         let mut lacs = BTreeSet::new();
         for (own, lac) in &callers.lacs {
             lacs.extend(routes.find_host(*own, *lac)?);
@@ -69,43 +66,26 @@ impl HostNetwork {
             configured.extend(routes.find_host(None, *router)?);
         }
         // Without a pool, the subscribers' addresses are not known in advance.
-        let internet = INTERNET
-            .iter()
-            .filter(|_| expected.subscribers.is_empty() && core.is_empty());
+        let internet = INTERNET.iter().filter(|_| expected.subscribers.is_empty() && core.is_empty());
         for config in expected.lac_side.iter().chain(internet) {
             configured.extend(routes.find_network(None, None, *config)?);
         }
-        let RouteResolver {
-            mut netlink,
-            mut next_hops,
-        } = routes;
+        let RouteResolver { mut netlink, mut next_hops } = routes;
         let links = netlink.links()?;
         let vrf_vlans = vrf_vlans(&links, &expected.vrf_devices);
         let one_per_nic = BTreeMap::from_iter(vrf_vlans.iter().map(|(vlan, nic)| (*nic, *vlan)));
         let mut seen = BTreeSet::new();
         next_hops.retain(|next_hop| seen.insert(*next_hop));
-        let side = |name, hops, is_in_use| LacOrInternetRoutes {
-            name,
-            hops,
-            is_in_use,
-        };
+        let side = |name, hops, is_in_use| LacOrInternetRoutes { name, hops, is_in_use };
         Ok(Self {
             links,
             neighbours: netlink.neighbours()?,
             vrf_vlans,
             sides: [
                 side("a LAC", lacs, !callers.lacs.is_empty()),
-                side(
-                    "the internet for subscribers' packets",
-                    core,
-                    !callers.subscribers.is_empty(),
-                ),
+                side("the internet for subscribers' packets", core, !callers.subscribers.is_empty()),
             ],
-            expected: configured
-                .iter()
-                .map(|hop| hop.interface)
-                .chain(one_per_nic.into_values())
-                .collect(),
+            expected: configured.iter().map(|hop| hop.interface).chain(one_per_nic.into_values()).collect(),
             next_hops,
             routes_by_interface: netlink.routes_by_interface()?,
             addresses: netlink.ipv4_addresses()?,
@@ -119,22 +99,16 @@ impl HostNetwork {
 
     /// Describes a route that is needed and missing.
     pub fn missing_route(&self) -> Option<String> {
-        let side = self
-            .sides
-            .iter()
-            .find(|side| side.is_in_use && side.hops.is_empty());
+        let side = self.sides.iter().find(|side| side.is_in_use && side.hops.is_empty());
         side.map(|side| format!("there is no route to {}", side.name))
     }
 
     /// Describes a NIC that hides the VLANs of VRFs from the XDP program.
     pub fn hidden_vrf_tags(&self) -> Option<String> {
-        let parents = BTreeSet::from_iter(self.vrf_vlans.values())
-            .into_iter()
-            .filter_map(|index| self.link(*index));
+        let parents =
+            BTreeSet::from_iter(self.vrf_vlans.values()).into_iter().filter_map(|index| self.link(*index));
         let mut nics = parents.flat_map(|nic| ingress_interfaces(nic, &self.links));
-        let name = &self
-            .link(nics.find(|nic| strips_tags(*nic) != Some(false))?)?
-            .name;
+        let name = &self.link(nics.find(|nic| strips_tags(*nic) != Some(false))?)?.name;
         Some(format!(
             "{name} strips VLAN tags, so downloads in VRFs take the slow path; \
              run: ethtool -K {name} rxvlan off rx-vlan-stag-hw-parse off"
@@ -148,10 +122,7 @@ impl HostNetwork {
             let IpAddr::V4(address) = next_hop.address else {
                 return None;
             };
-            let known = self
-                .neighbours
-                .iter()
-                .find(|known| NextHop::of(known) == next_hop);
+            let known = self.neighbours.iter().find(|known| NextHop::of(known) == next_hop);
             Some(ArpRequest {
                 vlan: exit.vlan,
                 own_mac: self.link(exit.interface)?.address?,
@@ -187,10 +158,9 @@ impl RouteResolver {
     /// Looks up the route to a host that is known to exist. A directly connected host is its own next hop.
     fn find_host(&mut self, from: Option<IpAddr>, host: IpAddr) -> io::Result<Vec<Hop>> {
         let hops = self.netlink.find_hops(from, None, host)?;
-        self.next_hops.extend(hops.iter().map(|hop| NextHop {
-            interface: hop.interface,
-            address: hop.router.unwrap_or(host),
-        }));
+        self.next_hops.extend(
+            hops.iter().map(|hop| NextHop { interface: hop.interface, address: hop.router.unwrap_or(host) }),
+        );
         Ok(hops)
     }
 
@@ -214,10 +184,7 @@ impl RouteResolver {
 fn vrf_vlans(links: &[Link], devices: &[String]) -> BTreeMap<u32, u32> {
     let names = BTreeSet::from_iter(devices);
     let masters = BTreeSet::from_iter(
-        links
-            .iter()
-            .filter(|link| names.contains(&link.name))
-            .map(|link| Some(link.index)),
+        links.iter().filter(|link| names.contains(&link.name)).map(|link| Some(link.index)),
     );
     links
         .iter()

@@ -30,10 +30,7 @@ pub struct LinksBeforeReset {
 impl LinksBeforeReset {
     pub(super) fn capture() -> Self {
         let up = links().into_iter().filter(|link| link.has_carrier);
-        Self {
-            before: up.map(|link| link.index).collect(),
-            reset: Vec::new(),
-        }
+        Self { before: up.map(|link| link.index).collect(), reset: Vec::new() }
     }
 
     pub(super) fn after_reset_of(self, reset: Vec<String>) -> Self {
@@ -43,11 +40,7 @@ impl LinksBeforeReset {
     /// The names of the interfaces whose carrier has not returned yet. Blocks.
     pub fn missing(&self) -> Vec<String> {
         let is_missing = |link: &Link| !link.has_carrier && self.before.contains(&link.index);
-        links()
-            .into_iter()
-            .filter(is_missing)
-            .map(|link| link.name)
-            .collect()
+        links().into_iter().filter(is_missing).map(|link| link.name).collect()
     }
 }
 
@@ -99,9 +92,7 @@ pub fn are_due_at_start(config: FastPathConfig<'_>, inherited: &[XdpAttachment])
 }
 
 fn attached_nics<'a>(hooks: &[XdpAttachment], links: &'a [Link]) -> impl Iterator<Item = &'a Link> {
-    links
-        .iter()
-        .filter(|link| hooks.iter().any(|hook| hook.card == link.index))
+    links.iter().filter(|link| hooks.iter().any(|hook| hook.card == link.index))
 }
 
 /// Lists the interfaces. The list is empty if the kernel does not answer, and the first periodic NIC check

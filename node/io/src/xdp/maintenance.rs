@@ -42,12 +42,7 @@ pub(super) struct ActivityTracker {
 
 impl ActivityTracker {
     pub(super) fn new(tunnel: u16, shared: Arc<SharedSessionState>, slots: SessionXdpSlots) -> Self {
-        Self {
-            tunnel,
-            shared,
-            packets: &slots.directions[0].counted[0],
-            seen: 0,
-        }
+        Self { tunnel, shared, packets: &slots.directions[0].counted[0], seen: 0 }
     }
 
     /// If the subscriber has sent packets since the last poll, updates the session's receive time and returns
@@ -105,10 +100,7 @@ fn reclaim_retired(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers) {
         watched.resize_with(watched.len().max(pair as usize + 1), || None);
         watched[pair as usize] = Some(watch);
     }
-    let mut retired = pairs
-        .iter()
-        .map(|(pair, _)| watched[*pair as usize].take())
-        .collect();
+    let mut retired = pairs.iter().map(|(pair, _)| watched[*pair as usize].take()).collect();
     record_activity(state, &mut retired, clock::since_boot().as_millis() as u64);
     let lists = std::mem::take(&mut lock(state).retired_lists);
     if pairs.is_empty() && lists.is_empty() {
@@ -124,19 +116,13 @@ fn reclaim_retired(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers) {
             state.plan.free(*pair);
         }
     }
-    lists
-        .into_iter()
-        .for_each(|list| lock(state).plan.free_list(list));
+    lists.into_iter().for_each(|list| lock(state).plan.free_list(list));
 }
 
 /// Updates the receive times of the sessions and tunnels with fast-path traffic, which the packet threads
 /// never see.
 fn record_activity(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers, now_ms: u64) {
-    let tunnels: BTreeSet<_> = watched
-        .iter_mut()
-        .flatten()
-        .filter_map(|watch| watch.poll(now_ms))
-        .collect();
+    let tunnels: BTreeSet<_> = watched.iter_mut().flatten().filter_map(|watch| watch.poll(now_ms)).collect();
     let state = lock(state);
     for tunnel in tunnels.into_iter().filter_map(|id| state.plan.table().tunnel(id)) {
         tunnel.shared.note_received(now_ms);

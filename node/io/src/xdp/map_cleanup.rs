@@ -111,14 +111,8 @@ unsafe fn bpf(command: u32, map: &File, key: Option<&[u8]>, next: Option<&mut [u
         next_key: next.map_or(0, |next| next.as_mut_ptr() as u64),
     };
     // SAFETY: the kernel reads one key from `key` and writes one to `next`, and both outlive the call.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_bpf,
-            command,
-            &raw const attributes,
-            size_of_val(&attributes),
-        )
-    };
+    let result =
+        unsafe { libc::syscall(libc::SYS_bpf, command, &raw const attributes, size_of_val(&attributes)) };
     match Errno::result(result) {
         Ok(_) => Ok(true),
         Err(Errno::ENOENT) => Ok(false),

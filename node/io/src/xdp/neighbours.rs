@@ -44,10 +44,7 @@ struct NeighbourMapCopy {
 
 impl NextHop {
     pub fn of(neighbour: &Neighbour) -> Self {
-        Self {
-            interface: neighbour.interface,
-            address: neighbour.address,
-        }
+        Self { interface: neighbour.interface, address: neighbour.address }
     }
 
     /// Encodes the map key, `struct neighbour` of `node/bpf/maps.h`.
@@ -67,27 +64,17 @@ impl NeighbourCache {
     pub fn take(kernel: &mut XdpProgram) -> Result<Self, FastPathError> {
         let program = kernel.program.as_mut().expect("the program is not taken yet");
         let map = program.take_map("last_known").expect("defined in the BPF object");
-        Ok(Self {
-            map: map.try_into().map_err(load_error)?,
-            copy: NeighbourMapCopy::default(),
-        })
+        Ok(Self { map: map.try_into().map_err(load_error)?, copy: NeighbourMapCopy::default() })
     }
 
     /// Updates the map and triggers resolution for the neighbours on these interfaces. Returns whether all
     /// next hops are resolved.
     pub fn refresh(&mut self, around: &HostNetwork, interfaces: &BTreeSet<u32>) -> bool {
         let is_used = |hop: &NextHop| interfaces.contains(&hop.interface);
-        let table: BTreeMap<_, _> = around
-            .neighbours
-            .iter()
-            .map(|one| (NextHop::of(one), one))
-            .collect();
+        let table: BTreeMap<_, _> = around.neighbours.iter().map(|one| (NextHop::of(one), one)).collect();
         let macs = |hop: &NextHop| Some([around.link(hop.interface)?.address?, table.get(hop)?.mac?]);
         let next_hops = || around.next_hops.iter().copied().filter(is_used);
-        let others = table
-            .keys()
-            .copied()
-            .filter(|hop| is_used(hop) && macs(hop).is_some());
+        let others = table.keys().copied().filter(|hop| is_used(hop) && macs(hop).is_some());
         let mut tracked: BTreeSet<NextHop> = next_hops().chain(others).take(TRACKED_MAX).collect();
         let resolved = tracked.iter().filter_map(|hop| Some((*hop, macs(hop)?)));
         let (written, removed) = self.copy.update(resolved.collect());
@@ -113,9 +100,7 @@ impl NeighbourCache {
 impl NeighbourMapCopy {
     /// Takes the neighbours that are resolved now. Returns the entries to write and the entries to remove.
     fn update(&mut self, now: BTreeMap<NextHop, MacPair>) -> (Vec<(NextHop, MacPair)>, Vec<NextHop>) {
-        let changed = now
-            .iter()
-            .filter(|(hop, macs)| self.resolved.get(hop) != Some(macs));
+        let changed = now.iter().filter(|(hop, macs)| self.resolved.get(hop) != Some(macs));
         let written = changed.map(|(hop, macs)| (*hop, *macs)).collect();
         let is_missing = |hop: &NextHop| !now.contains_key(hop);
         let removed = self.lapsed.iter().copied().filter(is_missing).collect();
@@ -131,10 +116,7 @@ mod tests {
 
     #[test]
     fn neighbour_missing_from_two_polls_is_removed() {
-        let hop = NextHop {
-            interface: 2,
-            address: [10, 0, 0, 1].into(),
-        };
+        let hop = NextHop { interface: 2, address: [10, 0, 0, 1].into() };
         let mut entries = NeighbourMapCopy::default();
         let mut poll = |mac: Option<u8>| {
             let (written, removed) =

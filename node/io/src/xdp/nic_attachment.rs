@@ -61,11 +61,7 @@ struct AttachedNic {
 impl AttachedNic {
     /// The program passes all frames to the kernel until [`NicAttachments::set_ingress`] is called.
     fn from_attachment(hook: XdpAttachment) -> Self {
-        Self {
-            hook,
-            ingress: Vec::new(),
-            address: None,
-        }
+        Self { hook, ingress: Vec::new(), address: None }
     }
 }
 
@@ -154,11 +150,7 @@ impl NicAttachments {
         if attached.ingress == ingress && attached.address == address {
             return Ok(());
         }
-        for removed in attached
-            .ingress
-            .iter()
-            .filter(|ifindex| !ingress.contains(ifindex))
-        {
+        for removed in attached.ingress.iter().filter(|ifindex| !ingress.contains(ifindex)) {
             remove_interface(&mut self.own, &mut self.ports, *removed);
         }
         for ifindex in &ingress {
@@ -170,9 +162,7 @@ impl NicAttachments {
                 None => _ = self.own.remove(ifindex),
             }
             // Probes are injected on an ingress interface, because a bond has no receive queues.
-            self.ports
-                .insert(*ifindex, nic, None, 0)
-                .map_err(format_error_chain)?;
+            self.ports.insert(*ifindex, nic, None, 0).map_err(format_error_chain)?;
         }
         self.ports.insert(nic, nic, None, 0).map_err(format_error_chain)?;
         (attached.ingress, attached.address) = (ingress, address);
@@ -193,11 +183,7 @@ impl NicAttachments {
     /// Allows the XDP program to send through this interface, on the CPUs below `cpus`.
     pub fn open(&mut self, exit: EgressInterface, cpus: u32) -> Result<(), MapError> {
         let [high, low] = exit.vlan.unwrap_or_default().to_be_bytes();
-        let entry = EgressEntry {
-            port: exit.card,
-            tag: [0, u8::from(exit.vlan.is_some()), high, low],
-            cpus,
-        };
+        let entry = EgressEntry { port: exit.card, tag: [0, u8::from(exit.vlan.is_some()), high, low], cpus };
         self.exits.insert(exit.interface, entry, 0)
     }
 
@@ -237,11 +223,7 @@ impl NicAttachments {
     /// # Errors
     /// The kernel rejected the request, as some kernels always do.
     pub fn probe(&mut self, nic: u32, frame: &[u8], copies: u32) -> io::Result<()> {
-        let Some(ifindex) = self
-            .attached
-            .get(&nic)
-            .and_then(|attached| attached.ingress.first())
-        else {
+        let Some(ifindex) = self.attached.get(&nic).and_then(|attached| attached.ingress.first()) else {
             return Ok(());
         };
         // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
@@ -312,15 +294,9 @@ impl XdpProgram {
         let mut ports = NicAttachments::take(self, Vec::new()).map_err(|error| error.to_string())?;
         for link in links.iter().filter(|link| interfaces.contains(&link.name)) {
             ports.attach(link.index)?;
-            ports.set_ingress(
-                link.index,
-                vec![link.index],
-                link.address.filter(|_| link.name != "trunk"),
-            )?;
+            ports.set_ingress(link.index, vec![link.index], link.address.filter(|_| link.name != "trunk"))?;
             for exit in super::nic_selection::egress_interfaces(link.index, &links) {
-                ports
-                    .open(exit, super::transmit_queues::ALL_CPUS)
-                    .map_err(|error| error.to_string())?;
+                ports.open(exit, super::transmit_queues::ALL_CPUS).map_err(|error| error.to_string())?;
             }
         }
         let hooks = ports.bpf_links().cloned().collect();

@@ -76,19 +76,13 @@ mod tests {
             // The driver's flag does not override a failed probe.
             u8::from(trial.record_probe(&result, Some(true)).is_ok())
         };
-        assert_eq!(
-            [0, 0, 1, 0, 0, 0, 0, 0, 1].map(&mut is_open),
-            [0, 0, 1, 1, 1, 1, 0, 0, 1]
-        );
+        assert_eq!([0, 0, 1, 0, 0, 0, 0, 0, 1].map(&mut is_open), [0, 0, 1, 1, 1, 1, 0, 0, 1]);
     }
 
     #[test]
     fn only_previously_verified_nics_are_usable_before_the_first_probe() {
         let passes = |mut trial: NicHealth| trial.record_probe(&ProbeResult::NotYet, Some(true)).is_ok();
-        assert_eq!(
-            [NicHealth::already_verified(), NicHealth::default()].map(passes),
-            [true, false]
-        );
+        assert_eq!([NicHealth::already_verified(), NicHealth::default()].map(passes), [true, false]);
     }
 
     #[test]

@@ -96,11 +96,7 @@ impl NicMonitor {
     ) -> Result<Self, FastPathError> {
         let inherit = |hook: &XdpAttachment| MonitoredNic {
             resets: true,
-            trial: if hook.is_open {
-                NicHealth::already_verified()
-            } else {
-                NicHealth::default()
-            },
+            trial: if hook.is_open { NicHealth::already_verified() } else { NicHealth::default() },
             ..MonitoredNic::default()
         };
         Ok(Self {
@@ -171,10 +167,7 @@ impl NicMonitor {
 
     /// Describes each NIC that cannot transmit for all CPUs.
     pub fn queue_advice(&self) -> Vec<String> {
-        self.nics
-            .values()
-            .filter_map(|nic| nic.queues.as_ref()?.advice())
-            .collect()
+        self.nics.values().filter_map(|nic| nic.queues.as_ref()?.advice()).collect()
     }
 
     /// The time until the next poll.
@@ -186,10 +179,8 @@ impl NicMonitor {
     }
 
     fn reconcile(&mut self, callers: &ActiveAddresses, resets: LinkResetPolicy) -> Option<FastPathStatus> {
-        let around = HostNetwork::read(callers, &self.expected, self.tun_index).and_then(|around| {
-            self.bypassed_setting(&around.links)
-                .map(|blocker| (around, blocker))
-        });
+        let around = HostNetwork::read(callers, &self.expected, self.tun_index)
+            .and_then(|around| self.bypassed_setting(&around.links).map(|blocker| (around, blocker)));
         self.failed_polls = if around.is_err() { self.failed_polls + 1 } else { 0 };
         let (around, blocker) = match around {
             Ok(found) => found,
@@ -213,15 +204,8 @@ impl NicMonitor {
         let exits = self.nics.values().flat_map(|nic| &nic.exits);
         let interfaces = exits.map(|exit| exit.interface).collect();
         let is_settled = self.neighbours.refresh(&around, &interfaces)
-            && self
-                .nics
-                .iter()
-                .all(|(index, nic)| !nic.exits.is_empty() || self.trunks.is_open(*index));
-        self.unsettled = if is_settled {
-            0
-        } else {
-            self.unsettled.saturating_add(1)
-        };
+            && self.nics.iter().all(|(index, nic)| !nic.exits.is_empty() || self.trunks.is_open(*index));
+        self.unsettled = if is_settled { 0 } else { self.unsettled.saturating_add(1) };
         Some(status)
     }
 
@@ -229,9 +213,7 @@ impl NicMonitor {
     /// accepts the bypass.
     fn bypassed_setting(&self, links: &[Link]) -> io::Result<Option<String>> {
         let tap = crate::vrf::tap_name(&self.tun);
-        let mut own = links
-            .iter()
-            .filter(|link| link.index == self.tun_index || link.name.starts_with(&tap));
+        let mut own = links.iter().filter(|link| link.index == self.tun_index || link.name.starts_with(&tap));
         let shaping = || own.find_map(|link| nic_selection::shaping(link.index, links));
         match self.listed.is_empty() {
             true => Ok(bypass_checks::find(&self.tun)?.or_else(shaping)),
@@ -292,17 +274,12 @@ impl NicMonitor {
         choice: &SelectedNics,
         around: &'a HostNetwork,
     ) -> impl Iterator<Item = &'a Link> {
-        let lacking = choice
-            .used
-            .union(&choice.expected)
-            .filter(|index| !self.nics.contains_key(index));
+        let lacking = choice.used.union(&choice.expected).filter(|index| !self.nics.contains_key(index));
         lacking.filter_map(|index| around.link(*index))
     }
 
     fn choose(&self, around: &HostNetwork) -> Result<SelectedNics, String> {
-        let (links, unsupported) = (&around.links, |nic: &Link| {
-            self.unusable_reason(nic, &around.links)
-        });
+        let (links, unsupported) = (&around.links, |nic: &Link| self.unusable_reason(nic, &around.links));
         let mut expected = BTreeSet::new();
         if !self.listed.is_empty() {
             let (used, why) = nic_selection::listed_nics(&self.listed, links, unsupported);
@@ -324,10 +301,8 @@ impl NicMonitor {
 
     /// Why a NIC cannot be used, as far as that is known without a new attempt.
     fn unusable_reason(&self, nic: &Link, links: &[Link]) -> Option<String> {
-        if let Some(why) = self
-            .trunks
-            .unsupported_reason(nic, &self.expected.trunks)
-            .filter(|_| self.has_trunk(nic, links))
+        if let Some(why) =
+            self.trunks.unsupported_reason(nic, &self.expected.trunks).filter(|_| self.has_trunk(nic, links))
         {
             return Some(why);
         }
@@ -340,9 +315,7 @@ impl NicMonitor {
             return Some(redirect_unsupported_reason(nic));
         }
         if !has_ours && driver_features::supports_native_xdp(nic.index) == Some(false) {
-            return Some(format!(
-                "the driver reports no support for native XDP; {LIKELY_CAUSES}"
-            ));
+            return Some(format!("the driver reports no support for native XDP; {LIKELY_CAUSES}"));
         }
         let refusal = self.refused.get(&nic.index)?;
         (refusal.settings == (nic.mtu, nic.bond)).then(|| refusal.why.clone())
@@ -369,13 +342,7 @@ impl NicMonitor {
         }
         let Err(mut why) = attached else {
             self.refused.remove(&link.index);
-            self.nics.insert(
-                link.index,
-                MonitoredNic {
-                    resets,
-                    ..MonitoredNic::default()
-                },
-            );
+            self.nics.insert(link.index, MonitoredNic { resets, ..MonitoredNic::default() });
             return;
         };
         if link.mtu > SINGLE_BUFFER_MTU {
@@ -391,10 +358,7 @@ impl NicMonitor {
 
     /// Opens every NIC that has the program and passes the test, so that a route can move to it at any time.
     fn open_all(&mut self, around: &HostNetwork, choice: SelectedNics) -> FastPathStatus {
-        let pending: Vec<_> = self
-            .unattached_nics(&choice, around)
-            .map(|link| link.name.clone())
-            .collect();
+        let pending: Vec<_> = self.unattached_nics(&choice, around).map(|link| link.name.clone()).collect();
         let waiting = format!(
             "the XDP program is not attached to {} yet, because that resets the link",
             pending.join(", ")
@@ -402,18 +366,14 @@ impl NicMonitor {
         let mut why = (!pending.is_empty()).then_some(waiting).or(choice.why);
         if let Some(missing) = around.missing_route().filter(|_| self.listed.is_empty()) {
             let why = why.map_or(missing.clone(), |why| format!("{missing}; {why}"));
-            return FastPathStatus {
-                pending,
-                ..self.close_all(why)
-            };
+            return FastPathStatus { pending, ..self.close_all(why) };
         }
         let mut nics = Vec::new();
         for index in self.nics.keys().copied().collect::<Vec<_>>() {
             let link = around.link(index).expect("removed NICs have been forgotten");
             // Listing interfaces disables the bypass checks, so unlisted NICs must stay closed.
             if !self.listed.is_empty() && !nic_selection::is_listed(index, &self.listed, &around.links) {
-                self.set_egress_interfaces(index, Vec::new())
-                    .expect("closing cannot fail");
+                self.set_egress_interfaces(index, Vec::new()).expect("closing cannot fail");
                 continue;
             }
             match self.open(link, around) {
@@ -426,11 +386,7 @@ impl NicMonitor {
         if nics.is_empty() {
             why.get_or_insert_with(|| "no subscriber is online".to_owned());
         }
-        FastPathStatus {
-            cards: nics,
-            pending,
-            why: why.or_else(|| around.hidden_vrf_tags()),
-        }
+        FastPathStatus { cards: nics, pending, why: why.or_else(|| around.hidden_vrf_tags()) }
     }
 
     /// Opens the egress interfaces of a NIC, or closes them and returns the reason.
@@ -462,11 +418,9 @@ impl NicMonitor {
 
     fn open_trunk(&mut self, link: &Link, links: &[Link]) -> Result<(), String> {
         self.set_egress_interfaces(link.index, Vec::new())?;
-        self.ports
-            .set_ingress(link.index, nic_selection::ingress_interfaces(link, links), None)?;
+        self.ports.set_ingress(link.index, nic_selection::ingress_interfaces(link, links), None)?;
         let cpus = self.cpu_limit(link.index);
-        self.unusable_reason(link, links)
-            .map_or_else(|| self.trunks.open(link, links, cpus), Err)
+        self.unusable_reason(link, links).map_or_else(|| self.trunks.open(link, links, cpus), Err)
     }
 
     fn usable_egress_interfaces(
@@ -488,8 +442,7 @@ impl NicMonitor {
             exits.retain(|exit| nic_selection::shaping(exit.interface, &around.links).is_none());
             let result = self.probe(link.index, &around.probes(&exits));
             let nic = self.nics.get_mut(&link.index).expect("the NIC is attached");
-            nic.trial
-                .record_probe(&result, driver_features::sends_redirected(link.index))?;
+            nic.trial.record_probe(&result, driver_features::sends_redirected(link.index))?;
         }
         match exits.is_empty() {
             true => Err("the fast path can use neither the interface nor a VLAN on it".to_owned()),
@@ -536,10 +489,7 @@ impl NicMonitor {
 
     /// Sends all packets to the slow path. The XDP program stays attached.
     fn close_all(&mut self, why: String) -> FastPathStatus {
-        let open = self
-            .nics
-            .values_mut()
-            .flat_map(|nic| std::mem::take(&mut nic.exits));
+        let open = self.nics.values_mut().flat_map(|nic| std::mem::take(&mut nic.exits));
         self.ports.close(open.collect::<Vec<_>>());
         self.nics.keys().for_each(|nic| self.trunks.close(*nic));
         FastPathStatus::off(why)

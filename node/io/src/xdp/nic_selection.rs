@@ -184,9 +184,7 @@ fn bond_problem(nic: &Link, is_tagged: bool) -> Option<String> {
         ("802.3ad" | "balance-xor", "layer3+4") if is_tagged => change_policy(ONE_MEMBER, "encap3+4"),
         ("802.3ad" | "balance-xor", "layer2+3") if is_tagged => change_policy(ONE_MEMBER, "encap2+3"),
         ("802.3ad" | "balance-xor", _) => None,
-        _ => Some(format!(
-            "a bond in mode {mode} does not support XDP; use 802.3ad or active-backup"
-        )),
+        _ => Some(format!("a bond in mode {mode} does not support XDP; use 802.3ad or active-backup")),
     };
     problem.map(|problem| format!("{name}: {problem}"))
 }
@@ -195,15 +193,8 @@ fn bond_problem(nic: &Link, is_tagged: bool) -> Option<String> {
 /// parent or a bond member.
 pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
     let link = links.iter().find(|link| link.index == interface)?;
-    if let Some(qdisc) = link
-        .qdiscs
-        .iter()
-        .find(|qdisc| !NOT_SHAPING.contains(&qdisc.as_str()))
-    {
-        return Some(format!(
-            "a tc qdisc ({qdisc}) shapes the traffic of {}",
-            link.name
-        ));
+    if let Some(qdisc) = link.qdiscs.iter().find(|qdisc| !NOT_SHAPING.contains(&qdisc.as_str())) {
+        return Some(format!("a tc qdisc ({qdisc}) shapes the traffic of {}", link.name));
     }
     let lower = match (link.vlan, link.bond) {
         (Some(_), _) => link.below.into_iter().collect(),
@@ -215,23 +206,16 @@ pub fn shaping(interface: u32, links: &[Link]) -> Option<String> {
 
 /// Returns the reason if any VLAN on the NIC is missing from its [`egress_interfaces`].
 fn unusable_vlan(nic: u32, links: &[Link]) -> Option<String> {
-    let mut vlans = links
-        .iter()
-        .filter(|link| link.vlan.is_some() && link.below == Some(nic));
+    let mut vlans = links.iter().filter(|link| link.vlan.is_some() && link.below == Some(nic));
     vlans.find_map(|vlan| underlying_nic(vlan.index, links).err())
 }
 
 /// Returns the egress interfaces of a NIC: the NIC itself and its VLANs.
 pub fn egress_interfaces(nic: u32, links: &[Link]) -> Vec<EgressInterface> {
-    let stacked = links
-        .iter()
-        .filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == nic));
+    let stacked =
+        links.iter().filter(|link| underlying_nic(link.index, links).is_ok_and(|below| below.index == nic));
     stacked
-        .map(|link| EgressInterface {
-            interface: link.index,
-            card: nic,
-            vlan: link.vlan.map(|vlan| vlan.id),
-        })
+        .map(|link| EgressInterface { interface: link.index, card: nic, vlan: link.vlan.map(|vlan| vlan.id) })
         .collect()
 }
 
@@ -251,32 +235,19 @@ mod tests {
     use crate::netlink::Vlan;
 
     fn link(index: u32, name: &str, kind: &str) -> Link {
-        Link {
-            index,
-            name: name.into(),
-            kind: kind.into(),
-            address: Some([2; 6]),
-            ..Link::default()
-        }
+        Link { index, name: name.into(), kind: kind.into(), address: Some([2; 6]), ..Link::default() }
     }
 
     fn vlan(index: u32, id: u16, below: u32) -> Link {
         Link {
             below: Some(below),
-            vlan: Some(Vlan {
-                id,
-                is_plain: true,
-                has_priorities: false,
-            }),
+            vlan: Some(Vlan { id, is_plain: true, has_priorities: false }),
             ..link(index, &format!("vlan{id}"), "vlan")
         }
     }
 
     fn links() -> Vec<Link> {
-        let loopback = Link {
-            address: None,
-            ..link(1, "lo", "")
-        };
+        let loopback = Link { address: None, ..link(1, "lo", "") };
         let mut orphan = vlan(8, 30, 2);
         orphan.below = None;
         let mut member = link(10, "eth5", "");
@@ -293,10 +264,7 @@ mod tests {
             vlan(9, 40, 4),
             member,
             link(11, "bond0", "bond"),
-            Link {
-                qdiscs: ["htb".into()].into(),
-                ..vlan(12, 50, 2)
-            },
+            Link { qdiscs: ["htb".into()].into(), ..vlan(12, 50, 2) },
         ]
     }
 
@@ -304,13 +272,7 @@ mod tests {
         let side = |name, interfaces: &[u32]| LacOrInternetRoutes {
             name,
             is_in_use: true,
-            hops: interfaces
-                .iter()
-                .map(|interface| Hop {
-                    interface: *interface,
-                    router: None,
-                })
-                .collect(),
+            hops: interfaces.iter().map(|interface| Hop { interface: *interface, router: None }).collect(),
         };
         [side("a LAC", lacs), side("the internet", core)]
     }
@@ -344,16 +306,11 @@ mod tests {
         let links = links();
         let why = |interface: u32| underlying_nic(interface, &links).expect_err("it cannot");
         assert_eq!(why(7), "vlan21: stacked VLANs (QinQ) are not supported");
-        assert_eq!(
-            why(8),
-            "vlan30: the VLAN's parent interface is in another network namespace"
-        );
+        assert_eq!(why(8), "vlan30: the VLAN's parent interface is in another network namespace");
         assert_eq!(why(9), "vlan40: VLANs on a bridge are not supported");
         assert_eq!(why(99), "an interface was just removed");
-        let exits: Vec<_> = egress_interfaces(2, &links)
-            .iter()
-            .map(|exit| (exit.interface, exit.vlan))
-            .collect();
+        let exits: Vec<_> =
+            egress_interfaces(2, &links).iter().map(|exit| (exit.interface, exit.vlan)).collect();
         assert_eq!(exits, [(2, None), (5, Some(10)), (6, Some(20)), (12, Some(50))]);
     }
 
@@ -372,11 +329,7 @@ mod tests {
             ("802.3ad", "layer2", [None, None]),
             ("802.3ad", "encap3+4", [None, None]),
             ("802.3ad", "layer3+4", [None, Some("xmit_hash_policy encap3+4")]),
-            (
-                "balance-xor",
-                "layer2+3",
-                [None, Some("xmit_hash_policy encap2+3")],
-            ),
+            ("balance-xor", "layer2+3", [None, Some("xmit_hash_policy encap2+3")]),
             ("802.3ad", "vlan+srcmac", [Some("xmit_hash_policy encap3+4"); 2]),
             ("active-backup", "layer3+4", [None, None]),
             ("balance-alb", "layer2", [Some("use 802.3ad or active-backup"); 2]),
@@ -401,10 +354,7 @@ mod tests {
         assert_eq!(shaping(13, &links), None);
         links[9].qdiscs.insert("taprio".into());
         let found = shaping(13, &links);
-        assert_eq!(
-            found.as_deref(),
-            Some("a tc qdisc (taprio) shapes the traffic of eth5")
-        );
+        assert_eq!(found.as_deref(), Some("a tc qdisc (taprio) shapes the traffic of eth5"));
         assert_eq!(shaping(2, &links), None);
     }
 

@@ -39,10 +39,8 @@ pub(super) const PROGRAM: &str = "fast";
 /// The program for ARP probes. It redirects a frame in the same way as [`PROGRAM`].
 pub(super) const PROBE: &str = "probe";
 /// The programs of `redirects.h`, each with its tracepoint.
-const TRACEPOINTS: [(&str, &str); 2] = [
-    ("on_transmit", "xdp_devmap_xmit"),
-    ("on_refusal", "xdp_redirect_err"),
-];
+const TRACEPOINTS: [(&str, &str); 2] =
+    [("on_transmit", "xdp_devmap_xmit"), ("on_refusal", "xdp_redirect_err")];
 /// The names of the per-packet outcomes, in the order of `enum outcome` in `fast.h`.
 pub const OUTCOMES: [&str; 23] = [
     "fast",
@@ -213,11 +211,7 @@ impl XdpProgram {
         let carries_ethernet = u8::from(!config.trunks().is_empty());
         let pairs = config.capacity.pairs();
         let divides_rates = u8::from(!config.is_standalone);
-        let sample_lines = if config.is_standalone {
-            1
-        } else {
-            RateSamples::LINES
-        };
+        let sample_lines = if config.is_standalone { 1 } else { RateSamples::LINES };
         let mut program = sized_loader(config.capacity)
             .map_max_entries("division", (sample_lines * LINE_WORDS) as u32)
             .override_global("divides_rates", &divides_rates, true)
@@ -236,18 +230,10 @@ impl XdpProgram {
         let maps = SharedBpfMaps {
             lease: descriptor(&lease)?,
             slots: descriptor(&flows)?,
-            lookups: [
-                &by_id,
-                &by_address,
-                &by_prefix4,
-                &by_prefix6,
-                &ends6,
-                &extras,
-                &vrf_prefixes,
-            ]
-            .into_iter()
-            .map(descriptor)
-            .collect::<Result<_, _>>()?,
+            lookups: [&by_id, &by_address, &by_prefix4, &by_prefix6, &ends6, &extras, &vrf_prefixes]
+                .into_iter()
+                .map(descriptor)
+                .collect::<Result<_, _>>()?,
         };
         let vrfs = VrfMaps::new(vrf_prefixes, &mut take).map_err(load_error)?;
         let slots = map_slots(&maps.slots, pairs)?;
@@ -304,10 +290,7 @@ impl XdpProgram {
     /// Returns the memory-mapped counters and token buckets of a slot pair: the two flow entries of a
     /// session, one per direction.
     pub fn slots(&self, pair: u32) -> SessionXdpSlots {
-        SessionXdpSlots {
-            directions: &self.slots.as_chunks().0[pair as usize],
-            policed: self.policed(pair),
-        }
+        SessionXdpSlots { directions: &self.slots.as_chunks().0[pair as usize], policed: self.policed(pair) }
     }
 
     fn policed(&self, pair: u32) -> &'static [AtomicU64; 2] {
@@ -352,11 +335,7 @@ impl XdpProgram {
         let mut all: Vec<u64> = (0..DOWN).map(|at| self.counter(at)).collect();
         let [up, down, switched] = [all[FAST as usize], self.counter(DOWN), self.counter(ONWARD_TO)];
         all[FAST as usize] = up + down + switched;
-        XdpPacketCounters {
-            up: up + switched,
-            down: down + switched,
-            outcomes: all,
-        }
+        XdpPacketCounters { up: up + switched, down: down + switched, outcomes: all }
     }
 
     /// Applies one update to the BPF maps. Retired slots and lists are reclaimed later, by the caller.
@@ -433,11 +412,7 @@ impl XdpProgram {
     #[cfg(test)]
     pub fn test_run(&mut self, interface: &str, packet: &[u8]) -> (u32, Vec<u8>) {
         let program = self.program.as_mut().expect("a loaded program");
-        run_on_packet(
-            program,
-            index_of(interface).expect("the interface exists"),
-            packet,
-        )
+        run_on_packet(program, index_of(interface).expect("the interface exists"), packet)
     }
 }
 
@@ -446,9 +421,7 @@ impl XdpProgram {
 pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -> (u32, Vec<u8>) {
     use aya::programs::{TestRun, TestRunOptions};
     // `struct xdp_md`: data, data_end, data_meta, ingress_ifindex, rx_queue_index, egress_ifindex.
-    let context = [0, packet.len() as u32, 0, interface, 0, 0]
-        .map(u32::to_ne_bytes)
-        .concat();
+    let context = [0, packet.len() as u32, 0, interface, 0, 0].map(u32::to_ne_bytes).concat();
     let mut out = vec![0; packet.len() + 256];
     let options = TestRunOptions {
         data_in: Some(packet),
@@ -485,17 +458,12 @@ fn sized_loader(capacity: XdpSessionCapacity) -> EbpfLoader<'static> {
     let sizes: [(&[&str], u32); 4] = [
         (&["address_index"], AddressIndex::nodes(capacity)),
         (&["ways", "policed"], 2 * pairs),
-        (
-            &["excess", "memberships", "by_id", "by_address", "ends6", "extras"],
-            pairs,
-        ),
+        (&["excess", "memberships", "by_id", "by_address", "ends6", "extras"], pairs),
         (&["by_prefix4", "by_prefix6", "vrf_prefixes"], prefixes),
     ];
     let mut loader = EbpfLoader::new();
     for (names, entries) in sizes {
-        names
-            .iter()
-            .for_each(|name| _ = loader.map_max_entries(name, entries));
+        names.iter().for_each(|name| _ = loader.map_max_entries(name, entries));
     }
     loader
 }
@@ -540,9 +508,7 @@ fn descriptor(map: &Map) -> Result<Arc<File>, FastPathError> {
 
 /// Memory-maps the flow entries for the lifetime of the process.
 fn map_slots(flows: &File, pairs: u32) -> Result<&'static [XdpFlowSlot], FastPathError> {
-    let lines = SharedMapping::of(flows, 2 * pairs as usize)
-        .map_err(load_error)?
-        .for_good();
+    let lines = SharedMapping::of(flows, 2 * pairs as usize).map_err(load_error)?.for_good();
     // SAFETY: a slot has the size of a cache line, and its fields are accessed only with atomic operations.
     Ok(unsafe { std::slice::from_raw_parts(lines.as_ptr().cast::<XdpFlowSlot>(), lines.len()) })
 }
@@ -575,9 +541,7 @@ mod tests {
         let header = include_str!("../../../bpf/fast.h");
         let (_, rest) = header.split_once("enum outcome {").expect("fast.h has the enum");
         let (body, _) = rest.split_once("};").expect("the enum ends");
-        let code = body
-            .split("/*")
-            .map(|part| part.split_once("*/").map_or(part, |(_, code)| code));
+        let code = body.split("/*").map(|part| part.split_once("*/").map_or(part, |(_, code)| code));
         let code: String = code.collect();
         code.split(',').map(|name| name.trim().to_owned()).collect()
     }
@@ -587,15 +551,9 @@ mod tests {
         let in_c = names_in_c();
         let (outcomes, others) = in_c.split_at(OUTCOMES.len());
         assert_eq!(outcomes, OUTCOMES.map(str::to_uppercase));
-        assert_eq!(
-            others,
-            ["DOWN", "ONWARD_TO", "LAST_KNOWN", "SETTLED", "UNSENT", "OUTCOMES"]
-        );
+        assert_eq!(others, ["DOWN", "ONWARD_TO", "LAST_KNOWN", "SETTLED", "UNSENT", "OUTCOMES"]);
         let named = [FAST, NO_QUEUE, DOWN, ONWARD_TO, LAST_KNOWN, UNSENT].map(|at| &in_c[at as usize]);
-        assert_eq!(
-            named,
-            ["FAST", "NO_QUEUE", "DOWN", "ONWARD_TO", "LAST_KNOWN", "UNSENT"]
-        );
+        assert_eq!(named, ["FAST", "NO_QUEUE", "DOWN", "ONWARD_TO", "LAST_KNOWN", "UNSENT"]);
     }
 
     #[test]

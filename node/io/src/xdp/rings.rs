@@ -76,11 +76,8 @@ impl RingBufferMaps {
                 last_packet: Duration::ZERO,
             })
         };
-        let rings: Vec<RingBufferReader> = (0..)
-            .zip(self.readers)
-            .take(threads)
-            .map(open)
-            .collect::<Result<_, _>>()?;
+        let rings: Vec<RingBufferReader> =
+            (0..).zip(self.readers).take(threads).map(open).collect::<Result<_, _>>()?;
         self.readers[0].0[RINGS].store(rings.len() as u64, Relaxed);
         Ok(rings)
     }
@@ -131,11 +128,7 @@ impl RingBufferReader {
 
     /// How long the thread may sleep.
     pub(crate) fn wait(&self, now: Duration) -> Duration {
-        if now < self.promised() + GRACE {
-            POLL
-        } else {
-            Duration::MAX
-        }
+        if now < self.promised() + GRACE { POLL } else { Duration::MAX }
     }
 
     fn promised(&self) -> Duration {

@@ -15,10 +15,7 @@ pub struct FastPathStatus {
 
 impl FastPathStatus {
     pub(super) fn off(why: String) -> Self {
-        Self {
-            why: Some(why),
-            ..Self::default()
-        }
+        Self { why: Some(why), ..Self::default() }
     }
 
     /// Appends `note`, which explains what the pending NICs are waiting for.

@@ -48,12 +48,8 @@ const OWN: [u8; 6] = [2, 0, 0, 0, 0, 9];
 /// The MAC addresses of the LAC and of the core router.
 const LAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
 const ROUTER: [u8; 6] = [2, 0, 0, 0, 0, 2];
-const POLICY: ShardSettings = ShardSettings {
-    shard: 0,
-    shards: 1,
-    own_address: std::net::Ipv4Addr::new(10, 0, 0, 254),
-    has_tun: true,
-};
+const POLICY: ShardSettings =
+    ShardSettings { shard: 0, shards: 1, own_address: std::net::Ipv4Addr::new(10, 0, 0, 254), has_tun: true };
 
 static NOTHING_EXPECTED: ConfiguredAddresses = ConfiguredAddresses {
     routers: Vec::new(),
@@ -86,15 +82,8 @@ echo 1 >/proc/sys/net/ipv6/conf/all/forwarding";
 /// Moves this thread to a new network namespace and builds the test network there.
 fn build_network() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    let built = Command::new("sh")
-        .args(["-c", NETWORK])
-        .output()
-        .expect("sh and ip are installed");
-    assert!(
-        built.status.success(),
-        "{}",
-        String::from_utf8_lossy(&built.stderr)
-    );
+    let built = Command::new("sh").args(["-c", NETWORK]).output().expect("sh and ip are installed");
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     ["lac", "isp"].into_iter().for_each(enable_gro);
 }
 
@@ -162,10 +151,7 @@ impl XdpFixture {
 
     fn load(interfaces: &[String], is_standalone: bool) -> Self {
         let listen = [tunnel(4).local.expect("an address")];
-        let config = FastPathConfig {
-            is_standalone,
-            ..config(interfaces, &listen)
-        };
+        let config = FastPathConfig { is_standalone, ..config(interfaces, &listen) };
         let mut kernel = XdpProgram::load(config).expect("the XDP program loads");
         let _hooks = kernel.attach(interfaces).expect("veth supports XDP");
         kernel.set_lease(u64::MAX).expect("a map");
@@ -258,10 +244,7 @@ fn bpf_object_was_compiled_from_the_current_source() {
         include_str!("../../../bpf/vrfs.h"),
         include_str!("../../../bpf/fast.bpf.c")
     );
-    let mark: String = Md5::digest(source)
-        .iter()
-        .map(|octet| format!("{octet:02x}"))
-        .collect();
+    let mark: String = Md5::digest(source).iter().map(|octet| format!("{octet:02x}")).collect();
     let has_mark = OBJECT.windows(mark.len()).any(|window| window == mark.as_bytes());
     assert!(has_mark, "run node/bpf/build.sh");
 }

@@ -55,9 +55,7 @@ impl PerCpuQueues {
 
     /// The cause and the remedy, unless the NIC has a queue for each of the host's CPUs.
     pub fn advice(&self) -> Option<String> {
-        let Self {
-            queues, cpus, nic, ..
-        } = self;
+        let Self { queues, cpus, nic, .. } = self;
         let remedy = match self.queues_max >= *cpus {
             true => format!("run \"ethtool -L {nic} combined {cpus}\", or move"),
             false => "move".to_owned(),
@@ -120,19 +118,10 @@ mod tests {
     #[test]
     fn more_queues_are_suggested_only_if_the_nic_can_have_enough() {
         let suggests = |(queues, queues_max)| {
-            let nic = PerCpuQueues {
-                queues,
-                queues_max,
-                cpus: 128,
-                nic: "eth1".to_owned(),
-            };
-            nic.advice()
-                .map(|text| text.contains("ethtool -L eth1 combined 128"))
+            let nic = PerCpuQueues { queues, queues_max, cpus: 128, nic: "eth1".to_owned() };
+            nic.advice().map(|text| text.contains("ethtool -L eth1 combined 128"))
         };
-        assert_eq!(
-            [(8, 128), (8, 63), (128, 128)].map(suggests),
-            [Some(true), Some(false), None]
-        );
+        assert_eq!([(8, 128), (8, 63), (128, 128)].map(suggests), [Some(true), Some(false), None]);
     }
 
     #[test]

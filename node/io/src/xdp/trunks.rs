@@ -69,9 +69,8 @@ impl TrunkBpfMaps {
     pub fn open(&mut self, nic: &Link, links: &[Link], cpus: u32) -> Result<(), String> {
         let number = self.names.iter().position(|name| *name == nic.name);
         let usable = self.usable.iter().find(|usable| usable.interface == nic.index);
-        let (number, usable) = number
-            .zip(usable)
-            .ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
+        let (number, usable) =
+            number.zip(usable).ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
         let ingress = nic_selection::ingress_interfaces(nic, links);
         // With tag stripping, the program would treat a customer's inner tag as the trunk's tag.
         if ingress
@@ -84,10 +83,7 @@ impl TrunkBpfMaps {
                 nic.name
             ));
         }
-        let wanted = (
-            [number as u32, nic.index, nic.mtu, usable.is_whole.into(), cpus],
-            ingress,
-        );
+        let wanted = ([number as u32, nic.index, nic.mtu, usable.is_whole.into(), cpus], ingress);
         if self.open.get(&nic.index) == Some(&wanted) {
             return Ok(());
         }
@@ -113,20 +109,15 @@ impl TrunkBpfMaps {
         // An in-bounds write to an array map cannot fail, and a removal fails only if the entry is already
         // gone.
         let _ = self.trunks.set(entry[0], [0; 5], 0);
-        ingress
-            .iter()
-            .for_each(|ifindex| _ = self.trunk_of.remove(ifindex));
+        ingress.iter().for_each(|ifindex| _ = self.trunk_of.remove(ifindex));
     }
 }
 
 /// Whether one of the trunks is this NIC, or an interface on top of it.
 pub fn is_carried_by(nic: &Link, trunks: &[String], links: &[Link]) -> bool {
     // Stop at a veth, because the kernel reports its peer as its parent.
-    let below = |link: &&Link| {
-        links
-            .iter()
-            .find(|below| link.kind != "veth" && Some(below.index) == link.below)
-    };
+    let below =
+        |link: &&Link| links.iter().find(|below| link.kind != "veth" && Some(below.index) == link.below);
     let stack = |trunk| std::iter::successors(Some(trunk), below).take(links.len());
     links
         .iter()

@@ -17,18 +17,13 @@ pub struct UpdateQueue<T> {
 impl<T> UpdateQueue<T> {
     /// Creates a backlog that queues all items.
     pub fn new() -> Self {
-        Self {
-            waiting: Mutex::new(Some(Vec::new())),
-            not_full: Condvar::new(),
-        }
+        Self { waiting: Mutex::new(Some(Vec::new())), not_full: Condvar::new() }
     }
 
     /// Queues `item`, or returns it if the backlog has been released.
     pub fn enqueue(&self, item: T) -> Option<T> {
         let is_full = |waiting: &mut Option<Vec<T>>| {
-            waiting
-                .as_ref()
-                .is_some_and(|waiting| waiting.len() >= WAITING_MAX)
+            waiting.as_ref().is_some_and(|waiting| waiting.len() >= WAITING_MAX)
         };
         let waited = self.not_full.wait_while(self.lock(), is_full);
         match &mut *waited.unwrap_or_else(PoisonError::into_inner) {
@@ -73,11 +68,7 @@ mod tests {
         let take = |item: usize| taken.lock().expect("not poisoned").push(item);
         std::thread::scope(|scope| {
             let producer = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.enqueue(item)).for_each(take));
-            while backlog
-                .lock()
-                .as_ref()
-                .is_some_and(|waiting| waiting.len() < WAITING_MAX)
-            {
+            while backlog.lock().as_ref().is_some_and(|waiting| waiting.len() < WAITING_MAX) {
                 std::thread::yield_now();
             }
             assert!(!producer.is_finished(), "the producer is blocked");

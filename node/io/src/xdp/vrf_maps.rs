@@ -48,13 +48,9 @@ impl VrfMaps {
             return self.set_vlans(vrf, &BTreeMap::new());
         };
         let gateways = entry.gateways.iter().map(|gateway| IpAddr::V4(*gateway).into());
-        self.protect(
-            vrf,
-            gateways.chain(entry.protected.nets().iter().copied()).collect(),
-        )?;
+        self.protect(vrf, gateways.chain(entry.protected.nets().iter().copied()).collect())?;
         let for_uploads = if entry.relay.is_none() { links.device } else { 0 };
-        self.interfaces
-            .set(vrf.0.into(), [links.macvlan, for_uploads], 0)?;
+        self.interfaces.set(vrf.0.into(), [links.macvlan, for_uploads], 0)?;
         self.set_vlans(vrf, &links.vlans)
     }
 
@@ -71,16 +67,12 @@ impl VrfMaps {
 
     /// A VLAN that another VRF has taken in the meantime stays there.
     fn set_vlans(&mut self, vrf: VrfId, vlans: &BTreeMap<VrfVlan, u32>) -> Result<(), MapError> {
-        for (vlan, _) in self
-            .vlans_now
-            .extract_if(.., |vlan, of| *of == vrf && !vlans.contains_key(vlan))
-        {
+        for (vlan, _) in self.vlans_now.extract_if(.., |vlan, of| *of == vrf && !vlans.contains_key(vlan)) {
             self.vlans.remove(&vlan_key(vlan))?;
         }
         for (vlan, index) in vlans {
             self.vlans_now.insert(*vlan, vrf);
-            self.vlans
-                .insert(&vlan_key(*vlan), u64::from(*index) << 32 | u64::from(vrf.0), 0)?;
+            self.vlans.insert(&vlan_key(*vlan), u64::from(*index) << 32 | u64::from(vrf.0), 0)?;
         }
         Ok(())
     }
@@ -89,11 +81,7 @@ impl VrfMaps {
 fn prefix_key(vrf: VrfId, net: IpNet) -> Key<PrefixKey> {
     let mut key = PrefixKey::default();
     let (scope, address) = key.split_at_mut(4);
-    scope.copy_from_slice(
-        [vrf.0, net.addr().is_ipv6().into()]
-            .map(u16::to_ne_bytes)
-            .as_flattened(),
-    );
+    scope.copy_from_slice([vrf.0, net.addr().is_ipv6().into()].map(u16::to_ne_bytes).as_flattened());
     match net.network() {
         IpAddr::V4(net) => address[..4].copy_from_slice(&net.octets()),
         IpAddr::V6(net) => address.copy_from_slice(&net.octets()),

@@ -20,10 +20,7 @@ pub fn is_plausible(speed: u64) -> bool {
 /// The actual data rates of the line; 0 where the LAC has sent none.
 pub fn actual_rates(row: &SessionRow) -> Speeds {
     let rate = |number| value(row, number).map_or(0, u64::from_be_bytes);
-    Speeds {
-        tx: rate(ACTUAL_RATE_DOWN),
-        rx: rate(ACTUAL_RATE_UP),
-    }
+    Speeds { tx: rate(ACTUAL_RATE_DOWN), rx: rate(ACTUAL_RATE_UP) }
 }
 
 /// The lower of the connect speed and the actual data rate, in each direction; 0 where neither is known.
@@ -36,18 +33,10 @@ pub fn speeds(row: &SessionRow) -> Speeds {
         let actual = Some(actual).filter(|rate| *rate != connect / 1_000 || *rate >= 1_000_000);
         // The largest value of the 32-bit AVP only means that the line is faster than that.
         let connect = Some(connect).filter(|speed| *speed != u64::from(u32::MAX));
-        connect
-            .into_iter()
-            .chain(actual)
-            .filter(|speed| is_plausible(*speed))
-            .min()
-            .unwrap_or(0)
+        connect.into_iter().chain(actual).filter(|speed| is_plausible(*speed)).min().unwrap_or(0)
     };
     let actual = actual_rates(row);
-    Speeds {
-        tx: lower(row.tx_speed, actual.tx),
-        rx: lower(row.rx_speed, actual.rx),
-    }
+    Speeds { tx: lower(row.tx_speed, actual.tx), rx: lower(row.rx_speed, actual.rx) }
 }
 
 /// Writes the nonzero speeds of a CSUN (Connect-Speed-Update-Notification) into the session's stored record.

@@ -75,10 +75,7 @@ impl LoginThrottle {
             self.earlier.extend(self.recent.drain());
         }
         let known = self.earlier.remove(&digest);
-        let line = self
-            .recent
-            .entry(digest)
-            .or_insert_with(|| known.unwrap_or_default());
+        let line = self.recent.entry(digest).or_insert_with(|| known.unwrap_or_default());
         // Ignore one other call, because the previous call may still be clearing.
         let others = Arc::strong_count(&line.calls).saturating_sub(2);
         let at_once =
@@ -136,9 +133,7 @@ mod tests {
             let waiting = calls.iter().filter(|(_, wait)| !wait.is_zero());
             assert!(waiting.count() <= 3, "wave {wave}");
         }
-        let calls: Vec<_> = (0..10_000)
-            .map(|_| redials.register_login("all", s(10)))
-            .collect();
+        let calls: Vec<_> = (0..10_000).map(|_| redials.register_login("all", s(10))).collect();
         assert!(calls.iter().all(|(_, wait)| *wait <= LOGIN_INTERVAL));
     }
 

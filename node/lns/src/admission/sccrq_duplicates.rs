@@ -60,14 +60,7 @@ struct SupersededTunnel {
 impl ExistingPeerTunnel {
     /// Creates the entry for a new tunnel that is not yet in the session table.
     pub fn claimed(tunnel: TunnelId, sccrq_hash: u64, now_ms: u64) -> Self {
-        Self {
-            tunnel,
-            sccrq_hash,
-            created_ms: now_ms,
-            established: false,
-            late: 0,
-            supersedes: None,
-        }
+        Self { tunnel, sccrq_hash, created_ms: now_ms, established: false, late: 0, supersedes: None }
     }
 
     /// Creates the entry from a tunnel's row.
@@ -141,11 +134,8 @@ impl ExistingPeerTunnel {
         } else if self.supersedes.is_none_or(|earlier| earlier.tunnel != row.tunnel) {
             // The replicated clock advances in steps, so creation times can be equal. The current holder then
             // counts as the newer tunnel.
-            let (mut older, newer) = if row.created_ms > self.created_ms {
-                (*self, row)
-            } else {
-                (row, *self)
-            };
+            let (mut older, newer) =
+                if row.created_ms > self.created_ms { (*self, row) } else { (row, *self) };
             if older.give_way(newer) {
                 *self = older;
             }
@@ -180,10 +170,7 @@ mod tests {
     }
 
     fn established(id: u16, hash: u64) -> ExistingPeerTunnel {
-        ExistingPeerTunnel {
-            established: true,
-            ..half_open(id, hash)
-        }
+        ExistingPeerTunnel { established: true, ..half_open(id, hash) }
     }
 
     #[test]
@@ -192,10 +179,7 @@ mod tests {
         for _ in 0..10 {
             assert_eq!(known.judge(7), RepeatedSccrq::Duplicate(tunnel(1)));
         }
-        assert!(
-            !known.give_way(half_open(2, 7)),
-            "two half-open tunnels never share a key"
-        );
+        assert!(!known.give_way(half_open(2, 7)), "two half-open tunnels never share a key");
     }
 
     #[test]
@@ -246,10 +230,7 @@ mod tests {
     #[test]
     fn s_11_superseded_tunnel_is_found_after_a_restart_in_either_order() {
         let old = established(9, 7);
-        let new = ExistingPeerTunnel {
-            created_ms: 5,
-            ..established(2, 8)
-        };
+        let new = ExistingPeerTunnel { created_ms: 5, ..established(2, 8) };
         for (first, second) in [(old, new), (new, old)] {
             let mut known = first;
             known.note(second);

@@ -125,11 +125,7 @@ impl SccrqQueue {
             return false;
         }
         self.queue(is_repeated).push(waiter.from.ip(), digest);
-        let entry = QueuedSccrq {
-            waiter: waiter.clone(),
-            expires,
-            is_repeated,
-        };
+        let entry = QueuedSccrq { waiter: waiter.clone(), expires, is_repeated };
         self.waiters.insert(digest, entry);
         true
     }
@@ -217,9 +213,7 @@ impl SccrqQueue {
     }
 
     fn remove(&mut self, digest: u64) -> Option<PendingSccrq> {
-        let QueuedSccrq {
-            waiter, is_repeated, ..
-        } = self.waiters.remove(&digest)?;
+        let QueuedSccrq { waiter, is_repeated, .. } = self.waiters.remove(&digest)?;
         self.queue(is_repeated).remove(waiter.from.ip(), digest);
         Some(waiter)
     }
@@ -320,10 +314,7 @@ mod tests {
         }
         assert_eq!(waiting.len(), 5, "a retransmission is queued only once");
         let order = [(1, 1), (2, 4), (3, 5), (1, 2), (1, 3)];
-        assert_eq!(
-            all(&mut waiting, at(1)),
-            order.map(|(number, message)| sccrq(number, message))
-        );
+        assert_eq!(all(&mut waiting, at(1)), order.map(|(number, message)| sccrq(number, message)));
         assert!(waiting.is_empty() && !waiting.has(source(1)));
     }
 
@@ -372,10 +363,7 @@ mod tests {
                 waiting.put(at(millisecond), &sccrq(1, message));
             }
             if millisecond == 500 {
-                assert!(
-                    !waiting.put(at(500), &lac[0]),
-                    "the queue is full, but the SCCRQ is remembered"
-                );
+                assert!(!waiting.put(at(500), &lac[0]), "the queue is full, but the SCCRQ is remembered");
                 waiting.put(at(500), &lac[1]);
             }
         }
@@ -421,10 +409,7 @@ mod tests {
             assert!(waiting.put(at(0), &sccrq(number, 0)));
         }
         assert_eq!(waiting.len(), WAITING_MAX);
-        assert!(
-            !waiting.put(at(0), &sccrq(0, 5_000)),
-            "its source has the longest queue"
-        );
+        assert!(!waiting.put(at(0), &sccrq(0, 5_000)), "its source has the longest queue");
         for number in 1..=others + 10 {
             assert!(waiting.has(source(number)));
         }

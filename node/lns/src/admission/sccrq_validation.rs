@@ -45,10 +45,7 @@ pub struct LacProfile {
 
 impl LacProfile {
     fn secrets(&self) -> Secrets {
-        Secrets {
-            current: self.secret.clone(),
-            previous: self.previous_secret.clone(),
-        }
+        Secrets { current: self.secret.clone(), previous: self.previous_secret.clone() }
     }
 }
 
@@ -69,11 +66,7 @@ pub struct ValidatedSccrq {
 impl ValidatedSccrq {
     /// The tunnel ID that the LAC has assigned.
     pub fn peer_id(&self) -> u32 {
-        self.v3
-            .as_ref()
-            .map_or(self.sccrq.assigned_tunnel_id.get().into(), |request| {
-                request.peer_id()
-            })
+        self.v3.as_ref().map_or(self.sccrq.assigned_tunnel_id.get().into(), |request| request.peer_id())
     }
 
     /// Builds the StopCCN that refuses this SCCRQ. `local` can be any local tunnel ID.
@@ -153,9 +146,7 @@ pub fn parse_initial_message(
         }
         Ok(Message::Sccrq(sccrq)) => sccrq,
         Ok(Message::StopCcn(stop)) => {
-            let named = stop
-                .assigned_tunnel_id
-                .map(|id| InitialMessage::Stop(id.get().into()));
+            let named = stop.assigned_tunnel_id.map(|id| InitialMessage::Stop(id.get().into()));
             return named.ok_or(SccrqRejection::Drop("StopCCN without an Assigned Tunnel ID"));
         }
         Ok(_) => return Err(SccrqRejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
@@ -197,25 +188,14 @@ fn parse_initial_message_v3(
         SccrqRejection::Drop("malformed L2TPv3 SCCRQ, or another message without a Control Connection ID");
     let secrets = known.as_ref().map(LacProfile::secrets).unwrap_or_default();
     let host_name = opening.host_name().unwrap_or_default();
-    let read = opening.read(
-        local,
-        &secrets,
-        known.as_ref().is_some_and(|profile| profile.permissive),
-    );
+    let read = opening.read(local, &secrets, known.as_ref().is_some_and(|profile| profile.permissive));
     // If the sender's digest is wrong, do not sign the refusal with the secret: that would let an
     // unauthenticated sender guess the secret offline.
-    let signer = if matches!(read, Err(v3::Rejection::Digest(_))) {
-        Secrets::default()
-    } else {
-        secrets
-    };
+    let signer = if matches!(read, Err(v3::Rejection::Digest(_))) { Secrets::default() } else { secrets };
     let refuse = |result| opening.refuse(local, &signer, result).ok_or(UNREADABLE);
     match (read, known.filter(|profile| profile.allowed)) {
         (Ok(v3::First::Stop(id)), _) => Ok(InitialMessage::Stop(id)),
-        (_, None) => Err(SccrqRejection::NotAllowed {
-            refusal: refuse(unknown_lac())?,
-            host_name,
-        }),
+        (_, None) => Err(SccrqRejection::NotAllowed { refusal: refuse(unknown_lac())?, host_name }),
         (_, Some(profile)) if !profile.allows_v3 => {
             Err(SccrqRejection::Refused(refuse(unsupported_version(2))?))
         }
@@ -294,11 +274,7 @@ mod tests {
 
     const LNS: &str = "192.0.2.1:1701";
     const LAC: &str = "198.51.100.7:1701";
-    const LOCAL_V3: v3::Local = v3::Local {
-        router_id: 1,
-        id_suffix: 2,
-        nonce: [3; 16],
-    };
+    const LOCAL_V3: v3::Local = v3::Local { router_id: 1, id_suffix: 2, nonce: [3; 16] };
 
     pub(super) fn id(id: u16) -> TunnelId {
         TunnelId::new(id).expect("not zero")
@@ -336,33 +312,17 @@ mod tests {
     fn row(local: u16, candidate: &ValidatedSccrq, from: &str) -> TunnelRow {
         let address = |text: &str| text.parse().expect("an address");
         let now = Now::default();
-        first_row(
-            now,
-            Settings::default(),
-            (id(local), LOCAL_V3),
-            candidate,
-            address(from),
-            address(LNS),
-        )
-        .expect("acceptable")
+        first_row(now, Settings::default(), (id(local), LOCAL_V3), candidate, address(from), address(LNS))
+            .expect("acceptable")
     }
 
     #[test]
     fn the_sccrp_has_the_ecn_capability_only_if_the_sccrq_has_it() {
-        let offer = v3::Offer {
-            digest: Some(v3::Algorithm::Sha1),
-            fallback: false,
-        };
-        let settings = || Settings {
-            secret: Some(Secret::new("s")),
-            challenge: Some([7; 16]),
-            ..Settings::default()
-        };
+        let offer = v3::Offer { digest: Some(v3::Algorithm::Sha1), fallback: false };
+        let settings =
+            || Settings { secret: Some(Secret::new("s")), challenge: Some([7; 16]), ..Settings::default() };
         let profile = |name: &[u8]| {
-            allow_any_lac(Some(Secret::new("s")))(name).map(|it| LacProfile {
-                allows_v3: true,
-                ..it
-            })
+            allow_any_lac(Some(Secret::new("s")))(name).map(|it| LacProfile { allows_v3: true, ..it })
         };
         for (is_v3, offers) in [(false, false), (false, true), (true, false), (true, true)] {
             let mut lac = match is_v3 {
@@ -373,41 +333,23 @@ mod tests {
             lac.accept(Duration::ZERO, lac.progress());
             let sccrq = lac.poll_transmit(Duration::ZERO).expect("an SCCRQ");
             // Length 6, no M bit, attribute 103.
-            let count = |message: &[u8]| {
-                message
-                    .windows(6)
-                    .filter(|avp| *avp == [0, 6, 0, 0, 0, 103])
-                    .count()
-            };
+            let count =
+                |message: &[u8]| message.windows(6).filter(|avp| *avp == [0, 6, 0, 0, 0, 103]).count();
             let Ok(InitialMessage::Request(candidate)) = parse_initial_message(&sccrq, id(9), profile) else {
                 panic!("the SCCRQ is valid, and so is its digest");
             };
             let (from, to) = (LAC.parse().expect("an address"), LNS.parse().expect("an address"));
-            let row = first_row(
-                Now::default(),
-                settings(),
-                (id(9), LOCAL_V3),
-                &candidate,
-                from,
-                to,
-            )
-            .expect("acceptable");
+            let row = first_row(Now::default(), settings(), (id(9), LOCAL_V3), &candidate, from, to)
+                .expect("acceptable");
             let stored = row.unacknowledged[0].octets.clone();
-            assert_eq!(
-                [count(&sccrq), count(&stored)],
-                [usize::from(offers); 2],
-                "version 3: {is_v3}"
-            );
+            assert_eq!([count(&sccrq), count(&stored)], [usize::from(offers); 2], "version 3: {is_v3}");
         }
     }
 
     #[test]
     fn v_07_lac_profile_selects_the_l2tp_version() {
         let offer = |fallback| {
-            let offer = v3::Offer {
-                digest: None,
-                fallback,
-            };
+            let offer = v3::Offer { digest: None, fallback };
             let mut lac =
                 Connection::initiate_v3(Settings::default(), Duration::ZERO, (id(7), LOCAL_V3), offer);
             lac.accept(Duration::ZERO, lac.progress());
@@ -415,11 +357,7 @@ mod tests {
         };
         let version = |datagram: &[u8], (allows_v2, allows_v3)| {
             let profile = |name: &[u8]| {
-                allow_any_lac(None)(name).map(|profile| LacProfile {
-                    allows_v2,
-                    allows_v3,
-                    ..profile
-                })
+                allow_any_lac(None)(name).map(|profile| LacProfile { allows_v2, allows_v3, ..profile })
             };
             match parse_initial_message(datagram, id(9), profile) {
                 Ok(InitialMessage::Request(candidate)) => Ok(2 + u8::from(candidate.v3.is_some())),
@@ -427,38 +365,24 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
-        let (profiles, refused) = (
-            [(true, false), (true, true), (false, true)],
-            Err(stop_result::VERSION_UNSUPPORTED),
-        );
+        let (profiles, refused) =
+            ([(true, false), (true, true), (false, true)], Err(stop_result::VERSION_UNSUPPORTED));
         assert_eq!(
             profiles.map(|allowed| version(&sccrq(7, Settings::default()), allowed)),
             [Ok(2), Ok(2), refused]
         );
-        assert_eq!(
-            profiles.map(|allowed| version(&offer(true), allowed)),
-            [Ok(2), Ok(3), Ok(3)]
-        );
-        assert_eq!(
-            profiles.map(|allowed| version(&offer(false), allowed)),
-            [refused, Ok(3), Ok(3)]
-        );
+        assert_eq!(profiles.map(|allowed| version(&offer(true), allowed)), [Ok(2), Ok(3), Ok(3)]);
+        assert_eq!(profiles.map(|allowed| version(&offer(false), allowed)), [refused, Ok(3), Ok(3)]);
     }
 
     fn v3_sccrq(secret: &str, digest: Option<v3::Algorithm>) -> Vec<u8> {
-        let settings = Settings {
-            secret: Some(Secret::new(secret)),
-            challenge: Some([7; 16]),
-            ..Settings::default()
-        };
+        let settings =
+            Settings { secret: Some(Secret::new(secret)), challenge: Some([7; 16]), ..Settings::default() };
         let mut lac = Connection::initiate_v3(
             settings,
             Duration::ZERO,
             (id(7), LOCAL_V3),
-            v3::Offer {
-                digest,
-                fallback: false,
-            },
+            v3::Offer { digest, fallback: false },
         );
         lac.accept(Duration::ZERO, lac.progress());
         lac.poll_transmit(Duration::ZERO).expect("an SCCRQ")
@@ -508,25 +432,13 @@ mod tests {
 
     #[test]
     fn s_12_s_13_sccrq_with_a_different_id_or_port_opens_a_separate_tunnel() {
-        let (first, second) = (
-            sccrq(0x1001, Settings::default()),
-            sccrq(0x1002, Settings::default()),
-        );
+        let (first, second) = (sccrq(0x1001, Settings::default()), sccrq(0x1002, Settings::default()));
         let (first, second) = (request(&first), request(&second));
         assert_ne!(first.hash, second.hash);
-        let rows = [
-            row(1, &first, LAC),
-            row(2, &second, LAC),
-            row(3, &first, "198.51.100.7:40000"),
-        ];
+        let rows = [row(1, &first, LAC), row(2, &second, LAC), row(3, &first, "198.51.100.7:40000")];
         let keys: std::collections::BTreeSet<_> = rows
             .iter()
-            .map(|row| {
-                (
-                    row.peer.as_ref().and_then(|peer| peer.to_std()),
-                    row.peer_tunnel_id,
-                )
-            })
+            .map(|row| (row.peer.as_ref().and_then(|peer| peer.to_std()), row.peer_tunnel_id))
             .collect();
         assert_eq!(keys.len(), 3);
     }
@@ -566,10 +478,7 @@ mod tests {
     fn lac_without_profile_is_refused_and_zlb_is_dropped() {
         let read_for = |datagram: &[u8]| parse_initial_message(datagram, id(9), |_| None);
         let unknown = read_for(&sccrq(0x1001, Settings::default()));
-        assert!(
-            matches!(unknown, Err(SccrqRejection::NotAllowed { .. })),
-            "{unknown:?}"
-        );
+        assert!(matches!(unknown, Err(SccrqRejection::NotAllowed { .. })), "{unknown:?}");
         let zlb = [0xc8, 0x02, 0, 12, 0, 0, 0, 0, 0, 1, 0, 0];
         assert!(matches!(read_for(&zlb), Err(SccrqRejection::Drop(_))));
     }
@@ -581,17 +490,8 @@ mod tests {
                 assigned_tunnel_id: assigned,
                 result: ResultCode::new(stop_result::GENERAL_REQUEST),
             };
-            let header = ControlHeader {
-                tunnel: None,
-                session: None,
-                ns: 1,
-                nr: 0,
-            };
-            parse_initial_message(
-                &Message::StopCcn(stop).encode(header, None),
-                id(9),
-                allow_any_lac(None),
-            )
+            let header = ControlHeader { tunnel: None, session: None, ns: 1, nr: 0 };
+            parse_initial_message(&Message::StopCcn(stop).encode(header, None), id(9), allow_any_lac(None))
         };
         assert!(matches!(stop(Some(id(0x1001))), Ok(InitialMessage::Stop(peer)) if peer == 0x1001));
         assert!(matches!(stop(None), Err(SccrqRejection::Drop(_))));

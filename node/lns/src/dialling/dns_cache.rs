@@ -86,15 +86,9 @@ impl DnsCache {
     /// Returns the cached result for `host`.
     pub fn answer(&self, now: Duration, host: &str) -> CachedAddresses {
         let Some(entry) = self.entries.get(host) else {
-            return CachedAddresses {
-                is_pending: true,
-                ..CachedAddresses::default()
-            };
+            return CachedAddresses { is_pending: true, ..CachedAddresses::default() };
         };
-        let wait = entry
-            .error
-            .as_ref()
-            .map_or(LOOKUP_TIMEOUT, |_| LOOKUP_TIMEOUT_AFTER_FAILURE);
+        let wait = entry.error.as_ref().map_or(LOOKUP_TIMEOUT, |_| LOOKUP_TIMEOUT_AFTER_FAILURE);
         let is_pending = entry.is_running && now < entry.started + wait;
         let timeout =
             || (entry.is_running && !is_pending).then(|| "the DNS server does not answer".to_owned());
@@ -190,10 +184,7 @@ mod tests {
         for number in 0..LOOKUPS_MAX {
             assert_eq!(names.refresh(at(0), &host(number)), DnsLookupDecision::Start);
         }
-        assert_eq!(
-            names.refresh(at(0), &host(LOOKUPS_MAX)),
-            DnsLookupDecision::Deferred
-        );
+        assert_eq!(names.refresh(at(0), &host(LOOKUPS_MAX)), DnsLookupDecision::Deferred);
         for number in 0..NAMES_MAX + 10 {
             names.refresh(at(1), &host(number));
             names.handle_result(at(1), &host(number), Ok(vec![A]));

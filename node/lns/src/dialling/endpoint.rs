@@ -109,15 +109,11 @@ pub fn is_host_name(text: &str) -> bool {
         (1..=63).contains(&label.len())
             && !label.starts_with('-')
             && !label.ends_with('-')
-            && label
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
     };
     text.len() <= NAME_MAX
         && labels.clone().all(is_label)
-        && labels
-            .next_back()
-            .is_some_and(|last| last.contains(|c: char| c.is_ascii_alphabetic()))
+        && labels.next_back().is_some_and(|last| last.contains(|c: char| c.is_ascii_alphabetic()))
 }
 
 fn parse_dns_endpoint(text: &str) -> Option<LnsAddressOrHostname> {
@@ -125,10 +121,7 @@ fn parse_dns_endpoint(text: &str) -> Option<LnsAddressOrHostname> {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (text, UDP_PORT),
     };
-    is_host_name(host).then(|| LnsAddressOrHostname::Name {
-        host: host.to_ascii_lowercase().into(),
-        port,
-    })
+    is_host_name(host).then(|| LnsAddressOrHostname::Name { host: host.to_ascii_lowercase().into(), port })
 }
 
 #[cfg(test)]
@@ -153,9 +146,7 @@ mod tests {
             ("224.0.0.1", Err(ParseEndpointError::NoDestination)),
             ("lns.example:0", Err(ParseEndpointError::NoDestination)),
         ] {
-            let parsed = text
-                .parse::<LnsAddressOrHostname>()
-                .map(|endpoint| endpoint.to_string());
+            let parsed = text.parse::<LnsAddressOrHostname>().map(|endpoint| endpoint.to_string());
             assert_eq!(parsed, expected.map(str::to_owned), "{text}");
         }
     }

@@ -44,11 +44,7 @@ impl TunnelDestination {
     pub fn new(name: &str, address: SocketAddr, (secret, host_name): &TunnelCredentials) -> Self {
         let mut hasher = DefaultHasher::new();
         (secret.as_ref().map(Secret::expose), host_name).hash(&mut hasher);
-        Self {
-            name: name.to_owned(),
-            address,
-            credentials: hasher.finish(),
-        }
+        Self { name: name.to_owned(), address, credentials: hasher.finish() }
     }
 }
 
@@ -94,11 +90,7 @@ impl EndpointHealth {
             let (priority, address) = key_of(lns);
             let silent = address.and_then(|address| self.silent.get(&address).copied());
             let chosen = address.and_then(|address| self.chosen.get(&address).copied());
-            (
-                silent.filter(|since| *since + UNRESPONSIVE_PENALTY > now),
-                priority,
-                chosen,
-            )
+            (silent.filter(|since| *since + UNRESPONSIVE_PENALTY > now), priority, chosen)
         });
         if let Some(first) = lnss.first().and_then(|lns| key_of(lns).1) {
             self.choices += 1;
@@ -126,16 +118,10 @@ impl EndpointHealth {
         destination: TunnelDestination,
         offer: TunnelCredentials,
     ) {
-        self.opening
-            .retain(|_, (since, _)| now < *since + PROPOSAL_TIMEOUT);
+        self.opening.retain(|_, (since, _)| now < *since + PROPOSAL_TIMEOUT);
         self.opening.insert(destination.clone(), (now, tunnel));
         self.stalls_at.remove(&tunnel);
-        let opened = OpenedTunnel {
-            destination,
-            offer,
-            at: now,
-            has_answered_a_call: false,
-        };
+        let opened = OpenedTunnel { destination, offer, at: now, has_answered_a_call: false };
         self.opened.insert(tunnel, opened);
     }
 
@@ -191,9 +177,7 @@ impl EndpointHealth {
                 true => HOLD_DOWN,
                 false => FIRST_HOLD_DOWN,
             };
-            insert_bounded(&mut self.refused, destination, (now + hold, reason), |held| {
-                held.0
-            });
+            insert_bounded(&mut self.refused, destination, (now + hold, reason), |held| held.0);
         }
     }
 }

@@ -56,10 +56,7 @@ mod tests {
     #[test]
     fn s_213_redial_delay_doubles_and_resets_after_a_stable_period() {
         let mut backoff = RedialBackoff::default();
-        assert_eq!(
-            attempts(&mut backoff, 100, 300),
-            [100, 101, 103, 107, 115, 131, 163, 223, 283]
-        );
+        assert_eq!(attempts(&mut backoff, 100, 300), [100, 101, 103, 107, 115, 131, 163, 223, 283]);
         // A short uptime does not reset the backoff, but a long one does.
         backoff.note_up(Duration::from_secs(350));
         backoff.note_up(Duration::from_secs(355));

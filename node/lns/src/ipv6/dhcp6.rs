@@ -138,14 +138,8 @@ pub fn build_reply(server: &Server<'_>, octets: &[u8]) -> Result<Vec<u8>, Discar
         }
         message::INFORMATION_REQUEST => write_dns_servers(server, &request, &mut reply),
         message::CONFIRM => {
-            let on_link = request
-                .are_addresses_on_link(server.link)
-                .ok_or(DiscardReason::NotForUs)?;
-            reply.status(if on_link {
-                status::SUCCESS
-            } else {
-                status::NOT_ON_LINK
-            });
+            let on_link = request.are_addresses_on_link(server.link).ok_or(DiscardReason::NotForUs)?;
+            reply.status(if on_link { status::SUCCESS } else { status::NOT_ON_LINK });
         }
         _ => reply.status(status::SUCCESS),
     }
@@ -163,9 +157,7 @@ impl<'a> ClientMessage<'a> {
             server: options.find(code::SERVER_ID),
             options,
         };
-        let client = request
-            .client
-            .is_none_or(|duid| DUID_LENGTH.contains(&duid.len()));
+        let client = request.client.is_none_or(|duid| DUID_LENGTH.contains(&duid.len()));
         let associations = options
             .all()
             .filter(|(code, _)| code::is_association(*code))
@@ -188,17 +180,11 @@ impl<'a> ClientMessage<'a> {
             }
             _ => false,
         };
-        if right {
-            Ok(())
-        } else {
-            Err(DiscardReason::NotForUs)
-        }
+        if right { Ok(()) } else { Err(DiscardReason::NotForUs) }
     }
 
     fn associations(&self) -> impl Iterator<Item = IdentityAssociation<'a>> {
-        self.options
-            .all()
-            .filter_map(|(code, value)| IdentityAssociation::parse(code, value))
+        self.options.all().filter_map(|(code, value)| IdentityAssociation::parse(code, value))
     }
 
     /// Returns the IAID of the IA_PD that gets the prefix.
@@ -231,11 +217,7 @@ impl<'a> IdentityAssociation<'a> {
             code::IA_TA => rest,
             _ => return None,
         };
-        Some(Self {
-            code,
-            id: *id,
-            options: Options::parse(options)?,
-        })
+        Some(Self { code, id: *id, options: Options::parse(options)? })
     }
 
     /// Returns the prefixes in this IA. A malformed prefix is skipped, because it is only a hint.
@@ -256,11 +238,10 @@ impl<'a> IdentityAssociation<'a> {
 
 /// Adds the DNS servers to the reply, unless the client's Option Request option omits them.
 fn write_dns_servers(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
-    let wants_dns = request.options.find(code::OPTION_REQUEST).is_none_or(|codes| {
-        codes
-            .chunks_exact(2)
-            .any(|code| code == code::DNS_SERVERS.to_be_bytes())
-    });
+    let wants_dns = request
+        .options
+        .find(code::OPTION_REQUEST)
+        .is_none_or(|codes| codes.chunks_exact(2).any(|code| code == code::DNS_SERVERS.to_be_bytes()));
     if wants_dns && !server.dns.is_empty() {
         let addresses: Vec<u8> = server.dns.iter().flat_map(|dns| dns.octets()).collect();
         reply.option(code::DNS_SERVERS, &addresses);
@@ -269,9 +250,7 @@ fn write_dns_servers(server: &Server<'_>, request: &ClientMessage<'_>, reply: &m
 
 /// Adds an IA to the reply for each IA in the request.
 fn write_associations(server: &Server<'_>, request: &ClientMessage<'_>, reply: &mut MessageBuilder) {
-    let mut chosen = server
-        .delegated
-        .and_then(|delegated| request.select_ia_pd(delegated));
+    let mut chosen = server.delegated.and_then(|delegated| request.select_ia_pd(delegated));
     let renews = matches!(request.kind, message::RENEW | message::REBIND);
     for ia in request.associations() {
         let mut value = ia.id.to_vec();
@@ -291,14 +270,7 @@ fn write_associations(server: &Server<'_>, request: &ClientMessage<'_>, reply: &
         } else {
             value.extend_from_slice(&[0; 8]);
             revoke_other_prefixes(&mut value, ia, None, renews);
-            options::put_status(
-                &mut value,
-                if renews {
-                    status::NO_BINDING
-                } else {
-                    status::NO_PREFIX
-                },
-            );
+            options::put_status(&mut value, if renews { status::NO_BINDING } else { status::NO_PREFIX });
         }
         if reply.length() + 4 + value.len() > REPLY_BYTES_MAX {
             return;

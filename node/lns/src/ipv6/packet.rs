@@ -55,10 +55,7 @@ pub(super) fn parse(octets: &[u8]) -> Option<ReceivedPacket<'_>> {
             let whole = usize::from(word(4)) == payload.len() && word(UDP_CHECKSUM) != 0;
             let source = <[u8; 16]>::try_from(&addresses[..16]).ok()?;
             match (word(0), word(2)) {
-                (_, SERVER_PORT) if whole => Some(ReceivedPacket::Dhcp {
-                    from: source.into(),
-                    message,
-                }),
+                (_, SERVER_PORT) if whole => Some(ReceivedPacket::Dhcp { from: source.into(), message }),
                 (SERVER_PORT, CLIENT_PORT) if whole => Some(ReceivedPacket::Answer(message)),
                 _ => None,
             }
@@ -139,19 +136,13 @@ mod tests {
 
     #[test]
     fn router_solicitation_requires_hop_limit_255() {
-        assert_eq!(
-            parse(&solicitation(255)),
-            Some(ReceivedPacket::RouterSolicitation)
-        );
+        assert_eq!(parse(&solicitation(255)), Some(ReceivedPacket::RouterSolicitation));
         assert_eq!(parse(&solicitation(254)), None, "the hop limit is below 255");
     }
 
     #[test]
     fn datagram_to_the_server_port_is_parsed_as_dhcpv6() {
-        let expected = ReceivedPacket::Dhcp {
-            from: SUBSCRIBER,
-            message: b"message",
-        };
+        let expected = ReceivedPacket::Dhcp { from: SUBSCRIBER, message: b"message" };
         assert_eq!(parse(&datagram(546, 547)), Some(expected));
         assert_eq!(parse(&datagram(546, 546)), None);
     }
@@ -172,19 +163,13 @@ mod tests {
     fn sent_packets_have_valid_checksums() {
         let packet = dhcp_to_client(LNS, SUBSCRIBER, b"reply");
         let sliced = SlicedPacket::from_ip(&packet).expect("well formed");
-        let Some(TransportSlice::Udp(udp)) = sliced.transport else {
-            panic!("not UDP")
-        };
-        let checksum = udp
-            .to_header()
-            .calc_checksum_ipv6_raw(LNS.octets(), SUBSCRIBER.octets(), b"reply");
+        let Some(TransportSlice::Udp(udp)) = sliced.transport else { panic!("not UDP") };
+        let checksum = udp.to_header().calc_checksum_ipv6_raw(LNS.octets(), SUBSCRIBER.octets(), b"reply");
         assert_eq!(Ok(udp.checksum()), checksum);
         assert_eq!((udp.source_port(), udp.destination_port()), (547, 546));
         let packet = icmp(LNS, SUBSCRIBER, vec![134, 0, 0, 0, 1, 2, 3, 4, 5]);
         let sliced = SlicedPacket::from_ip(&packet).expect("well formed");
-        let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else {
-            panic!("not ICMPv6")
-        };
+        let Some(TransportSlice::Icmpv6(icmp)) = sliced.transport else { panic!("not ICMPv6") };
         assert!(icmp.is_checksum_valid(LNS.octets(), SUBSCRIBER.octets()));
     }
 

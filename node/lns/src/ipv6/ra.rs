@@ -85,8 +85,7 @@ impl Advertisement {
         if !dns.is_empty() {
             message.extend_from_slice(&[RDNSS, 1 + 2 * dns.len() as u8, 0, 0]);
             message.extend_from_slice(&u32::from(ROUTER_LIFETIME_S).to_be_bytes());
-            dns.iter()
-                .for_each(|address| message.extend_from_slice(&address.octets()));
+            dns.iter().for_each(|address| message.extend_from_slice(&address.octets()));
         }
         message
     }
@@ -105,21 +104,13 @@ pub struct AdvertisementTimer {
 impl AdvertisementTimer {
     /// Starts the schedule for a link that has just opened.
     pub fn begin(now: Duration, entropy: SeededRng) -> Self {
-        Self {
-            next: now + FIRST_DELAY,
-            last: None,
-            left: INITIAL_ADVERTISEMENTS,
-            entropy,
-        }
+        Self { next: now + FIRST_DELAY, last: None, left: INITIAL_ADVERTISEMENTS, entropy }
     }
 
     /// Resumes the schedule for a link that was already open. The first advertisement is at a random time
     /// within the maximum interval, to avoid a burst after a failover.
     pub fn go_on(now: Duration, entropy: SeededRng) -> Self {
-        let mut schedule = Self {
-            left: 0,
-            ..Self::begin(now, entropy)
-        };
+        let mut schedule = Self { left: 0, ..Self::begin(now, entropy) };
         schedule.next = now + schedule.random_between(Duration::ZERO, MAX_INTERVAL);
         schedule
     }
@@ -198,25 +189,14 @@ mod tests {
 
     #[test]
     fn options_without_a_usable_value_are_omitted() {
-        let nothing = Advertisement {
-            prefix: None,
-            mtu: 1279,
-            dns: Vec::new(),
-            other: false,
-        };
-        assert_eq!(
-            nothing.encode(),
-            [134, 0, 0, 0, 64, 0, 0x23, 0x28, 0, 0, 0, 0, 0, 0, 0, 0]
-        );
+        let nothing = Advertisement { prefix: None, mtu: 1279, dns: Vec::new(), other: false };
+        assert_eq!(nothing.encode(), [134, 0, 0, 0, 64, 0, 0x23, 0x28, 0, 0, 0, 0, 0, 0, 0, 0]);
     }
 
     #[test]
     fn three_initial_advertisements_then_one_every_200_to_600_seconds() {
         for seed in 0..50 {
-            let times = times(
-                AdvertisementTimer::begin(seconds(100), SeededRng::new(seed)),
-                seconds(7300),
-            );
+            let times = times(AdvertisementTimer::begin(seconds(100), SeededRng::new(seed)), seconds(7300));
             assert_eq!(times[..3], [seconds(101), seconds(117), seconds(133)]);
             for pair in times[2..].windows(2) {
                 let gap = pair[1] - pair[0];

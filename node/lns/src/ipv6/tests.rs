@@ -27,11 +27,7 @@ fn row() -> PppRow {
         }],
         link_prefix: net("2001:db8:1::/64"),
         delegated_prefix: net("2001:db8:2::/56"),
-        dns6: vec![
-            Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x53)
-                .octets()
-                .to_vec(),
-        ],
+        dns6: vec![Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x53).octets().to_vec()],
         ..PppRow::default()
     }
 }
@@ -47,25 +43,15 @@ fn sent(answer: &Ipv6Output) -> (u8, u8, Ipv6Addr, Ipv6Addr, Vec<u8>) {
     assert_eq!(frame.protocol, 0x0057);
     let packet = frame.information;
     let address = |at: usize| Ipv6Addr::from(<[u8; 16]>::try_from(&packet[at..at + 16]).expect("sixteen"));
-    (
-        packet[6],
-        packet[7],
-        address(8),
-        address(24),
-        packet[40..].to_vec(),
-    )
+    (packet[6], packet[7], address(8), address(24), packet[40..].to_vec())
 }
 
 fn dhcp(message: &[u8]) -> Vec<u8> {
     let mut packet = Vec::new();
-    PacketBuilder::ipv6(
-        SUBSCRIBER.octets(),
-        Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 1, 2).octets(),
-        1,
-    )
-    .udp(546, 547)
-    .write(&mut packet, message)
-    .expect("write to a Vec");
+    PacketBuilder::ipv6(SUBSCRIBER.octets(), Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 1, 2).octets(), 1)
+        .udp(546, 547)
+        .write(&mut packet, message)
+        .expect("write to a Vec");
     packet
 }
 
@@ -76,17 +62,9 @@ fn advertisement_has_our_link_local_source_and_the_session_settings() {
     let answer = services.handle_timeout(services.poll_timeout(), &row());
     let (next, hop_limit, from, to, message) = sent(&answer);
     assert_eq!((next, hop_limit), (58, 255));
-    assert_eq!(
-        (from.to_string(), to.to_string()),
-        ("fe80::1".into(), "ff02::1".into())
-    );
+    assert_eq!((from.to_string(), to.to_string()), ("fe80::1".into(), "ff02::1".into()));
     assert_eq!((message[0], message[5]), (134, 0x40));
-    assert!(
-        message
-            .windows(8)
-            .any(|part| part == [5, 1, 0, 0, 0, 0, 0x05, 0x78]),
-        "MTU 1400"
-    );
+    assert!(message.windows(8).any(|part| part == [5, 1, 0, 0, 0, 0, 0x05, 0x78]), "MTU 1400");
     assert!(message.windows(4).any(|part| part == [3, 4, 64, 0xc0]));
     assert_eq!(answer.count, Some(Ipv6Counter::RouterAdvertisements));
 }
@@ -95,10 +73,7 @@ fn advertisement_has_our_link_local_source_and_the_session_settings() {
 fn advertised_mtu_and_o_flag_follow_the_session_settings() {
     let mut row = row();
     row.dns6.clear();
-    row.service = Some(holdfast_cluster::records::Service {
-        mtu: 1300,
-        ..Default::default()
-    });
+    row.service = Some(holdfast_cluster::records::Service { mtu: 1300, ..Default::default() });
     let mut services = Ipv6Services::begin(SECOND, 1);
     let answer = services.handle_timeout(services.poll_timeout(), &row);
     assert_eq!(sent(&answer).4[5], 0x40, "it still has a prefix to delegate");
@@ -106,11 +81,7 @@ fn advertised_mtu_and_o_flag_follow_the_session_settings() {
     let answer = services.handle_timeout(services.poll_timeout(), &row);
     let (.., message) = sent(&answer);
     assert_eq!(message[5], 0);
-    assert!(
-        message
-            .windows(8)
-            .any(|part| part == [5, 1, 0, 0, 0, 0, 0x05, 0x14])
-    );
+    assert!(message.windows(8).any(|part| part == [5, 1, 0, 0, 0, 0, 0x05, 0x14]));
 }
 
 #[test]
@@ -129,12 +100,7 @@ fn solicitation_triggers_an_early_advertisement() {
 #[test]
 fn dhcpv6_reply_is_unicast_to_the_client() {
     let mut services = Ipv6Services::begin(SECOND, 1);
-    let solicit = [
-        &[1, 1, 2, 3, 0, 1, 0, 3, 0, 3, 7][..],
-        &[0, 25, 0, 12, 0, 0, 0, 5],
-        &[0; 8],
-    ]
-    .concat();
+    let solicit = [&[1, 1, 2, 3, 0, 1, 0, 3, 0, 3, 7][..], &[0, 25, 0, 12, 0, 0, 0, 5], &[0; 8]].concat();
     let answer = services.handle_packet(SECOND, &row(), duid(), &dhcp(&solicit));
     let (next, _, from, to, datagram) = sent(&answer);
     assert_eq!((next, from.to_string(), to), (17, "fe80::1".into(), SUBSCRIBER));
@@ -159,23 +125,14 @@ fn invalid_packets_are_counted_and_dropped() {
 
 /// Restores a session from its row.
 fn restore_session(row: PppRow, seed: u64) -> Session {
-    let row = SessionRow {
-        session_id: 5,
-        peer_session_id: 6,
-        ppp: Some(row),
-        ..SessionRow::default()
-    };
+    let row = SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(row), ..SessionRow::default() };
     let mut session = Session::born(now(SECOND), Arc::default(), Arc::new(row), None, seed);
     session.serve_as(duid());
     session
 }
 
 fn now(monotonic: Duration) -> Now {
-    Now {
-        monotonic,
-        table_ms: 1000,
-        elapsed_ms: 0,
-    }
+    Now { monotonic, table_ms: 1000, elapsed_ms: 0 }
 }
 
 /// The frames that a session sends.
@@ -191,23 +148,15 @@ fn frames(session: &mut Session) -> Vec<Vec<u8>> {
 #[test]
 fn any_node_renews_a_delegated_prefix_from_replicated_session_state() {
     let renew = |kind: u8, server: bool| {
-        let solicit = [
-            0, 1, 0, 3, 0, 3, 7, 0, 25, 0, 12, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0,
-        ];
+        let solicit = [0, 1, 0, 3, 0, 3, 7, 0, 25, 0, 12, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 0];
         let mut message = [&[kind, 1, 2, 3][..], &solicit].concat();
         if server {
             let mut named = vec![];
             let mut session = restore_session(row(), 1);
-            session.handle_input(
-                now(SECOND),
-                &frame(&dhcp(&[&[1, 1, 2, 3][..], &solicit].concat())),
-            );
+            session.handle_input(now(SECOND), &frame(&dhcp(&[&[1, 1, 2, 3][..], &solicit].concat())));
             let advertise = frames(&mut session).remove(0);
             // Copy the Server Identifier (option 2, 18 octets) from the Advertise.
-            let at = advertise
-                .windows(4)
-                .position(|part| part == [0, 2, 0, 18])
-                .expect("it is there");
+            let at = advertise.windows(4).position(|part| part == [0, 2, 0, 18]).expect("it is there");
             named.extend_from_slice(&advertise[at..at + 22]);
             message.extend(named);
         }
@@ -222,10 +171,7 @@ fn any_node_renews_a_delegated_prefix_from_replicated_session_state() {
         });
         assert_eq!((one.len(), &one), (1, &two));
         let prefix = [0x20, 1, 0x0d, 0xb8, 0, 2];
-        assert!(
-            one[0].windows(6).any(|part| part == prefix),
-            "the prefix of the row"
-        );
+        assert!(one[0].windows(6).any(|part| part == prefix), "the prefix of the row");
     }
 }
 
@@ -235,10 +181,8 @@ fn advertisements_resume_after_failover_and_dhcpv6_needs_open_ipv6cp() {
     let mut advertised = 0;
     while let Some(at) = session.poll_timeout().filter(|at| *at < SECOND * 3600) {
         session.handle_timeout(now(at));
-        advertised += frames(&mut session)
-            .iter()
-            .filter(|frame| frame.starts_with(&[0xff, 3, 0, 0x57]))
-            .count();
+        advertised +=
+            frames(&mut session).iter().filter(|frame| frame.starts_with(&[0xff, 3, 0, 0x57])).count();
         session.note_heard(at);
     }
     assert!((6..=19).contains(&advertised), "{advertised}");

@@ -12,10 +12,7 @@ impl Line {
     fn new() -> Self {
         Self {
             detector: SilenceDetector::new(true),
-            seen: Observation {
-                has_alternative: true,
-                ..Observation::default()
-            },
+            seen: Observation { has_alternative: true, ..Observation::default() },
             is_probed: true,
         }
     }
@@ -53,10 +50,7 @@ fn line_is_silent_after_six_rounds_and_returns_after_ten() {
 
 #[test]
 fn detection_needs_no_line_probing() {
-    let mut line = Line {
-        is_probed: false,
-        ..Line::new()
-    };
+    let mut line = Line { is_probed: false, ..Line::new() };
     let only_echoes = |_, check| check == LineCheck::Echo;
     assert_eq!(line.run(300, only_echoes), []);
     assert_eq!(line.run(60, |_, _| false), [(6, FellSilent)]);

@@ -163,18 +163,13 @@ impl RideThroughDecider {
         // A node that is cut off stays a preferred route for up to three failure timeouts. Until the routers have moved
         // away from it, it would discard calls that a working majority can take.
         let delay = DELAY.max(3 * seen.failure_timeout + CONVERGENCE);
-        if self
-            .isolated_since
-            .is_none_or(|since| now < since + HEARTBEAT_WAIT)
+        if self.isolated_since.is_none_or(|since| now < since + HEARTBEAT_WAIT)
             || now < self.leased_at + delay
         {
             return RideThroughMode::Normal;
         }
         let until = seen.forward_until.min(self.leased_at + DURATION_MAX);
-        let upstream_only = self
-            .upstream_only
-            .as_ref()
-            .map(|period| period.end - period.start);
+        let upstream_only = self.upstream_only.as_ref().map(|period| period.end - period.start);
         RideThroughMode::Unable(match () {
             () if !seen.is_configured => NoRideThroughReason::SwitchedOff,
             () if seen.table_version < RIDE_THROUGH_FROM => NoRideThroughReason::NotFinalized,
@@ -188,10 +183,7 @@ impl RideThroughDecider {
     }
 
     fn update_doubt_period(&mut self, now: Duration, in_gap_window: bool) {
-        match (
-            std::mem::replace(&mut self.in_gap_window, in_gap_window),
-            in_gap_window,
-        ) {
+        match (std::mem::replace(&mut self.in_gap_window, in_gap_window), in_gap_window) {
             (false, true) => self.gap_window = now..now,
             (true, _) => self.gap_window.end = now,
             (false, false) => {}
@@ -201,8 +193,7 @@ impl RideThroughDecider {
     fn track_upstream_only_traffic(&mut self, now: Duration, forwarded: ForwardedPacketCounts) {
         let before = std::mem::replace(&mut self.forwarded, forwarded);
         // Occasional stray packets are not evidence.
-        self.upstream_only
-            .take_if(|period| now >= period.end + UPSTREAM_ONLY_MAX);
+        self.upstream_only.take_if(|period| now >= period.end + UPSTREAM_ONLY_MAX);
         if forwarded.downstream != before.downstream {
             self.upstream_only = None;
         } else if forwarded.upstream != before.upstream {
@@ -240,12 +231,7 @@ mod tests {
         let mut decider = RideThroughDecider::default();
         (99..=end).fold(RideThroughMode::Normal, |_, second| {
             let (upstream, downstream) = packets(second);
-            decider
-                .decide(at(second), &seen, || ForwardedPacketCounts {
-                    upstream,
-                    downstream,
-                })
-                .mode
+            decider.decide(at(second), &seen, || ForwardedPacketCounts { upstream, downstream }).mode
         })
     }
 
@@ -260,18 +246,10 @@ mod tests {
         let modes = [104, 105, 699, 700].map(|end| mode(end, |_| ()));
         assert_eq!(
             modes,
-            [
-                RideThroughMode::Normal,
-                RIDING,
-                RIDING,
-                RideThroughMode::Unable(NoRideThroughReason::Expired)
-            ]
+            [RideThroughMode::Normal, RIDING, RIDING, RideThroughMode::Unable(NoRideThroughReason::Expired)]
         );
         let until = at(100) + DURATION_MAX;
-        assert_eq!(
-            mode(105, |seen| seen.forward_until = at(86_400)),
-            RideThroughMode::Riding { until }
-        );
+        assert_eq!(mode(105, |seen| seen.forward_until = at(86_400)), RideThroughMode::Riding { until });
     }
 
     #[test]
@@ -294,14 +272,8 @@ mod tests {
             mode(110, |seen| seen.routes.core = Way::Lost),
             RideThroughMode::Unable(NoRideThroughReason::NoRoute)
         );
-        assert_eq!(
-            mode(110, |seen| seen.forward_until = Duration::ZERO),
-            RideThroughMode::Normal
-        );
-        assert_eq!(
-            mode(110, |seen| seen.best_other = Some(Extent::Whole)),
-            RideThroughMode::Normal
-        );
+        assert_eq!(mode(110, |seen| seen.forward_until = Duration::ZERO), RideThroughMode::Normal);
+        assert_eq!(mode(110, |seen| seen.best_other = Some(Extent::Whole)), RideThroughMode::Normal);
         assert_eq!(mode(110, |seen| seen.best_other = Some(Extent::Part)), RIDING);
     }
 
@@ -313,26 +285,17 @@ mod tests {
             mode_with(survivor(), 130, one_way),
             RideThroughMode::Unable(NoRideThroughReason::UpstreamOnly)
         );
-        assert_eq!(
-            mode_with(survivor(), 150, |second| (second, second / 150)),
-            RIDING
-        );
+        assert_eq!(mode_with(survivor(), 150, |second| (second, second / 150)), RIDING);
         assert_eq!(mode_with(survivor(), 400, |second| (second / 40, 0)), RIDING);
-        let of_pair = RideThroughInputs {
-            is_majority_possible: false,
-            ..survivor()
-        };
+        let of_pair = RideThroughInputs { is_majority_possible: false, ..survivor() };
         assert_eq!(mode_with(of_pair, 200, one_way), RIDING);
     }
 
     #[test]
     fn a_resumed_process_first_listens_for_the_other_members() {
         let mut decider = RideThroughDecider::default();
-        let modes = [99, 130, 131].map(|second| {
-            decider
-                .decide(at(second), &survivor(), ForwardedPacketCounts::default)
-                .mode
-        });
+        let modes = [99, 130, 131]
+            .map(|second| decider.decide(at(second), &survivor(), ForwardedPacketCounts::default).mode);
         assert_eq!(modes, [RideThroughMode::Normal, RideThroughMode::Normal, RIDING]);
     }
 
@@ -343,10 +306,7 @@ mod tests {
             let is_member_missing = (10..20).contains(&second);
             decider.decide(
                 at(second),
-                &RideThroughInputs {
-                    is_member_missing,
-                    ..survivor()
-                },
+                &RideThroughInputs { is_member_missing, ..survivor() },
                 ForwardedPacketCounts::default,
             );
         }

@@ -111,11 +111,7 @@ impl SessionLivenessAudit {
         keepalive: Duration,
         failures: u32,
     ) -> Self {
-        let interval = if keepalive.is_zero() {
-            INTERVAL_MAX
-        } else {
-            keepalive.min(INTERVAL_MAX)
-        };
+        let interval = if keepalive.is_zero() { INTERVAL_MAX } else { keepalive.min(INTERVAL_MAX) };
         let spacing = interval / sessions.len().max(1) as u32;
         let phase = spacing * u32::from(tunnel.get().wrapping_mul(0x9e37)) / 0x1_0000;
         let proof_from = now + 2 * MARGIN;
@@ -162,10 +158,7 @@ impl SessionLivenessAudit {
             else {
                 continue;
             };
-            if silent
-                .baseline
-                .is_some_and(|packets| seen.packets_elsewhere > packets)
-            {
+            if silent.baseline.is_some_and(|packets| seen.packets_elsewhere > packets) {
                 continue;
             }
             // Switched sessions get more time. Another node passes an Echo-Reply on to the next LNS, so this
@@ -178,9 +171,7 @@ impl SessionLivenessAudit {
             let (session, round) = (silent.session, silent.rounds);
             // A missing report does not prove inactivity: the subscriber's traffic may pass through the node
             // that has not reported.
-            let is_reported = silent
-                .probed_at
-                .is_some_and(|at| seen.reported_until >= at + MARGIN);
+            let is_reported = silent.probed_at.is_some_and(|at| seen.reported_until >= at + MARGIN);
             if is_reported && round >= self.echoes.max(rounds_without_echo + ECHOES_MIN) {
                 return Some(Action::Clear(session));
             }
@@ -245,10 +236,7 @@ mod tests {
     #[test]
     fn traffic_at_any_node_keeps_a_session_that_ignores_echoes() {
         assert_eq!(actions(|now| (now, 0)), []);
-        assert_eq!(
-            actions(|now| (Duration::ZERO, now.as_secs())),
-            [Action::Echo(SESSION); 2]
-        );
+        assert_eq!(actions(|now| (Duration::ZERO, now.as_secs())), [Action::Echo(SESSION); 2]);
     }
 
     #[test]
@@ -281,10 +269,7 @@ mod tests {
                     ..SubscriberActivity::default()
                 },
             });
-            actions
-                .into_iter()
-                .find(|(_, action)| *action == Action::Clear(SESSION))
-                .map(|(at, _)| at)
+            actions.into_iter().find(|(_, action)| *action == Action::Clear(SESSION)).map(|(at, _)| at)
         };
         assert!(cleared_at(0) > Some(back));
         assert_eq!(cleared_at(1), None);
@@ -293,15 +278,9 @@ mod tests {
     #[test]
     fn the_echoes_of_a_large_tunnel_are_evenly_spaced() {
         let sessions: Vec<_> = (1..=3_000).filter_map(SessionId::new).collect();
-        let actions = run(&sessions, |now| SubscriberActivity {
-            reported_until: now,
-            ..SubscriberActivity::default()
-        });
+        let actions =
+            run(&sessions, |now| SubscriberActivity { reported_until: now, ..SubscriberActivity::default() });
         assert_eq!(actions.len(), 4 * 3_000);
-        assert!(
-            actions
-                .windows(2)
-                .all(|pair| pair[1].0 - pair[0].0 == Duration::from_millis(10))
-        );
+        assert!(actions.windows(2).all(|pair| pair[1].0 - pair[0].0 == Duration::from_millis(10)));
     }
 }

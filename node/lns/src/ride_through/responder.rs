@@ -56,9 +56,7 @@ impl OutageAckResponder {
         row: Progress,
         datagram: &[u8],
     ) -> Result<Vec<Vec<u8>>, NoAckReason> {
-        let message = tunnel
-            .read(datagram)
-            .filter(|message| message.kind != Some(MessageType::StopCcn));
+        let message = tunnel.read(datagram).filter(|message| message.kind != Some(MessageType::StopCcn));
         let message = message.ok_or(NoAckReason::NotEligible)?;
         let nr = match message.ns.wrapping_sub(row.received) {
             _ if !is_plausible(row, message.nr) => return Err(NoAckReason::OutOfRange),
@@ -66,9 +64,7 @@ impl OutageAckResponder {
             DISCARDED_MAX..0x8000 => return Err(NoAckReason::OutOfRange),
             0x8000.. => row.received,
         };
-        let is_repeated = self
-            .highest_ns
-            .is_some_and(|highest| highest.wrapping_sub(message.ns) < 0x8000);
+        let is_repeated = self.highest_ns.is_some_and(|highest| highest.wrapping_sub(message.ns) < 0x8000);
         if !is_repeated {
             self.highest_ns = Some(message.ns);
         }
@@ -80,9 +76,7 @@ impl OutageAckResponder {
         // the row lacks the owner's last messages, and the Ns can only be guessed.
         let missed = if is_repeated { MISSED_MAX } else { 0 };
         let from_row = (0..=missed).map(|missed| row.queued.wrapping_add(missed));
-        let copies = [message.nr]
-            .into_iter()
-            .chain(from_row.filter(|ns| *ns != message.nr));
+        let copies = [message.nr].into_iter().chain(from_row.filter(|ns| *ns != message.nr));
         Ok(copies.map(|ns| tunnel.acknowledgement(ns, nr)).collect())
     }
 }
@@ -104,23 +98,11 @@ mod tests {
 
     const LOCAL: TunnelId = TunnelId::new(7).expect("not zero");
     const PEER: TunnelId = TunnelId::new(9).expect("not zero");
-    const ROW: Progress = Progress {
-        received: 65_000,
-        queued: 10,
-        acknowledged: 8,
-    };
+    const ROW: Progress = Progress { received: 65_000, queued: 10, acknowledged: 8 };
 
     fn encode(message: &Message, tunnel: TunnelId, ns: u16, nr: u16) -> Vec<u8> {
         let (tunnel, session) = (Some(tunnel), None);
-        message.encode(
-            ControlHeader {
-                tunnel,
-                session,
-                ns,
-                nr,
-            },
-            None,
-        )
+        message.encode(ControlHeader { tunnel, session, ns, nr }, None)
     }
 
     /// The Ns and Nr of each reply.
@@ -131,18 +113,11 @@ mod tests {
             }
             other => panic!("not a ZLB for the peer: {other:?}"),
         };
-        Ok(responder
-            .respond(Acknowledger::v2(LOCAL, PEER), ROW, datagram)?
-            .iter()
-            .map(numbers)
-            .collect())
+        Ok(responder.respond(Acknowledger::v2(LOCAL, PEER), ROW, datagram)?.iter().map(numbers).collect())
     }
 
     fn hello(ns: u16, nr: u16) -> Result<Vec<(u16, u16)>, NoAckReason> {
-        replies(
-            &mut OutageAckResponder::default(),
-            &encode(&Message::Hello, LOCAL, ns, nr),
-        )
+        replies(&mut OutageAckResponder::default(), &encode(&Message::Hello, LOCAL, ns, nr))
     }
 
     #[test]
@@ -164,11 +139,9 @@ mod tests {
     #[test]
     fn sequence_numbers_far_from_the_stored_ones_get_no_reply() {
         let limit = ROW.received.wrapping_add(DISCARDED_MAX);
-        for (inside, outside) in [
-            ((limit - 1, 10), (limit, 10)),
-            ((0, 74), (0, 75)),
-            ((0, 65_480), (0, 65_479)),
-        ] {
+        for (inside, outside) in
+            [((limit - 1, 10), (limit, 10)), ((0, 74), (0, 75)), ((0, 65_480), (0, 65_479))]
+        {
             assert!(hello(inside.0, inside.1).is_ok(), "{inside:?}");
             assert_eq!(hello(outside.0, outside.1), Err(NoAckReason::OutOfRange));
         }
@@ -176,20 +149,14 @@ mod tests {
 
     #[test]
     fn a_stopccn_a_zlb_and_a_message_of_another_tunnel_get_no_reply() {
-        let stop = Message::StopCcn(StopCcn {
-            assigned_tunnel_id: Some(PEER),
-            result: ResultCode::new(1),
-        });
+        let stop = Message::StopCcn(StopCcn { assigned_tunnel_id: Some(PEER), result: ResultCode::new(1) });
         for datagram in [
             encode(&stop, LOCAL, 0, 10),
             encode(&Message::Hello, PEER, 0, 10),
             Acknowledger::v2(PEER, LOCAL).acknowledgement(0, 10),
             vec![0xc8],
         ] {
-            assert_eq!(
-                replies(&mut OutageAckResponder::default(), &datagram),
-                Err(NoAckReason::NotEligible)
-            );
+            assert_eq!(replies(&mut OutageAckResponder::default(), &datagram), Err(NoAckReason::NotEligible));
         }
     }
 }

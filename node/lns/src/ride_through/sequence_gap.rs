@@ -58,13 +58,7 @@ struct MessageAfterGap {
 impl SequenceGapDetector {
     /// Creates the detector for a tunnel that has just been restored from its row.
     pub const fn new(now: Duration) -> Self {
-        Self {
-            restored_at: now,
-            in_order_at: now,
-            gap_window: None,
-            previous: None,
-            candidates: Vec::new(),
-        }
+        Self { restored_at: now, in_order_at: now, gap_window: None, previous: None, candidates: Vec::new() }
     }
 
     /// Sets the latest period in which a member may have been riding through; `None` if no member can.
@@ -93,10 +87,7 @@ impl SequenceGapDetector {
             self.candidates.clear();
         }
         let is_authentic = is_plausible(own, nr)
-            || self
-                .candidates
-                .iter()
-                .any(|known| (known.ahead, known.nr) == (ahead, nr));
+            || self.candidates.iter().any(|known| (known.ahead, known.nr) == (ahead, nr));
         if !(1..=DISCARDED_MAX).contains(&ahead) || !is_authentic || self.in_doubt_since().is_none() {
             return false;
         }
@@ -111,14 +102,8 @@ impl SequenceGapDetector {
                 // A message that follows its predecessor in a burst is not the oldest.
                 let is_in_burst = previous.is_some_and(|(at, before)| before < ahead && now < at + BURST);
                 if !is_in_burst {
-                    self.candidates
-                        .drain(..self.candidates.len().saturating_sub(CANDIDATES_MAX));
-                    self.candidates.push(MessageAfterGap {
-                        ahead,
-                        nr,
-                        copies: 1,
-                        first_at: now,
-                    });
+                    self.candidates.drain(..self.candidates.len().saturating_sub(CANDIDATES_MAX));
+                    self.candidates.push(MessageAfterGap { ahead, nr, copies: 1, first_at: now });
                 }
                 is_planted(Bug::SkipOnFirstCopy)
             }
@@ -130,11 +115,7 @@ impl SequenceGapDetector {
 mod tests {
     use super::*;
 
-    const OWN: Progress = Progress {
-        received: 65_530,
-        queued: 5,
-        acknowledged: 5,
-    };
+    const OWN: Progress = Progress { received: 65_530, queued: 5, acknowledged: 5 };
 
     const fn at(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -160,20 +141,15 @@ mod tests {
 
     #[test]
     fn a_peer_that_ignores_the_window_is_resynchronized_too() {
-        let arrivals: Vec<_> = [0, 1, 3]
-            .into_iter()
-            .flat_map(|second| (20..400).map(move |ns| (second, ns)))
-            .collect();
+        let arrivals: Vec<_> =
+            [0, 1, 3].into_iter().flat_map(|second| (20..400).map(move |ns| (second, ns))).collect();
         assert_eq!(skip(&mut restored(), &arrivals), Some((3, 20)));
     }
 
     #[test]
     fn network_duplicates_and_older_retransmissions_do_not_skip_an_ns_gap() {
         assert_eq!(skip(&mut restored(), &[(0, 20), (0, 20), (1, 20), (1, 20)]), None);
-        assert_eq!(
-            skip(&mut restored(), &[(0, 20), (1, 20), (2, 65_529), (3, 20)]),
-            None
-        );
+        assert_eq!(skip(&mut restored(), &[(0, 20), (1, 20), (2, 65_529), (3, 20)]), None);
     }
 
     #[test]
@@ -186,11 +162,7 @@ mod tests {
     fn retransmissions_with_a_stale_nr_count_towards_skipping_an_ns_gap() {
         let mut detector = restored();
         let skips = [(0, 5), (1, 200), (3, 400)].map(|(second, sent)| {
-            let own = Progress {
-                queued: sent,
-                acknowledged: sent,
-                ..OWN
-            };
+            let own = Progress { queued: sent, acknowledged: sent, ..OWN };
             detector.handle_input(at(second), own, 20, 5)
         });
         assert_eq!(skips, [false, false, true]);

@@ -113,8 +113,5 @@ pub fn is_static(row: &TunnelRow) -> bool {
 /// Marks the row of a connected pseudowire as open.
 pub(crate) fn open(now: Now, row: &mut SessionRow) {
     let ppp = row.ppp.get_or_insert_default();
-    ppp.open_as_ethernet(Opened {
-        table_ms: now.table_ms,
-        elapsed_ms: now.elapsed_ms,
-    });
+    ppp.open_as_ethernet(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
 }

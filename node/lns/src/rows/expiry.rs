@@ -15,9 +15,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 /// How long a session may wait until it compares its date with the wall clock again; zero if the date has passed.
 pub fn time_until_recheck(date_unix_s: u64, unix: Duration) -> Duration {
-    Duration::from_secs(date_unix_s)
-        .saturating_sub(unix)
-        .min(RECHECK_INTERVAL)
+    Duration::from_secs(date_unix_s).saturating_sub(unix).min(RECHECK_INTERVAL)
 }
 
 /// Converts an expiry date `left_s` from now into a session timeout, capped at `timeout_s` if that is set.
@@ -42,20 +40,10 @@ mod tests {
 
     #[test]
     fn expiry_time_becomes_a_nonzero_timeout_from_session_start() {
-        let now = Now {
-            monotonic: Duration::ZERO,
-            table_ms: 110_000,
-            elapsed_ms: 0,
-        };
+        let now = Now { monotonic: Duration::ZERO, table_ms: 110_000, elapsed_ms: 0 };
         let new = SessionRow::default();
-        let ppp = PppRow {
-            opened_ms: 10_000,
-            ..PppRow::default()
-        };
-        let open = SessionRow {
-            ppp: Some(ppp),
-            ..new.clone()
-        };
+        let ppp = PppRow { opened_ms: 10_000, ..PppRow::default() };
+        let open = SessionRow { ppp: Some(ppp), ..new.clone() };
         assert_eq!(as_timeout(50, 0, &open, now), 150);
         assert_eq!(as_timeout(50, 120, &open, now), 120);
         assert_eq!(as_timeout(0, 0, &new, now), 1);

@@ -16,11 +16,7 @@ pub enum EntryChange<E> {
 impl<E> EntryChange<E> {
     /// Sets an entry. Without a value, `clears` decides whether the current entry is removed.
     fn new(value: Option<Box<E>>, clears: bool) -> Self {
-        if value.is_some() || clears {
-            Self::Replace(value)
-        } else {
-            Self::Keep
-        }
+        if value.is_some() || clears { Self::Replace(value) } else { Self::Keep }
     }
 }
 
@@ -57,27 +53,16 @@ impl ExtensionChanges {
 
     /// A CoA-Request without an expiry date keeps the current one.
     pub fn of_coa(expires_unix_s: Option<u64>, quota: EntryChange<Quota>) -> Self {
-        Self {
-            expiry: EntryChange::new(expiry(expires_unix_s), false),
-            quota,
-            ..Self::default()
-        }
+        Self { expiry: EntryChange::new(expiry(expires_unix_s), false), quota, ..Self::default() }
     }
 }
 
 fn route_tags(profile: &SubscriberProfile) -> Option<Box<RouteTags>> {
     // If a network is listed twice, the route with the lower metric decides.
     let tag_of = |net| {
-        let preferred = profile
-            .routes
-            .iter()
-            .filter(|route| route.net == net)
-            .min_by_key(|route| route.metric);
-        profile
-            .route_tags
-            .iter()
-            .find(|(tagged, _)| Some(tagged) == preferred)
-            .map_or(0, |(_, tag)| *tag)
+        let preferred =
+            profile.routes.iter().filter(|route| route.net == net).min_by_key(|route| route.metric);
+        profile.route_tags.iter().find(|(tagged, _)| Some(tagged) == preferred).map_or(0, |(_, tag)| *tag)
     };
     let tags = profile.routes.iter().map(|route| tag_of(route.net));
     (!profile.route_tags.is_empty()).then(|| Box::new(RouteTags::new(tags.collect())))

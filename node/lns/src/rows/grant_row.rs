@@ -16,11 +16,7 @@ pub fn write(ppp: &mut PppRow, grant: &AuthorizedLogin) {
     ppp.link_prefix = prefix(grant.link_prefix);
     ppp.delegated_prefix = prefix(grant.delegated_prefix);
     ppp.addresses = exclusive_prefixes(grant);
-    ppp.routes = profile
-        .routes
-        .iter()
-        .map(|route| self::prefix(route.net))
-        .collect();
+    ppp.routes = profile.routes.iter().map(|route| self::prefix(route.net)).collect();
     ppp.route_metrics = profile.routes.iter().map(|route| route.metric).collect();
     ppp.classes.clone_from(&profile.identity.classes);
     ppp.session_timeout = profile.session_timeout_s;
@@ -31,11 +27,7 @@ pub fn write(ppp: &mut PppRow, grant: &AuthorizedLogin) {
     if profile.network.is_none() {
         crate::rows::netmask::protect_framed_route(ppp);
     }
-    ppp.dns6 = profile
-        .dns6
-        .iter()
-        .map(|address| address.octets().to_vec())
-        .collect();
+    ppp.dns6 = profile.dns6.iter().map(|address| address.octets().to_vec()).collect();
 }
 
 /// Returns the addresses and prefixes that must be unique in the cluster. The table accepts each network only
@@ -46,10 +38,7 @@ fn exclusive_prefixes(grant: &AuthorizedLogin) -> Vec<Prefix> {
     let delegated = delegated.filter(|delegated| link.is_none_or(|link| !link.contains(delegated)));
     let address = grant.address.map(|address| Prefix::host(IpAddr::V4(address)));
     let prefixes = [link, delegated].into_iter().flatten();
-    address
-        .into_iter()
-        .chain(prefixes.map(|net| prefix(net.into())))
-        .collect()
+    address.into_iter().chain(prefixes.map(|net| prefix(net.into()))).collect()
 }
 
 /// Copies the grant from the row of the link's previous opening.
@@ -70,10 +59,7 @@ pub fn copy_previous(ppp: &mut PppRow, before: &PppRow) {
 
 /// Converts a network to its stored form.
 pub fn prefix(net: IpNet) -> Prefix {
-    Prefix {
-        length: u32::from(net.prefix_len()),
-        ..Prefix::host(net.network())
-    }
+    Prefix { length: u32::from(net.prefix_len()), ..Prefix::host(net.network()) }
 }
 
 /// Converts a service to its stored form. Returns `None` for a session without limits, which is the common
@@ -136,10 +122,7 @@ mod tests {
             ..RadiusIdentity::default()
         };
         let profile = SubscriberProfile {
-            routes: vec![Route {
-                net: "192.0.2.0/28".parse().expect("a network"),
-                metric: 5,
-            }],
+            routes: vec![Route { net: "192.0.2.0/28".parse().expect("a network"), metric: 5 }],
             dns6: vec!["2001:db8::53".parse().expect("an address")],
             session_timeout_s: 3600,
             idle_timeout_s: 600,
@@ -168,10 +151,7 @@ mod tests {
         assert_eq!(lengths, [32, 64, 56], "unique in the cluster");
         assert_eq!((row.routes[0].length, row.route_metrics[0]), (28, 5));
         assert_eq!(row.classes, [[1], [2]]);
-        assert_eq!(
-            (row.session_timeout, row.idle_timeout, row.interim_interval),
-            (3600, 600, 900)
-        );
+        assert_eq!((row.session_timeout, row.idle_timeout, row.interim_interval), (3600, 600, 900));
         assert_eq!(service(row.service.as_ref()), grant().profile.service);
         let mut again = PppRow::default();
         copy_previous(&mut again, &row);
@@ -194,16 +174,9 @@ mod tests {
             grant.profile.identity.server_group = "default".to_owned();
             grant.profile.network = netmask.map(net);
             let routes = framed.into_iter().chain(netmask);
-            grant.profile.routes.extend(routes.map(|text| Route {
-                net: net(text).into(),
-                metric: 0,
-            }));
+            grant.profile.routes.extend(routes.map(|text| Route { net: net(text).into(), metric: 0 }));
             write(&mut row, &grant);
-            assert_eq!(
-                crate::rows::netmask::wide_route(&row),
-                expected.map(net),
-                "{framed:?} {netmask:?}"
-            );
+            assert_eq!(crate::rows::netmask::wide_route(&row), expected.map(net), "{framed:?} {netmask:?}");
         }
     }
 
@@ -213,19 +186,9 @@ mod tests {
             let mut row = PppRow::default();
             let net = |text: &str| Some(text.parse().expect("a network"));
             let (link_prefix, delegated_prefix) = (net(link), net(delegated));
-            write(
-                &mut row,
-                &AuthorizedLogin {
-                    link_prefix,
-                    delegated_prefix,
-                    ..grant()
-                },
-            );
+            write(&mut row, &AuthorizedLogin { link_prefix, delegated_prefix, ..grant() });
             assert!(row.link_prefix.is_some() && row.delegated_prefix.is_some());
-            row.addresses
-                .iter()
-                .map(|prefix| prefix.length)
-                .collect::<Vec<_>>()
+            row.addresses.iter().map(|prefix| prefix.length).collect::<Vec<_>>()
         };
         assert_eq!(addresses("2001:db8:5:1::/64", "2001:db8:5::/56"), [32, 56]);
         assert_eq!(addresses("2001:db8:5::/64", "2001:db8:5::/64"), [32, 64]);
@@ -242,10 +205,7 @@ mod tests {
             ..grant()
         };
         write(&mut row, &grant);
-        let expected = PppRow {
-            addresses: vec![Prefix::host([100, 64, 0, 9].into())],
-            ..PppRow::default()
-        };
+        let expected = PppRow { addresses: vec![Prefix::host([100, 64, 0, 9].into())], ..PppRow::default() };
         assert_eq!(row, expected);
     }
 }

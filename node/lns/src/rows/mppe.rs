@@ -38,23 +38,15 @@ pub fn overhead(ppp: &PppRow) -> u16 {
 /// # Panics
 /// If the keys are undecodable. Continuing without them would send clear text.
 pub fn checkpoint(ppp: &PppRow) -> Option<KeyCheckpoint> {
-    let keys = ppp
-        .mppe_keys()
-        .expect("a session with undecodable keys is not served")?;
+    let keys = ppp.mppe_keys().expect("a session with undecodable keys is not served")?;
     let chain = |bytes| KeyChain::from_bytes(bytes).expect("a chain has 40 bytes");
-    Some(KeyCheckpoint {
-        send: chain(&keys.send),
-        receive: chain(&keys.receive),
-    })
+    Some(KeyCheckpoint { send: chain(&keys.send), receive: chain(&keys.receive) })
 }
 
 /// Replaces the stored state.
 pub fn store(ppp: &mut PppRow, checkpoint: &KeyCheckpoint) {
     let bytes = |chain: &KeyChain| chain.to_bytes().try_into().expect("a chain has 40 bytes");
-    ppp.set_mppe_keys(&MppeKeys {
-        send: bytes(&checkpoint.send),
-        receive: bytes(&checkpoint.receive),
-    });
+    ppp.set_mppe_keys(&MppeKeys { send: bytes(&checkpoint.send), receive: bytes(&checkpoint.receive) });
 }
 
 /// Returns the disconnect cause for the LAC if the peer refuses required encryption (RFC 3145 §3.1).
@@ -78,10 +70,7 @@ mod tests {
         assert_eq!(checkpoint(&ppp), None);
         store(&mut ppp, &KeyCheckpoint::new(&[1; 16], &[2; 16]));
         store(&mut ppp, &stored);
-        assert_eq!(
-            (checkpoint(&ppp), ppp.ncps.len(), ppp.is_open()),
-            (Some(stored), 1, false)
-        );
+        assert_eq!((checkpoint(&ppp), ppp.ncps.len(), ppp.is_open()), (Some(stored), 1, false));
         let shown = format!("{ppp:?}");
         assert!(!shown.contains("201") && !shown.contains("202"), "{shown}");
     }

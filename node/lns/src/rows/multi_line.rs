@@ -42,11 +42,7 @@ pub struct LinePreference {
 
 /// The kind of bonding that a line got at its login.
 pub fn configured_bond(line: &MultiLine) -> Option<BondMode> {
-    line.is_bonded.then_some(if line.keeps_flows_whole {
-        BondMode::Flows
-    } else {
-        BondMode::Packets
-    })
+    line.is_bonded.then_some(if line.keeps_flows_whole { BondMode::Flows } else { BondMode::Packets })
 }
 
 impl LineState {
@@ -61,11 +57,7 @@ impl LineState {
     /// How the line is bonded now, or why it is not. `None` if it is not open, or is not meant to be bonded.
     pub fn bond(&self, row: &SessionRow, is_policed: bool) -> Option<Result<BondMode, BondObstacle>> {
         let mode = configured_bond(self.multi_line.as_deref()?).filter(|_| row.is_open())?;
-        let mode = if self.has_unequal_delays {
-            BondMode::Flows
-        } else {
-            mode
-        };
+        let mode = if self.has_unequal_delays { BondMode::Flows } else { mode };
         Some(BondObstacle::of(row, is_policed).map_or(Ok(mode), Err))
     }
 

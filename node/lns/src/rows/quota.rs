@@ -67,11 +67,7 @@ pub fn balances(quota: &Quota, usage: Usage) -> impl Iterator<Item = Balance> + 
         ("total", quota.total, up.saturating_add(down)),
     ];
     let set = all.into_iter().filter(|(_, limit, _)| *limit > 0);
-    set.map(|(direction, limit, used)| Balance {
-        direction,
-        limit,
-        left: limit.saturating_sub(used),
-    })
+    set.map(|(direction, limit, used)| Balance { direction, limit, left: limit.saturating_sub(used) })
 }
 
 /// The first limit that is used up, if any.
@@ -112,10 +108,7 @@ pub fn apply(
         quota.policy.clear();
         if let Some(policy) = policy.filter(|_| stays_throttled || used_up(quota, usage).is_some()) {
             let service = row.ppp.as_mut()?.service.get_or_insert_default();
-            quota.unthrottled = Some(Service {
-                rules: Vec::new(),
-                ..service.clone()
-            });
+            quota.unthrottled = Some(Service { rules: Vec::new(), ..service.clone() });
             quota.policy.clone_from(&policy.policy);
             throttle(service, policy);
         }

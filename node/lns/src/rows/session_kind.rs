@@ -198,16 +198,9 @@ mod tests {
 
     #[test]
     fn each_session_kind_maps_to_its_call_role_and_ppp_role() {
-        let row = |site, caller, next_lns| SessionRow {
-            site,
-            caller,
-            onward: next_lns,
-            ..SessionRow::default()
-        };
-        let (received, placed) = (
-            (Initiator::Peer, CallRole::Lns),
-            (Initiator::Local, CallRole::Lac),
-        );
+        let row =
+            |site, caller, next_lns| SessionRow { site, caller, onward: next_lns, ..SessionRow::default() };
+        let (received, placed) = ((Initiator::Peer, CallRole::Lns), (Initiator::Local, CallRole::Lac));
         for (row, call, ppp_role) in [
             (row(None, None, None), received, PppRole::Server),
             (row(None, None, Some(Onward::default())), received, PppRole::Relay),

@@ -47,19 +47,9 @@ mod tests {
     use super::*;
 
     fn open() -> SessionRow {
-        let ncp = NcpRow {
-            protocol: Ncp::Ipcp.protocol().into(),
-            open: true,
-            ..NcpRow::default()
-        };
-        let ppp = PppRow {
-            ncps: vec![ncp],
-            ..PppRow::default()
-        };
-        SessionRow {
-            ppp: Some(ppp),
-            ..SessionRow::default()
-        }
+        let ncp = NcpRow { protocol: Ncp::Ipcp.protocol().into(), open: true, ..NcpRow::default() };
+        let ppp = PppRow { ncps: vec![ncp], ..PppRow::default() };
+        SessionRow { ppp: Some(ppp), ..SessionRow::default() }
     }
 
     #[test]

@@ -59,20 +59,14 @@ pub fn pseudowire(row: &SessionRow) -> Option<Pseudowire> {
 pub(crate) fn store_pseudowire(row: &mut SessionRow, wire: &Pseudowire) {
     let format = |format: &Format| {
         let mut row = FormatRow::default();
-        (row.cookie, row.sublayer, row.sequencing) = (
-            format.cookie.as_bytes().to_vec(),
-            format.sublayer,
-            format.sequencing,
-        );
+        (row.cookie, row.sublayer, row.sequencing) =
+            (format.cookie.as_bytes().to_vec(), format.sublayer, format.sequencing);
         Some(row)
     };
     let mut stored = PseudowireRow::default();
     (stored.kind, stored.peer_status) = (wire.kind.into(), wire.peer_status.into());
-    (stored.remote_end_id, stored.send, stored.receive) = (
-        wire.remote_end_id.clone(),
-        format(&wire.send),
-        format(&wire.receive),
-    );
+    (stored.remote_end_id, stored.send, stored.receive) =
+        (wire.remote_end_id.clone(), format(&wire.send), format(&wire.receive));
     row.set_pseudowire(&stored);
     row.peer_session_id = wire.peer_id;
     row.sequencing_required = wire.send.sequencing;
@@ -83,10 +77,7 @@ pub(crate) fn store_pseudowire(row: &mut SessionRow, wire: &Pseudowire) {
 pub fn encapsulation(peer: &SocketAddr, peer_tunnel: u32, row: &SessionRow) -> Option<Encapsulation> {
     let Some(wire) = pseudowire(row) else {
         let tunnel = TunnelId::new(peer_tunnel.try_into().ok()?)?;
-        return Some(Encapsulation::V2(
-            tunnel,
-            SessionId::new(row.peer_session_id.try_into().ok()?)?,
-        ));
+        return Some(Encapsulation::V2(tunnel, SessionId::new(row.peer_session_id.try_into().ok()?)?));
     };
     (wire.peer_id != 0).then(|| {
         Encapsulation::V3(holdfast_dataplane::Pseudowire {

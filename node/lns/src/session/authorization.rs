@@ -71,20 +71,13 @@ impl LoginDenial {
     /// Creates a denial. `message` is sent to the subscriber; `why` and `detail` are recorded for support
     /// staff.
     pub fn new(message: impl Into<Vec<u8>>, why: Why, detail: impl AsRef<[u8]>) -> Self {
-        Self {
-            message: message.into(),
-            reason: reason::of(why, detail),
-            ..Self::default()
-        }
+        Self { message: message.into(), reason: reason::of(why, detail), ..Self::default() }
     }
 }
 
 impl From<Vec<u8>> for LoginDenial {
     fn from(message: Vec<u8>) -> Self {
-        Self {
-            message,
-            ..Self::default()
-        }
+        Self { message, ..Self::default() }
     }
 }
 
@@ -107,8 +100,7 @@ impl Session {
         self.grant = Some(Box::new(grant));
         self.auth_pending = false;
         if self.reason.take().is_some() {
-            self.commands
-                .push_back(Command::Request(SessionRequest::Refused(None)));
+            self.commands.push_back(Command::Request(SessionRequest::Refused(None)));
         }
         self.link.verdict(now.monotonic, serial, verdict);
         self.drain_link_output(now);
@@ -150,28 +142,17 @@ impl Session {
 
     /// Rejects the login and sends the denial's message to the subscriber.
     pub fn handle_refusal(&mut self, now: Now, serial: u32, denial: impl Into<LoginDenial>) {
-        let LoginDenial {
-            message,
-            ms_chap_error,
-            is_temporary,
-            reason,
-        } = denial.into();
+        let LoginDenial { message, ms_chap_error, is_temporary, reason } = denial.into();
         self.auth_pending = false;
-        self.reason = Some(reason)
-            .filter(|reason| reason.why() != Why::Unknown)
-            .map(Box::new);
+        self.reason = Some(reason).filter(|reason| reason.why() != Why::Unknown).map(Box::new);
         // Give the tunnel the reason first, because the peer may hang up as soon as it is rejected.
         if let Some(reason) = self.reason.as_deref() {
             let refused = reason::with_user(reason.clone(), &self.name);
-            self.commands
-                .push_back(Command::Request(SessionRequest::Refused(Some(refused))));
+            self.commands.push_back(Command::Request(SessionRequest::Refused(Some(refused))));
         }
         let verdict = match is_temporary {
             true => Verdict::Unavailable { message },
-            false => Verdict::Reject {
-                message,
-                ms_chap_error,
-            },
+            false => Verdict::Reject { message, ms_chap_error },
         };
         self.link.verdict(now.monotonic, serial, verdict);
         self.drain_link_output(now);
@@ -180,9 +161,5 @@ impl Session {
 
 /// Returns the IPCP settings if the grant has an IPv4 address.
 fn ipcp_config(grant: &AuthorizedLogin) -> Option<IpcpConfig> {
-    grant.address.map(|peer| IpcpConfig {
-        local: grant.local,
-        peer,
-        dns: grant.dns,
-    })
+    grant.address.map(|peer| IpcpConfig { local: grant.local, peer, dns: grant.dns })
 }

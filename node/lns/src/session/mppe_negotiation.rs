@@ -34,19 +34,14 @@ pub fn preferring_ms_chap(config: &LinkConfig) -> Option<LinkConfig> {
         accept_proxy: false,
         ..config.clone()
     };
-    preferring
-        .auth
-        .sort_by_key(|method| *method != AuthMethod::MsChapV2);
+    preferring.auth.sort_by_key(|method| *method != AuthMethod::MsChapV2);
     (preferring.auth.first() == Some(&AuthMethod::MsChapV2) && preferring != *config).then_some(preferring)
 }
 
 impl Session {
     /// Proposes a row with the MPPE key checkpoint that the packet thread has requested.
     pub fn store_checkpoint(&mut self, now: Now, request: &KeyCheckpointRequest) {
-        let in_flight = self
-            .proposed
-            .iter()
-            .filter(|(origin, ..)| *origin == ProposalOrigin::Checkpoint);
+        let in_flight = self.proposed.iter().filter(|(origin, ..)| *origin == ProposalOrigin::Checkpoint);
         if in_flight.count() >= CHECKPOINTS_IN_FLIGHT_MAX {
             return;
         }
@@ -65,9 +60,7 @@ impl Session {
         if self.link.mppe_status() != Status::On {
             return;
         }
-        let desync = self
-            .desync
-            .get_or_insert_with(|| Box::new(KeyDesyncDetector::new(now.monotonic, sent)));
+        let desync = self.desync.get_or_insert_with(|| Box::new(KeyDesyncDetector::new(now.monotonic, sent)));
         if desync.note(now.monotonic, sent) {
             self.give_reason(self.mppe_reason(KEYS_LOST));
             self.close(now, Cause::NoNcp(None));
@@ -81,10 +74,7 @@ impl Session {
         if !self.link.awaits_verdict(serial) {
             return true;
         }
-        let (mode, keys) = (
-            grant.profile.mppe.unwrap_or_default(),
-            grant.profile.mppe_keys.take(),
-        );
+        let (mode, keys) = (grant.profile.mppe.unwrap_or_default(), grant.profile.mppe_keys.take());
         let lacks_keys = mode != Mode::Off && keys.is_none() && !self.is_ppp_client();
         let may_restart = lacks_keys && grant.profile.ms_chap_success.is_none();
         if may_restart && let Some(config) = preferring_ms_chap(self.link.config()) {
@@ -108,14 +98,11 @@ impl Session {
     /// remain in use.
     pub(super) fn write_mppe(&self, ppp: &mut PppRow, before: Option<&PppRow>) {
         let stored = before.and_then(mppe::checkpoint);
-        let checkpoint = match self
-            .link
-            .mppe_keys()
-            .map(|keys| KeyCheckpoint::new(keys.send(), keys.receive()))
-        {
-            Some(new) if stored.is_none_or(|stored| !stored.send.is_same(&new.send)) => Some(new),
-            _ => stored.filter(|_| self.link.mppe_status() != Status::Off),
-        };
+        let checkpoint =
+            match self.link.mppe_keys().map(|keys| KeyCheckpoint::new(keys.send(), keys.receive())) {
+                Some(new) if stored.is_none_or(|stored| !stored.send.is_same(&new.send)) => Some(new),
+                _ => stored.filter(|_| self.link.mppe_status() != Status::Off),
+            };
         if let Some(checkpoint) = checkpoint {
             mppe::store(ppp, &checkpoint);
         }

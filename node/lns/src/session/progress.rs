@@ -66,42 +66,30 @@ impl Session {
             () if self.grant.is_some() || self.row.is_open() => CallSetupPhase::Ncp,
             () => CallSetupPhase::Authentication,
         };
-        CallSetupProgress {
-            phase,
-            user: self.name.clone(),
-            problem: self.reason.as_deref().cloned(),
-        }
+        CallSetupProgress { phase, user: self.name.clone(), problem: self.reason.as_deref().cloned() }
     }
 
     /// Records that the RADIUS reply is overdue, or clears that with `None`. Many CPEs hang up before our own
     /// timeout. The history then shows RADIUS as the cause, and not the CPE.
     pub fn set_radius_overdue(&mut self, overdue: Option<Reason>) {
-        let is_free = self
-            .reason
-            .as_ref()
-            .is_none_or(|known| known.why() == Why::RadiusSilent);
+        let is_free = self.reason.as_ref().is_none_or(|known| known.why() == Why::RadiusSilent);
         if self.auth_pending && is_free && self.reason.as_deref() != overdue.as_ref() {
             self.reason = overdue.clone().map(Box::new);
             let overdue = overdue.map(|overdue| reason::with_user(overdue, &self.name));
-            self.commands
-                .push_back(Command::Request(SessionRequest::Refused(overdue)));
+            self.commands.push_back(Command::Request(SessionRequest::Refused(overdue)));
         }
     }
 
     /// Whether the call would be recorded as failed for lack of a RADIUS reply.
     pub fn is_radius_overdue(&self) -> bool {
-        self.reason
-            .as_ref()
-            .is_some_and(|known| known.why() == Why::RadiusSilent)
+        self.reason.as_ref().is_some_and(|known| known.why() == Why::RadiusSilent)
     }
 
     /// Stores the text of a Terminate-Request with which the peer refuses the link. Binary data, which
     /// Windows sends, is ignored.
     pub(super) fn note_terminate_text(&mut self, packet: &[u8]) {
         let [_, _, high, low, ..] = *packet else { return };
-        let text = packet
-            .get(4..usize::from(u16::from_be_bytes([high, low])))
-            .unwrap_or_default();
+        let text = packet.get(4..usize::from(u16::from_be_bytes([high, low]))).unwrap_or_default();
         let is_text = !text.is_empty() && text.iter().all(|byte| (b' '..=b'~').contains(byte));
         if is_text && self.reason.is_none() && (self.row.ppp.is_none() || self.is_ppp_client()) {
             let cause = holdfast_ppp::Cause::Terminated(holdfast_ppp::Direction::Peer);

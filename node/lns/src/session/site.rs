@@ -15,11 +15,8 @@ use crate::rows::session_kind::{PppRole, SessionKind};
 use crate::{Now, reason, rows};
 
 /// The initial IPCP settings. The remote LNS supplies both addresses.
-const UNSPECIFIED_IPCP: IpcpConfig = IpcpConfig {
-    local: Ipv4Addr::UNSPECIFIED,
-    peer: Ipv4Addr::UNSPECIFIED,
-    dns: [None; 2],
-};
+const UNSPECIFIED_IPCP: IpcpConfig =
+    IpcpConfig { local: Ipv4Addr::UNSPECIFIED, peer: Ipv4Addr::UNSPECIFIED, dns: [None; 2] };
 
 impl Session {
     pub(super) fn is_ppp_client(&self) -> bool {
@@ -59,12 +56,8 @@ impl Session {
         } else if self.delegation.is_none() {
             let held = to_ipv6_net(site.delegated.as_ref());
             let seed = self.entropy.seed();
-            self.delegation = Some(Box::new(PrefixDelegationClient::begin(
-                now.monotonic,
-                &site.name,
-                held,
-                seed,
-            )));
+            self.delegation =
+                Some(Box::new(PrefixDelegationClient::begin(now.monotonic, &site.name, held, seed)));
         }
     }
 
@@ -92,10 +85,7 @@ impl Session {
     }
 
     fn store_delegated_prefix(&mut self) {
-        let prefix = self
-            .delegation
-            .as_ref()
-            .and_then(|delegation| delegation.prefix());
+        let prefix = self.delegation.as_ref().and_then(|delegation| delegation.prefix());
         let mut row = self.latest_row();
         if let Some(site) = &mut row.site {
             site.delegated = prefix.map(|prefix| grant_row::prefix(prefix.into()));

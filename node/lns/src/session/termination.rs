@@ -34,13 +34,7 @@ impl Session {
 
     /// Returns the detailed disconnect reason for a link that ends with `cause`.
     pub fn reason(&self, cause: Cause) -> Reason {
-        let reason = match (
-            self.reason
-                .as_deref()
-                .cloned()
-                .or_else(|| self.mppe_failure(cause)),
-            cause,
-        ) {
+        let reason = match (self.reason.as_deref().cloned().or_else(|| self.mppe_failure(cause)), cause) {
             (Some(reason), _) => reason,
             (None, Cause::AuthTimeout(_)) if self.auth_pending => {
                 reason::of(Why::RadiusSilent, "authentication timed out")
@@ -65,17 +59,13 @@ impl Session {
             cdn.disconnect = vec![mppe::refusal_cause()];
         }
         let reason = self.reason(cause);
-        let end = SessionEndCause {
-            terminate_cause,
-            reason,
-        };
+        let end = SessionEndCause { terminate_cause, reason };
         (cdn, end)
     }
 
     pub(super) fn finish(&mut self, cause: Cause) {
         self.commands.push_back(Command::Ended(cause));
         let (cdn, end) = self.build_cdn_and_reason(cause);
-        self.commands
-            .push_back(Command::Request(SessionRequest::End { cdn, end }));
+        self.commands.push_back(Command::Request(SessionRequest::End { cdn, end }));
     }
 }

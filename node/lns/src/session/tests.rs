@@ -3,18 +3,10 @@ use holdfast_cluster::records::NcpRow;
 use super::*;
 use crate::subscriber_profile::SubscriberProfile;
 
-const NOW: Now = Now {
-    monotonic: Duration::from_secs(1),
-    table_ms: 1_000,
-    elapsed_ms: 0,
-};
+const NOW: Now = Now { monotonic: Duration::from_secs(1), table_ms: 1_000, elapsed_ms: 0 };
 
 fn new_session(seed: u64) -> Session {
-    let row = SessionRow {
-        session_id: 5,
-        peer_session_id: 6,
-        ..SessionRow::default()
-    };
+    let row = SessionRow { session_id: 5, peer_session_id: 6, ..SessionRow::default() };
     let mut session = Session::born(NOW, Arc::default(), Arc::new(row), None, seed);
     proposed_serials(&mut session);
     session
@@ -38,12 +30,7 @@ fn open_session() -> Session {
         ncps: vec![ncp],
         ..PppRow::default()
     };
-    let row = SessionRow {
-        session_id: 5,
-        peer_session_id: 6,
-        ppp: Some(ppp),
-        ..SessionRow::default()
-    };
+    let row = SessionRow { session_id: 5, peer_session_id: 6, ppp: Some(ppp), ..SessionRow::default() };
     assert!(row.is_open());
     Session::born(NOW, Arc::default(), Arc::new(row), None, 1)
 }
@@ -51,10 +38,7 @@ fn open_session() -> Session {
 /// Returns whether the session survives an hour in which the subscriber answers no echo.
 fn survives(mut meanwhile: impl FnMut(&mut Session, Duration)) -> bool {
     let mut session = open_session();
-    while let Some(at) = session
-        .poll_timeout()
-        .filter(|at| *at < Duration::from_secs(3600))
-    {
+    while let Some(at) = session.poll_timeout().filter(|at| *at < Duration::from_secs(3600)) {
         meanwhile(&mut session, at);
         session.handle_timeout(Now { monotonic: at, ..NOW });
     }
@@ -64,9 +48,7 @@ fn survives(mut meanwhile: impl FnMut(&mut Session, Duration)) -> bool {
 #[test]
 fn received_packets_keep_a_session_alive_without_echo_replies() {
     assert!(!survives(|_, _| {}));
-    assert!(survives(
-        |session, at| session.note_heard(at - Duration::from_secs(1))
-    ));
+    assert!(survives(|session, at| session.note_heard(at - Duration::from_secs(1))));
 }
 
 fn proposed_serials(session: &mut Session) -> Vec<u32> {
@@ -86,15 +68,10 @@ fn liveness_check_ends_the_session_unless_the_subscriber_replies() {
         if answers {
             session.handle_input(NOW, &[0xff, 3, 0xc0, 0x21, 10, 1, 0, 8, 0, 0, 0, 9]);
         }
-        session.handle_timeout(Now {
-            monotonic: NOW.monotonic + LIVENESS_TIMEOUT,
-            ..NOW
-        });
+        session.handle_timeout(Now { monotonic: NOW.monotonic + LIVENESS_TIMEOUT, ..NOW });
         let all: Vec<_> = std::iter::from_fn(|| session.poll_output()).collect();
         let is_alive = all.iter().any(|command| matches!(command, Command::StillThere));
-        let is_over = all
-            .iter()
-            .any(|command| matches!(command, Command::Ended(Cause::EchoTimeout)));
+        let is_over = all.iter().any(|command| matches!(command, Command::Ended(Cause::EchoTimeout)));
         assert_eq!((is_alive, is_over), (answers, !answers), "{all:?}");
     }
 }
@@ -110,47 +87,28 @@ fn change_to_an_open_session_applies_once_the_cluster_accepts_it() {
     };
     session.change(NOW, &change);
     let serial = proposed_serials(&mut session)[0];
-    assert_eq!(
-        session.row().ppp.as_ref().expect("open").session_timeout,
-        0,
-        "not yet"
-    );
+    assert_eq!(session.row().ppp.as_ref().expect("open").session_timeout, 0, "not yet");
     session.handle_accepted(NOW, serial);
     let ppp = session.row().ppp.as_ref().expect("open");
     assert!(ppp.is_open());
     assert_eq!(ppp.service.as_ref().expect("a rate").rate_down, 8_000_000);
     let ends = session.poll_timeout().expect("a timeout is pending");
-    session.handle_timeout(Now {
-        monotonic: NOW.monotonic + Duration::from_secs(60),
-        ..NOW
-    });
+    session.handle_timeout(Now { monotonic: NOW.monotonic + Duration::from_secs(60), ..NOW });
     assert!(ends <= NOW.monotonic + Duration::from_secs(60));
-    assert_eq!(
-        proposed_serials(&mut session).len(),
-        1,
-        "leaving the open state is committed first"
-    );
+    assert_eq!(proposed_serials(&mut session).len(), 1, "leaving the open state is committed first");
 }
 
 #[test]
 fn a_session_that_is_not_open_does_not_change() {
     let mut session = new_session(1);
-    let change = SessionSettingsChange {
-        session_timeout_s: Some(60),
-        ..SessionSettingsChange::default()
-    };
+    let change = SessionSettingsChange { session_timeout_s: Some(60), ..SessionSettingsChange::default() };
     session.change(NOW, &change);
     assert!(proposed_serials(&mut session).is_empty() && session.proposed.is_empty());
 }
 
 #[test]
 fn ipv6_needs_an_mtu_of_1280_bytes() {
-    for (carried, held, opens) in [
-        (1492, 0, true),
-        (1280, 0, true),
-        (1279, 0, false),
-        (1492, 1279, false),
-    ] {
+    for (carried, held, opens) in [(1492, 0, true), (1280, 0, true), (1279, 0, false), (1492, 1279, false)] {
         let mut session = new_session(1);
         session.set_carried(carried);
         let mut profile = SubscriberProfile::default();
@@ -165,11 +123,7 @@ fn ipv6_needs_an_mtu_of_1280_bytes() {
             replaces: None,
             inherits: Vec::new(),
         };
-        assert_eq!(
-            session.ipv6cp_config(&mut grant).is_some(),
-            opens,
-            "{carried} {held}"
-        );
+        assert_eq!(session.ipv6cp_config(&mut grant).is_some(), opens, "{carried} {held}");
         assert_eq!(grant.link_prefix.is_some(), opens);
         let reported = std::iter::from_fn(|| session.poll_output())
             .any(|command| matches!(command, Command::TooNarrowForIpv6(1279)));
@@ -198,9 +152,6 @@ fn the_text_of_a_terminate_request_explains_a_failed_login() {
     for (data, detail) in [(b"no MPPE", "no MPPE"), (b"\0<\xcdt\0\0\0", "")] {
         let mut session = new_session(1);
         session.handle_input(NOW, &[&[0xff, 3, 0xc0, 0x21, 5, 1, 0, 11][..], data].concat());
-        assert_eq!(
-            session.reason(Cause::Terminated(Direction::Peer)).detail,
-            detail.as_bytes()
-        );
+        assert_eq!(session.reason(Cause::Terminated(Direction::Peer)).detail, detail.as_bytes());
     }
 }

@@ -95,10 +95,7 @@ impl<T> LnsSelection<T> {
 
     /// Restores the state of a session that is already switched to `call`.
     pub fn standing(call: SessionIds, attempt: u32) -> Self {
-        Self {
-            call: Some(call),
-            ..Self::new(VecDeque::new(), attempt)
-        }
+        Self { call: Some(call), ..Self::new(VecDeque::new(), attempt) }
     }
 
     fn new(targets: VecDeque<T>, attempt: u32) -> Self {
@@ -196,11 +193,7 @@ impl<T> LnsSelection<T> {
     fn try_next(&mut self, reason: Arc<Reason>, is_silent: bool) {
         if let Some(target) = self.targets.pop_front() {
             let reason = reason.clone();
-            self.commands.push_back(Command::NotTaken {
-                target,
-                reason,
-                is_silent,
-            });
+            self.commands.push_back(Command::NotTaken { target, reason, is_silent });
         }
         self.attempt = self.attempt.wrapping_add(1);
         self.last_reason = reason;
@@ -218,14 +211,10 @@ impl<T> LnsSelection<T> {
                 self.call = Some(call);
                 self.wake_at = None;
                 self.commands.push_back(Command::Taken(call));
-                self.released = self
-                    .frames
-                    .iter()
-                    .map(|frame| crate::admission::sccrq_validation::hash(frame))
-                    .collect();
+                self.released =
+                    self.frames.iter().map(|frame| crate::admission::sccrq_validation::hash(frame)).collect();
                 let frames = std::mem::take(&mut self.frames).into_iter();
-                self.commands
-                    .extend(frames.map(|frame| Command::SendFrame(call, frame)));
+                self.commands.extend(frames.map(|frame| Command::SendFrame(call, frame)));
             }
             Ok(_) => {}
             Err(reason) if self.call.is_some() => self.commands.push_back(Command::Over(reason)),
@@ -277,33 +266,19 @@ mod tests {
         assert_eq!(drain_commands(&mut passed), [Command::FindTunnel]);
         passed.handle_tunnel(at(0), None);
         passed.handle_timeout(at(10));
-        assert_eq!(
-            drain_commands(&mut passed),
-            [Command::FindTunnel],
-            "the tunnel did not exist yet"
-        );
+        assert_eq!(drain_commands(&mut passed), [Command::FindTunnel], "the tunnel did not exist yet");
         passed.handle_tunnel(at(10), Some(CALL.0));
         passed.handle_timeout(at(6_009));
         assert!(drain_commands(&mut passed).is_empty());
         passed.handle_timeout(at(6_010));
         let commands = drain_commands(&mut passed);
         assert_eq!(commands[0], Command::GiveUp(CALL.0));
-        assert!(matches!(
-            commands[1],
-            Command::NotTaken {
-                target: 'a',
-                is_silent: true,
-                ..
-            }
-        ));
+        assert!(matches!(commands[1], Command::NotTaken { target: 'a', is_silent: true, .. }));
         assert_eq!((commands.len(), &commands[2]), (3, &Command::FindTunnel));
         passed.handle_tunnel(at(6_010), Some(CALL.0));
         let refusal = Arc::new(reason::of(Why::OnwardCleared, "full"));
         passed.handle_outcome(at(6_020), 40, Err(refusal.clone()));
-        assert!(
-            drain_commands(&mut passed).is_empty(),
-            "an event of the first attempt is ignored"
-        );
+        assert!(drain_commands(&mut passed).is_empty(), "an event of the first attempt is ignored");
         passed.handle_outcome(at(6_030), 41, Err(refusal.clone()));
         assert_eq!(drain_commands(&mut passed).last(), Some(&Command::Over(refusal)));
     }
@@ -316,10 +291,7 @@ mod tests {
             passed.handle_tunnel(at(millis), None);
             passed.handle_timeout(at(millis + 10));
         }
-        assert!(matches!(
-            drain_commands(&mut passed).last(),
-            Some(Command::Over(_))
-        ));
+        assert!(matches!(drain_commands(&mut passed).last(), Some(Command::Over(_))));
     }
 
     #[test]
@@ -348,13 +320,8 @@ mod tests {
         passed.handle_frame(vec![1]);
         passed.handle_outcome(at(5), 1, Ok(CALL));
         drain_commands(&mut passed);
-        [1, 2, 1]
-            .into_iter()
-            .for_each(|frame| passed.handle_frame(vec![frame]));
-        assert_eq!(
-            drain_commands(&mut passed),
-            [2, 1].map(|frame| Command::SendFrame(CALL, vec![frame]))
-        );
+        [1, 2, 1].into_iter().for_each(|frame| passed.handle_frame(vec![frame]));
+        assert_eq!(drain_commands(&mut passed), [2, 1].map(|frame| Command::SendFrame(CALL, vec![frame])));
     }
 
     #[test]
@@ -365,10 +332,7 @@ mod tests {
         (0..20).for_each(|frame| passed.handle_frame(vec![frame]));
         passed.handle_outcome(at(5), 1, Ok(CALL));
         let commands = drain_commands(&mut passed);
-        assert_eq!(
-            commands[..2],
-            [Command::Taken(CALL), Command::SendFrame(CALL, vec![0])]
-        );
+        assert_eq!(commands[..2], [Command::Taken(CALL), Command::SendFrame(CALL, vec![0])]);
         assert_eq!(commands.len(), 1 + FRAMES_MAX);
         assert_eq!(passed.poll_timeout(), None);
         let end = Arc::new(reason::of(Why::OnwardCleared, ""));

@@ -88,9 +88,9 @@ pub fn build_outbound_call(
 pub fn build_proxy_avps(request: &AuthRequest, handed: Handed) -> Option<Proxy> {
     let (kind, challenge, response) = match &request.credential {
         Credential::Pap { password } => (proxy_authen::PAP, None, password.expose().to_vec()),
-        Credential::ChapMd5 {
-            challenge, response, ..
-        } => (proxy_authen::CHAP, Some(challenge.clone()), response.to_vec()),
+        Credential::ChapMd5 { challenge, response, .. } => {
+            (proxy_authen::CHAP, Some(challenge.clone()), response.to_vec())
+        }
         Credential::None | Credential::MsChapV2 { .. } => return None,
     };
     Some(Proxy {
@@ -123,15 +123,8 @@ pub fn switched_row(
         idle_timeout: terms.idle_timeout_s,
         ..PppRow::default()
     };
-    ppp.open_as_switched(Opened {
-        table_ms: now.table_ms,
-        elapsed_ms: now.elapsed_ms,
-    });
-    SessionRow {
-        onward: Some(next_lns),
-        ppp: Some(ppp),
-        ..before.clone()
-    }
+    ppp.open_as_switched(Opened { table_ms: now.table_ms, elapsed_ms: now.elapsed_ms });
+    SessionRow { onward: Some(next_lns), ppp: Some(ppp), ..before.clone() }
 }
 
 /// The accounting, time limits and quota of a switched session.

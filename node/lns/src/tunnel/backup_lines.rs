@@ -16,22 +16,14 @@ impl Tunnel {
     /// alone.
     pub fn mark_lines<Mark: Extension>(&mut self, now: Now, sessions: &[SessionId], mark: Option<Mark>) {
         let proposed = self.proposals.pending().flat_map(|pending| &pending.extensions);
-        let changing = BTreeSet::from_iter(
-            proposed
-                .chain(&self.extension_changes)
-                .filter_map(ExtensionChange::session),
-        );
+        let changing =
+            BTreeSet::from_iter(proposed.chain(&self.extension_changes).filter_map(ExtensionChange::session));
         let differs = |id: &SessionId| {
-            let stored = self
-                .extensions
-                .get(&Some(*id))
-                .and_then(|list| list.get::<Mark>());
+            let stored = self.extensions.get(&Some(*id)).and_then(|list| list.get::<Mark>());
             self.sessions.contains(id) && !changing.contains(id) && stored.is_some() != mark.is_some()
         };
         let changed = Vec::from_iter(sessions.iter().copied().filter(differs));
-        let change = mark
-            .as_ref()
-            .map_or(ExtensionChange::clear(Mark::TAG), ExtensionChange::set);
+        let change = mark.as_ref().map_or(ExtensionChange::clear(Mark::TAG), ExtensionChange::set);
         for batch in changed.chunks(SESSION_CHANGES_MAX) {
             for id in batch {
                 self.change_extension(change.clone().of_session(*id));

@@ -60,10 +60,7 @@ impl CallRefusal {
         match self {
             Self::ShuttingDown => (error_code::TRY_ANOTHER, "shutting down"),
             Self::NoTun => (error_code::TRY_ANOTHER, "no route to the core"),
-            Self::NotAllowed => (
-                error_code::TRY_ANOTHER,
-                "this LNS does not accept calls from this LAC",
-            ),
+            Self::NotAllowed => (error_code::TRY_ANOTHER, "this LNS does not accept calls from this LAC"),
             Self::DiskFull => (error_code::NO_RESOURCES, "disk full"),
             Self::NodeSessions => (error_code::NO_RESOURCES, "session limit of the cluster reached"),
             Self::ProfileSessions => (error_code::NO_RESOURCES, "session limit of the LAC reached"),

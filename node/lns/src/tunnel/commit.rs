@@ -61,24 +61,13 @@ impl Tunnel {
     pub(super) fn propose(&mut self, now: Now) {
         while self.refused_change.is_none() && self.has_changed() {
             let last = self.changes.len() <= SESSION_CHANGES_MAX;
-            let progress = if last {
-                self.connection.progress()
-            } else {
-                self.proposed
-            };
+            let progress = if last { self.connection.progress() } else { self.proposed };
             let change = Arc::new(self.next_change(now, progress));
             let (effects, extensions) = match last {
-                true => (
-                    std::mem::take(&mut self.held),
-                    std::mem::take(&mut self.extension_changes),
-                ),
+                true => (std::mem::take(&mut self.held), std::mem::take(&mut self.extension_changes)),
                 false => (Vec::new(), self.take_extension_changes_for(&change)),
             };
-            let release = OutputAwaitingCommit {
-                progress,
-                effects,
-                extensions,
-            };
+            let release = OutputAwaitingCommit { progress, effects, extensions };
             self.proposed = progress;
             self.commands.push_back(release.proposal(change.clone()));
             self.proposals.push(now.monotonic, change, release);
@@ -104,11 +93,7 @@ impl Tunnel {
     }
 
     pub(super) fn state_now(&self) -> TunnelState {
-        if self.abandoned {
-            TunnelState::Closed
-        } else {
-            rows::tunnel_state(self.connection.state())
-        }
+        if self.abandoned { TunnelState::Closed } else { rows::tunnel_state(self.connection.state()) }
     }
 
     fn next_change(&mut self, now: Now, progress: Progress) -> ChangeTunnel {
@@ -117,10 +102,7 @@ impl Tunnel {
             .connection
             .messages_from(self.proposed.queued)
             .take(new)
-            .map(|(ns, octets)| QueuedMessage {
-                ns: u32::from(ns),
-                octets: octets.to_vec(),
-            })
+            .map(|(ns, octets)| QueuedMessage { ns: u32::from(ns), octets: octets.to_vec() })
             .collect();
         let sessions: Vec<_> = {
             let count = self.changes.len().min(SESSION_CHANGES_MAX);

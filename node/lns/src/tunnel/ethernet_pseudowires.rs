@@ -51,8 +51,7 @@ impl Tunnel {
             TunnelPurpose::Access | TunnelPurpose::Ethernet => self.dial_circuit(now, circuit),
             TunnelPurpose::Switching | TunnelPurpose::Site => None,
         };
-        self.circuit_names
-            .extend(placed.map(|session| (circuit.ethernet.name.clone(), session)));
+        self.circuit_names.extend(placed.map(|session| (circuit.ethernet.name.clone(), session)));
         self.process_pending(now);
     }
 
@@ -82,11 +81,7 @@ impl Tunnel {
 
     /// Commits the block of sequence numbers that begins at `from`, unless that has been done.
     pub fn reserve_circuit_numbers(&mut self, now: Now, session: SessionId, from: u64) {
-        if let Some(row) = self
-            .pseudowires
-            .row(session)
-            .filter(|row| row.sequence_reserved <= from)
-        {
+        if let Some(row) = self.pseudowires.row(session).filter(|row| row.sequence_reserved <= from) {
             self.put_with_next_block(session, SessionRow::clone(&row));
             self.process_pending(now);
         }
@@ -112,13 +107,8 @@ impl Tunnel {
         };
         let refuse = |result: &ResultCode| {
             // If the queue is full, no CDN is sent, and the peer clears the call when its own timers expire.
-            let _ = self
-                .connection
-                .reject_call(now.monotonic, peer, Cdn::new(result.clone()));
-            let name = self
-                .circuits
-                .as_ref()
-                .and_then(|circuits| circuits.name(requested));
+            let _ = self.connection.reject_call(now.monotonic, peer, Cdn::new(result.clone()));
+            let name = self.circuits.as_ref().and_then(|circuits| circuits.name(requested));
             self.report_refused_pseudowire(name.as_deref(), &result.text);
         };
         found.inspect_err(refuse).ok()
@@ -149,9 +139,8 @@ impl Tunnel {
     /// Removes the session from the index of pseudowire names. Must be called while the session's row is
     /// still known.
     pub(super) fn forget_circuit(&mut self, session: SessionId) {
-        if let Some(name) = self
-            .circuit_of(session)
-            .filter(|name| self.circuit_names.get(name) == Some(&session))
+        if let Some(name) =
+            self.circuit_of(session).filter(|name| self.circuit_names.get(name) == Some(&session))
         {
             self.circuit_names.remove(&name);
         }
@@ -159,12 +148,7 @@ impl Tunnel {
 
     fn circuit_of(&self, session: SessionId) -> Option<String> {
         let open = || self.pseudowires.row(session)?.ethernet();
-        Some(
-            self.waiting
-                .get(&session)
-                .map_or_else(open, SessionRow::ethernet)?
-                .name,
-        )
+        Some(self.waiting.get(&session).map_or_else(open, SessionRow::ethernet)?.name)
     }
 
     /// Removes a static pseudowire's tunnel. There is no control connection, so the peer is not notified.
@@ -177,9 +161,8 @@ impl Tunnel {
 
     fn dial_circuit(&mut self, now: Now, circuit: &PseudowireSettings) -> Option<SessionId> {
         let mut wire = circuit.wire.clone();
-        wire.receive.cookie = circuit
-            .cookie
-            .map_or_else(Cookie::default, |length| length.cookie(self.entropy.next_u64()));
+        wire.receive.cookie =
+            circuit.cookie.map_or_else(Cookie::default, |length| length.cookie(self.entropy.next_u64()));
         wire.tie_breaker = Some(self.entropy.next_u64());
         let called_number = v3::remote_end_text(&wire.remote_end_id).into_bytes();
         let call = LocalCallRequest::Incoming(

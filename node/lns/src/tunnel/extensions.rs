@@ -45,8 +45,7 @@ impl Tunnel {
     /// Ends a tunnel that was just restored from a row that this release cannot decode. Nothing is sent, because the
     /// row may require a protection that this release would leave out.
     pub fn abandon_undecodable(&mut self, now: Now, what: Undecodable) {
-        self.commands
-            .retain(|command| matches!(command, Command::Propose(_)));
+        self.commands.retain(|command| matches!(command, Command::Propose(_)));
         self.abandoned = true;
         if self.state != TunnelState::Closed {
             self.end = SessionEndCause {

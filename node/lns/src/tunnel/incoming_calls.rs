@@ -17,19 +17,12 @@ impl Tunnel {
     /// may be outdated, because an acknowledgement is written only with the next change.
     pub fn unacknowledged(&self) -> (u16, u16) {
         let progress = self.connection.progress();
-        (
-            progress.acknowledged,
-            progress.queued.wrapping_sub(progress.acknowledged),
-        )
+        (progress.acknowledged, progress.queued.wrapping_sub(progress.acknowledged))
     }
 
     pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
         self.count(TunnelCounter::CallReceived);
-        let ethernet = self
-            .connection
-            .requested_pseudowire(peer)
-            .filter(|wire| wire.kind != PPP)
-            .cloned();
+        let ethernet = self.connection.requested_pseudowire(peer).filter(|wire| wire.kind != PPP).cloned();
         let circuit = match ethernet.map(|wire| self.find_circuit(now, peer, &wire)) {
             Some(None) => return,
             found => found.flatten(),
@@ -39,9 +32,7 @@ impl Tunnel {
             Some(why) => Err(why),
             None => (self.draw_session_id())
                 .filter(|session| {
-                    self.connection
-                        .accept_pseudowire(now.monotonic, peer, *session, format)
-                        .is_ok()
+                    self.connection.accept_pseudowire(now.monotonic, peer, *session, format).is_ok()
                 })
                 .ok_or(CallRefusal::NoSessionId),
         };
@@ -51,11 +42,7 @@ impl Tunnel {
         };
         let mut row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
         // The Remote End ID identifies the called circuit, and is sent to RADIUS as the Called-Station-Id.
-        if let Some(wire) = self
-            .connection
-            .pseudowire(session)
-            .filter(|_| row.called_number.is_empty())
-        {
+        if let Some(wire) = self.connection.pseudowire(session).filter(|_| row.called_number.is_empty()) {
             row.called_number = v3::remote_end_text(&wire.remote_end_id).into_bytes();
         }
         if let Some(circuit) = circuit {
@@ -99,11 +86,7 @@ impl Tunnel {
         self.call_setups.put(session, &row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(row.clone(), None));
-        Some(Command::StartSession {
-            session,
-            row: Arc::new(row),
-            proxy,
-        })
+        Some(Command::StartSession { session, row: Arc::new(row), proxy })
     }
 
     /// Handles a call that the peer or the L2TP layer has ended.

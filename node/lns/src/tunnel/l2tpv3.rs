@@ -43,11 +43,8 @@ pub(super) fn restore(now: Now, mut settings: Settings, params: &RestoreParams<'
     let Some(control) = v3::control(params.row) else {
         return Connection::restore(settings, now.monotonic, &snapshot);
     };
-    let mut wires: BTreeMap<_, _> = params
-        .sessions
-        .iter()
-        .filter_map(|row| row.id().zip(v3::pseudowire(row)))
-        .collect();
+    let mut wires: BTreeMap<_, _> =
+        params.sessions.iter().filter_map(|row| row.id().zip(v3::pseudowire(row))).collect();
     let mut connection = Connection::restore_v3(settings, now.monotonic, snapshot, control, |id| {
         wires.remove(&id).unwrap_or_default()
     });
@@ -95,9 +92,7 @@ impl Tunnel {
     /// Returns the data format that the peer must send in the call that it has requested. `circuit` is the
     /// call's Ethernet pseudowire, if any.
     pub(super) fn format_for(&mut self, peer: SessionId, circuit: Option<&PseudowireSettings>) -> Format {
-        let cookie = circuit
-            .and_then(|circuit| circuit.cookie)
-            .or(self.pseudowires.cookie);
+        let cookie = circuit.and_then(|circuit| circuit.cookie).or(self.pseudowires.cookie);
         let is_sequenced = circuit.is_some_and(|circuit| circuit.wire.receive.sequencing);
         let theirs = self.connection.requested_pseudowire(peer).map(|wire| wire.send);
         theirs.map_or_else(Format::default, |theirs| {

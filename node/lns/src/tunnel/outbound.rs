@@ -83,11 +83,7 @@ pub fn store_dialled_endpoint(row: &mut TunnelRow, endpoint: &LnsAddressOrHostna
 /// Returns the endpoint that [`store_dialled_endpoint`] stored, or the peer's address for a row of an earlier release.
 /// Returns `None` for a tunnel that a LAC opened.
 pub fn dialled_endpoint(row: &TunnelRow) -> Option<LnsAddressOrHostname> {
-    let peer = row
-        .peer
-        .as_ref()
-        .filter(|_| row.initiator() == Initiator::Local)?
-        .to_std()?;
+    let peer = row.peer.as_ref().filter(|_| row.initiator() == Initiator::Local)?.to_std()?;
     let stored = row.dialled_endpoint().and_then(|text| text.parse().ok());
     Some(stored.unwrap_or(LnsAddressOrHostname::Address(peer)))
 }
@@ -136,10 +132,7 @@ impl Tunnel {
         if has_answered(self)
             && let Some(dialling) = &mut self.dialling
         {
-            dialling
-                .peer
-                .iter_mut()
-                .for_each(|peer| peer.set_port(from.port()));
+            dialling.peer.iter_mut().for_each(|peer| peer.set_port(from.port()));
             dialling.has_moved = true;
         }
         self.process_pending(now);
@@ -160,11 +153,9 @@ impl Tunnel {
     pub fn bring(&mut self, now: Now, outbound: OutboundCall) {
         let OutboundCall { caller, dial } = outbound;
         if self
-            .place(
-                now,
-                LocalCallRequest::Incoming(Box::new(dial), Box::default()),
-                |row| row.caller = Some(caller),
-            )
+            .place(now, LocalCallRequest::Incoming(Box::new(dial), Box::default()), |row| {
+                row.caller = Some(caller)
+            })
             .is_none()
         {
             // The tunnel has just become full or closed. The empty reason makes the requester retry
@@ -180,14 +171,8 @@ impl Tunnel {
     pub fn dial_out(&mut self, now: Now, site: Site, v3: Option<&v3::DialSettings>) {
         if self.is_up() && self.sessions.is_empty() {
             let dial = minimal_call(self.entropy.next_u64() as u32);
-            let wire = v3
-                .map(|v3| v3.pseudowire(self.entropy.next_u64()))
-                .unwrap_or_default();
-            self.place_for_site(
-                now,
-                LocalCallRequest::Incoming(Box::new(dial), Box::new(wire)),
-                site,
-            );
+            let wire = v3.map(|v3| v3.pseudowire(self.entropy.next_u64())).unwrap_or_default();
+            self.place_for_site(now, LocalCallRequest::Incoming(Box::new(dial), Box::new(wire)), site);
         }
     }
 
@@ -229,14 +214,12 @@ impl Tunnel {
         let has_room = self.sessions.len() < self.max_sessions;
         let id = has_room.then(|| self.draw_session_id())??;
         let (icrq, placed) = match call {
-            LocalCallRequest::Incoming(dial, wire) => (
-                dial.icrq.clone(),
-                self.connection.place_pseudowire(now.monotonic, id, *dial, *wire),
-            ),
-            LocalCallRequest::Outgoing(ocrq) => (
-                outgoing_calls::as_icrq(&ocrq),
-                self.connection.place_outgoing_call(now.monotonic, id, ocrq),
-            ),
+            LocalCallRequest::Incoming(dial, wire) => {
+                (dial.icrq.clone(), self.connection.place_pseudowire(now.monotonic, id, *dial, *wire))
+            }
+            LocalCallRequest::Outgoing(ocrq) => {
+                (outgoing_calls::as_icrq(&ocrq), self.connection.place_outgoing_call(now.monotonic, id, ocrq))
+            }
         };
         placed.ok()?;
         let mut row = SessionRow {
@@ -288,11 +271,7 @@ impl Tunnel {
 
     /// Cancels the outbound call of the session `inbound`, if it has not been answered yet.
     pub fn give_up_brought(&mut self, now: Now, inbound: SessionIds) {
-        let is_same_leg = |row| {
-            SessionKind::of(row)
-                .caller()
-                .is_some_and(|(ids, _)| ids == inbound)
-        };
+        let is_same_leg = |row| SessionKind::of(row).caller().is_some_and(|(ids, _)| ids == inbound);
         let waiting = self.waiting.iter().find(|(_, row)| is_same_leg(row));
         if let Some(id) = waiting.map(|(id, _)| *id) {
             let cdn = Cdn::new(ResultCode::new(call_result::NO_CARRIER));
@@ -301,10 +280,7 @@ impl Tunnel {
                 now,
                 id,
                 cdn,
-                SessionEndCause {
-                    terminate_cause: terminate_cause::LOST_CARRIER,
-                    reason: end,
-                },
+                SessionEndCause { terminate_cause: terminate_cause::LOST_CARRIER, reason: end },
             );
         }
     }
@@ -391,14 +367,8 @@ impl Tunnel {
         let (Some(dialling), Some(id), true) = (&self.dialling, id, is_new) else {
             return TunnelUpdate::default();
         };
-        let other_port = dialling
-            .peer
-            .filter(|_| dialling.has_moved)
-            .map(|peer| peer.port());
-        let mut update = TunnelUpdate {
-            peer_tunnel_id: Some(id),
-            ..TunnelUpdate::default()
-        };
+        let other_port = dialling.peer.filter(|_| dialling.has_moved).map(|peer| peer.port());
+        let mut update = TunnelUpdate { peer_tunnel_id: Some(id), ..TunnelUpdate::default() };
         update.set_window_and_port(peer.receive_window, other_port);
         let host_name = peer.host_name.clone();
         match dialling.offered_v3 {
@@ -423,37 +393,22 @@ pub(super) fn minimal_call(serial: u32) -> Dial {
             sub_address: None,
             vendor_avps: Vec::new(),
         },
-        iccn: Iccn {
-            tx_speed: NOMINAL_SPEED,
-            framing_type: framing::SYNCHRONOUS,
-            ..Iccn::default()
-        },
+        iccn: Iccn { tx_speed: NOMINAL_SPEED, framing_type: framing::SYNCHRONOUS, ..Iccn::default() },
         random_vector: None,
     }
 }
 
 /// The tie breaker of a tunnel that we are opening, from the SCCRQ in its row.
 pub fn tie_breaker(row: &TunnelRow) -> Option<u64> {
-    let sccrq = row
-        .unacknowledged
-        .first()
-        .filter(|_| row.initiator() == Initiator::Local)?;
+    let sccrq = row.unacknowledged.first().filter(|_| row.initiator() == Initiator::Local)?;
     let mut avps = Avps::new(sccrq.octets.get(CONTROL_HEADER_LEN..)?).map_while(Result::ok);
     let avp = avps.find(|avp| (avp.vendor, avp.attribute) == (VENDOR_IETF, attribute::TIE_BREAKER));
-    avp?.value
-        .try_into()
-        .ok()
-        .map(u64::from_be_bytes)
-        .filter(|_| row.state() == TunnelState::HalfOpen)
+    avp?.value.try_into().ok().map(u64::from_be_bytes).filter(|_| row.state() == TunnelState::HalfOpen)
 }
 
 /// Builds the reason why an outbound leg has ended. It includes the CDN, which is relayed to the LAC.
 pub(super) fn reason_of_outbound_leg(end: &CallEnd) -> Reason {
-    Reason {
-        why: Why::OnwardCleared.into(),
-        cdn: encode_cdn(end),
-        ..reason::of_call(end, true)
-    }
+    Reason { why: Why::OnwardCleared.into(), cdn: encode_cdn(end), ..reason::of_call(end, true) }
 }
 
 /// Encodes the CDN that ended the call, whichever side sent it.
@@ -463,12 +418,7 @@ fn encode_cdn(end: &CallEnd) -> Vec<u8> {
         CallEnd::Local(result) => Cdn::new(result.clone()),
         CallEnd::Peer(None) | CallEnd::Replaced => return Vec::new(),
     };
-    let header = ControlHeader {
-        tunnel: None,
-        session: None,
-        ns: 0,
-        nr: 0,
-    };
+    let header = ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 };
     Message::Cdn(cdn).encode(header, None)
 }
 

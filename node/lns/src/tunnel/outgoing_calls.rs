@@ -49,19 +49,10 @@ impl Tunnel {
     /// full. If only the OCRP could be queued, the call times out.
     fn answer(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) -> Option<()> {
         let (session, occn) = (self.draw_session_id()?, build_occn(ocrq));
-        self.connection
-            .accept_outgoing_call(now.monotonic, peer, session)
-            .ok()?;
-        self.connection
-            .connect_outgoing_call(session, occn.clone())
-            .ok()?;
-        let row = rows::session_from_icrq(
-            self.id,
-            session,
-            &as_icrq(ocrq),
-            self.accounting_id(),
-            now.table_ms,
-        );
+        self.connection.accept_outgoing_call(now.monotonic, peer, session).ok()?;
+        self.connection.connect_outgoing_call(session, occn.clone()).ok()?;
+        let row =
+            rows::session_from_icrq(self.id, session, &as_icrq(ocrq), self.accounting_id(), now.table_ms);
         self.sessions.insert(session);
         self.waiting.insert(session, row);
         // Store no speed, because the OCRQ's Maximum BPS is not the speed of a line.

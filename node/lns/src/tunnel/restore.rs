@@ -52,14 +52,10 @@ impl Tunnel {
             Initiator::Local if ethernet::is_static(params.row) => {
                 (TunnelPurpose::Static, Some(OutboundTunnelState::new(params.row)))
             }
-            Initiator::Local if params.row.is_v3() && params.row.profile.starts_with(ethernet::PREFIX) => (
-                TunnelPurpose::Ethernet,
-                Some(OutboundTunnelState::new(params.row)),
-            ),
-            Initiator::Local => (
-                TunnelPurpose::Switching,
-                Some(OutboundTunnelState::new(params.row)),
-            ),
+            Initiator::Local if params.row.is_v3() && params.row.profile.starts_with(ethernet::PREFIX) => {
+                (TunnelPurpose::Ethernet, Some(OutboundTunnelState::new(params.row)))
+            }
+            Initiator::Local => (TunnelPurpose::Switching, Some(OutboundTunnelState::new(params.row))),
         };
         let mut tunnel = Self {
             id,
@@ -125,13 +121,10 @@ impl Tunnel {
             self.sessions.insert(session);
             self.call_setups.adopt(session, row);
             self.pseudowires.adopt(session, row);
-            self.circuit_names
-                .extend(row.ethernet().map(|circuit| (circuit.name, session)));
+            self.circuit_names.extend(row.ethernet().map(|circuit| (circuit.name, session)));
             let site = SessionKind::of(row).site();
-            self.site_calls
-                .extend(site.map(|site| (session, site.name.clone())));
-            self.ending
-                .extend(terminating::terminate_cause(row).map(|cause| (session, cause.into())));
+            self.site_calls.extend(site.map(|site| (session, site.name.clone())));
+            self.ending.extend(terminating::terminate_cause(row).map(|cause| (session, cause.into())));
             match row.state() {
                 SessionState::WaitConnect => {
                     self.waiting.insert(session, SessionRow::clone(row));

@@ -58,12 +58,7 @@ impl Tunnel {
 
     /// Ends a session that has not answered the audit's echoes.
     pub fn clear_silent(&mut self, now: Now, session: SessionId) {
-        self.clear_lost(
-            now,
-            session,
-            Why::Silent,
-            "no reply after the cluster had lost its quorum",
-        );
+        self.clear_lost(now, session, Why::Silent, "no reply after the cluster had lost its quorum");
         self.process_pending(now);
     }
 
@@ -72,15 +67,11 @@ impl Tunnel {
         let own = self.connection.progress();
         if let Some(since) = self.gap.in_doubt_since().filter(|_| !self.abandoned)
             && control_ns(datagram).is_some_and(|ns| ns != own.received)
-            && let Some(message) = self
-                .connection
-                .acknowledger()
-                .and_then(|tunnel| tunnel.read(datagram))
+            && let Some(message) = self.connection.acknowledger().and_then(|tunnel| tunnel.read(datagram))
             && self.gap.handle_input(now.monotonic, own, message.ns, message.nr)
         {
             self.connection.skip_to(message.ns);
-            self.commands
-                .push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
+            self.commands.push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
             // `since` is only a lower bound, and can be long before the outage. A running audit has the real
             // start time.
             let running: Option<AuditDue> = self.extension(None);
@@ -88,12 +79,7 @@ impl Tunnel {
             self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));
             // A pseudowire has no echo that would reveal a lost CDN or SLI.
             for session in self.circuit_names.values().copied().collect::<Vec<_>>() {
-                self.clear_lost(
-                    now,
-                    session,
-                    Why::Internal,
-                    "reset after the cluster had lost its quorum",
-                );
+                self.clear_lost(now, session, Why::Internal, "reset after the cluster had lost its quorum");
             }
         }
     }
@@ -114,17 +100,8 @@ impl Tunnel {
     fn clear_lost(&mut self, now: Now, session: SessionId, why: Why, text: &'static str) {
         let result = ResultCode::with_error(call_result::LOSS_OF_CARRIER, error_code::NONE, text);
         // If the queue is full, the peer gets no CDN. It has most likely cleared the call already.
-        let _ = self
-            .connection
-            .close_call(now.monotonic, session, Cdn::new(result));
+        let _ = self.connection.close_call(now.monotonic, session, Cdn::new(result));
         let (terminate_cause, reason) = (terminate_cause::LOST_CARRIER, reason::of(why, text));
-        self.forget_session(
-            now,
-            session,
-            SessionEndCause {
-                terminate_cause,
-                reason,
-            },
-        );
+        self.forget_session(now, session, SessionEndCause { terminate_cause, reason });
     }
 }

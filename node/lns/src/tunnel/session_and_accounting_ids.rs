@@ -24,9 +24,7 @@ impl Tunnel {
             let elapsed = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
             now.monotonic + SESSION_ID_HOLD_DOWN.saturating_sub(elapsed)
         };
-        let held_down = held_down
-            .iter()
-            .map(|(session, since_ms)| (*session, until(*since_ms)));
+        let held_down = held_down.iter().map(|(session, since_ms)| (*session, until(*since_ms)));
         self.held_down.extend(held_down);
     }
 
@@ -39,10 +37,6 @@ impl Tunnel {
     }
 
     pub(super) fn accounting_id(&mut self) -> String {
-        format!(
-            "{:08x}{:016x}",
-            self.accounting_prefix as u32,
-            self.entropy.next_u64()
-        )
+        format!("{:08x}{:016x}", self.accounting_prefix as u32, self.entropy.next_u64())
     }
 }

@@ -19,16 +19,13 @@ impl Tunnel {
         let _ = self.connection.reject_call(now.monotonic, peer, Cdn::new(result));
         self.count(TunnelCounter::CallRefused(why));
         let call = rows::session_from_icrq(self.id, peer, icrq, String::new(), now.table_ms);
-        self.commands.push_back(Command::CallRefused(
-            Box::new(call),
-            reason::of(Why::CallRefused, why.text()),
-        ));
+        self.commands
+            .push_back(Command::CallRefused(Box::new(call), reason::of(Why::CallRefused, why.text())));
     }
 
     pub(super) fn report_refused_pseudowire(&mut self, name: Option<&str>, text: &[u8]) {
         let reason = reason::of_refused_pseudowire(name, text);
-        self.commands
-            .push_back(Command::CallRefused(Box::default(), reason));
+        self.commands.push_back(Command::CallRefused(Box::default(), reason));
     }
 
     /// Counts an invalid message, and reports it if it requested a call. The connection has already replied.
@@ -41,10 +38,9 @@ impl Tunnel {
         let text = format!("invalid {request}: {}", fault.kind);
         match self.is_v3() {
             true => self.report_refused_pseudowire(None, text.as_bytes()),
-            false => self.commands.push_back(Command::CallRefused(
-                Box::default(),
-                reason::of(Why::Protocol, text),
-            )),
+            false => {
+                self.commands.push_back(Command::CallRefused(Box::default(), reason::of(Why::Protocol, text)))
+            }
         }
     }
 
@@ -72,19 +68,13 @@ impl Tunnel {
         let removal = |session: &SessionId| {
             let ending = self.ending.get(session).map(|end| &end.reason);
             // Only the reason of a call that was never online has the user name.
-            let reason = ending
-                .or(self.refusals.get(session))
-                .filter(|reason| !reason.user.is_empty())?;
+            let reason = ending.or(self.refusals.get(session)).filter(|reason| !reason.user.is_empty())?;
             Some(SessionChange::from(RemoveSession {
                 session_id: session.get().into(),
                 terminate_cause: self.end.terminate_cause,
                 reason: Some(reason.clone()),
             }))
         };
-        self.sessions
-            .iter()
-            .filter_map(removal)
-            .take(SESSION_CHANGES_MAX)
-            .collect()
+        self.sessions.iter().filter_map(removal).take(SESSION_CHANGES_MAX).collect()
     }
 }

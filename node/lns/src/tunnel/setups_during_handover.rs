@@ -71,11 +71,7 @@ impl Tunnel {
     /// Returns whether a proposal, a call setup or a PPP negotiation is in progress that a new owner would
     /// have to restart.
     pub fn has_under_way(&self) -> bool {
-        let PendingCallSetups {
-            answered,
-            negotiating,
-            ..
-        } = &self.call_setups;
+        let PendingCallSetups { answered, negotiating, .. } = &self.call_setups;
         !self.proposals.is_empty() || !answered.is_empty() || !negotiating.is_empty()
     }
 
@@ -98,14 +94,9 @@ impl Tunnel {
             return None;
         }
         // In both versions, the last two bytes of this AVP are our session ID.
-        let ours = [
-            (VENDOR_IETF, ASSIGNED_SESSION_ID),
-            (VENDOR_IETF, LOCAL_SESSION_ID),
-        ];
+        let ours = [(VENDOR_IETF, ASSIGNED_SESSION_ID), (VENDOR_IETF, LOCAL_SESSION_ID)];
         let mut avps = Avps::new(&datagram[CONTROL_HEADER_LEN..]).map_while(Result::ok);
-        let id = avps
-            .find(|avp| ours.contains(&(avp.vendor, avp.attribute)))?
-            .value;
+        let id = avps.find(|avp| ours.contains(&(avp.vendor, avp.attribute)))?.value;
         SessionId::new(u16::from_be_bytes(*id.last_chunk()?))
             .filter(|session| self.waiting.contains_key(session))
     }

@@ -55,9 +55,7 @@ impl Tunnel {
     /// The row that the table has or is about to have.
     fn latest_row(&self, session: SessionId) -> Option<SessionRow> {
         let proposed = self.proposals.changes().flat_map(|change| &change.sessions);
-        let last = proposed
-            .chain(&self.changes)
-            .rfind(|change| change.id() == Some(session));
+        let last = proposed.chain(&self.changes).rfind(|change| change.id() == Some(session));
         match last.map(|change| &change.change) {
             Some(Some(Change::Put(put))) => put.row.clone(),
             Some(_) => None,

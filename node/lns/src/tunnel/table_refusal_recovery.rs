@@ -51,11 +51,8 @@ impl Tunnel {
         if !survives {
             return self.commands.push_back(Command::Rebirth(refusal.to_string()));
         }
-        self.refused_change = Some(RefusedChange {
-            revision,
-            refusal,
-            renew_at: now.monotonic + GENERATION_RETRY_INTERVAL,
-        });
+        self.refused_change =
+            Some(RefusedChange { revision, refusal, renew_at: now.monotonic + GENERATION_RETRY_INTERVAL });
         self.commands.push_back(Command::TakeLife);
     }
 
@@ -65,10 +62,7 @@ impl Tunnel {
         self.generation = generation;
         self.release(now, row.revision);
         // A resubmitted copy of the refused change may have been accepted after all.
-        let refused = self
-            .refused_change
-            .take()
-            .filter(|change| change.revision > row.revision);
+        let refused = self.refused_change.take().filter(|change| change.revision > row.revision);
         if let Some(refusal) = refused.map(|change| change.refusal)
             && let Some(session) = refusal.session()
         {
@@ -110,22 +104,18 @@ impl Tunnel {
                     ResultCode::with_error(call_result::GENERAL_ERROR, error_code::NO_RESOURCES, text);
                 // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
                 // expire.
-                let _ = self
-                    .connection
-                    .close_call(now.monotonic, session, Cdn::new(result));
+                let _ = self.connection.close_call(now.monotonic, session, Cdn::new(result));
                 self.forget_session(now, session, terminate_cause::NAS_ERROR);
                 // The table cannot remove a session that it never stored.
-                self.changes
-                    .retain(|change| !unknown || change.id() != Some(session));
+                self.changes.retain(|change| !unknown || change.id() != Some(session));
             }
         }
-        self.commands
-            .push_back(Command::Refused(Box::new(RefusedSessionChange {
-                session,
-                user,
-                refusal,
-                row,
-            })));
+        self.commands.push_back(Command::Refused(Box::new(RefusedSessionChange {
+            session,
+            user,
+            refusal,
+            row,
+        })));
     }
 
     /// Removes a session's rows and held output from all pending changes. If the table has no row for the
@@ -190,11 +180,7 @@ mod tests {
     use super::super::{RestoreParams, put};
     use super::*;
 
-    const NOW: Now = Now {
-        monotonic: Duration::from_secs(100),
-        table_ms: 50_000,
-        elapsed_ms: 0,
-    };
+    const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
 
     fn row(revision: u64) -> TunnelRow {
         TunnelRow {
@@ -256,11 +242,7 @@ mod tests {
     fn proposed(commands: &[Command]) -> Vec<(u64, u64, Vec<u16>)> {
         let of = |change: &ChangeTunnel| {
             let sessions = change.sessions.iter().filter_map(SessionChange::id);
-            (
-                change.life,
-                change.revision,
-                sessions.map(SessionId::get).collect(),
-            )
+            (change.life, change.revision, sessions.map(SessionId::get).collect())
         };
         let changes = commands.iter().filter_map(|command| match command {
             Command::Propose(change) => Some(of(change)),
@@ -274,10 +256,7 @@ mod tests {
         let mut tunnel = with_calls(&[1, 2, 3]);
         tunnel.handle_verdict(NOW, 2, None);
         tunnel.handle_verdict(NOW, 3, refusal(2));
-        let gap = Refusal::RevisionGap {
-            revision: 4,
-            current: 2,
-        };
+        let gap = Refusal::RevisionGap { revision: 4, current: 2 };
         tunnel.handle_verdict(NOW, 4, Some(gap));
         let commands = drain(&mut tunnel);
         assert!(matches!(commands[..], [Command::TakeLife]), "once: {commands:?}");
@@ -295,10 +274,7 @@ mod tests {
         tunnel.handle_verdict(NOW, 2, refusal(1));
         drain(&mut tunnel);
         tunnel.changes.push_back(put(call(2), None));
-        let later = Now {
-            monotonic: NOW.monotonic + GENERATION_RETRY_INTERVAL,
-            ..NOW
-        };
+        let later = Now { monotonic: NOW.monotonic + GENERATION_RETRY_INTERVAL, ..NOW };
         assert_eq!(tunnel.next_resubmit_at(), Some(later.monotonic));
         tunnel.handle_timeout(later);
         let commands = drain(&mut tunnel);
@@ -315,11 +291,7 @@ mod tests {
         tunnel.take_life(NOW, Life::new(5), &row(2), &[Arc::new(call(1))]);
         let commands = drain(&mut tunnel);
         assert_eq!(proposed(&commands), [(5, 3, vec![2])]);
-        assert!(
-            !commands
-                .iter()
-                .any(|command| matches!(command, Command::Refused(_)))
-        );
+        assert!(!commands.iter().any(|command| matches!(command, Command::Refused(_))));
     }
 
     #[test]
@@ -327,20 +299,15 @@ mod tests {
         let set = |session| {
             ExtensionChange::set(&holdfast_cluster::records::Expiry::new(7)).of_session(id(session))
         };
-        let (mut tunnel, last) = (
-            with_calls(&[]),
-            holdfast_cluster::limits::SESSION_CHANGES_MAX as u16 + 1,
-        );
+        let (mut tunnel, last) = (with_calls(&[]), holdfast_cluster::limits::SESSION_CHANGES_MAX as u16 + 1);
         tunnel.changes.extend((1..=last).map(|it| put(call(it), None)));
         tunnel.change_extension(set(1));
         tunnel.change_extension(set(last));
         tunnel.process_pending(NOW);
-        let parts = drain(&mut tunnel)
-            .into_iter()
-            .filter_map(|command| match command {
-                Command::ProposeExtended(_, extensions) => Some(extensions),
-                _ => None,
-            });
+        let parts = drain(&mut tunnel).into_iter().filter_map(|command| match command {
+            Command::ProposeExtended(_, extensions) => Some(extensions),
+            _ => None,
+        });
         assert_eq!(Vec::from_iter(parts), [[set(1)], [set(last)]]);
     }
 
@@ -364,19 +331,13 @@ mod tests {
         });
         assert_eq!(repeated, Some((5, vec![set])));
         tunnel.handle_verdict(NOW, 3, None);
-        assert_eq!(
-            [None, Some(id(1))].map(|row| tunnel.extension(row)),
-            [Some(mark), None]
-        );
+        assert_eq!([None, Some(id(1))].map(|row| tunnel.extension(row)), [Some(mark), None]);
     }
 
     #[test]
     fn tunnel_with_an_outdated_generation_restarts() {
         let mut tunnel = with_calls(&[1]);
-        let deposed = Refusal::Deposed {
-            life: Life::new(1),
-            current: Life::new(2),
-        };
+        let deposed = Refusal::Deposed { life: Life::new(1), current: Life::new(2) };
         tunnel.handle_verdict(NOW, 2, Some(deposed));
         assert!(matches!(drain(&mut tunnel)[..], [Command::Rebirth(_)]));
     }

@@ -7,11 +7,7 @@ use holdfast_protocol::Settings;
 use super::*;
 use crate::rows::ethernet;
 
-const NOW: Now = Now {
-    monotonic: Duration::from_secs(100),
-    table_ms: 50_000,
-    elapsed_ms: 0,
-};
+const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
 
 fn row(state: TunnelState) -> TunnelRow {
     TunnelRow {
@@ -66,10 +62,7 @@ fn commands_wait_until_all_parts_of_a_split_change_are_accepted() {
         .collect();
     assert_eq!(sizes, [(2, SESSION_CHANGES_MAX), (3, 1)]);
     tunnel.handle_verdict(NOW, 2, None);
-    assert!(
-        drain(&mut tunnel).is_empty(),
-        "a partial commit releases no output"
-    );
+    assert!(drain(&mut tunnel).is_empty(), "a partial commit releases no output");
     tunnel.handle_verdict(NOW, 3, None);
     let freed = drain(&mut tunnel);
     assert!(matches!(freed[..], [Command::StopSession(id)] if id == session(5)));
@@ -80,10 +73,7 @@ fn closed_tunnel_past_its_deadline_is_removed_without_retransmitting() {
     let mut over = row(TunnelState::Closed);
     over.deadline_ms = NOW.table_ms;
     over.ns = 2;
-    over.unacknowledged.push(QueuedMessage {
-        ns: 1,
-        octets: vec![0; 12],
-    });
+    over.unacknowledged.push(QueuedMessage { ns: 1, octets: vec![0; 12] });
     let params = RestoreParams {
         v3: None,
         row: &over,
@@ -106,10 +96,7 @@ fn recently_freed_session_id_is_not_allocated() {
     tunnel.rest_ids(NOW, &all_but_one.collect::<Vec<_>>());
     let drawn: Vec<_> = (0..100).filter_map(|_| tunnel.draw_session_id()).collect();
     assert!(drawn.iter().all(|id| *id == session(1)));
-    let later = Now {
-        monotonic: NOW.monotonic + SESSION_ID_HOLD_DOWN,
-        ..NOW
-    };
+    let later = Now { monotonic: NOW.monotonic + SESSION_ID_HOLD_DOWN, ..NOW };
     tunnel.handle_timeout(later);
     assert!(tunnel.held_down.is_empty());
 }
@@ -122,10 +109,7 @@ fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
     let hello = [0xc8, 3, 0, 20, 0, 7, 0, 0, 0, 0, 0, 0, 0x80, 8, 0, 0, 0, 0, 0, 6];
     tunnel.handle_input_from(NOW, peer, &hello);
     tunnel.probe(NOW);
-    assert!(matches!(
-        drain(&mut tunnel)[..],
-        [Command::Count(TunnelCounter::ControlDropped)]
-    ));
+    assert!(matches!(drain(&mut tunnel)[..], [Command::Count(TunnelCounter::ControlDropped)]));
     tunnel.close(NOW, ResultCode::new(1), terminate_cause::ADMIN_RESET);
     tunnel.handle_verdict(NOW, 1, None);
     assert!(matches!(drain(&mut tunnel)[..], [Command::Propose(_)]));
@@ -136,11 +120,7 @@ fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
 fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u8; 2], avps: &[(u8, &[u8])]) -> Vec<Command> {
     let mut message = vec![0xc8, 2, 0, 0, 0, 7, 0, 0, 0, ns, 0, nr];
     for (attribute, value) in avps {
-        message.extend(
-            [0x80, 6 + value.len() as u8, 0, 0, 0, *attribute]
-                .iter()
-                .chain(*value),
-        );
+        message.extend([0x80, 6 + value.len() as u8, 0, 0, 0, *attribute].iter().chain(*value));
     }
     message[3] = message.len() as u8;
     tunnel.handle_input(NOW, &message);
@@ -164,9 +144,7 @@ fn ppp_starts_when_the_occn_is_sent() {
     let mut ocrq: Vec<(u8, &[u8])> = vec![(0, &[0, 7]), (14, &[0, 5]), (21, b"1")];
     ocrq.extend((15..=19).map(|attribute| (attribute, &[0, 0, 0, 1][..])));
     let starts = |commands: Vec<Command>| {
-        commands
-            .iter()
-            .any(|command| matches!(command, Command::StartSession { .. }))
+        commands.iter().any(|command| matches!(command, Command::StartSession { .. }))
     };
     assert!(!starts(deliver(&mut tunnel, [1, 1], &ocrq)));
     assert!(starts(deliver(&mut tunnel, [2, 2], &[])));
@@ -180,11 +158,7 @@ fn an_invalid_request_and_a_refused_sccrp_are_reported() {
             &[(0, &[0, 10][..]), (14, &[0, 5])][..],
             "invalid ICRQ: AVP 0/15 is missing",
         ),
-        (
-            TunnelState::HalfOpen,
-            &STOP_CCN,
-            "tunnel setup failed: result 2: no licence",
-        ),
+        (TunnelState::HalfOpen, &STOP_CCN, "tunnel setup failed: result 2: no licence"),
     ] {
         let commands = deliver(&mut restore_tunnel(&row(state)), [1, 1], avps);
         let reported = commands.iter().find_map(|command| match command {
@@ -201,16 +175,10 @@ fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
     tunnel.sessions.extend([session(5), session(6)]);
     let reason = Some(reason::with_user(reason::of(Why::WrongPassword, ""), b"ada"));
     tunnel.handle_request(NOW, session(5), SessionRequest::Refused(reason.clone()));
-    let removal = RemoveSession {
-        session_id: 5,
-        terminate_cause: terminate_cause::PORT_ERROR,
-        reason,
-    };
-    let changes = deliver(&mut tunnel, [1, 1], &STOP_CCN)
-        .into_iter()
-        .find_map(|command| match command {
-            Command::Propose(change) => Some(change.sessions.clone()),
-            _ => None,
-        });
+    let removal = RemoveSession { session_id: 5, terminate_cause: terminate_cause::PORT_ERROR, reason };
+    let changes = deliver(&mut tunnel, [1, 1], &STOP_CCN).into_iter().find_map(|command| match command {
+        Command::Propose(change) => Some(change.sessions.clone()),
+        _ => None,
+    });
     assert_eq!(changes, Some(vec![removal.into()]));
 }

@@ -32,10 +32,7 @@ impl OperatorIdentity {
     /// Reads the peer credentials of the socket from the kernel.
     pub fn of(stream: &UnixStream) -> Option<Self> {
         let peer = stream.peer_cred().ok()?;
-        Some(Self {
-            uid: peer.uid(),
-            process: peer.pid(),
-        })
+        Some(Self { uid: peer.uid(), process: peer.pid() })
     }
 
     /// Returns the operator's login name, even after `sudo` or `su`. May block on a directory service.
@@ -79,11 +76,9 @@ impl AccessedSubscribers {
     ) -> Option<Self> {
         let user = match request {
             Request::Sessions { user: None } => return None,
-            Request::Disconnect { id }
-            | Request::Series {
-                of: QualityQueryTarget::Session(id),
-                ..
-            } => backend.user_of(*id),
+            Request::Disconnect { id } | Request::Series { of: QualityQueryTarget::Session(id), .. } => {
+                backend.user_of(*id)
+            }
             _ => None,
         };
         let names = BTreeSet::from_iter(user);
@@ -91,8 +86,7 @@ impl AccessedSubscribers {
     }
 
     pub fn add(&mut self, reply: &Reply) {
-        self.names
-            .extend(reply.subscriber_names().into_iter().map(str::to_owned));
+        self.names.extend(reply.subscriber_names().into_iter().map(str::to_owned));
     }
 }
 
@@ -119,25 +113,16 @@ pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
             ("asked why a subscriber is offline or has problems", who.clone())
         }
         Request::Why { who, all: true } => ("exported the data of a user", who.clone()),
-        Request::Holder { address, at_unix_s }
-        | Request::HolderInVrf {
-            address, at_unix_s, ..
-        } => (
-            "asked which subscriber had an address",
-            format!("{address} at {at_unix_s}"),
-        ),
-        Request::Series {
-            of: QualityQueryTarget::Session(id),
-            ..
-        } => ("looked at the graph of a line", id.to_string()),
-        Request::Series {
-            of: QualityQueryTarget::Line { user, .. },
-            ..
-        } => ("looked at the graph of a line", user.clone()),
-        Request::SupportFacts {
-            node,
-            personal_data: PersonalData::Included,
-        } => (
+        Request::Holder { address, at_unix_s } | Request::HolderInVrf { address, at_unix_s, .. } => {
+            ("asked which subscriber had an address", format!("{address} at {at_unix_s}"))
+        }
+        Request::Series { of: QualityQueryTarget::Session(id), .. } => {
+            ("looked at the graph of a line", id.to_string())
+        }
+        Request::Series { of: QualityQueryTarget::Line { user, .. }, .. } => {
+            ("looked at the graph of a line", user.clone())
+        }
+        Request::SupportFacts { node, personal_data: PersonalData::Included } => (
             "collected a support bundle with personal data",
             node.map(|node| format!("node {node}")).unwrap_or_default(),
         ),

@@ -18,12 +18,7 @@ pub trait ShowsSubscribers {
     /// The distinct names, escaped and joined to one text for each line of the audit log.
     fn audit_lines(&self) -> Vec<String> {
         let distinct = BTreeSet::from_iter(self.subscriber_names());
-        let all = Vec::from_iter(
-            distinct
-                .into_iter()
-                .filter(|name| !name.is_empty())
-                .map(names::printable),
-        );
+        let all = Vec::from_iter(distinct.into_iter().filter(|name| !name.is_empty()).map(names::printable));
         all.chunks(NAMES_PER_LINE).map(|line| line.join(" ")).collect()
     }
 }
@@ -42,17 +37,8 @@ impl<T: ShowsSubscribers> ShowsSubscribers for [T] {
 
 impl ShowsSubscribers for SessionInfo {
     fn subscriber_names(&self) -> Vec<&str> {
-        let own = first_known([
-            &self.user,
-            &self.circuit_id,
-            &self.remote_id,
-            &self.calling_number,
-        ]);
-        self.lines
-            .iter()
-            .map(|line| line.user.as_str())
-            .chain([own])
-            .collect()
+        let own = first_known([&self.user, &self.circuit_id, &self.remote_id, &self.calling_number]);
+        self.lines.iter().map(|line| line.user.as_str()).chain([own]).collect()
     }
 }
 
@@ -64,27 +50,17 @@ impl ShowsSubscribers for WorstLine {
 
 impl ShowsSubscribers for WhyReport {
     fn subscriber_names(&self) -> Vec<&str> {
-        let listed = self
-            .subscribers
-            .iter()
-            .map(|it| [&it.user, &it.circuit_id, &it.remote_id, &it.calling_number]);
-        let past = self
-            .past
-            .iter()
-            .map(|it| [&it.user, &it.circuit_id, &it.remote_id, &it.calling_number]);
-        listed
-            .chain(past)
-            .map(first_known)
-            .chain(self.sessions.subscriber_names())
-            .collect()
+        let listed =
+            self.subscribers.iter().map(|it| [&it.user, &it.circuit_id, &it.remote_id, &it.calling_number]);
+        let past = self.past.iter().map(|it| [&it.user, &it.circuit_id, &it.remote_id, &it.calling_number]);
+        listed.chain(past).map(first_known).chain(self.sessions.subscriber_names()).collect()
     }
 }
 
 impl ShowsSubscribers for HolderReport {
     fn subscriber_names(&self) -> Vec<&str> {
         let all = self.holders.iter().chain(&self.before).chain(&self.after);
-        all.map(|it| first_known([&it.user, &it.circuit_id, &it.remote_id, &it.calling_number]))
-            .collect()
+        all.map(|it| first_known([&it.user, &it.circuit_id, &it.remote_id, &it.calling_number])).collect()
     }
 }
 
@@ -108,8 +84,5 @@ impl ShowsSubscribers for Reply {
 }
 
 fn first_known<const N: usize>(names: [&String; N]) -> &str {
-    names
-        .into_iter()
-        .find(|name| !name.is_empty())
-        .map_or("", String::as_str)
+    names.into_iter().find(|name| !name.is_empty()).map_or("", String::as_str)
 }

@@ -60,23 +60,14 @@ impl Client {
                 ClientError::NoDaemon(path.to_owned())
             }
             io::ErrorKind::PermissionDenied => ClientError::NotAllowed(path.to_owned()),
-            _ => ClientError::Io {
-                path: path.to_owned(),
-                source,
-            },
+            _ => ClientError::Io { path: path.to_owned(), source },
         })?;
         let timeout = |stream: &UnixStream| {
             stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
             stream.set_write_timeout(Some(RESPONSE_TIMEOUT))
         };
-        timeout(&stream).map_err(|source| ClientError::Io {
-            path: path.to_owned(),
-            source,
-        })?;
-        Ok(Self {
-            path: path.to_owned(),
-            reader: BufReader::new(stream),
-        })
+        timeout(&stream).map_err(|source| ClientError::Io { path: path.to_owned(), source })?;
+        Ok(Self { path: path.to_owned(), reader: BufReader::new(stream) })
     }
 
     /// Sends a request and passes each reply to `take`, except the final `Reply::End`. Stops early if `take`
@@ -110,11 +101,8 @@ impl Client {
     }
 
     fn send(&mut self, request: Request) -> Result<(), ClientError> {
-        let mut line = serde_json::to_vec(&VersionedRequest {
-            version: VERSION,
-            request,
-        })
-        .map_err(|error| self.protocol_error(error.to_string()))?;
+        let mut line = serde_json::to_vec(&VersionedRequest { version: VERSION, request })
+            .map_err(|error| self.protocol_error(error.to_string()))?;
         line.push(b'\n');
         match self.reader.get_mut().write_all(&line) {
             // A node that refuses the connection writes the reason and closes. The reason can still be read.
@@ -137,16 +125,10 @@ impl Client {
     }
 
     fn io_error(&self, source: io::Error) -> ClientError {
-        ClientError::Io {
-            path: self.path.clone(),
-            source,
-        }
+        ClientError::Io { path: self.path.clone(), source }
     }
 
     fn protocol_error(&self, text: String) -> ClientError {
-        ClientError::Protocol {
-            path: self.path.clone(),
-            text,
-        }
+        ClientError::Protocol { path: self.path.clone(), text }
     }
 }

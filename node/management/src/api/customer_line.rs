@@ -81,8 +81,6 @@ impl CustomerLine {
 impl super::SessionInfo {
     /// Whether all of `sessions` are lines of this session's customer.
     pub fn has_lines(&self, sessions: &[Self]) -> bool {
-        sessions
-            .iter()
-            .all(|session| self.lines.iter().any(|line| line.is(session)))
+        sessions.iter().all(|session| self.lines.iter().any(|line| line.is(session)))
     }
 }

@@ -232,10 +232,7 @@ pub struct WorstLine {
 impl LineQuality {
     /// The periods of trouble with their symptoms. The first one decides the verdict.
     pub fn troubles(&self) -> Vec<(LineSymptom, &Trouble)> {
-        let all = [
-            (LineSymptom::Loss, &self.loss),
-            (LineSymptom::Latency, &self.delay),
-        ];
+        let all = [(LineSymptom::Loss, &self.loss), (LineSymptom::Latency, &self.delay)];
         let mut all: Vec<_> = all
             .into_iter()
             .filter_map(|(usual, trouble)| trouble.as_ref().map(|it| (it.symptom.unwrap_or(usual), it)))
@@ -251,11 +248,7 @@ impl LineQuality {
 impl Trouble {
     /// Where the cause lies, also in the report of an older release.
     pub fn party(&self) -> FaultParty {
-        self.party.unwrap_or(if self.is_shared {
-            FaultParty::Carrier
-        } else {
-            FaultParty::Line
-        })
+        self.party.unwrap_or(if self.is_shared { FaultParty::Carrier } else { FaultParty::Line })
     }
 }
 

@@ -68,13 +68,7 @@ impl Listener {
     /// Binds `path` with the file mode `mode`. Creates the directory and removes a stale socket, if
     /// necessary.
     pub fn bind(path: &Path, mode: u32) -> Result<Self, BindError> {
-        let failed = |action| {
-            move |source| BindError::System {
-                action,
-                path: path.to_owned(),
-                source,
-            }
-        };
+        let failed = |action| move |source| BindError::System { action, path: path.to_owned(), source };
         if let Some(dir) = path.parent().filter(|dir| !dir.exists()) {
             fs::create_dir_all(dir).map_err(failed("create the directory for"))?;
             // If the group may open the socket, it also needs access to the directory.
@@ -94,21 +88,13 @@ impl Listener {
         socket.listen(BACKLOG).map_err(failed("listen on"))?;
         socket.set_nonblocking(true).map_err(failed("open"))?;
         let file = fs::symlink_metadata(path).map_err(failed("open"))?;
-        Ok(Self {
-            socket: socket.into(),
-            path: path.to_owned(),
-            identity: (file.dev(), file.ino()),
-        })
+        Ok(Self { socket: socket.into(), path: path.to_owned(), identity: (file.dev(), file.ino()) })
     }
 
     /// Changes the socket's group. Also changes the directory's group, if only the daemon's own group can
     /// enter the directory.
     pub fn give_to(&self, group: &str) -> Result<(), BindError> {
-        let failed = |source| BindError::Group {
-            group: group.to_owned(),
-            path: self.path.clone(),
-            source,
-        };
+        let failed = |source| BindError::Group { group: group.to_owned(), path: self.path.clone(), source };
         let gid = group_id(group)?;
         if let Some(dir) = self.path.parent() {
             let file = fs::metadata(dir).map_err(failed)?;
@@ -149,13 +135,7 @@ pub fn group_id(group: &str) -> Result<u32, BindError> {
 }
 
 fn remove_stale(path: &Path) -> Result<(), BindError> {
-    let failed = |action| {
-        move |source| BindError::System {
-            action,
-            path: path.to_owned(),
-            source,
-        }
-    };
+    let failed = |action| move |source| BindError::System { action, path: path.to_owned(), source };
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(failed("inspect")(error)),
@@ -199,24 +179,13 @@ mod tests {
         let listener = Listener::bind(&path, 0o660).expect("bound");
         let own = nix::unistd::getegid();
         // Root can choose any group, and other users only their own.
-        let gid = if nix::unistd::geteuid().is_root() {
-            1.into()
-        } else {
-            own
-        };
+        let gid = if nix::unistd::geteuid().is_root() { 1.into() } else { own };
         let group = Group::from_gid(gid).expect("read").expect("the group exists");
         listener.give_to(&group.name).expect("given");
         for path in [path.as_path(), path.parent().expect("a parent directory")] {
-            assert_eq!(
-                fs::metadata(path).expect("there").gid(),
-                gid.as_raw(),
-                "{}",
-                path.display()
-            );
+            assert_eq!(fs::metadata(path).expect("there").gid(), gid.as_raw(), "{}", path.display());
         }
-        let error = listener
-            .give_to("nobody-has-this-name")
-            .expect_err("no such group");
+        let error = listener.give_to("nobody-has-this-name").expect_err("no such group");
         assert!(error.to_string().contains("groupadd"), "{error}");
     }
 

@@ -23,11 +23,11 @@ impl OperatorAction {
     /// Returns `None` for a query. Call it before the command runs, while its session still exists.
     pub fn of(request: &Request, backend: &impl ApiBackend) -> Option<Self> {
         Some(match request {
-            Request::Disconnect {
-                id: id @ TunnelOrSessionId::Session(..),
-            } => Self::new(Self::DISCONNECT_SESSION, "disconnected a session")
-                .about(id)
-                .of_user(&backend.user_of(*id).unwrap_or_default()),
+            Request::Disconnect { id: id @ TunnelOrSessionId::Session(..) } => {
+                Self::new(Self::DISCONNECT_SESSION, "disconnected a session")
+                    .about(id)
+                    .of_user(&backend.user_of(*id).unwrap_or_default())
+            }
             Request::Disconnect { id } => Self::new("disconnect_tunnel", "closed a tunnel").about(id),
             // The event must not keep the name that is being erased.
             Request::Forget { .. } => Self::new("forget", "deleted the data of a user"),
@@ -41,9 +41,9 @@ impl OperatorAction {
                 Self::new("clear_shared_network", "cleared a shared network").about(network)
             }
             Request::Dismiss { subject, .. } => Self::new("dismiss", "dismissed a problem").about(subject),
-            Request::Revoke { certificate, node } => Self::new("revoke", "revoked a certificate")
-                .about(certificate)
-                .on(*node),
+            Request::Revoke { certificate, node } => {
+                Self::new("revoke", "revoked a certificate").about(certificate).on(*node)
+            }
             Request::Cluster { order } => return Self::of_cluster(*order),
             _ => return None,
         })

@@ -62,10 +62,7 @@ pub trait ApiBackend: Send + Sync + 'static {
         _node: Option<NodeId>,
         _personal: PersonalData,
     ) -> impl Future<Output = Result<super::SupportFacts, ApiError>> + Send {
-        std::future::ready(Err(ApiError::new(
-            ErrorCode::Unavailable,
-            "this node is still starting",
-        )))
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, "this node is still starting")))
     }
 
     /// Lists all site-to-site tunnels.
@@ -234,10 +231,7 @@ pub async fn serve<B: ApiBackend>(
             tokio::spawn(refuse_connection(stream));
             continue;
         };
-        metrics.set_current(
-            Limit::ApiConnections,
-            (MAX_CONNECTIONS - permits.available_permits()) as u64,
-        );
+        metrics.set_current(Limit::ApiConnections, (MAX_CONNECTIONS - permits.available_permits()) as u64);
         let (backend, metrics, permits) = (Arc::clone(&backend), Arc::clone(&metrics), Arc::clone(&permits));
         tokio::spawn(async move {
             // Clients often disconnect early, for example with `| head`.
@@ -245,10 +239,8 @@ pub async fn serve<B: ApiBackend>(
                 tracing::debug!(target: LOG_TARGET, %error, "a connection on the control socket ended early");
             }
             drop(permit);
-            metrics.set_current(
-                Limit::ApiConnections,
-                (MAX_CONNECTIONS - permits.available_permits()) as u64,
-            );
+            metrics
+                .set_current(Limit::ApiConnections, (MAX_CONNECTIONS - permits.available_permits()) as u64);
         });
     }
 }
@@ -260,9 +252,7 @@ async fn refuse_connection(stream: UnixStream) {
     );
     let mut writer = ReplyWriter::new(writer);
     // Ignore errors, because the client may already have disconnected.
-    let _ = writer
-        .send(&Reply::Error(ApiError::new(ErrorCode::Unavailable, message)))
-        .await;
+    let _ = writer.send(&Reply::Error(ApiError::new(ErrorCode::Unavailable, message))).await;
     let _ = writer.flush().await;
 }
 
@@ -370,10 +360,9 @@ async fn handle_request<B: ApiBackend>(
     writer: &mut ReplyWriter,
 ) -> io::Result<Result<u64, ApiError>> {
     let reply = match request {
-        Request::Status { counters } => backend
-            .status(counters)
-            .await
-            .map(|report| Reply::Status(Box::new(report))),
+        Request::Status { counters } => {
+            backend.status(counters).await.map(|report| Reply::Status(Box::new(report)))
+        }
         Request::Tunnels => {
             let page = |after| backend.tunnels(after, ITEMS_PER_PAGE);
             return stream_pages(page, |info| Reply::Tunnel(Box::new(info)), writer).await;
@@ -387,26 +376,16 @@ async fn handle_request<B: ApiBackend>(
             return stream_pages(page, |info| Reply::Session(Box::new(info)), writer).await;
         }
         Request::Find { who } => return stream_all(backend.find(&who).await, Reply::Session, writer).await,
-        Request::Why { who, all } => backend
-            .why(&who, all)
-            .await
-            .map(|report| Reply::Why(Box::new(report))),
-        Request::HolderInVrf {
-            address,
-            vrf,
-            at_unix_s,
-        } => backend
-            .holder_in_vrf(address, vrf, at_unix_s)
-            .await
-            .map(|report| Reply::Holder(Box::new(report))),
-        Request::Holder { address, at_unix_s } => backend
-            .holder(address, at_unix_s)
-            .await
-            .map(|report| Reply::Holder(Box::new(report))),
-        Request::Series { of, seconds } => backend
-            .series(of, seconds)
-            .await
-            .map(|report| Reply::Series(Box::new(report))),
+        Request::Why { who, all } => backend.why(&who, all).await.map(|report| Reply::Why(Box::new(report))),
+        Request::HolderInVrf { address, vrf, at_unix_s } => {
+            backend.holder_in_vrf(address, vrf, at_unix_s).await.map(|report| Reply::Holder(Box::new(report)))
+        }
+        Request::Holder { address, at_unix_s } => {
+            backend.holder(address, at_unix_s).await.map(|report| Reply::Holder(Box::new(report)))
+        }
+        Request::Series { of, seconds } => {
+            backend.series(of, seconds).await.map(|report| Reply::Series(Box::new(report)))
+        }
         Request::Problems => return stream_all(backend.problems().await, Reply::Problem, writer).await,
         Request::Dismiss { subject, code } => {
             let dismissed = backend.dismiss(&subject, code.as_deref()).await;
@@ -414,11 +393,7 @@ async fn handle_request<B: ApiBackend>(
         }
         Request::Timeline(query) => backend.timeline(query).await.map(Box::new).map(Reply::Timeline),
         Request::Lacs => return stream_all(backend.lacs().await, Reply::Lac, writer).await,
-        Request::Trace {
-            who,
-            seconds,
-            packets,
-        } => {
+        Request::Trace { who, seconds, packets } => {
             let time = Duration::from_secs(seconds);
             return match backend.trace(&who, time, !packets.is_empty()).await {
                 Ok(lines) => writer.stream_trace(lines).await.map(Ok),
@@ -426,32 +401,26 @@ async fn handle_request<B: ApiBackend>(
             };
         }
         Request::Forget { user } => backend.forget(&user).await,
-        Request::Disconnect { id } => backend
-            .disconnect(id)
-            .await
-            .map(|sessions| Reply::Disconnected { sessions }),
-        Request::Shutdown { disconnect } => backend
-            .shutdown(disconnect)
-            .await
-            .map(|sessions| Reply::ShuttingDown { sessions }),
+        Request::Disconnect { id } => {
+            backend.disconnect(id).await.map(|sessions| Reply::Disconnected { sessions })
+        }
+        Request::Shutdown { disconnect } => {
+            backend.shutdown(disconnect).await.map(|sessions| Reply::ShuttingDown { sessions })
+        }
         Request::Reload => backend.reload().await.map(Reply::Reloaded),
-        Request::Cluster { order } => backend
-            .cluster(order)
-            .await
-            .map(|status| Reply::Cluster(Box::new(status))),
+        Request::Cluster { order } => {
+            backend.cluster(order).await.map(|status| Reply::Cluster(Box::new(status)))
+        }
         Request::Finalize => backend.finalize().await.map(Reply::Finalized),
-        Request::ClearSharedNetwork { network } => backend
-            .clear_shared_network(network)
-            .await
-            .map(|()| Reply::SharedNetworkCleared),
-        Request::Revoke { certificate, node } => backend
-            .revoke(&certificate, node)
-            .await
-            .map(|status| Reply::Cluster(Box::new(status))),
-        Request::SupportFacts { node, personal_data } => backend
-            .support_facts(node, personal_data)
-            .await
-            .map(|facts| Reply::SupportFacts(Box::new(facts))),
+        Request::ClearSharedNetwork { network } => {
+            backend.clear_shared_network(network).await.map(|()| Reply::SharedNetworkCleared)
+        }
+        Request::Revoke { certificate, node } => {
+            backend.revoke(&certificate, node).await.map(|status| Reply::Cluster(Box::new(status)))
+        }
+        Request::SupportFacts { node, personal_data } => {
+            backend.support_facts(node, personal_data).await.map(|facts| Reply::SupportFacts(Box::new(facts)))
+        }
         Request::Inject { fault } => backend.inject(fault).await.map(|()| Reply::Injected),
     };
     match reply {
@@ -495,11 +464,7 @@ struct ReplyWriter {
 
 impl ReplyWriter {
     fn new(inner: OwnedWriteHalf) -> Self {
-        Self {
-            inner: BufWriter::with_capacity(64 * 1024, inner),
-            line: Vec::new(),
-            accessed: None,
-        }
+        Self { inner: BufWriter::with_capacity(64 * 1024, inner), line: Vec::new(), accessed: None }
     }
 
     async fn send(&mut self, reply: &Reply) -> io::Result<()> {

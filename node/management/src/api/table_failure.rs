@@ -56,9 +56,6 @@ impl From<Panic> for TableFailure {
 
 impl From<&ReplicaError> for TableFailure {
     fn from(error: &ReplicaError) -> Self {
-        Self {
-            cause: error.to_string(),
-            ..Self::default()
-        }
+        Self { cause: error.to_string(), ..Self::default() }
     }
 }

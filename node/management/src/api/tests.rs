@@ -38,16 +38,8 @@ fn index_after(after: Option<TunnelOrSessionId>) -> u32 {
 
 impl ApiBackend for FakeBackend {
     async fn status(&self, counters: bool) -> Result<StatusReport, ApiError> {
-        let counters = if counters {
-            Metrics::default().counters()
-        } else {
-            Vec::new()
-        };
-        Ok(StatusReport {
-            node: "fake".to_owned(),
-            counters,
-            ..StatusReport::default()
-        })
+        let counters = if counters { Metrics::default().counters() } else { Vec::new() };
+        Ok(StatusReport { node: "fake".to_owned(), counters, ..StatusReport::default() })
     }
 
     async fn tunnels(&self, _: Option<TunnelOrSessionId>, _: usize) -> Result<Page<TunnelInfo>, ApiError> {
@@ -85,20 +77,12 @@ impl ApiBackend for FakeBackend {
         let info = |index: u32| {
             let (tunnel, session) = ids(index);
             let user = format!("user{}", index % 10);
-            SessionInfo {
-                tunnel_id: tunnel.get(),
-                session_id: session.get(),
-                user,
-                ..SessionInfo::default()
-            }
+            SessionInfo { tunnel_id: tunnel.get(), session_id: session.get(), user, ..SessionInfo::default() }
         };
         let wanted = |info: &SessionInfo| user.is_none_or(|user| user == info.user);
         let items = (start..end).map(info).filter(wanted).collect();
         let last = end.checked_sub(1).filter(|_| end < SESSIONS).map(ids);
-        Ok(Page {
-            items,
-            after: last.map(|(tunnel, session)| TunnelOrSessionId::Session(tunnel, session)),
-        })
+        Ok(Page { items, after: last.map(|(tunnel, session)| TunnelOrSessionId::Session(tunnel, session)) })
     }
 
     async fn find(&self, query: &str) -> Result<Vec<SessionInfo>, ApiError> {
@@ -120,10 +104,9 @@ impl ApiBackend for FakeBackend {
     async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         match id {
             TunnelOrSessionId::Tunnel(_) => Ok(2),
-            TunnelOrSessionId::Session(..) => Err(ApiError::new(
-                ErrorCode::NotFound,
-                format!("there is no session {id}"),
-            )),
+            TunnelOrSessionId::Session(..) => {
+                Err(ApiError::new(ErrorCode::NotFound, format!("there is no session {id}")))
+            }
         }
     }
 
@@ -171,11 +154,7 @@ impl TestServer {
         let metrics = Arc::new(Metrics::default());
         let counted = Arc::clone(&metrics);
         runtime.spawn(async move { serve(&listener, Arc::new(FakeBackend), counted).await });
-        Self {
-            dir,
-            metrics,
-            runtime: Some(runtime),
-        }
+        Self { dir, metrics, runtime: Some(runtime) }
     }
 
     fn path(&self) -> PathBuf {
@@ -211,9 +190,7 @@ fn replies(client: &mut Client, request: Request) -> Result<Vec<Reply>, ClientEr
 /// Sends raw bytes, and reads until the server closes the connection.
 fn send_raw(server: &TestServer, octets: &[u8]) -> String {
     let mut stream = UnixStream::connect(server.path()).expect("connected");
-    stream
-        .set_read_timeout(Some(Duration::from_secs(10)))
-        .expect("a timeout");
+    stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
     // The server may refuse and close before it has read everything.
     let _ = stream.write_all(octets);
     let _ = stream.shutdown(std::net::Shutdown::Write);
@@ -230,26 +207,13 @@ fn one_connection_carries_several_requests() {
     assert!(matches!(&status[..], [Reply::Status(report)] if !report.counters.is_empty()));
     let reload = replies(&mut client, Request::Reload).expect("answered");
     assert!(matches!(&reload[..], [Reply::Reloaded(report)] if report.applied == ["user a: added"]));
-    let tunnel = Request::Disconnect {
-        id: "256".parse().unwrap(),
-    };
-    assert_eq!(
-        replies(&mut client, tunnel).expect("answered"),
-        [Reply::Disconnected { sessions: 2 }]
-    );
-    let session = Request::Disconnect {
-        id: "256/1".parse().unwrap(),
-    };
+    let tunnel = Request::Disconnect { id: "256".parse().unwrap() };
+    assert_eq!(replies(&mut client, tunnel).expect("answered"), [Reply::Disconnected { sessions: 2 }]);
+    let session = Request::Disconnect { id: "256/1".parse().unwrap() };
     let error = replies(&mut client, session).expect_err("not there");
     assert_eq!(error.to_string(), "there is no session 256/1");
     let error = replies(&mut client, Request::Tunnels).expect_err("still starting");
-    assert!(matches!(
-        error,
-        ClientError::Refused(ApiError {
-            code: ErrorCode::Unavailable,
-            ..
-        })
-    ));
+    assert!(matches!(error, ClientError::Refused(ApiError { code: ErrorCode::Unavailable, .. })));
 }
 
 #[test]
@@ -261,17 +225,9 @@ fn listing_100_000_sessions_returns_each_once_in_order() {
         Reply::Session(info) => (info.tunnel_id, info.session_id),
         other => panic!("{other:?}"),
     };
-    assert!(
-        all.windows(2).all(|pair| key(&pair[0]) < key(&pair[1])),
-        "each once, in order"
-    );
-    let some = replies(
-        &mut server.client(),
-        Request::Sessions {
-            user: Some("user3".to_owned()),
-        },
-    )
-    .expect("answered");
+    assert!(all.windows(2).all(|pair| key(&pair[0]) < key(&pair[1])), "each once, in order");
+    let some = replies(&mut server.client(), Request::Sessions { user: Some("user3".to_owned()) })
+        .expect("answered");
     assert_eq!(some.len(), SESSIONS as usize / 10);
 }
 
@@ -279,9 +235,7 @@ fn listing_100_000_sessions_returns_each_once_in_order() {
 fn early_client_disconnect_does_not_affect_the_server() {
     let server = TestServer::start();
     let mut stream = UnixStream::connect(server.path()).expect("connected");
-    stream
-        .write_all(b"{\"version\":1,\"request\":\"sessions\"}\n")
-        .expect("sent");
+    stream.write_all(b"{\"version\":1,\"request\":\"sessions\"}\n").expect("sent");
     let mut some = [0; 100];
     stream.read_exact(&mut some).expect("the first lines");
     drop(stream);
@@ -294,29 +248,17 @@ fn invalid_requests_get_an_error_reply() {
     let cases: [(&[u8], &str); 5] = [
         (b"hello\n", "invalid request"),
         (b"{\"version\":1,\"request\":\"explode\"}\n", "invalid request"),
-        (
-            b"{\"version\":2,\"request\":\"telepathy\"}\n",
-            "version 2, but this node supports version 1",
-        ),
-        (
-            b"{\"version\":1,\"request\":\"disconnect\",\"id\":\"0/7\"}\n",
-            "neither TUNNEL nor TUNNEL/SESSION",
-        ),
+        (b"{\"version\":2,\"request\":\"telepathy\"}\n", "version 2, but this node supports version 1"),
+        (b"{\"version\":1,\"request\":\"disconnect\",\"id\":\"0/7\"}\n", "neither TUNNEL nor TUNNEL/SESSION"),
         (b"\xff\xfe\n", "invalid request"),
     ];
     for (request, expected) in cases {
         let answer = send_raw(&server, request);
-        assert!(
-            answer.contains("bad_request") && answer.contains(expected),
-            "{answer}"
-        );
+        assert!(answer.contains("bad_request") && answer.contains(expected), "{answer}");
     }
     let endless = vec![b'x'; 4 * MAX_REQUEST as usize];
     let answer = send_raw(&server, &endless);
-    assert!(
-        answer.is_empty() || answer.contains("at most 16384 bytes"),
-        "{answer}"
-    );
+    assert!(answer.is_empty() || answer.contains("at most 16384 bytes"), "{answer}");
     assert!(replies(&mut server.client(), Request::Reload).is_ok());
 }
 
@@ -337,12 +279,7 @@ fn client_detects_shutdown_when_the_connection_closes() {
     let mut server = TestServer::start();
     let mut client = server.client();
     let answer = replies(&mut client, Request::Shutdown { disconnect: true }).expect("answered");
-    assert_eq!(
-        answer,
-        [Reply::ShuttingDown {
-            sessions: SESSIONS.into()
-        }]
-    );
+    assert_eq!(answer, [Reply::ShuttingDown { sessions: SESSIONS.into() }]);
     assert!(!client.wait_for_end(Duration::from_millis(50)), "still running");
     server.stop();
     assert!(client.wait_for_end(Duration::from_secs(5)));
@@ -353,13 +290,7 @@ fn missing_or_stale_socket_reports_that_no_daemon_runs() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("h.sock");
     let error = Client::connect(&path).expect_err("no socket");
-    assert!(
-        error.to_string().contains("h.sock") && error.to_string().contains("holdfast run"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("h.sock") && error.to_string().contains("holdfast run"), "{error}");
     drop(std::os::unix::net::UnixListener::bind(&path).expect("bound"));
-    assert!(
-        matches!(Client::connect(&path), Err(ClientError::NoDaemon(_))),
-        "a stale socket"
-    );
+    assert!(matches!(Client::connect(&path), Err(ClientError::NoDaemon(_))), "a stale socket");
 }

@@ -324,20 +324,14 @@ pub struct ReloadReport {
 
 impl ApiError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-        }
+        Self { code, message: message.into() }
     }
 }
 
 impl TunnelOrSessionId {
     /// Creates a session target from the IDs in a report. Returns `None` if either ID is 0.
     pub fn session(tunnel_id: u16, session_id: u16) -> Option<Self> {
-        Some(Self::Session(
-            TunnelId::new(tunnel_id)?,
-            SessionId::new(session_id)?,
-        ))
+        Some(Self::Session(TunnelId::new(tunnel_id)?, SessionId::new(session_id)?))
     }
 }
 
@@ -384,9 +378,7 @@ impl Serialize for TunnelOrSessionId {
 
 impl<'de> Deserialize<'de> for TunnelOrSessionId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?
-            .parse()
-            .map_err(de::Error::custom)
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
     }
 }
 
@@ -398,19 +390,10 @@ mod tests {
     fn requests_round_trip_through_json() {
         let target: TunnelOrSessionId = "4711/23".parse().unwrap();
         let cases = [
-            (
-                Request::Status { counters: true },
-                r#"{"version":1,"request":"status","counters":true}"#,
-            ),
+            (Request::Status { counters: true }, r#"{"version":1,"request":"status","counters":true}"#),
             (Request::Tunnels, r#"{"version":1,"request":"tunnels"}"#),
-            (
-                Request::Sessions { user: None },
-                r#"{"version":1,"request":"sessions","user":null}"#,
-            ),
-            (
-                Request::Disconnect { id: target },
-                r#"{"version":1,"request":"disconnect","id":"4711/23"}"#,
-            ),
+            (Request::Sessions { user: None }, r#"{"version":1,"request":"sessions","user":null}"#),
+            (Request::Disconnect { id: target }, r#"{"version":1,"request":"disconnect","id":"4711/23"}"#),
             (
                 Request::Shutdown { disconnect: true },
                 r#"{"version":1,"request":"shutdown","disconnect":true}"#,
@@ -418,10 +401,7 @@ mod tests {
             (Request::Reload, r#"{"version":1,"request":"reload"}"#),
         ];
         for (request, text) in cases {
-            let envelope = VersionedRequest {
-                version: VERSION,
-                request,
-            };
+            let envelope = VersionedRequest { version: VERSION, request };
             assert_eq!(serde_json::to_string(&envelope).unwrap(), text);
             assert_eq!(serde_json::from_str::<VersionedRequest>(text).unwrap(), envelope);
         }

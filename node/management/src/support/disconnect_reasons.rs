@@ -82,11 +82,7 @@ pub const fn describe_reason(why: Why) -> ReasonDescription {
     const CHECK_LOGIN: &str = "Check the account, and the user name and password in the CPE.";
     let (cause, side, remedy) = match why {
         Why::Unknown => ("the call ended without a recorded reason", Line, ""),
-        Why::HungUp => (
-            "the CPE hung up",
-            Router,
-            "If the CPE does not reconnect, restart it.",
-        ),
+        Why::HungUp => ("the CPE hung up", Router, "If the CPE does not reconnect, restart it."),
         Why::Silent => ("the CPE stopped answering", Line, RESTART),
         Why::SessionTimeout => ("the session timeout expired", Nowhere, ""),
         Why::IdleTimeout => ("the idle timeout expired", Nowhere, ""),
@@ -95,16 +91,10 @@ pub const fn describe_reason(why: Why) -> ReasonDescription {
             Router,
             "Restart the CPE, and check that it is set to PPPoE.",
         ),
-        Why::Loop => (
-            "the line is looped back",
-            Carrier,
-            "Report a line fault to the carrier.",
-        ),
-        Why::NoAuthentication => (
-            "the CPE sent no user name and password",
-            Router,
-            "Enter the user name and password in the CPE.",
-        ),
+        Why::Loop => ("the line is looped back", Carrier, "Report a line fault to the carrier."),
+        Why::NoAuthentication => {
+            ("the CPE sent no user name and password", Router, "Enter the user name and password in the CPE.")
+        }
         Why::NoCommonMethod => (
             "the CPE accepts none of the offered authentication methods",
             Router,
@@ -154,45 +144,27 @@ pub const fn describe_reason(why: Why) -> ReasonDescription {
             Router,
             "Set the CPE to obtain its IP address automatically.",
         ),
-        Why::LacCleared => (
-            "the carrier cleared the call",
-            Carrier,
-            "Ask the carrier for the cause.",
-        ),
+        Why::LacCleared => ("the carrier cleared the call", Carrier, "Ask the carrier for the cause."),
         Why::LineLost => ("the carrier reported that the line went down", Line, RESTART),
-        Why::LacClosedTunnel => (
-            "the carrier closed the tunnel",
-            Carrier,
-            "Ask the carrier for the cause.",
-        ),
+        Why::LacClosedTunnel => ("the carrier closed the tunnel", Carrier, "Ask the carrier for the cause."),
         Why::LacSilent => (
             "the carrier's LAC stopped answering",
             Carrier,
             "Check that the LAC is reachable from the LNS, and contact the carrier.",
         ),
         Why::LacRestarted => ("the carrier's LAC has restarted", Carrier, ""),
-        Why::NotConnected => (
-            "the carrier started the call but never connected it",
-            Carrier,
-            "Ask the carrier for the cause.",
-        ),
+        Why::NotConnected => {
+            ("the carrier started the call but never connected it", Carrier, "Ask the carrier for the cause.")
+        }
         Why::Operator => ("ended by an operator", Nowhere, ""),
-        Why::RadiusOrder => (
-            "ended by a RADIUS Disconnect-Request",
-            Account,
-            "Check the account.",
-        ),
+        Why::RadiusOrder => ("ended by a RADIUS Disconnect-Request", Account, "Check the account."),
         Why::Replaced => ("a newer login replaced this session", Nowhere, ""),
-        Why::Shutdown => (
-            "this LNS was shut down and disconnected all sessions",
-            Provider,
-            "Start Holdfast again.",
-        ),
-        Why::Internal => (
-            "ended by an internal error of this LNS",
-            Provider,
-            "Find the error in the log, and report it.",
-        ),
+        Why::Shutdown => {
+            ("this LNS was shut down and disconnected all sessions", Provider, "Start Holdfast again.")
+        }
+        Why::Internal => {
+            ("ended by an internal error of this LNS", Provider, "Find the error in the log, and report it.")
+        }
         Why::LacUnknown => (
             "no [[lac]] section allows this LAC",
             Provider,
@@ -203,11 +175,9 @@ pub const fn describe_reason(why: Why) -> ReasonDescription {
             Provider,
             "Configure the same secret on the LAC and in its [[lac]] section.",
         ),
-        Why::OnwardCleared => (
-            "the next LNS ended the session",
-            NextLns,
-            "Contact the operator of the next LNS.",
-        ),
+        Why::OnwardCleared => {
+            ("the next LNS ended the session", NextLns, "Contact the operator of the next LNS.")
+        }
         Why::OnwardSilent => (
             "tunnel switching failed: no LNS accepted the session",
             Provider,
@@ -331,11 +301,7 @@ pub fn describe_result_code(code: &ResultCode) -> String {
     let error = code.error.filter(|error| *error != 0);
     let error = error.map_or_else(String::new, |error| format!(", error {error}"));
     let colon = if code.text.is_empty() { "" } else { ": " };
-    format!(
-        "result {}{error}{colon}{}",
-        code.result,
-        names::escape_for_display(&code.text)
-    )
+    format!("result {}{error}{colon}{}", code.result, names::escape_for_display(&code.text))
 }
 
 #[cfg(test)]

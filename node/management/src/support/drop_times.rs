@@ -25,23 +25,13 @@ pub struct SessionDropSamples(DashMap<SessionIds, Box<[DropSample]>>);
 impl SessionDropSamples {
     /// Takes a sample at `now`, and returns the counters that are not zero.
     pub fn sample(&self, session: SessionIds, totals: &SessionTotals, now: Duration) -> Box<[DropSample]> {
-        let before = self
-            .0
-            .get(&session)
-            .map(|known| known.clone())
-            .unwrap_or_default();
+        let before = self.0.get(&session).map(|known| known.clone()).unwrap_or_default();
         let counted = DropReason::ALL.iter().copied().zip(totals.drops);
-        let dropped = counted
-            .filter(|(_, packets)| *packets > 0)
-            .map(|(reason, packets)| {
-                let is_same = |known: &&DropSample| known.reason == reason && known.packets == packets;
-                let last = before.iter().find(is_same).map_or(now, |known| known.last);
-                DropSample {
-                    reason,
-                    packets,
-                    last,
-                }
-            });
+        let dropped = counted.filter(|(_, packets)| *packets > 0).map(|(reason, packets)| {
+            let is_same = |known: &&DropSample| known.reason == reason && known.packets == packets;
+            let last = before.iter().find(is_same).map_or(now, |known| known.last);
+            DropSample { reason, packets, last }
+        });
         let dropped: Box<[DropSample]> = dropped.collect();
         if dropped != before {
             self.0.insert(session, dropped.clone());
@@ -67,20 +57,14 @@ mod tests {
         let (times, mut totals) = (SessionDropSamples::default(), SessionTotals::default());
         let sample = |totals: &SessionTotals, now| -> Vec<_> {
             let dropped = times.sample(session, totals, Duration::from_secs(now));
-            dropped
-                .iter()
-                .map(|one| (one.reason, one.packets, one.last.as_secs()))
-                .collect()
+            dropped.iter().map(|one| (one.reason, one.packets, one.last.as_secs())).collect()
         };
         assert_eq!(sample(&totals, 1), []);
         totals.drops[DropReason::TooBig as usize] = 2;
         totals.drops[DropReason::Filter as usize] = 1;
         sample(&totals, 10);
         totals.drops[DropReason::Filter as usize] = 5;
-        assert_eq!(
-            sample(&totals, 20),
-            [(DropReason::TooBig, 2, 10), (DropReason::Filter, 5, 20)]
-        );
+        assert_eq!(sample(&totals, 20), [(DropReason::TooBig, 2, 10), (DropReason::Filter, 5, 20)]);
         times.retain(|_| false);
         assert_eq!(sample(&totals, 30)[0], (DropReason::TooBig, 2, 30));
     }

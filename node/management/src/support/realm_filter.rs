@@ -15,11 +15,8 @@ impl RealmFilter {
             Some(at) => Some(&user[at + 1..]),
             None => self.default_realm.as_deref().map(str::as_bytes),
         };
-        let is_listed = |realm: &[u8]| {
-            self.realms
-                .iter()
-                .any(|own| own.as_bytes().eq_ignore_ascii_case(realm))
-        };
+        let is_listed =
+            |realm: &[u8]| self.realms.iter().any(|own| own.as_bytes().eq_ignore_ascii_case(realm));
         !user.is_empty() && site.is_empty() && realm.is_some_and(is_listed)
     }
 }
@@ -37,14 +34,7 @@ mod tests {
         for own in ["ann@a.net", "ann@A.NET", "ann@b.net@a.net", "ann"] {
             assert!(filter("a.net").includes(own.as_bytes(), ""), "{own}");
         }
-        for other in [
-            "",
-            "ann@",
-            "ann@aa.net",
-            "ann@x.a.net",
-            "ann@a.net.b",
-            "ann@a.net@b.net",
-        ] {
+        for other in ["", "ann@", "ann@aa.net", "ann@x.a.net", "ann@a.net.b", "ann@a.net@b.net"] {
             assert!(!filter("a.net").includes(other.as_bytes(), ""), "{other}");
         }
         assert!(!filter("b.net").includes(b"a.net", ""));

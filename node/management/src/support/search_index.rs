@@ -120,17 +120,13 @@ impl<Terms: AsRef<[u64]>, Fragments: AsRef<[u64]>> SearchBloomFilters<Terms, Fra
     /// Returns whether any of these terms may have been added.
     pub fn may_contain(&self, terms: &[SearchTermHash]) -> bool {
         let words = self.terms.as_ref();
-        terms
-            .iter()
-            .any(|term| is_set(words, term.bloom_position(words.len())))
+        terms.iter().any(|term| is_set(words, term.bloom_position(words.len())))
     }
 
     /// Returns whether all of these fragments may have been added.
     fn may_contain_all(&self, fragments: &[SubstringHash]) -> bool {
         let words = self.fragments.as_ref();
-        fragments
-            .iter()
-            .all(|fragment| is_set(words, fragment.bloom_position(words.len())))
+        fragments.iter().all(|fragment| is_set(words, fragment.bloom_position(words.len())))
     }
 
     /// Returns the size of both filters, in bytes.
@@ -158,10 +154,7 @@ fn add_fragments(words: &mut [u64], call: &SearchableCallFields<'_>) {
         }
     };
     call.texts().into_iter().for_each(&mut add);
-    call.numbers()
-        .into_iter()
-        .filter_map(phone_digits)
-        .for_each(|digits| add(&digits));
+    call.numbers().into_iter().filter_map(phone_digits).for_each(|digits| add(&digits));
 }
 
 impl CallBloomFilters {
@@ -193,10 +186,7 @@ impl BlockBloomFiltersBuilder {
         self.terms.dedup();
         let mut terms = vec![0; self.terms.len() / TERMS_PER_WORD + 1];
         add_terms(&mut terms, self.terms);
-        SearchBloomFilters {
-            terms: terms.into(),
-            fragments: self.fragments.into(),
-        }
+        SearchBloomFilters { terms: terms.into(), fragments: self.fragments.into() }
     }
 }
 
@@ -274,10 +264,9 @@ impl SubscriberQuery {
         match &self.number {
             // Accept everything: addresses are not stored as text, and the prefilter ignores only ASCII case.
             _ if self.net.is_some() || !self.name.is_ascii() => RecordPrefilter::default(),
-            Some(digits) => RecordPrefilter {
-                skips_punctuation: true,
-                ..RecordPrefilter::of(last_digits(digits))
-            },
+            Some(digits) => {
+                RecordPrefilter { skips_punctuation: true, ..RecordPrefilter::of(last_digits(digits)) }
+            }
             None => RecordPrefilter::of(&self.folded),
         }
     }
@@ -296,10 +285,7 @@ pub struct RecordPrefilter {
 impl RecordPrefilter {
     /// Creates a prefilter that accepts records containing `text`, ignoring ASCII case.
     pub fn of(text: &[u8]) -> Self {
-        Self {
-            wanted: Some(Finder::new(&text.to_ascii_lowercase()).into_owned()),
-            ..Self::default()
-        }
+        Self { wanted: Some(Finder::new(&text.to_ascii_lowercase()).into_owned()), ..Self::default() }
     }
 
     pub fn passes(&mut self, bytes: &[u8]) -> bool {
@@ -308,9 +294,7 @@ impl RecordPrefilter {
         };
         self.folded.clear();
         match self.skips_punctuation {
-            true => self
-                .folded
-                .extend(bytes.iter().filter(|byte| !IS_PUNCTUATION[usize::from(**byte)])),
+            true => self.folded.extend(bytes.iter().filter(|byte| !IS_PUNCTUATION[usize::from(**byte)])),
             false => self.folded.extend(bytes.iter().map(u8::to_ascii_lowercase)),
         }
         wanted.find(&self.folded).is_some()
@@ -390,19 +374,12 @@ mod tests {
         let mut block = BlockBloomFiltersBuilder::default();
         for user in (0..250).map(name) {
             let user = user.as_bytes();
-            block.add(&SearchableCallFields {
-                user,
-                ..SearchableCallFields::default()
-            });
+            block.add(&SearchableCallFields { user, ..SearchableCallFields::default() });
         }
         let set = block.build();
         let claimed = |numbers: std::ops::Range<usize>, quality, skipped: usize| {
-            let lookup = |number| {
-                name(number)[skipped..]
-                    .parse::<SubscriberQuery>()
-                    .expect("a text")
-                    .lookup(quality)
-            };
+            let lookup =
+                |number| name(number)[skipped..].parse::<SubscriberQuery>().expect("a text").lookup(quality);
             numbers.filter(|number| lookup(*number).includes(&set)).count()
         };
         for (quality, skipped) in [(MatchQuality::Name, 0), (MatchQuality::Part, 2)] {
@@ -411,10 +388,7 @@ mod tests {
         }
 
         let passes = |text: &str, stored: &[u8]| {
-            text.parse::<SubscriberQuery>()
-                .expect("a text")
-                .sieve()
-                .passes(stored)
+            text.parse::<SubscriberQuery>().expect("a text").sieve().passes(stored)
         };
         assert!(passes("ann", b"\x12JOANNA") && !passes("ann", b"\x12an n"));
         assert!(passes("030 1234567", b"+49 30 1234-567") && !passes("030 1234567", b"1234x567"));

@@ -100,24 +100,12 @@ impl<'a> SearchableCallFields<'a> {
     /// The texts that a search text is compared with.
     pub(super) fn texts(&self) -> [&'a [u8]; 6] {
         let [calling, circuit, remote] = self.line.all();
-        [
-            self.user,
-            self.site.as_bytes(),
-            calling,
-            circuit,
-            remote,
-            self.lac,
-        ]
+        [self.user, self.site.as_bytes(), calling, circuit, remote, self.lac]
     }
 
     /// The texts that may be telephone numbers.
     pub(super) fn numbers(&self) -> [&'a [u8]; 4] {
-        [
-            self.user,
-            login(self.user),
-            self.line.calling_number,
-            self.line.remote_id,
-        ]
+        [self.user, login(self.user), self.line.calling_number, self.line.remote_id]
     }
 
     /// Returns the key that all calls of the same subscriber share.
@@ -189,11 +177,7 @@ impl str::FromStr for SubscriberQuery {
         Ok(Self {
             folded: fold(name.trim_ascii()),
             number: phone_digits(&name),
-            net: text
-                .parse::<IpAddr>()
-                .map(IpNet::from)
-                .or_else(|_| text.parse())
-                .ok(),
+            net: text.parse::<IpAddr>().map(IpNet::from).or_else(|_| text.parse()).ok(),
             name,
             vrf: vrf.map(|vrf| stored_vrf_name(vrf).to_owned()),
             is_exact: false,
@@ -208,11 +192,7 @@ impl SubscriberQuery {
     /// Restricts the query to exact matches, and optionally to one line.
     pub fn exactly(self, line: Option<Vec<u8>>) -> Self {
         let is_exact = true;
-        Self {
-            is_exact,
-            line,
-            ..self
-        }
+        Self { is_exact, line, ..self }
     }
 
     /// Allows the search to stop after `enough` matches, for callers that need no exact count.
@@ -227,9 +207,7 @@ impl SubscriberQuery {
 
     /// Whether [`Self::within`] permits a call.
     pub fn permits(&self, call: &SearchableCallFields<'_>) -> bool {
-        self.realms
-            .as_ref()
-            .is_none_or(|realms| realms.includes(call.user, call.site))
+        self.realms.as_ref().is_none_or(|realms| realms.includes(call.user, call.site))
     }
 
     /// Returns the limit set by [`Self::stopping_at`].
@@ -239,13 +217,8 @@ impl SubscriberQuery {
 
     /// Returns how well a call matches, ignoring letter case, or `None` if it does not match.
     pub fn matches(&self, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
-        let is_on_line = self
-            .line
-            .as_ref()
-            .is_none_or(|line| call.line.all().contains(&&line[..]));
-        (is_on_line && self.permits(call))
-            .then(|| self.match_quality(call))
-            .flatten()
+        let is_on_line = self.line.as_ref().is_none_or(|line| call.line.all().contains(&&line[..]));
+        (is_on_line && self.permits(call)).then(|| self.match_quality(call)).flatten()
     }
 
     fn match_quality(&self, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
@@ -329,10 +302,7 @@ fn is_same_number(one: &[u8], other: &[u8]) -> bool {
 
 /// The digits of a telephone number, without punctuation and leading zeros.
 pub(super) fn phone_digits(text: &[u8]) -> Option<Vec<u8>> {
-    if !text
-        .iter()
-        .all(|byte| byte.is_ascii_digit() || NUMBER_PUNCTUATION.contains(byte))
-    {
+    if !text.iter().all(|byte| byte.is_ascii_digit() || NUMBER_PUNCTUATION.contains(byte)) {
         return None;
     }
     let digits = text.iter().copied().filter(u8::is_ascii_digit);
@@ -345,20 +315,11 @@ mod tests {
     use super::*;
 
     fn matches(query: &str, call: &SearchableCallFields<'_>) -> Option<MatchQuality> {
-        query
-            .parse::<SubscriberQuery>()
-            .expect("a search text")
-            .matches(call)
+        query.parse::<SubscriberQuery>().expect("a search text").matches(call)
     }
 
     fn match_user(query: &str, user: &[u8]) -> Option<MatchQuality> {
-        matches(
-            query,
-            &SearchableCallFields {
-                user,
-                ..SearchableCallFields::default()
-            },
-        )
+        matches(query, &SearchableCallFields { user, ..SearchableCallFields::default() })
     }
 
     #[test]
@@ -368,47 +329,19 @@ mod tests {
         assert_eq!(match_user("ann", br"CORP\ann"), Some(MatchQuality::Whole));
         assert_eq!(match_user("ann", b"joanna@isp.example"), Some(MatchQuality::Part));
         assert_eq!(match_user("ann", b"bob"), None);
-        assert_eq!(
-            match_user("12345", b"12345@isp.example"),
-            Some(MatchQuality::Whole)
-        );
-        assert_eq!(
-            match_user("12345", b"9912345@isp.example"),
-            Some(MatchQuality::Number)
-        );
+        assert_eq!(match_user("12345", b"12345@isp.example"), Some(MatchQuality::Whole));
+        assert_eq!(match_user("12345", b"9912345@isp.example"), Some(MatchQuality::Number));
     }
 
     #[test]
     fn phone_number_matches_in_any_notation() {
         let of_line = |query: &str, number: &str| {
-            let line = AccessLineIds {
-                calling_number: number.as_bytes(),
-                ..AccessLineIds::default()
-            };
-            matches(
-                query,
-                &SearchableCallFields {
-                    line,
-                    ..SearchableCallFields::default()
-                },
-            )
+            let line = AccessLineIds { calling_number: number.as_bytes(), ..AccessLineIds::default() };
+            matches(query, &SearchableCallFields { line, ..SearchableCallFields::default() })
         };
-        for query in [
-            "03012345",
-            "030 12345",
-            "030/12345",
-            "+49 30 12345",
-            "004930 12345",
-            "(030) 12345",
-        ] {
-            assert!(
-                of_line(query, "03012345") >= Some(MatchQuality::Number),
-                "{query}"
-            );
-            assert!(
-                of_line(query, "+493012345") >= Some(MatchQuality::Number),
-                "{query}"
-            );
+        for query in ["03012345", "030 12345", "030/12345", "+49 30 12345", "004930 12345", "(030) 12345"] {
+            assert!(of_line(query, "03012345") >= Some(MatchQuality::Number), "{query}");
+            assert!(of_line(query, "+493012345") >= Some(MatchQuality::Number), "{query}");
             assert_eq!(of_line(query, "03012346"), None, "{query}");
         }
         assert_eq!(of_line("2345", "03012345"), Some(MatchQuality::Part));
@@ -421,10 +354,7 @@ mod tests {
             remote_id: b"10.0.0.15",
             ..AccessLineIds::default()
         };
-        let call = SearchableCallFields {
-            line,
-            ..SearchableCallFields::default()
-        };
+        let call = SearchableCallFields { line, ..SearchableCallFields::default() };
         assert_eq!(matches("DSLAM-7 eth 1/1/30", &call), Some(MatchQuality::Whole));
         assert_eq!(matches("dslam-7 eth 1/1/3", &call), Some(MatchQuality::Part));
         assert_eq!(matches("10.0.0.15", &call), Some(MatchQuality::Whole));
@@ -433,14 +363,8 @@ mod tests {
 
     #[test]
     fn names_with_unicode_escapes_or_spaces_can_be_searched() {
-        assert_eq!(
-            match_user("MÜLLER", "müller".as_bytes()),
-            Some(MatchQuality::Name)
-        );
-        assert_eq!(
-            match_user("MÜLLER", "Jürgen Müller".as_bytes()),
-            Some(MatchQuality::Part)
-        );
+        assert_eq!(match_user("MÜLLER", "müller".as_bytes()), Some(MatchQuality::Name));
+        assert_eq!(match_user("MÜLLER", "Jürgen Müller".as_bytes()), Some(MatchQuality::Part));
         assert_eq!(match_user("MÜLLER", b"muller"), None);
         assert_eq!(match_user(r"m\x{fc}ller", b"m\xfcller"), Some(MatchQuality::Name));
         assert_eq!(match_user(r"m\x{fc}ller", b"m\xf6ller"), None);

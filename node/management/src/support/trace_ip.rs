@@ -7,12 +7,7 @@ pub fn describe_packet(packet: &[u8]) -> String {
     let Ok(view) = IpHeaderView::parse(packet) else {
         return format!("malformed IP packet, {} bytes", packet.len());
     };
-    let IpHeaderView {
-        source,
-        destination,
-        length,
-        ..
-    } = view;
+    let IpHeaderView { source, destination, length, .. } = view;
     let upper = upper_layer(packet, &view).filter(|_| !view.later_fragment);
     let Some((protocol, at)) = upper else {
         return format!("fragment {source} > {destination}, {length} bytes");

@@ -28,18 +28,13 @@ pub struct TracedControlMessage {
 impl TracedControlMessage {
     /// Decodes a control message that has the standard 12-octet header.
     pub fn read(datagram: &[u8]) -> Self {
-        let mut call = Self {
-            datagram: datagram.to_vec(),
-            ..Self::default()
-        };
+        let mut call = Self { datagram: datagram.to_vec(), ..Self::default() };
         let mut parts = Vec::new();
         let mut name = None;
         let mut at = CONTROL_HEADER_LEN;
         while let Some([first, second, vendor @ .., high, low]) = datagram.get(at..at + AVP_HEADER) {
             let length = usize::from(u16::from_be_bytes([first & 3, *second]));
-            let Some(value) = datagram
-                .get(at + AVP_HEADER..at + length)
-                .filter(|_| length >= AVP_HEADER)
+            let Some(value) = datagram.get(at + AVP_HEADER..at + length).filter(|_| length >= AVP_HEADER)
             else {
                 // The rest cannot be parsed and may contain secrets.
                 call.datagram[at..].fill(b'*');
@@ -91,22 +86,13 @@ const fn is_secret(number: u16) -> bool {
 }
 
 fn describe_avp(number: u16, value: &[u8]) -> Option<String> {
-    let words: Vec<u16> = value
-        .chunks_exact(2)
-        .map(|pair| u16::from_be_bytes([pair[0], pair[1]]))
-        .collect();
+    let words: Vec<u16> = value.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]])).collect();
     Some(match number {
         attribute::RESULT_CODE => {
             let text = value.get(4..).unwrap_or_default();
-            let error = words
-                .get(1)
-                .map_or_else(String::new, |error| format!(", error {error}"));
+            let error = words.get(1).map_or_else(String::new, |error| format!(", error {error}"));
             let result = format!("result {}{error}", words.first()?);
-            if text.is_empty() {
-                result
-            } else {
-                format!("{result}, \"{}\"", escape_for_display(text))
-            }
+            if text.is_empty() { result } else { format!("{result}, \"{}\"", escape_for_display(text)) }
         }
         attribute::HOST_NAME => format!("host {}", escape_for_display(value)),
         attribute::CALLING_NUMBER => format!("from {}", escape_for_display(value)),
@@ -118,17 +104,8 @@ fn describe_avp(number: u16, value: &[u8]) -> Option<String> {
             // The speeds have 32 bits in version 2, and 64 in version 3.
             let speeds = words.get(2..).filter(|speeds| matches!(speeds.len(), 4 | 8))?;
             let (down, up) = speeds.split_at(speeds.len() / 2);
-            let number = |words: &[u16]| {
-                words
-                    .iter()
-                    .fold(0, |number, word| number << 16 | u64::from(*word))
-            };
-            format!(
-                "session {} has {} bit/s down and {} up",
-                words[1],
-                number(down),
-                number(up)
-            )
+            let number = |words: &[u16]| words.iter().fold(0, |number, word| number << 16 | u64::from(*word));
+            format!("session {} has {} bit/s down and {} up", words[1], number(down), number(up))
         }
         v3::attribute::ASSIGNED_CONNECTION_ID => {
             format!("L2TPv3 connection {}", u32::from_be_bytes(value.try_into().ok()?))
@@ -175,17 +152,10 @@ mod tests {
         let traced = String::from_utf8_lossy(&call.datagram).into_owned();
         assert!(!traced.contains("secret") && !traced.contains("hidden") && traced.contains("030123"));
         assert_eq!(call.datagram.len(), message.len());
-        assert_eq!(
-            TracedControlMessage::read(&message[..CONTROL_HEADER_LEN]).text,
-            None,
-            "a ZLB"
-        );
-        let broken = [
-            &message[..],
-            &[0x80, 3, 0, 0, 0, 9],
-            &avp_of(0, attribute::PROXY_AUTHEN_RESPONSE, b"secret"),
-        ]
-        .concat();
+        assert_eq!(TracedControlMessage::read(&message[..CONTROL_HEADER_LEN]).text, None, "a ZLB");
+        let broken =
+            [&message[..], &[0x80, 3, 0, 0, 0, 9], &avp_of(0, attribute::PROXY_AUTHEN_RESPONSE, b"secret")]
+                .concat();
         let traced = String::from_utf8_lossy(&TracedControlMessage::read(&broken).datagram).into_owned();
         assert!(!traced.contains("secret") && traced.contains("030123"));
     }

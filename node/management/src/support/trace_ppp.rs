@@ -11,11 +11,7 @@ use super::{escape_for_display, trace_ip};
 
 /// Returns a summary such as `LCP Configure-Request 1: MRU 1492, magic 5a1b2c3d`.
 pub fn describe_frame(octets: &[u8]) -> String {
-    let Ok(Frame {
-        protocol,
-        information,
-    }) = Frame::parse(octets)
-    else {
+    let Ok(Frame { protocol, information }) = Frame::parse(octets) else {
         return "malformed PPP frame".to_owned();
     };
     match protocol {
@@ -33,11 +29,7 @@ pub fn describe_frame(octets: &[u8]) -> String {
 
 /// Returns the frame with the PAP password or CHAP response replaced by asterisks.
 pub fn without_secrets(octets: &[u8]) -> Vec<u8> {
-    let Ok(Frame {
-        protocol,
-        information,
-    }) = Frame::parse(octets)
-    else {
+    let Ok(Frame { protocol, information }) = Frame::parse(octets) else {
         return Vec::new();
     };
     let mut redacted = information.to_vec();
@@ -99,10 +91,7 @@ fn append_detail(head: String, detail: &str) -> String {
 fn describe_options(mut data: &[u8], option: fn(u8, &[u8]) -> Option<String>) -> String {
     let mut detail = Vec::new();
     while let [kind, length, rest @ ..] = data {
-        let Some(value) = usize::from(*length)
-            .checked_sub(2)
-            .and_then(|length| rest.get(..length))
-        else {
+        let Some(value) = usize::from(*length).checked_sub(2).and_then(|length| rest.get(..length)) else {
             detail.push("truncated option".to_owned());
             break;
         };
@@ -152,16 +141,8 @@ fn describe_ccp_option(kind: u8, value: &[u8]) -> Option<String> {
         (mppe_bit::KEY_40, " 40-bit"),
         (mppe_bit::MPPC, " MPPC"),
     ];
-    let set: String = names
-        .iter()
-        .filter(|(bit, _)| bits & bit != 0)
-        .map(|(_, name)| *name)
-        .collect();
-    let mode = if bits & mppe_bit::STATELESS != 0 {
-        "stateless"
-    } else {
-        "stateful"
-    };
+    let set: String = names.iter().filter(|(bit, _)| bits & bit != 0).map(|(_, name)| *name).collect();
+    let mode = if bits & mppe_bit::STATELESS != 0 { "stateless" } else { "stateful" };
     Some(format!("MPPE {mode}{set}"))
 }
 
@@ -182,9 +163,7 @@ fn pap_name(data: &[u8]) -> Option<&[u8]> {
 /// Returns the user name of a CHAP Response, but only if its value has the length of a supported algorithm.
 fn chap_name(data: &[u8]) -> Option<&[u8]> {
     const LENGTHS: [u8; 2] = [16, 49];
-    let (length, rest) = data
-        .split_first()
-        .filter(|(length, _)| LENGTHS.contains(length))?;
+    let (length, rest) = data.split_first().filter(|(length, _)| LENGTHS.contains(length))?;
     rest.get(usize::from(*length)..)
 }
 
@@ -192,9 +171,8 @@ fn describe_pap(packet: &[u8]) -> String {
     let [kind, id, _, _, data @ ..] = packet else {
         return "PAP, truncated".to_owned();
     };
-    let text = data.split_first().map_or(&[][..], |(length, rest)| {
-        &rest[..rest.len().min(usize::from(*length))]
-    });
+    let text =
+        data.split_first().map_or(&[][..], |(length, rest)| &rest[..rest.len().min(usize::from(*length))]);
     let what = match *kind {
         pap_code::AUTHENTICATE_REQUEST => {
             return match pap_name(data) {
@@ -244,10 +222,9 @@ fn describe_ipv6(packet: &[u8]) -> String {
     };
     match (next, body) {
         (ICMP, [133, ..]) => "IPv6 Router Solicitation".to_owned(),
-        (ICMP, [134, ..]) => append_detail(
-            "IPv6 Router Advertisement".to_owned(),
-            &describe_advertised_prefix(body),
-        ),
+        (ICMP, [134, ..]) => {
+            append_detail("IPv6 Router Advertisement".to_owned(), &describe_advertised_prefix(body))
+        }
         (UDP, [_, _, high, low, _, _, _, _, kind, ..]) if PORTS.contains(&[*high, *low]) => {
             let kinds = [
                 "Solicit",
@@ -305,15 +282,9 @@ mod tests {
             detail(protocol::PAP, b"\x01\x02\x00\x0c\x03ada\x03pw!"),
             "PAP Authenticate-Request 2: user ada, with a password"
         );
-        assert_eq!(
-            detail(protocol::PAP, b"\x03\x02\x00\x08\x03no!"),
-            "PAP Authenticate-Nak 2: no!"
-        );
+        assert_eq!(detail(protocol::PAP, b"\x03\x02\x00\x08\x03no!"), "PAP Authenticate-Nak 2: no!");
         let response = [&[2, 2, 0, 25, 16][..], &[7; 16], b"ada\x1b"].concat();
-        assert_eq!(
-            detail(protocol::CHAP, &response),
-            "CHAP Response 2: user ada\\x{1b}"
-        );
+        assert_eq!(detail(protocol::CHAP, &response), "CHAP Response 2: user ada\\x{1b}");
     }
 
     #[test]

@@ -94,10 +94,7 @@ pub struct Tracer {
     watches: Mutex<Vec<ActiveTrace>>,
     /// The event channels of operators on this node, by trace number.
     operators: Mutex<HashMap<u64, mpsc::Sender<TraceEvent>>>,
-    outbox: (
-        mpsc::Sender<RemoteTraceEvent>,
-        Mutex<Option<mpsc::Receiver<RemoteTraceEvent>>>,
-    ),
+    outbox: (mpsc::Sender<RemoteTraceEvent>, Mutex<Option<mpsc::Receiver<RemoteTraceEvent>>>),
 }
 
 impl Default for Tracer {
@@ -149,10 +146,7 @@ impl Tracer {
     /// periodically.
     pub fn begin_for(&self, member: NodeId, number: u64, query: SubscriberQuery) {
         let until = Instant::now() + REMOTE_TRACE_TIMEOUT;
-        if let Some(watch) = lock(&self.watches)
-            .iter_mut()
-            .find(|watch| watch.number == number)
-        {
+        if let Some(watch) = lock(&self.watches).iter_mut().find(|watch| watch.number == number) {
             (watch.until, watch.is_renewed) = (until, true);
             return;
         }
@@ -184,10 +178,7 @@ impl Tracer {
     fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
         self.retain(|watch| watch.until > Instant::now());
         let mut watches = lock(&self.watches);
-        let of_node = watches
-            .iter()
-            .enumerate()
-            .filter(|(_, other)| other.member == watch.member);
+        let of_node = watches.iter().enumerate().filter(|(_, other)| other.member == watch.member);
         if of_node.clone().count() >= ACTIVE_TRACES_MAX {
             // Another member enforces the limit too, so one of its traces has ended and not expired here yet.
             let remote = of_node.filter(|(_, other)| other.member.is_some());
@@ -207,9 +198,7 @@ impl Tracer {
 
     /// Returns whether any trace matches `subject`.
     pub fn is_watched(&self, subject: &TraceSubject) -> bool {
-        lock(&self.watches)
-            .iter()
-            .any(|watch| subject.matches(&watch.query))
+        lock(&self.watches).iter().any(|watch| subject.matches(&watch.query))
     }
 
     /// Sends an event to every trace that matches `subject`. It never blocks, so a slow reader misses events.
@@ -234,11 +223,7 @@ impl Tracer {
                 None => self.deliver(watch.number, line.clone()),
                 Some(member) => {
                     let line = line.clone();
-                    let _ = self.outbox.0.try_send(RemoteTraceEvent {
-                        member,
-                        number: watch.number,
-                        line,
-                    });
+                    let _ = self.outbox.0.try_send(RemoteTraceEvent { member, number: watch.number, line });
                 }
             }
         }
@@ -273,30 +258,19 @@ mod tests {
     #[test]
     fn events_reach_only_active_traces_that_match() {
         let tracer = Tracer::default();
-        let ada = TraceSubject {
-            user: b"ada@isp.example".to_vec(),
-            ..TraceSubject::default()
-        };
+        let ada = TraceSubject { user: b"ada@isp.example".to_vec(), ..TraceSubject::default() };
         assert!(!tracer.is_active());
         let (events, mut received) = mpsc::channel(8);
         let hour = Duration::from_secs(3_600);
-        tracer
-            .begin(1, parse_query("ada"), hour, events)
-            .expect("not full");
+        tracer.begin(1, parse_query("ada"), hour, events).expect("not full");
         tracer.begin_for(NodeId::new(2), 9, parse_query("10.0.0.0/8"));
         tracer.tell(&ada, &TraceEvent::default());
         tracer.tell(&TraceSubject::default(), &TraceEvent::default());
         assert!(received.try_recv().is_ok() && received.try_recv().is_err());
-        let lac = TraceSubject {
-            lac_address: Some([10, 0, 0, 7].into()),
-            ..TraceSubject::default()
-        };
+        let lac = TraceSubject { lac_address: Some([10, 0, 0, 7].into()), ..TraceSubject::default() };
         tracer.tell(&lac, &TraceEvent::default());
         let mut outbox = tracer.outbox().expect("once");
-        assert_eq!(
-            outbox.try_recv().map(|told| (told.member, told.number)),
-            Ok((NodeId::new(2), 9))
-        );
+        assert_eq!(outbox.try_recv().map(|told| (told.member, told.number)), Ok((NodeId::new(2), 9)));
         tracer.end(1);
         tracer.end(9);
         assert!(!tracer.is_active() && !tracer.is_watched(&ada));
@@ -321,10 +295,8 @@ mod tests {
 
     #[test]
     fn trace_matches_ipv6_prefixes() {
-        let subject = TraceSubject {
-            prefixes: [None, "2001:db8:200::/56".parse().ok()],
-            ..TraceSubject::default()
-        };
+        let subject =
+            TraceSubject { prefixes: [None, "2001:db8:200::/56".parse().ok()], ..TraceSubject::default() };
         assert!(subject.matches(&parse_query("2001:db8:200::/56")));
         assert!(!subject.matches(&parse_query("2001:db8:300::/56")));
     }

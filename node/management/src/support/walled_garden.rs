@@ -10,10 +10,8 @@ use holdfast_dataplane::ip::TCP;
 /// Sample addresses that represent any Internet host. No packet is sent to them. Each family has two, far
 /// apart, so that a rule that happens to block one does not change the result.
 const HOSTS_V4: [Ipv4Addr; 2] = [Ipv4Addr::new(44, 201, 97, 13), Ipv4Addr::new(181, 57, 203, 77)];
-const HOSTS_V6: [Ipv6Addr; 2] = [
-    Ipv6Addr::new(0x2c0f, 0x9d71, 0, 0, 0, 0, 0, 0x4d),
-    Ipv6Addr::new(0x2803, 0x57e3, 0, 0, 0, 0, 0, 0x4d),
-];
+const HOSTS_V6: [Ipv6Addr; 2] =
+    [Ipv6Addr::new(0x2c0f, 0x9d71, 0, 0, 0, 0, 0, 0x4d), Ipv6Addr::new(0x2803, 0x57e3, 0, 0, 0, 0, 0, 0x4d)];
 /// Sample ports that represent any port.
 const PORTS: [u16; 2] = [23_917, 51_283];
 
@@ -26,10 +24,7 @@ pub fn denies_by_default(filter: &Filter, subscriber: IpAddr) -> bool {
     let [far, near] = PORTS;
     !hosts.into_iter().any(|host| {
         filter.passes(Direction::In, &tcp_flow((subscriber, near), (host, far), SYN))
-            && filter.passes(
-                Direction::Out,
-                &tcp_flow((host, far), (subscriber, near), SYN | ACK),
-            )
+            && filter.passes(Direction::Out, &tcp_flow((host, far), (subscriber, near), SYN | ACK))
     })
 }
 
@@ -38,11 +33,7 @@ fn tcp_flow(from: (IpAddr, u16), to: (IpAddr, u16), flags: u8) -> PacketFields {
         source: from.0,
         destination: to.0,
         protocol: TCP,
-        transport: TransportFields::Tcp {
-            source: from.1,
-            destination: to.1,
-            flags,
-        },
+        transport: TransportFields::Tcp { source: from.1, destination: to.1, flags },
     }
 }
 
@@ -59,25 +50,15 @@ mod tests {
             (&[][..], false),
             (&["permit both ip from any to 192.0.2.0/24"], true),
             (&["permit both tcp from any to any 443"], true),
-            (
-                &["permit in ip from any to 192.0.2.1", "deny in ip from any to any"],
-                true,
-            ),
+            (&["permit in ip from any to 192.0.2.1", "deny in ip from any to any"], true),
             (&["deny out ip from any to any"], true),
             (&["deny in tcp from any to any 25"], false),
             (&["deny in ip from any to 128.0.0.0/1"], false),
             (&["deny out tcp from any to any setup"], false),
-            (
-                &["deny in tcp from any to any 25", "permit both ip from any to any"],
-                false,
-            ),
+            (&["deny in tcp from any to any 25", "permit both ip from any to any"], false),
         ] {
             let filter = filter(rules, DenyReply::Silence);
-            assert_eq!(
-                denies_by_default(&filter, [100, 64, 0, 9].into()),
-                is_garden,
-                "{rules:?}"
-            );
+            assert_eq!(denies_by_default(&filter, [100, 64, 0, 9].into()), is_garden, "{rules:?}");
         }
     }
 }

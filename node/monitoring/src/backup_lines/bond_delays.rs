@@ -72,8 +72,7 @@ impl BondDelays {
         }
         for ((tunnel, is_unequal), sessions) in marks {
             node.metrics.add(Counter::BondModeChanges, sessions.len() as u64);
-            node.engine
-                .order_tunnel(tunnel, TunnelCommand::MarkDelays(sessions, is_unequal));
+            node.engine.order_tunnel(tunnel, TunnelCommand::MarkDelays(sessions, is_unequal));
         }
     }
 }
@@ -84,19 +83,13 @@ fn new_mark(node: &NodeHandles, list: &WatchList, ids: SessionIds) -> Option<boo
     let state = &index.get(ids)?.state;
     configured_bond(state.multi_line.as_deref()?).filter(|mode| *mode == BondMode::Packets)?;
     let equals = BTreeSet::from_iter(index.equals_of(ids));
-    let bonded = equals
-        .iter()
-        .filter_map(|ids| list.lines.get(ids))
-        .filter(|line| line.is_bonded);
+    let bonded = equals.iter().filter_map(|ids| list.lines.get(ids)).filter(|line| line.is_bonded);
     let round_trips = Vec::from_iter(bonded.map(|line| line.delay.round_trip_ms()));
     // A line that has just joined is the first line, so it takes the mode of the others until it is measured.
     let is_marked = |ids: &SessionIds| index.get(*ids).is_some_and(|line| line.state.has_unequal_delays);
     let inherits = list.lines.get(&ids)?.delay.round_trip_ms().is_none() && equals.iter().any(is_marked);
-    Some(are_delays_unequal(
-        &round_trips,
-        state.has_unequal_delays || inherits,
-    ))
-    .filter(|new| *new != state.has_unequal_delays)
+    Some(are_delays_unequal(&round_trips, state.has_unequal_delays || inherits))
+        .filter(|new| *new != state.has_unequal_delays)
 }
 
 impl TopicListener for BondDelays {

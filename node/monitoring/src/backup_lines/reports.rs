@@ -38,18 +38,10 @@ pub struct ClusterWatch {
 impl Report {
     /// Returns at least one message: a byte of flags, and then a tunnel ID and a session ID for each line.
     pub fn encode(&self) -> impl Iterator<Item = Vec<u8>> {
-        let parts = self
-            .heard
-            .chunks(LINES_PER_MESSAGE)
-            .chain(self.heard.is_empty().then_some(&[][..]));
+        let parts = self.heard.chunks(LINES_PER_MESSAGE).chain(self.heard.is_empty().then_some(&[][..]));
         parts.map(|lines| {
-            let ids = lines
-                .iter()
-                .flat_map(|(tunnel, session)| [tunnel.get(), session.get()]);
-            [u8::from(self.has_dropped)]
-                .into_iter()
-                .chain(ids.flat_map(u16::to_be_bytes))
-                .collect()
+            let ids = lines.iter().flat_map(|(tunnel, session)| [tunnel.get(), session.get()]);
+            [u8::from(self.has_dropped)].into_iter().chain(ids.flat_map(u16::to_be_bytes)).collect()
         })
     }
 }
@@ -85,10 +77,7 @@ impl ClusterWatch {
     pub fn is_uncertain(&mut self, sick: BTreeMap<NodeId, bool>, reports: &BTreeMap<NodeId, Report>) -> bool {
         let missed = |node: &NodeId| match reports.contains_key(node) {
             true => (*node, 0),
-            false => (
-                *node,
-                self.missed.get(node).map_or(1, |rounds| rounds.saturating_add(1)),
-            ),
+            false => (*node, self.missed.get(node).map_or(1, |rounds| rounds.saturating_add(1))),
         };
         let has_lost_member = self.missed.keys().any(|node| !sick.contains_key(node));
         self.missed = sick.keys().map(missed).collect();
@@ -113,16 +102,8 @@ mod tests {
         for lines in [0, 1, 40_000] {
             let ids = |number| TunnelId::new(number % 7 + 1).zip(SessionId::new(number));
             let heard = (1..=lines).filter_map(ids).collect();
-            let (report, inbox) = (
-                Report {
-                    has_dropped: lines == 1,
-                    heard,
-                },
-                Inbox::default(),
-            );
-            report
-                .encode()
-                .for_each(|message| inbox.on_message(NodeId::new(2), &message));
+            let (report, inbox) = (Report { has_dropped: lines == 1, heard }, Inbox::default());
+            report.encode().for_each(|message| inbox.on_message(NodeId::new(2), &message));
             assert_eq!(inbox.take(), [(NodeId::new(2), report)].into());
         }
     }
@@ -131,13 +112,9 @@ mod tests {
     fn dead_member_matters_only_at_first_and_one_without_reports_all_the_time() {
         let mut watch = ClusterWatch::default();
         let mut uncertain_rounds = |alive: u64, reporting: u64, rounds| {
-            let reports = (1..=reporting)
-                .map(|node| (NodeId::new(node), Report::default()))
-                .collect();
+            let reports = (1..=reporting).map(|node| (NodeId::new(node), Report::default())).collect();
             let sick = || (1..=alive).map(|node| (NodeId::new(node), false)).collect();
-            (0..rounds)
-                .filter(|_| watch.is_uncertain(sick(), &reports))
-                .count()
+            (0..rounds).filter(|_| watch.is_uncertain(sick(), &reports)).count()
         };
         assert_eq!(uncertain_rounds(3, 2, 1), 0);
         assert_eq!(uncertain_rounds(3, 3, 20), 0);

@@ -35,10 +35,7 @@ impl SwitchCause {
     fn event(self, customers: usize) -> TimelineEvent {
         let (code, because) = match self {
             Self::Silent => ("line_silent", "the active line is silent"),
-            Self::Ended => (
-                "line_ended",
-                "the active line has disconnected or is renegotiating",
-            ),
+            Self::Ended => ("line_ended", "the active line has disconnected or is renegotiating"),
             Self::Recovered => ("line_recovered", "a silent line is stable again"),
             Self::Connected => ("line_connected", "a preferred line has connected"),
         };
@@ -46,19 +43,14 @@ impl SwitchCause {
             1 => format!("a customer's traffic moved to another line, because {because}"),
             _ => format!("the traffic of {customers} customers moved to another line, because {because}"),
         };
-        TimelineEvent {
-            subscribers: Some(customers as u64),
-            ..EventKind::LineSwitch.event(code, text)
-        }
+        TimelineEvent { subscribers: Some(customers as u64), ..EventKind::LineSwitch.event(code, text) }
     }
 }
 
 pub fn record(node: &RuntimeHandles, timeline: &Timeline, switches: Vec<Switch>) {
     node.metrics.add(Counter::LineSwitches, switches.len() as u64);
     let mut by_cause = BTreeMap::<_, Vec<_>>::new();
-    switches
-        .into_iter()
-        .for_each(|switch| by_cause.entry(switch.cause).or_default().push(switch));
+    switches.into_iter().for_each(|switch| by_cause.entry(switch.cause).or_default().push(switch));
     for (cause, switches) in by_cause {
         if switches.len() > SINGLE_EVENTS_MAX {
             let event = cause.event(switches.len());
@@ -68,10 +60,7 @@ pub fn record(node: &RuntimeHandles, timeline: &Timeline, switches: Vec<Switch>)
         }
         for Switch { from, to, .. } in switches {
             let facts = node.directory.session(to.0, to.1);
-            let user = facts
-                .as_ref()
-                .and_then(|facts| facts.row.user())
-                .unwrap_or_default();
+            let user = facts.as_ref().and_then(|facts| facts.row.user()).unwrap_or_default();
             let event = TimelineEvent {
                 subject: format!("from session {}/{} to {}/{}", from.0, from.1, to.0, to.1),
                 user: names::text(user),

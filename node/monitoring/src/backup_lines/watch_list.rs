@@ -61,9 +61,7 @@ impl WatchedLine {
 
     /// The round-trip time that this node has measured since the last call, if the line is bonded.
     pub fn take_round_trip_ms(&self) -> Option<u8> {
-        self.is_bonded
-            .then(|| self.session.meter.take_round_trip_ms())
-            .flatten()
+        self.is_bonded.then(|| self.session.meter.take_round_trip_ms()).flatten()
     }
 
     pub fn is_probed(&self) -> bool {
@@ -80,12 +78,7 @@ impl WatchedLine {
         let facts = node.directory.session(ids.0, ids.1)?;
         let ppp = facts.row.ppp.as_ref().filter(|ppp| ppp.is_open())?;
         let is_new = ppp.lasted(node.table.published().elapsed_ms()) < NEW_SESSION_AGE;
-        let bond = node
-            .directory
-            .customer_lines()
-            .get(ids)?
-            .state
-            .bond(&facts.row, facts.is_policed);
+        let bond = node.directory.customer_lines().get(ids)?.state.bond(&facts.row, facts.is_policed);
         let before = before.filter(|line| Arc::ptr_eq(&line.session, &facts.shared));
         let (detector, last_received) = match before {
             Some(line) => (line.detector, line.last_received),
@@ -98,9 +91,7 @@ impl WatchedLine {
             is_bonded: matches!(bond, Some(Ok(_))),
             delay: before.map(|line| line.delay).unwrap_or_default(),
             session: facts.shared,
-            tunnel: node
-                .directory
-                .read_tunnel(ids.0, |tunnel| tunnel.shared.clone())?,
+            tunnel: node.directory.read_tunnel(ids.0, |tunnel| tunnel.shared.clone())?,
             last_received,
         })
     }
@@ -129,15 +120,10 @@ impl WatchList {
         let revision = index().revision();
         let networks = Vec::from_iter(index().shared().iter().copied());
         let silent = index().silent().clone();
-        let (mut active, mut watched) = (
-            BTreeMap::new(),
-            BTreeMap::from_iter(silent.iter().map(|ids| (*ids, false))),
-        );
+        let (mut active, mut watched) =
+            (BTreeMap::new(), BTreeMap::from_iter(silent.iter().map(|ids| (*ids, false))));
         // What is known about a CPE must outlast a redial of the customer's other line.
-        let limited = self
-            .lines
-            .iter()
-            .filter(|(_, line)| line.detector.is_rate_limited());
+        let limited = self.lines.iter().filter(|(_, line)| line.detector.is_rate_limited());
         watched.extend(limited.map(|(ids, _)| (*ids, false)));
         for network in networks {
             let ranking = index().ranking(network);
@@ -148,32 +134,17 @@ impl WatchList {
             }
         }
         let line = |(ids, has_alternative)| {
-            let stored = Observation {
-                is_marked: silent.contains(&ids),
-                has_alternative,
-                ..Observation::default()
-            };
+            let stored =
+                Observation { is_marked: silent.contains(&ids), has_alternative, ..Observation::default() };
             Some((ids, WatchedLine::read(node, ids, stored, self.lines.get(&ids))?))
         };
-        Self {
-            lines: watched.into_iter().filter_map(line).collect(),
-            active,
-            revision,
-            has_started: true,
-        }
+        Self { lines: watched.into_iter().filter_map(line).collect(), active, revision, has_started: true }
     }
 
     /// A bonded line that falls silent or recovers moves traffic even if it is not the first line.
     fn bond_switch(&self, after: &Self, node: &RuntimeHandles, ids: SessionIds) -> Option<Switch> {
-        let is_silent = after
-            .lines
-            .get(&ids)
-            .filter(|line| line.is_bonded)?
-            .stored
-            .is_marked;
-        self.lines
-            .get(&ids)
-            .filter(|line| line.stored.is_marked != is_silent)?;
+        let is_silent = after.lines.get(&ids).filter(|line| line.is_bonded)?.stored.is_marked;
+        self.lines.get(&ids).filter(|line| line.stored.is_marked != is_silent)?;
         let index = node.directory.customer_lines();
         let first = index.shared_by(ids).into_iter().find_map(|(network, own)| {
             let first = *index.ranking(network).first()?;
@@ -188,30 +159,16 @@ impl WatchList {
     }
 
     fn switches_to(&self, after: &Self, node: &RuntimeHandles) -> Vec<Switch> {
-        let in_bonds = after
-            .lines
-            .keys()
-            .filter_map(|ids| self.bond_switch(after, node, *ids));
+        let in_bonds = after.lines.keys().filter_map(|ids| self.bond_switch(after, node, *ids));
         let mut switches = BTreeMap::from_iter(in_bonds.map(|switch| ((switch.from, switch.to), switch)));
-        let new = after
-            .active
-            .keys()
-            .filter(|network| !self.active.contains_key(network));
+        let new = after.active.keys().filter(|network| !self.active.contains_key(network));
         for network in self.active.keys().chain(new) {
             let index = node.directory.customer_lines();
             let mut ranking = index.ranking(*network);
-            let to = after
-                .active
-                .get(network)
-                .copied()
-                .or(ranking.first().map(|best| best.ids));
+            let to = after.active.get(network).copied().or(ranking.first().map(|best| best.ids));
             // Before a network was shared, its oldest session had it alone.
             ranking.sort_by_key(|line| index.get(line.ids).map(|line| line.row.created_ms));
-            let from = self
-                .active
-                .get(network)
-                .copied()
-                .or(ranking.first().map(|oldest| oldest.ids));
+            let from = self.active.get(network).copied().or(ranking.first().map(|oldest| oldest.ids));
             let Some((from, to)) = from.zip(to).filter(|(from, to)| from != to) else {
                 continue;
             };

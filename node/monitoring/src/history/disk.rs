@@ -85,10 +85,7 @@ impl HistoryFiles {
                 self.resume()?;
             }
             let first_ms = *self.first_ms.get_or_insert(first.over_ms);
-            let count = records
-                .iter()
-                .take_while(|record| is_near(record, first_ms))
-                .count();
+            let count = records.iter().take_while(|record| is_near(record, first_ms)).count();
             let (now, later) = records.split_at(count);
             let oldest_ms = self.oldest_ms.entry(self.number).or_default();
             *oldest_ms = now.iter().map(|record| record.over_ms).chain(*oldest_ms).min();
@@ -124,10 +121,7 @@ pub fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result
 }
 
 fn open_to_append(dir: &Path, number: u64) -> io::Result<File> {
-    OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(path(dir, number))
+    OpenOptions::new().create(true).append(true).open(path(dir, number))
 }
 
 /// Returns the end time of an encoded record, or 0 if it cannot be decoded.
@@ -155,10 +149,7 @@ fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
         return (Vec::new(), 0);
     };
     let records: Vec<_> = frames(rest).map_while(body).collect();
-    let length = records
-        .iter()
-        .map(|body| RECORD_HEADER_BYTES + body.len())
-        .sum::<usize>();
+    let length = records.iter().map(|body| RECORD_HEADER_BYTES + body.len()).sum::<usize>();
     (records, FILE_MAGIC.len() + length)
 }
 
@@ -189,10 +180,7 @@ pub fn clear(dir: &Path) -> io::Result<()> {
 fn remove_temp_files(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path
-            .extension()
-            .is_some_and(|extension| extension == TEMP_EXTENSION)
-        {
+        if path.extension().is_some_and(|extension| extension == TEMP_EXTENSION) {
             fs::remove_file(path)?;
         }
     }
@@ -227,11 +215,7 @@ mod tests {
     use super::*;
 
     pub(super) fn record(over_ms: u64, user: &str) -> CallRecord {
-        CallRecord {
-            over_ms,
-            user: user.as_bytes().to_vec(),
-            ..CallRecord::default()
-        }
+        CallRecord { over_ms, user: user.as_bytes().to_vec(), ..CallRecord::default() }
     }
 
     pub(super) fn users(dir: &Path) -> Vec<String> {

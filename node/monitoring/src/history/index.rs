@@ -57,11 +57,7 @@ struct IndexedFile {
 
 impl HistoryBlockIndex {
     pub fn new(dir: PathBuf) -> Self {
-        Self {
-            dir,
-            files: BTreeMap::new(),
-            terms_bytes_max: TERMS_BYTES_MAX,
-        }
+        Self { dir, files: BTreeMap::new(), terms_bytes_max: TERMS_BYTES_MAX }
     }
 
     pub fn directory(&self) -> &Path {
@@ -70,11 +66,7 @@ impl HistoryBlockIndex {
 
     /// Returns the memory that the search terms use, and whether any block has no terms because of the limit.
     pub fn usage(&self) -> (usize, bool) {
-        let sizes = self
-            .files
-            .values()
-            .flat_map(|file| &file.blocks)
-            .map(|block| block.terms.bytes());
+        let sizes = self.files.values().flat_map(|file| &file.blocks).map(|block| block.terms.bytes());
         (sizes.clone().sum(), sizes.clone().any(|bytes| bytes == 0))
     }
 
@@ -141,10 +133,7 @@ impl IndexedFile {
         }
         if metadata.len() != self.length && has_bytes_at(file, 0, *FILE_MAGIC) {
             // The last block may not be full.
-            let start = self
-                .blocks
-                .last()
-                .map_or(FILE_MAGIC.len() as u64, |block| block.bytes.start);
+            let start = self.blocks.last().map_or(FILE_MAGIC.len() as u64, |block| block.bytes.start);
             let (mut tail, mut file) = (Vec::new(), file);
             file.seek(SeekFrom::Start(start))?;
             file.read_to_end(&mut tail)?;
@@ -237,9 +226,7 @@ mod tests {
             ControlFlow::Continue(())
         };
         let is_wanted = |block: &IndexedRecordBlock| block.terms.may_contain(&[SearchTermHash::name(&user)]);
-        index
-            .read(is_wanted, RecordPrefilter::default(), take)
-            .expect("readable");
+        index.read(is_wanted, RecordPrefilter::default(), take).expect("readable");
         (times, read)
     }
 
@@ -266,10 +253,7 @@ mod tests {
         fs::hard_link(&file, &kept).expect("a link");
         disk.retain(|record| record.over_ms != 20_007).expect("room");
         disk.append(&calls(40_007..40_008)).expect("room");
-        assert_eq!(
-            fs::metadata(&kept).expect("there").len(),
-            fs::copy(&file, &kept).expect("room")
-        );
+        assert_eq!(fs::metadata(&kept).expect("there").len(), fs::copy(&file, &kept).expect("room"));
         fs::rename(&kept, &file).expect("there");
         assert_eq!(find(&mut index, 7).0, [40_007, 30_007, 10_007, 7]);
 

@@ -22,14 +22,9 @@ pub fn log_call_end((tunnel, session): SessionIds, record: &CallRecord) {
     let suppressed = (suppressed > 0).then_some(suppressed);
     let words = describe_reason(record.why());
     let cause = record.cause();
-    let (user, calling, lac) = (
-        EscapedText(&record.user),
-        EscapedText(&record.calling_number),
-        EscapedText(&record.lac),
-    );
-    let address = record
-        .address()
-        .map_or_else(String::new, |address| address.to_string());
+    let (user, calling, lac) =
+        (EscapedText(&record.user), EscapedText(&record.calling_number), EscapedText(&record.lac));
+    let address = record.address().map_or_else(String::new, |address| address.to_string());
     if let Some(name) = record
         .user
         .strip_prefix(holdfast_lns::rows::ethernet::PREFIX.as_bytes())

@@ -79,10 +79,7 @@ pub struct CallRecord {
 impl CallRecord {
     /// Builds the record of a session that was removed from the table.
     pub fn of_session(row: &SessionRow, reason: Option<&Reason>, table_ms: u64, elapsed_ms: u64) -> Self {
-        let ppp = row
-            .ppp
-            .as_ref()
-            .filter(|ppp| ppp.opened().is_some() || ppp.is_open());
+        let ppp = row.ppp.as_ref().filter(|ppp| ppp.opened().is_some() || ppp.is_open());
         let unnamed = reason.map_or(&[][..], |reason| &reason.user);
         let [link_prefix, delegated_prefix] =
             prefixes_of_row(row).map(|net| net.map_or_else(Vec::new, |net| octets_of_net(net.into())));
@@ -121,20 +118,12 @@ impl CallRecord {
 
     /// Sets the LAC that the call came from.
     pub fn by(self, lac: SocketAddr, host_name: &[u8]) -> Self {
-        Self {
-            lac: host_name.to_vec(),
-            lac_address: octets(lac.ip()),
-            ..self
-        }
+        Self { lac: host_name.to_vec(), lac_address: octets(lac.ip()), ..self }
     }
 
     /// Sets the traffic totals.
     pub fn having_moved(self, totals: TrafficTotals) -> Self {
-        Self {
-            rx_octets: totals.rx_octets,
-            tx_octets: totals.tx_octets,
-            ..self
-        }
+        Self { rx_octets: totals.rx_octets, tx_octets: totals.tx_octets, ..self }
     }
 
     /// Describes why the call ended, including the detail text, escaped for display.

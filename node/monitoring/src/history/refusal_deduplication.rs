@@ -32,24 +32,15 @@ impl RecentRefusals {
     /// Whether the refusal is to be recorded.
     pub fn is_new(&mut self, now_ms: u64, record: &CallRecord) -> bool {
         if now_ms.abs_diff(self.since_ms) >= PERIOD_MS {
-            *self = Self {
-                since_ms: now_ms,
-                ..Self::default()
-            };
+            *self = Self { since_ms: now_ms, ..Self::default() };
         }
         if self.lacs.len() >= LACS_MAX {
             self.lacs.clear();
         }
         let is_tunnel = record.is_lac_turned_away();
-        let lac = self
-            .lacs
-            .hasher()
-            .hash_one((&record.lac_address, record.why, is_tunnel));
+        let lac = self.lacs.hasher().hash_one((&record.lac_address, record.why, is_tunnel));
         let line = (&record.calling_number, &record.circuit_id, &record.remote_id);
-        let call = self
-            .lacs
-            .hasher()
-            .hash_one((lac, line, &record.user, &record.detail));
+        let call = self.lacs.hasher().hash_one((lac, line, &record.user, &record.detail));
         // Anyone can send an SCCRQ, so refused tunnels must not use up the limit for calls.
         let is_new_call = !is_tunnel && self.detailed.len() < DETAILED_MAX && self.detailed.insert(call);
         self.lacs.insert(lac) || is_new_call
@@ -60,22 +51,12 @@ impl RecentRefusals {
 /// peer.
 pub fn explain_pseudowires(config: &Config, index: &PseudowireIndex, record: &CallRecord) {
     let name = record.user.strip_prefix(ethernet::PREFIX.as_bytes());
-    let Some(peer) = record
-        .lac_address()
-        .filter(|_| name.is_some() || record.is_lac_turned_away())
-    else {
+    let Some(peer) = record.lac_address().filter(|_| name.is_some() || record.is_lac_turned_away()) else {
         return;
     };
     let reason = Arc::new(reason::of(record.why(), &record.detail));
-    let waiting = config
-        .pseudowires
-        .iter()
-        .filter(|wire| wire.signalling == Signalling::Answer);
-    if let Some(wire) = config
-        .pseudowires
-        .iter()
-        .find(|wire| name == Some(wire.name.as_bytes()))
-    {
+    let waiting = config.pseudowires.iter().filter(|wire| wire.signalling == Signalling::Answer);
+    if let Some(wire) = config.pseudowires.iter().find(|wire| name == Some(wire.name.as_bytes())) {
         return index.note_refused(&wire.name, reason, true);
     }
     let matched = config.lac(&record.lac, peer).filter(|_| !record.lac.is_empty());
@@ -100,10 +81,8 @@ mod tests {
     #[test]
     fn refusals_are_recorded_once_per_caller_and_period_up_to_a_limit() {
         let mut recent = RecentRefusals::default();
-        let call = |line: usize| CallRecord {
-            calling_number: line.to_string().into(),
-            ..CallRecord::default()
-        };
+        let call =
+            |line: usize| CallRecord { calling_number: line.to_string().into(), ..CallRecord::default() };
         for (now_ms, expected) in [(0, DETAILED_MAX), (PERIOD_MS - 1, 0), (PERIOD_MS, DETAILED_MAX)] {
             let recorded = (0..4 * DETAILED_MAX).filter(|number| recent.is_new(now_ms, &call(number / 2)));
             assert_eq!(recorded.count(), expected);

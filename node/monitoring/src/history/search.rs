@@ -72,15 +72,10 @@ impl HistoryReader {
             if record.over_ms >= kept_from_ms && query.matches(&record.identity()) == Some(quality) {
                 matches.add(record, limit, query.enough().min(SUBSCRIBERS_MAX));
             }
-            if matches.has_more_subscribers {
-                Break(())
-            } else {
-                Continue(())
-            }
+            if matches.has_more_subscribers { Break(()) } else { Continue(()) }
         };
         if !lookup.is_empty() {
-            self.index
-                .read(|block| lookup.includes(&block.terms), query.sieve(), take)?;
+            self.index.read(|block| lookup.includes(&block.terms), query.sieve(), take)?;
         }
         Ok(matches)
     }
@@ -92,18 +87,10 @@ impl HistoryReader {
         let terms = [SearchTermHash::unnamed(line), SearchTermHash::name(&named.user)];
         let take = |record: &CallRecord| {
             later = (record.user.is_empty() && record.line() == line).then(|| record.clone());
-            if later.is_some() || record == named {
-                Break(())
-            } else {
-                Continue(())
-            }
+            if later.is_some() || record == named { Break(()) } else { Continue(()) }
         };
         if line.is_known() {
-            self.index.read(
-                |block| block.terms.may_contain(&terms),
-                RecordPrefilter::default(),
-                take,
-            )?;
+            self.index.read(|block| block.terms.may_contain(&terms), RecordPrefilter::default(), take)?;
         }
         Ok(later)
     }
@@ -115,16 +102,11 @@ impl HistoryReader {
             of_blocks.push(block.oldest_ms);
             !kept.contains(&block.oldest_ms) && kept.contains(&block.newest_ms)
         };
-        self.index
-            .read(is_partly_expired, RecordPrefilter::default(), |record| {
-                of_records.push(record.over_ms);
-                Continue(())
-            })?;
-        Ok(of_blocks
-            .into_iter()
-            .chain(of_records)
-            .filter(|time| kept.contains(time))
-            .min())
+        self.index.read(is_partly_expired, RecordPrefilter::default(), |record| {
+            of_records.push(record.over_ms);
+            Continue(())
+        })?;
+        Ok(of_blocks.into_iter().chain(of_records).filter(|time| kept.contains(time)).min())
     }
 
     /// Calls `take` with every call, the newest first.
@@ -155,13 +137,11 @@ pub fn of_user(dir: &Path, user: &[u8]) -> io::Result<impl Fn(&CallRecord) -> bo
             lines.insert(record.line().key());
         }
     })?;
-    Ok(
-        move |record: &CallRecord| match (&record.user[..], &record.calling_number[..]) {
-            ([], []) => lines.contains(&record.line().key()),
-            ([], number) => numbers.contains(number),
-            (name, _) => is_same_user(&user, name),
-        },
-    )
+    Ok(move |record: &CallRecord| match (&record.user[..], &record.calling_number[..]) {
+        ([], []) => lines.contains(&record.line().key()),
+        ([], number) => numbers.contains(number),
+        (name, _) => is_same_user(&user, name),
+    })
 }
 
 #[cfg(test)]
@@ -175,15 +155,10 @@ mod tests {
 
     fn reader(records: &[CallRecord]) -> (tempfile::TempDir, HistoryReader) {
         let dir = tempfile::tempdir().expect("a directory");
-        HistoryFiles::open(dir.path())
-            .and_then(|mut disk| disk.append(records))
-            .expect("room");
+        HistoryFiles::open(dir.path()).and_then(|mut disk| disk.append(records)).expect("room");
         let index = Arc::new(tokio::sync::Mutex::new(HistoryBlockIndex::new(dir.path().into())));
-        let reader = HistoryReader {
-            index: index.try_lock_owned().expect("not in use"),
-            now_ms: 0,
-            kept_from_ms: 0,
-        };
+        let reader =
+            HistoryReader { index: index.try_lock_owned().expect("not in use"), now_ms: 0, kept_from_ms: 0 };
         (dir, reader)
     }
 
@@ -212,9 +187,8 @@ mod tests {
         let (_dir, mut reader) = reader(&[record]);
         let mut is_found = |query: &str| {
             let query = query.parse().expect("a search text");
-            let mut found = MatchQuality::BEST_FIRST
-                .into_iter()
-                .map(|quality| reader.matching(&query, quality, 1));
+            let mut found =
+                MatchQuality::BEST_FIRST.into_iter().map(|quality| reader.matching(&query, quality, 1));
             found.any(|found| !found.expect("readable").records.is_empty())
         };
         for query in [
@@ -240,9 +214,8 @@ mod tests {
     fn search_for_whole_user_names_does_not_count_substring_matches() {
         let (_dir, mut reader) =
             reader(&["ANN@a", "ann@b", "hannah", "ann@a", "joanna"].map(|user| call(1, user, "")));
-        let matches = reader
-            .matching(&"ann".parse().expect("a text"), MatchQuality::Whole, 2)
-            .expect("readable");
+        let matches =
+            reader.matching(&"ann".parse().expect("a text"), MatchQuality::Whole, 2).expect("readable");
         let users = Vec::from_iter(matches.subscribers.values().map(|record| &record.user[..]));
         assert_eq!(users, [b"ann@a", b"ann@b"]);
         assert_eq!((matches.records.len(), matches.more), (2, 1));
@@ -267,18 +240,10 @@ mod tests {
 
     #[test]
     fn later_call_without_user_name_is_found_by_its_calling_number() {
-        let calls = [
-            call(1, "", "1"),
-            call(1, "ada", "1"),
-            call(2, "ben", "2"),
-            call(3, "", "2"),
-            call(4, "", "3"),
-        ];
+        let calls =
+            [call(1, "", "1"), call(1, "ada", "1"), call(2, "ben", "2"), call(3, "", "2"), call(4, "", "3")];
         let (_dir, mut reader) = reader(&calls);
         assert_eq!(reader.later_unnamed(&calls[1]).expect("readable"), None);
-        assert_eq!(
-            reader.later_unnamed(&calls[2]).expect("readable").as_ref(),
-            Some(&calls[3])
-        );
+        assert_eq!(reader.later_unnamed(&calls[2]).expect("readable").as_ref(), Some(&calls[3]));
     }
 }

@@ -28,10 +28,7 @@ pub(super) fn find_backup_with_user(data_dir: &Path, user: &[u8]) -> io::Result<
 
 /// Whether `name` occurs in `bytes`, in upper or lower case.
 pub(super) fn contains(bytes: &[u8], name: &[u8]) -> bool {
-    !name.is_empty()
-        && bytes
-            .windows(name.len())
-            .any(|part| part.eq_ignore_ascii_case(name))
+    !name.is_empty() && bytes.windows(name.len()).any(|part| part.eq_ignore_ascii_case(name))
 }
 
 fn file_contains(path: &Path, name: &[u8]) -> io::Result<bool> {
@@ -58,10 +55,7 @@ mod tests {
         let bytes = [&vec![0; CHUNK_BYTES as usize - 2][..], b"J\xfcrgen"].concat();
         fs::write(backup.join("segment-1"), bytes).unwrap();
         fs::write(directory.path().join("segment-1"), "ada").unwrap();
-        assert_eq!(
-            find_backup_with_user(directory.path(), b"j\xfcrgen").unwrap(),
-            Some(backup)
-        );
+        assert_eq!(find_backup_with_user(directory.path(), b"j\xfcrgen").unwrap(), Some(backup));
         assert_eq!(find_backup_with_user(directory.path(), b"ada").unwrap(), None);
     }
 }

@@ -96,16 +96,8 @@ impl CompactionScheduler {
                 now + INTERVAL
             }
         };
-        let state = CompactionState {
-            due,
-            round: None,
-            started: 0,
-        };
-        Self {
-            file,
-            state: Mutex::new(state),
-            requested: Notify::new(),
-        }
+        let state = CompactionState { due, round: None, started: 0 };
+        Self { file, state: Mutex::new(state), requested: Notify::new() }
     }
 
     /// Starts a round that erases `user`. Blocks until the request is on disk, so that it survives a restart.
@@ -190,12 +182,8 @@ impl CompactionRound {
             return self.phase;
         }
         let table = replica.table();
-        let is_delivered = |outbox_end| {
-            table
-                .outbox()
-                .next()
-                .is_none_or(|oldest| oldest.sequence >= outbox_end)
-        };
+        let is_delivered =
+            |outbox_end| table.outbox().next().is_none_or(|oldest| oldest.sequence >= outbox_end);
         let next = match self.phase {
             CompactionPhase::Start => CompactionPhase::Hold {
                 // One clock tick longer than the hold-down, to cover a session whose end this node has not
@@ -252,10 +240,7 @@ mod tests {
         assert!(after_restart(NOW + INTERVAL / 2).is_none());
         let (_, round) = after_restart(NOW + 30 * INTERVAL).unwrap();
         assert_eq!(round.overdue, 29 * INTERVAL);
-        assert!(
-            after_restart(NOW - 30 * INTERVAL).is_some(),
-            "the clock was set back"
-        );
+        assert!(after_restart(NOW - 30 * INTERVAL).is_some(), "the clock was set back");
     }
 
     #[test]
@@ -267,11 +252,7 @@ mod tests {
         let (first, _) = compaction.current(NOW).unwrap();
         compaction.forget(b"j\xfcrgen").unwrap();
         compaction.record_progress(first, CompactionPhase::Done);
-        assert_eq!(
-            after_restart().unwrap().1.overdue,
-            NOW,
-            "every name is old enough"
-        );
+        assert_eq!(after_restart().unwrap().1.overdue, NOW, "every name is old enough");
         let (second, round) = compaction.current(NOW).unwrap();
         assert!(round.names.iter().eq([&b"ada"[..], b"j\xfcrgen"]));
         compaction.record_progress(second, CompactionPhase::Done);
@@ -293,10 +274,7 @@ mod tests {
                 }
             }
         }
-        assert_eq!(
-            (round.phase, snapshots_ms),
-            (CompactionPhase::Done, vec![0, 33_000])
-        );
+        assert_eq!((round.phase, snapshots_ms), (CompactionPhase::Done, vec![0, 33_000]));
     }
 
     #[test]

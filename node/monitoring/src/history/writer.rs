@@ -112,9 +112,7 @@ impl CallHistory {
             }
         };
         let thread = thread::Builder::new().name("history".into()).spawn(work)?;
-        common
-            .metrics
-            .set_limit(Limit::HistoryIndex, (TERMS_BYTES_MAX >> 20) as u64);
+        common.metrics.set_limit(Limit::HistoryIndex, (TERMS_BYTES_MAX >> 20) as u64);
         Ok(Self {
             common,
             thread: Mutex::new(Some(thread)),
@@ -136,9 +134,7 @@ impl CallHistory {
 
     /// Subscribes to future call events of the whole cluster.
     pub fn follow(&self) -> broadcast::Receiver<CallEvent> {
-        self.followers
-            .get_or_init(|| broadcast::Sender::new(EVENT_STREAM_CAPACITY))
-            .subscribe()
+        self.followers.get_or_init(|| broadcast::Sender::new(EVENT_STREAM_CAPACITY)).subscribe()
     }
 
     /// Stops the writer thread. Blocks until all queued events are written.
@@ -169,10 +165,7 @@ impl CallHistory {
 }
 
 fn limits(config: &Config) -> Retention {
-    Retention {
-        keep: config.history.keep(),
-        size: config.history.octets(),
-    }
+    Retention { keep: config.history.keep(), size: config.history.octets() }
 }
 
 /// The state of the thread that writes the history.
@@ -289,9 +282,7 @@ impl HistoryWriter {
             return None;
         }
         if let Some(members) = &self.common.members {
-            members
-                .peers()
-                .order_all(&call_history_messages::encode(&record.encode_to_vec()));
+            members.peers().order_all(&call_history_messages::encode(&record.encode_to_vec()));
         }
         Some(record)
     }
@@ -313,9 +304,7 @@ impl HistoryWriter {
         }
         if let Err(error) = self.disk().and_then(|disk| disk.append(records)) {
             self.disk = None;
-            self.common
-                .metrics
-                .add(Counter::HistoryDropped, records.len() as u64);
+            self.common.metrics.add(Counter::HistoryDropped, records.len() as u64);
             throttled!(
                 warn,
                 target: LOG_TARGET,
@@ -336,12 +325,7 @@ impl HistoryWriter {
             .and(self.quality.forget(user))
             .and(self.timeline.forget(user))
             .and(deleted)
-            .and_then(|calls| {
-                Ok((
-                    calls,
-                    table_backup_search::find_backup_with_user(&data_dir, user)?,
-                ))
-            });
+            .and_then(|calls| Ok((calls, table_backup_search::find_backup_with_user(&data_dir, user)?)));
         let text = match outcome {
             Ok((calls, None)) => return Ok(calls),
             Ok((_, Some(backup))) => format!(
@@ -409,11 +393,7 @@ pub async fn prune_periodically(common: RuntimeHandles) {
         let (now, limits) = (clock::unix(), limits(&common.config.load()));
         if last.is_none_or(|(at, before)| now.abs_diff(at) >= PRUNE_INTERVAL || limits != before) {
             last = Some((now, limits));
-            common
-                .table
-                .published()
-                .calls_over
-                .note(&common.metrics, HistoryEvent::Look);
+            common.table.published().calls_over.note(&common.metrics, HistoryEvent::Look);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -423,13 +403,11 @@ pub async fn prune_periodically(common: RuntimeHandles) {
 fn prune(dir: &Path, disk: &mut Option<HistoryFiles>, limits: Retention) {
     let pruned = match disk.take() {
         _ if limits.keep.is_zero() => disk::clear(dir),
-        open => open
-            .map_or_else(|| HistoryFiles::open(dir), Ok)
-            .and_then(|mut open| {
-                open.prune(limits, now_ms())?;
-                *disk = Some(open);
-                Ok(())
-            }),
+        open => open.map_or_else(|| HistoryFiles::open(dir), Ok).and_then(|mut open| {
+            open.prune(limits, now_ms())?;
+            *disk = Some(open);
+            Ok(())
+        }),
     };
     if let Err(error) = pruned {
         throttled!(

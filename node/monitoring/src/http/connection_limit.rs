@@ -77,22 +77,13 @@ impl ConnectionSlots {
             }
         };
         let (mut open, eviction) = (self.open(), Arc::new(Notify::new()));
-        let connection = Connection {
-            client,
-            accepted: Instant::now(),
-            is_protected: false,
-            eviction: eviction.clone(),
-        };
+        let connection =
+            Connection { client, accepted: Instant::now(), is_protected: false, eviction: eviction.clone() };
         let number = open.next_number;
         open.next_number += 1;
         open.connections.insert(number, connection);
         self.publish(&open);
-        ConnectionSlot {
-            slots: self.clone(),
-            number,
-            eviction,
-            _permit: permit,
-        }
+        ConnectionSlot { slots: self.clone(), number, eviction, _permit: permit }
     }
 
     /// Signals one connection to close, unless all candidates are in their grace period. Returns when to try
@@ -207,9 +198,7 @@ mod tests {
         assert_eq!(open.victim(start + EVICTION_GRACE), Ok(0));
         open.connections.get_mut(&0).unwrap().is_protected = true;
         assert_eq!(open.victim(start + EVICTION_GRACE), Ok(1));
-        open.connections
-            .values_mut()
-            .for_each(|one| one.is_protected = true);
+        open.connections.values_mut().for_each(|one| one.is_protected = true);
         assert_eq!(open.victim(start + EVICTION_GRACE), Ok(0));
     }
 

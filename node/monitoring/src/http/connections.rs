@@ -44,10 +44,7 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 /// HTTP/1.1 with the limits on a request's headers.
 pub fn http1() -> http1::Builder {
     let mut builder = http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(CLIENT_TIMEOUT)
-        .max_buf_size(HEAD_BYTES_MAX);
+    builder.timer(TokioTimer::new()).header_read_timeout(CLIENT_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     builder
 }
 
@@ -70,11 +67,8 @@ pub async fn accept<F: Future<Output = ()> + Send>(
                 continue;
             }
         };
-        let (slot, certificate, handler) = (
-            Arc::new(slots.take(client.ip()).await),
-            certificate.clone(),
-            handler.clone(),
-        );
+        let (slot, certificate, handler) =
+            (Arc::new(slots.take(client.ip()).await), certificate.clone(), handler.clone());
         tokio::spawn(async move {
             let connection = async {
                 if let Some(stream) = handshake_if_tls(stream, certificate.as_deref()).await {
@@ -100,9 +94,7 @@ async fn handshake_if_tls(
     let Some(certificate) = certificate else {
         return Some(Box::new(stream));
     };
-    let handshake = timeout(CLIENT_TIMEOUT, certificate.acceptor().accept(stream))
-        .await
-        .ok()?;
+    let handshake = timeout(CLIENT_TIMEOUT, certificate.acceptor().accept(stream)).await.ok()?;
     let stream = handshake.inspect_err(
         |error| tracing::debug!(target: LOG_TARGET, %error, "the TLS handshake with an HTTP client failed"),
     );

@@ -40,21 +40,12 @@ impl MetricsPageBuilder {
 
     /// Adds a counter, which only increases while the process runs. Its name ends in `_total`.
     pub fn counter(&mut self, name: &str, help: &str, labels: Labels<'_>, value: impl Display) {
-        self.add(
-            "counter",
-            name,
-            help,
-            format_labels(labels.iter().copied()),
-            &value,
-        );
+        self.add("counter", name, help, format_labels(labels.iter().copied()), &value);
     }
 
     /// Adds a counter from a row of the status report.
     pub fn row(&mut self, row: &CounterRow) {
-        let labels = row
-            .labels
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let labels = row.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         self.add("counter", &row.name, &row.help, format_labels(labels), &row.value);
     }
 
@@ -86,10 +77,7 @@ impl MetricsPageBuilder {
 /// Formats labels. The values are escaped, because names of LACs and servers can contain any character.
 fn format_labels<'a>(labels: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let one = |(name, value): (&str, &str)| {
-        let value = value
-            .replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('\n', "\\n");
+        let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         format!("{name}=\"{value}\"")
     };
     let all: Vec<String> = labels.map(one).collect();

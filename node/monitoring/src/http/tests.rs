@@ -32,20 +32,16 @@ async fn start(is_ready: bool, config: HttpConfig) -> (SocketAddr, Arc<Metrics>)
     let sockets = Sockets::open(Some(&config)).await.expect("a free port");
     let address = sockets.listeners[0].local_addr().expect("bound");
     let metrics = Arc::new(Metrics::default());
-    for task in sockets.serve(
-        &Arc::new(FakeNode(is_ready)),
-        &ConnectionSlots::new(metrics.clone(), Limit::HttpConnections),
-    ) {
+    for task in sockets
+        .serve(&Arc::new(FakeNode(is_ready)), &ConnectionSlots::new(metrics.clone(), Limit::HttpConnections))
+    {
         tokio::spawn(task);
     }
     (address, metrics)
 }
 
 fn ephemeral_port_config() -> HttpConfig {
-    HttpConfig {
-        listen: vec!["127.0.0.1:0".parse().expect("an address")],
-        tls: None,
-    }
+    HttpConfig { listen: vec!["127.0.0.1:0".parse().expect("an address")], tls: None }
 }
 
 async fn send_request(address: SocketAddr, line: &str) -> String {
@@ -62,11 +58,7 @@ async fn each_endpoint_returns_the_expected_status_and_body() {
     let (address, _) = start(true, ephemeral_port_config()).await;
     for (line, status, text) in [
         ("GET /ready", "200 OK", "ready\n"),
-        (
-            "GET /live",
-            "503 Service Unavailable",
-            "the disk hangs\nso does the rest\n",
-        ),
+        ("GET /live", "503 Service Unavailable", "the disk hangs\nso does the rest\n"),
         ("GET /metrics", "200 OK", "holdfast_x 1\n"),
         ("GET /", "200 OK", "/metrics"),
         ("GET /nothing", "404 Not Found", "/metrics"),
@@ -74,23 +66,13 @@ async fn each_endpoint_returns_the_expected_status_and_body() {
         ("garbage", "400 Bad Request", ""),
     ] {
         let answer = send_request(address, line).await;
-        assert!(
-            answer.starts_with(&format!("HTTP/1.1 {status}")),
-            "{line}: {answer}"
-        );
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {answer}");
         assert!(answer.contains(text), "{line}: {answer}");
     }
-    assert!(
-        send_request(address, "GET /metrics")
-            .await
-            .contains("version=0.0.4")
-    );
+    assert!(send_request(address, "GET /metrics").await.contains("version=0.0.4"));
     let (address, _) = start(false, ephemeral_port_config()).await;
     let answer = send_request(address, "GET /ready").await;
-    assert!(
-        answer.starts_with("HTTP/1.1 503") && answer.ends_with("drained\n"),
-        "{answer}"
-    );
+    assert!(answer.starts_with("HTTP/1.1 503") && answer.ends_with("drained\n"), "{answer}");
 }
 
 /// Opens connections that send `bytes` and then neither send nor read.
@@ -115,12 +97,7 @@ async fn health_probe_is_served_despite_stalled_connections_from_its_address() {
     ] {
         let (address, metrics) = start(true, ephemeral_port_config()).await;
         let mut others = stalled(address, MAX_CONNECTIONS + 10, bytes.as_bytes()).await;
-        assert!(
-            send_request(address, "GET /ready")
-                .await
-                .starts_with("HTTP/1.1 200"),
-            "{bytes}"
-        );
+        assert!(send_request(address, "GET /ready").await.starts_with("HTTP/1.1 200"), "{bytes}");
         if holds_slot {
             assert_eq!(metrics.hits(Limit::HttpConnections), 11, "{bytes}");
             let oldest = others[0].read(&mut [0]).await;
@@ -158,14 +135,8 @@ async fn answers_plain_http(address: SocketAddr) -> bool {
 #[tokio::test]
 async fn https_serves_the_certificate_and_reports_missing_files() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let files = TlsFiles {
-        certificate: dir.path().join("own.pem"),
-        key: dir.path().join("own.key"),
-    };
-    let with_files = HttpConfig {
-        tls: Some(files.clone()),
-        ..ephemeral_port_config()
-    };
+    let files = TlsFiles { certificate: dir.path().join("own.pem"), key: dir.path().join("own.key") };
+    let with_files = HttpConfig { tls: Some(files.clone()), ..ephemeral_port_config() };
     let missing = Sockets::open(Some(&with_files)).await.expect_err("no files");
     assert!(missing.to_string().contains("own.pem"), "{missing}");
 

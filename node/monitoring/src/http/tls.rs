@@ -37,11 +37,7 @@ impl ReloadingCertificate {
     /// The files cannot be read or used.
     pub fn read(section: &'static str, files: TlsFiles) -> Result<Self, String> {
         let acceptor = acceptor(&files)?;
-        Ok(Self {
-            section,
-            files,
-            read: Mutex::new((Instant::now(), acceptor)),
-        })
+        Ok(Self { section, files, read: Mutex::new((Instant::now(), acceptor)) })
     }
 
     /// Returns the TLS acceptor for a new connection. If a reload fails, logs a warning and keeps the

@@ -144,15 +144,9 @@ impl MeasurementBin {
             self.limits_echoes.into(),
             self.foreign_seconds,
         ];
-        let mask = fields
-            .iter()
-            .rev()
-            .fold(0, |mask, field| mask << 1 | u64::from(*field > 0));
+        let mask = fields.iter().rev().fold(0, |mask, field| mask << 1 | u64::from(*field > 0));
         encode_varint(mask, out);
-        fields
-            .into_iter()
-            .filter(|field| *field > 0)
-            .for_each(|field| encode_varint(field, out));
+        fields.into_iter().filter(|field| *field > 0).for_each(|field| encode_varint(field, out));
     }
 
     /// Decodes a bin, and skips any fields that a later release has added.
@@ -240,15 +234,8 @@ pub(super) mod tests {
             (Some(0.04), 10_000, [4_000_000, 100_000])
         );
         let longer = bin(0, 10).then(bin(0, 30));
-        let times = (
-            longer.round_trip_min_us,
-            longer.round_trip_mean_us(),
-            longer.round_trip_max_us,
-        );
-        assert_eq!(
-            (times, rates(longer)),
-            ((10_000, Some(20_000), 30_000), [2_000_000, 100_000])
-        );
+        let times = (longer.round_trip_min_us, longer.round_trip_mean_us(), longer.round_trip_max_us);
+        assert_eq!((times, rates(longer)), ((10_000, Some(20_000), 30_000), [2_000_000, 100_000]));
         assert_eq!(traffic_only.loss(), None);
         let before_and_after_a_failover = bin(0, 10).beside(bin(0, 10));
         assert_eq!(rates(before_and_after_a_failover), rates(bin(0, 10)));
@@ -271,9 +258,6 @@ pub(super) mod tests {
         };
         full.encode(&mut bytes);
         let mut rest = &bytes[..];
-        assert_eq!(
-            [(); 3].map(|()| MeasurementBin::decode(&mut rest)),
-            [Some(bin(0, 12)), Some(full), None]
-        );
+        assert_eq!([(); 3].map(|()| MeasurementBin::decode(&mut rest)), [Some(bin(0, 12)), Some(full), None]);
     }
 }

@@ -27,11 +27,7 @@ pub struct CpuBudget {
 
 impl Default for CpuBudget {
     fn default() -> Self {
-        Self {
-            demand: 0.0,
-            slowdown: 1,
-            stall_backoff: None,
-        }
+        Self { demand: 0.0, slowdown: 1, stall_backoff: None }
     }
 }
 
@@ -41,9 +37,8 @@ impl CpuBudget {
         let cores = used.as_secs_f64() / elapsed.as_secs_f64().max(f64::EPSILON);
         self.demand += (cores * f64::from(self.slowdown) - self.demand) * SMOOTHING;
         let needed = |share: f64| (self.demand * 100.0 / (f64::from(percent) * share)).ceil() as u16;
-        self.stall_backoff = self
-            .stall_backoff
-            .and_then(|(factor, left)| Some((factor, left.checked_sub(elapsed)?)));
+        self.stall_backoff =
+            self.stall_backoff.and_then(|(factor, left)| Some((factor, left.checked_sub(elapsed)?)));
         self.slowdown = self
             .slowdown
             .clamp(needed(1.0), needed(HEADROOM))
@@ -54,16 +49,13 @@ impl CpuBudget {
 
     /// Records that a member stalls. `probe_rate` is the cluster's probes per second without a slowdown.
     pub fn note_stall(&mut self, probe_rate: u64) {
-        let factor = probe_rate
-            .div_ceil(PROBE_RATE_AFTER_STALL)
-            .min(SLOWDOWN_MAX.into());
+        let factor = probe_rate.div_ceil(PROBE_RATE_AFTER_STALL).min(SLOWDOWN_MAX.into());
         self.stall_backoff = Some((factor as u16, STALL_BACKOFF));
     }
 
     /// Whether a stall, and not the budget, determines the slowdown.
     pub fn is_backing_off(&self) -> bool {
-        self.stall_backoff
-            .is_some_and(|(factor, _)| factor == self.slowdown)
+        self.stall_backoff.is_some_and(|(factor, _)| factor == self.slowdown)
     }
 
     /// The current use, in percent of a core.
@@ -115,13 +107,8 @@ mod tests {
     fn probing_settles_within_its_budget_and_recovers() {
         let (mut budget, second) = (CpuBudget::default(), Duration::from_secs(1));
         let mut run = |demand_ms: u64, seconds| {
-            let step = |_| {
-                budget.update(
-                    Duration::from_millis(demand_ms) / u32::from(budget.slowdown),
-                    second,
-                    50,
-                )
-            };
+            let step =
+                |_| budget.update(Duration::from_millis(demand_ms) / u32::from(budget.slowdown), second, 50);
             (0..seconds).map(step).last()
         };
         assert_eq!(run(200, 20), Some(1));

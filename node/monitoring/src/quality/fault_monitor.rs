@@ -47,22 +47,14 @@ impl FaultMonitor {
         let me = quality.common.table.published().me();
         let (view, mut before) = (self.view(quality, me, now), take(&mut self.tunnels));
         for (id, facts) in tunnels {
-            let is_here = facts
-                .shared
-                .last_received()
-                .is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT);
+            let is_here = facts.shared.last_received().is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT);
             let receives = |peer: &&ProberCandidate| {
                 peer.node != me && peer.claims.get(id).is_some_and(|claim| claim.hears)
             };
-            let receivers = candidates
-                .iter()
-                .filter(receives)
-                .map(|peer| peer.node)
-                .chain(is_here.then_some(me));
+            let receivers =
+                candidates.iter().filter(receives).map(|peer| peer.node).chain(is_here.then_some(me));
             let mut trust = before.remove(id).unwrap_or_default();
-            let until = trust
-                .update(now, &view, receivers.collect())
-                .then_some(now + LOSS_COUNTING_VALIDITY);
+            let until = trust.update(now, &view, receivers.collect()).then_some(now + LOSS_COUNTING_VALIDITY);
             facts.shared.count_loss_until(until.unwrap_or_default());
             self.tunnels.insert(*id, trust);
         }
@@ -71,10 +63,8 @@ impl FaultMonitor {
     fn view(&mut self, quality: &LineQualityHandle, me: NodeId, now: Duration) -> ClusterFaults {
         let shards = quality.common.dataplane.totals();
         let dropped = |reason| shards.iter().map(|shard| shard.dropped(reason)).sum::<u64>();
-        let drops = [DropReason::Backlog, DropReason::SocketFull, DropReason::PassFull]
-            .map(dropped)
-            .iter()
-            .sum();
+        let drops =
+            [DropReason::Backlog, DropReason::SocketFull, DropReason::PassFull].map(dropped).iter().sum();
         if replace(&mut self.drops, drops) < drops {
             quality.send_to_all(&Message::Dropped(()));
         }
@@ -96,10 +86,7 @@ impl FaultMonitor {
             view.faults = faults(quality, members, now, has_lease);
             let is_cut_off =
                 |node: &NodeId| view.faults[node] == MemberFault::Unreliable && !members.is_alive(*node);
-            let before = replace(
-                &mut self.cut_off,
-                view.faults.keys().copied().filter(is_cut_off).collect(),
-            );
+            let before = replace(&mut self.cut_off, view.faults.keys().copied().filter(is_cut_off).collect());
             // A member that has just been partitioned remains a preferred route for some seconds, and any
             // route change may send more tunnels to it.
             view.is_unsettled = self.state.replace(state).is_some_and(|before| before != state)
@@ -121,9 +108,7 @@ fn faults(
     let (me, group) = (quality.common.table.published().me(), members.group());
     let (peers, claims) = (members.peers().status(), lock(&quality.claims));
     let fault = |node| {
-        let is_down = peers
-            .iter()
-            .any(|peer| peer.member.id == node && peer.refuses_connections());
+        let is_down = peers.iter().any(|peer| peer.member.id == node && peer.refuses_connections());
         let works = members.is_alive(node) && claims.is_reliable(now, node);
         match (has_lease, is_down, works) {
             (true, true, _) => Some((node, MemberFault::Down)),
@@ -131,9 +116,6 @@ fn faults(
             _ => Some((node, MemberFault::Unreliable)),
         }
     };
-    let serving = group
-        .all()
-        .into_iter()
-        .filter(|node| *node != me && !members.is_witness(*node));
+    let serving = group.all().into_iter().filter(|node| *node != me && !members.is_witness(*node));
     serving.filter_map(fault).collect()
 }

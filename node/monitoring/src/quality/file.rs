@@ -60,13 +60,7 @@ impl SeriesFileWriter {
     /// Appends a record. Keys must be added in ascending order.
     pub fn add(&mut self, key: SeriesKey, series: &[u8]) -> io::Result<()> {
         let is_same_user = self.last.siblings().contains(&key);
-        if self.page.len()
-            >= if is_same_user {
-                PAGE_BYTES_LARGE
-            } else {
-                PAGE_BYTES
-            }
-        {
+        if self.page.len() >= if is_same_user { PAGE_BYTES_LARGE } else { PAGE_BYTES } {
             self.finish_page()?;
         }
         if self.page.is_empty() {
@@ -84,12 +78,8 @@ impl SeriesFileWriter {
     /// Writes the index, syncs the file, and returns its size.
     pub fn finish(mut self) -> io::Result<u64> {
         self.finish_page()?;
-        let (pages, crc) = (
-            (self.index.len() / INDEX_ENTRY) as u32,
-            crc32c::crc32c(&self.index),
-        );
-        self.index
-            .extend([pages, crc].into_iter().flat_map(u32::to_le_bytes));
+        let (pages, crc) = ((self.index.len() / INDEX_ENTRY) as u32, crc32c::crc32c(&self.index));
+        self.index.extend([pages, crc].into_iter().flat_map(u32::to_le_bytes));
         self.file.write_all(&self.index)?;
         self.file.sync_data()?;
         Ok(self.written + self.index.len() as u64)
@@ -136,10 +126,8 @@ impl SeriesFileReader {
             return Err(damaged());
         }
         let entry = |entry: &[u8; INDEX_ENTRY]| {
-            let (key, offset) = (
-                entry.first_chunk().expect("16 of 24"),
-                entry.last_chunk().expect("8 of 24"),
-            );
+            let (key, offset) =
+                (entry.first_chunk().expect("16 of 24"), entry.last_chunk().expect("8 of 24"));
             (SeriesKey(u128::from_le_bytes(*key)), u64::from_le_bytes(*offset))
         };
         let index = index.as_chunks().0.iter().map(entry).collect();
@@ -155,10 +143,7 @@ impl SeriesFileReader {
         for number in self.pages(keys) {
             let page = self.page(number)?;
             let mut matching = records(&page).filter(|(key, _)| keys.contains(key));
-            if matching
-                .try_for_each(|(key, series)| take(key, series))
-                .is_break()
-            {
+            if matching.try_for_each(|(key, series)| take(key, series)).is_break() {
                 break;
             }
         }
@@ -169,15 +154,12 @@ impl SeriesFileReader {
     pub fn pick(&self, keys: &BTreeSet<SeriesKey>, mut take: impl FnMut(SeriesKey, &[u8])) -> io::Result<()> {
         let mut by_page = BTreeMap::<usize, Vec<SeriesKey>>::new();
         for &key in keys {
-            self.pages(&(key..=key))
-                .for_each(|number| by_page.entry(number).or_default().push(key));
+            self.pages(&(key..=key)).for_each(|number| by_page.entry(number).or_default().push(key));
         }
         for (number, wanted) in by_page {
             let page = self.page(number)?;
             let found = records(&page).filter(|(key, _)| wanted.contains(key));
-            found
-                .take(wanted.len())
-                .for_each(|(key, series)| take(key, series));
+            found.take(wanted.len()).for_each(|(key, series)| take(key, series));
         }
         Ok(())
     }
@@ -185,9 +167,7 @@ impl SeriesFileReader {
     /// All records. A page that cannot be read gives one error.
     pub fn into_records(self) -> impl Iterator<Item = io::Result<(SeriesKey, Vec<u8>)>> {
         (0..self.index.len()).flat_map(move |number| match self.page(number) {
-            Ok(page) => records(&page)
-                .map(|(key, series)| Ok((key, series.to_vec())))
-                .collect(),
+            Ok(page) => records(&page).map(|(key, series)| Ok((key, series.to_vec()))).collect(),
             Err(error) => vec![Err(error)],
         })
     }
@@ -199,13 +179,8 @@ impl SeriesFileReader {
 
     /// The offset and the size of a page.
     fn page_location(&self, number: usize) -> io::Result<(u64, u64)> {
-        let (start, end) = (
-            self.index[number].1,
-            self.index.get(number + 1).map_or(self.end, |next| next.1),
-        );
-        let size = end
-            .checked_sub(start)
-            .filter(|size| *size >= PAGE_HEADER as u64 && end <= self.end);
+        let (start, end) = (self.index[number].1, self.index.get(number + 1).map_or(self.end, |next| next.1));
+        let size = end.checked_sub(start).filter(|size| *size >= PAGE_HEADER as u64 && end <= self.end);
         Ok((start, size.ok_or_else(damaged)?))
     }
 
@@ -227,24 +202,15 @@ pub fn erase(path: &Path, keys: &RangeInclusive<SeriesKey>) -> io::Result<()> {
     let mut has_changed = false;
     for number in reader.pages(keys) {
         let (page, mut kept) = (reader.page(number).ok(), Vec::new());
-        let others = page
-            .iter()
-            .flat_map(|page| records(page))
-            .filter(|(key, _)| !keys.contains(key));
+        let others = page.iter().flat_map(|page| records(page)).filter(|(key, _)| !keys.contains(key));
         others.for_each(|(key, series)| put_record(&mut kept, key, series));
         if page.as_ref() != Some(&kept) {
             let (start, size) = reader.page_location(number)?;
-            reader
-                .file
-                .write_all_at(&build_page(&kept, size as usize), start)?;
+            reader.file.write_all_at(&build_page(&kept, size as usize), start)?;
             has_changed = true;
         }
     }
-    if has_changed {
-        reader.file.sync_data()
-    } else {
-        Ok(())
-    }
+    if has_changed { reader.file.sync_data() } else { Ok(()) }
 }
 
 /// Appends a record.
@@ -299,8 +265,7 @@ mod tests {
         let mut keys: Vec<SeriesKey> = (0..users).flat_map(lines).collect();
         keys.sort();
         let mut writer = SeriesFileWriter::create(path).unwrap();
-        keys.iter()
-            .for_each(|key| writer.add(*key, &[key.0 as u8; 500]).unwrap());
+        keys.iter().for_each(|key| writer.add(*key, &[key.0 as u8; 500]).unwrap());
         assert_eq!(writer.finish().unwrap(), path.metadata().unwrap().len());
         keys
     }
@@ -324,10 +289,7 @@ mod tests {
             erase(path, &lines[0].siblings()).unwrap();
             let user = &lines[0].0.to_le_bytes()[8..];
             assert!(!std::fs::read(path).unwrap().windows(8).any(|part| part == user));
-            let rest = SeriesFileReader::open(path)
-                .unwrap()
-                .into_records()
-                .map(|record| record.unwrap().0);
+            let rest = SeriesFileReader::open(path).unwrap().into_records().map(|record| record.unwrap().0);
             assert_eq!(rest.collect::<Vec<_>>(), keys[2 * at + 2..]);
         }
     }

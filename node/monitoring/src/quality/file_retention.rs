@@ -57,11 +57,7 @@ impl fmt::Display for FileName {
             Some(BinWidth::Fine) => "fine",
             Some(BinWidth::Hour) => "hourly",
         };
-        write!(
-            f,
-            "{}-{}-{}.{kind}",
-            self.slice.hour, self.slice.origin, self.serial
-        )
+        write!(f, "{}-{}-{}.{kind}", self.slice.hour, self.slice.origin, self.serial)
     }
 }
 
@@ -70,10 +66,7 @@ impl FileName {
         let (numbers, kind) = text.split_once('.')?;
         let mut numbers = numbers.split('-').map(|number| number.parse().ok());
         let name = Self {
-            slice: NodeAndHour {
-                hour: numbers.next()??,
-                origin: NodeId::new(numbers.next()??),
-            },
+            slice: NodeAndHour { hour: numbers.next()??, origin: NodeId::new(numbers.next()??) },
             serial: numbers.next()??,
             merged: match kind {
                 "fine" => Some(BinWidth::Fine),
@@ -93,10 +86,7 @@ impl NodeAndHour {
 
 impl Retention {
     pub fn of(config: &holdfast_config::QualityConfig) -> Self {
-        Self {
-            fine_s: u64::from(config.hours) * HOUR_S,
-            hourly_s: u64::from(config.days) * 24 * HOUR_S,
-        }
+        Self { fine_s: u64::from(config.hours) * HOUR_S, hourly_s: u64::from(config.days) * 24 * HOUR_S }
     }
 
     /// Returns the retention time for a bin width. A part (`None`) has the longer time, because it is merged
@@ -130,10 +120,7 @@ impl MeasurementFileCatalog {
         let is_later = |name: &FileName| {
             name.merged.is_none() && merged.is_none_or(|merged| name.serial > merged.serial)
         };
-        merged
-            .into_iter()
-            .chain(self.files(slice).filter(is_later))
-            .collect()
+        merged.into_iter().chain(self.files(slice).filter(is_later)).collect()
     }
 
     /// Returns the next node, hour and bin width whose parts need merging. Only hours that ended before
@@ -144,10 +131,7 @@ impl MeasurementFileCatalog {
         now_s: u64,
         ended_before: u64,
     ) -> Option<(NodeAndHour, BinWidth)> {
-        let parts = self
-            .0
-            .keys()
-            .filter(|name| name.merged.is_none() && name.slice.end() < ended_before);
+        let parts = self.0.keys().filter(|name| name.merged.is_none() && name.slice.end() < ended_before);
         let mut merges = parts.flat_map(|part| [BinWidth::Fine, BinWidth::Hour].map(|width| (*part, width)));
         let (part, width) = merges.find(|(part, width)| self.is_needed(*part, *width, retention, now_s))?;
         Some((part.slice, width))
@@ -175,11 +159,7 @@ impl MeasurementFileCatalog {
             let left = bytes.saturating_sub(entry.bytes);
             std::mem::replace(&mut bytes, left) > 0
         };
-        files
-            .into_iter()
-            .take_while(is_needed)
-            .map(|(name, _)| *name)
-            .collect()
+        files.into_iter().take_while(is_needed).map(|(name, _)| *name).collect()
     }
 
     fn is_needed(&self, name: FileName, width: BinWidth, retention: Retention, now_s: u64) -> bool {
@@ -188,14 +168,8 @@ impl MeasurementFileCatalog {
 
     /// Returns the files of `slice`, ordered by serial number.
     fn files(&self, slice: NodeAndHour) -> impl DoubleEndedIterator<Item = FileName> {
-        let bound = |serial, merged| FileName {
-            slice,
-            serial,
-            merged,
-        };
-        self.0
-            .range(bound(0, None)..=bound(u64::MAX, Some(BinWidth::Hour)))
-            .map(|(name, _)| *name)
+        let bound = |serial, merged| FileName { slice, serial, merged };
+        self.0.range(bound(0, None)..=bound(u64::MAX, Some(BinWidth::Hour))).map(|(name, _)| *name)
     }
 }
 
@@ -203,101 +177,49 @@ impl MeasurementFileCatalog {
 mod tests {
     use super::*;
 
-    const RETENTION: Retention = Retention {
-        fine_s: 25 * HOUR_S,
-        hourly_s: 720 * HOUR_S,
-    };
+    const RETENTION: Retention = Retention { fine_s: 25 * HOUR_S, hourly_s: 720 * HOUR_S };
 
     fn catalog(names: &str) -> MeasurementFileCatalog {
-        let entry = CatalogEntry {
-            bytes: 10,
-            is_local: false,
-        };
-        MeasurementFileCatalog(
-            names
-                .split(' ')
-                .map(|name| (FileName::parse(name).unwrap(), entry))
-                .collect(),
-        )
+        let entry = CatalogEntry { bytes: 10, is_local: false };
+        MeasurementFileCatalog(names.split(' ').map(|name| (FileName::parse(name).unwrap(), entry)).collect())
     }
 
     fn text(names: Vec<FileName>) -> String {
-        names
-            .iter()
-            .map(FileName::to_string)
-            .collect::<Vec<_>>()
-            .join(" ")
+        names.iter().map(FileName::to_string).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
     fn an_interrupted_merge_counts_nothing_twice() {
         let catalog = catalog("0-1-1.part 0-1-2.part 0-1-2.fine 0-1-3.part 0-2-9.part");
-        let slice = NodeAndHour {
-            hour: 0,
-            origin: NodeId::new(1),
-        };
-        assert_eq!(
-            text(catalog.sources(slice, BinWidth::Fine)),
-            "0-1-2.fine 0-1-3.part"
-        );
-        assert_eq!(
-            text(catalog.sources(slice, BinWidth::Hour)),
-            "0-1-1.part 0-1-2.part 0-1-3.part"
-        );
+        let slice = NodeAndHour { hour: 0, origin: NodeId::new(1) };
+        assert_eq!(text(catalog.sources(slice, BinWidth::Fine)), "0-1-2.fine 0-1-3.part");
+        assert_eq!(text(catalog.sources(slice, BinWidth::Hour)), "0-1-1.part 0-1-2.part 0-1-3.part");
         assert_eq!(catalog.next_merge(RETENTION, 3_700, 3_600), None);
-        assert_eq!(
-            catalog.next_merge(RETENTION, 3_900, 3_800),
-            Some((slice, BinWidth::Hour))
-        );
+        assert_eq!(catalog.next_merge(RETENTION, 3_900, 3_800), Some((slice, BinWidth::Hour)));
         assert_eq!(catalog.obsolete(RETENTION, 3_900), []);
     }
 
     #[test]
     fn merged_and_expired_files_are_obsolete() {
         let catalog = catalog("0-1-1.part 0-1-1.fine 0-1-2.fine 0-1-2.hourly");
-        assert_eq!(
-            text(catalog.obsolete(RETENTION, 26 * HOUR_S - 1)),
-            "0-1-1.part 0-1-1.fine"
-        );
-        assert_eq!(
-            text(catalog.obsolete(RETENTION, 26 * HOUR_S)),
-            "0-1-1.part 0-1-1.fine 0-1-2.fine"
-        );
-        assert_eq!(
-            catalog
-                .obsolete(
-                    Retention {
-                        fine_s: 0,
-                        hourly_s: 0
-                    },
-                    0
-                )
-                .len(),
-            4
-        );
+        assert_eq!(text(catalog.obsolete(RETENTION, 26 * HOUR_S - 1)), "0-1-1.part 0-1-1.fine");
+        assert_eq!(text(catalog.obsolete(RETENTION, 26 * HOUR_S)), "0-1-1.part 0-1-1.fine 0-1-2.fine");
+        assert_eq!(catalog.obsolete(Retention { fine_s: 0, hourly_s: 0 }, 0).len(), 4);
     }
 
     #[test]
     fn size_limit_deletes_the_oldest_files_of_both_resolutions() {
         let catalog =
             catalog("0-1-1.hourly 360000-1-2.hourly 2160000-1-3.fine 2160000-1-3.hourly 2232000-1-4.part");
-        assert_eq!(
-            text(catalog.victims(11, RETENTION, 2_232_100)),
-            "0-1-1.hourly 2160000-1-3.fine"
-        );
+        assert_eq!(text(catalog.victims(11, RETENTION, 2_232_100)), "0-1-1.hourly 2160000-1-3.fine");
         assert_eq!(catalog.victims(0, RETENTION, 2_232_100), []);
     }
 
     #[test]
     fn only_canonical_file_names_are_accepted() {
-        for name in [
-            "../0-1-1.part",
-            "0-1-1.part/..",
-            "0-1-1-1.part",
-            "0-1-01.part",
-            "1-1-1.part",
-            "0-1-1.new",
-        ] {
+        for name in
+            ["../0-1-1.part", "0-1-1.part/..", "0-1-1-1.part", "0-1-01.part", "1-1-1.part", "0-1-1.new"]
+        {
             assert_eq!(FileName::parse(name), None, "{name}");
         }
     }

@@ -52,10 +52,7 @@ impl SeriesKey {
 
     /// Returns the key of the combined series of one LAC.
     pub fn of_lac(address: IpAddr, host_name: &[u8]) -> Self {
-        Self::new(
-            LACS,
-            digest(&[address.to_canonical().to_string().as_bytes(), b" ", host_name]),
-        )
+        Self::new(LACS, digest(&[address.to_canonical().to_string().as_bytes(), b" ", host_name]))
     }
 
     /// Returns the key of the combined series of a `[[lac]]` profile.
@@ -77,13 +74,7 @@ impl SeriesKey {
 fn digest(parts: &[&[u8]]) -> u64 {
     let mut context = Context::new(&SHA256);
     parts.iter().for_each(|part| context.update(part));
-    u64::from_be_bytes(
-        *context
-            .finish()
-            .as_ref()
-            .first_chunk()
-            .expect("SHA-256 has 32 bytes"),
-    )
+    u64::from_be_bytes(*context.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
 }
 
 #[cfg(test)]

@@ -40,10 +40,8 @@ pub fn loss(line: &TimeSeries, lac: &TimeSeries, now_s: u64) -> Option<PoorQuali
     let periods = periods(line, now_s, |bin| bin.loss().is_some_and(|loss| loss > 0.0));
     let is_notable =
         |period: &PoorQualityPeriod| period.sum.lost >= LOST_MIN && period.sum.loss() >= Some(LOSS_MIN);
-    let mut episode = periods
-        .into_iter()
-        .filter(is_notable)
-        .max_by_key(|period| (period.is_current, period.sum.lost))?;
+    let mut episode =
+        periods.into_iter().filter(is_notable).max_by_key(|period| (period.is_current, period.sum.lost))?;
     let others = compare_with_other_lines(&mut episode, line, lac);
     let share = |part: f64, whole: f64| part * SHARED_BY_ONE_IN as f64 >= whole;
     episode.is_shared = episode.other_lossy_lines >= 2
@@ -63,9 +61,7 @@ pub fn delay(line: &TimeSeries, lac: &TimeSeries, now_s: u64) -> Option<(PoorQua
         .max_by_key(|period| (period.is_current, period.sum.seconds))?;
     let others = compare_with_other_lines(&mut episode, line, lac);
     let rise = |bin: &MeasurementBin, usual: Option<u64>| {
-        mean_us(bin)
-            .zip(usual)
-            .map_or(0, |(mean, usual)| mean.saturating_sub(usual))
+        mean_us(bin).zip(usual).map_or(0, |(mean, usual)| mean.saturating_sub(usual))
     };
     episode.is_shared =
         episode.other_lines >= 2 && rise(&others, usual_us(lac)) >= rise(&episode.sum, Some(usual)) / 2;
@@ -114,10 +110,7 @@ fn compare_with_other_lines(
 ) -> MeasurementBin {
     let others = |(start, all): (&u64, &MeasurementBin)| {
         let own = line.0.get(start).filter(|own| own.probes > 0)?;
-        Some((
-            all.lossy_lines.saturating_sub(own.is_lossy().into()),
-            all.lines.saturating_sub(1),
-        ))
+        Some((all.lossy_lines.saturating_sub(own.is_lossy().into()), all.lines.saturating_sub(1)))
     };
     let mut counts: Vec<_> = lac.0.range(episode.bins.clone()).filter_map(others).collect();
     counts.sort_unstable();
@@ -143,19 +136,14 @@ mod tests {
     /// Returns a series of 100 bins, in which those in the range `bad` have the value `bad_bin`.
     fn line(bad: std::ops::Range<u64>, bad_bin: MeasurementBin) -> TimeSeries {
         TimeSeries(
-            (0..100)
-                .map(|at| (at * 100, if bad.contains(&at) { bad_bin } else { bin(0, 10) }))
-                .collect(),
+            (0..100).map(|at| (at * 100, if bad.contains(&at) { bad_bin } else { bin(0, 10) })).collect(),
         )
     }
 
     /// Returns the series of a LAC with 300 lines, of which `same` behave like `line`.
     fn lac(line: &TimeSeries, same: usize) -> TimeSeries {
-        let counted = |bin: MeasurementBin| MeasurementBin {
-            lines: 1,
-            lossy_lines: bin.is_lossy().into(),
-            ..bin
-        };
+        let counted =
+            |bin: MeasurementBin| MeasurementBin { lines: 1, lossy_lines: bin.is_lossy().into(), ..bin };
         let all = |own: MeasurementBin| {
             (0..300)
                 .map(|at| counted(if at < same { own } else { bin(0, 10) }))
@@ -168,14 +156,8 @@ mod tests {
     fn loss_episode_has_a_time_range_and_is_compared_with_other_lines() {
         let line = line(60..100, bin(4, 10));
         let shared = loss(&line, &lac(&line, 213), NOW).unwrap();
-        assert_eq!(
-            (shared.bins, shared.is_current, shared.sum.loss()),
-            (6_000..=9_900, true, Some(0.04))
-        );
-        assert_eq!(
-            (shared.other_lossy_lines, shared.other_lines, shared.is_shared),
-            (212, 299, true)
-        );
+        assert_eq!((shared.bins, shared.is_current, shared.sum.loss()), (6_000..=9_900, true, Some(0.04)));
+        assert_eq!((shared.other_lossy_lines, shared.other_lines, shared.is_shared), (212, 299, true));
         let line_only = loss(&line, &lac(&line, 3), NOW).unwrap();
         assert_eq!((line_only.other_lossy_lines, line_only.is_shared), (2, false));
     }
@@ -186,29 +168,16 @@ mod tests {
         line.0.insert(9_900, bin(1, 10));
         let found = loss(&line, &TimeSeries::default(), NOW).unwrap();
         assert_eq!((found.bins, found.is_current), (1_000..=1_100, false));
-        assert_eq!(
-            loss(&self::line(99..100, bin(2, 10)), &TimeSeries::default(), NOW),
-            None
-        );
+        assert_eq!(loss(&self::line(99..100, bin(2, 10)), &TimeSeries::default(), NOW), None);
     }
 
     #[test]
     fn high_latency_is_detected_relative_to_the_baseline_latency() {
         let slow = line(30..100, bin(0, 80));
         let (shared, usual) = delay(&slow, &lac(&slow, 250), NOW).unwrap();
-        assert_eq!(
-            (shared.bins, shared.is_shared, usual),
-            (3_000..=9_900, true, 10_000)
-        );
+        assert_eq!((shared.bins, shared.is_shared, usual), (3_000..=9_900, true, 10_000));
         assert!(!delay(&slow, &lac(&slow, 1), NOW).unwrap().0.is_shared);
-        assert_eq!(
-            delay(&line(30..100, bin(0, 25)), &TimeSeries::default(), NOW),
-            None
-        );
-        assert_eq!(
-            delay(&line(0..100, bin(0, 600)), &TimeSeries::default(), NOW),
-            None,
-            "a satellite link"
-        );
+        assert_eq!(delay(&line(30..100, bin(0, 25)), &TimeSeries::default(), NOW), None);
+        assert_eq!(delay(&line(0..100, bin(0, 600)), &TimeSeries::default(), NOW), None, "a satellite link");
     }
 }

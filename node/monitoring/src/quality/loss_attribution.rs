@@ -50,14 +50,9 @@ impl ProbeLossClassifier {
     /// Updates the state with the members that now receive the tunnel's packets. Returns whether unanswered
     /// probes are counted as loss.
     pub fn update(&mut self, now: Duration, view: &ClusterFaults, receivers: BTreeSet<NodeId>) -> bool {
-        let is_any_unreliable = view
-            .faults
-            .values()
-            .any(|fault| *fault == MemberFault::Unreliable);
+        let is_any_unreliable = view.faults.values().any(|fault| *fault == MemberFault::Unreliable);
         let is_known = !self.receivers.is_empty();
-        let has_faulty_receiver = receivers
-            .union(&self.receivers)
-            .any(|node| view.faults.contains_key(node));
+        let has_faulty_receiver = receivers.union(&self.receivers).any(|node| view.faults.contains_key(node));
         let is_path_unsure = if receivers.is_empty() {
             view.has_send_errors || is_any_unreliable || (!is_known && !view.faults.is_empty())
         } else {
@@ -86,18 +81,9 @@ mod tests {
         let mut trust = ProbeLossClassifier::default();
         let verdict = |(second, receiver): (u64, char)| {
             let mut view = ClusterFaults::default();
-            view.faults
-                .extend(fault.filter(|_| second >= 2).map(|fault| (NodeId::new(3), fault)));
-            let receivers = receiver
-                .to_digit(10)
-                .map(|node| NodeId::new(node.into()))
-                .into_iter()
-                .collect();
-            if trust.update(Duration::from_secs(second), &view, receivers) {
-                'L'
-            } else {
-                '?'
-            }
+            view.faults.extend(fault.filter(|_| second >= 2).map(|fault| (NodeId::new(3), fault)));
+            let receivers = receiver.to_digit(10).map(|node| NodeId::new(node.into())).into_iter().collect();
+            if trust.update(Duration::from_secs(second), &view, receivers) { 'L' } else { '?' }
         };
         (0..).zip(receivers.chars()).map(verdict).collect()
     }
@@ -106,10 +92,7 @@ mod tests {
     fn outage_counts_as_packet_loss_unless_a_member_is_unreliable() {
         assert_eq!(loss_timeline(None, "111---111"), "LLLLLLLLL");
         assert_eq!(loss_timeline(Some(MemberFault::Down), "111---111"), "LLLLLLLLL");
-        assert_eq!(
-            loss_timeline(Some(MemberFault::Unreliable), "111---111"),
-            "LLL????LL"
-        );
+        assert_eq!(loss_timeline(Some(MemberFault::Unreliable), "111---111"), "LLL????LL");
     }
 
     #[test]
@@ -136,11 +119,7 @@ mod tests {
     fn route_change_or_local_fault_suspends_loss_counting() {
         assert_eq!(loss_timeline(None, "112222"), "LL??LL");
         for (is_unsettled, has_send_errors) in [(true, false), (false, true)] {
-            let view = ClusterFaults {
-                is_unsettled,
-                has_send_errors,
-                ..ClusterFaults::default()
-            };
+            let view = ClusterFaults { is_unsettled, has_send_errors, ..ClusterFaults::default() };
             assert!(!ProbeLossClassifier::default().update(Duration::ZERO, &view, BTreeSet::new()));
         }
     }

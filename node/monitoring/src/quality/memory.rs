@@ -62,15 +62,8 @@ impl BinBuffer {
     /// Finishes the open block and starts a new one. Returns the number of bins dropped because the queue was
     /// full.
     pub fn rotate(&mut self, start: u64) -> usize {
-        let finished = std::mem::replace(
-            &mut self.open,
-            BinsOfPeriod {
-                start,
-                ..BinsOfPeriod::default()
-            },
-        );
-        self.unwritten
-            .extend((!finished.bins.is_empty()).then(|| Arc::new(finished)));
+        let finished = std::mem::replace(&mut self.open, BinsOfPeriod { start, ..BinsOfPeriod::default() });
+        self.unwritten.extend((!finished.bins.is_empty()).then(|| Arc::new(finished)));
         let dropped = (self.unwritten.len() > UNWRITTEN_MAX).then(|| self.unwritten.pop_front());
         dropped.flatten().map_or(0, |block| block.bins.len())
     }
@@ -89,20 +82,14 @@ impl BinBuffer {
 
     /// Called when the recorder has read all sessions once.
     pub fn end_pass(&mut self) {
-        self.erased
-            .retain_mut(|(_, passes)| std::mem::replace(passes, *passes - 1) > 1);
+        self.erased.retain_mut(|(_, passes)| std::mem::replace(passes, *passes - 1) > 1);
     }
 
     /// Erases these series, and discards their results in the current and the next pass. Otherwise a session
     /// that has just ended would recreate its series.
     pub fn erase(&mut self, keys: &RangeInclusive<SeriesKey>) {
         self.erased.push((keys.clone(), 2));
-        for block in self
-            .unwritten
-            .iter_mut()
-            .map(Arc::make_mut)
-            .chain([&mut self.open])
-        {
+        for block in self.unwritten.iter_mut().map(Arc::make_mut).chain([&mut self.open]) {
             block.bins.extract_if(keys.clone(), |_, _| true).for_each(drop);
         }
     }

@@ -36,9 +36,7 @@ impl PackedBin {
         ];
         let mut bytes = [0; FIELDS * VARINT_BYTES_MAX];
         let mut unused = &mut bytes[..];
-        fields
-            .into_iter()
-            .for_each(|field| encode_varint(field, &mut unused));
+        fields.into_iter().for_each(|field| encode_varint(field, &mut unused));
         let length = FIELDS * VARINT_BYTES_MAX - unused.len();
         Self(SmallVec::from_slice(&bytes[..length]))
     }
@@ -66,11 +64,7 @@ impl PackedBin {
             limits_echoes: false,
         };
         let echoes = next();
-        MeasurementBin {
-            ignores_echoes: echoes & 1 != 0,
-            limits_echoes: echoes & 2 != 0,
-            ..bin
-        }
+        MeasurementBin { ignores_echoes: echoes & 1 != 0, limits_echoes: echoes & 2 != 0, ..bin }
     }
 }
 

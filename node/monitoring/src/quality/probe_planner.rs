@@ -86,8 +86,7 @@ impl ProbePlanner {
         *lock(&quality.status) = status;
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
-        self.monitor
-            .update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
+        self.monitor.update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
         let is_isolated = members.is_some_and(Members::is_lonely);
         let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
         let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
@@ -99,22 +98,12 @@ impl ProbePlanner {
                 .as_ref()
                 .is_none_or(|all| prober_election::prober(all, *id, owner) == Some(published.me()));
             let profile = (facts.initiator == Initiator::Peer).then_some(&*facts.profile);
-            let interval = *intervals
-                .entry(profile)
-                .or_insert_with(|| config.probe_interval(profile));
+            let interval = *intervals.entry(profile).or_insert_with(|| config.probe_interval(profile));
             let is_searching = is_isolated && !claims[id].hears && !interval.is_zero();
-            let interval = if is_searching {
-                interval.max(SEARCH_INTERVAL)
-            } else {
-                interval
-            };
+            let interval = if is_searching { interval.max(SEARCH_INTERVAL) } else { interval };
             facts.shared.set_plan(ProbeSettings {
                 node: published.me().get() as u32,
-                interval_s: if may_probe {
-                    interval.as_secs() as u16 * status.slowdown
-                } else {
-                    0
-                },
+                interval_s: if may_probe { interval.as_secs() as u16 * status.slowdown } else { 0 },
                 is_prober,
                 keepalive_s: if published.owns(*id) { 0 } else { keepalive_s },
             });
@@ -126,19 +115,11 @@ impl ProbePlanner {
 
     /// The shortest time between two reads of all sessions, in seconds. It is longer during a mass redial.
     pub fn sample_period_min_s(&self, now: Duration) -> u64 {
-        if now < self.redial_until {
-            REDIAL_PAUSE.as_secs()
-        } else {
-            1
-        }
+        if now < self.redial_until { REDIAL_PAUSE.as_secs() } else { 1 }
     }
 
     fn is_mass_redial(&mut self, now: Duration, sessions: usize) -> bool {
-        if self
-            .sessions
-            .replace(sessions)
-            .is_some_and(|before| sessions >= before + REDIAL_SESSIONS)
-        {
+        if self.sessions.replace(sessions).is_some_and(|before| sessions >= before + REDIAL_SESSIONS) {
             self.redial_until = now + REDIAL_PAUSE;
         }
         now < self.redial_until
@@ -150,16 +131,10 @@ impl ProbePlanner {
         tunnels: &BTreeMap<TunnelId, TunnelIndexEntry>,
     ) -> BTreeMap<TunnelId, ProberClaim> {
         let claim = |id, facts: &TunnelIndexEntry| ProberClaim {
-            hears: facts
-                .shared
-                .last_received()
-                .is_some_and(|at| now < at + RECEIVING_WINDOW),
+            hears: facts.shared.last_received().is_some_and(|at| now < at + RECEIVING_WINDOW),
             probes: self.probed.contains(id),
         };
-        tunnels
-            .iter()
-            .map(|(id, facts)| (*id, claim(id, facts)))
-            .collect()
+        tunnels.iter().map(|(id, facts)| (*id, claim(id, facts))).collect()
     }
 
     fn slowdown(&mut self, quality: &LineQualityHandle, now: Duration) -> u16 {
@@ -167,10 +142,7 @@ impl ProbePlanner {
         let used: Duration = common.dataplane.totals().iter().map(|shard| shard.probing).sum();
         let (then, before) = self.measured.replace((now, used)).unwrap_or((now, used));
         if let Some(members) = &common.members
-            && members
-                .alive()
-                .iter()
-                .any(|node| members.health(*node) != Health::Well)
+            && members.alive().iter().any(|node| members.health(*node) != Health::Well)
         {
             let (config, directory) = (common.config.load(), &common.directory);
             let lacs = config.lacs.iter();
@@ -182,9 +154,7 @@ impl ProbePlanner {
         let slowdown = self.budget.update(used - before, now - then, percent);
         common.metrics.set_limit(Limit::ProbeCpu, percent.into());
         common.metrics.set_current(Limit::ProbeCpu, self.budget.percent());
-        common
-            .metrics
-            .set_limit(Limit::ProbeRateAfterStall, PROBE_RATE_AFTER_STALL);
+        common.metrics.set_limit(Limit::ProbeRateAfterStall, PROBE_RATE_AFTER_STALL);
         if slowdown > quality.slowdown() {
             common.metrics.hit(match self.budget.is_backing_off() {
                 true => Limit::ProbeRateAfterStall,
@@ -203,17 +173,10 @@ impl ProbePlanner {
         let published = quality.common.table.published();
         let mut silent = members.alive();
         silent.remove(&published.me());
-        lock(&quality.claims)
-            .senders(now)
-            .for_each(|node| _ = silent.remove(&node));
-        self.silent = silent
-            .into_iter()
-            .map(|node| (node, self.silent.get(&node).copied().unwrap_or(now)))
-            .collect();
-        let older = self
-            .silent
-            .iter()
-            .find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
+        lock(&quality.claims).senders(now).for_each(|node| _ = silent.remove(&node));
+        self.silent =
+            silent.into_iter().map(|node| (node, self.silent.get(&node).copied().unwrap_or(now))).collect();
+        let older = self.silent.iter().find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
         self.has_started |= self.silent.is_empty() && published.version() >= PASSED_DATAGRAMS_FROM;
         match older {
             Some((node, _)) => Some(ProbingPauseReason::OlderMember(*node)),
@@ -236,11 +199,7 @@ fn candidates(
         has_route: !members.ways(node).lacs.is_absent(),
         claims: if node == me { own.clone() } else { claims.of(node) },
     };
-    others
-        .chain([me])
-        .filter(|node| !members.is_witness(*node))
-        .map(candidate)
-        .collect()
+    others.chain([me]).filter(|node| !members.is_witness(*node)).map(candidate).collect()
 }
 
 #[cfg(test)]

@@ -52,21 +52,14 @@ pub fn prober(candidates: &[ProberCandidate], tunnel: TunnelId, owner: NodeId) -
         let claim = peer.claims.get(&tunnel).copied().unwrap_or_default();
         (claim, peer.node == owner, Reverse(peer.node))
     };
-    candidates
-        .iter()
-        .filter(|peer| peer.has_route)
-        .max_by_key(rank)
-        .map(|peer| peer.node)
+    candidates.iter().filter(|peer| peer.has_route).max_by_key(rank).map(|peer| peer.node)
 }
 
 /// Encodes claims as one varint per tunnel, with the difference from the previous tunnel ID and two flags.
 /// The result is at most 65,535 bytes.
 pub fn encode(claims: &BTreeMap<TunnelId, ProberClaim>) -> Vec<u8> {
     let (mut bytes, mut last) = (Vec::new(), 0);
-    for (tunnel, claim) in claims
-        .iter()
-        .filter(|(_, claim)| **claim != ProberClaim::default())
-    {
+    for (tunnel, claim) in claims.iter().filter(|(_, claim)| **claim != ProberClaim::default()) {
         let distance = tunnel.get() - std::mem::replace(&mut last, tunnel.get());
         encode_varint(
             u64::from(distance) << 2 | u64::from(claim.hears) << 1 | u64::from(claim.probes),
@@ -94,10 +87,7 @@ impl ReceivedProberClaims {
 
     /// The members whose claims are current.
     pub fn senders(&self, now: Duration) -> impl Iterator<Item = NodeId> {
-        self.last
-            .iter()
-            .filter(move |(_, (at, _))| now < *at + CLAIMS_MAX_AGE)
-            .map(|(node, _)| *node)
+        self.last.iter().filter(move |(_, (at, _))| now < *at + CLAIMS_MAX_AGE).map(|(node, _)| *node)
     }
 
     pub fn of(&self, node: NodeId) -> BTreeMap<TunnelId, ProberClaim> {
@@ -106,13 +96,7 @@ impl ReceivedProberClaims {
             let word = decode_varint(&mut bytes).ok()?;
             last = last.checked_add((word >> 2).try_into().ok()?)?;
             let (receives, probes) = (word & 2 != 0, word & 1 != 0);
-            Some((
-                TunnelId::new(last)?,
-                ProberClaim {
-                    hears: receives,
-                    probes,
-                },
-            ))
+            Some((TunnelId::new(last)?, ProberClaim { hears: receives, probes }))
         };
         std::iter::from_fn(next).collect()
     }
@@ -132,22 +116,12 @@ mod tests {
             let candidate = |at: usize| ProberCandidate {
                 node: NodeId::new(at as u64 + 1),
                 has_route: has_route[at],
-                claims: [(
-                    TUNNEL,
-                    ProberClaim {
-                        hears: receives[at],
-                        probes: probes[at],
-                    },
-                )]
-                .into(),
+                claims: [(TUNNEL, ProberClaim { hears: receives[at], probes: probes[at] })].into(),
             };
             let chosen = prober(&[0, 1, 2].map(candidate), TUNNEL, NodeId::new(2));
             *probes = [1, 2, 3].map(|node| chosen == Some(NodeId::new(node)));
         }
-        (1..)
-            .zip(*probes)
-            .filter_map(|(node, probes)| probes.then_some(node))
-            .collect()
+        (1..).zip(*probes).filter_map(|(node, probes)| probes.then_some(node)).collect()
     }
 
     #[test]
@@ -157,35 +131,19 @@ mod tests {
         assert_eq!(settle(&mut probes, [false, false, true], all), [3]);
         assert_eq!(settle(&mut probes, all, all), [3], "packets arrive everywhere");
         assert_eq!(settle(&mut probes, none, all), [3], "the LAC is unreachable");
-        assert_eq!(
-            settle(&mut probes, none, [true, true, false]),
-            [2],
-            "the prober has lost its route"
-        );
+        assert_eq!(settle(&mut probes, none, [true, true, false]), [2], "the prober has lost its route");
         assert_eq!(settle(&mut probes, none, none), [0; 0]);
     }
 
     #[test]
     fn prober_claims_for_all_tunnels_fit_in_one_frame_and_expire() {
-        let claim = ProberClaim {
-            hears: true,
-            probes: false,
-        };
-        let all: BTreeMap<_, _> = (1..=u16::MAX)
-            .filter_map(TunnelId::new)
-            .map(|id| (id, claim))
-            .collect();
+        let claim = ProberClaim { hears: true, probes: false };
+        let all: BTreeMap<_, _> = (1..=u16::MAX).filter_map(TunnelId::new).map(|id| (id, claim)).collect();
         let (mut claims, node) = (ReceivedProberClaims::default(), NodeId::new(1));
         assert_eq!(encode(&all).len(), 65_535);
         claims.receive(Duration::ZERO, node, encode(&all));
         assert_eq!(claims.of(node), all);
-        assert_eq!(
-            (
-                claims.senders(Duration::ZERO).count(),
-                claims.senders(CLAIMS_MAX_AGE).count()
-            ),
-            (1, 0)
-        );
+        assert_eq!((claims.senders(Duration::ZERO).count(), claims.senders(CLAIMS_MAX_AGE).count()), (1, 0));
     }
 
     #[test]

@@ -34,10 +34,7 @@ pub struct SeriesKeyRange {
 
 impl SeriesKeyRange {
     pub fn one(key: SeriesKey) -> Self {
-        Self {
-            keys: key..=key,
-            most: 1,
-        }
+        Self { keys: key..=key, most: 1 }
     }
 }
 
@@ -85,10 +82,7 @@ impl PendingQueries {
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
     /// ignored and returns `true`.
     pub fn deliver_reply(&self, from: NodeId, answer: SeriesReply) -> bool {
-        let waiting = lock(&self.open)
-            .get(&answer.number)
-            .filter(|it| !it.is_closed())
-            .cloned();
+        let waiting = lock(&self.open).get(&answer.number).filter(|it| !it.is_closed()).cloned();
         waiting.is_none_or(|waiting| waiting.try_send((from, answer)).is_ok())
     }
 
@@ -151,18 +145,14 @@ impl LineQualityHandle {
     async fn ask_all(self: &Arc<Self>, question: SeriesQuery, width: BinWidth) -> QueryResult {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let mut pieces = self.exchange.expect(question.number);
-        let mut requests: BTreeMap<NodeId, Vec<u8>> = lock(&self.claims)
-            .senders(clock::since_boot())
-            .map(|node| (node, Vec::new()))
-            .collect();
+        let mut requests: BTreeMap<NodeId, Vec<u8>> =
+            lock(&self.claims).senders(clock::since_boot()).map(|node| (node, Vec::new())).collect();
         requests.retain(|node, _| self.send(*node, &Message::Question(question.clone())));
         let mut stored = vec![self.read(&question).await];
         while !requests.is_empty()
             && let Ok(Some((from, piece))) = timeout_at(deadline, pieces.recv()).await
         {
-            let Some(bytes) = requests
-                .get_mut(&from)
-                .filter(|bytes| bytes.len() as u64 == piece.offset)
+            let Some(bytes) = requests.get_mut(&from).filter(|bytes| bytes.len() as u64 == piece.offset)
             else {
                 continue;
             };
@@ -179,24 +169,12 @@ impl LineQualityHandle {
 
     async fn read(self: &Arc<Self>, question: &SeriesQuery) -> StoredSeries {
         let key = |bytes: &[u8]| Some(SeriesKey(u128::from_le_bytes(bytes.try_into().ok()?)));
-        let range = key(&question.first)
-            .zip(key(&question.last))
-            .filter(|(first, last)| first <= last);
-        let range = range.map(|(first, last)| SeriesKeyRange {
-            keys: first..=last,
-            most: question.most as usize,
-        });
-        let keys = question
-            .keys
-            .chunks(size_of::<SeriesKey>())
-            .filter_map(key)
-            .collect();
+        let range = key(&question.first).zip(key(&question.last)).filter(|(first, last)| first <= last);
+        let range =
+            range.map(|(first, last)| SeriesKeyRange { keys: first..=last, most: question.most as usize });
+        let keys = question.keys.chunks(size_of::<SeriesKey>()).filter_map(key).collect();
         let (quality, starts) = (self.clone(), question.since_unix_s..=question.until_unix_s);
-        let width = if question.is_hourly {
-            BinWidth::Hour
-        } else {
-            BinWidth::Fine
-        };
+        let width = if question.is_hourly { BinWidth::Hour } else { BinWidth::Fine };
         let read = move || match range {
             Some(range) => quality.store.read(&range, width, *starts.start()),
             None => quality.store.read_keys(&keys, &BinWindow { width, starts }),
@@ -243,11 +221,7 @@ fn decode(bytes: &[u8], width: BinWidth) -> StoredSeries {
     let mut held = StoredSeries::new();
     for (key, mut bytes) in file::records(bytes) {
         if let Ok(origin) = decode_varint(&mut bytes) {
-            held.entry(key)
-                .or_default()
-                .entry(NodeId::new(origin))
-                .or_default()
-                .read(0, bytes, width);
+            held.entry(key).or_default().entry(NodeId::new(origin)).or_default().read(0, bytes, width);
         }
     }
     held
@@ -261,19 +235,15 @@ fn add_up(stored: Vec<StoredSeries>) -> BTreeMap<SeriesKey, TimeSeries> {
     for (key, origins) in stored.into_iter().flatten() {
         for (origin, series) in origins {
             let best = measured.entry((key, origin)).or_default();
-            series
-                .0
-                .into_iter()
-                .for_each(|(start, bin)| best.add(start, bin, fuller));
+            series.0.into_iter().for_each(|(start, bin)| best.add(start, bin, fuller));
         }
     }
     let mut all = BTreeMap::<SeriesKey, TimeSeries>::new();
     for ((key, _), series) in measured {
-        series.0.into_iter().for_each(|(start, bin)| {
-            all.entry(key)
-                .or_default()
-                .add(start, bin, MeasurementBin::beside)
-        });
+        series
+            .0
+            .into_iter()
+            .for_each(|(start, bin)| all.entry(key).or_default().add(start, bin, MeasurementBin::beside));
     }
     all
 }
@@ -288,27 +258,17 @@ mod tests {
     #[test]
     fn bins_are_summed_over_nodes_without_counting_replicas_twice() {
         let held = |parts: &[(u64, MeasurementBin)]| {
-            let origins = parts
-                .iter()
-                .map(|(node, bin)| (NodeId::new(*node), TimeSeries([(100, *bin)].into())));
-            decode(
-                &encode(&[(SeriesKey(5), origins.collect())].into()),
-                BinWidth::Fine,
-            )
+            let origins =
+                parts.iter().map(|(node, bin)| (NodeId::new(*node), TimeSeries([(100, *bin)].into())));
+            decode(&encode(&[(SeriesKey(5), origins.collect())].into()), BinWidth::Fine)
         };
-        let partial = MeasurementBin {
-            seconds: 40,
-            ..bin(1, 10)
-        };
+        let partial = MeasurementBin { seconds: 40, ..bin(1, 10) };
         let all = add_up(vec![
             held(&[(1, partial), (2, bin(0, 30))]),
             held(&[(1, bin(4, 10))]),
             held(&[(2, bin(0, 30))]),
         ]);
-        assert_eq!(
-            all[&SeriesKey(5)],
-            TimeSeries([(100, bin(4, 10).beside(bin(0, 30)))].into())
-        );
+        assert_eq!(all[&SeriesKey(5)], TimeSeries([(100, bin(4, 10).beside(bin(0, 30)))].into()));
     }
 
     proptest! {

@@ -62,9 +62,7 @@ pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
     loop {
         let tunnels = established(directory);
         match is_last {
-            true => tunnels
-                .values()
-                .for_each(|facts| facts.shared.set_plan(Default::default())),
+            true => tunnels.values().for_each(|facts| facts.shared.set_plan(Default::default())),
             false => planner.plan(quality, clock::since_boot(), &tunnels),
         }
         let now_s = clock::unix().as_secs();
@@ -78,10 +76,7 @@ pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
         }
         if ends_bin {
             let dropped = quality.store.memory().rotate(BinWidth::Fine.start(now_s));
-            quality
-                .common
-                .metrics
-                .add(Counter::QualityDropped, dropped as u64);
+            quality.common.metrics.add(Counter::QualityDropped, dropped as u64);
             // If the queue is full, the writer is busy and finds the block without this event.
             let _ = quality.events.try_send(Event::Block);
         }
@@ -96,9 +91,7 @@ pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
 /// The tunnels that can have sessions.
 fn established(directory: &TunnelSessionIndex) -> BTreeMap<TunnelId, TunnelIndexEntry> {
     let ids = directory.tunnels_where(|facts| facts.state == TunnelState::Established);
-    ids.into_iter()
-        .filter_map(|id| Some((id, directory.tunnel(id)?)))
-        .collect()
+    ids.into_iter().filter_map(|id| Some((id, directory.tunnel(id)?))).collect()
 }
 
 /// Reads the measurements of all sessions. `seconds` is the time since the last pass.
@@ -114,12 +107,7 @@ fn sample(quality: &LineQualityHandle, tunnels: BTreeMap<TunnelId, TunnelIndexEn
         rows::prefetch(batch.iter().map(|session| &session.row));
         batch.iter().for_each(|session| session.shared.fetch_for_probe());
         let mut memory = quality.store.memory();
-        for PrefetchedSession {
-            ids: (tunnel, _),
-            row,
-            shared,
-        } in batch
-        {
+        for PrefetchedSession { ids: (tunnel, _), row, shared } in batch {
             if let Ok(at) = ids.binary_search(tunnel) {
                 by_tunnel[at].add(&read(row, shared, published.owns(*tunnel), seconds, &mut memory));
             }
@@ -128,13 +116,7 @@ fn sample(quality: &LineQualityHandle, tunnels: BTreeMap<TunnelId, TunnelIndexEn
     let ended = directory.ended().take();
     quality.common.metrics.add(Counter::QualityDropped, ended.dropped);
     for (tunnel, facts) in ended.sessions {
-        by_tunnel.push(read(
-            &facts.row,
-            &facts.shared,
-            false,
-            seconds,
-            &mut quality.store.memory(),
-        ));
+        by_tunnel.push(read(&facts.row, &facts.shared, false, seconds, &mut quality.store.memory()));
         tunnels.push(tunnel);
     }
     add_groups(quality, &tunnels, &by_tunnel, seconds);
@@ -148,40 +130,25 @@ fn add_groups(
     seconds: Option<u64>,
 ) {
     let (mut lacs, mut profiles) = (BTreeMap::<_, LineQualityTotals>::new(), TotalsByLac::new());
-    for (facts, totals) in tunnels
-        .iter()
-        .zip(by_tunnel)
-        .filter(|(facts, _)| facts.initiator == Initiator::Peer)
+    for (facts, totals) in
+        tunnels.iter().zip(by_tunnel).filter(|(facts, _)| facts.initiator == Initiator::Peer)
     {
-        lacs.entry((facts.peer.ip().to_canonical(), &*facts.host_name))
-            .or_default()
-            .add(totals);
+        lacs.entry((facts.peer.ip().to_canonical(), &*facts.host_name)).or_default().add(totals);
         profiles.entry(facts.profile.clone()).or_default().add(totals);
     }
     let mut all = lock(&quality.totals);
-    profiles
-        .iter()
-        .for_each(|(name, totals)| all.entry(name.clone()).or_default().add(totals));
+    profiles.iter().for_each(|(name, totals)| all.entry(name.clone()).or_default().add(totals));
     drop(all);
     let lacs = lacs
         .into_iter()
         .map(|((address, host_name), totals)| (SeriesKey::of_lac(address, host_name), totals));
-    let profiles = profiles
-        .into_iter()
-        .map(|(name, totals)| (SeriesKey::of_profile(&name), totals));
+    let profiles = profiles.into_iter().map(|(name, totals)| (SeriesKey::of_profile(&name), totals));
     let mut memory = quality.store.memory();
     memory.end_pass();
     let Some(seconds) = seconds else { return };
-    for (key, totals) in lacs
-        .chain(profiles)
-        .filter(|(_, totals)| totals.sessions >= LAC_SESSIONS_MIN)
-    {
+    for (key, totals) in lacs.chain(profiles).filter(|(_, totals)| totals.sessions >= LAC_SESSIONS_MIN) {
         // Every node observes a LAC, and none owns it.
-        let bin = MeasurementBin {
-            seconds,
-            foreign_seconds: seconds,
-            ..totals.bin
-        };
+        let bin = MeasurementBin { seconds, foreign_seconds: seconds, ..totals.bin };
         memory.open.add_group(key, bin, totals.lines);
     }
 }
@@ -205,9 +172,7 @@ fn read(
     let seconds = seconds.filter(|_| reading != Default::default() || (is_online && is_own));
     let bin = MeasurementBin::from_reading(&reading, seconds.unwrap_or(0), is_own);
     LineQualityTotals {
-        lines: seconds
-            .map(|_| memory.add_line(SeriesKey::of_session(row), bin))
-            .unwrap_or_default(),
+        lines: seconds.map(|_| memory.add_line(SeriesKey::of_session(row), bin)).unwrap_or_default(),
         bin: MeasurementBin {
             seconds: 0,
             foreign_seconds: 0,

@@ -69,11 +69,7 @@ impl FileSender {
         if self.transfer.is_none() {
             self.transfer = self.begin(store, members, now)?;
         }
-        let Some(transfer) = self
-            .transfer
-            .as_mut()
-            .filter(|transfer| transfer.deadline.is_none())
-        else {
+        let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.deadline.is_none()) else {
             return Ok(None);
         };
         transfer.deadline = Some(now + RECEIPT_TIMEOUT);
@@ -108,8 +104,7 @@ impl FileSender {
             Some(_) => {
                 let name = transfer.name;
                 self.transfer = None;
-                self.holders
-                    .extend(name.merged.is_none().then_some((name.slice.hour, from)));
+                self.holders.extend(name.merged.is_none().then_some((name.slice.hour, from)));
                 store.note_copied(name)?;
             }
         }
@@ -146,9 +141,8 @@ impl FileSender {
         members: &[NodeId],
         now: Duration,
     ) -> io::Result<Option<OutgoingFile>> {
-        let to = members
-            .iter()
-            .find(|member| self.skipped_until.get(member).is_none_or(|until| now >= *until));
+        let to =
+            members.iter().find(|member| self.skipped_until.get(member).is_none_or(|until| now >= *until));
         let catalog = store.catalog();
         let Some((to, (name, entry))) =
             to.and_then(|to| Some((to, catalog.0.iter().rfind(|(_, entry)| entry.is_local)?)))
@@ -166,11 +160,7 @@ impl FileSender {
     }
 
     fn fail(&mut self, now: Duration) {
-        self.skipped_until.extend(
-            self.transfer
-                .take()
-                .map(|transfer| (transfer.to, now + RETRY_AFTER)),
-        );
+        self.skipped_until.extend(self.transfer.take().map(|transfer| (transfer.to, now + RETRY_AFTER)));
         self.failures += 1;
     }
 }
@@ -206,17 +196,12 @@ impl FileReceiver {
         if written.is_none() {
             self.abandon(store, from);
         }
-        FileChunkAck {
-            name: chunk.name.clone(),
-            written,
-        }
+        FileChunkAck { name: chunk.name.clone(), written }
     }
 
     /// Aborts all incoming transfers, and erases these series from the files that arrive in the next minutes.
     pub fn forget(&mut self, store: &MeasurementStore, keys: RangeInclusive<SeriesKey>, now: Duration) {
-        Vec::from_iter(self.arriving.keys().copied())
-            .into_iter()
-            .for_each(|from| self.abandon(store, from));
+        Vec::from_iter(self.arriving.keys().copied()).into_iter().for_each(|from| self.abandon(store, from));
         self.forgotten.retain(|(_, until)| now < *until);
         self.forgotten.push((keys, now + ERASE_INCOMING_FOR));
     }
@@ -233,19 +218,10 @@ impl FileReceiver {
             .ok_or_else(file::damaged)?;
         if chunk.offset == 0 {
             let file = File::create(store.temporary_path(from))?;
-            self.arriving.insert(
-                from,
-                IncomingFile {
-                    name,
-                    file,
-                    written: 0,
-                },
-            );
+            self.arriving.insert(from, IncomingFile { name, file, written: 0 });
         }
-        let arriving = self
-            .arriving
-            .get_mut(&from)
-            .filter(|it| it.name == name && it.written == chunk.offset);
+        let arriving =
+            self.arriving.get_mut(&from).filter(|it| it.name == name && it.written == chunk.offset);
         let arriving = arriving.ok_or_else(file::damaged)?;
         arriving.file.write_all(&chunk.bytes)?;
         arriving.written += chunk.bytes.len() as u64;
@@ -254,9 +230,7 @@ impl FileReceiver {
             arriving.file.sync_data()?;
         }
         if bytes >= chunk.size {
-            self.forgotten
-                .iter()
-                .try_for_each(|(keys, _)| file::erase(&store.temporary_path(from), keys))?;
+            self.forgotten.iter().try_for_each(|(keys, _)| file::erase(&store.temporary_path(from), keys))?;
             self.arriving.remove(&from);
             store.adopt(from, name, CatalogEntry { bytes, is_local })?;
         }

@@ -15,10 +15,8 @@ pub fn recent(series: &TimeSeries, now_s: u64) -> Measurement {
 
 pub fn measurement(from_unix_s: u64, bin: &MeasurementBin) -> Measurement {
     let (is_timed, has_lines) = (bin.replies > 0, bin.lines > 0);
-    let quirks = [
-        (bin.limits_echoes, EchoQuirk::RateLimited),
-        (bin.ignores_echoes && !is_timed, EchoQuirk::Ignored),
-    ];
+    let quirks =
+        [(bin.limits_echoes, EchoQuirk::RateLimited), (bin.ignores_echoes && !is_timed, EchoQuirk::Ignored)];
     Measurement {
         from_unix_s,
         seconds: bin.seconds,
@@ -32,9 +30,7 @@ pub fn measurement(from_unix_s: u64, bin: &MeasurementBin) -> Measurement {
         up_bytes: bin.bytes[1],
         down_drops: bin.drops[0],
         up_drops: bin.drops[1],
-        echoes: quirks
-            .into_iter()
-            .find_map(|(applies, quirk)| applies.then_some(quirk)),
+        echoes: quirks.into_iter().find_map(|(applies, quirk)| applies.then_some(quirk)),
         lines: has_lines.then_some(bin.lines),
         lossy_lines: has_lines.then_some(bin.lossy_lines),
     }

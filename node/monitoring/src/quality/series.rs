@@ -22,18 +22,12 @@ impl TimeSeries {
         bin: MeasurementBin,
         join: fn(MeasurementBin, MeasurementBin) -> MeasurementBin,
     ) {
-        self.0
-            .entry(start)
-            .and_modify(|known| *known = join(*known, bin))
-            .or_insert(bin);
+        self.0.entry(start).and_modify(|known| *known = join(*known, bin)).or_insert(bin);
     }
 
     /// Returns the sum of the bins that start in this period.
     pub fn sum(&self, period: impl std::ops::RangeBounds<u64>) -> MeasurementBin {
-        self.0
-            .range(period)
-            .map(|(_, bin)| *bin)
-            .fold(MeasurementBin::default(), MeasurementBin::then)
+        self.0.range(period).map(|(_, bin)| *bin).fold(MeasurementBin::default(), MeasurementBin::then)
     }
 
     /// Appends each bin, preceded by its offset from the previous bin in units of 100 seconds. The first
@@ -49,16 +43,9 @@ impl TimeSeries {
     /// Adds what [`Self::encode`] has written, in bins of this width.
     pub(super) fn read(&mut self, mut start: u64, mut bytes: &[u8], width: BinWidth) -> Option<()> {
         while !bytes.is_empty() {
-            start = start.checked_add(
-                decode_varint(&mut bytes)
-                    .ok()?
-                    .checked_mul(BinWidth::Fine.seconds())?,
-            )?;
-            self.add(
-                width.start(start),
-                MeasurementBin::decode(&mut bytes)?,
-                MeasurementBin::then,
-            );
+            start =
+                start.checked_add(decode_varint(&mut bytes).ok()?.checked_mul(BinWidth::Fine.seconds())?)?;
+            self.add(width.start(start), MeasurementBin::decode(&mut bytes)?, MeasurementBin::then);
         }
         Some(())
     }
@@ -83,10 +70,7 @@ pub fn of_line(key: SeriesKey, of_user: &BTreeMap<SeriesKey, TimeSeries>, width:
         if series.overlaps(&line, width) || others[..at].iter().any(|other| other.overlaps(series, width)) {
             return of_user.get(&key).cloned().unwrap_or_default();
         }
-        series
-            .0
-            .iter()
-            .for_each(|(start, bin)| line.add(*start, *bin, MeasurementBin::then));
+        series.0.iter().for_each(|(start, bin)| line.add(*start, *bin, MeasurementBin::then));
     }
     line
 }
@@ -108,10 +92,7 @@ mod tests {
         same.read(3_600, &bytes, BinWidth::Fine).unwrap();
         hourly.read(3_600, &bytes, BinWidth::Hour).unwrap();
         assert_eq!(same, fine);
-        assert_eq!(
-            Vec::from_iter(hourly.0),
-            [(3_600, fine.sum(..7_200)), (7_200, fine.sum(7_200..))]
-        );
+        assert_eq!(Vec::from_iter(hourly.0), [(3_600, fine.sum(..7_200)), (7_200, fine.sum(7_200..))]);
     }
 
     #[test]

@@ -171,35 +171,16 @@ impl MeasurementStore {
     /// Writes the measurements of one 100-second period to a new file (a "part"). Its serial number is at
     /// least `now_ms`, so it exceeds those that this node used before losing a disk.
     pub fn write(&self, block: &Arc<BinsOfPeriod>, now_ms: u64) -> io::Result<()> {
-        let slice = NodeAndHour {
-            hour: BinWidth::Hour.start(block.start),
-            origin: self.me,
-        };
-        let own = self
-            .catalog()
-            .0
-            .keys()
-            .filter(|name| name.slice == slice)
-            .map(|name| name.serial)
-            .max();
-        let name = FileName {
-            slice,
-            serial: own.map_or(0, |serial| serial + 1).max(now_ms),
-            merged: None,
-        };
-        let (mut writer, mut bytes) = (
-            SeriesFileWriter::create(&self.temporary_path(self.me))?,
-            Vec::new(),
-        );
+        let slice = NodeAndHour { hour: BinWidth::Hour.start(block.start), origin: self.me };
+        let own = self.catalog().0.keys().filter(|name| name.slice == slice).map(|name| name.serial).max();
+        let name = FileName { slice, serial: own.map_or(0, |serial| serial + 1).max(now_ms), merged: None };
+        let (mut writer, mut bytes) = (SeriesFileWriter::create(&self.temporary_path(self.me))?, Vec::new());
         for (key, bin) in &block.bins {
             bytes.clear();
             TimeSeries([(block.start, bin.bin())].into()).encode(slice.hour, &mut bytes);
             writer.add(*key, &bytes)?;
         }
-        let entry = CatalogEntry {
-            bytes: writer.finish()?,
-            is_local: true,
-        };
+        let entry = CatalogEntry { bytes: writer.finish()?, is_local: true };
         let mut catalog = self.catalog_mut();
         fs::rename(self.temporary_path(self.me), self.path(name, entry))?;
         catalog.0.insert(name, entry);
@@ -216,11 +197,8 @@ impl MeasurementStore {
     /// With `wants_copy`, the new file is replicated even if its sources already were.
     pub fn merge(&self, slice: NodeAndHour, width: BinWidth, wants_copy: bool) -> io::Result<()> {
         let catalog = self.catalog();
-        let sources: Vec<_> = catalog
-            .sources(slice, width)
-            .into_iter()
-            .map(|name| (name, catalog.0[&name]))
-            .collect();
+        let sources: Vec<_> =
+            catalog.sources(slice, width).into_iter().map(|name| (name, catalog.0[&name])).collect();
         drop(catalog);
         let mut inputs = Vec::new();
         for (name, entry) in &sources {
@@ -232,19 +210,13 @@ impl MeasurementStore {
                 Err(error) => return Err(error),
             }
         }
-        let (mut writer, mut bytes) = (
-            SeriesFileWriter::create(&self.temporary_path(self.me))?,
-            Vec::new(),
-        );
+        let (mut writer, mut bytes) = (SeriesFileWriter::create(&self.temporary_path(self.me))?, Vec::new());
         while let Some(key) = inputs.iter_mut().filter_map(|input| Some(input.peek()?.0)).min() {
             if self.is_closing.load(Relaxed) {
                 return fs::remove_file(self.temporary_path(self.me));
             }
             let mut series = TimeSeries::default();
-            for (_, part) in inputs
-                .iter_mut()
-                .filter_map(|input| input.next_if(|record| record.0 == key))
-            {
+            for (_, part) in inputs.iter_mut().filter_map(|input| input.next_if(|record| record.0 == key)) {
                 series.read(slice.hour, &part, width);
             }
             bytes.clear();
@@ -267,11 +239,7 @@ impl MeasurementStore {
     /// larger one is kept.
     pub fn adopt(&self, writer: NodeId, name: FileName, entry: CatalogEntry) -> io::Result<()> {
         let mut catalog = self.catalog_mut();
-        if catalog
-            .0
-            .get(&name)
-            .is_some_and(|known| known.bytes > entry.bytes)
-        {
+        if catalog.0.get(&name).is_some_and(|known| known.bytes > entry.bytes) {
             return fs::remove_file(self.temporary_path(writer));
         }
         fs::rename(self.temporary_path(writer), self.path(name, entry))?;
@@ -287,10 +255,7 @@ impl MeasurementStore {
         let Some(entry) = catalog.0.get_mut(&name) else {
             return Ok(());
         };
-        let copied = CatalogEntry {
-            is_local: false,
-            ..*entry
-        };
+        let copied = CatalogEntry { is_local: false, ..*entry };
         fs::rename(self.path(name, *entry), self.path(name, copied))?;
         *entry = copied;
         Ok(())
@@ -335,10 +300,7 @@ impl MeasurementStore {
     }
 
     pub fn path(&self, name: FileName, entry: CatalogEntry) -> PathBuf {
-        self.dir.join(format!(
-            "{name}{}",
-            if entry.is_local { LOCAL_SUFFIX } else { "" }
-        ))
+        self.dir.join(format!("{name}{}", if entry.is_local { LOCAL_SUFFIX } else { "" }))
     }
 
     /// Returns the temporary path of a file that is being written. `writer` is this node, or the member that

@@ -108,11 +108,7 @@ pub fn verdict(evidence: &Evidence) -> LineQuality {
         },
         _ if !is_measured => LineVerdict::TooFewMeasurements,
         // A download that has ended was no fault.
-        _ if quality
-            .troubles()
-            .iter()
-            .all(|(_, it)| it.party() == FaultParty::Traffic) =>
-        {
+        _ if quality.troubles().iter().all(|(_, it)| it.party() == FaultParty::Traffic) => {
             LineVerdict::Healthy
         }
         _ => LineVerdict::Over,
@@ -124,17 +120,10 @@ impl Evidence {
     /// The bins of other lines that the verdict needs: at most three windows, and none if the line has no symptom.
     pub fn windows(&self) -> Vec<BinWindow> {
         let of_episode = |episode: Episode| {
-            let during = BinWindow {
-                width: BinWidth::Fine,
-                starts: episode.compared,
-            };
+            let during = BinWindow { width: BinWidth::Fine, starts: episode.compared };
             std::iter::once(during).chain(episode.reference)
         };
-        self.episodes(Baseline::of(&self.line))
-            .into_iter()
-            .flatten()
-            .flat_map(of_episode)
-            .collect()
+        self.episodes(Baseline::of(&self.line)).into_iter().flatten().flat_map(of_episode).collect()
     }
 
     /// The episode of silence or loss, and that of high latency or full load.
@@ -144,10 +133,7 @@ impl Evidence {
         }
         let slow = baseline.and_then(|baseline| latency::episode(&self.line, baseline, self.now_s));
         let delay = slow.into_iter().chain(load::episode(&self.line, self.now_s));
-        [
-            loss::episode(&self.line, self.now_s),
-            delay.min_by_key(|it| it.until_s.is_some()),
-        ]
+        [loss::episode(&self.line, self.now_s), delay.min_by_key(|it| it.until_s.is_some())]
     }
 }
 

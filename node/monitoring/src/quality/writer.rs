@@ -107,9 +107,7 @@ impl MeasurementWriter<'_> {
                 let reserve_space = |bytes| {
                     quality.retention().seconds(None) > 0 && free_space_for(quality, bytes).unwrap_or(false)
                 };
-                let receipt = self
-                    .receiver
-                    .store_chunk(&quality.store, from, &chunk, now, reserve_space);
+                let receipt = self.receiver.store_chunk(&quality.store, from, &chunk, now, reserve_space);
                 quality.send(from, &Message::Receipt(receipt));
             }
             Event::Receipt(from, receipt) => {
@@ -133,13 +131,12 @@ impl MeasurementWriter<'_> {
         while let Some(block) = oldest() {
             let bins = block.bins.len() as u64;
             let written =
-                self.load()
-                    .and_then(|()| match free_space_for(quality, bins * PART_BYTES_PER_LINE)? {
-                        true => store.write(&block, clock::unix().as_millis() as u64),
-                        false => Err(io::Error::other(
-                            "there is no room; free some space, or raise [quality] megabytes",
-                        )),
-                    });
+                self.load().and_then(|()| match free_space_for(quality, bins * PART_BYTES_PER_LINE)? {
+                    true => store.write(&block, clock::unix().as_millis() as u64),
+                    false => Err(io::Error::other(
+                        "there is no room; free some space, or raise [quality] megabytes",
+                    )),
+                });
             store.discard(&block);
             written.inspect_err(|_| quality.common.metrics.add(Counter::QualityDropped, bins))?;
             store.set_warning(None);
@@ -160,10 +157,7 @@ impl MeasurementWriter<'_> {
         if let Some((to, chunk)) = self.sender.poll(&quality.store, &others, now)? {
             quality.send(to, &Message::Chunk(chunk));
         }
-        quality
-            .common
-            .metrics
-            .add(Counter::QualityCopiesFailed, self.sender.take_failures());
+        quality.common.metrics.add(Counter::QualityCopiesFailed, self.sender.take_failures());
         Ok(())
     }
 
@@ -180,11 +174,7 @@ impl MeasurementWriter<'_> {
         else {
             return Ok(());
         };
-        let bytes = catalog
-            .sources(slice, width)
-            .iter()
-            .map(|name| catalog.0[name].bytes)
-            .sum();
+        let bytes = catalog.sources(slice, width).iter().map(|name| catalog.0[name].bytes).sum();
         drop(catalog);
         // Freeing space may delete the source files.
         if free_space_for(quality, bytes)? && !store.catalog().sources(slice, width).is_empty() {

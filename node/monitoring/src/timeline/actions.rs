@@ -27,8 +27,7 @@ struct Run {
 impl DisconnectRuns {
     /// Returns what to record for an action.
     pub fn fold(&mut self, id: EventId, event: TimelineEvent) -> (EventId, TimelineEvent) {
-        self.0
-            .retain(|_, run| id.at_ms.abs_diff(run.last_ms) <= PAUSE_MAX_MS);
+        self.0.retain(|_, run| id.at_ms.abs_diff(run.last_ms) <= PAUSE_MAX_MS);
         if event.code != OperatorAction::DISCONNECT_SESSION {
             return (id, event);
         }

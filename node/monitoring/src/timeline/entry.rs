@@ -72,13 +72,9 @@ impl EventId {
 impl Content {
     pub fn event(id: EventId, mut event: TimelineEvent) -> Self {
         event.at_unix_s = id.at_ms / 1_000;
-        for text in [
-            &mut event.text,
-            &mut event.subject,
-            &mut event.detail,
-            &mut event.operator,
-            &mut event.user,
-        ] {
+        for text in
+            [&mut event.text, &mut event.subject, &mut event.detail, &mut event.operator, &mut event.user]
+        {
             text.truncate(truncated(text).len());
         }
         Self::Event(event.into())
@@ -127,11 +123,7 @@ impl Entry {
 
     /// Leaves out the content, to which a later release may add fields.
     pub fn digest(&self) -> u32 {
-        let EventId {
-            at_ms,
-            recorder,
-            serial,
-        } = self.id;
+        let EventId { at_ms, recorder, serial } = self.id;
         let numbers = [at_ms, recorder, serial.into(), self.revision.into()];
         crc32c::crc32c(numbers.map(u64::to_le_bytes).as_flattened())
     }
@@ -155,9 +147,6 @@ impl Sample {
 
     /// Combines two nodes' samples of the same time.
     pub fn beside(self, other: Self) -> Self {
-        Self {
-            ms: self.ms.max(other.ms),
-            ..self.then(other)
-        }
+        Self { ms: self.ms.max(other.ms), ..self.then(other) }
     }
 }

@@ -89,18 +89,9 @@ impl Exchange {
             return None;
         }
         let (hour, digest) = std::iter::from_fn(|| self.wanted.pop_last()).find(|(hour, digest)| {
-            [store.digests(), &self.fetched]
-                .iter()
-                .all(|it| it.get(hour) != Some(digest))
+            [store.digests(), &self.fetched].iter().all(|it| it.get(hour) != Some(digest))
         })?;
-        Some(self.fetch(
-            now,
-            Cursor {
-                hour,
-                digest,
-                after: None,
-            },
-        ))
+        Some(self.fetch(now, Cursor { hour, digest, after: None }))
     }
 
     fn fetch(&mut self, now: Duration, cursor: Cursor) -> Message {
@@ -111,9 +102,7 @@ impl Exchange {
 
 fn digests(store: &Store) -> Vec<Message> {
     let all = Vec::from_iter(store.digests().iter().map(|(hour, digest)| (*hour, *digest)));
-    all.rchunks(DIGESTS_PER_MESSAGE)
-        .map(|part| Message::Digests(part.to_vec()))
-        .collect()
+    all.rchunks(DIGESTS_PER_MESSAGE).map(|part| Message::Digests(part.to_vec())).collect()
 }
 
 fn page(store: &Store, of: Cursor) -> Message {
@@ -124,9 +113,5 @@ fn page(store: &Store, of: Cursor) -> Message {
         entries.push(Entry::clone(entry));
         size += bytes;
     }
-    Message::Page {
-        of,
-        entries,
-        is_last: rest.next().is_none(),
-    }
+    Message::Page { of, entries, is_last: rest.next().is_none() }
 }

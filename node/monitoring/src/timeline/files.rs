@@ -27,9 +27,7 @@ pub struct Files {
 
 impl Files {
     pub fn in_data_dir(data_dir: &Path) -> Self {
-        Self {
-            dir: data_dir.join("timeline"),
-        }
+        Self { dir: data_dir.join("timeline") }
     }
 
     /// Lists the hours that have a file.
@@ -41,17 +39,11 @@ impl Files {
     pub fn read(&self, hour: Hour) -> io::Result<Loaded> {
         let path = self.dir.join(hour.0.to_string());
         let bytes = or_default(fs::read(&path)).map_err(|error| {
-            let text = format!(
-                "cannot read {}: {error}; repair or delete that file",
-                path.display()
-            );
+            let text = format!("cannot read {}: {error}; repair or delete that file", path.display());
             io::Error::new(error.kind(), text)
         })?;
         let Some(lines) = bytes.strip_prefix(HEADER.as_bytes()) else {
-            return Ok(Loaded {
-                damaged_lines: 1,
-                ..Loaded::default()
-            });
+            return Ok(Loaded { damaged_lines: 1, ..Loaded::default() });
         };
         let mut file = Loaded::default();
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
@@ -67,10 +59,7 @@ impl Files {
         let name = hour.0.to_string();
         match entries {
             [] => or_default(fs::remove_file(self.dir.join(name))),
-            _ => self.replace(
-                &name,
-                &String::from_iter(entries.iter().map(|entry| entry.line())),
-            ),
+            _ => self.replace(&name, &String::from_iter(entries.iter().map(|entry| entry.line()))),
         }
     }
 
@@ -87,10 +76,7 @@ impl Files {
     /// Removes the remains of writes that a crash has interrupted.
     pub fn remove_temp_files(&self) -> io::Result<()> {
         let is_temporary = |path: &PathBuf| path.extension().is_some_and(|it| it == TEMP_EXTENSION);
-        self.paths()?
-            .into_iter()
-            .filter(is_temporary)
-            .try_for_each(fs::remove_file)
+        self.paths()?.into_iter().filter(is_temporary).try_for_each(fs::remove_file)
     }
 
     pub fn remove_all(&self) -> io::Result<()> {

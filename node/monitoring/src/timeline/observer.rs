@@ -42,10 +42,7 @@ pub struct ProblemRecorder {
 
 impl ProblemRecorder {
     pub fn new(timeline: Arc<Timeline>) -> Self {
-        Self {
-            tracker: ProblemTracker::new(timeline.me()),
-            timeline,
-        }
+        Self { tracker: ProblemTracker::new(timeline.me()), timeline }
     }
 
     /// Takes all current problems.
@@ -63,9 +60,8 @@ impl ProblemRecorder {
                     .is_none_or(|it| !it.group().contains(node) || (is_of_cluster && !it.is_alive(node)))
         };
         let entries = timeline.store().events();
-        for (id, event) in self
-            .tracker
-            .update(now_ms(), problems, &entries, acts_for, |ms| timeline.id_at(ms))
+        for (id, event) in
+            self.tracker.update(now_ms(), problems, &entries, acts_for, |ms| timeline.id_at(ms))
         {
             timeline.record_as(id, event);
         }
@@ -107,11 +103,7 @@ impl Timeline {
             };
             (before, counted) = (now, bytes);
             let start_s = clock::unix().as_secs().saturating_sub(1) / SAMPLE_S * SAMPLE_S;
-            let id = EventId {
-                at_ms: start_s * 1_000,
-                recorder: self.me(),
-                serial: 0,
-            };
+            let id = EventId { at_ms: start_s * 1_000, recorder: self.me(), serial: 0 };
             let earlier = self.store().get(id).and_then(Entry::sample);
             self.publish(id, Content::Sample(earlier.map_or(sample, |it| it.then(sample))));
         }
@@ -119,10 +111,7 @@ impl Timeline {
 
     fn online_sessions(&self) -> u64 {
         let counts = self.common.directory.census().counts().into_iter();
-        counts
-            .filter(|((_, state), _)| matches!(*state, "open" | "forwarded"))
-            .map(|(_, count)| count)
-            .sum()
+        counts.filter(|((_, state), _)| matches!(*state, "open" | "forwarded")).map(|(_, count)| count).sum()
     }
 }
 
@@ -132,10 +121,7 @@ pub async fn follow_members(timeline: Arc<Timeline>) {
         return;
     };
     let (sender, mut inbox) = mpsc::channel(INBOX_MAX);
-    members.topics().listen(
-        Topic::Timeline,
-        Arc::new(Inbox(sender, timeline.common.metrics.clone())),
-    );
+    members.topics().listen(Topic::Timeline, Arc::new(Inbox(sender, timeline.common.metrics.clone())));
     timeline.until_loaded().await;
     let send = |to, message: &Message| members.peers().send(to, Frame::Order(encode(message)));
     // For each connected member, also when the next comparison is due.
@@ -179,22 +165,14 @@ fn receive(timeline: &Timeline, exchange: &mut Exchange, bytes: &[u8]) -> Vec<Me
         Message::Hello | Message::Digests(_) | Message::Fetch(_) => &[],
     };
     let mut store = timeline.store();
-    if entries
-        .iter()
-        .any(|it| it.is_urgent() && store.get(it.id) != Some(it))
-    {
+    if entries.iter().any(|it| it.is_urgent() && store.get(it.id) != Some(it)) {
         timeline.save_soon();
     }
     exchange.handle_input(clock::since_boot(), &mut store, message)
 }
 
 fn record_failover(timeline: &Timeline, failover: &Failover) {
-    let Failover {
-        from,
-        cause,
-        sessions,
-        at,
-    } = *failover;
+    let Failover { from, cause, sessions, at } = *failover;
     let text = format!(
         "node {from} {cause}, and the other nodes took over its {}",
         human::count(sessions, "session")

@@ -32,11 +32,7 @@ pub struct ProblemTracker {
 
 impl ProblemTracker {
     pub fn new(me: u64) -> Self {
-        Self {
-            me,
-            seen: BTreeMap::new(),
-            doubts: BTreeMap::new(),
-        }
+        Self { me, seen: BTreeMap::new(), doubts: BTreeMap::new() }
     }
 
     /// Returns the events to record. `acts_for` gets another node and whether a problem is one of the whole cluster.
@@ -56,9 +52,8 @@ impl ProblemTracker {
             now_ms.abs_diff(since_ms) >= DOUBT_MS
         };
         let own = problems.iter().filter(|it| [0, self.me].contains(&it.node));
-        let is_cut_off = own
-            .clone()
-            .any(|it| it.is_any(&[ConditionCode::NoQuorum, ConditionCode::TableFailed]));
+        let is_cut_off =
+            own.clone().any(|it| it.is_any(&[ConditionCode::NoQuorum, ConditionCode::TableFailed]));
         for (key, problem) in
             BTreeMap::from_iter(own.map(|it| ((it.node, &*it.code, truncated(&it.subject)), it)))
         {
@@ -78,9 +73,8 @@ impl ProblemTracker {
                 _ if problem.is_any(&[ConditionCode::MemberNoRoute]) && !is_settled(&key) => None,
                 _ => {
                     // The start is known to the second. Its end keeps the problem behind the event that caused it.
-                    let start_ms = since_ms
-                        .saturating_add(999)
-                        .clamp(now_ms.saturating_sub(BACKDATING_MAX_MS), now_ms);
+                    let start_ms =
+                        since_ms.saturating_add(999).clamp(now_ms.saturating_sub(BACKDATING_MAX_MS), now_ms);
                     let at_ms = start_ms.max(last_ms.unwrap_or(0).saturating_add(1));
                     events.push((id_at(at_ms), raised(problem)));
                     Some(at_ms)
@@ -89,10 +83,8 @@ impl ProblemTracker {
             self.seen.insert(key, raised_ms);
         }
         for (key, (id, open)) in last.into_iter().filter(|(_, (_, it))| it.is(ProblemRaised)) {
-            let (key, is_ours) = (
-                owned(key),
-                id.recorder == self.me || acts_for(id.recorder, open.node == 0),
-            );
+            let (key, is_ours) =
+                (owned(key), id.recorder == self.me || acts_for(id.recorder, open.node == 0));
             // A node without a quorum no longer reports the other members' problems, although they go on.
             let is_observable = !is_cut_off || open.node != 0;
             if is_ours && is_observable && (seen.contains_key(&key) || is_settled(&key)) {
@@ -153,20 +145,11 @@ pub fn raised(problem: &Condition) -> TimelineEvent {
 }
 
 fn end(kind: EventKind, (node, code, subject): Identity) -> TimelineEvent {
-    let how = if kind == ProblemDismissed {
-        "was dismissed"
-    } else {
-        "is over"
-    };
+    let how = if kind == ProblemDismissed { "was dismissed" } else { "is over" };
     let detail = match subject.as_str() {
         "" => String::new(),
         member if code.starts_with("member_") => format!("the problem {code} of node {member} {how}"),
         subject => format!("the problem {code} of {subject} {how}"),
     };
-    TimelineEvent {
-        node,
-        subject,
-        detail,
-        ..kind.event(&code, format!("the problem {code} {how}"))
-    }
+    TimelineEvent { node, subject, detail, ..kind.event(&code, format!("the problem {code} {how}")) }
 }

@@ -30,10 +30,9 @@ impl StopCause {
             Self::NotReady => Restart.event("stopped", "the node stopped before it was ready"),
             Self::KeepingSessions => Restart.event("stopped", "the node stopped, and the sessions were kept"),
             Self::Disconnecting => Restart.event("stopped", "the node disconnected its sessions and stopped"),
-            Self::Failure => Restart.event(
-                "failed",
-                "the node stopped because of a failure; its log has the cause",
-            ),
+            Self::Failure => {
+                Restart.event("failed", "the node stopped because of a failure; its log has the cause")
+            }
         }
     }
 }

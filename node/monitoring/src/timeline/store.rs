@@ -72,10 +72,7 @@ impl Retention {
     }
 
     fn keeps(&self, entry: &Entry) -> bool {
-        entry.id.at_ms
-            >= entry
-                .event()
-                .map_or(self.samples_from_ms, |_| self.events_from_ms)
+        entry.id.at_ms >= entry.event().map_or(self.samples_from_ms, |_| self.events_from_ms)
     }
 }
 
@@ -122,15 +119,11 @@ impl Store {
         class.ids.insert(id);
         class.bytes += bytes;
         let start_ms = id.hour().0 * HOUR_MS;
-        let mut of_hour = class
-            .ids
-            .range(first_id(start_ms)..first_id(start_ms.saturating_add(HOUR_MS)));
+        let mut of_hour = class.ids.range(first_id(start_ms)..first_id(start_ms.saturating_add(HOUR_MS)));
         // Without its end, a problem would count as open. The number of starts limits that of the ends.
         let is_flood =
             entry.event().is_some_and(|it| !is_end(it)) && of_hour.clone().count() > HOURLY_EVENTS_MAX;
-        let surplus = is_flood
-            .then(|| of_hour.nth(HOURLY_EVENTS_MAX / 2).copied())
-            .flatten();
+        let surplus = is_flood.then(|| of_hour.nth(HOURLY_EVENTS_MAX / 2).copied()).flatten();
         *self.digests.entry(id.hour()).or_default() += u64::from(entry.digest());
         self.entries.insert(id, (entry.into(), bytes));
         if let Some(id) = surplus {
@@ -154,10 +147,7 @@ impl Store {
     /// Erases the subscriber's name from the matching events.
     pub fn erase_users(&mut self, is_match: impl Fn(&TimelineEvent) -> bool) {
         for entry in self.events().iter() {
-            if entry
-                .event()
-                .is_some_and(|event| !event.user.is_empty() && is_match(event))
-            {
+            if entry.event().is_some_and(|event| !event.user.is_empty() && is_match(event)) {
                 let mut entry = Entry::clone(entry);
                 entry.erase_user();
                 self.insert(entry);
@@ -186,9 +176,7 @@ impl Store {
     pub fn of_hour(&self, hour: Hour, after: Option<EventId>) -> impl Iterator<Item = &(Arc<Entry>, usize)> {
         let start = after.map_or(Included(first_id(hour.0.saturating_mul(HOUR_MS))), Excluded);
         let entries = self.entries.range((start, Unbounded));
-        entries
-            .take_while(move |(id, _)| id.hour() == hour)
-            .map(|(_, entry)| entry)
+        entries.take_while(move |(id, _)| id.hour() == hour).map(|(_, entry)| entry)
     }
 
     pub fn has_expired(&self, hour: Hour) -> bool {
@@ -218,10 +206,8 @@ impl Store {
     fn shrink(&mut self) {
         while self.bytes() > self.retention.bytes_max {
             let reserved = self.retention.bytes_max / 2;
-            let classes = self
-                .classes
-                .iter()
-                .filter(|(name, class)| name.is_some() || class.bytes > reserved);
+            let classes =
+                self.classes.iter().filter(|(name, class)| name.is_some() || class.bytes > reserved);
             let largest = classes.map(|(_, class)| class).max_by_key(|class| class.bytes);
             let oldest = largest.and_then(|class| class.ids.first());
             self.remove(*oldest.expect("only entries take space"));
@@ -233,10 +219,7 @@ impl Store {
         let Some((entry, bytes)) = self.entries.remove(&id) else {
             return;
         };
-        let class = self
-            .classes
-            .get_mut(&class_of(&entry))
-            .expect("each entry is in its class");
+        let class = self.classes.get_mut(&class_of(&entry)).expect("each entry is in its class");
         class.ids.remove(&id);
         class.bytes -= bytes;
         let rest = self.digests.remove(&id.hour()).unwrap_or(0) - u64::from(entry.digest());
@@ -253,15 +236,9 @@ impl Store {
 }
 
 fn class_of(entry: &Entry) -> Option<(String, String)> {
-    entry
-        .event()
-        .map(|event| (event.kind.clone(), event.code.clone()))
+    entry.event().map(|event| (event.kind.clone(), event.code.clone()))
 }
 
 const fn first_id(at_ms: u64) -> EventId {
-    EventId {
-        at_ms,
-        recorder: 0,
-        serial: 0,
-    }
+    EventId { at_ms, recorder: 0, serial: 0 }
 }

@@ -76,17 +76,9 @@ impl<'a> Writer<'a> {
             is_process_saved: false,
             unread: None,
         };
-        let events = writer
-            .process
-            .start_events(writer.files.read_process().as_ref(), table_version);
+        let events = writer.process.start_events(writer.files.read_process().as_ref(), table_version);
         for (at_ms, event) in (started_ms..).zip(events) {
-            timeline.record_as(
-                timeline.id_at(at_ms),
-                TimelineEvent {
-                    node: timeline.me(),
-                    ..event
-                },
-            );
+            timeline.record_as(timeline.id_at(at_ms), TimelineEvent { node: timeline.me(), ..event });
         }
         // Each save tries again, and reports the error.
         let _ = writer.load();
@@ -98,19 +90,14 @@ impl<'a> Writer<'a> {
     fn load(&mut self) -> io::Result<()> {
         let unread = match &mut self.unread {
             Some(hours) => hours,
-            None => self
-                .unread
-                .insert(self.files.remove_temp_files().and(self.files.hours())?),
+            None => self.unread.insert(self.files.remove_temp_files().and(self.files.hours())?),
         };
         let mut outcome = Ok(());
         unread.retain(|hour| {
             let has_expired = self.timeline.store().has_expired(*hour);
             let read = match has_expired {
                 true => self.files.write(*hour, &[]),
-                false => self
-                    .files
-                    .read(*hour)
-                    .map(|file| self.timeline.store().load(*hour, file)),
+                false => self.files.read(*hour).map(|file| self.timeline.store().load(*hour, file)),
             };
             read.map_err(|error| outcome = Err(error)).is_err()
         });
@@ -126,10 +113,7 @@ impl<'a> Writer<'a> {
             throttled!(warn, target: LOG_TARGET, directory = %self.files.dir.display(), %error, "cannot read or write the timeline, so a restart may lose events; check the disk");
         }
         let mut store = timeline.store();
-        metrics.set_limit(
-            Limit::Timeline,
-            timeline.common.config.load().history.timeline_megabytes,
-        );
+        metrics.set_limit(Limit::Timeline, timeline.common.config.load().history.timeline_megabytes);
         metrics.set_current(Limit::Timeline, (store.bytes() >> 20) as u64);
         if let dropped @ 1.. = store.take_dropped() {
             metrics.add(Counter::TimelineDropped, dropped);
@@ -163,8 +147,6 @@ impl<'a> Writer<'a> {
         store.unsaved().remove(&hour);
         let entries = Vec::from_iter(store.of_hour(hour, None).map(|(entry, _)| entry.clone()));
         drop(store);
-        self.files
-            .write(hour, &entries)
-            .inspect_err(|_| _ = self.timeline.store().unsaved().insert(hour))
+        self.files.write(hour, &entries).inspect_err(|_| _ = self.timeline.store().unsaved().insert(hour))
     }
 }

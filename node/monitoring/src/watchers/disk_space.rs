@@ -31,9 +31,7 @@ pub struct DiskSpace {
 
 impl Default for DiskSpace {
     fn default() -> Self {
-        Self {
-            free_mib: AtomicU64::new(u64::MAX),
-        }
+        Self { free_mib: AtomicU64::new(u64::MAX) }
     }
 }
 

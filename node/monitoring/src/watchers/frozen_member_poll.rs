@@ -58,21 +58,14 @@ pub async fn run_until_exit(sources: ReadinessSources) -> Option<String> {
             None => {}
         }
         let restart = members.freeze_state().turn();
-        members.send_freeze_report(&FreezeReport {
-            failure: Some(failure.clone()),
-            rank,
-            turn: restart,
-        });
+        members.send_freeze_report(&FreezeReport { failure: Some(failure.clone()), rank, turn: restart });
         tokio::time::sleep(FREEZE_REPORT_INTERVAL).await;
     };
     Some(format!("{}; {why}", failure.cause))
 }
 
 fn rank(facts: &ReadinessInputs) -> ForwardingAbility {
-    let is_unannounced = facts
-        .silence
-        .as_ref()
-        .is_some_and(|why| *why != NotAnnouncedReason::Unknown);
+    let is_unannounced = facts.silence.as_ref().is_some_and(|why| *why != NotAnnouncedReason::Unknown);
     match () {
         () if facts.is_witness || facts.standing() == AnnouncementLevel::Withdrawn => {
             ForwardingAbility::NotForwarding
@@ -91,45 +84,21 @@ mod tests {
     #[test]
     fn member_with_a_failed_session_table_outranks_members_that_cannot_forward() {
         let healthy = || ReadinessInputs {
-            ways: Some(Ways {
-                lacs: Way::There,
-                core: Way::There,
-            }),
+            ways: Some(Ways { lacs: Way::There, core: Way::There }),
             healthy_others: Some(Extent::Whole),
             ..ReadinessInputs::default()
         };
-        let frozen = ReadinessInputs {
-            frozen: Some(TableFailure::default()),
-            ..healthy()
-        };
+        let frozen = ReadinessInputs { frozen: Some(TableFailure::default()), ..healthy() };
         assert_eq!(
             (frozen.standing(), rank(&frozen)),
             (AnnouncementLevel::LastResort, ForwardingAbility::Full)
         );
-        assert_eq!(
-            rank(&ReadinessInputs {
-                is_lonely: true,
-                ..healthy()
-            }),
-            ForwardingAbility::Full
-        );
+        assert_eq!(rank(&ReadinessInputs { is_lonely: true, ..healthy() }), ForwardingAbility::Full);
         for facts in [
-            ReadinessInputs {
-                is_isolated: true,
-                ..healthy()
-            },
-            ReadinessInputs {
-                is_loading: true,
-                ..healthy()
-            },
-            ReadinessInputs {
-                is_witness: true,
-                ..healthy()
-            },
-            ReadinessInputs {
-                silence: Some(NotAnnouncedReason::Unheard),
-                ..healthy()
-            },
+            ReadinessInputs { is_isolated: true, ..healthy() },
+            ReadinessInputs { is_loading: true, ..healthy() },
+            ReadinessInputs { is_witness: true, ..healthy() },
+            ReadinessInputs { silence: Some(NotAnnouncedReason::Unheard), ..healthy() },
         ] {
             assert!(rank(&facts) < ForwardingAbility::Full, "{facts:?}");
         }

@@ -77,9 +77,7 @@ fn update_routed_interfaces(shared: &NodeHandles) {
         let route = routes.entry((local, peer));
         // If the route lookup fails, it is safe to keep the previous interface.
         if let Ok(interface) = route.or_insert_with(|| shared.ipsec.interface_to(local, peer)) {
-            tunnel
-                .shared
-                .set_channel(interface.map_or(0, InterfaceIndex::get));
+            tunnel.shared.set_channel(interface.map_or(0, InterfaceIndex::get));
         }
     }
 }

@@ -56,10 +56,7 @@ pub fn max_packet_size(common: &RuntimeHandles, tunnel: TunnelId, row: &SessionR
         return inner_mtu::UNLIMITED;
     };
     let owner = common.table.published().owner(tunnel.group());
-    let members = common
-        .members
-        .as_ref()
-        .filter(|_| !common.table.published().owns(tunnel));
+    let members = common.members.as_ref().filter(|_| !common.table.published().owns(tunnel));
     let reported = members.and_then(|members| members.reports().way(owner, facts.peer.ip()));
     let encapsulation = holdfast_lns::rows::v3::encapsulation(&facts.peer, facts.peer_tunnel, row);
     let overhead = encapsulation.map_or(inner_mtu::overhead(&facts.peer), |known| {

@@ -93,11 +93,8 @@ async fn run(
     routing: Arc<ArcSwap<RoutingStatus>>,
     mut first: Option<oneshot::Sender<()>>,
 ) {
-    let (mut host, mut applied, mut last_sent) = (
-        HostAddresses::default(),
-        ProtectedAddressSet::default(),
-        Vec::new(),
-    );
+    let (mut host, mut applied, mut last_sent) =
+        (HostAddresses::default(), ProtectedAddressSet::default(), Vec::new());
     let mut is_failing = false;
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -144,11 +141,7 @@ impl ProtectedAddressSet {
 
     fn to_table_update(&self) -> TableUpdate {
         let (networks, lacs) = (self.networks.iter().copied(), self.lacs.iter().copied());
-        TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
-            networks,
-            lacs,
-            self.open.clone(),
-        )))
+        TableUpdate::Protected(Arc::new(ProtectedAddresses::new(networks, lacs, self.open.clone())))
     }
 }
 
@@ -226,10 +219,8 @@ fn all_networks(config: &Config, members: Option<&Members>, local_nets: BTreeSet
 fn log_change(before: &BTreeSet<IpNet>, now: &BTreeSet<IpNet>) {
     let is_unreserved = |net: &&IpNet| reserved_networks::overlapping_reserved_range(net).is_none();
     let (added, removed) = (now.difference(before), before.difference(now));
-    let (added, removed) = (
-        format_networks(added.filter(is_unreserved)),
-        format_networks(removed.filter(is_unreserved)),
-    );
+    let (added, removed) =
+        (format_networks(added.filter(is_unreserved)), format_networks(removed.filter(is_unreserved)));
     if !(added.is_empty() && removed.is_empty()) {
         tracing::info!(
             target: LOG_TARGET,
@@ -268,9 +259,7 @@ mod tests {
             "[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n[protect]\nnetworks = [\"10.99.0.0/16\"]\n",
         );
         let host = HostAddresses {
-            own: ["10.1.1.2/32", "10.1.1.255/32", "ff00::/8", "fe80::2/128"]
-                .map(net)
-                .into(),
+            own: ["10.1.1.2/32", "10.1.1.255/32", "ff00::/8", "fe80::2/128"].map(net).into(),
             routers: [IpAddr::from([10, 2, 1, 1])].into(),
         };
         let routing = RoutingStatus {
@@ -293,21 +282,13 @@ mod tests {
             assert!(all.contains(&net(expected)), "{expected}: {all:?}");
         }
         assert!(!all.iter().any(|net| net.contains(&IpAddr::from([100, 64, 0, 9]))));
-        assert!(
-            !all.contains(&net("ff00::/8")),
-            "every IPv6 packet would need a lookup"
-        );
+        assert!(!all.contains(&net("ff00::/8")), "every IPv6 packet would need a lookup");
     }
 
     #[test]
     fn logged_network_list_is_truncated() {
-        let many: Vec<IpNet> = (0..20)
-            .map(|last| IpNet::from(IpAddr::from([10, 0, 0, last])))
-            .collect();
+        let many: Vec<IpNet> = (0..20).map(|last| IpNet::from(IpAddr::from([10, 0, 0, last]))).collect();
         let text = format_networks(many.iter());
-        assert!(
-            text.starts_with("10.0.0.0/32, ") && text.ends_with(", and 8 more"),
-            "{text}"
-        );
+        assert!(text.starts_with("10.0.0.0/32, ") && text.ends_with(", and 8 more"), "{text}");
     }
 }

@@ -85,10 +85,7 @@ pub async fn run(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>, d
             // A witness (a member that only votes) without tunnels serves no LACs, so there is nothing to
             // check.
             members.set_ways(Ways::UNSAID);
-            routing.store(Arc::new(RoutingStatus {
-                ways: Some(Ways::UNSAID),
-                ..RoutingStatus::default()
-            }));
+            routing.store(Arc::new(RoutingStatus { ways: Some(Ways::UNSAID), ..RoutingStatus::default() }));
             continue;
         }
         if sampler.is_due(number) {
@@ -173,10 +170,7 @@ async fn query_routes(
 impl RoutingStatus {
     /// Returns the status after another poll. Values that the poll could not determine are kept.
     fn updated(&self, reach: Ways, snapshot: &io::Result<RouteSnapshot>, silent: Option<io::Error>) -> Self {
-        let reported = snapshot
-            .as_ref()
-            .ok()
-            .and_then(|snapshot| snapshot.routers.clone());
+        let reported = snapshot.as_ref().ok().and_then(|snapshot| snapshot.routers.clone());
         let speaker = match (reported, silent) {
             (Some(routers), _) => Some(BirdStatus::Routers(routers)),
             (None, Some(error)) if error.kind() == io::ErrorKind::PermissionDenied => {
@@ -188,9 +182,7 @@ impl RoutingStatus {
         Self {
             ways: Some(reach),
             speaker,
-            down: snapshot
-                .as_ref()
-                .map_or_else(|_| self.down.clone(), |snapshot| snapshot.down()),
+            down: snapshot.as_ref().map_or_else(|_| self.down.clone(), |snapshot| snapshot.down()),
         }
     }
 }

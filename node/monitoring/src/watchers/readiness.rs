@@ -175,9 +175,7 @@ fn not_announced_reason(config: &Config, routing: &RoutingStatus) -> Option<NotA
         BirdStatus::Routers(routers) => routers,
     };
     let ours = || {
-        let ours = routers
-            .iter()
-            .filter(|(router, _)| neighbours.is_empty() || neighbours.contains(router));
+        let ours = routers.iter().filter(|(router, _)| neighbours.is_empty() || neighbours.contains(router));
         ours.map(|(_, router)| router)
     };
     match () {
@@ -378,11 +376,8 @@ impl ProblemLogSchedule {
             let known = before.iter().find(|(other, _)| other == one);
             known.map_or(1, |(_, polls)| polls + 1)
         };
-        self.lasting = problems
-            .into_iter()
-            .map(|one| (lasted(&one), one))
-            .map(|(polls, one)| (one, polls))
-            .collect();
+        self.lasting =
+            problems.into_iter().map(|one| (lasted(&one), one)).map(|(polls, one)| (one, polls)).collect();
         let is_due = |(one, polls): &&(ServiceProblem, u32)| {
             polls.is_multiple_of(REMINDER_POLLS) || (*polls == GRACE_POLLS && !one.is_logged_on_detection())
         };
@@ -402,10 +397,7 @@ mod tests {
 
     fn healthy() -> ReadinessInputs {
         ReadinessInputs {
-            ways: Some(Ways {
-                lacs: Way::There,
-                core: Way::There,
-            }),
+            ways: Some(Ways { lacs: Way::There, core: Way::There }),
             others: Some(Extent::Whole),
             ..ReadinessInputs::default()
         }
@@ -428,37 +420,18 @@ mod tests {
     #[test]
     fn routes_are_withdrawn_if_the_node_stops_or_cannot_forward() {
         assert_eq!(healthy().standing(), AnnouncementLevel::Ready);
-        let loading = |healthy_others| {
-            ReadinessInputs {
-                is_loading: true,
-                healthy_others,
-                ..healthy()
-            }
-            .standing()
-        };
+        let loading =
+            |healthy_others| ReadinessInputs { is_loading: true, healthy_others, ..healthy() }.standing();
         assert_eq!(
             [Some(Extent::Whole), None].map(loading),
             [AnnouncementLevel::Withdrawn, AnnouncementLevel::Ready]
         );
         assert_eq!(healthy().hindrances(), []);
         let cases = [
-            ReadinessInputs {
-                ends: true,
-                ..healthy()
-            },
-            ReadinessInputs {
-                is_removed: true,
-                ..healthy()
-            },
-            ReadinessInputs {
-                is_isolated: true,
-                is_lonely: true,
-                ..healthy()
-            },
-            ReadinessInputs {
-                ways: None,
-                ..healthy()
-            },
+            ReadinessInputs { ends: true, ..healthy() },
+            ReadinessInputs { is_removed: true, ..healthy() },
+            ReadinessInputs { is_isolated: true, is_lonely: true, ..healthy() },
+            ReadinessInputs { ways: None, ..healthy() },
         ];
         for facts in cases {
             assert_eq!(facts.standing(), AnnouncementLevel::Withdrawn, "{facts:?}");
@@ -469,12 +442,8 @@ mod tests {
     fn loading_delays_the_first_announcement_but_never_withdraws_routes() {
         use AnnouncementLevel::{LastResort, Ready, Withdrawn};
         let after = |is_loading, is_isolated| {
-            let inputs = ReadinessInputs {
-                is_loading,
-                is_isolated,
-                healthy_others: Some(Extent::Whole),
-                ..healthy()
-            };
+            let inputs =
+                ReadinessInputs { is_loading, is_isolated, healthy_others: Some(Extent::Whole), ..healthy() };
             [Withdrawn, LastResort, Ready].map(|current| inputs.clone().level_after(current))
         };
         assert_eq!(after(true, false), [Withdrawn, LastResort, LastResort]);
@@ -484,10 +453,7 @@ mod tests {
 
     #[test]
     fn node_without_quorum_or_with_worse_routes_is_last_resort() {
-        let isolated = ReadinessInputs {
-            is_lonely: true,
-            ..healthy()
-        };
+        let isolated = ReadinessInputs { is_lonely: true, ..healthy() };
         assert_eq!(isolated.standing(), AnnouncementLevel::LastResort);
         let of = |lacs, core, others| ReadinessInputs {
             ways: Some(Ways { lacs, core }),
@@ -516,25 +482,12 @@ mod tests {
     #[test]
     fn unhealthy_node_announces_last_resort_routes_instead_of_withdrawing() {
         let level = |health, healthy_others| {
-            let facts = ReadinessInputs {
-                health,
-                healthy_others,
-                ..healthy()
-            };
+            let facts = ReadinessInputs { health, healthy_others, ..healthy() };
             facts.standing()
         };
-        assert_eq!(
-            level(Health::Unsteady, Some(Extent::Whole)),
-            AnnouncementLevel::Ready
-        );
-        assert_eq!(
-            level(Health::Stalling, Some(Extent::Whole)),
-            AnnouncementLevel::LastResort
-        );
-        assert_eq!(
-            level(Health::Stalling, Some(Extent::Part)),
-            AnnouncementLevel::Ready
-        );
+        assert_eq!(level(Health::Unsteady, Some(Extent::Whole)), AnnouncementLevel::Ready);
+        assert_eq!(level(Health::Stalling, Some(Extent::Whole)), AnnouncementLevel::LastResort);
+        assert_eq!(level(Health::Stalling, Some(Extent::Part)), AnnouncementLevel::Ready);
         assert_eq!(level(Health::Stalling, None), AnnouncementLevel::Ready);
         assert_eq!(level(Health::Hung, None), AnnouncementLevel::LastResort);
     }
@@ -544,35 +497,20 @@ mod tests {
         let config =
             test_config::with("[anycast]\naddresses = [\"192.0.2.1\"]\nneighbours = [\"10.1.1.1\"]\n");
         let check = |speaker| {
-            let routing = RoutingStatus {
-                speaker,
-                ..RoutingStatus::default()
-            };
+            let routing = RoutingStatus { speaker, ..RoutingStatus::default() };
             not_announced_reason(&config, &routing)
         };
         let routers = |address: &str, is_up, announced| {
-            let router = (
-                address.parse().expect("an address"),
-                BgpNeighbourState { is_up, announced },
-            );
+            let router = (address.parse().expect("an address"), BgpNeighbourState { is_up, announced });
             Some(BirdStatus::Routers(BgpNeighbours::from([router])))
         };
         assert_eq!(check(None), None);
         let dead = Some(BirdStatus::Nothing("refused".into()));
         assert_eq!(check(dead), Some(NotAnnouncedReason::Dead("refused".into())));
         assert_eq!(check(routers("10.1.1.1", true, 4)), None);
-        assert_eq!(
-            check(routers("10.1.1.1", true, 0)),
-            Some(NotAnnouncedReason::Unconfigured)
-        );
-        assert_eq!(
-            check(routers("10.9.9.9", true, 4)),
-            Some(NotAnnouncedReason::Unconfigured)
-        );
-        assert_eq!(
-            check(routers("10.1.1.1", false, 0)),
-            Some(NotAnnouncedReason::Unheard)
-        );
+        assert_eq!(check(routers("10.1.1.1", true, 0)), Some(NotAnnouncedReason::Unconfigured));
+        assert_eq!(check(routers("10.9.9.9", true, 4)), Some(NotAnnouncedReason::Unconfigured));
+        assert_eq!(check(routers("10.1.1.1", false, 0)), Some(NotAnnouncedReason::Unheard));
     }
 
     #[test]
@@ -584,10 +522,7 @@ mod tests {
             .map(|poll| (poll, reporter.handle_poll(both()).len()))
             .filter(|(_, count)| *count > 0)
             .collect();
-        assert_eq!(
-            reported,
-            [(GRACE_POLLS, 1), (REMINDER_POLLS, 2), (2 * REMINDER_POLLS, 2)]
-        );
+        assert_eq!(reported, [(GRACE_POLLS, 1), (REMINDER_POLLS, 2), (2 * REMINDER_POLLS, 2)]);
         assert!(reporter.handle_poll(Vec::new()).is_empty());
         for _ in 1..GRACE_POLLS {
             assert!(reporter.handle_poll(both()).is_empty(), "the poll count restarts");

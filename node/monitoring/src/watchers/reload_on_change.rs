@@ -31,11 +31,7 @@ impl FileWatcher {
     /// Records the current versions of `files`.
     pub fn now(files: Vec<PathBuf>) -> Self {
         let files = stat_files(files);
-        Self {
-            in_force: files.clone(),
-            last: files,
-            was_refused: false,
-        }
+        Self { in_force: files.clone(), last: files, was_refused: false }
     }
 
     /// Records that the reload failed, so that it is retried.
@@ -108,15 +104,9 @@ mod tests {
         assert!(!seen.is_changed_by(stat_files(files())));
         fs::remove_file(at("data")).expect("removed");
         symlink("v2", at("data")).expect("linked");
-        assert!(
-            !seen.is_changed_by(stat_files(files())),
-            "the file may still be changing"
-        );
+        assert!(!seen.is_changed_by(stat_files(files())), "the file may still be changing");
         assert!(seen.is_changed_by(stat_files(files())));
-        assert!(
-            !seen.is_changed_by(stat_files(files())),
-            "the change was already seen"
-        );
+        assert!(!seen.is_changed_by(stat_files(files())), "the change was already seen");
         fs::write(at("secret"), "s").expect("written");
         assert!(!seen.is_changed_by(stat_files(files())));
         assert!(seen.is_changed_by(stat_files(files())));

@@ -47,9 +47,7 @@ fn notify_non_members(members: &Members) {
     for node in members.peers().connected() {
         if !group.voters.is_empty() && !group.contains(node) {
             // Ignore the error, because the message is repeated every second.
-            let _ = members
-                .peers()
-                .send(node, Frame::Order(LeaderMessage::NoMember.encode()));
+            let _ = members.peers().send(node, Frame::Order(LeaderMessage::NoMember.encode()));
         }
     }
 }

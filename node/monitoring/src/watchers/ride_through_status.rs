@@ -21,10 +21,7 @@ pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, h
     let Some(members) = &common.members else { return };
     let (published, config) = (common.table.published(), common.config.load());
     let seen = RideThroughInputs {
-        is_configured: config
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.ride_through),
+        is_configured: config.cluster.as_ref().is_some_and(|cluster| cluster.ride_through),
         table_version: published.version(),
         health,
         ..members.observe(published.me())
@@ -37,10 +34,9 @@ pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, h
             tracing::info!(target: LOG_TARGET, "ride-through has ended: the cluster is working again")
         }
         (before, _) if before != mode => {
-            common.metrics.add(
-                Counter::RideThroughs,
-                u64::from(matches!(mode, RideThroughMode::Riding { .. })),
-            );
+            common
+                .metrics
+                .add(Counter::RideThroughs, u64::from(matches!(mode, RideThroughMode::Riding { .. })));
             condition(common).inspect(|condition| tracing::warn!(target: LOG_TARGET, "{}", condition.text));
         }
         _ => {}
@@ -50,9 +46,9 @@ pub(super) fn check(decider: &mut RideThroughDecider, common: &RuntimeHandles, h
 /// Returns the remaining ride-through time, or `None` if this node is not riding through.
 pub fn remaining(common: &RuntimeHandles) -> Option<Duration> {
     match common.table.published().ride_through.decision().mode {
-        RideThroughMode::Riding { until } => Some(Duration::from_secs(
-            until.checked_sub(clock::since_boot())?.as_secs() + 1,
-        )),
+        RideThroughMode::Riding { until } => {
+            Some(Duration::from_secs(until.checked_sub(clock::since_boot())?.as_secs() + 1))
+        }
         RideThroughMode::Normal | RideThroughMode::Unable(_) => None,
     }
 }
@@ -103,10 +99,7 @@ const fn cause(reason: NoRideThroughReason) -> &'static str {
 }
 
 fn forwarded(dataplane: &Dataplane) -> ForwardedPacketCounts {
-    let (fast, slow) = (
-        dataplane.fast().map(|fast| fast.counted()).unwrap_or_default(),
-        dataplane.totals(),
-    );
+    let (fast, slow) = (dataplane.fast().map(|fast| fast.counted()).unwrap_or_default(), dataplane.totals());
     ForwardedPacketCounts {
         upstream: fast.up + slow.iter().map(|shard| shard.uplink).sum::<u64>(),
         downstream: fast.down + slow.iter().map(|shard| shard.downlink).sum::<u64>(),

@@ -105,14 +105,8 @@ impl HealthCheckState {
         if health != before {
             log_change(before, health, late.map(|(thread, _)| thread));
         }
-        let is_indispensable = common
-            .members
-            .as_ref()
-            .is_some_and(|members| members.is_indispensable());
-        pulses.set_condition(HealthAssessment {
-            health,
-            is_indispensable,
-        });
+        let is_indispensable = common.members.as_ref().is_some_and(|members| members.is_indispensable());
+        pulses.set_condition(HealthAssessment { health, is_indispensable });
         ride_through_status::check(&mut self.ride_through, common, health);
         let warning = missing_watch_warning(pulses);
         if let Some(text) = warning.as_ref().filter(|_| !self.is_unwatched) {

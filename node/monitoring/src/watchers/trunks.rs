@@ -76,10 +76,10 @@ pub async fn run(common: RuntimeHandles) {
                 .into_iter()
                 .filter(|(node, _)| members.can_own(*node) && members.is_alive(*node))
         });
-        common.directory.circuits().set_trunks(ClusterTrunkFaults {
-            own: watch.faults.clone(),
-            others: others.collect(),
-        });
+        common
+            .directory
+            .circuits()
+            .set_trunks(ClusterTrunkFaults { own: watch.faults.clone(), others: others.collect() });
     }
 }
 
@@ -94,17 +94,12 @@ impl TrunkMonitor {
         let (before, mut faults) = (std::mem::take(&mut self.sockets), TrunkFaults::default());
         for (name, vlans) in &needs {
             let opened = host.usable(name, vlans.is_empty()).and_then(|link| {
-                guard
-                    .clone()
-                    .or_else(|why| if vlans.is_empty() { Err(why) } else { Ok(()) })?;
+                guard.clone().or_else(|why| if vlans.is_empty() { Err(why) } else { Ok(()) })?;
                 let sockets = open(before.get(name), link, vlans, common.dataplane.shards())?;
                 self.sockets.insert(name.clone(), sockets);
                 Ok(host.faults(link, vlans))
             });
-            faults.0.insert(
-                name.clone(),
-                opened.unwrap_or_else(|why| [(TrunkFaults::ALL, why)].into()),
-            );
+            faults.0.insert(name.clone(), opened.unwrap_or_else(|why| [(TrunkFaults::ALL, why)].into()));
         }
         let is_kept =
             |(name, old): (&Arc<str>, _)| self.sockets.get(name).is_some_and(|new| Arc::ptr_eq(old, new));
@@ -122,10 +117,7 @@ impl TrunkMonitor {
 
     fn usable(&self, faults: &TrunkFaults) -> Vec<Trunk> {
         let trunk = |(name, sockets): (&Arc<str>, &Arc<TrunkSockets>)| {
-            let faults = faults
-                .0
-                .get(name)
-                .filter(|faults| !faults.contains_key(&TrunkFaults::ALL))?;
+            let faults = faults.0.get(name).filter(|faults| !faults.contains_key(&TrunkFaults::ALL))?;
             Some(Trunk {
                 name: name.clone(),
                 sockets: sockets.clone(),
@@ -150,14 +142,9 @@ impl TrunkMonitor {
                 || self.guarded.iter().any(|(_, index)| *index == link.index)
         };
         let links = whole.filter_map(|(name, _)| host.links.iter().find(|link| *link.name == **name));
-        let ports: Vec<_> = links
-            .filter(is_port)
-            .map(|link| (link.name.clone(), link.index))
-            .collect();
+        let ports: Vec<_> = links.filter(is_port).map(|link| (link.name.clone(), link.index)).collect();
         if self.guarded == ports
-            && self
-                .guarded_at
-                .is_some_and(|at| ports.is_empty() || at.elapsed() < GUARD_REINSTALL_INTERVAL)
+            && self.guarded_at.is_some_and(|at| ports.is_empty() || at.elapsed() < GUARD_REINSTALL_INTERVAL)
         {
             return Ok(());
         }
@@ -181,15 +168,8 @@ impl HostInterfaces {
 
     /// Returns the interface `name`, or the reason why it cannot be used as a trunk.
     fn usable(&self, name: &str, is_whole: bool) -> Result<&Link, String> {
-        let link = self
-            .links
-            .iter()
-            .find(|link| link.name == name)
-            .ok_or("does not exist")?;
-        let above = self
-            .links
-            .iter()
-            .find(|above| above.below == Some(link.index) && above.kind != "veth");
+        let link = self.links.iter().find(|link| link.name == name).ok_or("does not exist")?;
+        let above = self.links.iter().find(|above| above.below == Some(link.index) && above.kind != "veth");
         match above {
             _ if link.address.is_none() => Err("is not an Ethernet interface".to_owned()),
             _ if link.master.is_some() => {
@@ -198,10 +178,9 @@ impl HostInterfaces {
             _ if is_whole && self.addressed.contains(&link.index) => {
                 Err("has an IP address; remove it, or use a VLAN".to_owned())
             }
-            Some(above) if is_whole => Err(format!(
-                "carries the interface {}; remove it, or use a VLAN",
-                above.name
-            )),
+            Some(above) if is_whole => {
+                Err(format!("carries the interface {}; remove it, or use a VLAN", above.name))
+            }
             _ => Ok(link),
         }
     }
@@ -212,16 +191,10 @@ impl HostInterfaces {
         }
         let above = self.links.iter().filter(|above| above.below == Some(link.index));
         let used = above.filter_map(|above| {
-            Some((
-                Vlan::new(above.vlan?.id).filter(|vlan| vlans.contains(vlan))?,
-                &above.name,
-            ))
+            Some((Vlan::new(above.vlan?.id).filter(|vlan| vlans.contains(vlan))?, &above.name))
         });
         used.map(|(vlan, name)| {
-            (
-                vlan.get(),
-                format!("is used by the host's interface {name}; remove it, or use another VLAN"),
-            )
+            (vlan.get(), format!("is used by the host's interface {name}; remove it, or use another VLAN"))
         })
         .collect()
     }
@@ -244,11 +217,7 @@ fn open(
 }
 
 fn log_changes(before: &TrunkFaults, now: &TrunkFaults) {
-    for (name, faults) in now
-        .0
-        .iter()
-        .filter(|(name, faults)| before.0.get(*name) != Some(faults))
-    {
+    for (name, faults) in now.0.iter().filter(|(name, faults)| before.0.get(*name) != Some(faults)) {
         match faults.first_key_value() {
             None => tracing::info!(target: LOG_TARGET, trunk = %name, "the trunk is usable"),
             Some((&TrunkFaults::ALL, why)) => tracing::warn!(target: LOG_TARGET, "the trunk {name} {why}"),
@@ -271,10 +240,7 @@ mod tests {
             has_carrier: true,
             ..Link::default()
         };
-        let mut host = HostInterfaces {
-            links: vec![trunk],
-            addressed: vec![1],
-        };
+        let mut host = HostInterfaces { links: vec![trunk], addressed: vec![1] };
         change(&mut host);
         host
     }
@@ -283,10 +249,7 @@ mod tests {
         host.links.push(Link {
             name: "eth3.7".to_owned(),
             below: Some(3),
-            vlan: Some(netlink::Vlan {
-                id: 7,
-                ..Default::default()
-            }),
+            vlan: Some(netlink::Vlan { id: 7, ..Default::default() }),
             ..Link::default()
         });
     }
@@ -298,10 +261,7 @@ mod tests {
         assert_eq!(usable(host(|_| {})), [true, true]);
         assert_eq!(usable(host(|host| host.addressed.push(3))), [true, false]);
         assert_eq!(usable(host(with_vlan_7)), [true, false]);
-        assert_eq!(
-            usable(host(|host| host.links[0].master = Some(9))),
-            [false, false]
-        );
+        assert_eq!(usable(host(|host| host.links[0].master = Some(9))), [false, false]);
         assert_eq!(usable(host(|host| host.links[0].address = None)), [false, false]);
         assert_eq!(usable(host(|host| host.links.clear())), [false, false]);
     }
@@ -309,16 +269,10 @@ mod tests {
     #[test]
     fn host_vlan_blocks_only_that_vlan_and_carrier_loss_blocks_all() {
         let vlans = [7, 8].into_iter().filter_map(Vlan::new).collect();
-        let refused = |host: HostInterfaces| {
-            host.faults(&host.links[0], &vlans)
-                .into_keys()
-                .collect::<Vec<_>>()
-        };
+        let refused =
+            |host: HostInterfaces| host.faults(&host.links[0], &vlans).into_keys().collect::<Vec<_>>();
         assert_eq!(refused(host(|_| {})), [0; 0]);
         assert_eq!(refused(host(with_vlan_7)), [7]);
-        assert_eq!(
-            refused(host(|host| host.links[0].has_carrier = false)),
-            [TrunkFaults::ALL]
-        );
+        assert_eq!(refused(host(|host| host.links[0].has_carrier = false)), [TrunkFaults::ALL]);
     }
 }

@@ -27,12 +27,7 @@ pub async fn check_after_startup(common: RuntimeHandles) {
 /// Logs a warning if `config` has sections that the cluster's table version does not support.
 pub fn warn(common: &RuntimeHandles, config: &Config) {
     let version = common.table.published().version();
-    if version < MULTI_LINE_FROM
-        && config
-            .policies
-            .iter()
-            .any(|policy| policy.line_metric().is_some())
-    {
+    if version < MULTI_LINE_FROM && config.policies.iter().any(|policy| policy.line_metric().is_some()) {
         tracing::warn!(
             target: LOG_TARGET,
             "multi_line in [[policy]] has no effect on logins until the upgrade is finalized; run \
@@ -71,16 +66,8 @@ fn unsupported_sections(config: &Config, version: u32) -> (Vec<&'static str>, u3
         ("[[filter]]", ORDERS_FROM, !config.filters.is_empty()),
         ("IPv6 in [[pool]]", ORDERS_FROM, config.pools.iter().any(ipv6)),
         ("[[forward]]", ONWARD_FROM, !config.forwards.is_empty()),
-        (
-            "ipsec",
-            IPSEC_FROM,
-            config.uses_routed_ipsec() || config.uses_transport_ipsec(),
-        ),
-        (
-            "[[pseudowire]]",
-            holdfast_cluster::limits::L2TPV3_FROM,
-            !config.pseudowires.is_empty(),
-        ),
+        ("ipsec", IPSEC_FROM, config.uses_routed_ipsec() || config.uses_transport_ipsec()),
+        ("[[pseudowire]]", holdfast_cluster::limits::L2TPV3_FROM, !config.pseudowires.is_empty()),
         ("[[aggregate]]", LINE_RATES_FROM, !config.aggregates.is_empty()),
         (
             "line_percent_up or line_percent_down in [[policy]]",
@@ -94,9 +81,7 @@ fn unsupported_sections(config: &Config, version: u32) -> (Vec<&'static str>, u3
             config.sites.iter().any(|site| site.call_number.is_some()),
         ),
     ];
-    let early = sections
-        .into_iter()
-        .filter(|(_, from, is_used)| *is_used && version < *from);
+    let early = sections.into_iter().filter(|(_, from, is_used)| *is_used && version < *from);
     early.fold((Vec::new(), 0), |(mut names, until), (name, from, _)| {
         names.push(name);
         (names, until.max(from))
@@ -123,15 +108,9 @@ mod tests {
         let ipv6 = "link_prefixes = [\"2001:db8::/48\"]";
         let filter = "[[filter]]\nname = \"f\"\nrules = [\"deny in tcp from any to any 25\"]\n";
         let forward = "[[forward]]\nname = \"n\"\nlacs = [\"any\"]\nendpoints = [\"192.0.2.1\"]\n";
-        assert_eq!(
-            unsupported_in(ipv6, filter, 4),
-            (vec!["[[filter]]", "IPv6 in [[pool]]"], 5)
-        );
+        assert_eq!(unsupported_in(ipv6, filter, 4), (vec!["[[filter]]", "IPv6 in [[pool]]"], 5));
         let all = [filter, forward].concat();
-        assert_eq!(
-            unsupported_in("", &all, 4),
-            (vec!["[[filter]]", "[[forward]]"], 8)
-        );
+        assert_eq!(unsupported_in("", &all, 4), (vec!["[[filter]]", "[[forward]]"], 8));
         assert_eq!(unsupported_in("", &all, 7), (vec!["[[forward]]"], 8));
         assert_eq!(unsupported_in("", &all, 8).0, [""; 0]);
     }

@@ -34,10 +34,7 @@ pub(crate) fn list_sessions(shared: &NodeHandles, user: Option<&[u8]>) -> Vec<Fo
     let users = shared.engine.subscribers.users.load_full();
     shared.directory.select(usize::MAX, |_, facts| {
         let row = &facts.row;
-        let is_of = |user| {
-            row.user()
-                .is_some_and(|name| users.same_user().matches(name, user))
-        };
+        let is_of = |user| row.user().is_some_and(|name| users.same_user().matches(name, user));
         user.is_none_or(is_of) && SessionKind::of(row).is_listed()
     })
 }
@@ -71,20 +68,13 @@ pub(super) fn tunnel_info(
     now_ms: u64,
 ) -> TunnelInfo {
     let shown = |address: Option<&holdfast_cluster::records::SocketAddress>| {
-        address
-            .and_then(|address| address.to_std())
-            .map_or_else(String::new, |address| address.to_string())
+        address.and_then(|address| address.to_std()).map_or_else(String::new, |address| address.to_string())
     };
     TunnelInfo {
         tunnel_id: id.get(),
         peer_tunnel_id: row.peer_tunnel_id,
         version: if row.is_v3() { 3 } else { 2 },
-        transport: if row.peer.as_ref().is_some_and(|peer| peer.port == 0) {
-            "ip"
-        } else {
-            "udp"
-        }
-        .into(),
+        transport: if row.peer.as_ref().is_some_and(|peer| peer.port == 0) { "ip" } else { "udp" }.into(),
         digest: holdfast_lns::rows::v3::control(row)
             .and_then(|control| Some(format!("{:?}", control.digest?).to_lowercase())),
         peer: shown(holdfast_lns::rows::peer(row).map(Into::into).as_ref()),

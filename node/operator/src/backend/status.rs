@@ -40,16 +40,8 @@ impl NodeBackend {
 /// The IPv4 pools, the addresses in use outside them, and the IPv6 pools.
 pub(crate) fn pools(shared: &NodeHandles) -> (Vec<PoolStatus>, u64, Vec<PrefixPoolStatus>) {
     let (subscribers, now) = (&shared.engine.subscribers, clock::since_boot());
-    let outside = subscribers
-        .lock_pools()
-        .values()
-        .map(|pools| pools.outside())
-        .sum();
-    (
-        subscribers.pool_status(now),
-        outside,
-        subscribers.prefix_status(now),
-    )
+    let outside = subscribers.lock_pools().values().map(|pools| pools.outside()).sum();
+    (subscribers.pool_status(now), outside, subscribers.prefix_status(now))
 }
 
 /// Updates the current usage of each limit in the metrics.
@@ -65,15 +57,9 @@ pub(crate) fn update_limit_usage(shared: &NodeHandles) {
         (Limit::Sessions, directory.sessions()),
         (Limit::TableEntries, directory.entries()),
         (Limit::Tunnels, directory.tunnels()),
-        (
-            Limit::TunnelIds,
-            directory.ids().used(shared.table.published().table_ms()),
-        ),
+        (Limit::TunnelIds, directory.ids().used(shared.table.published().table_ms())),
         (Limit::OutsideNetworks, directory.outside()),
-        (
-            Limit::SharedNetworks,
-            crate::commands::shared_networks::withheld(shared).len(),
-        ),
+        (Limit::SharedNetworks, crate::commands::shared_networks::withheld(shared).len()),
         (Limit::HalfOpen, half_open as usize),
         (Limit::SccrqWaiting, waiting),
         (Limit::TableWaiting, shared.table.waiting()),
@@ -119,13 +105,7 @@ impl StateCounts {
 }
 
 pub(super) fn counts(states: BTreeMap<&'static str, u64>) -> Vec<StateCount> {
-    states
-        .into_iter()
-        .map(|(state, count)| StateCount {
-            state: state.into(),
-            count,
-        })
-        .collect()
+    states.into_iter().map(|(state, count)| StateCount { state: state.into(), count }).collect()
 }
 
 pub(crate) fn radius_status(server: ServerState) -> RadiusStatus {

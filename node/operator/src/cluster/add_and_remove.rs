@@ -41,18 +41,12 @@ pub async fn add(
     given_up: Instant,
 ) -> Result<(), ApiError> {
     if members.group().voters.contains(&node) {
-        return Err(ApiError::new(
-            ErrorCode::NotAllowed,
-            format!("node {node} is already a member"),
-        ));
+        return Err(ApiError::new(ErrorCode::NotAllowed, format!("node {node} is already a member")));
     }
     check_can_join(shared, members, node)?;
     check_table_version(shared, members, node).await?;
     let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
-    change(shared, members, MemberChange::Learner(node), until, |group| {
-        group.contains(node)
-    })
-    .await?;
+    change(shared, members, MemberChange::Learner(node), until, |group| group.contains(node)).await?;
     while !has_caught_up(&shared.table, node).await {
         if Instant::now() > until {
             let text = format!(
@@ -63,10 +57,7 @@ pub async fn add(
         }
         sleep(POLL_INTERVAL).await;
     }
-    change(shared, members, MemberChange::Voter(node), until, |group| {
-        group.voters.contains(&node)
-    })
-    .await?;
+    change(shared, members, MemberChange::Voter(node), until, |group| group.voters.contains(&node)).await?;
     // Wait until the node can own groups, so that a rebalance can follow immediately. If it stays
     // unresponsive or has no routes, `cluster status` shows that.
     while !members.is_alive(node) && Instant::now() < until {
@@ -105,10 +96,7 @@ pub async fn remove(
         };
     }
     let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
-    change(shared, members, MemberChange::Remove(node), until, |group| {
-        !group.contains(node)
-    })
-    .await?;
+    change(shared, members, MemberChange::Remove(node), until, |group| !group.contains(node)).await?;
     Ok(LeaderCommandOutcome::Done { groups_moved: moved })
 }
 
@@ -116,9 +104,7 @@ pub async fn remove(
 /// new leader if the transfer succeeded.
 pub async fn transfer_leadership(shared: &NodeHandles) -> Option<NodeId> {
     let (table, members) = (&shared.table, shared.members.as_ref());
-    let avoid = members
-        .map(|members| members.unwilling_leaders())
-        .unwrap_or_default();
+    let avoid = members.map(|members| members.unwilling_leaders()).unwrap_or_default();
     let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
     if !table.published().leads() {
         return None;
@@ -172,9 +158,7 @@ fn check_can_join(shared: &NodeHandles, members: &Members, node: NodeId) -> Resu
 async fn check_table_version(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<(), ApiError> {
     let peers = members.peers().status();
     let peer = peers.iter().find(|peer| peer.member.id == node);
-    let supported = peer
-        .and_then(|peer| peer.hello.as_ref())
-        .map(|hello| hello.newest_version);
+    let supported = peer.and_then(|peer| peer.hello.as_ref()).map(|hello| hello.newest_version);
     let needed = shared.table.ask_soon(|table| table.version()).await;
     match (supported, needed) {
         (Some(supported), Some(needed)) if supported < needed => Err(ApiError::new(
@@ -215,10 +199,7 @@ async fn change(
                  command again";
             return Err(ApiError::new(ErrorCode::Unavailable, text));
         }
-        let proposed = shared
-            .table
-            .steer(move |replica| replica.propose_members(&[change]))
-            .await;
+        let proposed = shared.table.steer(move |replica| replica.propose_members(&[change])).await;
         match proposed {
             Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(POLL_INTERVAL).await,
             Some(Err(error)) => return Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),

@@ -46,13 +46,7 @@ pub async fn execute(
         ClusterOperation::Show => 0,
         ClusterOperation::Promote { force } => {
             let (config, table) = (&shared.config.load_full(), &shared.table);
-            return PromotionCandidate {
-                config,
-                members,
-                table,
-            }
-            .promote(force)
-            .await;
+            return PromotionCandidate { config, members, table }.promote(force).await;
         }
         ClusterOperation::TakeTurn { .. } => {
             rolling_restart::acquire_lock(shared, members).await.map(|()| 0)?
@@ -84,11 +78,8 @@ pub async fn revoke(
     node: NodeId,
 ) -> Result<ClusterStatus, ApiError> {
     let bad = |text: &str| ApiError::new(ErrorCode::BadRequest, text);
-    let revocation = Revocation {
-        certificate: certificate.parse().map_err(bad)?,
-        node,
-        since: clock::unix().as_secs(),
-    };
+    let revocation =
+        Revocation { certificate: certificate.parse().map_err(bad)?, node, since: clock::unix().as_secs() };
     if let Some(members) = &shared.members {
         let revoked = members.peers().revoke(revocation);
         revoked.map_err(|error| ApiError::new(ErrorCode::Unavailable, error.to_string()))?;
@@ -122,10 +113,7 @@ pub(crate) async fn move_first_share(shared: &NodeHandles, members: &Members) ->
     let is_voter = members.group().voters.contains(&node);
     let moves = plan_moves(&shares(shared), &members.serving_voters(), None, Some(node));
     match (is_voter, moves.is_empty()) {
-        (false, _) => Err(ApiError::new(
-            ErrorCode::Unavailable,
-            "this node is not a voter yet",
-        )),
+        (false, _) => Err(ApiError::new(ErrorCode::Unavailable, "this node is not a voter yet")),
         (true, true) => Ok(0),
         (true, false) => {
             eligible_owners(members, None, Some(node))?;
@@ -183,10 +171,7 @@ fn eligible_owners(
     if let Some(to) = to.filter(|to| members.is_unfit(*to) && !owners.contains(to))
         && let Some(missing) = members.lacks(to).first()
     {
-        return Err(ApiError::new(
-            ErrorCode::Unavailable,
-            missing.text(format_args!("node {to}")),
-        ));
+        return Err(ApiError::new(ErrorCode::Unavailable, missing.text(format_args!("node {to}"))));
     }
     if let Some(to) = to.filter(|to| !owners.contains(to)) {
         let text = match (members.ways(to).lacs.is_sure(), members.ways(to).core.is_sure()) {
@@ -209,10 +194,7 @@ fn eligible_owners(
 /// Returns this node's view of the groups and their owners.
 pub(crate) fn shares(shared: &NodeHandles) -> Shares {
     let tied = shared.directory.ipsec_tunnels(Mode::Transport).into_iter();
-    Shares::new(
-        |group| shared.table.published().owner(group),
-        tied.map(|(tunnel, _)| tunnel.group()),
-    )
+    Shares::new(|group| shared.table.published().owner(group), tied.map(|(tunnel, _)| tunnel.group()))
 }
 
 fn require_member(shared: &NodeHandles, members: &Members, node: NodeId) -> Result<NodeId, ApiError> {

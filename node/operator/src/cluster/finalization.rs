@@ -87,13 +87,7 @@ impl UpgradeFinalizer {
             true => VersionCeiling::AfterFirstRaise(AUTOMATIC_VERSION_MAX),
             false => VersionCeiling::At(AUTOMATIC_VERSION_MAX),
         });
-        Self {
-            state: Mutex::new(FinalizerState {
-                stored,
-                last_survey: None,
-            }),
-            members: OnceLock::new(),
-        }
+        Self { state: Mutex::new(FinalizerState { stored, last_survey: None }), members: OnceLock::new() }
     }
 
     /// Executes `holdfast cluster finalize`.
@@ -105,9 +99,7 @@ impl UpgradeFinalizer {
             let all = self.members();
             let all = all
                 .ok_or_else(|| refusal(ErrorCode::Unavailable, "this node is starting or stopping".into()))?;
-            survey(&all)
-                .await
-                .map_err(|blocker| refusal(ErrorCode::Unavailable, blocker.to_string()))?;
+            survey(&all).await.map_err(|blocker| refusal(ErrorCode::Unavailable, blocker.to_string()))?;
             raise_table_version(&all.backend, "operator").await?;
         }
         Ok(Finalized {
@@ -122,11 +114,7 @@ impl UpgradeFinalizer {
         let blocker = own_obstacle(shared).await;
         FinalizationReadiness {
             version: COMMAND_VERSION,
-            remaining: self
-                .state()
-                .stored
-                .countdown
-                .remaining(shared.config.load().node.auto_finalize.0),
+            remaining: self.state().stored.countdown.remaining(shared.config.load().node.auto_finalize.0),
             obstacle: blocker,
         }
     }
@@ -159,21 +147,11 @@ impl UpgradeFinalizer {
         out.gauge("finalization_pending", help, &[], u8::from(pending.is_some()));
         let pending = pending.unwrap_or_default();
         let help = "When the upgrade is finalized automatically, in Unix seconds; 0 if there is no deadline.";
-        out.gauge(
-            "finalization_deadline_timestamp_seconds",
-            help,
-            &[],
-            pending.deadline_unix_s.unwrap_or(0),
-        );
+        out.gauge("finalization_deadline_timestamp_seconds", help, &[], pending.deadline_unix_s.unwrap_or(0));
         for (name, _) in FEATURES {
             let help = "1 while this feature waits for the finalization of an upgrade.";
             let waits = pending.waiting_features.iter().any(|feature| feature == name);
-            out.gauge(
-                "finalization_waiting",
-                help,
-                &[("feature", name)],
-                u8::from(waits),
-            );
+            out.gauge("finalization_waiting", help, &[("feature", name)], u8::from(waits));
         }
     }
 
@@ -207,10 +185,7 @@ pub async fn run_countdown(all: Arc<MemberRpc>) {
         }
         let stored = {
             let (mut state, delay) = (this.state(), shared.config.load().node.auto_finalize.0);
-            state
-                .stored
-                .countdown
-                .handle_input(clock::since_boot(), delay, survey);
+            state.stored.countdown.handle_input(clock::since_boot(), delay, survey);
             state.last_survey = Some(survey);
             state.stored
         };
@@ -230,10 +205,7 @@ async fn survey(all: &Arc<MemberRpc>) -> FinalizationPollResult {
     let group = || shared.members.iter().flat_map(|members| members.group().all());
     let mut nodes = std::collections::BTreeSet::from_iter(group());
     nodes.insert(shared.table.published().me());
-    let asking: JoinSet<_> = nodes
-        .iter()
-        .map(|node| query_member(all.clone(), *node))
-        .collect();
+    let asking: JoinSet<_> = nodes.iter().map(|node| query_member(all.clone(), *node)).collect();
     let mut answers = asking.join_all().await;
     let added_meanwhile = group().filter(|node| !nodes.contains(node));
     answers.extend(added_meanwhile.map(|node| (node, Err(FinalizationBlocker::NoAnswer(node)))));
@@ -245,20 +217,9 @@ async fn query_member(
     node: NodeId,
 ) -> (NodeId, Result<FinalizationReadiness, FinalizationBlocker>) {
     // An older release does not support this query, but sends its version when it connects.
-    let peers = all
-        .backend
-        .shared
-        .members
-        .as_ref()
-        .map(|members| members.peers().status());
-    let peer = peers
-        .into_iter()
-        .flatten()
-        .find(|peer| peer.member.id == node && peer.connected.is_some());
-    if peer
-        .and_then(|peer| peer.hello)
-        .is_some_and(|hello| hello.newest_version < COMMAND_VERSION)
-    {
+    let peers = all.backend.shared.members.as_ref().map(|members| members.peers().status());
+    let peer = peers.into_iter().flatten().find(|peer| peer.member.id == node && peer.connected.is_some());
+    if peer.and_then(|peer| peer.hello).is_some_and(|hello| hello.newest_version < COMMAND_VERSION) {
         return (node, Err(FinalizationBlocker::OlderRelease(node)));
     }
     let answer = all.ask(Some(node), MemberRequest::Finalization).await;
@@ -287,10 +248,7 @@ async fn own_obstacle(shared: &NodeHandles) -> Option<FinalizationBlocker> {
 
 async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), ApiError> {
     let (version, (waiter, verdict)) = (COMMAND_VERSION, oneshot::channel());
-    backend
-        .shared
-        .table
-        .propose(ProposalReplyTarget::Waiter(waiter), Raise { version });
+    backend.shared.table.propose(ProposalReplyTarget::Waiter(waiter), Raise { version });
     let Ok(Ok(Verdict::Accepted { .. })) = timeout(COMMIT_TIMEOUT, verdict).await else {
         let text = "the finalization was not confirmed in time, but may still take effect; do not roll back until \
                     \"holdfast status\" on the leader shows the outcome";
@@ -303,11 +261,7 @@ async fn raise_table_version(backend: &NodeBackend, cause: &str) -> Result<(), A
         "finalized the upgrade; a rollback is no longer possible"
     );
     let text = format!("the upgrade to table version {version} was finalized (cause: {cause})");
-    backend
-        .process
-        .history
-        .timeline()
-        .record(EventKind::Upgrade.event("finalized", text));
+    backend.process.history.timeline().record(EventKind::Upgrade.event("finalized", text));
     Ok(())
 }
 

@@ -47,9 +47,7 @@ pub(crate) fn refuse_if_frozen(common: &RuntimeHandles) -> Result<(), ApiError> 
 /// The tunnels in the order of their IDs, each with its number of sessions.
 pub(crate) fn tunnels(common: &RuntimeHandles) -> Vec<(TunnelId, TunnelIndexEntry, u64)> {
     let mut all = BTreeMap::new();
-    common
-        .directory
-        .for_each_tunnel(|id, facts| _ = all.insert(id, (id, facts.clone(), 0)));
+    common.directory.for_each_tunnel(|id, facts| _ = all.insert(id, (id, facts.clone(), 0)));
     for ((id, _), count) in common.directory.census().counts() {
         all.entry(id).and_modify(|(_, _, sessions)| *sessions += count);
     }
@@ -68,9 +66,7 @@ pub(crate) fn tunnel_infos(
         peer_tunnel_id: facts.peer_tunnel,
         version: if facts.is_v3 { 3 } else { 2 },
         transport: if facts.peer.port() == 0 { "ip" } else { "udp" }.into(),
-        digest: facts
-            .control
-            .and_then(|control| Some(format!("{:?}", control.digest?).to_lowercase())),
+        digest: facts.control.and_then(|control| Some(format!("{:?}", control.digest?).to_lowercase())),
         peer: facts.peer.to_string(),
         local: facts.local.map(|local| local.to_string()).unwrap_or_default(),
         profile: facts.profile.to_string(),
@@ -83,17 +79,11 @@ pub(crate) fn tunnel_infos(
         shard: id.shard(shared.engine.shards.len()) as u32,
         ns: facts.progress.queued,
         nr: facts.progress.received,
-        unacknowledged: facts
-            .progress
-            .queued
-            .wrapping_sub(facts.progress.acknowledged)
-            .into(),
+        unacknowledged: facts.progress.queued.wrapping_sub(facts.progress.acknowledged).into(),
         age_seconds: published.table_ms().saturating_sub(facts.created_ms) / 1000,
         ..TunnelInfo::default()
     };
-    let rest = tunnels(shared)
-        .into_iter()
-        .filter(|(id, ..)| Some(TunnelOrSessionId::Tunnel(*id)) > after);
+    let rest = tunnels(shared).into_iter().filter(|(id, ..)| Some(TunnelOrSessionId::Tunnel(*id)) > after);
     rest.take(limit).map(info).collect()
 }
 
@@ -113,11 +103,7 @@ pub(crate) fn counts_by_owner(common: &RuntimeHandles) -> BTreeMap<NodeId, (u32,
 /// Marks the frozen members in `nodes`, and returns a warning for each except this node.
 pub(crate) fn mark_frozen_members(common: &RuntimeHandles, nodes: &mut [NodeStatus]) -> Vec<Condition> {
     let published = common.table.published();
-    let others = common
-        .members
-        .as_ref()
-        .map(|members| members.frozen())
-        .unwrap_or_default();
+    let others = common.members.as_ref().map(|members| members.frozen()).unwrap_or_default();
     for node in nodes {
         let own = published.frozen().filter(|_| node.id == published.me());
         node.table_failure = own.or(others.get(&node.id)).cloned();

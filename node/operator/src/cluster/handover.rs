@@ -94,11 +94,7 @@ pub async fn transfer_groups(
     let count = left.len() as u32;
     let mut at_once = Vec::new();
     for ((from, to), groups) in remote {
-        let order = HandoverRequest {
-            groups: groups.clone(),
-            to,
-            lead: false,
-        };
+        let order = HandoverRequest { groups: groups.clone(), to, lead: false };
         let order = Frame::Order(HandoverMessage::HandOver(order).encode());
         if !members.is_alive(from) || !members.peers().send(from, order) {
             at_once.extend(groups.into_iter().map(|group| (group, from, to)));
@@ -177,13 +173,8 @@ async fn transfer_leadership_from(shared: &NodeHandles, members: &Members, drain
     if drained == shared.table.published().me() {
         return transfer_own_leadership(shared).await;
     }
-    let order = HandoverRequest {
-        lead: true,
-        ..HandoverRequest::default()
-    };
-    members
-        .peers()
-        .send(drained, Frame::Order(HandoverMessage::HandOver(order).encode()));
+    let order = HandoverRequest { lead: true, ..HandoverRequest::default() };
+    members.peers().send(drained, Frame::Order(HandoverMessage::HandOver(order).encode()));
     let until = Instant::now() + LEADERSHIP_TRANSFER_TIMEOUT;
     while leads() && Instant::now() < until {
         sleep(POLL_INTERVAL).await;
@@ -222,10 +213,7 @@ async fn hand_over(shared: &NodeHandles, wanted: PlannedOwners) {
         // changes that were proposed for them before they started to leave.
         if now.saturating_sub(proposed) >= RETRY_INTERVAL {
             proposed = now;
-            due = handover
-                .leaving()
-                .filter(|group| !newly.contains(group))
-                .collect();
+            due = handover.leaving().filter(|group| !newly.contains(group)).collect();
         }
         if !propose_moves(shared, members, &wanted, due) {
             break;
@@ -260,9 +248,7 @@ fn propose_moves(
     }
     for (to, groups) in moves {
         // No reply is needed: the caller sees the result in the table.
-        shared
-            .table
-            .propose(ProposalReplyTarget::Nobody, Move { groups, to: to.get() });
+        shared.table.propose(ProposalReplyTarget::Nobody, Move { groups, to: to.get() });
     }
     true
 }
@@ -308,10 +294,7 @@ impl<'a> GroupHandoverGuard<'a> {
         let published = shared.table.published();
         let is_here = |group: &Group| published.owner(*group) == published.me();
         let groups = groups.filter(|group| is_here(group) && shared.engine.gate.departures.claim(*group));
-        Self {
-            groups: groups.collect(),
-            shared,
-        }
+        Self { groups: groups.collect(), shared }
     }
 
     fn set_phases(&self, phases: impl Iterator<Item = (Group, HandoverPhase)>) {

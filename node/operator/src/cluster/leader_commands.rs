@@ -90,10 +90,9 @@ async fn reply(shared: &NodeHandles, members: &Members, waiting: QueuedRequest) 
     let LeaderRequest { token, order, .. } = asked;
     let answer = execute_forwarded(shared, members, order, Instant::from_std(until)).await;
     // If the connection is lost, the sender reports that the outcome is unknown.
-    let _ = members.peers().send(
-        from,
-        Frame::Order(LeaderMessage::Answered(LeaderReply { token, answer }).encode()),
-    );
+    let _ = members
+        .peers()
+        .send(from, Frame::Order(LeaderMessage::Answered(LeaderReply { token, answer }).encode()));
 }
 
 /// Executes a forwarded command, unless its deadline has passed. By then, the operator has seen a timeout and
@@ -178,11 +177,7 @@ pub(crate) async fn forward_to_leader(
 ) -> Result<LeaderCommandOutcome, ApiError> {
     let (token, answer) = members.leader_orders().expect();
     let remaining = until.saturating_duration_since(Instant::now()).as_millis();
-    let request = LeaderRequest {
-        token,
-        order,
-        remaining_ms: u64::try_from(remaining).ok(),
-    };
+    let request = LeaderRequest { token, order, remaining_ms: u64::try_from(remaining).ok() };
     let question = LeaderMessage::Ask(request).encode();
     if !members.peers().send(leader, Frame::Order(question)) {
         let text = format!(

@@ -55,24 +55,14 @@ const SHUTDOWN_DELAY: Duration = Duration::from_millis(300);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberRequest {
-    Status {
-        counters: bool,
-    },
-    WorstLines {
-        lac: String,
-    },
+    Status { counters: bool },
+    WorstLines { lac: String },
     Finalization,
     SharedNetworks,
     ClearSharedNetwork(ipnet::Ipv4Net),
     SupportFacts(PersonalData),
-    Reload {
-        operator: String,
-    },
-    Shutdown {
-        operator: String,
-        disconnect: bool,
-        in_turn: bool,
-    },
+    Reload { operator: String },
+    Shutdown { operator: String, disconnect: bool, in_turn: bool },
 }
 
 /// Sends management requests to any member, including this node, and handles those from other members.
@@ -112,9 +102,7 @@ impl MemberRpc {
             if let Some(members) = &shared.members {
                 own.retain(|cond| cond.node != 0);
                 own.truncate(REPORTED_MAX);
-                members
-                    .peers()
-                    .order_all(&message(KIND_PROBLEMS, 0, json!(own).to_string().as_bytes()));
+                members.peers().order_all(&message(KIND_PROBLEMS, 0, json!(own).to_string().as_bytes()));
             }
             sleep(REPORT_INTERVAL).await;
         }
@@ -141,20 +129,13 @@ impl MemberRpc {
     /// The lines of a LAC with the highest loss, and then the highest latency.
     pub async fn worst_lines(self: &Arc<Self>, lac: &str) -> Result<Vec<WorstLine>, ApiError> {
         let NodeBackend { shared, process, .. } = &*self.backend;
-        let question = MemberRequest::WorstLines {
-            lac: self.backend.qualify_gone_lac(lac.to_owned()),
-        };
+        let question = MemberRequest::WorstLines { lac: self.backend.qualify_gone_lac(lac.to_owned()) };
         let mut others = JoinSet::new();
-        for node in shared
-            .members
-            .iter()
-            .flat_map(|members| members.peers().connected())
-        {
+        for node in shared.members.iter().flat_map(|members| members.peers().connected()) {
             let (all, question) = (self.clone(), question.clone());
-            others.spawn(async move {
-                all.ask::<Vec<quality::SessionQualityRank>>(Some(node), question)
-                    .await
-            });
+            others.spawn(
+                async move { all.ask::<Vec<quality::SessionQualityRank>>(Some(node), question).await },
+            );
         }
         let mut named: Vec<quality::SessionQualityRank> = self.ask(None, question).await?;
         named.extend(others.join_all().await.into_iter().flatten().flatten());
@@ -163,10 +144,7 @@ impl MemberRpc {
 
     async fn request_remote(&self, node: NodeId, question: &MemberRequest) -> Result<Value, ApiError> {
         let shared = &self.backend.shared;
-        let members = shared
-            .members
-            .as_ref()
-            .filter(|_| shared.config.load().has_member(node));
+        let members = shared.members.as_ref().filter(|_| shared.config.load().has_member(node));
         let members = members
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
         let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(QUEUED_CHUNKS_MAX));
@@ -202,10 +180,7 @@ impl MemberRpc {
 
     /// Spawns the handler for another member's request. Returns `None` if too many requests are in progress.
     fn spawn_request_handler(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
-        let (permit, backend) = (
-            self.answering.clone().try_acquire_owned().ok()?,
-            self.backend.clone(),
-        );
+        let (permit, backend) = (self.answering.clone().try_acquire_owned().ok()?, self.backend.clone());
         let question = serde_json::from_slice(question).map_err(internal);
         self.runtime.spawn(async move {
             if let Ok(MemberRequest::Reload { operator } | MemberRequest::Shutdown { operator, .. }) = &question {
@@ -233,10 +208,7 @@ impl TopicListener for MemberRpc {
         match *kind {
             KIND_PROBLEMS => {
                 if let Ok(problems) = serde_json::from_slice(body) {
-                    self.backend
-                        .process
-                        .problems
-                        .note_report(clock::since_boot(), from, problems);
+                    self.backend.process.problems.note_report(clock::since_boot(), from, problems);
                 }
             }
             KIND_REQUEST if self.spawn_request_handler(from, number, body).is_none() => {
@@ -255,9 +227,9 @@ impl TopicListener for MemberRpc {
 async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> Result<Value, ApiError> {
     match question {
         MemberRequest::Status { counters } => Ok(json!(backend.status(counters).await?)),
-        MemberRequest::WorstLines { lac } => Ok(json!(
-            why::blocking(move || quality::worst_local_lines(&backend.shared, &lac)).await?
-        )),
+        MemberRequest::WorstLines { lac } => {
+            Ok(json!(why::blocking(move || quality::worst_local_lines(&backend.shared, &lac)).await?))
+        }
         MemberRequest::SupportFacts(personal) => {
             Ok(json!(support_facts::of_this_node(&backend, personal).await?))
         }
@@ -268,9 +240,7 @@ async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> R
             Ok(Value::Null)
         }
         MemberRequest::Reload { .. } => Ok(json!(backend.reload().await?)),
-        MemberRequest::Shutdown {
-            disconnect, in_turn, ..
-        } => {
+        MemberRequest::Shutdown { disconnect, in_turn, .. } => {
             if in_turn && backend.shared.members.is_some() {
                 let node = backend.shared.config.load().node.id;
                 backend.cluster(ClusterOperation::TakeTurn { node }).await?;

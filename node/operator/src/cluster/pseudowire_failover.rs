@@ -32,24 +32,14 @@ pub async fn report(shared: Arc<NodeHandles>) {
         let Some(view) = circuits.trunks().filter(|view| !view.own.0.is_empty()) else {
             continue;
         };
-        let members = shared
-            .members
-            .as_deref()
-            .filter(|_| shared.table.published().version() >= L2TPV3_FROM);
+        let members = shared.members.as_deref().filter(|_| shared.table.published().version() >= L2TPV3_FROM);
         let state = (view.own.clone(), members.map(Members::alive));
         let is_full = now >= repeat_at || state != reported;
         let is_here = |status: &PseudowireState| {
-            status
-                .sessions
-                .last()
-                .is_some_and(|(_, ids)| shared.table.published().owns(ids.0))
+            status.sessions.last().is_some_and(|(_, ids)| shared.table.published().owns(ids.0))
         };
-        let (mut heard, mut hosts) = (
-            members
-                .map(|members| members.trunks().take_hosts())
-                .unwrap_or_default(),
-            Vec::new(),
-        );
+        let (mut heard, mut hosts) =
+            (members.map(|members| members.trunks().take_hosts()).unwrap_or_default(), Vec::new());
         for (name, status) in circuits.all() {
             let Some(stations) = &status.stations else {
                 continue;
@@ -69,9 +59,7 @@ pub async fn report(shared: Arc<NodeHandles>) {
             }
         }
         if let Some(members) = members.filter(|_| is_full || !hosts.is_empty()) {
-            trunk_reports::encode(&view.own, hosts)
-                .iter()
-                .for_each(|order| members.peers().order_all(order));
+            trunk_reports::encode(&view.own, hosts).iter().for_each(|order| members.peers().order_all(order));
         }
         if is_full {
             (reported, repeat_at) = (state, now + FULL_REPORT_INTERVAL);

@@ -29,10 +29,7 @@ pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(),
     }
     write_marker_file(shared, members);
     if shared.table.published().frozen().is_some() {
-        return members
-            .freeze_state()
-            .request_restart(clock::since_boot())
-            .map_err(not_yet);
+        return members.freeze_state().request_restart(clock::since_boot()).map_err(not_yet);
     }
     let leader = match leader_commands::wait_for_leader(shared).await {
         Ok(leader) => leader,
@@ -68,9 +65,7 @@ pub(crate) async fn acquire_lock_from_leader(
 ) -> Result<(), ApiError> {
     let node = shared.config.load().node.id;
     let no_leader = |_| ApiError::new(ErrorCode::NotYet, "the cluster has no leader");
-    let leader = leader_commands::wait_for_leader(shared)
-        .await
-        .map_err(no_leader)?;
+    let leader = leader_commands::wait_for_leader(shared).await.map_err(no_leader)?;
     if leader == node {
         return grant_lock(shared, members, node);
     }

@@ -35,16 +35,10 @@ pub async fn show(
     process: &ProcessState,
 ) -> Result<ClusterStatus, ApiError> {
     let common = &shared.common;
-    let result = common
-        .table
-        .ask_soon(|table| (table.version(), counts_by_owner(table)));
+    let result = common.table.ask_soon(|table| (table.version(), counts_by_owner(table)));
     let answer = frozen_queries::unless_hung(process, result).await.flatten();
-    let (table_version, owned) = answer.unwrap_or_else(|| {
-        (
-            common.table.published().version(),
-            frozen_queries::counts_by_owner(common),
-        )
-    });
+    let (table_version, owned) = answer
+        .unwrap_or_else(|| (common.table.published().version(), frozen_queries::counts_by_owner(common)));
     let config = common.config.load();
     let table = common.table.published().status();
     let group = members.group();
@@ -57,10 +51,7 @@ pub async fn show(
             ..member_status(&config, members, member, &peers)
         })
         .collect();
-    nodes.extend(unconfigured(&config, &group).map(|id| NodeStatus {
-        id,
-        ..NodeStatus::default()
-    }));
+    nodes.extend(unconfigured(&config, &group).map(|id| NodeStatus { id, ..NodeStatus::default() }));
     nodes.sort_unstable_by_key(|node| node.id);
     let applied = members.applied();
     let furthest = applied.values().copied().max().unwrap_or_default();
@@ -69,18 +60,10 @@ pub async fn show(
         if members.is_alive(node.id) {
             node.health = health_warnings::name(members.health(node.id)).into();
         }
-        node.round_trip_us = timing
-            .round_trips
-            .get(&node.id)
-            .map(|time| time.as_micros() as u64);
+        node.round_trip_us = timing.round_trips.get(&node.id).map(|time| time.as_micros() as u64);
         (node.groups, node.tunnels, node.sessions) = owned.get(&node.id).copied().unwrap_or_default();
         node.leader = node.id == table.leader_id;
-        node.state = if members.is_alive(node.id) {
-            ALIVE
-        } else {
-            "silent"
-        }
-        .into();
+        node.state = if members.is_alive(node.id) { ALIVE } else { "silent" }.into();
         node.applied = applied.get(&node.id).copied();
         node.behind = node.applied.map(|applied| furthest.saturating_sub(applied));
         node.membership = membership_name(&group, node.id).into();
@@ -90,11 +73,7 @@ pub async fn show(
     }
     let mut conditions = frozen_queries::mark_frozen_members(common, &mut nodes);
     conditions.extend(member_conditions(&config, members, &group, table_version, &nodes));
-    conditions.extend(
-        nodes
-            .iter()
-            .flat_map(|node| fitness_poll::conditions(common, node.id)),
-    );
+    conditions.extend(nodes.iter().flat_map(|node| fitness_poll::conditions(common, node.id)));
     conditions.extend(local_conditions(shared, members, process));
     let warnings = conditions.iter().map(|cond| cond.text.clone()).collect();
     conditions.extend(nodes.iter().flat_map(|node| {
@@ -103,10 +82,7 @@ pub async fn show(
     }));
     process.onsets.stamp(ProblemScope::Cluster, &mut conditions);
     Ok(ClusterStatus {
-        cluster_id: config
-            .cluster
-            .as_ref()
-            .map_or_else(String::new, |cluster| cluster.id.clone()),
+        cluster_id: config.cluster.as_ref().map_or_else(String::new, |cluster| cluster.id.clone()),
         node: config.node.id,
         leader: table.leader_id,
         term: table.term,
@@ -115,11 +91,7 @@ pub async fn show(
         failure_timeout_ms: timing.timers.timeout().as_millis() as u64,
         lease_ms: timing.timers.lease().as_millis() as u64,
         #[cfg(holdfast_next)]
-        rows_of_next_version: common
-            .table
-            .ask_soon(rows_of_next_version)
-            .await
-            .unwrap_or_default(),
+        rows_of_next_version: common.table.ask_soon(rows_of_next_version).await.unwrap_or_default(),
         revoked: members.peers().revoked().iter().map(revoked).collect(),
         groups_without_owner: owned.get(&NodeId::NONE).map_or(0, |(groups, _, _)| *groups),
         groups_moved: 0,

@@ -116,10 +116,7 @@ struct QueuedReply {
 }
 
 async fn execute_forwarded_requests(shared: Arc<NodeHandles>) {
-    let inbox = shared
-        .members
-        .as_ref()
-        .and_then(|members| members.remote_orders().inbox());
+    let inbox = shared.members.as_ref().and_then(|members| members.remote_orders().inbox());
     let Some(mut inbox) = inbox else { return };
     while let Some(order) = inbox.recv().await {
         session_commands::execute(&shared.engine, &order);
@@ -162,10 +159,7 @@ impl CoaListener {
         let policy = &config.coa.policy;
         let (from, octets) = (datagram.from, &datagram.octets);
         let (now, unix_s) = (clock::since_boot(), clock::unix().as_secs());
-        let arrival = self
-            .server
-            .borrow_mut()
-            .handle_input(policy, now, unix_s, from, octets);
+        let arrival = self.server.borrow_mut().handle_input(policy, now, unix_s, from, octets);
         let remembered = self.server.borrow().remembered() as u64;
         metrics.set_current(Limit::CoaRemembered, remembered);
         match arrival {
@@ -219,11 +213,7 @@ impl CoaListener {
         actix::spawn(async move {
             let outcome = execute_request(&listener.shared, &mut request, to).await;
             if let Some(octets) = listener.finish_request(&request, from, outcome) {
-                let answer = QueuedReply {
-                    to: from,
-                    from: to,
-                    octets,
-                };
+                let answer = QueuedReply { to: from, from: to, octets };
                 // This fails only if the socket is closed, and then no reply can be sent.
                 let _ = answers.send(answer).await;
             }
@@ -277,11 +267,7 @@ fn has_quorum(shared: &NodeHandles) -> bool {
 type MatchedSession = (SessionIds, Arc<SessionRow>);
 
 /// A change, with the attributes that cannot be changed and must equal the session's values.
-type RequestedChange<'r> = (
-    SessionSettingsChange,
-    ReplacedFilterScopes,
-    Vec<ClassifiedAttribute<'r>>,
-);
+type RequestedChange<'r> = (SessionSettingsChange, ReplacedFilterScopes, Vec<ClassifiedAttribute<'r>>);
 
 /// Parses the requested change and resolves its policy names. Also returns a policy's `multi_line` settings.
 fn parse_requested_change<'r>(
@@ -370,10 +356,7 @@ async fn drop_later_sessions(
     // sessions seem younger than they are.
     let published = shared.table.published();
     let before = published.table_ms();
-    wait_until(deadline, || {
-        published.table_ms() > before && published.caught_up()
-    })
-    .await?;
+    wait_until(deadline, || published.table_ms() > before && published.caught_up()).await?;
     found.retain(|session| !is_later(session));
     if found.is_empty() {
         shared.metrics.count(Counter::CoaReplayed);
@@ -403,17 +386,13 @@ async fn find_sessions(
     let directory = shared.directory.clone();
     let spellings = wanted.realm_variants(shared.engine.subscribers.users.load().same_user());
     let search = move || {
-        let candidates = spellings
-            .iter()
-            .flat_map(|wanted| match (wanted.ids(), wanted.address()) {
-                (Some(ids), _) => vec![ids],
-                (None, Some(address)) => directory
-                    .holders(address)
-                    .into_iter()
-                    .chain(directory.vrfs().holders(address))
-                    .collect(),
-                (None, None) => directory.named(&wanted.names()),
-            });
+        let candidates = spellings.iter().flat_map(|wanted| match (wanted.ids(), wanted.address()) {
+            (Some(ids), _) => vec![ids],
+            (None, Some(address)) => {
+                directory.holders(address).into_iter().chain(directory.vrfs().holders(address)).collect()
+            }
+            (None, None) => directory.named(&wanted.names()),
+        });
         let mut seen = HashSet::new();
         let found = candidates.filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;

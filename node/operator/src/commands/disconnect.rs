@@ -39,12 +39,7 @@ pub async fn execute(shared: &NodeHandles, target: TunnelOrSessionId) -> Result<
     };
     let end = session.map(|session| {
         let row = shared.directory.session(tunnel, session)?.row;
-        Some(RemoteSessionCommand::new(
-            (tunnel, session),
-            &row,
-            SessionSettingsChange::default(),
-            true,
-        ))
+        Some(RemoteSessionCommand::new((tunnel, session), &row, SessionSettingsChange::default(), true))
     });
     let is_over = || match &end {
         None => is_closing(shared, tunnel),
@@ -86,14 +81,7 @@ fn send_to_owner(shared: &NodeHandles, tunnel: TunnelId, session: Option<Session
         return;
     }
     shared.engine.shard_of(tunnel).send(match session {
-        None => ShardInput::Tunnel {
-            tunnel,
-            order: TunnelCommand::administrative_end(),
-        },
-        Some(session) => ShardInput::Session {
-            tunnel,
-            session,
-            order: SessionCommand::administrative_end(),
-        },
+        None => ShardInput::Tunnel { tunnel, order: TunnelCommand::administrative_end() },
+        Some(session) => ShardInput::Session { tunnel, session, order: SessionCommand::administrative_end() },
     });
 }

@@ -36,11 +36,8 @@ pub fn apply(
     log: &LogLevelHandle,
     file: &Config,
 ) -> Result<ReloadReport, String> {
-    let ReloadDiff {
-        config,
-        mut applied,
-        mut needs_restart,
-    } = ReloadDiff::between(&shared.config.load(), file);
+    let ReloadDiff { config, mut applied, mut needs_restart } =
+        ReloadDiff::between(&shared.config.load(), file);
     if let Some(members) = &shared.members {
         let own = config.node.id;
         let group = members.group();
@@ -63,7 +60,7 @@ pub fn apply(
     if networks != PoolNetworks::of(&shared.config.load()) && !shared.table.set_pools(networks) {
         // Nothing is applied yet, so the next reload finds the same difference.
         return Err(
-            "pool: the session table is too busy to update the routed networks; reload again".to_owned(),
+            "pool: the session table is too busy to update the routed networks; reload again".to_owned()
         );
     }
     configure_pools(shared, &config);
@@ -77,11 +74,7 @@ pub fn apply(
     shared.radius.configure(Settings::of(&config));
     let policies = Policies::of(&config);
     shared.engine.subscribers.unknown_names().forget_known(&policies);
-    shared
-        .engine
-        .subscribers
-        .attribute_counts()
-        .forget_ignored(&config.aaa.attributes);
+    shared.engine.subscribers.attribute_counts().forget_ignored(&config.aaa.attributes);
     shared.engine.subscribers.policies.store(Arc::new(policies));
     let new = Arc::new(Filters::new(&config.filters, &filters.load()));
     filters.store(new.clone());
@@ -89,11 +82,7 @@ pub fn apply(
         needs_restart
             .push("filter: the session table is too busy to apply the filters; reload again".to_owned());
     }
-    shared
-        .engine
-        .subscribers
-        .users
-        .store(Arc::new(LocalUsers::from_config(&config)));
+    shared.engine.subscribers.users.store(Arc::new(LocalUsers::from_config(&config)));
     if let Some(members) = &shared.members {
         members.reconfigure(&config);
         match renew_certificate(members, &config) {
@@ -114,11 +103,7 @@ pub fn apply(
     shared.engine.subscribers.link_configs.clear();
     shared.engine.publish_limits();
     shared.metrics.count(Counter::Reloads);
-    let report = ReloadReport {
-        applied,
-        needs_restart,
-        warnings: file.warnings(),
-    };
+    let report = ReloadReport { applied, needs_restart, warnings: file.warnings() };
     log_report(&report);
     Ok(report)
 }
@@ -130,17 +115,10 @@ pub(crate) fn event(report: &ReloadReport) -> TimelineEvent {
         let keys = BTreeSet::from_iter(changes.iter().filter_map(|it| it.split([' ', ':']).next()));
         Vec::from_iter(keys).join(", ")
     };
-    let parts = [
-        ("changed", keys(&report.applied)),
-        ("waiting for a restart", keys(&report.needs_restart)),
-    ];
+    let parts = [("changed", keys(&report.applied)), ("waiting for a restart", keys(&report.needs_restart))];
     let parts = parts.iter().filter(|(_, keys)| !keys.is_empty());
     let changes = String::from_iter(parts.map(|(what, keys)| format!("; {what}: {keys}")));
-    let changes = if changes.is_empty() {
-        " without changes"
-    } else {
-        &changes
-    };
+    let changes = if changes.is_empty() { " without changes" } else { &changes };
     EventKind::Reload.event("applied", format!("the configuration was reloaded{changes}"))
 }
 
@@ -171,10 +149,7 @@ fn serve_corrected_vrfs(shared: &NodeHandles) -> bool {
         return true;
     }
     let unserved = directory.select(usize::MAX, |_, session| !session.is_served);
-    unserved.is_empty()
-        || shared
-            .table
-            .regroup(unserved.into_iter().map(|(ids, _)| ids).collect())
+    unserved.is_empty() || shared.table.regroup(unserved.into_iter().map(|(ids, _)| ids).collect())
 }
 
 /// Loads the node's certificate again. Returns a message for the reload report if it has changed or cannot be
@@ -187,9 +162,7 @@ fn renew_certificate(members: &Members, config: &Config) -> Option<Result<String
                 .to_owned(),
         )),
         Ok(false) => None,
-        Err(text) => Some(Err(format!(
-            "cluster.certificate: the previous certificate stays in use: {text}"
-        ))),
+        Err(text) => Some(Err(format!("cluster.certificate: the previous certificate stays in use: {text}"))),
     }
 }
 
@@ -212,11 +185,7 @@ fn log_report(report: &ReloadReport) {
 /// sessions would be dropped.
 fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
     let running = shared.config.load();
-    let known: HashSet<&str> = running
-        .filters
-        .iter()
-        .map(|filter| filter.name.as_str())
-        .collect();
+    let known: HashSet<&str> = running.filters.iter().map(|filter| filter.name.as_str()).collect();
     let mut removed = known.clone();
     for filter in &config.filters {
         removed.remove(filter.name.as_str());
@@ -226,18 +195,11 @@ fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
     }
     let removed_of = |row: &SessionRow| {
         let service = row.ppp.as_ref()?.service.as_ref()?;
-        let mut names = service
-            .filters
-            .iter()
-            .filter_map(|name| FilterScope::resolve(name, |name| known.contains(name)));
-        names
-            .find(|(name, _)| removed.contains(name))
-            .map(|(name, _)| name.to_owned())
+        let mut names =
+            service.filters.iter().filter_map(|name| FilterScope::resolve(name, |name| known.contains(name)));
+        names.find(|(name, _)| removed.contains(name)).map(|(name, _)| name.to_owned())
     };
-    let (_, row) = shared
-        .directory
-        .select(1, |_, facts| removed_of(&facts.row).is_some())
-        .pop()?;
+    let (_, row) = shared.directory.select(1, |_, facts| removed_of(&facts.row).is_some()).pop()?;
     let name = removed_of(&row)?;
     Some(format!(
         "filter: [[filter]] \"{name}\" was removed, but sessions still use it, for example that of user \
@@ -255,9 +217,7 @@ fn member_list_error(
     is_member: impl Fn(NodeId) -> bool,
 ) -> Option<String> {
     let is_listed = |id: NodeId| members.iter().any(|member| member.id == id);
-    let missing = running
-        .iter()
-        .find(|member| !is_listed(member.id) && is_member(member.id));
+    let missing = running.iter().find(|member| !is_listed(member.id) && is_member(member.id));
     if let Some(MemberConfig { id, address, .. }) = missing {
         return Some(format!(
             "member: the file has no [[member]] with id = {id} ({address}), but node {id} is still a member \
@@ -266,9 +226,7 @@ fn member_list_error(
     }
     // The addresses in the file are distinct, but this node keeps its old address until it restarts.
     let of_own = &members.iter().find(|member| member.id == own)?.address;
-    let taken = members
-        .iter()
-        .find(|member| member.id != own && member.address == *of_own)?;
+    let taken = members.iter().find(|member| member.id != own && member.address == *of_own)?;
     Some(format!(
         "member: {of_own} is this node's address until this node restarts, so node {} cannot use it yet",
         taken.id
@@ -297,15 +255,9 @@ mod tests {
             member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() <= 3).expect("a mistake");
         assert!(why.contains("no [[member]] with id = 3 (10.0.0.3:1710)"), "{why}");
         assert!(why.contains("holdfast cluster remove 3"), "{why}");
-        assert_eq!(
-            member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() < 3),
-            None
-        );
+        assert_eq!(member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() < 3), None);
         let grown = [member(1, 1), member(2, 2), member(3, 9), member(4, 4)];
-        assert_eq!(
-            member_list_error(NodeId::new(1), &running, &grown, |id| id.get() <= 3),
-            None
-        );
+        assert_eq!(member_list_error(NodeId::new(1), &running, &grown, |id| id.get() <= 3), None);
     }
 
     #[test]

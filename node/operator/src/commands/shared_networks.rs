@@ -49,15 +49,9 @@ pub struct SharedNetworkSync {
 /// Spawn it as a task.
 pub async fn sync_shared_networks(all: Arc<MemberRpc>) {
     let shared = &all.backend.shared;
-    all.backend
-        .process
-        .netmasks
-        .members
-        .get_or_init(|| Arc::downgrade(&all));
+    all.backend.process.netmasks.members.get_or_init(|| Arc::downgrade(&all));
     while !can_store(shared) {
-        let copying: JoinSet<_> = upgraded_peers(shared)
-            .map(|node| copy_from(all.clone(), node))
-            .collect();
+        let copying: JoinSet<_> = upgraded_peers(shared).map(|node| copy_from(all.clone(), node)).collect();
         copying.join_all().await;
         sleep(COPY_INTERVAL).await;
     }
@@ -107,10 +101,7 @@ pub(crate) async fn clear(backend: &NodeBackend, network: Ipv4Net) -> Result<(),
     let shared = &backend.shared;
     let error = |code, why: &str| ApiError::new(code, format!("cannot clear {network}: {why}"));
     if !shared.directory.netmasks().is_withheld(network) {
-        return Err(error(
-            ErrorCode::NotFound,
-            "\"holdfast status\" does not list it as a shared network",
-        ));
+        return Err(error(ErrorCode::NotFound, "\"holdfast status\" does not list it as a shared network"));
     }
     if shared.directory.netmasks().is_contested(network) {
         let why =
@@ -118,13 +109,7 @@ pub(crate) async fn clear(backend: &NodeBackend, network: Ipv4Net) -> Result<(),
         return Err(error(ErrorCode::BadRequest, why));
     }
     let is_confirmed = match can_store(shared) {
-        true => {
-            commit(
-                shared,
-                ExtendedCommand::change_shared_networks([], [key(network)]),
-            )
-            .await
-        }
+        true => commit(shared, ExtendedCommand::change_shared_networks([], [key(network)])).await,
         false => clear_on_peers(backend, network).await,
     };
     if !is_confirmed {
@@ -141,11 +126,7 @@ pub(crate) async fn clear(backend: &NodeBackend, network: Ipv4Net) -> Result<(),
 /// Removes a network from this node's memory.
 pub(crate) fn clear_here(backend: &NodeBackend, network: Ipv4Net) {
     let until = clock::since_boot() + COPY_PAUSE;
-    backend
-        .process
-        .netmasks
-        .paused_until_s
-        .store(until.as_secs(), Relaxed);
+    backend.process.netmasks.paused_until_s.store(until.as_secs(), Relaxed);
     backend.shared.directory.netmasks().clear(network);
 }
 
@@ -154,11 +135,7 @@ async fn clear_on_peers(backend: &NodeBackend, network: Ipv4Net) -> bool {
         return false;
     };
     for node in Vec::from_iter(upgraded_peers(&backend.shared)) {
-        if all
-            .ask::<()>(Some(node), MemberRequest::ClearSharedNetwork(network))
-            .await
-            .is_err()
-        {
+        if all.ask::<()>(Some(node), MemberRequest::ClearSharedNetwork(network)).await.is_err() {
             return false;
         }
     }
@@ -166,10 +143,7 @@ async fn clear_on_peers(backend: &NodeBackend, network: Ipv4Net) -> bool {
 }
 
 async fn copy_from(all: Arc<MemberRpc>, node: NodeId) {
-    let networks: Vec<Ipv4Net> = all
-        .ask(Some(node), MemberRequest::SharedNetworks)
-        .await
-        .unwrap_or_default();
+    let networks: Vec<Ipv4Net> = all.ask(Some(node), MemberRequest::SharedNetworks).await.unwrap_or_default();
     let mut netmasks = all.backend.shared.directory.netmasks();
     if clock::since_boot().as_secs() >= all.backend.process.netmasks.paused_until_s.load(Relaxed) {
         networks.into_iter().for_each(|network| netmasks.adopt(network));
@@ -191,11 +165,6 @@ fn can_store(shared: &NodeHandles) -> bool {
 
 async fn commit(shared: &NodeHandles, command: ExtendedCommand) -> bool {
     let (waiter, verdict) = oneshot::channel();
-    shared
-        .table
-        .propose_extended(ProposalReplyTarget::Waiter(waiter), command);
-    matches!(
-        timeout(COMMIT_TIMEOUT, verdict).await,
-        Ok(Ok(Verdict::Accepted { .. }))
-    )
+    shared.table.propose_extended(ProposalReplyTarget::Waiter(waiter), command);
+    matches!(timeout(COMMIT_TIMEOUT, verdict).await, Ok(Ok(Verdict::Accepted { .. })))
 }

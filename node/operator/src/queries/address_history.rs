@@ -33,27 +33,17 @@ pub fn find(
     at_unix_s: u64,
     realms: Option<RealmFilter>,
 ) -> std::io::Result<HolderReport> {
-    let is_visible = |call: &CallRecord| {
-        realms
-            .as_ref()
-            .is_none_or(|it| it.includes(&call.user, &call.site))
-    };
+    let is_visible = |call: &CallRecord| realms.as_ref().is_none_or(|it| it.includes(&call.user, &call.site));
     let is_in_vrf = |call: &CallRecord| vrf.as_deref().is_none_or(|vrf| stored_vrf_name(vrf) == call.vrf);
     let (published, now) = (shared.table.published(), clock::unix());
     let mut search = AddressHolderSearch::new(address.to_canonical(), at_unix_s, now.as_secs());
-    for (ids @ (tunnel, _), row) in shared
-        .directory
-        .select(usize::MAX, |_, facts| facts.row.is_open())
-    {
+    for (ids @ (tunnel, _), row) in shared.directory.select(usize::MAX, |_, facts| facts.row.is_open()) {
         let row = shared.directory.netmasks().effective(&row);
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         record.vrf = shared.directory.vrfs().name(ids);
         if search.network(&record).is_some() && is_visible(&record) && is_in_vrf(&record) {
-            record.lac = shared
-                .directory
-                .tunnel(tunnel)
-                .map_or_else(Vec::new, |lac| lac.host_name.to_vec());
+            record.lac = shared.directory.tunnel(tunnel).map_or_else(Vec::new, |lac| lac.host_name.to_vec());
             search.add(&record, true);
         }
     }
@@ -70,25 +60,13 @@ pub fn find(
 
 impl AddressHolderSearch {
     fn new(address: IpAddr, at_unix_s: u64, now_unix_s: u64) -> Self {
-        let report = HolderReport {
-            now_unix_s,
-            at_unix_s,
-            ..HolderReport::default()
-        };
-        Self {
-            address,
-            report,
-            longest: BTreeMap::new(),
-        }
+        let report = HolderReport { now_unix_s, at_unix_s, ..HolderReport::default() };
+        Self { address, report, longest: BTreeMap::new() }
     }
 
     fn network(&self, record: &CallRecord) -> Option<IpNet> {
-        let containing = record
-            .networks()
-            .filter(|network| network.contains(&self.address));
-        containing
-            .max_by_key(IpNet::prefix_len)
-            .filter(|_| record.was_online())
+        let containing = record.networks().filter(|network| network.contains(&self.address));
+        containing.max_by_key(IpNet::prefix_len).filter(|_| record.was_online())
     }
 
     fn add(&mut self, record: &CallRecord, is_online: bool) {
@@ -99,31 +77,18 @@ impl AddressHolderSearch {
         // A longer prefix hides a shorter one only in its own VRF.
         let longest = self.longest.entry(record.vrf.clone()).or_default();
         if period.from_unix_s > report.at_unix_s {
-            report.after = report
-                .after
-                .take()
-                .into_iter()
-                .chain([period])
-                .min_by_key(|held| held.from_unix_s);
+            report.after =
+                report.after.take().into_iter().chain([period]).min_by_key(|held| held.from_unix_s);
         } else if period.until_unix_s.is_some_and(|until| until < report.at_unix_s) {
-            report.before = report
-                .before
-                .take()
-                .into_iter()
-                .chain([period])
-                .max_by_key(|held| held.until_unix_s);
+            report.before =
+                report.before.take().into_iter().chain([period]).max_by_key(|held| held.until_unix_s);
         } else if network.prefix_len() >= *longest {
             if std::mem::replace(longest, network.prefix_len()) < *longest {
                 report.holders.retain(|held| held.vrf != record.vrf);
             }
             // A session that ends during the search is found twice.
-            let is_new = report
-                .holders
-                .iter()
-                .all(|held| held.acct_session_id != period.acct_session_id);
-            report
-                .holders
-                .extend((is_new && report.holders.len() < HOLDERS_MAX).then_some(period));
+            let is_new = report.holders.iter().all(|held| held.acct_session_id != period.acct_session_id);
+            report.holders.extend((is_new && report.holders.len() < HOLDERS_MAX).then_some(period));
         }
     }
 }
@@ -174,12 +139,7 @@ mod tests {
         let at = |at| {
             let mut search = AddressHolderSearch::new([10, 0, 0, 1].into(), at, 1_000);
             calls.iter().for_each(|call| search.add(call, false));
-            let HolderReport {
-                holders,
-                before,
-                after,
-                ..
-            } = search.report;
+            let HolderReport { holders, before, after, .. } = search.report;
             [Vec::from_iter(before), holders, Vec::from_iter(after)]
                 .map(|all| Vec::from_iter(all.into_iter().map(|held| held.user)).join(" "))
         };

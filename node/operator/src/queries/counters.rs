@@ -42,38 +42,18 @@ pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
             labels
         };
         let named = [
-            (
-                "shard_received_total",
-                totals.received,
-                "Datagrams read from the shard's sockets.",
-            ),
-            (
-                "shard_sent_total",
-                totals.sent,
-                "Datagrams passed to the kernel for sending.",
-            ),
+            ("shard_received_total", totals.received, "Datagrams read from the shard's sockets."),
+            ("shard_sent_total", totals.sent, "Datagrams passed to the kernel for sending."),
             ("shard_uplink_total", totals.uplink, UPLINK),
             ("shard_downlink_total", totals.downlink, DOWNLINK),
-            (
-                "shard_control_total",
-                totals.control,
-                "L2TP control messages passed to the control plane.",
-            ),
-            (
-                "shard_ppp_total",
-                totals.ppp,
-                "PPP control frames passed to the control plane.",
-            ),
+            ("shard_control_total", totals.control, "L2TP control messages passed to the control plane."),
+            ("shard_ppp_total", totals.ppp, "PPP control frames passed to the control plane."),
             (
                 "shard_handed_over_total",
                 totals.handed_over,
                 "Datagrams passed to the shard that handles their tunnel.",
             ),
-            (
-                "shard_taken_over_total",
-                totals.taken_over,
-                "Datagrams received from other shards.",
-            ),
+            ("shard_taken_over_total", totals.taken_over, "Datagrams received from other shards."),
             (
                 "shard_passed_on_total",
                 totals.passed_on,

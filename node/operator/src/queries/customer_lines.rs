@@ -41,11 +41,7 @@ pub(super) fn of(shared: &NodeHandles, ids: SessionIds) -> Vec<CustomerLine> {
             }
         }
     }
-    let mut lines = Vec::from_iter(
-        found
-            .into_iter()
-            .filter_map(|(ids, used)| describe(shared, ids, used)),
-    );
+    let mut lines = Vec::from_iter(found.into_iter().filter_map(|(ids, used)| describe(shared, ids, used)));
     lines.sort_by_key(|line| (line.role, line.metric));
     lines
 }
@@ -82,11 +78,7 @@ fn active_lines(shared: &NodeHandles, ranking: &[Rank]) -> Vec<SessionIds> {
 fn describe(
     shared: &NodeHandles,
     ids: SessionIds,
-    LineUse {
-        metric,
-        active_for,
-        bond,
-    }: LineUse,
+    LineUse { metric, active_for, bond }: LineUse,
 ) -> Option<CustomerLine> {
     let line = shared.directory.customer_lines().get(ids)?.clone();
     let now_s = shared.engine.wall_time().unix_s;
@@ -94,9 +86,7 @@ fn describe(
         tunnel_id: ids.0.get(),
         session_id: ids.1.get(),
         user: names::text(line.row.user().unwrap_or_default()),
-        lac: shared
-            .directory
-            .read_tunnel(ids.0, |lac| names::text(&lac.host_name))?,
+        lac: shared.directory.read_tunnel(ids.0, |lac| names::text(&lac.host_name))?,
         role: match () {
             () if !line.row.is_open() => LineRole::Negotiating,
             () if line.state.silence.is_some() => LineRole::Silent,
@@ -107,9 +97,6 @@ fn describe(
         active_for,
         bond: bond.or_else(|| bond_state(shared, ids)),
         is_sharing: bond.is_some(),
-        silent_seconds: line
-            .state
-            .silence
-            .map(|silence| now_s.saturating_sub(silence.since_unix_s)),
+        silent_seconds: line.state.silence.map(|silence| now_s.saturating_sub(silence.since_unix_s)),
     })
 }

@@ -81,32 +81,19 @@ pub(crate) async fn add_to_sessions(
         return;
     }
     let ids = |info: &SessionInfo| local_diagnosis::pack_ids(info.tunnel_id, info.session_id);
-    let question = DiagnosticQuery {
-        sessions: sessions.iter().map(ids).collect(),
-        ..DiagnosticQuery::default()
-    };
-    let (answers, mut lines) = tokio::join!(
-        query_all_nodes(shared, &question),
-        measure(shared, process, sessions)
-    );
+    let question =
+        DiagnosticQuery { sessions: sessions.iter().map(ids).collect(), ..DiagnosticQuery::default() };
+    let (answers, mut lines) =
+        tokio::join!(query_all_nodes(shared, &question), measure(shared, process, sessions));
     for (info, ids) in sessions.iter_mut().zip(question.sessions) {
-        let observed: Vec<_> = answers
-            .observations
-            .iter()
-            .filter(|one| one.session == ids)
-            .collect();
+        let observed: Vec<_> = answers.observations.iter().filter(|one| one.session == ids).collect();
         if let Some(named) = observed.iter().find(|one| !one.user.is_empty()) {
             info.user = names::text(&named.user);
         }
         let mut diagnosis = merged(info, &observed);
         let owner =
             Some(&info.owner).filter(|owner| **owner != NodeId::NONE && !answers.answered.contains(owner));
-        let missing: BTreeSet<_> = answers
-            .missing
-            .iter()
-            .chain(owner)
-            .map(|node| node.get())
-            .collect();
+        let missing: BTreeSet<_> = answers.missing.iter().chain(owner).map(|node| node.get()).collect();
         diagnosis.missing_nodes = missing.into_iter().collect();
         diagnosis.quality = lines.remove(&ids).map(Box::new);
         examine_filters(process, info, &mut diagnosis);
@@ -132,10 +119,7 @@ async fn measure(
         let online_s = info.connected_seconds.unwrap_or(0);
         reads.spawn(async move {
             let ids = local_diagnosis::unpack_ids(packed)?;
-            Some((
-                packed,
-                evidence::line_quality(&shared, &quality, ids, online_s).await?,
-            ))
+            Some((packed, evidence::line_quality(&shared, &quality, ids, online_s).await?))
         });
     }
     reads.join_all().await.into_iter().flatten().collect()
@@ -148,18 +132,12 @@ fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
         nodes.sort_unstable();
         nodes
     };
-    let phase = observed
-        .iter()
-        .map(|one| one.phase.as_str())
-        .find(|phase| !phase.is_empty());
+    let phase = observed.iter().map(|one| one.phase.as_str()).find(|phase| !phase.is_empty());
     let phase = (info.state == "wait_connect").then_some("wait_connect").or(phase);
     let unserved = observed.iter().filter_map(|one| one.unserved.clone());
     Diagnosis {
         unserved: unserved
-            .map(|entry| Unserved {
-                node: entry.node,
-                undecodable: entry.undecodable,
-            })
+            .map(|entry| Unserved { node: entry.node, undecodable: entry.undecodable })
             .collect(),
         phase: phase.unwrap_or_default().to_owned(),
         problem: observed.iter().find_map(|one| one.problem.as_ref()).map(problem),
@@ -170,10 +148,7 @@ fn merged(info: &SessionInfo, observed: &[&SessionDiagnostics]) -> Diagnosis {
         unacknowledged: most(|one| one.unacknowledged),
         unacknowledged_by_next_lns: most(|one| one.unacknowledged_by_next_lns),
         ipsec: observed.iter().find_map(|one| one.ipsec.clone()).map(Into::into),
-        ipsec_to_next_lns: observed
-            .iter()
-            .find_map(|one| one.ipsec_to_next_lns.clone())
-            .map(Into::into),
+        ipsec_to_next_lns: observed.iter().find_map(|one| one.ipsec_to_next_lns.clone()).map(Into::into),
         ..Diagnosis::default()
     }
 }
@@ -200,15 +175,10 @@ fn dropped(total: u64, observed: &[&SessionDiagnostics]) -> Vec<DropCount> {
         packets,
         last_seconds_ago,
     };
-    let unexplained = by_reason
-        .values()
-        .fold(total, |left, (packets, _)| left.saturating_sub(*packets));
-    let known = by_reason
-        .into_iter()
-        .map(|(reason, (packets, ago))| count(reason, packets, Some(ago)));
-    let mut all: Vec<_> = known
-        .chain((unexplained > 0).then(|| count("unknown", unexplained, None)))
-        .collect();
+    let unexplained = by_reason.values().fold(total, |left, (packets, _)| left.saturating_sub(*packets));
+    let known = by_reason.into_iter().map(|(reason, (packets, ago))| count(reason, packets, Some(ago)));
+    let mut all: Vec<_> =
+        known.chain((unexplained > 0).then(|| count("unknown", unexplained, None))).collect();
     all.sort_by_key(|count| Reverse(count.packets));
     all
 }
@@ -219,14 +189,8 @@ fn examine_filters(process: &ProcessState, info: &SessionInfo, diagnosis: &mut D
         Ok(FilterSet::Closed) => return,
         Err(unknown) => return unknown.clone_into(&mut diagnosis.unknown_filter),
     };
-    let own = [&info.address, &info.delegated_prefix, &info.link_prefix]
-        .into_iter()
-        .flatten();
-    let address = |text: &String| {
-        text.parse()
-            .ok()
-            .or_else(|| Some(text.parse::<IpNet>().ok()?.addr()))
-    };
+    let own = [&info.address, &info.delegated_prefix, &info.link_prefix].into_iter().flatten();
+    let address = |text: &String| text.parse().ok().or_else(|| Some(text.parse::<IpNet>().ok()?.addr()));
     // Test only one address, IPv4 if there is one. Testing IPv6 too would make a filter that was written only
     // for IPv4 look like a walled garden.
     let own: Option<IpAddr> = own.filter_map(address).next();
@@ -253,33 +217,13 @@ mod tests {
     #[test]
     fn drops_are_summed_over_nodes_and_the_remainder_is_unknown() {
         let at_node = |reason: &str, packets, last_seconds_ago| SessionDiagnostics {
-            drops: vec![DroppedPacketCount {
-                reason: reason.to_owned(),
-                packets,
-                last_seconds_ago,
-            }],
+            drops: vec![DroppedPacketCount { reason: reason.to_owned(), packets, last_seconds_ago }],
             ..SessionDiagnostics::default()
         };
-        let all = dropped(
-            10,
-            &[
-                &at_node("filter", 2, 90),
-                &at_node("filter", 3, 5),
-                &at_node("too_big", 1, 0),
-            ],
-        );
-        let all: Vec<_> = all
-            .iter()
-            .map(|one| (&*one.reason, one.packets, one.last_seconds_ago))
-            .collect();
-        assert_eq!(
-            all,
-            [
-                ("filter", 5, Some(5)),
-                ("unknown", 4, None),
-                ("too_big", 1, Some(0))
-            ]
-        );
+        let all =
+            dropped(10, &[&at_node("filter", 2, 90), &at_node("filter", 3, 5), &at_node("too_big", 1, 0)]);
+        let all: Vec<_> = all.iter().map(|one| (&*one.reason, one.packets, one.last_seconds_ago)).collect();
+        assert_eq!(all, [("filter", 5, Some(5)), ("unknown", 4, None), ("too_big", 1, Some(0))]);
     }
 
     #[test]
@@ -290,29 +234,15 @@ mod tests {
                 "discarded as unsigned",
                 "require_message_authenticator",
             ),
-            (
-                VerifyError::Authenticator,
-                "discarded as wrongly signed",
-                "same secret",
-            ),
-            (
-                VerifyError::MessageAuthenticator,
-                "discarded as wrongly signed",
-                "same secret",
-            ),
+            (VerifyError::Authenticator, "discarded as wrongly signed", "same secret"),
+            (VerifyError::MessageAuthenticator, "discarded as wrongly signed", "same secret"),
         ] {
             let server = ([192, 0, 2, 1], 1812).into();
             let detail = RadiusFailure::Discarded(DiscardedReply { server, why }).to_string();
             let text = problem(&reason::of(Why::RadiusSilent, detail));
-            assert!(
-                text.cause.contains(cause) && !text.cause.contains("no RADIUS server"),
-                "{text:?}"
-            );
+            assert!(text.cause.contains(cause) && !text.cause.contains("no RADIUS server"), "{text:?}");
             assert!(text.remedy.contains(remedy), "{text:?}");
         }
-        assert_eq!(
-            problem(&reason::of(Why::RadiusSilent, "")).cause,
-            "no RADIUS server answered"
-        );
+        assert_eq!(problem(&reason::of(Why::RadiusSilent, "")).cause, "no RADIUS server answered");
     }
 }

@@ -19,10 +19,7 @@ pub fn build_status(
     dataplane: &Dataplane,
     keeper_sync: Option<&KeeperDescriptorSync>,
 ) -> Option<FastPathStatus> {
-    let off = |why: String| FastPathStatus {
-        text: format!("off: {why}"),
-        ..FastPathStatus::default()
-    };
+    let off = |why: String| FastPathStatus { text: format!("off: {why}"), ..FastPathStatus::default() };
     let fast = match dataplane.fast_path()? {
         Err(why) => return Some(off(why.to_string())),
         Ok(fast) if fast.is_broken() => {
@@ -46,9 +43,7 @@ pub fn build_status(
         (true, None) => share,
         (true, Some(why)) => format!("{share}; coverage is limited: {why}"),
     };
-    let after_exit = keeper_sync
-        .map(KeeperDescriptorSync::prospect)
-        .unwrap_or_default();
+    let after_exit = keeper_sync.map(KeeperDescriptorSync::prospect).unwrap_or_default();
     Some(FastPathStatus {
         keeper: after_exit.to_string(),
         linger_s: match after_exit {
@@ -75,9 +70,8 @@ pub fn warnings(dataplane: &Dataplane) -> Vec<String> {
 /// Formats the most frequent reasons for using the slow path, as a suffix for the status line.
 fn reasons(counted: &XdpPacketCounters) -> String {
     let all = OUTCOMES.iter().zip(&counted.outcomes);
-    let mut all: Vec<_> = all
-        .filter(|(name, packets)| **packets > 0 && !NON_SLOW_PATH_OUTCOMES.contains(name))
-        .collect();
+    let mut all: Vec<_> =
+        all.filter(|(name, packets)| **packets > 0 && !NON_SLOW_PATH_OUTCOMES.contains(name)).collect();
     all.sort_by_key(|(_, packets)| Reverse(**packets));
     let shown = all.iter().take(REASONS_SHOWN);
     let shown = shown.map(|(name, packets)| format!("{} {packets}", describe_outcome(name)));
@@ -133,14 +127,9 @@ mod tests {
             "size" => 8,
             _ => 1,
         };
-        let counted = XdpPacketCounters {
-            outcomes: OUTCOMES.map(packets).into(),
-            ..XdpPacketCounters::default()
-        };
-        assert_eq!(
-            reasons(&counted),
-            "; slow path: rate limit 90, too big 8, PPP control 7"
-        );
+        let counted =
+            XdpPacketCounters { outcomes: OUTCOMES.map(packets).into(), ..XdpPacketCounters::default() };
+        assert_eq!(reasons(&counted), "; slow path: rate limit 90, too big 8, PPP control 7");
     }
 
     #[test]

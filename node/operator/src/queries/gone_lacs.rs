@@ -33,10 +33,6 @@ impl NodeBackend {
         if !connected.is_empty() || self.shared.config.load().lac_named(&name).is_some() {
             return name;
         }
-        self.process
-            .history
-            .outages()
-            .latest_lac(is_match)
-            .unwrap_or(name)
+        self.process.history.outages().latest_lac(is_match).unwrap_or(name)
     }
 }

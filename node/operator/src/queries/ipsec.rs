@@ -11,24 +11,15 @@ use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 /// Returns this node's IPsec status, or `None` if neither the configuration nor a tunnel uses IPsec.
 pub fn status(shared: &NodeHandles) -> Option<IpsecStatus> {
     let (config, view) = (shared.config.load(), shared.ipsec.view());
-    let tunnels = [Mode::Transport, Mode::Routed]
-        .map(|mode| shared.directory.ipsec_tunnels(mode))
-        .concat();
-    let states = tunnels
-        .iter()
-        .filter_map(|(id, facts)| describe(shared, &view, *id, facts));
+    let tunnels = [Mode::Transport, Mode::Routed].map(|mode| shared.directory.ipsec_tunnels(mode)).concat();
+    let states = tunnels.iter().filter_map(|(id, facts)| describe(shared, &view, *id, facts));
     let is_used = config.uses_routed_ipsec() || config.uses_transport_ipsec() || !tunnels.is_empty();
     let has_holder = config.cluster.is_some() && !config.ipsec.addresses.is_empty();
     is_used.then(|| IpsecStatus {
         tunnels: tunnels.len() as u64,
         tunnels_without_sa: states.filter(|state| state.is_missing).count() as u64,
         associations: view.channels.associations().len() as u64,
-        interfaces: view
-            .channels
-            .interfaces()
-            .iter()
-            .map(|(_, name)| name.clone())
-            .collect(),
+        interfaces: view.channels.interfaces().iter().map(|(_, name)| name.clone()).collect(),
         holder: has_holder.then(|| shared.table.published().owner(HOLDER_GROUP)),
     })
 }
@@ -67,24 +58,15 @@ fn describe(
         Protection::Plain => return None,
         Protection::Conflict => ("conflict", Err("blocked, because the setting has changed")),
         Protection::Ipsec(Mode::Routed) => {
-            let interface = channels
-                .interface(channel)
-                .map(|(_, name)| format!("through {name}"));
+            let interface = channels.interface(channel).map(|(_, name)| format!("through {name}"));
             ("routed", interface.ok_or("no route through an IPsec interface"))
         }
         Protection::Ipsec(Mode::Transport) => {
             let published = shared.table.published();
-            let sa = channels
-                .confirmed(channel, tunnel.peer)
-                .or_else(|| channels.newest(tunnel.peer));
+            let sa = channels.confirmed(channel, tunnel.peer).or_else(|| channels.newest(tunnel.peer));
             let remote_owner =
                 || (!published.owns(id)).then(|| format!("on node {}", published.owner(id.group())));
-            (
-                "required",
-                sa.map(|sa| sa.description.clone())
-                    .or_else(remote_owner)
-                    .ok_or("no SA"),
-            )
+            ("required", sa.map(|sa| sa.description.clone()).or_else(remote_owner).ok_or("no SA"))
         }
     };
     Some(TunnelIpsec {

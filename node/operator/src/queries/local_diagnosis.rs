@@ -55,10 +55,7 @@ pub(crate) fn unpack_ids(ids: u32) -> Option<SessionIds> {
 
 /// Handles the queries of other members. Spawn it as a task.
 pub async fn serve(shared: Arc<NodeHandles>) {
-    let inbox = shared
-        .members
-        .as_ref()
-        .and_then(|members| members.inquiries().inbox());
+    let inbox = shared.members.as_ref().and_then(|members| members.inquiries().inbox());
     let Some(mut inbox) = inbox else { return };
     let mut answering = JoinSet::new();
     while let Some((from, number, question)) = inbox.recv().await {
@@ -82,11 +79,7 @@ pub(crate) async fn answer(shared: &Arc<NodeHandles>, question: &DiagnosticQuery
         Err(_) if !question.streaks.is_empty() => super::quality::streaks::local(shared, &question.streaks),
         Err(_) => {
             let queried = question.sessions.iter().take(SESSIONS_MAX);
-            observe(
-                shared,
-                &queried.filter_map(|ids| unpack_ids(*ids)).collect::<Vec<_>>(),
-            )
-            .await
+            observe(shared, &queried.filter_map(|ids| unpack_ids(*ids)).collect::<Vec<_>>()).await
         }
     };
     DiagnosticReply { sessions }
@@ -101,55 +94,32 @@ async fn find_connecting_calls(
     let node = shared.clone();
     let select = move || {
         let is_ours = |tunnel| node.table.published().owns(tunnel);
-        node.directory.select(CALLS_ASKED_MAX, |ids, facts| {
-            facts.is_connecting && is_ours(ids.0)
-        })
+        node.directory.select(CALLS_ASKED_MAX, |ids, facts| facts.is_connecting && is_ours(ids.0))
     };
     let calls = spawn_blocking(select).await.unwrap_or_default();
     let calls = progress(shared, calls.into_iter().map(|(ids, _)| ids).collect()).await;
-    let matching = calls
-        .into_iter()
-        .filter_map(|(ids, CallSetupProgress { user, .. })| {
-            let quality = query.matches(&SearchableCallFields {
-                user: &user,
-                ..SearchableCallFields::default()
-            })?;
-            Some((
-                quality,
-                SessionDiagnostics {
-                    session: pack_session_ids(ids),
-                    user,
-                    ..SessionDiagnostics::default()
-                },
-            ))
-        });
+    let matching = calls.into_iter().filter_map(|(ids, CallSetupProgress { user, .. })| {
+        let quality =
+            query.matches(&SearchableCallFields { user: &user, ..SearchableCallFields::default() })?;
+        Some((
+            quality,
+            SessionDiagnostics { session: pack_session_ids(ids), user, ..SessionDiagnostics::default() },
+        ))
+    });
     let mut matching: Vec<_> = matching.collect();
     matching.sort_by_key(|(quality, _)| Reverse(*quality));
-    matching
-        .into_iter()
-        .take(CALLS_REPORTED_MAX)
-        .map(|(_, call)| call)
-        .collect()
+    matching.into_iter().take(CALLS_REPORTED_MAX).map(|(_, call)| call).collect()
 }
 
 async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDiagnostics> {
     let directory = &shared.directory;
     let is_ours = |tunnel: &TunnelId| shared.table.published().owns(*tunnel);
     let is_pending = |ids: &SessionIds| {
-        is_ours(&ids.0)
-            && directory
-                .session(ids.0, ids.1)
-                .is_some_and(|facts| is_connecting(&facts.row))
+        is_ours(&ids.0) && directory.session(ids.0, ids.1).is_some_and(|facts| is_connecting(&facts.row))
     };
     let mut progress = progress(shared, sessions.iter().copied().filter(is_pending).collect()).await;
-    let both_legs = sessions
-        .iter()
-        .flat_map(|ids| [Some(*ids), directory.onward(*ids)]);
-    let overdue = overdue(
-        shared,
-        both_legs.flatten().map(|ids| ids.0).filter(is_ours).collect(),
-    )
-    .await;
+    let both_legs = sessions.iter().flat_map(|ids| [Some(*ids), directory.onward(*ids)]);
+    let overdue = overdue(shared, both_legs.flatten().map(|ids| ids.0).filter(is_ours).collect()).await;
     let overdue = |ids: SessionIds| overdue.get(&ids.0).copied().map_or(0, u32::from);
     let ipsec = |(tunnel, _): SessionIds| {
         let state = super::ipsec::of_tunnel(shared, tunnel);
@@ -159,9 +129,7 @@ async fn observe(shared: &NodeHandles, sessions: &[SessionIds]) -> Vec<SessionDi
         let (next, progress) = (directory.onward(*ids), progress.remove(ids));
         // Include a switched session's call to the next LNS, because packets from that LNS are counted there.
         let legs = [Some(*ids), next].into_iter().flatten();
-        let undecodable = legs
-            .clone()
-            .find_map(|leg| directory.undecodable().of_session(leg));
+        let undecodable = legs.clone().find_map(|leg| directory.undecodable().of_session(leg));
         SessionDiagnostics {
             streak: None,
             session: pack_session_ids(*ids),
@@ -191,11 +159,7 @@ fn drops(shared: &NodeHandles, (tunnel, session): SessionIds) -> Vec<DroppedPack
         return Vec::new();
     };
     let now = clock::since_boot();
-    let dropped = shared
-        .table
-        .published()
-        .drop_times
-        .sample((tunnel, session), &facts.shared.totals(), now);
+    let dropped = shared.table.published().drop_times.sample((tunnel, session), &facts.shared.totals(), now);
     let dropped = dropped.iter().map(|dropped| DroppedPacketCount {
         reason: dropped.reason.name().to_owned(),
         packets: dropped.packets,
@@ -218,12 +182,7 @@ fn own_id_if_divided(
     (tunnel, session): SessionIds,
     direction: Direction,
 ) -> Option<u64> {
-    let part = shared
-        .directory
-        .session(tunnel, session)?
-        .shared
-        .buckets
-        .part(direction)?;
+    let part = shared.directory.session(tunnel, session)?.shared.buckets.part(direction)?;
     (part < RatePart::WHOLE).then(|| shared.table.published().me().get())
 }
 
@@ -251,9 +210,7 @@ async fn overdue(shared: &NodeHandles, tunnels: BTreeSet<TunnelId>) -> BTreeMap<
         sleep(ACKNOWLEDGEMENT_TIMEOUT).await;
     }
     let now = ask_actors(before.keys().copied().collect(), query).await;
-    let stuck = now
-        .into_iter()
-        .filter(|(tunnel, (oldest, _))| before[tunnel].0 == *oldest);
+    let stuck = now.into_iter().filter(|(tunnel, (oldest, _))| before[tunnel].0 == *oldest);
     stuck.map(|(tunnel, (_, count))| (tunnel, count)).collect()
 }
 

@@ -53,10 +53,9 @@ impl ProblemCache {
                 Some(member) if member.state == "alive" && now < *since + REPORT_LIFETIME => "",
                 _ => return false,
             };
-            all.extend(problems.iter().map(|it| Condition {
-                text: format!("{}{remark}", it.text),
-                ..it.clone()
-            }));
+            all.extend(
+                problems.iter().map(|it| Condition { text: format!("{}{remark}", it.text), ..it.clone() }),
+            );
             true
         });
         all
@@ -71,18 +70,10 @@ impl NodeBackend {
             let cluster = self.cluster(ClusterOperation::Show).await?;
             // Skip this node's own conditions, which are already in the list.
             all.extend(cluster.conditions.into_iter().filter(|cond| cond.node == 0));
-            all.extend(
-                self.process
-                    .problems
-                    .reported(clock::since_boot(), &cluster.nodes),
-            );
+            all.extend(self.process.problems.reported(clock::since_boot(), &cluster.nodes));
         }
         let (sites, wires) = (self.sites().await?, self.pseudowires().await?);
-        all.extend(status_warnings::known_link_conditions(
-            &self.process,
-            &sites,
-            &wires,
-        ));
+        all.extend(status_warnings::known_link_conditions(&self.process, &sites, &wires));
         all.sort_by_key(|cond| Reverse(cond.since_unix_s));
         self.process.problems.latest.send_replace(all.clone());
         Ok(all)
@@ -120,23 +111,14 @@ pub async fn keep_checking(backend: Arc<NodeBackend>) {
 
 /// What is cheap to read, and changes with the problems that may be over before the next regular check.
 fn early_signs(backend: &NodeBackend) -> impl PartialEq + use<> {
-    let members = backend
-        .shared
-        .members
-        .as_ref()
-        .map(|it| (it.alive(), it.is_lonely()));
+    let members = backend.shared.members.as_ref().map(|it| (it.alive(), it.is_lonely()));
     let outages = backend.process.history.outages().outages();
-    (
-        members,
-        Vec::from_iter(outages.iter().map(|it| (it.identity(), it.subscribers))),
-    )
+    (members, Vec::from_iter(outages.iter().map(|it| (it.identity(), it.subscribers))))
 }
 
 /// Records the result of every check, including those for an operator.
 async fn record_changes(backend: &NodeBackend) {
-    let recorder = Arc::new(Mutex::new(ProblemRecorder::new(
-        backend.process.history.timeline().clone(),
-    )));
+    let recorder = Arc::new(Mutex::new(ProblemRecorder::new(backend.process.history.timeline().clone())));
     let mut latest = backend.follow_problems();
     while latest.changed().await.is_ok() {
         let (recorder, problems) = (recorder.clone(), latest.borrow_and_update().clone());
@@ -153,11 +135,7 @@ pub(crate) async fn dismiss(
 ) -> Result<Vec<Condition>, ApiError> {
     let problems = select(backend.current_problems().await?, subject, code)?;
     for (_, reported) in lock(&backend.process.problems.reports).values_mut() {
-        reported.retain(|it| {
-            problems
-                .iter()
-                .all(|dismissed| dismissed.identity() != it.identity())
-        });
+        reported.retain(|it| problems.iter().all(|dismissed| dismissed.identity() != it.identity()));
     }
     let monitor = backend.process.history.outages().clone();
     why::blocking(move || {
@@ -169,20 +147,11 @@ pub(crate) async fn dismiss(
 
 /// Exports a series for every code, even if it is 0, so that an alert can refer to it before it first occurs.
 pub(crate) fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, process: &ProcessState) {
-    let (me, outages) = (
-        shared.config.load().node.id.get(),
-        process.history.outages().outages(),
-    );
+    let (me, outages) = (shared.config.load().node.id.get(), process.history.outages().outages());
     let latest = process.problems.latest.borrow();
-    let others = latest
-        .iter()
-        .filter(|it| !it.is_outage() && [0, me].contains(&it.node));
+    let others = latest.iter().filter(|it| !it.is_outage() && [0, me].contains(&it.node));
     for (code, _) in ConditionCode::ALL {
-        let count = others
-            .clone()
-            .chain(&outages)
-            .filter(|it| it.code == *code)
-            .count() as u64;
+        let count = others.clone().chain(&outages).filter(|it| it.code == *code).count() as u64;
         out.gauge(
             "problems",
             "Current problems of this node and of the whole cluster.",
@@ -191,11 +160,7 @@ pub(crate) fn metrics(out: &mut MetricsPageBuilder, shared: &NodeHandles, proces
         );
     }
     for code in ConditionCode::OUTAGES.map(ConditionCode::name) {
-        let count: u64 = outages
-            .iter()
-            .filter(|it| it.code == code)
-            .filter_map(|it| it.subscribers)
-            .sum();
+        let count: u64 = outages.iter().filter(|it| it.code == code).filter_map(|it| it.subscribers).sum();
         out.gauge(
             "problem_subscribers",
             "Subscribers of the whole cluster whom the current outages affect.",
@@ -260,37 +225,19 @@ mod tests {
             cache.reported(Duration::from_secs(seconds), &[member]).len()
         };
         assert_eq!(
-            [
-                count(9_000, "silent", "voter"),
-                count(9_005, "alive", "voter"),
-                count(9_010, "silent", "none")
-            ],
+            [count(9_000, "silent", "voter"), count(9_005, "alive", "voter"), count(9_010, "silent", "none")],
             [1, 1, 0]
         );
     }
 
     #[test]
     fn dismissing_selects_one_subject() {
-        let all = [
-            (LacOutage, "a@::1"),
-            (LacLoss, "a@::1"),
-            (LacOutage, "b@::1"),
-            (SiteDown, "site"),
-        ]
-        .map(|(code, subject)| code.about(subject, ""));
-        let count = |subject, code| {
-            select(all.to_vec(), subject, code)
-                .map(|it| it.len())
-                .map_err(|it| it.code)
-        };
-        assert_eq!(
-            [count("A", None), count("a@::1", Some("lac_loss"))],
-            [Ok(2), Ok(1)]
-        );
+        let all = [(LacOutage, "a@::1"), (LacLoss, "a@::1"), (LacOutage, "b@::1"), (SiteDown, "site")]
+            .map(|(code, subject)| code.about(subject, ""));
+        let count =
+            |subject, code| select(all.to_vec(), subject, code).map(|it| it.len()).map_err(|it| it.code);
+        assert_eq!([count("A", None), count("a@::1", Some("lac_loss"))], [Ok(2), Ok(1)]);
         assert_eq!(count("::1", None), Err(ErrorCode::BadRequest));
-        assert_eq!(
-            [count("site", None), count("", None)],
-            [Err(ErrorCode::NotFound); 2]
-        );
+        assert_eq!([count("site", None), count("", None)], [Err(ErrorCode::NotFound); 2]);
     }
 }

@@ -16,22 +16,14 @@ use holdfast_telemetry::names;
 /// Returns the status of all pseudowires, in the order of the configuration.
 pub fn all(shared: &NodeHandles, checkpoint: &CounterCheckpoint, elapsed_ms: u64) -> Vec<EthernetInfo> {
     let config = shared.config.load();
-    config
-        .pseudowires
-        .iter()
-        .map(|wire| info(shared, checkpoint, &config, wire, elapsed_ms))
-        .collect()
+    config.pseudowires.iter().map(|wire| info(shared, checkpoint, &config, wire, elapsed_ms)).collect()
 }
 
 /// Returns a warning for `holdfast status` about each trunk (a pseudowire's local interface) that this node
 /// cannot use.
 pub fn warnings(shared: &NodeHandles) -> Vec<String> {
     let view = shared.directory.circuits().trunks().unwrap_or_default();
-    let faults = view
-        .own
-        .0
-        .iter()
-        .filter_map(|(name, faults)| Some((name, faults.first_key_value()?)));
+    let faults = view.own.0.iter().filter_map(|(name, faults)| Some((name, faults.first_key_value()?)));
     let text = |(name, (vlan, why)): (_, (&u16, _))| match *vlan {
         TrunkFaults::ALL => format!("the trunk {name} {why}"),
         vlan => format!("VLAN {vlan} of the trunk {name} {why}"),
@@ -69,24 +61,15 @@ pub fn info(
         trunk: wire.trunk.clone(),
         vlan: wire.vlan,
         peer: wire.peer.map_or_else(String::new, |peer| peer.to_string()),
-        addresses: status
-            .stations
-            .map_or(0, |stations| stations.from(0).count() as u64),
+        addresses: status.stations.map_or(0, |stations| stations.from(0).count() as u64),
         ..EthernetInfo::default()
     };
     if let Some(((tunnel, session), facts)) = open {
         let totals = checkpoint.totals(&facts.row.acct_session_id);
         (info.tunnel_id, info.session_id) = (tunnel.get(), session.get());
         info.owner = shared.table.published().owner(tunnel.group());
-        info.peer = shared
-            .directory
-            .tunnel(tunnel)
-            .map_or(info.peer, |facts| facts.peer.ip().to_string());
-        info.age_seconds = facts
-            .row
-            .ppp
-            .as_ref()
-            .map_or(0, |ppp| ppp.lasted(elapsed_ms).as_secs());
+        info.peer = shared.directory.tunnel(tunnel).map_or(info.peer, |facts| facts.peer.ip().to_string());
+        info.age_seconds = facts.row.ppp.as_ref().map_or(0, |ppp| ppp.lasted(elapsed_ms).as_secs());
         (info.rx_frames, info.rx_bytes) = (totals.rx_packets, totals.rx_octets);
         (info.tx_frames, info.tx_bytes, info.drops) = (totals.tx_packets, totals.tx_octets, totals.drops);
     }
@@ -110,15 +93,8 @@ fn why_not_forwarding(
 
 fn trunk_fault(shared: &NodeHandles, wire: &PseudowireConfig, node: NodeId) -> Option<String> {
     let (view, attachment) = (shared.directory.circuits().trunks()?, wire.attachment());
-    let faults = if node == shared.table.published().me() {
-        &view.own
-    } else {
-        view.others.get(&node)?
-    };
-    let location = shared
-        .members
-        .as_ref()
-        .map_or_else(String::new, |_| format!("on node {node}, "));
+    let faults = if node == shared.table.published().me() { &view.own } else { view.others.get(&node)? };
+    let location = shared.members.as_ref().map_or_else(String::new, |_| format!("on node {node}, "));
     Some(format!("{location}{attachment} {}", faults.of(&attachment)?))
 }
 
@@ -132,9 +108,7 @@ fn why_closed(
     if let Some(why) = blocking_reason(&shared.engine, config, wire) {
         return why.to_owned();
     }
-    let unreached = wire
-        .peer
-        .and_then(|peer| shared.directory.circuits().unreached(peer));
+    let unreached = wire.peer.and_then(|peer| shared.directory.circuits().unreached(peer));
     let (now, last) = match wire.signalling {
         _ if !status.sessions.is_empty() => ("the call is being set up", None),
         Signalling::Answer => ("waiting for the peer to call", status.last_end.clone()),
@@ -145,10 +119,7 @@ fn why_closed(
         }
         Signalling::Dial => ("dialling", status.last_end.clone()),
     };
-    let causes = [
-        ("last failure", &last),
-        ("a request that matched no pseudowire", &status.unmatched),
-    ];
+    let causes = [("last failure", &last), ("a request that matched no pseudowire", &status.unmatched)];
     let causes = causes
         .into_iter()
         .filter_map(|(what, reason)| Some(format!("; {what}: {}", cause(reason.as_ref()?))));

@@ -84,13 +84,8 @@ pub async fn series(
             let user = names::bytes(&user);
             match id {
                 Some(id) => {
-                    query_one_series(
-                        quality,
-                        SeriesKey::of_line(&user, &names::bytes(&id)),
-                        width,
-                        seconds,
-                    )
-                    .await
+                    query_one_series(quality, SeriesKey::of_line(&user, &names::bytes(&id)), width, seconds)
+                        .await
                 }
                 None => {
                     query_joined_series(
@@ -113,13 +108,7 @@ pub fn worst_local_lines(shared: &NodeHandles, name: &str) -> Result<Vec<Session
     let (tunnels, mut lines) = (resolve_lac(shared, name)?.1, Vec::new());
     shared.directory.for_each_session(|ids, facts| {
         if tunnels.contains(&ids.0) {
-            lines.extend(
-                facts
-                    .shared
-                    .meter
-                    .trend()
-                    .map(|rank| (rank, pack_session_ids(ids))),
-            );
+            lines.extend(facts.shared.meter.trend().map(|rank| (rank, pack_session_ids(ids))));
         }
     });
     if lines.len() > WORST_MAX {
@@ -139,11 +128,7 @@ pub async fn worst(
     named.sort_unstable_by_key(|line| Reverse(*line));
     let (mut seen, mut reads) = (BTreeSet::new(), JoinSet::new());
     named.retain(|(_, ids)| seen.insert(*ids));
-    for (tunnel, session) in named
-        .into_iter()
-        .take(WORST_MAX)
-        .filter_map(|(_, ids)| unpack_ids(ids))
-    {
+    for (tunnel, session) in named.into_iter().take(WORST_MAX).filter_map(|(_, ids)| unpack_ids(ids)) {
         let Some(facts) = shared.directory.session(tunnel, session) else {
             continue;
         };
@@ -162,10 +147,7 @@ pub async fn worst(
     }
     let mut lines = reads.join_all().await;
     lines.sort_by_key(|WorstLine { recent, .. }| {
-        Reverse((
-            (recent.lost * 1_000).checked_div(recent.probes),
-            recent.latency_mean_us,
-        ))
+        Reverse(((recent.lost * 1_000).checked_div(recent.probes), recent.latency_mean_us))
     });
     lines
 }
@@ -174,17 +156,10 @@ pub async fn worst(
 pub async fn export(quality: &Arc<LineQualityHandle>, user: &[u8]) -> (Vec<SeriesReport>, bool) {
     let (mut reports, mut has_more) = (Vec::new(), false);
     for width in [BinWidth::Fine, BinWidth::Hour] {
-        let range = SeriesKeyRange {
-            keys: SeriesKey::of_user(user),
-            most: EXPORTED_MAX + 1,
-        };
+        let range = SeriesKeyRange { keys: SeriesKey::of_user(user), most: EXPORTED_MAX + 1 };
         let found = quality.query(range, width, u64::MAX).await;
         has_more |= found.series.len() > EXPORTED_MAX;
-        let lines = found
-            .series
-            .values()
-            .take(EXPORTED_MAX)
-            .filter(|series| !series.0.is_empty());
+        let lines = found.series.values().take(EXPORTED_MAX).filter(|series| !series.0.is_empty());
         reports.extend(lines.map(|series| report(series, width, &found)));
     }
     (reports, has_more)
@@ -192,24 +167,13 @@ pub async fn export(quality: &Arc<LineQualityHandle>, user: &[u8]) -> (Vec<Serie
 
 /// Returns the connected LACs with their recent measurements.
 pub async fn lacs(shared: &NodeHandles, quality: &Arc<LineQualityHandle>) -> Vec<LacInfo> {
-    let range = SeriesKeyRange {
-        keys: SeriesKey::LACS,
-        most: u16::MAX.into(),
-    };
-    let (found, now) = (
-        quality.query(range, BinWidth::Fine, RECENT_S).await,
-        clock::unix().as_secs(),
-    );
+    let range = SeriesKeyRange { keys: SeriesKey::LACS, most: u16::MAX.into() };
+    let (found, now) = (quality.query(range, BinWidth::Fine, RECENT_S).await, clock::unix().as_secs());
     let sessions = sessions_by_tunnel(shared);
     let info = |((host_name, address), lac): ((Arc<[u8]>, IpAddr), ConnectedLac)| {
-        let recent = found
-            .series
-            .get(&SeriesKey::of_lac(address, &host_name))
-            .map(|series| recent(series, now));
-        let rates = recent
-            .as_ref()
-            .filter(|recent| recent.seconds > 0)
-            .map(Measurement::rates);
+        let recent =
+            found.series.get(&SeriesKey::of_lac(address, &host_name)).map(|series| recent(series, now));
+        let rates = recent.as_ref().filter(|recent| recent.seconds > 0).map(Measurement::rates);
         let recent = recent.unwrap_or_default();
         let sessions = lac.tunnels.iter().filter_map(|tunnel| sessions.get(tunnel)).sum();
         LacInfo {
@@ -324,10 +288,7 @@ async fn query_joined_series(
     if has_other_line {
         return query_one_series(quality, key, width, seconds).await;
     }
-    let range = SeriesKeyRange {
-        keys: key.siblings(),
-        most: JOINED_MAX + 1,
-    };
+    let range = SeriesKeyRange { keys: key.siblings(), most: JOINED_MAX + 1 };
     let found = quality.query(range, width, seconds).await;
     // Do not join the series of sessions without a user name: they share the empty name, but are unrelated.
     match found.series.len() > JOINED_MAX || SeriesKey::of_user(b"").contains(&key) {
@@ -343,20 +304,14 @@ async fn last_measured(
     width: BinWidth,
     seconds: u64,
 ) -> Result<SeriesKey, ApiError> {
-    let range = SeriesKeyRange {
-        keys: SeriesKey::of_user(user),
-        most: JOINED_MAX + 1,
-    };
+    let range = SeriesKeyRange { keys: SeriesKey::of_user(user), most: JOINED_MAX + 1 };
     let found = quality.query(range, width, seconds).await;
     if found.series.len() > JOINED_MAX || user.is_empty() {
         let text =
             "many lines share this user name; select one by its circuit ID, remote ID or calling number";
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
-    let newest = found
-        .series
-        .iter()
-        .max_by_key(|(_, series)| series.0.keys().next_back());
+    let newest = found.series.iter().max_by_key(|(_, series)| series.0.keys().next_back());
     Ok(newest.map_or_else(|| SeriesKey::of_line(user, b""), |(key, _)| *key))
 }
 
@@ -373,14 +328,8 @@ fn connected(shared: &NodeHandles) -> BTreeMap<(Arc<[u8]>, IpAddr), ConnectedLac
     let mut lacs = BTreeMap::new();
     shared.directory.for_each_tunnel(|id, facts| {
         if facts.initiator == Initiator::Peer && facts.state == TunnelState::Established {
-            let new = || ConnectedLac {
-                profile: facts.profile.clone(),
-                tunnels: Vec::new(),
-            };
-            lacs.entry((facts.host_name.clone(), facts.peer.ip()))
-                .or_insert_with(new)
-                .tunnels
-                .push(id);
+            let new = || ConnectedLac { profile: facts.profile.clone(), tunnels: Vec::new() };
+            lacs.entry((facts.host_name.clone(), facts.peer.ip())).or_insert_with(new).tunnels.push(id);
         }
     });
     lacs
@@ -392,27 +341,17 @@ fn resolve_lac(shared: &NodeHandles, name: &str) -> Result<(SeriesKey, BTreeSet<
         let tunnels = shared.directory.tunnels_where(|facts| *facts.profile == *name);
         return Ok((SeriesKey::of_profile(name), tunnels));
     }
-    let (host, at) = name
-        .rsplit_once('@')
-        .filter(|(_, at)| at.parse::<IpAddr>().is_ok())
-        .unwrap_or((name, name));
+    let (host, at) =
+        name.rsplit_once('@').filter(|(_, at)| at.parse::<IpAddr>().is_ok()).unwrap_or((name, name));
     let (is_both, wanted, at) = (host != name, names::bytes(host), at.parse::<IpAddr>().ok());
     let is_match = |((host_name, address), _): &((Arc<[u8]>, IpAddr), ConnectedLac)| {
-        let fits = [
-            names::eq_folded(host_name, &wanted),
-            at == Some(address.to_canonical()),
-        ];
-        if is_both {
-            fits == [true; 2]
-        } else {
-            fits.contains(&true)
-        }
+        let fits = [names::eq_folded(host_name, &wanted), at == Some(address.to_canonical())];
+        if is_both { fits == [true; 2] } else { fits.contains(&true) }
     };
     match &Vec::from_iter(connected(shared).into_iter().filter(is_match))[..] {
-        [((host_name, address), lac)] => Ok((
-            SeriesKey::of_lac(*address, host_name),
-            lac.tunnels.iter().copied().collect(),
-        )),
+        [((host_name, address), lac)] => {
+            Ok((SeriesKey::of_lac(*address, host_name), lac.tunnels.iter().copied().collect()))
+        }
         // The series of a LAC outlives its tunnels.
         [] if let Some(address) = at.filter(|_| is_both) => {
             Ok((SeriesKey::of_lac(address, &wanted), BTreeSet::new()))
@@ -439,11 +378,7 @@ fn report(series: &TimeSeries, width: BinWidth, found: &QueryResult) -> SeriesRe
     SeriesReport {
         now_unix_s: clock::unix().as_secs(),
         bin_seconds: width.seconds(),
-        bins: series
-            .0
-            .iter()
-            .map(|(start, bin)| measurement(*start, bin))
-            .collect(),
+        bins: series.0.iter().map(|(start, bin)| measurement(*start, bin)).collect(),
         missing_nodes: found.missing.iter().map(|node| node.get()).collect(),
     }
 }

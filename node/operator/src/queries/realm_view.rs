@@ -35,10 +35,7 @@ pub struct RealmView {
 impl RealmView {
     pub fn new(backend: Arc<NodeBackend>, realms: Vec<String>) -> Self {
         let default_realm = backend.shared.config.load().login.default_realm.clone();
-        let realms = RealmFilter {
-            realms,
-            default_realm,
-        };
+        let realms = RealmFilter { realms, default_realm };
         Self { backend, realms }
     }
 
@@ -63,30 +60,18 @@ impl RealmView {
                 return node.page(&page_of(found, after, limit), limit, now);
             };
             let mut ranking = TopSessionsCollector::new(order, limit);
-            let all = found
-                .iter()
-                .map(why::session_info_builder(&node.shared, &node.process));
+            let all = found.iter().map(why::session_info_builder(&node.shared, &node.process));
             all.for_each(|info| ranking.add(info));
-            Page {
-                items: ranking.finish(),
-                after: None,
-            }
+            Page { items: ranking.finish(), after: None }
         };
-        let page = self
-            .backend
-            .with_sessions(find, user, Some(self.realms.clone()), build)
-            .await?;
-        Ok(Page {
-            items: self.all_redacted(page.items),
-            after: page.after,
-        })
+        let page = self.backend.with_sessions(find, user, Some(self.realms.clone()), build).await?;
+        Ok(Page { items: self.all_redacted(page.items), after: page.after })
     }
 
     /// One session with its diagnosis.
     pub async fn session(&self, id: TunnelOrSessionId) -> Result<SessionInfo, ApiError> {
         self.require_session(id)?;
-        self.redacted(self.backend.session(id).await?)
-            .ok_or_else(|| not_found(id))
+        self.redacted(self.backend.session(id).await?).ok_or_else(|| not_found(id))
     }
 
     /// Fails for a session of another realm exactly as for one that does not exist.
@@ -102,9 +87,7 @@ impl RealmView {
 
     /// Ends all sessions of a user, and returns their number.
     pub async fn disconnect_user(&self, user: &str) -> Result<u64, ApiError> {
-        let found = self
-            .backend
-            .with_sessions(None, Some(user), Some(self.realms.clone()), |_, found| found);
+        let found = self.backend.with_sessions(None, Some(user), Some(self.realms.clone()), |_, found| found);
         let mut ended = 0;
         for ((tunnel, session), _) in found.await? {
             let id = TunnelOrSessionId::Session(tunnel, session);
@@ -121,9 +104,7 @@ impl RealmView {
         let query = why::parse_search_text(text)?.within(Some(self.realms.clone()));
         self.backend.update_counters().await;
         let mut full = why::build_report(&self.backend.shared, &self.backend.process, text, query).await?;
-        full.subscribers
-            .iter_mut()
-            .for_each(|it| redact_cause(&mut it.cause));
+        full.subscribers.iter_mut().for_each(|it| redact_cause(&mut it.cause));
         full.past.iter_mut().for_each(|it| redact_cause(&mut it.cause));
         Ok(WhyReport {
             now_unix_s: full.now_unix_s,
@@ -174,9 +155,7 @@ impl RealmView {
         session.aggregates.clear();
         session.lines.retain(|line| self.includes_user(&line.user));
         session.diagnosis = session.diagnosis.map(redacted_diagnosis);
-        self.realms
-            .includes(&names::bytes(&session.user), &session.site)
-            .then_some(session)
+        self.realms.includes(&names::bytes(&session.user), &session.site).then_some(session)
     }
 }
 
@@ -230,9 +209,6 @@ mod tests {
             redact_cause(&mut cause);
             cause.contains("bob")
         };
-        assert_eq!(
-            [Why::AddressInUse, Why::RadiusRefused].map(has_detail),
-            [false, true]
-        );
+        assert_eq!([Why::AddressInUse, Why::RadiusRefused].map(has_detail), [false, true]);
     }
 }

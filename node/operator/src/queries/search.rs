@@ -38,9 +38,8 @@ pub(crate) fn all_best_matches(
     query: &SubscriberQuery,
     names: &ConnectingUserNames,
 ) -> Vec<FoundSession> {
-    let mut found = MatchQuality::BEST_FIRST
-        .into_iter()
-        .map(|quality| matching(shared, query, names, quality));
+    let mut found =
+        MatchQuality::BEST_FIRST.into_iter().map(|quality| matching(shared, query, names, quality));
     found.find(|found| !found.is_empty()).unwrap_or_default()
 }
 
@@ -68,10 +67,7 @@ pub(crate) fn matching(
         let is_candidate = facts.is_connecting || lookup.includes(&facts.terms);
         let is_match = || {
             let vrf = &shared.directory.vrfs().name(ids);
-            query.matches(&SearchableCallFields {
-                vrf,
-                ..identity(ids, &facts.row, names)
-            }) == Some(quality)
+            query.matches(&SearchableCallFields { vrf, ..identity(ids, &facts.row, names) }) == Some(quality)
         };
         let is_of_lac = tunnels.contains(&ids.0) && query.permits(&identity(ids, &facts.row, names));
         (is_of_lac || (is_candidate && is_match())) && SessionKind::of(&facts.row).is_listed()
@@ -97,9 +93,7 @@ pub(crate) fn identity<'a>(
 ) -> SearchableCallFields<'a> {
     let stored = search_fields::of_session(row);
     SearchableCallFields {
-        user: names
-            .get(&pack_session_ids(ids))
-            .map_or(stored.user, Vec::as_slice),
+        user: names.get(&pack_session_ids(ids)).map_or(stored.user, Vec::as_slice),
         ..stored
     }
 }

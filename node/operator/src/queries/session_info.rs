@@ -36,36 +36,23 @@ pub fn build(
     let rate = checkpoint.rate(&row.acct_session_id);
     let mtu =
         path_mtu_poll_and_warning::max_packet_size(shared, tunnel, row).min(shared.config.load().ppp.mtu);
-    let (lac, facts) = (
-        shared.directory.tunnel(tunnel),
-        shared.directory.session(tunnel, session),
-    );
+    let (lac, facts) = (shared.directory.tunnel(tunnel), shared.directory.session(tunnel, session));
     let ppp = row.ppp.as_ref().filter(|_| row.is_open());
     let ipv6 = rows::is_ncp_open(row, Ncp::Ipv6cp);
-    let prefixes = if ipv6 {
-        prefixes_of_row(row)
-    } else {
-        SessionPrefixes::default()
-    };
-    let method = ppp
-        .and_then(|ppp| rows::auth_method(ppp.auth_method))
-        .map(config_method);
+    let prefixes = if ipv6 { prefixes_of_row(row) } else { SessionPrefixes::default() };
+    let method = ppp.and_then(|ppp| rows::auth_method(ppp.auth_method)).map(config_method);
     let service = grant_row::service(ppp.and_then(|ppp| ppp.service.as_ref()));
     let line = AccessLineIds::of(row);
     let (speeds, actual) = (access_line::speeds(row), access_line::actual_rates(row));
     let ([line_up, line_down], limits) = (LineRatePolicy::of(row), forwarding::limits(row));
     let ip_rate = |limit: Option<RateLimit>, fixed| {
-        limit
-            .filter(|_| ppp.is_some())
-            .map_or(fixed, |limit| limit.ip_rate())
+        limit.filter(|_| ppp.is_some()).map_or(fixed, |limit| limit.ip_rate())
     };
     let dns_servers = rows::dns_servers(row).into_iter().filter(|server| match server {
         IpAddr::V4(_) => rows::is_ncp_open(row, Ncp::Ipcp),
         IpAddr::V6(_) => ipv6,
     });
-    let routed = ppp
-        .and(facts.as_ref())
-        .map(|facts| shared.directory.netmasks().effective(&facts.row));
+    let routed = ppp.and(facts.as_ref()).map(|facts| shared.directory.netmasks().effective(&facts.row));
     let routes = routed.iter().flat_map(|row| route_sync::framed_routes(row));
     let multi_line = shared.directory.customer_lines().multi_line(ids).cloned();
     SessionInfo {
@@ -98,9 +85,7 @@ pub fn build(
         peer_session_id: row.peer_session_id,
         pseudowire: pseudowire_info((tunnel, session), row),
         user: row.user().map_or_else(String::new, names::text),
-        address: ppp
-            .and_then(|_| forwarding::address(row))
-            .map(|address| address.to_string()),
+        address: ppp.and_then(|_| forwarding::address(row)).map(|address| address.to_string()),
         link_prefix: prefixes[0].map(|prefix| prefix.to_string()),
         delegated_prefix: prefixes[1].map(|prefix| prefix.to_string()),
         state: holdfast_runtime::table::indexes::session_counts::state(row).into(),
@@ -109,9 +94,7 @@ pub fn build(
         acct_session_id: row.acct_session_id.clone(),
         auth_method: method.map_or_else(String::new, |method| method.name().into()),
         mppe: ppp.is_some_and(mppe::is_on),
-        mru: ppp
-            .filter(|_| !row.is_ethernet())
-            .map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
+        mru: ppp.filter(|_| !row.is_ethernet()).map_or(0, |ppp| rows::link_mtu(Some(ppp), mtu)),
         tx_bits_per_second: row.tx_speed,
         rx_bits_per_second: row.rx_speed,
         connected_seconds: ppp.map(|ppp| ppp.lasted(elapsed_ms).as_secs()),
@@ -124,9 +107,7 @@ pub fn build(
             .quotas()
             .get(ids)
             .map(|it| quota::report(&it, quotas::usage(&shared.engine, ids, row))),
-        onward: SessionKind::of(row)
-            .next_lns()
-            .map_or_else(String::new, describe_next_lns),
+        onward: SessionKind::of(row).next_lns().map_or_else(String::new, describe_next_lns),
         age_seconds: now_ms.saturating_sub(row.created_ms) / 1000,
         rx_packets: totals.rx_packets,
         rx_octets: totals.rx_octets,
@@ -135,9 +116,7 @@ pub fn build(
         drops: totals.drops,
         rx_rate_bits_per_second: rate.map(|[rx, _]| rx),
         tx_rate_bits_per_second: rate.map(|[_, tx]| tx),
-        lac: lac
-            .as_ref()
-            .map_or_else(String::new, |lac| names::text(&lac.host_name)),
+        lac: lac.as_ref().map_or_else(String::new, |lac| names::text(&lac.host_name)),
         lac_address: lac.map_or_else(String::new, |lac| lac.peer.to_string()),
         owner: shared.table.published().owner(tunnel.group()),
     }
@@ -145,10 +124,7 @@ pub fn build(
 
 fn aggregates(shared: &NodeHandles, membership: AggregateMembership) -> Vec<SessionAggregate> {
     let share = |side: AggregateUse| Some(side.share_bits_per_second? * u64::from(membership.weight));
-    let known = shared
-        .directory
-        .aggregates()
-        .status(|number| membership.numbers.contains(&number));
+    let known = shared.directory.aggregates().status(|number| membership.numbers.contains(&number));
     known
         .into_iter()
         .map(|aggregate| SessionAggregate {

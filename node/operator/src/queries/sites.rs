@@ -12,11 +12,7 @@ use holdfast_management::support::disconnect_reasons;
 /// Returns the status of all sites, in the order of the configuration.
 pub fn list(shared: &NodeHandles, elapsed_ms: u64) -> Vec<SiteInfo> {
     let (config, callable) = (shared.config.load(), OutgoingCallTunnels::default());
-    config
-        .sites
-        .iter()
-        .map(|site| info(shared, site, &callable, elapsed_ms))
-        .collect()
+    config.sites.iter().map(|site| info(shared, site, &callable, elapsed_ms)).collect()
 }
 
 /// Returns whether the site is connected, regardless of which end dialled.
@@ -32,9 +28,7 @@ fn info(
 ) -> SiteInfo {
     let directory = &shared.directory;
     let line = directory.lines().get(&site.name);
-    let session = line
-        .session
-        .and_then(|ids| Some((ids, directory.session(ids.0, ids.1)?)));
+    let session = line.session.and_then(|ids| Some((ids, directory.session(ids.0, ids.1)?)));
     let tunnels = directory.dialled_for(&site.name);
     let state = match &session {
         Some((_, facts)) if facts.row.is_open() => "up",
@@ -72,9 +66,7 @@ fn info(
 fn with_session_details(info: SiteInfo, row: &SessionRow, elapsed_ms: u64) -> SiteInfo {
     let [address, far_address] =
         rows::ipv4_addresses(row).map(|end| end.map_or_else(String::new, |end| end.to_string()));
-    let prefix = SessionKind::of(row)
-        .site()
-        .and_then(|site| ipv6::to_ipv6_net(site.delegated.as_ref()));
+    let prefix = SessionKind::of(row).site().and_then(|site| ipv6::to_ipv6_net(site.delegated.as_ref()));
     let open = row.ppp.as_ref().filter(|_| row.is_open());
     SiteInfo {
         address,

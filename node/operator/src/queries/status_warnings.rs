@@ -47,18 +47,10 @@ impl ProblemStartTimes {
     fn stamp_at(&self, now_s: u64, scope: ProblemScope, conditions: &mut [Condition]) {
         let mut scopes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for condition in conditions.iter_mut() {
-            let known = scopes
-                .values()
-                .filter_map(|known| known.get(&condition.identity()));
+            let known = scopes.values().filter_map(|known| known.get(&condition.identity()));
             condition.since_unix_s = known.min().copied().unwrap_or(now_s);
         }
-        scopes.insert(
-            scope,
-            conditions
-                .iter()
-                .map(|cond| (cond.identity(), cond.since_unix_s))
-                .collect(),
-        );
+        scopes.insert(scope, conditions.iter().map(|cond| (cond.identity(), cond.since_unix_s)).collect());
     }
 }
 
@@ -68,12 +60,7 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
     let mut all = warnings(shared, process);
     let outages = process.history.outages().outages();
     let texts = all.iter().chain(&outages).map(|cond| cond.text.clone()).collect();
-    all.extend(
-        shared
-            .members
-            .iter()
-            .flat_map(|members| status::certificate_conditions(&config, members)),
-    );
+    all.extend(shared.members.iter().flat_map(|members| status::certificate_conditions(&config, members)));
     all.iter_mut().for_each(|cond| cond.node = config.node.id.get());
     all.extend(pool_conditions(shared));
     process.onsets.stamp(ProblemScope::Node, &mut all);
@@ -111,15 +98,9 @@ pub(crate) fn known_link_conditions(
         "" => String::new(),
         reason => format!(": {reason}"),
     };
-    let sites = sites
-        .iter()
-        .filter(|site| !sites::is_connected(site))
-        .map(|site| {
-            Code::SiteDown.about(
-                &site.name,
-                format!("site {} is down{}", site.name, because(&site.last_end)),
-            )
-        });
+    let sites = sites.iter().filter(|site| !sites::is_connected(site)).map(|site| {
+        Code::SiteDown.about(&site.name, format!("site {} is down{}", site.name, because(&site.last_end)))
+    });
     let wires = wires.iter().filter(|wire| !wire.is_up()).map(|wire| {
         let text = format!("pseudowire {} is down{}", wire.name, because(&wire.reason));
         Code::PseudowireDown.about(&wire.name, text)
@@ -134,10 +115,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let node = shared.config.load().node.id;
     let each = |code: Code, texts: Vec<String>| texts.into_iter().map(move |text| code.with(text));
     let when = |code: Code, text: Option<String>| text.map(|text| code.with(text));
-    let is_removed = shared
-        .members
-        .as_ref()
-        .is_some_and(|members| members.is_removed(node));
+    let is_removed = shared.members.as_ref().is_some_and(|members| members.is_removed(node));
     let is_full = shared.table.published().reserve_in_use();
     let full = "the disk of the data directory is full: new calls are refused; free some space";
     // Without a TUN interface, the TUN warning makes "no route to the core" redundant.
@@ -154,29 +132,18 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(ride_through_status::condition(shared))
         .chain(problems.map(|one| one.condition()))
         .chain(fitness_poll::conditions(shared, node))
-        .chain(
-            shared
-                .members
-                .as_ref()
-                .and_then(|members| promotion::advice(node, members)),
-        )
+        .chain(shared.members.as_ref().and_then(|members| promotion::advice(node, members)))
         .chain(hold_down::condition(shared))
         .chain(process.checkpoint.missing_reports())
         .chain(each(Code::Ipsec, ipsec::warnings(shared)))
-        .chain(when(
-            Code::NoIpTransport,
-            process.over_ip.warning(&shared.engine.config.load()),
-        ))
+        .chain(when(Code::NoIpTransport, process.over_ip.warning(&shared.engine.config.load())))
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
         .chain(each(Code::NicQueues, fast_path::warnings(&shared.dataplane)))
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(supervision_conditions(process))
         .chain(undecodable_rows_condition(shared))
         .chain(crate::commands::shared_networks::condition(shared))
-        .chain(when(
-            Code::UnknownNames,
-            shared.engine.subscribers.unknown_names().warning(),
-        ))
+        .chain(when(Code::UnknownNames, shared.engine.subscribers.unknown_names().warning()))
         .collect()
 }
 
@@ -195,9 +162,7 @@ fn undecodable_rows_condition(shared: &NodeHandles) -> Option<Condition> {
 fn radius_conditions(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
     let servers = Vec::from_iter(shared.radius.servers().into_iter().map(radius_status));
     let subject = |server: &RadiusStatus| format!("{} {}", server.purpose, server.address);
-    let down = servers
-        .iter()
-        .filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
+    let down = servers.iter().filter(|server| matches!(server.state.as_str(), "dead" | "on trial"));
     let down = down.map(|server| {
         let text = format!(
             "the RADIUS server {} does not answer {} requests; check the server, the route to it and the \
@@ -234,10 +199,7 @@ mod tests {
         let silent = |node: u8, text: &str| Code::MemberUnresponsive.about(node, text);
         assert_eq!(since(10, ProblemScope::Cluster, vec![silent(2, "one")]), [10]);
         assert_eq!(since(20, ProblemScope::Node, vec![]), [0; 0]);
-        assert_eq!(
-            since(30, ProblemScope::Cluster, vec![silent(2, "other"), silent(3, "")]),
-            [10, 30]
-        );
+        assert_eq!(since(30, ProblemScope::Cluster, vec![silent(2, "other"), silent(3, "")]), [10, 30]);
         assert_eq!(since(40, ProblemScope::Cluster, vec![silent(3, "")]), [30]);
         assert_eq!(since(50, ProblemScope::Cluster, vec![silent(2, "one")]), [50]);
     }

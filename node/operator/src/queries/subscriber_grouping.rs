@@ -33,13 +33,7 @@ impl MatchedCall<'_> {
     }
 
     fn subscriber(&self) -> Subscriber {
-        let SearchableCallFields {
-            user,
-            site,
-            line,
-            vrf,
-            ..
-        } = self.identity();
+        let SearchableCallFields { user, site, line, vrf, .. } = self.identity();
         let (state, past) = match self {
             Self::Online(_) => ("online", None),
             Self::Connecting(_) => ("connecting", None),
@@ -75,10 +69,8 @@ pub(crate) fn group_calls(mut calls: Vec<MatchedCall<'_>>, most: usize) -> (Vec<
     // has that line.
     unnamed.remove(&AccessLineIds::default());
     if !unnamed.is_empty() {
-        let named = calls
-            .iter()
-            .map(MatchedCall::identity)
-            .filter(|it| !matches!(it.key(), SubscriberKey::Line(_)));
+        let named =
+            calls.iter().map(MatchedCall::identity).filter(|it| !matches!(it.key(), SubscriberKey::Line(_)));
         named.for_each(|identity| _ = unnamed.remove(&identity.line));
     }
     indexes.extend(unnamed.into_values());
@@ -99,25 +91,12 @@ mod tests {
             over_ms,
             ..CallRecord::default()
         };
-        let records = [
-            past("bob", "2", 1),
-            past("ANN", "1", 5),
-            past("", "1", 9),
-            past("", "3", 7),
-            past("", "", 8),
-        ];
-        let online = MatchedCall::Online(SearchableCallFields {
-            user: b"ann",
-            ..SearchableCallFields::default()
-        });
+        let records =
+            [past("bob", "2", 1), past("ANN", "1", 5), past("", "1", 9), past("", "3", 7), past("", "", 8)];
+        let online =
+            MatchedCall::Online(SearchableCallFields { user: b"ann", ..SearchableCallFields::default() });
         let (shown, total) = group_calls(records.iter().map(MatchedCall::Past).chain([online]).collect(), 2);
-        let shown: Vec<_> = shown
-            .iter()
-            .map(|one| (&*one.user, &*one.calling_number, &*one.state))
-            .collect();
-        assert_eq!(
-            (shown, total),
-            (vec![("ann", "", "online"), ("", "3", "offline")], 3)
-        );
+        let shown: Vec<_> = shown.iter().map(|one| (&*one.user, &*one.calling_number, &*one.state)).collect();
+        assert_eq!((shown, total), (vec![("ann", "", "online"), ("", "3", "offline")], 3));
     }
 }

@@ -120,9 +120,7 @@ async fn request_from_members(
 ) -> Infallible {
     loop {
         if let Some(members) = &shared.members {
-            members
-                .peers()
-                .order_all(&trace_messages::encode_trace(number, query));
+            members.peers().order_all(&trace_messages::encode_trace(number, query));
             if with_packets {
                 members.peers().order_all(&trace_messages::encode_packets(number));
             }
@@ -139,9 +137,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
     };
     while let Some(output) = outbox.recv().await {
         let order = trace_messages::encode_event(output.number, &output.line);
-        members
-            .peers()
-            .send_at_leisure(output.member, Frame::Order(order));
+        members.peers().send_at_leisure(output.member, Frame::Order(order));
     }
 }
 

@@ -69,11 +69,9 @@ impl NodeBackend {
     /// One session with its diagnosis.
     pub async fn session(&self, id: TunnelOrSessionId) -> Result<SessionInfo, ApiError> {
         let found = match id {
-            TunnelOrSessionId::Session(tunnel, session) => self
-                .shared
-                .directory
-                .session(tunnel, session)
-                .map(|facts| ((tunnel, session), facts.row)),
+            TunnelOrSessionId::Session(tunnel, session) => {
+                self.shared.directory.session(tunnel, session).map(|facts| ((tunnel, session), facts.row))
+            }
             TunnelOrSessionId::Tunnel(_) => None,
         };
         let found = found
@@ -108,11 +106,7 @@ impl NodeBackend {
     ) -> Result<Page<SessionInfo>, ApiError> {
         self.with_sessions(Some(query), None, None, move |node, found| {
             let published = node.shared.table.published();
-            node.page(
-                &page_of(found, after, limit),
-                limit,
-                (published.table_ms(), published.elapsed_ms()),
-            )
+            node.page(&page_of(found, after, limit), limit, (published.table_ms(), published.elapsed_ms()))
         })
         .await
     }
@@ -126,9 +120,7 @@ impl NodeBackend {
         mut ranking: TopSessionsCollector,
     ) -> Result<Vec<SessionInfo>, ApiError> {
         self.with_sessions(query, user, None, move |node, found| {
-            let all = found
-                .iter()
-                .map(why::session_info_builder(&node.shared, &node.process));
+            let all = found.iter().map(why::session_info_builder(&node.shared, &node.process));
             all.for_each(|info| ranking.add(info));
             ranking.finish()
         })
@@ -158,9 +150,7 @@ impl NodeBackend {
                 None => {
                     let mut all = list_sessions(&node.shared, user.as_deref());
                     all.retain(|(_, row)| {
-                        realms
-                            .as_ref()
-                            .is_none_or(|realms| realm_view::includes(realms, row))
+                        realms.as_ref().is_none_or(|realms| realm_view::includes(realms, row))
                     });
                     all
                 }

@@ -39,9 +39,7 @@ pub use export_and_forget::{export, forget};
 
 /// Parses an operator's search text.
 pub(crate) fn parse_search_text(query: &str) -> Result<SubscriberQuery, ApiError> {
-    query
-        .parse()
-        .map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
+    query.parse().map_err(|text: String| ApiError::new(ErrorCode::BadRequest, text))
 }
 
 /// Builds the report for `why`: searches the current sessions and the history, and adds all nodes' diagnosis
@@ -71,16 +69,10 @@ pub(crate) async fn find_connecting_calls(
     query: &str,
 ) -> Result<ConnectingUserNames, ApiError> {
     let node = shared.clone();
-    if blocking(move || Ok(node.directory.select(1, |_, facts| facts.is_connecting)))
-        .await?
-        .is_empty()
-    {
+    if blocking(move || Ok(node.directory.select(1, |_, facts| facts.is_connecting))).await?.is_empty() {
         return Ok(ConnectingUserNames::new());
     }
-    let question = DiagnosticQuery {
-        who: query.to_owned(),
-        ..DiagnosticQuery::default()
-    };
+    let question = DiagnosticQuery { who: query.to_owned(), ..DiagnosticQuery::default() };
     let calls = diagnosis::query_all_nodes(shared, &question).await.observations;
     Ok(calls.into_iter().map(|call| (call.session, call.user)).collect())
 }
@@ -143,40 +135,23 @@ fn search_locally(
 ) -> io::Result<WhyReport> {
     let site = site(shared, query);
     let pseudowire = pseudowire(shared, process, query);
-    let (found, past) = best_sessions_and_calls(
-        shared,
-        history,
-        (query, names),
-        site.is_some() || pseudowire.is_some(),
-    )?;
+    let (found, past) =
+        best_sessions_and_calls(shared, history, (query, names), site.is_some() || pseudowire.is_some())?;
     let vrfs = Vec::from_iter(found.iter().map(|(ids, _)| shared.directory.vrfs().name(*ids)));
     let current = found.iter().zip(&vrfs).map(|((ids, row), vrf)| {
-        let call = SearchableCallFields {
-            vrf,
-            ..search::identity(*ids, row, names)
-        };
-        if is_connecting(row) {
-            MatchedCall::Connecting(call)
-        } else {
-            MatchedCall::Online(call)
-        }
+        let call = SearchableCallFields { vrf, ..search::identity(*ids, row, names) };
+        if is_connecting(row) { MatchedCall::Connecting(call) } else { MatchedCall::Online(call) }
     });
     let calls = current.chain(past.subscribers.values().map(MatchedCall::Past));
     let (subscribers, subscribers_total) = subscriber_grouping::group_calls(calls.collect(), SHOWN);
     let newest = past.records.first();
     let together = newest.map(|newest| history.together(newest)).transpose()?;
-    let sessions: Vec<SessionInfo> = found
-        .iter()
-        .take(SHOWN)
-        .map(session_info_builder(shared, process))
-        .collect();
+    let sessions: Vec<SessionInfo> =
+        found.iter().take(SHOWN).map(session_info_builder(shared, process)).collect();
     let last = newest.filter(|newest| found.is_empty() && !newest.user.is_empty());
     let other_sessions = last.map_or_else(Vec::new, |last| of_user(shared, &last.user, SHOWN));
     let unnamed = last.and_then(|last| connecting_on(shared, last.line()));
-    let later = last
-        .map(|last| history.later_unnamed(last))
-        .transpose()?
-        .flatten();
+    let later = last.map(|last| history.later_unnamed(last)).transpose()?.flatten();
     let turned_away = history.turned_away()?;
     let turned_away = turned_away.iter().filter(|lac| !has_tunnel(shared, lac));
     Ok(WhyReport {
@@ -189,10 +164,7 @@ fn search_locally(
         unnamed_session: unnamed.as_ref().map(session_info_builder(shared, process)),
         unnamed_call: later.as_ref().map(past_call),
         sessions_total: found.len() as u64,
-        elsewhere: other_sessions
-            .iter()
-            .map(session_info_builder(shared, process))
-            .collect(),
+        elsewhere: other_sessions.iter().map(session_info_builder(shared, process)).collect(),
         hindrances: node_problems(shared, process, &sessions),
         sessions,
         past: past.records.iter().map(past_call).collect(),
@@ -209,29 +181,21 @@ fn search_locally(
 /// up has no session and no history.
 fn site(shared: &NodeHandles, query: &SubscriberQuery) -> Option<SiteInfo> {
     let is_match = |site: &SiteInfo| {
-        query.matches(&SearchableCallFields {
-            site: &site.name,
-            ..SearchableCallFields::default()
-        }) == Some(MatchQuality::Name)
+        query.matches(&SearchableCallFields { site: &site.name, ..SearchableCallFields::default() })
+            == Some(MatchQuality::Name)
     };
-    sites::list(shared, shared.table.published().elapsed_ms())
-        .into_iter()
-        .find(is_match)
+    sites::list(shared, shared.table.published().elapsed_ms()).into_iter().find(is_match)
 }
 
 /// The `[[pseudowire]]` that has this name, with or without the prefix that it has in session lists.
 fn pseudowire(shared: &NodeHandles, process: &ProcessState, query: &SubscriberQuery) -> Option<EthernetInfo> {
     let is_name = |name: &str| {
-        query.matches(&SearchableCallFields {
-            site: name,
-            ..SearchableCallFields::default()
-        }) == Some(MatchQuality::Name)
+        query.matches(&SearchableCallFields { site: name, ..SearchableCallFields::default() })
+            == Some(MatchQuality::Name)
     };
     let config = shared.config.load();
-    let wire = config
-        .pseudowires
-        .iter()
-        .find(|wire| is_name(&wire.name) || is_name(&display_name(&wire.name)))?;
+    let wire =
+        config.pseudowires.iter().find(|wire| is_name(&wire.name) || is_name(&display_name(&wire.name)))?;
     Some(super::pseudowires::info(
         shared,
         &process.checkpoint,
@@ -287,12 +251,8 @@ fn node_problems(shared: &NodeHandles, process: &ProcessState, sessions: &[Sessi
 /// or, without a session, anything that a login needs.
 fn missing_resources(shared: &NodeHandles, sessions: &[SessionInfo]) -> Vec<String> {
     let config = shared.config.load();
-    let nodes: BTreeSet<NodeId> = config
-        .members
-        .iter()
-        .map(|member| member.id)
-        .chain([config.node.id])
-        .collect();
+    let nodes: BTreeSet<NodeId> =
+        config.members.iter().map(|member| member.id).chain([config.node.id]).collect();
     let is_relevant = |missing: &MissingCapability| match missing {
         _ if sessions.is_empty() => missing.affects_tunnels(),
         MissingCapability::Filter { name } => sessions.iter().any(|session| session.filters.contains(name)),
@@ -382,9 +342,7 @@ pub(crate) fn past_call(record: &CallRecord) -> PastCall {
         remote_id: names::text(&record.remote_id),
         site: record.site.clone(),
         lac: names::text(&record.lac),
-        lac_address: record
-            .lac_address()
-            .map_or_else(String::new, |address| address.to_string()),
+        lac_address: record.lac_address().map_or_else(String::new, |address| address.to_string()),
         address: record.address().map(|address| address.to_string()),
         link_prefix,
         delegated_prefix,

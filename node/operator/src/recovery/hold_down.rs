@@ -53,9 +53,7 @@ pub fn length(config: &Config) -> Duration {
 pub fn remaining(shared: &NodeHandles) -> Duration {
     // A poisoned lock belongs to a failed table, which assigns no addresses.
     let pools = shared.engine.subscribers.pools.lock();
-    let end = pools
-        .map(|pools| pools.default.extended_hold_down())
-        .unwrap_or_default();
+    let end = pools.map(|pools| pools.default.extended_hold_down()).unwrap_or_default();
     end.saturating_sub(clock::since_boot())
 }
 
@@ -147,9 +145,7 @@ async fn sync_with_members(shared: Arc<NodeHandles>, mut end_ms: u64) {
             // A leftover file is harmless, because its time is in the past.
             let _ = spawn_blocking(move || super::remove_file(&config.node.data_dir, FILE)).await;
         } else if is_active {
-            members
-                .peers()
-                .order_all(&Topic::HoldDown.encode(&end_ms.to_be_bytes()));
+            members.peers().order_all(&Topic::HoldDown.encode(&end_ms.to_be_bytes()));
         }
         sleep(INTERVAL).await;
     }

@@ -64,9 +64,6 @@ mod tests {
     fn file_of_commit_d6ebc3d_is_read() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::write(dir.path().join("last-heard"), "[[1,2,3000],[4,5,6000]]").expect("written");
-        assert_eq!(
-            SavedLastPacketTimes::take(dir.path()).0,
-            [(1, 2, 3_000), (4, 5, 6_000)]
-        );
+        assert_eq!(SavedLastPacketTimes::take(dir.path()).0, [(1, 2, 3_000), (4, 5, 6_000)]);
     }
 }

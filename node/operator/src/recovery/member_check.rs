@@ -86,10 +86,7 @@ pub fn describe(answering: &MemberAddresses) -> String {
 /// This node's cluster address or certificate cannot be used.
 pub fn frozen_members(config: &Config, answering: &MemberAddresses) -> Result<BTreeSet<NodeId>, String> {
     // Connect as a node without data, which neither supersedes a member nor is refused by one.
-    let fresh = Lineage {
-        generation: 0,
-        fresh: true,
-    };
+    let fresh = Lineage { generation: 0, fresh: true };
     let agreement = ConfigDigests::of(config).encode();
     let Some(peers) = PeersConfig::of(config, rand::random(), agreement, fresh, Default::default()) else {
         return Ok(BTreeSet::new());

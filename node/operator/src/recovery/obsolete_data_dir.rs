@@ -45,10 +45,7 @@ pub fn refusal(config: &Config) -> Option<String> {
 /// The data directory is in use or cannot be written.
 pub fn move_to_backup(config: &Config) -> Result<(), String> {
     let data_dir = &config.node.data_dir;
-    let joins = config
-        .cluster
-        .as_ref()
-        .is_some_and(|cluster| cluster.join || cluster.automatic);
+    let joins = config.cluster.as_ref().is_some_and(|cluster| cluster.join || cluster.automatic);
     if !joins || !is_marked(data_dir) {
         return Ok(());
     }

@@ -73,30 +73,21 @@ impl PromotionCandidate<'_> {
     /// promotion would do.
     pub async fn promote(self, force: bool) -> Result<ClusterStatus, ApiError> {
         let refused = |code, why: String| ApiError::new(code, format!("nothing was changed: {why}"));
-        let plan = self
-            .check()
-            .await
-            .map_err(|why| refused(ErrorCode::BadRequest, why))?;
+        let plan = self.check().await.map_err(|why| refused(ErrorCode::BadRequest, why))?;
         if !force {
             let why = format!("add --force to perform the promotion.\n{plan}");
             return Err(refused(ErrorCode::BadRequest, why));
         }
         write_marker(self.config).await.map_err(|error| {
             let data_dir = self.config.node.data_dir.display();
-            refused(
-                ErrorCode::Unavailable,
-                format!("cannot write to {data_dir}: {error}"),
-            )
+            refused(ErrorCode::Unavailable, format!("cannot write to {data_dir}: {error}"))
         })?;
         tracing::warn!(target: LOG_TARGET, "an operator has promoted this node; restarting as the only member of the cluster");
         tokio::spawn(async {
             sleep(REPLY_DELAY).await;
             RESTART.send_replace(true);
         });
-        Ok(ClusterStatus {
-            node: self.config.node.id,
-            ..ClusterStatus::default()
-        })
+        Ok(ClusterStatus { node: self.config.node.id, ..ClusterStatus::default() })
     }
 
     /// Checks the preconditions, and returns a description of what the promotion would do.
@@ -165,10 +156,7 @@ impl PromotionCandidate<'_> {
                  \"holdfast cluster remove\"",
                 member_check::describe(&running)
             )),
-            () => Err(format!(
-                "{}; power off all other members first",
-                member_check::describe(&running)
-            )),
+            () => Err(format!("{}; power off all other members first", member_check::describe(&running))),
         }
     }
 }
@@ -206,9 +194,7 @@ pub fn restart_if_due() -> Result<(), String> {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
     let error = Command::new("/proc/self/exe").arg0(name).args(arguments).exec();
-    Err(format!(
-        "cannot restart for the promotion: {error}; start the node now to complete the promotion"
-    ))
+    Err(format!("cannot restart for the promotion: {error}; start the node now to complete the promotion"))
 }
 
 /// Completes the promotion that the previous process has begun, or returns `None`. Call it before the log is opened.
@@ -250,10 +236,7 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
 
 impl PromotionMarker {
     fn is_current(&self, boot: &str, now: Duration) -> bool {
-        self.boot == boot
-            && now
-                .checked_sub(self.checked)
-                .is_some_and(|age| age < MARKER_LIFETIME)
+        self.boot == boot && now.checked_sub(self.checked).is_some_and(|age| age < MARKER_LIFETIME)
     }
 }
 
@@ -278,11 +261,7 @@ mod tests {
     #[test]
     fn promotion_marker_expires_and_does_not_survive_a_reboot() {
         let checked = Duration::from_secs(500);
-        let marker = PromotionMarker {
-            boot: "a".into(),
-            checked,
-            process_name: String::new(),
-        };
+        let marker = PromotionMarker { boot: "a".into(), checked, process_name: String::new() };
         assert!(marker.is_current("a", checked + MARKER_LIFETIME / 2));
         assert!(!marker.is_current("a", checked + MARKER_LIFETIME));
         assert!(!marker.is_current("a", checked / 2));

@@ -13,18 +13,13 @@ pub struct Jobs<K, T> {
 
 impl<K: Ord, T: Send + 'static> Jobs<K, T> {
     pub fn begin() -> Self {
-        Self {
-            started: Instant::now(),
-            running: Vec::new(),
-        }
+        Self { started: Instant::now(), running: Vec::new() }
     }
 
     pub fn add(&mut self, name: impl Into<K>, job: impl FnOnce() -> Result<T, String> + Send + 'static) {
         let (sender, result) = mpsc::channel();
         // If the thread does not start, the dropped sender reports that.
-        let _ = std::thread::Builder::new()
-            .name("support".into())
-            .spawn(move || sender.send(job()));
+        let _ = std::thread::Builder::new().name("support".into()).spawn(move || sender.send(job()));
         self.running.push((name.into(), result));
     }
 
@@ -36,8 +31,6 @@ impl<K: Ord, T: Send + 'static> Jobs<K, T> {
         };
         let left = || timeout.saturating_sub(self.started.elapsed());
         let results = self.running.into_iter();
-        results
-            .map(|(name, result)| (name, result.recv_timeout(left()).unwrap_or_else(describe)))
-            .collect()
+        results.map(|(name, result)| (name, result.recv_timeout(left()).unwrap_or_else(describe))).collect()
     }
 }

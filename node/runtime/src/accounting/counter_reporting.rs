@@ -105,20 +105,14 @@ impl CounterCheckpoint {
     pub fn load(common: RuntimeHandles) -> Self {
         let dir = common.config.load().node.data_dir.clone();
         let published = common.table.published();
-        let incarnation = ProcessIncarnation {
-            generation: published.generation(),
-            number: published.incarnation(),
-        };
+        let incarnation =
+            ProcessIncarnation { generation: published.generation(), number: published.incarnation() };
         let identity = (common.config.load().node.id, incarnation);
-        let reports = common
-            .members
-            .as_ref()
-            .map_or_else(Arc::default, |members| members.exchange().reports.clone());
+        let reports =
+            common.members.as_ref().map_or_else(Arc::default, |members| members.exchange().reports.clone());
         read(&dir.join(FILE), |text| reports.restore_own(identity, text));
         // This file is empty until a keeper has written to it.
-        read(&dir.join(KEEPER_FILE), |text| {
-            text.is_empty() || reports.restore_own(identity, text)
-        });
+        read(&dir.join(KEEPER_FILE), |text| text.is_empty() || reports.restore_own(identity, text));
         read(&dir.join(OTHERS_FILE), |text| reports.restore(text));
         reports.begin(identity);
         Self {
@@ -202,10 +196,7 @@ impl CounterCheckpoint {
         // Read the Stops after the live sessions, so that a session that ends in between is in one of the two
         // lists.
         let read = |table: &Table| (open_stops(table).cloned().collect(), table.applied());
-        let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(read))
-            .await
-            .ok()
-            .flatten();
+        let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(read)).await.ok().flatten();
         let checkpoint = self.clone();
         let reporting = spawn_blocking(move || {
             checkpoint.count_ended(&mut counted, stops.as_ref());
@@ -219,11 +210,8 @@ impl CounterCheckpoint {
         let stored = timeout(disk_timeout, self.store(files)).await;
         if let Err(error) = stored.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             self.common.metrics.count(Counter::CounterWritesFailed);
-            let is_reported = self
-                .common
-                .members
-                .as_ref()
-                .is_some_and(|members| !members.peers().connected().is_empty());
+            let is_reported =
+                self.common.members.as_ref().is_some_and(|members| !members.peers().connected().is_empty());
             let effect = match is_reported {
                 true => "the other members keep this node's counters",
                 false => "the displayed counters are not updated",
@@ -239,16 +227,11 @@ impl CounterCheckpoint {
         let mut live = Vec::with_capacity(self.common.directory.entries());
         self.common.directory.walk(|batch| {
             // Read the IDs in a separate pass, so that the cache misses overlap.
-            let ids: Vec<CompactString> = batch
-                .iter()
-                .map(|session| session.row.acct_session_id.as_str().into())
-                .collect();
+            let ids: Vec<CompactString> =
+                batch.iter().map(|session| session.row.acct_session_id.as_str().into()).collect();
             live.extend(
-                ids.into_iter().zip(
-                    batch
-                        .iter()
-                        .map(|session| TrafficTotals::from(&session.shared.totals())),
-                ),
+                ids.into_iter()
+                    .zip(batch.iter().map(|session| TrafficTotals::from(&session.shared.totals()))),
             );
         });
         live
@@ -263,12 +246,7 @@ impl CounterCheckpoint {
             // Without the table, any session may still need its Stop.
             let departed = self.common.directory.ended_session_counters().into_iter();
             counted.extend(departed.map(|(id, shared)| (id.into(), TrafficTotals::from(&shared.totals()))));
-            return counted.extend(
-                self.reports
-                    .ids()
-                    .into_iter()
-                    .map(|id| (id, TrafficTotals::default())),
-            );
+            return counted.extend(self.reports.ids().into_iter().map(|id| (id, TrafficTotals::default())));
         };
         counted.reserve_exact(stops.len());
         counted.extend(stops.iter().filter_map(|record| {
@@ -285,21 +263,13 @@ impl CounterCheckpoint {
         counted: Vec<(CompactString, TrafficTotals)>,
         closed_before: u64,
     ) -> Vec<(&'static str, String)> {
-        let planned = self
-            .common
-            .members
-            .as_ref()
-            .map(|members| (members, members.plan_report(self.interval())));
+        let planned =
+            self.common.members.as_ref().map(|members| (members, members.plan_report(self.interval())));
         let CounterFileContents { text, others, sums } =
             CounterFileContents::of(&self.reports, counted.into_iter());
         let mut files = vec![(FILE, text)];
         if let Some((members, plan)) = planned {
-            members.send_report(
-                &plan,
-                [&sums, &round.reported],
-                closed_before,
-                self.common.directory.ways(),
-            );
+            members.send_report(&plan, [&sums, &round.reported], closed_before, self.common.directory.ways());
             files.push((OTHERS_FILE, others));
         }
         round.reported = Arc::new(sums);
@@ -319,9 +289,7 @@ impl CounterCheckpoint {
         let writing = self.writing.clone().lock_owned().await;
         let write = move || {
             let _writing = writing;
-            files
-                .into_iter()
-                .try_for_each(|(name, text)| replace_file(&dir.join(name), &text))
+            files.into_iter().try_for_each(|(name, text)| replace_file(&dir.join(name), &text))
         };
         spawn_blocking(write).await?
     }
@@ -334,15 +302,12 @@ impl CounterCheckpoint {
 
     /// Returns the session's traffic that this node has counted, including earlier processes.
     pub fn own_totals(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
-        self.reports
-            .count_own(acct_session_id, self.counted(ids, acct_session_id))
+        self.reports.count_own(acct_session_id, self.counted(ids, acct_session_id))
     }
 
     /// Returns the session's traffic on this node plus what the other members have reported.
     pub fn all_totals(&self, ids: SessionIds, acct_session_id: &str) -> TrafficTotals {
-        self.reports
-            .count(acct_session_id, self.counted(ids, acct_session_id))
-            .sum()
+        self.reports.count(acct_session_id, self.counted(ids, acct_session_id)).sum()
     }
 
     /// Runs a round in each interval, and in between when a member has connected.
@@ -354,12 +319,7 @@ impl CounterCheckpoint {
             let pause = EARLY_REPORT_PAUSE.max(self.shortest_interval() / 2);
             sleep(pause).await;
             while clock::since_boot() + pause < next {
-                if self
-                    .common
-                    .members
-                    .as_ref()
-                    .is_some_and(|members| members.has_newcomer())
-                {
+                if self.common.members.as_ref().is_some_and(|members| members.has_newcomer()) {
                     self.run_round(self.disk_timeout()).await;
                 }
                 sleep(pause).await;
@@ -370,11 +330,7 @@ impl CounterCheckpoint {
 
     /// The time between two periodic rounds.
     fn interval(&self) -> Duration {
-        self.common
-            .members
-            .as_ref()
-            .map_or(INTERVAL, |_| REPORT_INTERVAL)
-            .max(self.shortest_interval())
+        self.common.members.as_ref().map_or(INTERVAL, |_| REPORT_INTERVAL).max(self.shortest_interval())
     }
 
     fn shortest_interval(&self) -> Duration {
@@ -383,10 +339,7 @@ impl CounterCheckpoint {
 
     /// Returns how long a round waits for the disk. In a cluster, a slow disk must not delay the next report.
     fn disk_timeout(&self) -> Duration {
-        self.common
-            .members
-            .as_ref()
-            .map_or(Duration::MAX, |_| self.interval() / 2)
+        self.common.members.as_ref().map_or(Duration::MAX, |_| self.interval() / 2)
     }
 }
 
@@ -419,9 +372,7 @@ fn replace_file(path: &Path, text: &str) -> io::Result<()> {
     });
     drop(file);
     // Remove a partial file, because on a full disk the Raft log needs the space.
-    written
-        .and_then(|()| fs::rename(&new, path))
-        .inspect_err(|_| _ = fs::remove_file(&new))
+    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| _ = fs::remove_file(&new))
 }
 
 #[cfg(test)]
@@ -446,10 +397,7 @@ mod tests {
         for (name, text) in [
             ("counters", "holdfast counters 1\na 1 2 3 4\n"),
             ("counters-kept", "holdfast counters 1\nb 5 6 7 8\n"),
-            (
-                "counters-of-others",
-                "holdfast counters of others 1\na 2 10 20 30 40\n",
-            ),
+            ("counters-of-others", "holdfast counters of others 1\na 2 10 20 30 40\n"),
         ] {
             fs::write(dir.path().join(name), text).expect("written");
         }

@@ -47,20 +47,12 @@ pub struct DirectAccountingClient {
 impl DirectAccountingClient {
     /// Creates the client for normal operation.
     pub fn new(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
-        Self {
-            config,
-            radius,
-            next_token: AtomicU64::new(FIRST_TOKEN),
-        }
+        Self { config, radius, next_token: AtomicU64::new(FIRST_TOKEN) }
     }
 
     /// Creates a second client, with its own token range, for the requests at shutdown.
     pub fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
-        Self {
-            config,
-            radius,
-            next_token: AtomicU64::new(FIRST_SHUTDOWN_TOKEN),
-        }
+        Self { config, radius, next_token: AtomicU64::new(FIRST_SHUTDOWN_TOKEN) }
     }
 
     /// The attributes of a request, or the outcome of one that cannot be sent.
@@ -160,15 +152,9 @@ impl AccountingClient for DirectAccountingClient {
             Err(outcome) => return Box::pin(async move { outcome }),
         };
         let (wanted, (answer, answered)) = (Arc::new(()), oneshot::channel());
-        self.send_request(
-            group,
-            content,
-            timeout_for(&request),
-            Arc::downgrade(&wanted),
-            move |outcome| {
-                let _ = answer.send(outcome);
-            },
-        );
+        self.send_request(group, content, timeout_for(&request), Arc::downgrade(&wanted), move |outcome| {
+            let _ = answer.send(outcome);
+        });
         Box::pin(async move {
             let _wanted = wanted;
             answered.await.unwrap_or(AccountingOutcome::Unanswered)

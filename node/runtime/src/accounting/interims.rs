@@ -38,12 +38,7 @@ impl AccountingDeliveryTask {
     pub(super) async fn make_interims(&mut self) {
         // Without the leader's lease, which confirms this node's ownership, another node may own these
         // sessions already and would send different counters.
-        if self
-            .common
-            .members
-            .as_ref()
-            .is_some_and(|members| !members.has_lease())
-        {
+        if self.common.members.as_ref().is_some_and(|members| !members.has_lease()) {
             return;
         }
         // The updates stay due until this process's counters are at least as high as those of the previous
@@ -58,23 +53,15 @@ impl AccountingDeliveryTask {
         if may_be_mixed && self.checkpoint.updated_at() < self.epochs_changed_at {
             return;
         }
-        let due = published
-            .accounting
-            .take_due(published.table_ms(), INTERIMS_PER_TURN);
+        let due = published.accounting.take_due(published.table_ms(), INTERIMS_PER_TURN);
         if due.is_empty() {
             return;
         }
-        let (mut due, checkpoint) = (
-            read_due_interims(&self.common, due).await,
-            self.checkpoint.clone(),
-        );
+        let (mut due, checkpoint) = (read_due_interims(&self.common, due).await, self.checkpoint.clone());
         due.retain(|due| server_group(&due.session).is_some());
         self.is_counting = true;
         self.work.spawn(async move {
-            let ids: Vec<_> = due
-                .iter()
-                .map(|due| due.session.acct_session_id.as_str())
-                .collect();
+            let ids: Vec<_> = due.iter().map(|due| due.session.acct_session_id.as_str()).collect();
             let totals = checkpoint.interim_totals(&ids).await;
             DeliveryJobResult::Counted(due, totals)
         });
@@ -86,10 +73,7 @@ impl AccountingDeliveryTask {
         let ids = |due: &DueInterimUpdate| due.tunnel.id().zip(due.session.id());
         let Some(totals) = totals else {
             let at_ms = published.table_ms() + INTERIM_RETRY_MS;
-            return due
-                .iter()
-                .filter_map(ids)
-                .for_each(|ids| published.accounting.retry(ids, at_ms));
+            return due.iter().filter_map(ids).for_each(|ids| published.accounting.retry(ids, at_ms));
         };
         for (due, totals) in due.into_iter().zip(totals) {
             let session = &due.session;
@@ -106,11 +90,7 @@ impl AccountingDeliveryTask {
                 traffic: totals.into(),
                 tunnel: due.tunnel,
                 session: session.clone(),
-                lasted: due
-                    .session
-                    .ppp
-                    .as_ref()
-                    .map_or(Duration::ZERO, |ppp| ppp.lasted(due.elapsed_ms)),
+                lasted: due.session.ppp.as_ref().map_or(Duration::ZERO, |ppp| ppp.lasted(due.elapsed_ms)),
                 unix_s: clock::unix().as_secs(),
             };
             self.outbox.sender.interim(group, interim);
@@ -124,12 +104,7 @@ async fn read_due_interims(common: &RuntimeHandles, these: Vec<SessionIds>) -> V
     let read = move |table: &holdfast_cluster::Table| {
         let own = these.iter().filter(|ids| claim_interim(&node, table, **ids));
         let found = own.filter_map(|(tunnel, session)| {
-            let is_audited = node
-                .table
-                .published()
-                .ride_through
-                .audit_of(table, *tunnel)
-                .is_some();
+            let is_audited = node.table.published().ride_through.audit_of(table, *tunnel).is_some();
             let tunnel = table.tunnel(*tunnel)?;
             let session = tunnel.session(*session).filter(|row| row.is_open())?;
             Some(DueInterimUpdate {
@@ -163,18 +138,13 @@ fn claim_interim(common: &RuntimeHandles, table: &holdfast_cluster::Table, ids: 
     if !published.owns(ids.0) {
         // This node may become the owner. The present owner reports the session at about this time.
         if audit.is_none() {
-            published
-                .accounting
-                .note_reported(ids, table.elapsed_ms() + TABLE_TIME_STEP_MS);
+            published.accounting.note_reported(ids, table.elapsed_ms() + TABLE_TIME_STEP_MS);
         }
         return false;
     }
     // A record for a session that was cleared during an outage would bill the time since then.
     let is_unconfirmed = audit.is_some_and(|audit| {
-        let facts = common
-            .directory
-            .session(ids.0, ids.1)
-            .filter(|facts| gets_echoes(&facts.row));
+        let facts = common.directory.session(ids.0, ids.1).filter(|facts| gets_echoes(&facts.row));
         let last_rx = facts.map(|facts| facts.shared.last_received());
         last_rx.is_some_and(|last_rx| {
             last_rx.is_none_or(|at| !has_outlived(audit, common.now().elapsed_ms_at(at)))

@@ -59,10 +59,7 @@ impl OutboxPage {
             None => end,
         };
         Self {
-            first: table
-                .outbox()
-                .next()
-                .map_or(next_sequence, |record| record.sequence),
+            first: table.outbox().next().map_or(next_sequence, |record| record.sequence),
             length: table.outbox_len(),
             dropped: table.accounting_dropped(),
             records,
@@ -106,8 +103,7 @@ impl OutboxDelivery {
         }
         (self.groups, self.cursor) = (groups, 0);
         self.sender.retain(|tunnel| published.owns(tunnel));
-        self.closing
-            .forget(|sequence| !self.sender.wants_traffic(sequence));
+        self.closing.forget(|sequence| !self.sender.wants_traffic(sequence));
         true
     }
 

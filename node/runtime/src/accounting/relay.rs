@@ -62,11 +62,7 @@ impl Drop for CancelRequestOnDrop<'_> {
 
 impl AccountingRelay {
     pub(super) fn start(members: &Arc<Members>, servers: Arc<DirectAccountingClient>) -> Self {
-        let relay = Self {
-            members: Arc::downgrade(members),
-            servers,
-            requests: Arc::default(),
-        };
+        let relay = Self { members: Arc::downgrade(members), servers, requests: Arc::default() };
         members.topics().listen(Topic::Records, Arc::new(relay.clone()));
         relay
     }
@@ -102,9 +98,7 @@ impl AccountingRelay {
 
     fn send_message(&self, node: NodeId, message: &RelayMessage) -> bool {
         let order = Topic::Records.encode(&serde_json::to_vec(message).expect("serializes to JSON"));
-        self.members
-            .upgrade()
-            .is_some_and(|members| members.peers().send(node, Frame::Order(order)))
+        self.members.upgrade().is_some_and(|members| members.peers().send(node, Frame::Order(order)))
     }
 
     fn requests(&self) -> MutexGuard<'_, RelayedRequests> {

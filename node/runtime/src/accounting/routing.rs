@@ -43,16 +43,8 @@ impl DirectOrRelayedClient {
     /// Creates the client, and starts relaying the records of other members.
     pub fn new(common: RuntimeHandles, servers: DirectAccountingClient) -> Self {
         let servers = Arc::new(servers);
-        let relay = common
-            .members
-            .as_ref()
-            .map(|members| AccountingRelay::start(members, servers.clone()));
-        Self {
-            started_ms: common.table.published().table_ms(),
-            common,
-            servers,
-            relay,
-        }
+        let relay = common.members.as_ref().map(|members| AccountingRelay::start(members, servers.clone()));
+        Self { started_ms: common.table.published().table_ms(), common, servers, relay }
     }
 
     /// Runs `f` on the fitness assessor. Returns `None` on a standalone node.
@@ -61,19 +53,12 @@ impl DirectOrRelayedClient {
     }
 
     fn is_group_configured(&self, group: &str) -> bool {
-        self.common
-            .config
-            .load()
-            .radius
-            .iter()
-            .any(|server| server.group == group)
+        self.common.config.load().radius.iter().any(|server| server.group == group)
     }
 
     fn route(&self, group: &str) -> AccountingRoute {
         match self.servers.accounts(group) {
-            true => self
-                .assess(|fitness| fitness.route(group))
-                .unwrap_or(AccountingRoute::Local),
+            true => self.assess(|fitness| fitness.route(group)).unwrap_or(AccountingRoute::Local),
             false => self
                 .assess(|fitness| fitness.route_without_server(group, self.is_group_configured(group)))
                 .unwrap_or(AccountingRoute::Discard),
@@ -103,10 +88,7 @@ impl DirectOrRelayedClient {
     /// that no late copy follows the session's next record.
     async fn send_directly(&self, group: &str, request: &Request) -> AccountingOutcome {
         let tried = clock::since_boot();
-        let fallback = |waited| {
-            self.assess(|fitness| fitness.fallback_relay(group, waited))
-                .flatten()
-        };
+        let fallback = |waited| self.assess(|fitness| fitness.fallback_relay(group, waited)).flatten();
         let helper = tokio::select! {
             biased;
             outcome = self.servers.deliver(group, request.clone()) => match outcome {

@@ -96,10 +96,7 @@ async fn count_remaining(common: &RuntimeHandles) -> Option<RemainingAccountingW
         records: table.outbox_len(),
         own_records: {
             let published = own.table.published();
-            table
-                .outbox()
-                .filter(|record| published.owns(record.tunnel))
-                .count()
+            table.outbox().filter(|record| published.owns(record.tunnel)).count()
         },
     };
     common.table.ask(remaining).await

@@ -57,10 +57,7 @@ impl StartupKeeperConnection {
     /// node reports its table's progress to other members. `lingers` is true if this daemon uses the keeper,
     /// and `is_standalone` if it is standalone.
     pub fn claim(self, config: &Config, lingers: bool, is_standalone: bool) -> InheritedResources {
-        let claimed = self
-            .0
-            .map(|connection| claim(connection, config, lingers, is_standalone))
-            .transpose();
+        let claimed = self.0.map(|connection| claim(connection, config, lingers, is_standalone)).transpose();
         let claimed = claimed.inspect_err(|error| {
             tracing::warn!(
                 target: LOG_TARGET,

@@ -86,12 +86,7 @@ impl KeeperConnection {
 
     pub fn from_socket(socket: Socket) -> io::Result<Self> {
         socket.set_nonblocking(false)?;
-        Ok(Self {
-            socket,
-            arrived: DescriptorSet::default(),
-            has_spoken: false,
-            timeout: TIMEOUT,
-        })
+        Ok(Self { socket, arrived: DescriptorSet::default(), has_spoken: false, timeout: TIMEOUT })
     }
 
     /// Fails unless the peer runs as root or as this user. Our descriptors give access to subscribers'
@@ -151,10 +146,7 @@ impl KeeperConnection {
 
     /// Returns whether [`Self::receive`] would not block: a message has arrived, or the peer has disconnected.
     pub fn is_readable(&self) -> bool {
-        poll(
-            &mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)],
-            PollTimeout::ZERO,
-        ) == Ok(1)
+        poll(&mut [PollFd::new(self.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO) == Ok(1)
     }
 }
 

@@ -134,12 +134,7 @@ impl DaemonDescriptors {
             kept.add_text(BASE_COUNTERS, &fs::read(self.dir.join(name)).unwrap_or_default())?;
         }
         let path = self.dir.join(KEEPER_FILE);
-        match OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&path)
-        {
+        match OpenOptions::new().write(true).create(true).truncate(false).open(&path) {
             Ok(file) => kept.add(TOTALS_FILE, file),
             Err(error) => tracing::warn!(
                 target: LOG_TARGET,
@@ -173,23 +168,14 @@ impl KeeperDescriptorSync {
             given: DescriptorSet::default(),
             retry_at: Duration::ZERO,
         };
-        let keeper_sync = Arc::new(Self {
-            dataplane,
-            state: Mutex::new(Some(state)),
-            after_exit: ArcSwap::default(),
-        });
+        let keeper_sync =
+            Arc::new(Self { dataplane, state: Mutex::new(Some(state)), after_exit: ArcSwap::default() });
         let seen = Arc::downgrade(&keeper_sync);
-        std::thread::Builder::new()
-            .name("deposit".into())
-            .spawn(move || {
-                while seen
-                    .upgrade()
-                    .map(|keeper_sync| keeper_sync.sync_with_keeper())
-                    .is_some()
-                {
-                    std::thread::sleep(POLL_INTERVAL);
-                }
-            })?;
+        std::thread::Builder::new().name("deposit".into()).spawn(move || {
+            while seen.upgrade().map(|keeper_sync| keeper_sync.sync_with_keeper()).is_some() {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        })?;
         Ok(keeper_sync)
     }
 
@@ -200,11 +186,7 @@ impl KeeperDescriptorSync {
     /// # Errors
     /// The process is out of file descriptors or memory.
     pub fn take_over(&self) -> io::Result<()> {
-        if !self
-            .state()
-            .as_ref()
-            .is_some_and(DescriptorSyncState::is_taking_over)
-        {
+        if !self.state().as_ref().is_some_and(DescriptorSyncState::is_taking_over) {
             return Ok(());
         }
         if let Some(fast) = self.dataplane.fast() {
@@ -244,28 +226,20 @@ impl KeeperDescriptorSync {
         };
         let mut links = state.with_fast_path(&self.dataplane).links();
         // If the request is lost, the keeper still sees that the lease has ended.
-        let _ = state
-            .connection
-            .as_mut()
-            .map(|connection| connection.request(END, &DescriptorSet::default()));
+        let _ =
+            state.connection.as_mut().map(|connection| connection.request(END, &DescriptorSet::default()));
         if links.is_empty() {
             return;
         }
         // `END` has also ended the endless lease, if the keeper had it.
-        if let Err(error) = links
-            .add_endless_lease()
-            .and_then(|()| state.send_to_keeper(links))
-        {
+        if let Err(error) = links.add_endless_lease().and_then(|()| state.send_to_keeper(links)) {
             tracing::warn!(target: LOG_TARGET, "keeper: the XDP program is detached, which resets the links: {error}");
         }
     }
 
     fn sync_with_keeper(&self) {
         let mut state = self.state();
-        let Some(state) = state
-            .as_mut()
-            .filter(|state| clock::since_boot() >= state.retry_at)
-        else {
+        let Some(state) = state.as_mut().filter(|state| clock::since_boot() >= state.retry_at) else {
             return;
         };
         let loaded = self.dataplane.fast().filter(|fast| fast.maps().is_some());
@@ -337,29 +311,20 @@ impl DescriptorSyncState {
     fn send_to_keeper(&mut self, wanted: DescriptorSet) -> io::Result<ForwardingAfterExit> {
         let given = std::mem::take(&mut self.given);
         // The keeper never sends unsolicited messages, so a readable socket means that it has exited.
-        let connection = self
-            .connection
-            .take()
-            .filter(|connection| !connection.is_readable());
+        let connection = self.connection.take().filter(|connection| !connection.is_readable());
         if wanted.is_empty() {
-            connection
-                .map(|mut connection| connection.request(KEEP, &wanted))
-                .transpose()?;
+            connection.map(|mut connection| connection.request(KEEP, &wanted)).transpose()?;
             self.own.tun_link.set_kept(false);
             return Ok(ForwardingAfterExit::Idle);
         }
         let has_all = connection.is_some() && given.is_same_as(&wanted);
         let link = &self.own.tun_link;
-        let mut connection = connection
-            .map_or_else(find_keeper, Ok)
-            .inspect_err(|_| link.set_kept(false))?;
+        let mut connection = connection.map_or_else(find_keeper, Ok).inspect_err(|_| link.set_kept(false))?;
         // Set this first, so that a crash cannot take down a link that the keeper has just received.
         link.set_kept(wanted.one(TUN).is_some());
         if !has_all && connection.request(KEEP, &wanted)?.0 != DONE {
             link.set_kept(false);
-            return Err(io::Error::other(
-                "the keeper in this network namespace is in use by another node",
-            ));
+            return Err(io::Error::other("the keeper in this network namespace is in use by another node"));
         }
         (self.connection, self.given) = (Some(connection), wanted);
         Ok(match self.given.forwards() {
@@ -385,11 +350,9 @@ impl std::fmt::Display for ForwardingAfterExit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Idle => Ok(()),
-            Self::GoesOn(time) => write!(
-                f,
-                "the fast path keeps forwarding for {} s if the daemon exits",
-                time.as_secs()
-            ),
+            Self::GoesOn(time) => {
+                write!(f, "the fast path keeps forwarding for {} s if the daemon exits", time.as_secs())
+            }
             Self::Ends(why) => write!(f, "the fast path stops if the daemon exits: {why}"),
         }
     }

@@ -80,11 +80,7 @@ impl DescriptorSet {
     /// them, and the kernel would free them just when that process announces its routes.
     pub fn links(&self) -> Self {
         let mut links = self.clone();
-        links.retain(if self.one(HOLD).is_some() {
-            &[LOCK, NETWORK_SETUP, HOOK, HOLD, LOOKUP]
-        } else {
-            &[]
-        });
+        links.retain(if self.one(HOLD).is_some() { &[LOCK, NETWORK_SETUP, HOOK, HOLD, LOOKUP] } else { &[] });
         links
     }
 
@@ -171,17 +167,14 @@ impl DescriptorSet {
     }
 
     fn leases(&self) -> impl Iterator<Item = SharedMapping> {
-        self.all(LEASE)
-            .filter_map(|(_, map)| SharedMapping::of(map, 1).ok())
+        self.all(LEASE).filter_map(|(_, map)| SharedMapping::of(map, 1).ok())
     }
 
     /// Returns the traffic totals by Acct-Session-Id. Only sessions in the checkpoint or in a ledger are
     /// included, so sessions whose accounting is complete drop out.
     fn sums(&self) -> io::Result<HashMap<String, TrafficTotals>> {
         let parse = |file: &File| text_of(file).map(|text| counter_files::salvage(&text).0);
-        let mut files = self
-            .all(BASE_COUNTERS)
-            .map(|(_, file)| parse(file).unwrap_or_default());
+        let mut files = self.all(BASE_COUNTERS).map(|(_, file)| parse(file).unwrap_or_default());
         let mut sums = files.next().unwrap_or_default();
         let before = counter_files::merge_highest(files);
         for (id, totals) in &before {
@@ -191,16 +184,8 @@ impl DescriptorSet {
         }
         for (process, ledger) in self.all(LEDGER) {
             for (id, [rx_packets, rx_octets, tx_packets, tx_octets]) in self.read_ledger(process, ledger)? {
-                let sum = sums
-                    .entry(id)
-                    .or_insert_with_key(|id| before.get(id).copied().unwrap_or_default());
-                *sum = sum.plus(TrafficTotals {
-                    rx_packets,
-                    rx_octets,
-                    tx_packets,
-                    tx_octets,
-                    drops: 0,
-                });
+                let sum = sums.entry(id).or_insert_with_key(|id| before.get(id).copied().unwrap_or_default());
+                *sum = sum.plus(TrafficTotals { rx_packets, rx_octets, tx_packets, tx_octets, drops: 0 });
             }
         }
         sums.retain(|_, sum| *sum != TrafficTotals::default());
@@ -212,9 +197,7 @@ impl DescriptorSet {
         let shape = CounterMemoryLayout::of(&lines)
             .ok_or_else(|| io::Error::other("the counters were written by a newer version"))?;
         let slots = self.all(SLOTS).find(|(of, _)| *of == process);
-        let slots = slots
-            .map(|(_, map)| SharedMapping::of(map, 2 * shape.pairs))
-            .transpose()?;
+        let slots = slots.map(|(_, map)| SharedMapping::of(map, 2 * shape.pairs)).transpose()?;
         Ok(ledger::read(shape, &lines, slots.as_deref().unwrap_or_default()))
     }
 }

@@ -40,14 +40,9 @@ impl NetworkSetup {
             (self.tun != next.tun, "[tun] name has changed"),
             (self.address != next.address, "the gateway address has changed"),
             (self.offload != next.offload, "[tun] offload has changed"),
-            (
-                self.anycast != next.anycast,
-                "[anycast] addresses or table has changed",
-            ),
+            (self.anycast != next.anycast, "[anycast] addresses or table has changed"),
         ];
-        changes
-            .into_iter()
-            .find_map(|(applies, what)| applies.then_some(what))
+        changes.into_iter().find_map(|(applies, what)| applies.then_some(what))
     }
 
     /// Returns whether this setup uses a TUN name or a port that `other` needs.
@@ -76,17 +71,9 @@ mod tests {
     #[test]
     fn network_setup_is_reusable_only_if_nothing_but_pools_changed() {
         assert_eq!(setup_with(&[]).change_to(&setup_with(&[("/16", "/15")])), None);
-        for change in [
-            ("1701", "1702"),
-            ("lns0", "lns1"),
-            ("0.1", "0.2"),
-            ("true", "false"),
-            ("200", "201"),
-        ] {
-            assert!(
-                setup_with(&[]).change_to(&setup_with(&[change])).is_some(),
-                "{change:?}"
-            );
+        for change in [("1701", "1702"), ("lns0", "lns1"), ("0.1", "0.2"), ("true", "false"), ("200", "201")]
+        {
+            assert!(setup_with(&[]).change_to(&setup_with(&[change])).is_some(), "{change:?}");
         }
     }
 

@@ -85,9 +85,7 @@ pub(super) fn spawn() -> io::Result<()> {
         return Err(io::Error::other("holdfast-keeper.service is not running"));
     }
     let mut command = Command::new("/proc/self/exe");
-    command
-        .arg0(&*PROCESS_NAME.to_string_lossy())
-        .args(["keeper", "--spawned"]);
+    command.arg0(&*PROCESS_NAME.to_string_lossy()).args(["keeper", "--spawned"]);
     // The environment may contain secrets.
     let ended = command.env_clear().stdin(Stdio::null()).output()?;
     match ended.status.success() {
@@ -156,15 +154,10 @@ impl DescriptorKeeper {
 
     /// Waits for socket activity or the poll interval. Returns whether `stop` is readable.
     fn wait_for_events(&self, stop: BorrowedFd<'_>) -> io::Result<bool> {
-        let all = [stop, self.listener.as_fd()]
-            .into_iter()
-            .chain(self.connections.iter().map(AsFd::as_fd));
+        let all = [stop, self.listener.as_fd()].into_iter().chain(self.connections.iter().map(AsFd::as_fd));
         let mut all: Vec<_> = all.map(|one| PollFd::new(one, PollFlags::POLLIN)).collect();
         let should_poll = !self.has_active_client() && (!self.kept.is_empty() || self.idle_until.is_some());
-        match poll(
-            &mut all,
-            PollTimeout::from(should_poll.then_some(POLL_INTERVAL_MS)),
-        ) {
+        match poll(&mut all, PollTimeout::from(should_poll.then_some(POLL_INTERVAL_MS))) {
             Ok(_) | Err(Errno::EINTR) => Ok(all[0].any() == Some(true)),
             Err(error) => Err(error.into()),
         }

@@ -45,72 +45,39 @@ impl KeeperFixture {
             kept.add(kind, File::create(dir.path().join(kind)).unwrap());
         }
         kept.add_text(LEASE, &u64::MAX.to_ne_bytes()).unwrap();
-        kept.add_text(BASE_COUNTERS, b"holdfast counters 1\na 3 300 1 10\n")
-            .unwrap();
-        kept.add_text(
-            BASE_COUNTERS,
-            b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n",
-        )
-        .unwrap();
+        kept.add_text(BASE_COUNTERS, b"holdfast counters 1\na 3 300 1 10\n").unwrap();
+        kept.add_text(BASE_COUNTERS, b"holdfast counters 1\na 5 500 1 10\ngone 1 1 1 1\n").unwrap();
         (1..=2).for_each(|process| kept.add(format!("{LEDGER} {process}"), ledger()));
         let ((release_pipe, held), mut given) = (pipe().unwrap(), kept.clone());
         given.add("of a later release", File::from(OwnedFd::from(held)));
         let mut connection = KeeperConnection::connect(&name).unwrap();
         assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
         let stop = Some(stop);
-        (
-            Self {
-                name,
-                dir,
-                kept,
-                release_pipe,
-                stop,
-            },
-            connection,
-        )
+        (Self { name, dir, kept, release_pipe, stop }, connection)
     }
 
     fn request(&self, word: &str, kept: &DescriptorSet) -> (String, DescriptorSet) {
-        KeeperConnection::connect(&self.name)
-            .unwrap()
-            .request(word, kept)
-            .unwrap()
+        KeeperConnection::connect(&self.name).unwrap().request(word, kept).unwrap()
     }
 
     fn releases_within(&self, milliseconds: u16) -> bool {
-        poll(
-            &mut [PollFd::new(self.release_pipe.as_fd(), PollFlags::POLLIN)],
-            milliseconds,
-        ) == Ok(1)
+        poll(&mut [PollFd::new(self.release_pipe.as_fd(), PollFlags::POLLIN)], milliseconds) == Ok(1)
     }
 
     fn lock_data_directory(&self) {
-        self.kept
-            .one(LOCK)
-            .unwrap()
-            .set_modified(SystemTime::now())
-            .unwrap();
+        self.kept.one(LOCK).unwrap().set_modified(SystemTime::now()).unwrap();
     }
 
     fn expire_lease(&self) {
-        self.kept
-            .one(LEASE)
-            .unwrap()
-            .write_all_at(&1u64.to_ne_bytes(), 0)
-            .unwrap();
+        self.kept.one(LEASE).unwrap().write_all_at(&1u64.to_ne_bytes(), 0).unwrap();
     }
 }
 
 fn ledger() -> File {
-    let (shape, file) = (
-        CounterMemoryLayout { shards: 1, pairs: 0 },
-        shared_memory::file(LEDGER).unwrap(),
-    );
+    let (shape, file) = (CounterMemoryLayout { shards: 1, pairs: 0 }, shared_memory::file(LEDGER).unwrap());
     file.set_len(4096).unwrap();
-    let ledger = SharedMemoryCounters::new(
-        SharedMapping::of(&file, shape.lines(1)).unwrap().for_good(),
-        shape,
-    );
+    let ledger =
+        SharedMemoryCounters::new(SharedMapping::of(&file, shape.lines(1)).unwrap().for_good(), shape);
     SharedSessionState::in_ledger(ledger.open("a").unwrap(), Default::default()).count_received(0, 100);
     file
 }
@@ -146,19 +113,14 @@ fn held_bpf_hooks_outlive_the_lease_until_the_keeper_must_stop() {
     ];
     for (number, end) in ends.into_iter().enumerate() {
         let (mut bed, mut connection) = KeeperFixture::new();
-        let ((link, hook), mut given) = (
-            pipe().unwrap(),
-            connection.request(SHOW, &DescriptorSet::default()).unwrap().1,
-        );
+        let ((link, hook), mut given) =
+            (pipe().unwrap(), connection.request(SHOW, &DescriptorSet::default()).unwrap().1);
         given.add(format!("{HOOK} 2 true"), File::from(OwnedFd::from(hook)));
         given.add_text(HOLD, &[]).unwrap();
         assert_eq!(connection.request(KEEP, &given).unwrap().0, DONE);
         drop((connection, given));
         bed.expire_lease();
-        assert!(
-            bed.releases_within(EVENT_TIMEOUT_MS),
-            "everything else is released"
-        );
+        assert!(bed.releases_within(EVENT_TIMEOUT_MS), "everything else is released");
         bed.release_pipe = link;
         assert!(!bed.releases_within(QUIET_PERIOD_MS), "{number}");
         end(&mut bed);
@@ -231,12 +193,7 @@ fn invalid_partial_or_other_nodes_requests_leave_descriptors_unchanged() {
     let mut others = DescriptorSet::default();
     others.add(LOCK, tempfile::tempfile().unwrap());
     assert_eq!(bed.request(KEEP, &others).0, TAKEN);
-    assert!(
-        KeeperConnection::connect(&bed.name)
-            .unwrap()
-            .request("what", &others)
-            .is_err()
-    );
+    assert!(KeeperConnection::connect(&bed.name).unwrap().request("what", &others).is_err());
     let dying = unix_socket::open().unwrap();
     dying.connect(&unix_socket::address(&bed.name).unwrap()).unwrap();
     unix_socket::send(&dying, LOCK, bed.kept.one(LOCK)).unwrap();

@@ -139,10 +139,7 @@ impl ConfigConsistencyChecker {
 
     /// Whether a member runs a release that neither sends nor reads fitness reports.
     pub fn is_before_fitness(&self, node: NodeId) -> bool {
-        self.state()
-            .reports
-            .get(&node)
-            .is_some_and(|reported| reported.versions.1 < FITNESS_FROM)
+        self.state().reports.get(&node).is_some_and(|reported| reported.versions.1 < FITNESS_FROM)
     }
 
     /// Records a recent reading of a member's wall clock (`theirs`) and the local time at that moment
@@ -188,10 +185,7 @@ impl ConfigConsistencyChecker {
             true => reported.past.clone(),
             false => StoredMembership::default(),
         };
-        reported
-            .iter()
-            .map(|(node, reported)| (*node, past(reported)))
-            .collect()
+        reported.iter().map(|(node, reported)| (*node, past(reported))).collect()
     }
 
     /// Returns why this node must not start: it is incompatible with the majority of the known members,
@@ -237,16 +231,9 @@ impl ConsistencyState {
             let parts = [
                 (theirs.pools != self.ours.pools, MemberMismatch::Pools),
                 (theirs.members != self.ours.members, MemberMismatch::Members),
-                (
-                    theirs.subscribers != self.ours.subscribers,
-                    MemberMismatch::Subscribers,
-                ),
+                (theirs.subscribers != self.ours.subscribers, MemberMismatch::Subscribers),
             ];
-            found.extend(
-                parts
-                    .into_iter()
-                    .filter_map(|(differs, what)| differs.then_some(what)),
-            );
+            found.extend(parts.into_iter().filter_map(|(differs, what)| differs.then_some(what)));
         }
         if !reported.sections.is_empty() {
             found.push(MemberMismatch::Sections(reported.sections.clone()));

@@ -29,19 +29,13 @@ impl SettingDigests {
     pub fn of(config: &Config) -> Self {
         let mut contexts = BTreeMap::new();
         config.visit_shared(&mut |section, key, value| {
-            let context = contexts
-                .entry((section, key))
-                .or_insert_with(|| Context::new(&SHA256));
+            let context = contexts.entry((section, key)).or_insert_with(|| Context::new(&SHA256));
             context.update(&(value.len() as u64).to_be_bytes());
             context.update(value);
         });
         let mut settings = Self::default();
         for ((section, key), context) in contexts {
-            let digest = *context
-                .finish()
-                .as_ref()
-                .first_chunk()
-                .expect("SHA-256 has 32 bytes");
+            let digest = *context.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes");
             let keys = settings.0.entry(section.to_owned()).or_default();
             keys.insert(key.to_owned(), u64::from_be_bytes(digest));
         }
@@ -52,16 +46,13 @@ impl SettingDigests {
     pub fn differences(&self, other: &Self) -> Vec<String> {
         let of_section = |(section, own): (&String, &BTreeMap<String, u64>)| {
             let theirs = other.0.get(section)?;
-            let differing = own
-                .iter()
-                .filter(|(key, own)| theirs.get(*key).is_some_and(|value| value != *own));
+            let differing =
+                own.iter().filter(|(key, own)| theirs.get(*key).is_some_and(|value| value != *own));
             let keys: Vec<&str> = differing.map(|(key, _)| key.as_str()).collect();
-            Some(
-                match *keys.first()? == Config::ENTRIES || keys.len() > NAMED_KEYS_MAX {
-                    true => section.clone(),
-                    false => format!("{section} ({})", keys.join(", ")),
-                },
-            )
+            Some(match *keys.first()? == Config::ENTRIES || keys.len() > NAMED_KEYS_MAX {
+                true => section.clone(),
+                false => format!("{section} ({})", keys.join(", ")),
+            })
         };
         self.0.iter().filter_map(of_section).collect()
     }
@@ -133,10 +124,7 @@ mod tests {
     fn differing_secret_is_reported_by_setting_name_only() {
         for section in ["[[radius]]", "[[coa_client]]"] {
             let with = |secret| format!("{section}\naddress = \"10.0.0.1\"\nsecret = \"{secret}\"\n");
-            assert_eq!(
-                differences(&with("one"), &with("two")),
-                [format!("{section} (secret)")]
-            );
+            assert_eq!(differences(&with("one"), &with("two")), [format!("{section} (secret)")]);
         }
         assert_eq!(format!("{:?}", settings("")), "SettingDigests { .. }");
     }
@@ -157,11 +145,7 @@ mod tests {
     fn keys_and_sections_of_a_later_release_are_ignored() {
         let (own, mut later) = (settings(""), settings("[ppp]\nmss_clamp = false\n"));
         for section in ["[ppp]", "[future]"] {
-            later
-                .0
-                .entry(section.into())
-                .or_default()
-                .insert("future".into(), 1);
+            later.0.entry(section.into()).or_default().insert("future".into(), 1);
         }
         assert_eq!(own.differences(&later), ["[ppp] (mss_clamp)"]);
         assert_eq!(later.differences(&own), ["[ppp] (mss_clamp)"]);

@@ -84,9 +84,7 @@ impl Members {
     /// See [`CounterExchange::plan`].
     pub(crate) fn plan_report(&self, interval: Duration) -> ReportRecipients {
         let (now, peers) = (clock::since_boot(), self.counter_peers());
-        self.exchange()
-            .freshness
-            .set_members(now, &peers, report_timeout(self.isolation_limit, interval));
+        self.exchange().freshness.set_members(now, &peers, report_timeout(self.isolation_limit, interval));
         self.exchange().plan(now, &peers)
     }
 
@@ -110,11 +108,7 @@ impl Members {
             let messages = self.exchange().report(plan, scope, sums, before);
             reached.extend(self.send_paced(current, messages.map(|message| frame(&message))));
             if !legacy.is_empty() {
-                let changed = sums.changed_since(if scope == ReportScope::All {
-                    &nothing
-                } else {
-                    before
-                });
+                let changed = sums.changed_since(if scope == ReportScope::All { &nothing } else { before });
                 let messages = counter_store::encode(clock::unix(), changed);
                 reached.extend(self.send_paced(legacy, messages.into_iter().map(Frame::Counters)));
             }
@@ -160,9 +154,7 @@ impl Members {
                 // The Hello tells which form of the report the member knows.
                 is_connected: status.connected.is_some() && status.hello.is_some(),
                 is_heard: status.heard,
-                is_legacy: status
-                    .hello
-                    .is_some_and(|hello| hello.newest_version < SUPPORTED_FROM),
+                is_legacy: status.hello.is_some_and(|hello| hello.newest_version < SUPPORTED_FROM),
                 votes: group.voters.contains(&node),
                 forwards: group.contains(node) && !self.is_witness(node),
             }

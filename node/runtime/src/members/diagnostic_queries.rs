@@ -116,34 +116,14 @@ pub struct IpsecState {
 }
 
 impl From<TunnelIpsec> for IpsecState {
-    fn from(
-        TunnelIpsec {
-            mode,
-            is_missing,
-            text,
-        }: TunnelIpsec,
-    ) -> Self {
-        Self {
-            mode,
-            is_missing,
-            text,
-        }
+    fn from(TunnelIpsec { mode, is_missing, text }: TunnelIpsec) -> Self {
+        Self { mode, is_missing, text }
     }
 }
 
 impl From<IpsecState> for TunnelIpsec {
-    fn from(
-        IpsecState {
-            mode,
-            is_missing,
-            text,
-        }: IpsecState,
-    ) -> Self {
-        Self {
-            mode,
-            is_missing,
-            text,
-        }
+    fn from(IpsecState { mode, is_missing, text }: IpsecState) -> Self {
+        Self { mode, is_missing, text }
     }
 }
 
@@ -173,11 +153,7 @@ pub struct DiagnosticQueries {
 impl Default for DiagnosticQueries {
     fn default() -> Self {
         let (questions, inbox) = mpsc::channel(QUERIES_MAX);
-        Self {
-            open: Mutex::default(),
-            questions,
-            inbox: Mutex::new(Some(inbox)),
-        }
+        Self { open: Mutex::default(), questions, inbox: Mutex::new(Some(inbox)) }
     }
 }
 
@@ -213,11 +189,9 @@ impl DiagnosticQueries {
         let (number, body) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
         match *kind {
-            QUERY_TAG => Some(
-                self.questions
-                    .try_send((from, number, DiagnosticQuery::decode(body).ok()?))
-                    .is_ok(),
-            ),
+            QUERY_TAG => {
+                Some(self.questions.try_send((from, number, DiagnosticQuery::decode(body).ok()?)).is_ok())
+            }
             REPLY_TAG => {
                 if let Some(waiting) = lock(&self.open).get(&number) {
                     // The operator may have stopped waiting.
@@ -248,10 +222,7 @@ mod tests {
         let (queries, node) = (DiagnosticQueries::default(), NodeId::new(2));
         let mut answers = queries.expect(7);
         for number in [8, 7] {
-            assert_eq!(
-                queries.take(node, &DiagnosticReply::default().encode_as(number)),
-                Some(true)
-            );
+            assert_eq!(queries.take(node, &DiagnosticReply::default().encode_as(number)), Some(true));
         }
         assert!(answers.try_recv().is_ok() && answers.try_recv().is_err());
         let question = DiagnosticQuery::default().encode_as(1);

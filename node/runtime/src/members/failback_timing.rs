@@ -90,11 +90,7 @@ impl TunnelGroupReclaimer {
     /// role. With `is_automatic` (`[cluster] automatic`), it never gives up.
     pub fn rejoin(now: Duration, among: RebalanceScope, is_automatic: bool) -> Self {
         Self {
-            state: State::Rejoining {
-                among,
-                is_automatic,
-                deadline: Some(now + REJOIN_TIMEOUT),
-            },
+            state: State::Rejoining { among, is_automatic, deadline: Some(now + REJOIN_TIMEOUT) },
             poll_at: now + REJOIN_INTERVAL,
         }
     }
@@ -154,14 +150,7 @@ impl TunnelGroupReclaimer {
             }
             (State::Founding, Some(_)) => self.poll_at = now,
             (State::Rejoining { deadline, .. }, None) if deadline.is_none_or(|at| now < at) => return false,
-            (
-                State::Rejoining {
-                    deadline,
-                    is_automatic: true,
-                    ..
-                },
-                None,
-            ) => *deadline = None,
+            (State::Rejoining { deadline, is_automatic: true, .. }, None) => *deadline = None,
             (State::Rejoining { .. }, _) => self.state = State::Done,
             (State::AwaitingOwners | State::Founding | State::Monitoring(_) | State::Done, _) => {}
         }

@@ -22,10 +22,7 @@ impl FailoverCandidates {
     /// Records the report in a heartbeat or its acknowledgement.
     pub fn note(&self, now: Duration, from: NodeId, octets: &[u8]) {
         if let Some(report) = Report::of_probe(octets) {
-            self.0
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(from, (now, report));
+            self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(from, (now, report));
         }
     }
 
@@ -41,9 +38,6 @@ impl FailoverCandidates {
     pub fn reports(&self, now: Duration) -> Vec<(NodeId, Report)> {
         let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         reports.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
-        reports
-            .iter()
-            .map(|(node, (_, report))| (*node, *report))
-            .collect()
+        reports.iter().map(|(node, (_, report))| (*node, *report)).collect()
     }
 }

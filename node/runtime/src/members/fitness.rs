@@ -59,10 +59,7 @@ impl Members {
 
     /// What a member, which may be this node, lacks. Empty if the member is unresponsive.
     pub fn lacks(&self, node: NodeId) -> BTreeSet<MissingCapability> {
-        self.fitness()
-            .report_of(node)
-            .map(|note| note.lacks.clone())
-            .unwrap_or_default()
+        self.fitness().report_of(node).map(|note| note.lacks.clone()).unwrap_or_default()
     }
 
     /// Returns whether a member is unfit and lacks a filter. Other nodes must not rely on it to forward their

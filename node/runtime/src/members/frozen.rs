@@ -70,10 +70,7 @@ impl FreezeReports {
     fn current(&self) -> BTreeMap<NodeId, FreezeReport> {
         let (now, mut notes) = (clock::since_boot(), lock(&self.notes));
         notes.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
-        notes
-            .iter()
-            .map(|(node, (_, note))| (*node, note.clone()))
-            .collect()
+        notes.iter().map(|(node, (_, note))| (*node, note.clone())).collect()
     }
 }
 
@@ -89,9 +86,7 @@ impl Members {
     /// The other members that are frozen, and why.
     pub fn frozen(&self) -> BTreeMap<NodeId, TableFailure> {
         let notes = self.peer_state.frozen.current().into_iter();
-        notes
-            .filter_map(|(node, note)| Some((node, note.failure?)))
-            .collect()
+        notes.filter_map(|(node, note)| Some((node, note.failure?))).collect()
     }
 
     /// The other members whose session tables run.
@@ -144,11 +139,7 @@ impl Members {
     /// Estimates how well a member forwards if its older release sends no reports. This case arises when an
     /// operator rolls back to fix a freeze. Such a member forwards if it is in sync with a leader.
     fn rank_of_older_release(&self, node: NodeId) -> Option<ForwardingAbility> {
-        let peer = self
-            .peers
-            .status()
-            .into_iter()
-            .find(|peer| peer.member.id == node)?;
+        let peer = self.peers.status().into_iter().find(|peer| peer.member.id == node)?;
         let reports = self.peer_state.failover.reports(clock::since_boot());
         let (_, report) = reports.into_iter().find(|(from, _)| *from == node)?;
         let serves = !self.is_witness(node) && !report.health.is_sick();

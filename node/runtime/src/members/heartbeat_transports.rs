@@ -43,11 +43,8 @@ impl HeartbeatArrivalTimes {
     /// Records a heartbeat that arrived over TCP.
     pub fn record_tcp(&self, now: Duration, from: NodeId) {
         let mut members = self.lock();
-        let arrivals = members.entry(from).or_insert(LastHeartbeats {
-            datagram: now,
-            stream: now,
-            is_missed: false,
-        });
+        let arrivals =
+            members.entry(from).or_insert(LastHeartbeats { datagram: now, stream: now, is_missed: false });
         // Restart the timeout if TCP heartbeats were missing too.
         if now > arrivals.stream + UDP_TIMEOUT {
             arrivals.datagram = now;
@@ -63,9 +60,7 @@ impl HeartbeatArrivalTimes {
     pub fn warnings(&self) -> Vec<Condition> {
         let members = self.lock();
         let missed = members.iter().filter(|(_, arrivals)| arrivals.is_missed);
-        missed
-            .map(|(node, _)| ConditionCode::MemberNoUdp.about(node, warning_text(*node)))
-            .collect()
+        missed.map(|(node, _)| ConditionCode::MemberNoUdp.about(node, warning_text(*node))).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastHeartbeats>> {

@@ -91,21 +91,11 @@ mod tests {
         assert!(EchoReplyNotice::decode(&octets).is_none());
         assert_eq!(crate::members::relay_codec::decode_disconnect(&octets), None);
         for length in 0..octets.len() {
-            assert!(
-                decode(&octets[..length]).is_none_or(|some| some.len() < 3),
-                "{length}"
-            );
+            assert!(decode(&octets[..length]).is_none_or(|some| some.len() < 3), "{length}");
         }
-        assert_eq!(
-            decode(&[HOST_NETWORKS_TAG, 33, 4, 10, 0, 0, 7]),
-            None,
-            "the prefix length is too large"
-        );
+        assert_eq!(decode(&[HOST_NETWORKS_TAG, 33, 4, 10, 0, 0, 7]), None, "the prefix length is too large");
         assert_eq!(decode(&[HOST_NETWORKS_TAG, 8, 5, 10, 0, 0, 7, 1]), None);
         let many = vec![networks[0]; HOST_NETWORKS_MAX + 1];
-        assert_eq!(
-            decode(&encode(&many)).map(|some| some.len()),
-            Some(HOST_NETWORKS_MAX)
-        );
+        assert_eq!(decode(&encode(&many)).map(|some| some.len()), Some(HOST_NETWORKS_MAX));
     }
 }

@@ -38,10 +38,7 @@ impl JoinRequest {
         let [JOIN_REQUEST_TAG, lost, boot @ ..] = octets else {
             return None;
         };
-        Some(Self {
-            boot: u64::from_be_bytes(boot.try_into().ok()?),
-            has_lost: *lost != 0,
-        })
+        Some(Self { boot: u64::from_be_bytes(boot.try_into().ok()?), has_lost: *lost != 0 })
     }
 }
 
@@ -62,10 +59,7 @@ impl JoinRequests {
         all.retain(|_, (_, at)| at.elapsed() < JOIN_REQUEST_LIFETIME);
         let is_current =
             |(node, (request, _)): &(&NodeId, &(JoinRequest, Instant))| boot(**node) == Some(request.boot);
-        all.iter()
-            .filter(is_current)
-            .map(|(node, (request, _))| (*node, *request))
-            .collect()
+        all.iter().filter(is_current).map(|(node, (request, _))| (*node, *request)).collect()
     }
 }
 
@@ -103,11 +97,7 @@ impl MembershipSnapshot {
             true => self.leader,
             false => *self.listed.iter().find(is_live_member)?,
         };
-        let is_settled = !self
-            .listed
-            .iter()
-            .filter(is_live_member)
-            .any(|node| self.differ.contains(node));
+        let is_settled = !self.listed.iter().filter(is_live_member).any(|node| self.differ.contains(node));
         if self.leader == NodeId::NONE || acts != self.me || !is_settled {
             return None;
         }
@@ -119,9 +109,7 @@ impl MembershipSnapshot {
         let unlisted = unlisted.max_by_key(|node| (!self.alive.contains(*node), **node));
         let new = joining().find(|(node, request)| !request.has_lost && !self.voters.contains(*node));
         let remove = lost.map(|(node, _)| *node).or(unlisted.copied());
-        remove
-            .map(NextMembershipChange::Remove)
-            .or(new.map(|(node, _)| NextMembershipChange::Add(*node)))
+        remove.map(NextMembershipChange::Remove).or(new.map(|(node, _)| NextMembershipChange::Add(*node)))
     }
 }
 
@@ -156,69 +144,34 @@ mod tests {
     #[test]
     fn no_change_without_a_join_request_or_an_unlisted_member() {
         assert_eq!(view(&[1, 2, 3]).next_step(), None);
-        assert_eq!(
-            view(&[1, 2, 3, 4]).next_step(),
-            None,
-            "the node is down or isolated"
-        );
+        assert_eq!(view(&[1, 2, 3, 4]).next_step(), None, "the node is down or isolated");
     }
 
     #[test]
     fn configured_node_is_added_on_its_join_request() {
-        let grown = MembershipSnapshot {
-            knocks: join_requests(4, false),
-            ..view(&[1, 2, 3, 4])
-        };
+        let grown = MembershipSnapshot { knocks: join_requests(4, false), ..view(&[1, 2, 3, 4]) };
         assert_eq!(grown.next_step(), ADD_4);
-        let half = MembershipSnapshot {
-            group: ids(&[1, 2, 3, 4]),
-            ..grown.clone()
-        };
+        let half = MembershipSnapshot { group: ids(&[1, 2, 3, 4]), ..grown.clone() };
         assert_eq!(half.next_step(), ADD_4, "the node is not a voter yet");
-        let other = MembershipSnapshot {
-            me: NodeId::new(2),
-            ..grown.clone()
-        };
+        let other = MembershipSnapshot { me: NodeId::new(2), ..grown.clone() };
         assert_eq!(other.next_step(), None, "only the leader acts");
-        let unlisted = MembershipSnapshot {
-            listed: ids(&[1, 2, 3]),
-            ..grown.clone()
-        };
+        let unlisted = MembershipSnapshot { listed: ids(&[1, 2, 3]), ..grown.clone() };
         assert_eq!(unlisted.next_step(), None, "the node is not configured");
-        let unsettled = MembershipSnapshot {
-            differ: ids(&[3]),
-            ..grown
-        };
+        let unsettled = MembershipSnapshot { differ: ids(&[3]), ..grown };
         assert_eq!(unsettled.next_step(), None, "node 3 has the old config");
     }
 
     #[test]
     fn unlisted_member_is_removed_once_the_other_configurations_agree() {
         assert_eq!(view(&[1, 2]).next_step(), REMOVE_3);
-        let own_differs = MembershipSnapshot {
-            differ: ids(&[3]),
-            ..view(&[1, 2])
-        };
-        assert_eq!(
-            own_differs.next_step(),
-            REMOVE_3,
-            "node 3's own config is ignored"
-        );
-        let unsettled = MembershipSnapshot {
-            differ: ids(&[2]),
-            ..view(&[1, 2])
-        };
+        let own_differs = MembershipSnapshot { differ: ids(&[3]), ..view(&[1, 2]) };
+        assert_eq!(own_differs.next_step(), REMOVE_3, "node 3's own config is ignored");
+        let unsettled = MembershipSnapshot { differ: ids(&[2]), ..view(&[1, 2]) };
         assert_eq!(unsettled.next_step(), None);
-        let dead = MembershipSnapshot {
-            alive: ids(&[1, 2]),
-            ..view(&[1, 2])
-        };
+        let dead = MembershipSnapshot { alive: ids(&[1, 2]), ..view(&[1, 2]) };
         assert_eq!(dead.next_step(), REMOVE_3, "a dead node is removed too");
-        let half_dead = MembershipSnapshot {
-            group: ids(&[1, 2, 3, 4, 5]),
-            alive: ids(&[1, 2, 5]),
-            ..view(&[1, 2, 3])
-        };
+        let half_dead =
+            MembershipSnapshot { group: ids(&[1, 2, 3, 4, 5]), alive: ids(&[1, 2, 5]), ..view(&[1, 2, 3]) };
         assert_eq!(
             half_dead.next_step(),
             Some(NextMembershipChange::Remove(NodeId::new(4))),
@@ -236,37 +189,20 @@ mod tests {
 
     #[test]
     fn member_that_lost_its_data_is_removed_before_it_rejoins() {
-        let lost = MembershipSnapshot {
-            knocks: join_requests(3, true),
-            alive: ids(&[1, 2]),
-            ..view(&[1, 2, 3])
-        };
+        let lost =
+            MembershipSnapshot { knocks: join_requests(3, true), alive: ids(&[1, 2]), ..view(&[1, 2, 3]) };
         assert_eq!(lost.next_step(), REMOVE_3);
-        let out = MembershipSnapshot {
-            group: ids(&[1, 2]),
-            voters: ids(&[1, 2]),
-            ..lost.clone()
-        };
+        let out = MembershipSnapshot { group: ids(&[1, 2]), voters: ids(&[1, 2]), ..lost.clone() };
         assert_eq!(out.next_step(), None, "the node must be reset first");
-        let again = MembershipSnapshot {
-            knocks: join_requests(3, false),
-            ..out
-        };
+        let again = MembershipSnapshot { knocks: join_requests(3, false), ..out };
         assert_eq!(again.next_step(), Some(NextMembershipChange::Add(NodeId::new(3))));
     }
 
     #[test]
     fn join_request_round_trips_and_is_valid_only_for_its_process() {
-        let request = JoinRequest {
-            boot: u64::MAX - 1,
-            has_lost: true,
-        };
+        let request = JoinRequest { boot: u64::MAX - 1, has_lost: true };
         let octets = request.encode();
-        assert_ne!(
-            octets.len(),
-            4,
-            "older releases would decode this as a disconnect"
-        );
+        assert_ne!(octets.len(), 4, "older releases would decode this as a disconnect");
         assert_eq!(JoinRequest::decode(&octets), Some(request));
         assert_eq!(JoinRequest::decode(&octets[1..]), None);
         assert_eq!(JoinRequest::decode(&octets[..5]), None);

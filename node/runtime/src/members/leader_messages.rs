@@ -153,14 +153,7 @@ impl LeaderCommandQueues {
         match message {
             LeaderMessage::Ask(request) => {
                 let until = Instant::now() + request.remaining();
-                return self
-                    .requests
-                    .try_send(QueuedRequest {
-                        from,
-                        asked: request,
-                        until,
-                    })
-                    .is_ok();
+                return self.requests.try_send(QueuedRequest { from, asked: request, until }).is_ok();
             }
             LeaderMessage::Answered(LeaderReply { token, answer }) => {
                 if let Some(waiter) = self.waiting().remove(&token) {
@@ -194,9 +187,7 @@ impl LeaderCommandQueues {
     /// Returns the node that recently reported that this node is not a member.
     pub fn no_member_says(&self) -> Option<NodeId> {
         let reported = *self.removal_notice.lock().expect("not poisoned");
-        reported
-            .filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME)
-            .map(|(node, _)| node)
+        reported.filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME).map(|(node, _)| node)
     }
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<LeaderResult>>> {
@@ -223,17 +214,11 @@ mod tests {
                 token: 7,
                 answer: Ok(LeaderCommandOutcome::Done { groups_moved: 3 }),
             }),
-            LeaderMessage::Answered(LeaderReply {
-                token: 8,
-                answer: Err(refused),
-            }),
+            LeaderMessage::Answered(LeaderReply { token: 8, answer: Err(refused) }),
             LeaderMessage::NoMember,
         ] {
             let octets = message.encode();
-            assert!(
-                octets.len() != 4 && octets[0] != 1,
-                "ambiguous with a legacy command"
-            );
+            assert!(octets.len() != 4 && octets[0] != 1, "ambiguous with a legacy command");
             assert_eq!(LeaderMessage::decode(&octets), Some(message));
         }
         assert_eq!(LeaderMessage::decode(&[2, 1, 0, 0]), None, "a disconnect command");
@@ -245,11 +230,7 @@ mod tests {
         let queues = LeaderCommandQueues::default();
         let request_with = |token| {
             let order = ClusterOperation::Remove { node: NodeId::new(2) };
-            let request = LeaderRequest {
-                token,
-                order,
-                remaining_ms: None,
-            };
+            let request = LeaderRequest { token, order, remaining_ms: None };
             queues.take(NodeId::new(3), LeaderMessage::Ask(request))
         };
         assert!((0..COMMANDS_MAX as u64).all(request_with));

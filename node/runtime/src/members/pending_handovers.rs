@@ -37,9 +37,7 @@ impl GroupHandovers {
     /// Starts the handover of a group. Returns `false` if another caller has already started it.
     pub fn claim(&self, group: Group) -> bool {
         let phase = &self.phases[group.index()];
-        phase
-            .compare_exchange(PHASE_IDLE, PHASE_FINISHING, Relaxed, Relaxed)
-            .is_ok()
+        phase.compare_exchange(PHASE_IDLE, PHASE_FINISHING, Relaxed, Relaxed).is_ok()
     }
 
     /// Sets the handover phase. Only the caller that claimed the group may do this.
@@ -64,10 +62,7 @@ impl GroupHandovers {
 
     /// Returns whether replies to the group's new calls are delayed.
     pub fn holds_calls(&self, group: Group) -> bool {
-        matches!(
-            self.phases[group.index()].load(Relaxed),
-            PHASE_HOLDING_CALLS | PHASE_LEAVING
-        )
+        matches!(self.phases[group.index()].load(Relaxed), PHASE_HOLDING_CALLS | PHASE_LEAVING)
     }
 
     /// Returns whether the group's incoming messages are left to the next owner.
@@ -93,11 +88,7 @@ pub struct BusyTunnelGuard {
 impl BusyTunnelGuard {
     /// Creates the guard for a tunnel without work in progress.
     pub fn new(handovers: Arc<GroupHandovers>, group: Group) -> Self {
-        Self {
-            handovers,
-            group,
-            busy: false,
-        }
+        Self { handovers, group, busy: false }
     }
 
     /// Sets whether the tunnel has work in progress.
@@ -203,10 +194,7 @@ mod tests {
         expected.extend([0; 29]);
         expected.push(0x80);
         assert_eq!(octets, expected);
-        assert_eq!(
-            HandoverMessage::decode(&octets),
-            Some(HandoverMessage::HandOver(order))
-        );
+        assert_eq!(HandoverMessage::decode(&octets), Some(HandoverMessage::HandOver(order)));
         assert_eq!(
             HandoverMessage::decode(&HandoverMessage::Stopping.encode()),
             Some(HandoverMessage::Stopping)

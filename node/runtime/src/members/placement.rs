@@ -68,17 +68,13 @@ pub fn best_reachability(
     me: NodeId,
     witnesses: &BTreeSet<NodeId>,
 ) -> Option<Extent> {
-    let others = reach
-        .iter()
-        .filter(|(node, _)| **node != me && !witnesses.contains(node));
+    let others = reach.iter().filter(|(node, _)| **node != me && !witnesses.contains(node));
     others.map(|(_, reach)| reach.surely()).max()
 }
 
 /// Whether another member has, or has had, a route to the core.
 pub fn others_reach_core(reach: &BTreeMap<NodeId, Ways>, me: NodeId) -> bool {
-    reach
-        .iter()
-        .any(|(node, reach)| *node != me && reach.core.is_known())
+    reach.iter().any(|(node, reach)| *node != me && reach.core.is_known())
 }
 
 /// Checks that a quorum is up without `node`. The error has the numbers of live and of all remaining voters.

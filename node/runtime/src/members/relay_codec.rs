@@ -44,12 +44,7 @@ pub fn from_relay(relay: RelayedControlMessage) -> Option<InboundMessage> {
             session: SessionId::new(u16::try_from(session).ok()?)?,
             frame: relay.octets,
         },
-        None => InboundMessage::Control {
-            from: relay.from,
-            to: relay.to,
-            tunnel,
-            datagram: relay.octets,
-        },
+        None => InboundMessage::Control { from: relay.from, to: relay.to, tunnel, datagram: relay.octets },
     };
     Some(InboundMessage::Relayed {
         epoch: Epoch::new(u32::try_from(relay.epoch).ok()?),

@@ -82,10 +82,7 @@ impl RemoteSessionCommand {
 
     /// Creates a command that checks the session's subscriber with an LCP echo.
     pub fn probe(ids: SessionIds, row: &SessionRow) -> Self {
-        Self {
-            probe: true,
-            ..Self::new(ids, row, SessionSettingsChange::default(), false)
-        }
+        Self { probe: true, ..Self::new(ids, row, SessionSettingsChange::default(), false) }
     }
 
     /// Returns the session's IDs, or `None` if they are invalid.
@@ -105,17 +102,12 @@ impl RemoteSessionCommand {
         match self.end || self.probe {
             // Once the row has a termination cause, whichever node owns the session will end it. Leaving the
             // open state is not enough, because the link could be renegotiated.
-            true => terminating::cause(row)
-                .is_some()
-                .then_some(RemoteCommandOutcome::Done),
+            true => terminating::cause(row).is_some().then_some(RemoteCommandOutcome::Done),
             // A new timeout can end the session at once.
             false if (row.is_open() || terminating::cause(row).is_some()) && self.change.is_in(row) => {
                 Some(RemoteCommandOutcome::Done)
             }
-            false => self
-                .change
-                .is_outdated(row)
-                .then_some(RemoteCommandOutcome::Outdated),
+            false => self.change.is_outdated(row).then_some(RemoteCommandOutcome::Outdated),
         }
     }
 
@@ -154,10 +146,7 @@ pub struct RemoteCommandQueue {
 impl Default for RemoteCommandQueue {
     fn default() -> Self {
         let (sender, inbox) = mpsc::channel(COMMANDS_MAX);
-        Self {
-            sender,
-            inbox: Mutex::new(Some(inbox)),
-        }
+        Self { sender, inbox: Mutex::new(Some(inbox)) }
     }
 }
 
@@ -186,20 +175,9 @@ mod tests {
     }
 
     fn open_row(session_timeout: u32) -> SessionRow {
-        let ncp = NcpRow {
-            open: true,
-            ..NcpRow::default()
-        };
-        let ppp = PppRow {
-            ncps: vec![ncp],
-            session_timeout,
-            ..PppRow::default()
-        };
-        SessionRow {
-            acct_session_id: "0001-0002".to_owned(),
-            ppp: Some(ppp),
-            ..SessionRow::default()
-        }
+        let ncp = NcpRow { open: true, ..NcpRow::default() };
+        let ppp = PppRow { ncps: vec![ncp], session_timeout, ..PppRow::default() };
+        SessionRow { acct_session_id: "0001-0002".to_owned(), ppp: Some(ppp), ..SessionRow::default() }
     }
 
     fn change(session_timeout_s: u32) -> SessionSettingsChange {
@@ -218,33 +196,17 @@ mod tests {
         ] {
             let octets = act.encode();
             assert!(octets.len() > 4);
-            assert_eq!(
-                crate::members::leader_messages::LeaderMessage::decode(&octets),
-                None
-            );
-            assert_eq!(
-                crate::members::pending_handovers::HandoverMessage::decode(&octets),
-                None
-            );
+            assert_eq!(crate::members::leader_messages::LeaderMessage::decode(&octets), None);
+            assert_eq!(crate::members::pending_handovers::HandoverMessage::decode(&octets), None);
             assert_eq!(RemoteSessionCommand::decode(&octets), Some(act));
         }
         let notice = EchoReplyNotice(ids()).encode();
         assert_eq!(EchoReplyNotice::decode(&notice), Some(EchoReplyNotice(ids())));
         assert_eq!(RemoteSessionCommand::decode(&notice), None);
-        assert_eq!(
-            crate::members::leader_messages::LeaderMessage::decode(&notice),
-            None
-        );
-        assert_eq!(
-            crate::members::pending_handovers::HandoverMessage::decode(&notice),
-            None
-        );
+        assert_eq!(crate::members::leader_messages::LeaderMessage::decode(&notice), None);
+        assert_eq!(crate::members::pending_handovers::HandoverMessage::decode(&notice), None);
         assert_eq!(RemoteSessionCommand::decode(&[]), None);
-        assert_eq!(
-            RemoteSessionCommand::decode(&[1, 2, 0, 0]),
-            None,
-            "a disconnect command"
-        );
+        assert_eq!(RemoteSessionCommand::decode(&[1, 2, 0, 0]), None, "a disconnect command");
         // A command from a newer release must not be executed partially.
         let newer =
             b"\xd2{\"tunnel\":258,\"session\":5,\"acct_session_id\":\"a\",\"end\":true,\"quietly\":true}";
@@ -259,11 +221,7 @@ mod tests {
         assert_eq!(act.outcome(None), Some(RemoteCommandOutcome::Gone));
         let mut closed = open_row(60);
         closed.ppp.as_mut().expect("set").ncps.clear();
-        assert_eq!(
-            act.outcome(Some(&closed)),
-            None,
-            "PPP restarts, and the authorization may change"
-        );
+        assert_eq!(act.outcome(Some(&closed)), None, "PPP restarts, and the authorization may change");
     }
 
     #[test]

@@ -61,14 +61,11 @@ impl RestartLock {
         voters: &[Voter],
         now: Duration,
     ) -> Result<(), String> {
-        let since = self
-            .term
-            .filter(|(known, _)| *known == term)
-            .map_or(now, |(_, since)| since);
+        let since = self.term.filter(|(known, _)| *known == term).map_or(now, |(_, since)| since);
         self.term = Some((term, since));
         if now < since + NEW_LEADER_DELAY {
             return Err(
-                "the cluster has a new leader, which waits two seconds before it allows a restart".into(),
+                "the cluster has a new leader, which waits two seconds before it allows a restart".into()
             );
         }
         self.update_stopped_members(voters, now);
@@ -80,29 +77,18 @@ impl RestartLock {
             ));
         }
         let restarts = |(_, since): &(&NodeId, &Duration)| now < **since + RESTART_TIMEOUT;
-        if let Some((other, _)) = self
-            .stopped
-            .iter()
-            .filter(restarts)
-            .find(|(other, _)| **other != node)
-        {
-            return Err(format!(
-                "node {other} is being stopped, or was stopped and has not come back yet"
-            ));
+        if let Some((other, _)) = self.stopped.iter().filter(restarts).find(|(other, _)| **other != node) {
+            return Err(format!("node {other} is being stopped, or was stopped and has not come back yet"));
         }
         check_can_restart(node, voters)?;
-        let boot = voters
-            .iter()
-            .find(|voter| voter.node == node)
-            .and_then(|voter| voter.boot);
+        let boot = voters.iter().find(|voter| voter.node == node).and_then(|voter| voter.boot);
         self.given = Some(LockHolder { node, boot, at: now });
         Ok(())
     }
 
     fn update_stopped_members(&mut self, voters: &[Voter], now: Duration) {
         let stopping = || voters.iter().filter(|voter| voter.is_stopping);
-        self.stopped
-            .retain(|node, _| stopping().any(|voter| voter.node == *node));
+        self.stopped.retain(|node, _| stopping().any(|voter| voter.node == *node));
         for voter in stopping() {
             self.stopped.entry(voter.node).or_insert(now);
         }
@@ -112,15 +98,12 @@ impl RestartLock {
     fn release_if_done(&mut self, voters: &[Voter], now: Duration) {
         self.given.take_if(|given| {
             // Do not wait for a holder that has been removed from the cluster.
-            voters
-                .iter()
-                .find(|voter| voter.node == given.node)
-                .is_none_or(|voter| {
-                    let is_healthy = !voter.is_stopping && voter.lacks.is_none();
-                    let was_not_restarted = !voter.is_stopping && voter.boot == given.boot;
-                    is_healthy && (voter.boot != given.boot || now >= given.at + UNUSED_LOCK_TIMEOUT)
-                        || was_not_restarted && now >= given.at + RESTART_TIMEOUT
-                })
+            voters.iter().find(|voter| voter.node == given.node).is_none_or(|voter| {
+                let is_healthy = !voter.is_stopping && voter.lacks.is_none();
+                let was_not_restarted = !voter.is_stopping && voter.boot == given.boot;
+                is_healthy && (voter.boot != given.boot || now >= given.at + UNUSED_LOCK_TIMEOUT)
+                    || was_not_restarted && now >= given.at + RESTART_TIMEOUT
+            })
         });
     }
 }
@@ -145,10 +128,7 @@ fn check_can_restart(node: NodeId, voters: &[Voter]) -> Result<(), String> {
     let unhealthy = others().filter_map(|voter| Some(format!("node {} {}", voter.node, voter.lacks?)));
     match unhealthy.collect::<Vec<_>>() {
         none if none.is_empty() => Err("no other node could serve subscribers during the restart".into()),
-        unhealthy => Err(format!(
-            "the cluster cannot operate without this node: {}",
-            unhealthy.join(", ")
-        )),
+        unhealthy => Err(format!("the cluster cannot operate without this node: {}", unhealthy.join(", "))),
     }
 }
 
@@ -175,10 +155,7 @@ mod tests {
 
     /// Returns the lock of a leader that was elected long ago.
     fn settled_lock() -> RestartLock {
-        RestartLock {
-            term: Some((7, Duration::ZERO)),
-            ..RestartLock::default()
-        }
+        RestartLock { term: Some((7, Duration::ZERO)), ..RestartLock::default() }
     }
 
     #[test]
@@ -186,21 +163,14 @@ mod tests {
         let (mut lock, mut voters) = (settled_lock(), voters(3));
         assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
         assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()), "asked twice");
-        let refusal = lock
-            .handle_wish(id(2), 7, &voters, START)
-            .expect_err("node 1 goes");
+        let refusal = lock.handle_wish(id(2), 7, &voters, START).expect_err("node 1 goes");
         assert!(refusal.contains("node 1 is being restarted"), "{refusal}");
         voters[0].lacks = Some("does not answer");
         assert!(
-            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
-                .is_err(),
+            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT).is_err(),
             "the lock holder is down"
         );
-        voters[0] = Voter {
-            boot: Some(70),
-            lacks: None,
-            ..voters[0].clone()
-        };
+        voters[0] = Voter { boot: Some(70), lacks: None, ..voters[0].clone() };
         assert_eq!(
             lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
             Ok(()),
@@ -212,28 +182,16 @@ mod tests {
     fn unused_lock_expires() {
         let (mut lock, voters) = (settled_lock(), voters(3));
         assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
-        assert!(
-            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2)
-                .is_err()
-        );
-        assert_eq!(
-            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT),
-            Ok(())
-        );
+        assert!(lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2).is_err());
+        assert_eq!(lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT), Ok(()));
     }
 
     #[test]
     fn renewed_lock_does_not_expire() {
         let (mut lock, voters) = (settled_lock(), voters(3));
         assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
-        assert_eq!(
-            lock.handle_wish(id(1), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2),
-            Ok(())
-        );
-        assert!(
-            lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
-                .is_err()
-        );
+        assert_eq!(lock.handle_wish(id(1), 7, &voters, START + UNUSED_LOCK_TIMEOUT / 2), Ok(()));
+        assert!(lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT).is_err());
     }
 
     #[test]
@@ -243,10 +201,7 @@ mod tests {
             assert_eq!(lock.handle_wish(id(1), 7, &voters, START), Ok(()));
             voters[0].lacks = Some("does not answer");
             voters[0].is_stopping = is_stopping;
-            assert!(
-                lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT)
-                    .is_err()
-            );
+            assert!(lock.handle_wish(id(2), 7, &voters, START + UNUSED_LOCK_TIMEOUT).is_err());
             let later = lock.handle_wish(id(2), 7, &voters, START + 2 * RESTART_TIMEOUT);
             assert_eq!(later.is_ok(), is_free);
         }
@@ -256,20 +211,12 @@ mod tests {
     fn new_leader_waits_for_stop_announcements_before_granting_the_lock() {
         let (mut lock, mut voters) = (settled_lock(), voters(3));
         assert!(lock.handle_wish(id(2), 8, &voters, START).is_err());
-        assert!(
-            lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY / 2)
-                .is_err()
-        );
+        assert!(lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY / 2).is_err());
         voters[0].is_stopping = true;
-        let refusal = lock
-            .handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY)
-            .expect_err("node 1 goes");
+        let refusal = lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY).expect_err("node 1 goes");
         assert!(refusal.contains("node 1 is being stopped"), "{refusal}");
         voters[0].is_stopping = false;
-        assert_eq!(
-            lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY),
-            Ok(())
-        );
+        assert_eq!(lock.handle_wish(id(2), 8, &voters, START + NEW_LEADER_DELAY), Ok(()));
     }
 
     #[test]
@@ -277,14 +224,8 @@ mod tests {
         let (mut lock, mut voters) = (settled_lock(), voters(5));
         voters[4].is_stopping = true;
         voters[4].lacks = Some("does not answer");
-        assert!(
-            lock.handle_wish(id(1), 7, &voters, START).is_err(),
-            "the node may be back soon"
-        );
-        assert_eq!(
-            lock.handle_wish(id(1), 7, &voters, START + RESTART_TIMEOUT),
-            Ok(())
-        );
+        assert!(lock.handle_wish(id(1), 7, &voters, START).is_err(), "the node may be back soon");
+        assert_eq!(lock.handle_wish(id(1), 7, &voters, START + RESTART_TIMEOUT), Ok(()));
     }
 
     #[test]

@@ -21,9 +21,7 @@ impl Members {
             forward_until: Duration::from_millis(self.forward_until_ms.load(Relaxed)),
             routes: **self.own_reach.load(),
             best_other: self.best_stand_in(),
-            ..of_members(me, &self.group(), &witnesses, &connected, |node| {
-                self.is_alive(node)
-            })
+            ..of_members(me, &self.group(), &witnesses, &connected, |node| self.is_alive(node))
         }
     }
 }

@@ -114,10 +114,7 @@ impl TopicListeners {
 
     /// Passes a message to its topic's listener. Returns `false` if it has no known topic tag.
     pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
-        let Some(topic) = Topic::ALL
-            .into_iter()
-            .find(|topic| order.starts_with(&topic.tag()))
-        else {
+        let Some(topic) = Topic::ALL.into_iter().find(|topic| order.starts_with(&topic.tag())) else {
             return false;
         };
         if let Some(listener) = self.0[topic as usize].get() {

@@ -21,21 +21,12 @@ pub fn encode_packets(number: u64) -> Vec<u8> {
 
 /// Encodes one event of the trace `number`.
 pub fn encode_event(number: u64, line: &TraceEvent) -> Vec<u8> {
-    [
-        &[TRACE_EVENT_TAG],
-        &number.to_be_bytes()[..],
-        &line.encode_to_vec(),
-    ]
-    .concat()
+    [&[TRACE_EVENT_TAG], &number.to_be_bytes()[..], &line.encode_to_vec()].concat()
 }
 
 /// Handles a trace request or event. Returns `false` for other messages.
 pub fn handle_message(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
-    let [
-        kind @ (TRACE_REQUEST_TAG | TRACE_EVENT_TAG | TRACE_PACKETS_TAG),
-        rest @ ..,
-    ] = octets
-    else {
+    let [kind @ (TRACE_REQUEST_TAG | TRACE_EVENT_TAG | TRACE_PACKETS_TAG), rest @ ..] = octets else {
         return false;
     };
     let Some((number, body)) = rest.split_first_chunk::<8>() else {
@@ -44,17 +35,11 @@ pub fn handle_message(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
     let number = u64::from_be_bytes(*number);
     match *kind {
         TRACE_REQUEST_TAG => {
-            let query = std::str::from_utf8(body)
-                .ok()
-                .and_then(|query| query.parse().ok());
-            query
-                .into_iter()
-                .for_each(|query| tracer.begin_for(from, number, query));
+            let query = std::str::from_utf8(body).ok().and_then(|query| query.parse().ok());
+            query.into_iter().for_each(|query| tracer.begin_for(from, number, query));
         }
         TRACE_PACKETS_TAG => tracer.add_packets(number),
-        _ => TraceEvent::decode(body)
-            .into_iter()
-            .for_each(|line| tracer.deliver(number, line)),
+        _ => TraceEvent::decode(body).into_iter().for_each(|line| tracer.deliver(number, line)),
     }
     true
 }

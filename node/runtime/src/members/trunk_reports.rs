@@ -50,15 +50,9 @@ struct ReceivedTrunkReports {
 pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u8>> {
     let trunk = |(name, faults): (&std::sync::Arc<str>, &BTreeMap<u16, String>)| Trunk {
         name: name.to_string(),
-        faults: faults
-            .iter()
-            .map(|(vlan, why)| (u32::from(*vlan), why.clone()))
-            .collect(),
+        faults: faults.iter().map(|(vlan, why)| (u32::from(*vlan), why.clone())).collect(),
     };
-    let empty = TrunkReport {
-        trunks: faults.0.iter().map(trunk).collect(),
-        hosts: Vec::new(),
-    };
+    let empty = TrunkReport { trunks: faults.0.iter().map(trunk).collect(), hosts: Vec::new() };
     let (mut reports, mut bytes) = (vec![empty.clone()], 0);
     for (pseudowire, addresses) in hosts {
         if bytes > REPORT_BYTES {
@@ -67,15 +61,9 @@ pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u
         }
         let addresses = addresses.into_flattened();
         bytes += pseudowire.len() + addresses.len();
-        reports.last_mut().expect("not empty").hosts.push(Hosts {
-            pseudowire,
-            addresses,
-        });
+        reports.last_mut().expect("not empty").hosts.push(Hosts { pseudowire, addresses });
     }
-    reports
-        .iter()
-        .map(|report| [vec![TAG], report.encode_to_vec()].concat())
-        .collect()
+    reports.iter().map(|report| [vec![TAG], report.encode_to_vec()].concat()).collect()
 }
 
 impl TrunkReports {
@@ -89,14 +77,10 @@ impl TrunkReports {
             (trunk.name.into(), faults.collect())
         };
         let mut received = self.lock();
-        received
-            .faults
-            .insert(from, TrunkFaults(report.trunks.into_iter().map(faults).collect()));
+        received.faults.insert(from, TrunkFaults(report.trunks.into_iter().map(faults).collect()));
         let free = PSEUDOWIRES_MAX.saturating_sub(received.hosts.len());
         let hosts = report.hosts.into_iter().take(free);
-        received
-            .hosts
-            .extend(hosts.map(|hosts| (hosts.pseudowire, hosts.addresses.as_chunks().0.to_vec())));
+        received.hosts.extend(hosts.map(|hosts| (hosts.pseudowire, hosts.addresses.as_chunks().0.to_vec())));
         true
     }
 
@@ -122,14 +106,10 @@ mod tests {
     #[test]
     fn long_reports_are_split_without_loss() {
         let faults = TrunkFaults([("eth3".into(), [(7, "is used by eth3.7".to_owned())].into())].into());
-        let hosts: Vec<_> = (0..5)
-            .map(|wire| (format!("wire-{wire}"), vec![[2, 0, 0, 0, 0, wire]; 2_000]))
-            .collect();
-        let (messages, received, node) = (
-            encode(&faults, hosts.clone()),
-            TrunkReports::default(),
-            NodeId::new(2),
-        );
+        let hosts: Vec<_> =
+            (0..5).map(|wire| (format!("wire-{wire}"), vec![[2, 0, 0, 0, 0, wire]; 2_000])).collect();
+        let (messages, received, node) =
+            (encode(&faults, hosts.clone()), TrunkReports::default(), NodeId::new(2));
         assert_eq!(messages.len(), 3);
         assert!(messages.iter().all(|order| received.take(node, order)));
         assert_eq!(received.faults(), [(node, faults)].into());

@@ -74,10 +74,7 @@ pub enum TunnelCommand {
 impl TunnelCommand {
     /// Returns the command with which an operator closes a tunnel.
     pub fn administrative_end() -> Self {
-        Self::Close(
-            ResultCode::new(stop_result::GENERAL_REQUEST),
-            terminate_cause::ADMIN_RESET,
-        )
+        Self::Close(ResultCode::new(stop_result::GENERAL_REQUEST), terminate_cause::ADMIN_RESET)
     }
 }
 

@@ -31,13 +31,9 @@ impl TunnelSnapshot {
         let found = table.tunnel(tunnel)?;
         // Prefetch the reference counts: these cache misses overlap, whereas those of the clones below would
         // not.
-        found
-            .sessions()
-            .for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
+        found.sessions().for_each(|(_, row)| _ = std::hint::black_box(Arc::strong_count(row)));
         let lists = found.extended_sessions().map(|(id, _, list)| (Some(id), list));
-        let lists = lists
-            .chain([(None, found.extensions())])
-            .filter(|(_, list)| !list.is_empty());
+        let lists = lists.chain([(None, found.extensions())]).filter(|(_, list)| !list.is_empty());
         Some(Self {
             extensions: lists.map(|(id, list)| (id, list.clone())).collect(),
             row: found.row().clone(),

@@ -81,12 +81,7 @@ impl Acceptor {
 
     fn spawn_handshake(self: &Arc<Self>, stream: TcpStream, address: SocketAddr) {
         let ip = address.ip().to_canonical();
-        let is_known = self
-            .shared
-            .members
-            .load()
-            .values()
-            .any(|member| member.address().ip() == ip);
+        let is_known = self.shared.members.load().values().any(|member| member.address().ip() == ip);
         let Ok(permit) = self.slots[usize::from(is_known)].clone().try_acquire_owned() else {
             let metrics = &self.shared.metrics;
             metrics.hit(Limit::PeerHandshakes);
@@ -100,10 +95,7 @@ impl Acceptor {
             let ended = match set_up {
                 Ok(Ok((stream, hello, shown))) => {
                     if let Some(member) = acceptor.shared.member(hello.node) {
-                        acceptor
-                            .shared
-                            .refresh_address_for_inbound(&member, address.ip())
-                            .await;
+                        acceptor.shared.refresh_address_for_inbound(&member, address.ip()).await;
                     }
                     return acceptor.admit(stream, hello, shown, address);
                 }
@@ -130,11 +122,7 @@ impl Acceptor {
         tcp: TcpStream,
     ) -> Result<(TlsStream<TcpStream>, Hello, PeerCertificateChain), ConnectionError> {
         stream::set_options(&tcp)?;
-        let config = self
-            .shared
-            .credentials
-            .load()
-            .server_config(self.shared.expected_peer(None));
+        let config = self.shared.credentials.load().server_config(self.shared.expected_peer(None));
         let config = config
             .map_err(|error| ConnectionRefusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = match TlsAcceptor::from(config).accept(tcp).into_fallible().await {
@@ -183,15 +171,9 @@ impl Acceptor {
         let expected = member.address().ip().to_canonical();
         if from != expected {
             let (node, found) = (hello.node, from);
-            let refusal = ConnectionRefusal::WrongAddress {
-                node,
-                expected,
-                found,
-            };
+            let refusal = ConnectionRefusal::WrongAddress { node, expected, found };
             member.with_details(|notes| notes.duplicate = Some((Instant::now(), refusal.to_string())));
-            self.shared
-                .refusals
-                .record(&self.shared.metrics, address, &refusal);
+            self.shared.refusals.record(&self.shared.metrics, address, &refusal);
             return;
         }
         let key = match DatagramKeys::export(stream.get_ref().1) {
@@ -202,17 +184,8 @@ impl Acceptor {
             }
         };
         let (node, boot) = (hello.node, hello.boot);
-        let task = tokio::spawn(
-            self.clone()
-                .serve_connection(member.clone(), stream, address, key),
-        );
-        let entry = InboundConnection {
-            task: task.abort_handle(),
-            key,
-            boot,
-            from,
-            shown,
-        };
+        let task = tokio::spawn(self.clone().serve_connection(member.clone(), stream, address, key));
+        let entry = InboundConnection { task: task.abort_handle(), key, boot, from, shown };
         if let Some(earlier) = inbound.replace(entry) {
             // The task is not polled again, so no frame of the old connection follows a frame of the new one.
             earlier.task.abort();
@@ -239,11 +212,7 @@ impl Acceptor {
     }
 
     fn reject_duplicate_node(&self, member: &Member, hello: &Hello, first: IpAddr, second: IpAddr) {
-        let refusal = ConnectionRefusal::Duplicate {
-            node: hello.node,
-            first,
-            second,
-        };
+        let refusal = ConnectionRefusal::Duplicate { node: hello.node, first, second };
         member.with_details(|notes| notes.duplicate = Some((Instant::now(), refusal.to_string())));
         let (refusals, metrics) = (&self.shared.refusals, &self.shared.metrics);
         refusals.record(metrics, SocketAddr::new(second, 0), &refusal);
@@ -257,19 +226,13 @@ impl Acceptor {
         key: u64,
     ) {
         let node = member.config.load().id;
-        let _guard = InboundConnectionGuard {
-            member: &member,
-            shared: &self.shared,
-            key,
-        };
+        let _guard = InboundConnectionGuard { member: &member, shared: &self.shared, key };
         let ended = match stream::write_hello(&mut stream, &self.shared.hello.load_full()).await {
             Ok(()) => self.read(node, &mut stream).await,
             Err(ended) => ended,
         };
         if let ConnectionError::Refused(refusal) = &ended {
-            self.shared
-                .refusals
-                .record(&self.shared.metrics, address, refusal);
+            self.shared.refusals.record(&self.shared.metrics, address, refusal);
         }
         tracing::debug!(target: LOG_TARGET, node = node.get(), %address, "the incoming connection from a member closed: {ended}");
     }
@@ -298,10 +261,8 @@ impl Acceptor {
     }
 
     async fn read(&self, node: NodeId, stream: &mut TlsStream<TcpStream>) -> ConnectionError {
-        let (mut assembly, mut pauses) = (
-            RaftMessageReassembler::default(),
-            StreamPauseTracker::new(clock::since_boot()),
-        );
+        let (mut assembly, mut pauses) =
+            (RaftMessageReassembler::default(), StreamPauseTracker::new(clock::since_boot()));
         loop {
             let received = stream::read(stream).await;
             pauses.note_frame(clock::since_boot());

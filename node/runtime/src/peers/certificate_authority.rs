@@ -32,18 +32,12 @@ impl Validity {
     /// Returns a period of [`VALIDITY`] that starts [`BACK_DATED`] before `now`.
     pub fn starting_at(now: OffsetDateTime) -> Self {
         let not_before = now - BACK_DATED;
-        Self {
-            not_before,
-            not_after: not_before + VALIDITY,
-        }
+        Self { not_before, not_after: not_before + VALIDITY }
     }
 
     /// Returns a period from [`BACK_DATED`] before `now` until `days` after it.
     pub fn lasting(now: OffsetDateTime, days: u16) -> Self {
-        Self {
-            not_before: now - BACK_DATED,
-            not_after: now + Duration::days(days.into()),
-        }
+        Self { not_before: now - BACK_DATED, not_after: now + Duration::days(days.into()) }
     }
 
     /// Returns the expiry date.
@@ -71,11 +65,7 @@ impl CertificateAuthority {
     pub fn new(cluster_id: &str, validity: Validity) -> Result<Self, rcgen::Error> {
         let (params, key) = (ca_params(cluster_id, validity), KeyPair::generate()?);
         let certificate = params.self_signed(&key)?.pem();
-        Ok(Self {
-            cluster_id: cluster_id.to_owned(),
-            issuer: Issuer::new(params, key),
-            certificate,
-        })
+        Ok(Self { cluster_id: cluster_id.to_owned(), issuer: Issuer::new(params, key), certificate })
     }
 
     /// Loads a CA that [`Self::new`] created from its PEM certificate and key. A mismatch between the two
@@ -101,10 +91,7 @@ impl CertificateAuthority {
 
     /// Creates a key and a certificate for a node, valid for both TLS client and server use.
     pub fn issue(&self, node: NodeId, validity: Validity) -> Result<IssuedCertificate, rcgen::Error> {
-        let identity = CertificateIdentity {
-            cluster_id: self.cluster_id.clone(),
-            node,
-        };
+        let identity = CertificateIdentity { cluster_id: self.cluster_id.clone(), node };
         self.issue_to(&identity, validity)
     }
 
@@ -118,10 +105,8 @@ impl CertificateAuthority {
         let mut params = params(&name, validity);
         params.subject_alt_names = vec![SanType::URI(identity.uri().try_into()?)];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
+        params.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
         Ok(IssuedCertificate {

@@ -34,10 +34,7 @@ pub fn cluster_of_ca(path: &Path) -> Result<String, String> {
     let anchors = trust_anchors(path)?;
     let name = |anchor: &TrustAnchor<'_>| {
         let subject = String::from_utf8_lossy(&anchor.subject).into_owned();
-        subject
-            .split_once(CA_NAME_PREFIX)
-            .map(|(_, id)| id.to_owned())
-            .filter(|id| is_cluster_id(id))
+        subject.split_once(CA_NAME_PREFIX).map(|(_, id)| id.to_owned()).filter(|id| is_cluster_id(id))
     };
     anchors.first().and_then(name).ok_or_else(|| {
         let path = path.display();
@@ -62,9 +59,7 @@ pub fn verify_issued_by(ca: &Path, certificate: &str, node: NodeId) -> Result<()
     let trust = TrustStore::new(trust_anchors(ca)?);
     let own = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|error| error.to_string())?;
     for role in [TlsRole::Dialler, TlsRole::Acceptor] {
-        let identity = trust
-            .verify(&own, &[], now(), role)
-            .map_err(|refusal| refusal.to_string())?;
+        let identity = trust.verify(&own, &[], now(), role).map_err(|refusal| refusal.to_string())?;
         if identity.node != node {
             return Err(format!("the certificate is for node {}", identity.node));
         }
@@ -77,9 +72,7 @@ pub(super) fn load(cluster: &ClusterConfig, node: NodeId) -> Result<Credentials,
     let mut findings = Vec::new();
     let mut note = |key, text| findings.push(CertificateFileError { key, text });
     let anchors = trust_anchors(&cluster.ca).map_err(|text| note("ca", text)).ok();
-    let chain = certificates(&cluster.certificate)
-        .map_err(|text| note("certificate", text))
-        .ok();
+    let chain = certificates(&cluster.certificate).map_err(|text| note("certificate", text)).ok();
     let key = private_key(&cluster.key).map_err(|text| note("key", text)).ok();
     let trust = anchors.map(|anchors| Arc::new(TrustStore::new(anchors)));
     if let Some(chain) = &chain
@@ -125,12 +118,8 @@ fn validate_chain(
     let found = match trust {
         None => CertificateIdentity::of(own).map_err(about)?,
         Some(trust) => {
-            trust
-                .verify(own, between, now(), TlsRole::Acceptor)
-                .map_err(about)?;
-            trust
-                .verify(own, between, now(), TlsRole::Dialler)
-                .map_err(about)?
+            trust.verify(own, between, now(), TlsRole::Acceptor).map_err(about)?;
+            trust.verify(own, between, now(), TlsRole::Dialler).map_err(about)?
         }
     };
     if found.cluster_id != cluster.id {

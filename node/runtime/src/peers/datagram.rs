@@ -93,20 +93,14 @@ impl DatagramKeys {
         let octets = [0_u8; KEY_OCTETS + KEY_ID_OCTETS];
         let octets = Zeroizing::new(stream.export_keying_material(octets, LABEL, None)?);
         let (key, id) = octets.split_at(KEY_OCTETS);
-        let key = key
-            .try_into()
-            .expect("it has the length that the cipher asks for");
+        let key = key.try_into().expect("it has the length that the cipher asks for");
         let new_key = match stream.alpn_protocol() {
             Some(KEY_ROTATION) => wire::Key::rotating,
             _ => wire::Key::new,
         };
         let id = u64::from_be_bytes(id.try_into().expect("8 octets are left"));
         let packets = stream.export_keying_material([0; wire::KEY_BYTES], PACKETS_LABEL, None)?;
-        Ok(Self {
-            id,
-            key: new_key(id, key),
-            packets: Arc::new(new_key(id, &Zeroizing::new(packets))),
-        })
+        Ok(Self { id, key: new_key(id, key), packets: Arc::new(new_key(id, &Zeroizing::new(packets))) })
     }
 }
 
@@ -119,10 +113,7 @@ impl std::fmt::Debug for DatagramKeys {
 impl Encryptor {
     /// Creates an encryptor that starts at sequence number 0.
     pub(super) fn new(key: DatagramKeys) -> Self {
-        Self {
-            key,
-            next: AtomicU64::new(0),
-        }
+        Self { key, next: AtomicU64::new(0) }
     }
 
     /// The key with which the packet threads encrypt their datagrams to this member.
@@ -156,11 +147,7 @@ impl InboundKeys {
     /// Registers the datagram key of `node`, and returns the key's ID.
     pub(super) fn add(&self, node: NodeId, key: DatagramKeys) -> u64 {
         let id = key.id;
-        let opener = Decryptor {
-            node,
-            key,
-            window: ReplayWindow::default(),
-        };
+        let opener = Decryptor { node, key, window: ReplayWindow::default() };
         self.change(|openers| openers.insert(id, opener));
         id
     }
@@ -178,9 +165,7 @@ impl InboundKeys {
     fn change(&self, change: impl FnOnce(&mut BTreeMap<u64, Decryptor>) -> Option<Decryptor>) {
         let mut openers = self.lock();
         change(&mut openers);
-        let keys = openers
-            .iter()
-            .map(|(id, opener)| (*id, (opener.node, opener.key.packets.clone())));
+        let keys = openers.iter().map(|(id, opener)| (*id, (opener.node, opener.key.packets.clone())));
         self.packets.store(Arc::new(keys.collect()));
     }
 
@@ -274,16 +259,8 @@ mod tests {
         for index in 0..sealed.len() {
             let mut forged = sealed.clone();
             forged[index] ^= 1;
-            assert_eq!(
-                openers.decrypt(&forged),
-                Err(DecryptError::Unknown),
-                "octet {index}"
-            );
-            assert_eq!(
-                openers.decrypt(&sealed[..index]),
-                Err(DecryptError::Unknown),
-                "{index} octets"
-            );
+            assert_eq!(openers.decrypt(&forged), Err(DecryptError::Unknown), "octet {index}");
+            assert_eq!(openers.decrypt(&sealed[..index]), Err(DecryptError::Unknown), "{index} octets");
         }
         assert_eq!(openers.decrypt(&sealed), Ok((NodeId::new(2), b"probe".to_vec())));
         openers.remove(5);

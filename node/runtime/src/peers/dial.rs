@@ -120,11 +120,7 @@ impl Dialler {
     ) -> Result<(TlsStream<TcpStream>, Hello, Encryptor, PeerCertificateChain), ConnectionError> {
         let local = self.shared.listen;
         let target = stream::map_to_local_family(local, address);
-        let socket = if target.is_ipv4() {
-            TcpSocket::new_v4()?
-        } else {
-            TcpSocket::new_v6()?
-        };
+        let socket = if target.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         // Bind to this node's configured address, because the other members accept no other source.
         if !local.ip().is_unspecified() {
             socket.bind(SocketAddr::new(local.ip(), 0))?;
@@ -137,10 +133,7 @@ impl Dialler {
         // The server name is not verified, because nodes are identified by their IDs.
         let name = ServerName::IpAddress(address.ip().into());
         let shared = &self.shared;
-        let config = shared
-            .credentials
-            .load()
-            .client_config(shared.expected_peer(Some(self.node)));
+        let config = shared.credentials.load().client_config(shared.expected_peer(Some(self.node)));
         let config = config
             .map_err(|error| ConnectionRefusal::Protocol(format!("local TLS configuration: {error}")))?;
         let mut tls = TlsConnector::from(config).connect(name, tcp).await?;
@@ -172,13 +165,7 @@ impl Dialler {
         let target = stream::map_to_local_family(self.shared.listen, address);
         let packets = (hello.newest_version >= PASSED_DATAGRAMS_FROM)
             .then(|| Destination::new(target, sealer.packet_key()));
-        let connection = Arc::new(MemberConnection::new(
-            frames,
-            long,
-            address,
-            (sealer, packets),
-            shown,
-        ));
+        let connection = Arc::new(MemberConnection::new(frames, long, address, (sealer, packets), shown));
         // Send the whole revocation list, because the member may have been disconnected when a certificate
         // was revoked.
         let revoked = self.shared.revoked.all();
@@ -207,8 +194,7 @@ impl Dialler {
     fn handle_connection_lost(&self, address: SocketAddr, ended: &ConnectionError) {
         let node = self.node;
         tracing::warn!(target: LOG_TARGET, node = node.get(), %address, "lost the connection to a member: {ended}");
-        self.member
-            .with_details(|notes| notes.last_error = Some(ended.to_string()));
+        self.member.with_details(|notes| notes.last_error = Some(ended.to_string()));
         self.shared.metrics.count(Counter::PeersLost);
         self.events.on_down(node, false);
     }

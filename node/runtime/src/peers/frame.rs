@@ -87,11 +87,7 @@ pub(super) enum DecodedFrame {
 
 /// Returns the size limit of a frame whose first octet is `first`.
 pub(super) fn max_length(first: u8) -> usize {
-    if RAFT_TAGS.contains(&first) {
-        RAFT_FRAME_OCTETS_MAX
-    } else {
-        FRAME_OCTETS_MAX
-    }
+    if RAFT_TAGS.contains(&first) { RAFT_FRAME_OCTETS_MAX } else { FRAME_OCTETS_MAX }
 }
 
 impl Frame {
@@ -128,10 +124,7 @@ pub(super) enum EncodedFrame {
 /// next part.
 pub(super) fn encode_part(message: &[u8], offset: usize) -> Result<(Vec<u8>, usize), FrameError> {
     let end = message.len().min(offset + PART_OCTETS);
-    let part = proto::RaftPart {
-        octets: message[offset..end].to_vec(),
-        last: end == message.len(),
-    };
+    let part = proto::RaftPart { octets: message[offset..end].to_vec(), last: end == message.len() };
     let octets = encode(proto::peer_frame::Kind::RaftPart(part))?;
     Ok((octets, end))
 }
@@ -168,35 +161,20 @@ pub(super) const KEEPALIVE_FRAME: [u8; LENGTH_OCTETS] = [0; LENGTH_OCTETS];
 fn encode(kind: proto::peer_frame::Kind) -> Result<Vec<u8>, FrameError> {
     let message = proto::PeerFrame { kind: Some(kind) };
     let length = message.encoded_len();
-    let is_raft = matches!(
-        message.kind,
-        Some(proto::peer_frame::Kind::Raft(_) | proto::peer_frame::Kind::RaftPart(_))
-    );
-    let limit = if is_raft {
-        RAFT_FRAME_OCTETS_MAX
-    } else {
-        FRAME_OCTETS_MAX
-    };
-    let prefix = u32::try_from(length)
-        .ok()
-        .filter(|_| length <= limit)
-        .ok_or(FrameError::TooLong(length))?;
+    let is_raft =
+        matches!(message.kind, Some(proto::peer_frame::Kind::Raft(_) | proto::peer_frame::Kind::RaftPart(_)));
+    let limit = if is_raft { RAFT_FRAME_OCTETS_MAX } else { FRAME_OCTETS_MAX };
+    let prefix = u32::try_from(length).ok().filter(|_| length <= limit).ok_or(FrameError::TooLong(length))?;
     let mut octets = Vec::with_capacity(LENGTH_OCTETS + length);
     octets.extend_from_slice(&prefix.to_be_bytes());
-    message
-        .encode(&mut octets)
-        .map_err(|error| FrameError::Malformed(error.to_string()))?;
+    message.encode(&mut octets).map_err(|error| FrameError::Malformed(error.to_string()))?;
     Ok(octets)
 }
 
 /// Decodes a frame without its length prefix.
 pub(super) fn decode(octets: &[u8]) -> Result<DecodedFrame, FrameError> {
     use proto::peer_frame::Kind;
-    if octets.len()
-        > octets
-            .first()
-            .map_or(FRAME_OCTETS_MAX, |first| max_length(*first))
-    {
+    if octets.len() > octets.first().map_or(FRAME_OCTETS_MAX, |first| max_length(*first)) {
         return Err(FrameError::TooLong(octets.len()));
     }
     let message =
@@ -253,10 +231,7 @@ impl From<SocketAddr> for proto::Address {
             IpAddr::V4(ip) => ip.octets().to_vec(),
             IpAddr::V6(ip) => ip.octets().to_vec(),
         };
-        Self {
-            ip,
-            port: address.port().into(),
-        }
+        Self { ip, port: address.port().into() }
     }
 }
 
@@ -304,10 +279,7 @@ impl From<proto::Hello> for Hello {
             newest_version: hello.newest_version,
             configuration: hello.configuration,
             boot: hello.boot,
-            lineage: Lineage {
-                generation: hello.generation,
-                fresh: hello.fresh,
-            },
+            lineage: Lineage { generation: hello.generation, fresh: hello.fresh },
             past: StoredMembership {
                 group: NodeId::each(hello.group),
                 known: NodeId::each(hello.known),

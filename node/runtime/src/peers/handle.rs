@@ -149,10 +149,8 @@ impl PeerTransport {
         let revoked = RevocationList::open(config.revoked.clone())
             .map_err(|error| StartError::Credentials(error.to_string()))?;
         let listen = config.cluster.listen;
-        let sockets = Sockets::open(listen).map_err(|source| StartError::Listen {
-            address: listen,
-            source,
-        })?;
+        let sockets =
+            Sockets::open(listen).map_err(|source| StartError::Listen { address: listen, source })?;
         let udp = sockets.udp.try_clone().map_err(StartError::Thread)?;
         let metrics = config.metrics.clone();
         metrics.set_limit(Limit::PeerQueue, QUEUE_OCTETS_MAX as u64);
@@ -162,10 +160,7 @@ impl PeerTransport {
         let shared = Arc::new(TransportState {
             members: ArcSwap::default(),
             new_members: Mutex::new(new_members),
-            own: CertificateIdentity {
-                cluster_id: config.cluster.id.clone(),
-                node: config.node,
-            },
+            own: CertificateIdentity { cluster_id: config.cluster.id.clone(), node: config.node },
             credentials: ArcSwap::from_pointee(credentials),
             hello: ArcSwap::from_pointee(config.hello.clone()),
             listen,
@@ -180,10 +175,7 @@ impl PeerTransport {
         shared.set_members(&config.members);
         let (stop, stopped) = oneshot::channel();
         let thread = thread::start(shared.clone(), sockets, Arc::new(events), to_dial, stopped)?;
-        Ok(PeersHandle {
-            shared,
-            running: Arc::new(Mutex::new(Some(PeersThread { stop, thread }))),
-        })
+        Ok(PeersHandle { shared, running: Arc::new(Mutex::new(Some(PeersThread { stop, thread }))) })
     }
 }
 
@@ -257,11 +249,7 @@ impl PeersHandle {
             let sealed = connection.sealer.encrypt(&octets);
             sealed.is_some_and(|sealed| shared.udp.send_to(&sealed, target).is_ok())
         });
-        let counter = if sent {
-            Counter::PeersDatagramsSent
-        } else {
-            Counter::PeersDatagramsDropped
-        };
+        let counter = if sent { Counter::PeersDatagramsSent } else { Counter::PeersDatagramsDropped };
         shared.metrics.count(counter);
         sent
     }
@@ -415,10 +403,7 @@ impl TransportState {
         if new.is_empty() {
             return Ok(());
         }
-        for Revocation {
-            certificate, node, ..
-        } in &new
-        {
+        for Revocation { certificate, node, .. } in &new {
             tracing::warn!(target: LOG_TARGET, %certificate, node = node.get(), "a member's certificate was revoked");
         }
         for member in self.members.load().values() {
@@ -496,10 +481,7 @@ impl TransportState {
         for (_, removed) in earlier.iter().filter(|(node, _)| !members.contains_key(node)) {
             removed.disconnect();
         }
-        for (_, member) in members
-            .into_iter()
-            .filter(|(node, _)| !earlier.contains_key(node))
-        {
+        for (_, member) in members.into_iter().filter(|(node, _)| !earlier.contains_key(node)) {
             // This fails only while the peers thread is stopping.
             let _ = new_members.send(member);
         }
@@ -573,12 +555,10 @@ impl Member {
             hello: notes.hello.clone(),
             connected: connection.as_ref().map(|connection| connection.since.elapsed()),
             heard: notes.has_inbound,
-            certificate: connection
+            certificate: connection.as_ref().map(|connection| Fingerprint::of(&connection.shown.0[0])),
+            queued_octets: connection
                 .as_ref()
-                .map(|connection| Fingerprint::of(&connection.shown.0[0])),
-            queued_octets: connection.as_ref().map_or(0, |connection| {
-                connection.frames.queued() + connection.long.queued()
-            }),
+                .map_or(0, |connection| connection.frames.queued() + connection.long.queued()),
             last_error: notes.last_error.clone(),
             doubled: notes
                 .duplicate
@@ -597,10 +577,7 @@ impl MemberConnection {
         (sealer, packets): (Encryptor, Option<Destination>),
         shown: PeerCertificateChain,
     ) -> Self {
-        let lane = |octets| SendQueue {
-            octets,
-            queued: AtomicUsize::new(0),
-        };
+        let lane = |octets| SendQueue { octets, queued: AtomicUsize::new(0) };
         Self {
             frames: lane(frames),
             long: lane(long),

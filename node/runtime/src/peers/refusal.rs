@@ -41,11 +41,7 @@ pub(super) enum ConnectionRefusal {
         "two processes run as node {node}, at {first} and at {second}, and the second is refused; stop one \
          of them, or give each its own [node] id and certificate"
     )]
-    Duplicate {
-        node: NodeId,
-        first: IpAddr,
-        second: IpAddr,
-    },
+    Duplicate { node: NodeId, first: IpAddr, second: IpAddr },
     /// The certificate is on the revocation list.
     #[error(
         "the peer's certificate was revoked; run \"holdfast cluster certificate DIR --node {0} --replace\" \
@@ -58,11 +54,7 @@ pub(super) enum ConnectionRefusal {
          {expected}; correct the [[member]] address, or set [cluster] listen on node {node} to that address. \
          If the peer is not one of your hosts, its key was stolen: see \"holdfast cluster revoke\""
     )]
-    WrongAddress {
-        node: NodeId,
-        expected: IpAddr,
-        found: IpAddr,
-    },
+    WrongAddress { node: NodeId, expected: IpAddr, found: IpAddr },
     /// A different member answered at the address.
     #[error("node {found} answers at the address of node {wanted}; check the [[member]] addresses")]
     OtherNode { wanted: NodeId, found: NodeId },

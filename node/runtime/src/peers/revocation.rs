@@ -115,10 +115,7 @@ impl RevocationList {
         };
         let all: Option<BTreeMap<_, _>> = text.lines().map(parse_line).collect();
         let all = all.ok_or_else(|| file_error(&file, &"the file contains an invalid line"))?;
-        Ok(Self {
-            all: ArcSwap::from_pointee(all),
-            file: Mutex::new(file),
-        })
+        Ok(Self { all: ArcSwap::from_pointee(all), file: Mutex::new(file) })
     }
 
     /// Returns all entries, sorted by fingerprint.
@@ -171,12 +168,7 @@ fn file_error(file: &std::path::Path, what: &dyn fmt::Display) -> io::Error {
 fn write(file: &std::path::Path, all: &BTreeMap<Fingerprint, Revocation>) -> io::Result<()> {
     let next = file.with_extension("next");
     let mut written = fs::File::create(&next)?;
-    for Revocation {
-        certificate,
-        node,
-        since,
-    } in all.values()
-    {
+    for Revocation { certificate, node, since } in all.values() {
         writeln!(written, "{certificate} {node} {since}")?;
     }
     written.sync_all()?;
@@ -208,10 +200,7 @@ pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
 
 /// Decodes a message. Returns `None` if it is malformed or of another type.
 pub(super) fn decode(octets: &[u8]) -> Option<Vec<Revocation>> {
-    let (revocations, []) = octets
-        .strip_prefix(&[REVOCATION_TAG])?
-        .as_chunks::<REVOCATION_OCTETS>()
-    else {
+    let (revocations, []) = octets.strip_prefix(&[REVOCATION_TAG])?.as_chunks::<REVOCATION_OCTETS>() else {
         return None;
     };
     let number = |octets: &[u8]| u64::from_be_bytes(octets.try_into().expect("eight octets"));
@@ -252,27 +241,16 @@ mod tests {
         assert_eq!(all, some);
         std::fs::write(&file, "whatever\n").expect("written");
         let error = RevocationList::open(file).expect_err("no revocation");
-        assert!(
-            error
-                .to_string()
-                .contains("revoked: the file contains an invalid line"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("revoked: the file contains an invalid line"), "{error}");
     }
 
     #[test]
     fn fingerprint_uses_the_openssl_format_with_optional_colons() {
         let text = revocation(0xf0).certificate.to_string();
         assert!(text.starts_with("f0f1f2") && text.len() == 64);
-        let with_colons: Vec<&str> = text
-            .as_bytes()
-            .chunks(2)
-            .map(|two| std::str::from_utf8(two).expect("digits"))
-            .collect();
-        assert_eq!(
-            with_colons.join(":").to_uppercase().parse(),
-            Ok(revocation(0xf0).certificate)
-        );
+        let with_colons: Vec<&str> =
+            text.as_bytes().chunks(2).map(|two| std::str::from_utf8(two).expect("digits")).collect();
+        assert_eq!(with_colons.join(":").to_uppercase().parse(), Ok(revocation(0xf0).certificate));
         for wrong in [
             "",
             "f0",

@@ -21,10 +21,7 @@ pub struct StreamPauseTracker {
 impl StreamPauseTracker {
     /// Creates the state for a connection whose first frame arrived at `opened`.
     pub fn new(opened: Duration) -> Self {
-        Self {
-            last_frame: opened,
-            resumed: None,
-        }
+        Self { last_frame: opened, resumed: None }
     }
 
     /// Must be called for every frame of the stream, including empty ones.
@@ -37,8 +34,7 @@ impl StreamPauseTracker {
     /// Returns whether the most recent frame must be dropped. TCP needs several round trips to deliver its
     /// backlog, so frames are treated as old for [`SETUP_MESSAGE_MAX_AGE`] after a pause.
     pub fn is_stale(&self, relay: &RelayedControlMessage) -> bool {
-        self.resumed
-            .is_some_and(|resumed| self.last_frame < resumed + SETUP_MESSAGE_MAX_AGE)
+        self.resumed.is_some_and(|resumed| self.last_frame < resumed + SETUP_MESSAGE_MAX_AGE)
             && match relay.session {
                 Some(_) => is_setup_frame(&relay.octets),
                 None => relay.tunnel == 0,
@@ -77,10 +73,7 @@ mod tests {
     fn relayed_setup_messages_are_stale_for_a_second_after_a_stream_stall() {
         let request = relay(1, Some(1), &CONFIGURE_REQUEST);
         assert!(!after_frames_at(&[5_000]).is_stale(&request), "a new stream");
-        assert!(
-            !after_frames_at(&[5_000, 5_999]).is_stale(&request),
-            "a short pause"
-        );
+        assert!(!after_frames_at(&[5_000, 5_999]).is_stale(&request), "a short pause");
         assert!(after_frames_at(&[5_000, 6_000]).is_stale(&request));
         assert!(after_frames_at(&[5_000, 6_000, 6_500, 6_999]).is_stale(&request));
         assert!(!after_frames_at(&[5_000, 6_000, 6_500, 7_000]).is_stale(&request));

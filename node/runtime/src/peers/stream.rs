@@ -73,12 +73,7 @@ pub(super) fn set_options(stream: &TcpStream) -> io::Result<()> {
     let second = Duration::from_secs(1);
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
-    socket.set_tcp_keepalive(
-        &TcpKeepalive::new()
-            .with_time(second)
-            .with_interval(second)
-            .with_retries(1),
-    )?;
+    socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(second).with_interval(second).with_retries(1))?;
     socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT))
 }
 
@@ -170,10 +165,7 @@ pub(super) fn peer_identity<Data>(
     let certificate = certificate
         .ok_or_else(|| ConnectionRefusal::Certificate("the peer presented no certificate".to_owned()))?;
     let owned = shown.iter().map(|certificate| certificate.clone().into_owned());
-    Ok((
-        CertificateIdentity::of(certificate)?,
-        PeerCertificateChain(owned.collect()),
-    ))
+    Ok((CertificateIdentity::of(certificate)?, PeerCertificateChain(owned.collect())))
 }
 
 /// Converts `address` to an IPv4-mapped address if it is IPv4 and `local` is IPv6.

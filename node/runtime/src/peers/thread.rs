@@ -52,10 +52,8 @@ pub(super) fn start(
         events: events.clone(),
         slots: Acceptor::handshake_slots(),
     });
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(StartError::Thread)?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(StartError::Thread)?;
     let (tcp, udp) = {
         let _inside = runtime.enter();
         let tcp = tokio::net::TcpListener::from_std(sockets.tcp).map_err(StartError::Thread)?;
@@ -82,19 +80,11 @@ pub(super) fn start(
         });
         // Dropping the runtime ends all tasks, and each removes its connection.
     };
-    std::thread::Builder::new()
-        .name("peers".to_owned())
-        .spawn(body)
-        .map_err(StartError::Thread)
+    std::thread::Builder::new().name("peers".to_owned()).spawn(body).map_err(StartError::Thread)
 }
 
 fn spawn_dialler(member: Arc<Member>, shared: Arc<TransportState>, events: Arc<dyn PeerEventHandler>) {
-    let dialler = Arc::new(Dialler {
-        node: member.config.load().id,
-        member,
-        shared,
-        events,
-    });
+    let dialler = Arc::new(Dialler { node: member.config.load().id, member, shared, events });
     tokio::spawn(supervise("dial", move || {
         let dialler = dialler.clone();
         async move { dialler.run().await }

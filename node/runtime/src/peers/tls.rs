@@ -38,10 +38,7 @@ impl CertificateIdentity {
 
     fn parse(uri: &str) -> Option<Self> {
         let (cluster_id, node) = uri.strip_prefix("holdfast://")?.split_once("/node/")?;
-        let identity = Self {
-            cluster_id: cluster_id.to_owned(),
-            node: node.parse().ok()?,
-        };
+        let identity = Self { cluster_id: cluster_id.to_owned(), node: node.parse().ok()? };
         // Accept only the canonical form, without a sign or leading zeros.
         (identity.uri() == uri).then_some(identity)
     }
@@ -60,9 +57,9 @@ impl CertificateIdentity {
                  holdfast://CLUSTER/node/ID; \"holdfast cluster init\" creates such certificates"
                     .to_owned(),
             )),
-            (Some(_), Some(_)) => Err(ConnectionRefusal::Certificate(
-                "the certificate names several nodes".to_owned(),
-            )),
+            (Some(_), Some(_)) => {
+                Err(ConnectionRefusal::Certificate("the certificate names several nodes".to_owned()))
+            }
         }
     }
 }
@@ -103,15 +100,7 @@ impl TrustStore {
             TlsRole::Acceptor => KeyUsage::server_auth(),
         };
         parsed
-            .verify_for_usage(
-                self.algorithms.all,
-                &self.anchors,
-                intermediates,
-                now,
-                usage,
-                None,
-                None,
-            )
+            .verify_for_usage(self.algorithms.all, &self.anchors, intermediates, now, usage, None, None)
             .map_err(|error| ConnectionRefusal::Certificate(explain(&error)))?;
         CertificateIdentity::of(certificate)
     }
@@ -205,10 +194,9 @@ impl ExpectedPeer {
             return Err(ConnectionRefusal::UnknownNode(found.node));
         }
         match self.dialled {
-            Some(wanted) if wanted != found.node => Err(ConnectionRefusal::OtherNode {
-                wanted,
-                found: found.node,
-            }),
+            Some(wanted) if wanted != found.node => {
+                Err(ConnectionRefusal::OtherNode { wanted, found: found.node })
+            }
             _ => Ok(()),
         }
     }
@@ -357,10 +345,7 @@ impl Credentials {
     }
 
     fn verifier(&self, expected: ExpectedPeer) -> Arc<PeerCertificateVerifier> {
-        Arc::new(PeerCertificateVerifier {
-            trust: self.trust.clone(),
-            expected,
-        })
+        Arc::new(PeerCertificateVerifier { trust: self.trust.clone(), expected })
     }
 }
 
@@ -408,14 +393,8 @@ mod tests {
 
     #[test]
     fn only_the_canonical_identity_uri_is_accepted() {
-        let identity = CertificateIdentity {
-            cluster_id: "c-1".to_owned(),
-            node: NodeId::new(7),
-        };
-        assert_eq!(
-            CertificateIdentity::parse("holdfast://c-1/node/7"),
-            Some(identity)
-        );
+        let identity = CertificateIdentity { cluster_id: "c-1".to_owned(), node: NodeId::new(7) };
+        assert_eq!(CertificateIdentity::parse("holdfast://c-1/node/7"), Some(identity));
         for wrong in [
             "holdfast://c-1/node/07",
             "holdfast://c-1/node/+7",

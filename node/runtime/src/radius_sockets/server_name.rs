@@ -39,9 +39,7 @@ impl ServerCertVerifier for ServerNameVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self
-            .usual
-            .verify_server_cert(certificate, between, server_name, ocsp, now);
+        let verified = self.usual.verify_server_cert(certificate, between, server_name, ocsp, now);
         // The name is checked last, so this error means that all other checks have passed.
         let Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. })) =
             &verified
@@ -91,9 +89,7 @@ impl ServerCertVerifier for ServerNameVerifier {
 fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let subject = certificate.subject();
-    let at = subject
-        .windows(COMMON_NAME.len())
-        .rposition(|window| window == COMMON_NAME)?;
+    let at = subject.windows(COMMON_NAME.len()).rposition(|window| window == COMMON_NAME)?;
     // The DER string has a tag, a one-octet length (at most 64, RFC 5280, appendix A.1), and the content.
     let [_, length, rest @ ..] = &subject[at + COMMON_NAME.len()..] else {
         return None;

@@ -28,10 +28,7 @@ fn settings(address: std::net::SocketAddr, transport: Transport) -> Settings {
         dead_time: LONG_TIMEOUT,
         transport,
     };
-    Settings {
-        endpoints: vec![endpoint],
-        ..Settings::default()
-    }
+    Settings { endpoints: vec![endpoint], ..Settings::default() }
 }
 
 fn send_request(radius: &RadiusHandle, token: u64, timeout: Duration) -> Receiver<RadiusOutcome> {
@@ -47,19 +44,14 @@ fn send_request(radius: &RadiusHandle, token: u64, timeout: Duration) -> Receive
         wanted: None,
         lac: None,
     };
-    radius.ask(
-        request,
-        Box::new(move |answer| sender.send(answer).expect("the receiver exists")),
-    );
+    radius.ask(request, Box::new(move |answer| sender.send(answer).expect("the receiver exists")));
     receiver
 }
 
 fn response(request: &[u8]) -> Vec<u8> {
     let packet = verify_request(request, SECRET).expect("signed");
     let mut response = Builder::new(Code::ACCOUNTING_RESPONSE, packet.id());
-    response
-        .finish_reply(SECRET, &packet.authenticator())
-        .expect("it fits")
+    response.finish_reply(SECRET, &packet.authenticator()).expect("it fits")
 }
 
 #[test]
@@ -72,10 +64,7 @@ fn first_packet_on_a_new_socket_is_sent() {
     let mut buffer = [0; 4096];
     let (length, from) = server.recv_from(&mut buffer).expect("a request");
     server.send_to(&response(&buffer[..length]), from).expect("sent");
-    assert!(matches!(
-        answer.recv_timeout(LONG_TIMEOUT),
-        Ok(RadiusOutcome::Reply { .. })
-    ));
+    assert!(matches!(answer.recv_timeout(LONG_TIMEOUT), Ok(RadiusOutcome::Reply { .. })));
     assert_eq!(metrics.get(Counter::RadiusNotSent), 0);
 }
 
@@ -98,10 +87,7 @@ fn a_lost_request_is_sent_again_and_answered() {
         panic!("no reply")
     };
     assert_eq!(group, "main");
-    assert_eq!(
-        Packet::parse(&octets).expect("well-formed").code(),
-        Code::ACCOUNTING_RESPONSE
-    );
+    assert_eq!(Packet::parse(&octets).expect("well-formed").code(), Code::ACCOUNTING_RESPONSE);
     assert_eq!(radius.servers()[0].counts.accepted, 1);
 }
 
@@ -113,17 +99,11 @@ fn request_fails_if_server_is_unresponsive_or_not_configured() {
     let radius = RadiusHandle::start(settings(address, Transport::Udp), metrics.clone()).expect("started");
     let answer = send_request(&radius, 1, Duration::from_millis(500));
     let outcome = answer.recv_timeout(LONG_TIMEOUT);
-    assert!(
-        matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
-        "{outcome:?}"
-    );
+    assert!(matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))), "{outcome:?}");
     assert_eq!(metrics.get(Counter::RadiusUnanswered), 1);
     radius.configure(Settings::default());
     let outcome = send_request(&radius, 2, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
-    assert!(
-        matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_)))),
-        "{outcome:?}"
-    );
+    assert!(matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::NotAsked(_)))), "{outcome:?}");
 }
 
 /// Starts a TLS server that answers one request per connection and then closes it.
@@ -140,9 +120,7 @@ fn tls_server(dir: &std::path::Path) -> (std::net::SocketAddr, TlsSettings) {
     let issue = |names: &[&str]| {
         let key = KeyPair::generate().expect("a key");
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-        let certificate = CertificateParams::new(names)
-            .expect("parameters")
-            .signed_by(&key, &ca);
+        let certificate = CertificateParams::new(names).expect("parameters").signed_by(&key, &ca);
         (certificate.expect("signed").pem(), key.serialize_pem())
     };
     let (certificate, key) = issue(&["client"]);
@@ -196,10 +174,7 @@ fn tls_client_reconnects_after_the_server_closes() {
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
     for token in 1..=3 {
         let outcome = send_request(&radius, token, LONG_TIMEOUT).recv_timeout(LONG_TIMEOUT);
-        assert!(
-            matches!(outcome, Ok(RadiusOutcome::Reply { .. })),
-            "{token}: {outcome:?}"
-        );
+        assert!(matches!(outcome, Ok(RadiusOutcome::Reply { .. })), "{token}: {outcome:?}");
     }
 }
 
@@ -207,15 +182,9 @@ fn tls_client_reconnects_after_the_server_closes() {
 fn tls_request_fails_if_the_certificate_name_does_not_match() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (address, files) = tls_server(dir.path());
-    let files = TlsSettings {
-        server_name: Some("other.example".to_owned()),
-        ..files
-    };
+    let files = TlsSettings { server_name: Some("other.example".to_owned()), ..files };
     let radius =
         RadiusHandle::start(settings(address, Transport::Tls(files)), Arc::default()).expect("started");
     let outcome = send_request(&radius, 1, Duration::from_secs(2)).recv_timeout(LONG_TIMEOUT);
-    assert!(
-        matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))),
-        "{outcome:?}"
-    );
+    assert!(matches!(outcome, Ok(RadiusOutcome::None(RadiusFailure::Silence))), "{outcome:?}");
 }

@@ -42,10 +42,7 @@ pub fn config(files: &TlsSettings, address: SocketAddr) -> Result<Arc<ClientConf
     for certificate in pem::certificates(&files.ca)? {
         roots.add(certificate).map_err(|error| wrong(&files.ca, &error))?;
     }
-    let (chain, key) = (
-        pem::certificates(&files.certificate)?,
-        pem::private_key(&files.key)?,
-    );
+    let (chain, key) = (pem::certificates(&files.certificate)?, pem::private_key(&files.key)?);
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
     let verifier = ServerNameVerifier {
@@ -88,12 +85,7 @@ pub(super) async fn run_connection(
         Ok(()) => "the server closed the connection".to_owned(),
         Err(error) => error.to_string(),
     };
-    let ended = SocketEvent::Ended {
-        endpoint,
-        socket,
-        connection,
-        why,
-    };
+    let ended = SocketEvent::Ended { endpoint, socket, connection, why };
     // Sending fails only if the client has stopped.
     let _ = arrivals.send(ended).await;
 }
@@ -107,10 +99,7 @@ async fn connect(
     tcp.set_nodelay(true)?;
     // TCP keepalives detect a broken path even while there are no requests.
     let socket = SockRef::from(&tcp);
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE)
-        .with_interval(KEEPALIVE / 3)
-        .with_retries(3);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3).with_retries(3);
     socket.set_tcp_keepalive(&keepalive)?;
     socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
     TlsConnector::from(config).connect(name, tcp).await
@@ -133,11 +122,7 @@ async fn exchange(
     let read = async {
         while let Some(octets) = read_packet(&mut reader).await? {
             let (endpoint, socket) = key;
-            let reply = SocketEvent::Reply {
-                endpoint,
-                socket,
-                octets,
-            };
+            let reply = SocketEvent::Reply { endpoint, socket, octets };
             if arrivals.send(reply).await.is_err() {
                 break;
             }

@@ -40,11 +40,7 @@ pub(super) async fn receive(
             Ok((_, from)) if (from.ip(), from.port()) != (server.ip(), server.port()) => {}
             Ok((length, _)) => {
                 let octets = buffer[..length].to_vec();
-                let reply = SocketEvent::Reply {
-                    endpoint,
-                    socket: id,
-                    octets,
-                };
+                let reply = SocketEvent::Reply { endpoint, socket: id, octets };
                 if arrivals.send(reply).await.is_err() {
                     return;
                 }

@@ -38,13 +38,9 @@ impl AccountingSchedule {
     /// Updates the state after a change of the table.
     pub(super) fn apply_effect(&self, table: &Table, effect: &Effect) {
         match effect {
-            Effect::SessionChanged {
-                tunnel,
-                session,
-                row,
-                after_open: true,
-                ..
-            } => schedule_session(&mut self.interims(), table.now_ms(), (*tunnel, *session), row),
+            Effect::SessionChanged { tunnel, session, row, after_open: true, .. } => {
+                schedule_session(&mut self.interims(), table.now_ms(), (*tunnel, *session), row)
+            }
             Effect::SessionRemoved { tunnel, session, .. } => self.interims().remove((*tunnel, *session)),
             Effect::AccountingOwed { sequence } => {
                 self.record_stop(table, *sequence);

@@ -78,9 +78,7 @@ struct DeferredRequest {
 
 impl std::fmt::Debug for TableEngine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TableEngine")
-            .field("replies", &self.replies.len())
-            .finish_non_exhaustive()
+        f.debug_struct("TableEngine").field("replies", &self.replies.len()).finish_non_exhaustive()
     }
 }
 
@@ -190,8 +188,7 @@ impl TableEngine {
             return Ok(EngineStepResult::Output(output));
         }
         self.handed_out = self.replica.table().applied();
-        self.metrics
-            .add(Counter::RowsUndecodable, self.forwarding.take_undecodable());
+        self.metrics.add(Counter::RowsUndecodable, self.forwarding.take_undecodable());
         for node in self.replica.take_fenced() {
             self.forwarding.note_fenced(node);
         }
@@ -227,14 +224,9 @@ impl TableEngine {
     /// Answers the oldest deferred request if it is due: the earlier proposals are decided, or cannot get further
     /// without the other members.
     fn answer_next(&mut self) -> bool {
-        let oldest = self
-            .replies
-            .first_key_value()
-            .map_or(u64::MAX, |(token, _)| *token);
+        let oldest = self.replies.first_key_value().map_or(u64::MAX, |(token, _)| *token);
         let is_idle = self.replica.is_idle();
-        let Some(deferred) = self
-            .deferred
-            .pop_front_if(|deferred| is_idle || deferred.before <= oldest)
+        let Some(deferred) = self.deferred.pop_front_if(|deferred| is_idle || deferred.before <= oldest)
         else {
             return false;
         };
@@ -249,10 +241,9 @@ impl TableEngine {
     fn on_proposal_dropped(&mut self, reply: ProposalReplyTarget) {
         self.metrics.count(Counter::ProposalsDropped);
         match reply {
-            ProposalReplyTarget::Birth {
-                tunnel,
-                key: Some(key),
-            } => self.forwarding.claim_judged(&key, tunnel, false),
+            ProposalReplyTarget::Birth { tunnel, key: Some(key) } => {
+                self.forwarding.claim_judged(&key, tunnel, false)
+            }
             ProposalReplyTarget::Assign(from) => self.on_assign_decided(from),
             _ => {}
         }
@@ -307,30 +298,18 @@ impl TableEngine {
         let leadership = self.replica.leadership();
         self.published.term.store(leadership.term, Relaxed);
         self.published.waiting.store(self.replica.waiting(), Relaxed);
-        self.published
-            .leader
-            .store(leadership.leader.unwrap_or(NodeId::NONE).get(), Relaxed);
+        self.published.leader.store(leadership.leader.unwrap_or(NodeId::NONE).get(), Relaxed);
         self.published.is_leader.store(leadership.is_self, Relaxed);
-        self.published
-            .applied
-            .store(self.replica.table().applied(), Relaxed);
-        self.published
-            .committed
-            .store(self.replica.commit_index(), Relaxed);
-        self.published
-            .version
-            .store(self.replica.table().version(), Relaxed);
-        self.published
-            .is_recovered
-            .store(self.replica.table().generation() != 0, Relaxed);
+        self.published.applied.store(self.replica.table().applied(), Relaxed);
+        self.published.committed.store(self.replica.commit_index(), Relaxed);
+        self.published.version.store(self.replica.table().version(), Relaxed);
+        self.published.is_recovered.store(self.replica.table().generation() != 0, Relaxed);
         self.published.set_time(self.replica.table());
         let sizes = self.replica.log_sizes();
         self.published.log_bytes.store(sizes.log, Relaxed);
         self.published.snapshot_bytes.store(sizes.snapshot, Relaxed);
         if self.handed_out == self.replica.table().applied() {
-            self.published
-                .caught_up
-                .store(self.replica.is_caught_up(), Relaxed);
+            self.published.caught_up.store(self.replica.is_caught_up(), Relaxed);
         }
         let reserve = self.replica.reserve_in_use();
         if reserve != self.published.reserve_in_use.swap(reserve, Relaxed) {
@@ -358,38 +337,22 @@ impl TableEngine {
             self.restore_tunnel(tunnel);
         }
         self.drop_stale_tunnels();
-        self.published
-            .accounting
-            .apply_effect(self.replica.table(), effect);
-        if let Effect::SessionRemoved {
-            tunnel, row, reason, ..
-        } = effect
-        {
+        self.published.accounting.apply_effect(self.replica.table(), effect);
+        if let Effect::SessionRemoved { tunnel, row, reason, .. } = effect {
             self.metrics.count(Counter::SessionsClosed);
             if SessionKind::of(row).is_listed() {
                 self.record_ended_call(*tunnel, row, reason.clone());
             }
         }
-        if let Effect::SessionChanged {
-            tunnel,
-            session,
-            row,
-            before_open: false,
-            after_open: true,
-        } = effect
+        if let Effect::SessionChanged { tunnel, session, row, before_open: false, after_open: true } = effect
         {
-            self.published
-                .calls_over
-                .note_online(&self.metrics, (*tunnel, *session), row);
+            self.published.calls_over.note_online(&self.metrics, (*tunnel, *session), row);
         }
         if let Effect::SessionReplaced { tunnel, session, row } = effect {
             self.metrics.count(Counter::SessionsReplaced);
             let reason = reason::of(Why::Replaced, "");
             self.record_ended_call(*tunnel, row, Some(Arc::new(reason)));
-            let input = ShardInput::Replaced {
-                tunnel: *tunnel,
-                session: *session,
-            };
+            let input = ShardInput::Replaced { tunnel: *tunnel, session: *session };
             self.shard_of(*tunnel).send(input);
         }
     }
@@ -398,12 +361,9 @@ impl TableEngine {
     /// index.
     fn created_tunnel(&self, effect: &Effect) -> Option<TunnelId> {
         match effect {
-            Effect::TunnelChanged { tunnel, row } if row.revision == 1 => self
-                .forwarding
-                .directory()
-                .tunnel(*tunnel)
-                .is_none()
-                .then_some(*tunnel),
+            Effect::TunnelChanged { tunnel, row } if row.revision == 1 => {
+                self.forwarding.directory().tunnel(*tunnel).is_none().then_some(*tunnel)
+            }
             _ => None,
         }
     }
@@ -411,9 +371,7 @@ impl TableEngine {
     /// Records the last activity of a session that is removed after an outage, so that its Accounting Stop
     /// can be backdated. Must run while the in-memory index and the interim schedule still have the session.
     fn note_stop_time(&self, effect: &Effect) {
-        let (Effect::SessionRemoved {
-            tunnel, session, row, ..
-        }
+        let (Effect::SessionRemoved { tunnel, session, row, .. }
         | Effect::SessionReplaced { tunnel, session, row }) = effect
         else {
             return;
@@ -421,18 +379,11 @@ impl TableEngine {
         let (table, published) = (self.replica.table(), &self.published);
         // The tick that reveals an outage may be in the same log entry.
         published.ride_through.detect_outage(table);
-        if let Some(audit) = published
-            .ride_through
-            .audit_of(table, *tunnel)
-            .filter(|_| row.ppp.is_some())
-        {
+        if let Some(audit) = published.ride_through.audit_of(table, *tunnel).filter(|_| row.ppp.is_some()) {
             let facts = self.forwarding.directory().session(*tunnel, *session);
             let last_rx = facts.and_then(|facts| facts.shared.last_received());
             let reported_ms = published.accounting.reported_ms((*tunnel, *session));
-            published
-                .accounting
-                .stop_times
-                .record_removal(&row.acct_session_id, audit, reported_ms, last_rx);
+            published.accounting.stop_times.record_removal(&row.acct_session_id, audit, reported_ms, last_rx);
         }
     }
 
@@ -450,9 +401,7 @@ impl TableEngine {
             elapsed_ms: table.elapsed_ms(),
             unix_s: table.unix_s(),
         };
-        self.published
-            .calls_over
-            .note(&self.metrics, HistoryEvent::Over(over));
+        self.published.calls_over.note(&self.metrics, HistoryEvent::Over(over));
     }
 
     /// Handles a change of a tunnel group's ownership. The group's actors on this node stop without sending
@@ -498,10 +447,8 @@ impl TableEngine {
             if let Some(stale) = stale.filter(|stale| self.published.owns(*stale)) {
                 tracing::info!(target: LOG_TARGET, %stale, "the LAC has restarted; dropping its stale tunnel");
                 self.metrics.count(Counter::TunnelsReplaced);
-                self.shard_of(stale).send(ShardInput::Tunnel {
-                    tunnel: stale,
-                    order: TunnelCommand::Abandon,
-                });
+                self.shard_of(stale)
+                    .send(ShardInput::Tunnel { tunnel: stale, order: TunnelCommand::Abandon });
             }
         }
     }
@@ -521,9 +468,7 @@ impl TableEngine {
         let group = tunnel.group();
         let Ownership { owner, epoch, .. } = self.replica.table().ownership(group);
         let is_ours = owner == self.published.me && self.published.own_epoch(group) == Some(epoch);
-        let image = is_ours
-            .then(|| TunnelSnapshot::of(self.replica.table(), tunnel))
-            .flatten();
+        let image = is_ours.then(|| TunnelSnapshot::of(self.replica.table(), tunnel)).flatten();
         image.map(Box::new)
     }
 
@@ -536,11 +481,7 @@ impl TableEngine {
         if image.is_none() {
             return;
         }
-        self.shard_of(tunnel).send(ShardInput::Birth {
-            tunnel,
-            image,
-            refusal: None,
-        });
+        self.shard_of(tunnel).send(ShardInput::Birth { tunnel, image, refusal: None });
     }
 
     fn on_assign_decided(&mut self, from: NodeId) {
@@ -570,19 +511,9 @@ impl TableEngine {
             }
             ProposalReplyTarget::Assign(from) => return self.on_assign_decided(from),
             ProposalReplyTarget::Nobody => return,
-            ProposalReplyTarget::Change {
-                tunnel,
-                life,
-                revision,
-            } => (
-                tunnel,
-                ShardInput::ChangeVerdict {
-                    tunnel,
-                    life,
-                    revision,
-                    refusal,
-                },
-            ),
+            ProposalReplyTarget::Change { tunnel, life, revision } => {
+                (tunnel, ShardInput::ChangeVerdict { tunnel, life, revision, refusal })
+            }
             ProposalReplyTarget::Removal { tunnel } => {
                 (tunnel, ShardInput::RemovalVerdict { tunnel, refusal })
             }
@@ -595,14 +526,7 @@ impl TableEngine {
                     }
                 }
                 let image = self.tunnel_snapshot(tunnel).filter(|_| refusal.is_none());
-                (
-                    tunnel,
-                    ShardInput::Birth {
-                        tunnel,
-                        image,
-                        refusal,
-                    },
-                )
+                (tunnel, ShardInput::Birth { tunnel, image, refusal })
             }
         };
         self.shard_of(tunnel).send(input);

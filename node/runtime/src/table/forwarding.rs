@@ -60,10 +60,9 @@ use trunk_ownership::TrunkOwnership;
 /// The rate limits of a session.
 pub fn limits(row: &SessionRow) -> RateLimits {
     match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
-        Some(service) if row.is_ethernet() => RateLimits::policed(
-            (service.rate_up, service.burst_up),
-            (service.rate_down, service.burst_down),
-        ),
+        Some(service) if row.is_ethernet() => {
+            RateLimits::policed((service.rate_up, service.burst_up), (service.rate_down, service.burst_down))
+        }
         _ => line_percent_and_overhead::limits(row),
     }
 }
@@ -221,19 +220,10 @@ impl ForwardingUpdater {
             }
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
-            Effect::SessionChanged {
-                tunnel, session, row, ..
-            } => self.put_session(*tunnel, *session, row),
-            Effect::SessionRemoved {
-                tunnel,
-                session,
-                row,
-                reason,
-            } => {
+            Effect::SessionChanged { tunnel, session, row, .. } => self.put_session(*tunnel, *session, row),
+            Effect::SessionRemoved { tunnel, session, row, reason } => {
                 self.record_site_session_end((*tunnel, *session), row, reason.as_ref());
-                self.directory
-                    .circuits()
-                    .remove((*tunnel, *session), row, reason.clone());
+                self.directory.circuits().remove((*tunnel, *session), row, reason.clone());
                 self.remove_session(*tunnel, *session);
                 if let Some((caller, _)) = SessionKind::of(row).caller() {
                     self.directory.passes().remove((*tunnel, *session), row);
@@ -272,10 +262,7 @@ impl ForwardingUpdater {
                 self.directory.ended().push(lac, facts);
             }
         }
-        let old = facts
-            .as_ref()
-            .map(|facts| prefixes_of_row(&facts.row))
-            .unwrap_or_default();
+        let old = facts.as_ref().map(|facts| prefixes_of_row(&facts.row)).unwrap_or_default();
         self.update_prefixes(ids, old, SessionPrefixes::default(), b"");
         self.update_filters(facts.as_ref().map(|facts| &*facts.row), None);
         let held = facts.and_then(|facts| facts.address);
@@ -337,10 +324,7 @@ impl ForwardingUpdater {
     /// tunnel is then counted through its row.
     pub fn claim_judged(&self, key: &PeerAddressAndTunnelId, tunnel: TunnelId, accepted: bool) {
         self.directory.claim_judged(key, tunnel, accepted);
-        self.admission
-            .lock()
-            .expect("the lock is not poisoned")
-            .half_open_ended(key.0.ip());
+        self.admission.lock().expect("the lock is not poisoned").half_open_ended(key.0.ip());
     }
 
     fn count_half_open(&self, before: Option<TunnelState>, now: TunnelState, source: IpAddr) {
@@ -426,14 +410,9 @@ impl ForwardingUpdater {
             self.pass_on_shared_addresses(ids, vrf, &before.row);
         }
         self.directory.customer_lines().put(ids, vrf, row, &line);
-        let old = before
-            .as_ref()
-            .map(|before| prefixes_of_row(&before.row))
-            .unwrap_or_default();
+        let old = before.as_ref().map(|before| prefixes_of_row(&before.row)).unwrap_or_default();
         // A subscriber may authenticate again under another name, and the table releases addresses under the last one.
-        let is_renamed = before
-            .as_ref()
-            .is_some_and(|before| before.row.user() != row.user());
+        let is_renamed = before.as_ref().is_some_and(|before| before.row.user() != row.user());
         if is_renamed || old != prefixes_of_row(row) {
             self.update_prefixes(ids, old, prefixes_of_row(row), row.user().unwrap_or_default());
         }
@@ -547,9 +526,7 @@ impl ForwardingUpdater {
         }
         let mut prefixes = self.pools.prefixes.lock().expect("the lock is not poisoned");
         let user = names::text(user);
-        prefixes
-            .of(self.directory.vrfs().id(ids))
-            .settle(self.now, self.applied, ids, &user, before, now);
+        prefixes.of(self.directory.vrfs().id(ids)).settle(self.now, self.applied, ids, &user, before, now);
     }
 
     /// Creates the shared state of a session that is new to this process. Another process or node may have
@@ -649,10 +626,7 @@ mod tests {
     #[test]
     fn group_range_contains_exactly_the_groups_sessions() {
         let ids = |tunnel, session| {
-            (
-                TunnelId::new(tunnel).expect("not zero"),
-                SessionId::new(session).expect("not zero"),
-            )
+            (TunnelId::new(tunnel).expect("not zero"), SessionId::new(session).expect("not zero"))
         };
         for group in [0, 1, 127, 255_u16] {
             let range = sessions_of(Group::new(group as u8));

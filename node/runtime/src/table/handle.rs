@@ -278,9 +278,7 @@ impl TableReceiver {
     /// Sleeps until [`TableHandle::wake`] or the timeout. The caller must read the queues afterwards.
     pub(crate) fn wait(&self, timeout: Duration) {
         let signal = &self.signal;
-        let woken = signal
-            .changed
-            .wait_timeout_while(signal.lock(), timeout, |is_set| !*is_set);
+        let woken = signal.changed.wait_timeout_while(signal.lock(), timeout, |is_set| !*is_set);
         *woken.unwrap_or_else(PoisonError::into_inner).0 = false;
     }
 
@@ -311,13 +309,7 @@ pub fn channel(node: NodeId, metrics: Arc<Metrics>) -> (TableHandle, TableReceiv
         published: published.clone(),
         metrics: metrics.clone(),
     };
-    let end = TableReceiver {
-        requests,
-        peers,
-        signal: handle.signal.clone(),
-        published,
-        metrics,
-    };
+    let end = TableReceiver { requests, peers, signal: handle.signal.clone(), published, metrics };
     (handle, end)
 }
 
@@ -385,9 +377,6 @@ mod tests {
         assert!(*end.signal.lock());
         end.wait(Duration::MAX);
         assert!(!*end.signal.lock());
-        assert!(matches!(
-            end.poll_request(),
-            Some(TableRequest::ProposeExtended(..))
-        ));
+        assert!(matches!(end.poll_request(), Some(TableRequest::ProposeExtended(..))));
     }
 }

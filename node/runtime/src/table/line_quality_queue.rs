@@ -22,9 +22,7 @@ pub struct EndedSessionBatch {
 impl EndedSessionQueue {
     /// Drains the queue. Sessions are queued only after the first call.
     pub fn take(&self) -> EndedSessionBatch {
-        self.lock()
-            .replace(EndedSessionBatch::default())
-            .unwrap_or_default()
+        self.lock().replace(EndedSessionBatch::default()).unwrap_or_default()
     }
 
     pub(super) fn push(&self, tunnel: TunnelIndexEntry, session: &SessionIndexEntry) {

@@ -303,16 +303,9 @@ mod tests {
         let version = RIDE_THROUGH_FROM;
         let mut commands = vec![Command::from(Raise { version })];
         commands.extend(leaderless_ms.iter().map(|&missed_ms| {
-            Command::from(Tick {
-                now_ms: 0,
-                unix_s: 1_000 + missed_ms / 1_000,
-                missed_ms,
-            })
+            Command::from(Tick { now_ms: 0, unix_s: 1_000 + missed_ms / 1_000, missed_ms })
         }));
-        let batch = CommandBatch {
-            commands,
-            ..CommandBatch::default()
-        };
+        let batch = CommandBatch { commands, ..CommandBatch::default() };
         let mut table = Table::new();
         table.apply(1, batch, &mut Vec::new());
         table
@@ -320,10 +313,9 @@ mod tests {
 
     fn outage_seen_from(initial: &Table) -> Option<AuditDue> {
         let published = PublishedTableState::new(NodeId::new(1));
-        published.ride_through.decide(RideThroughDecision {
-            is_enabled: true,
-            ..RideThroughDecision::default()
-        });
+        published
+            .ride_through
+            .decide(RideThroughDecision { is_enabled: true, ..RideThroughDecision::default() });
         published.init_from(initial);
         published.set_time(&table_after(&[0, OUTAGE_MS]));
         published.ride_through.recent_outage(OUTAGE_MS)
@@ -331,10 +323,7 @@ mod tests {
 
     #[test]
     fn outage_right_after_the_first_tick_is_detected() {
-        assert_eq!(
-            outage_seen_from(&table_after(&[0])),
-            Some(AuditDue::new(0, OUTAGE_MS))
-        );
+        assert_eq!(outage_seen_from(&table_after(&[0])), Some(AuditDue::new(0, OUTAGE_MS)));
     }
 
     #[test]

@@ -45,17 +45,13 @@ impl SharedRideThroughState {
     pub fn recent_outage(&self, elapsed_ms: u64) -> Option<AuditDue> {
         let state = self.state();
         let is_recent = |outage: &AuditDue| elapsed_ms < outage.begun_ms + MARKING_TIME.as_millis() as u64;
-        state
-            .outage
-            .filter(|outage| state.decision.is_enabled && is_recent(outage))
+        state.outage.filter(|outage| state.decision.is_enabled && is_recent(outage))
     }
 
     /// The audit that a tunnel is undergoing or is about to undergo.
     pub fn audit_of(&self, table: &Table, tunnel: TunnelId) -> Option<AuditDue> {
         let mark = table.tunnel(tunnel).and_then(|tunnel| tunnel.extensions().get());
-        mark.into_iter()
-            .chain(self.recent_outage(table.elapsed_ms()))
-            .reduce(liveness_audit::merge)
+        mark.into_iter().chain(self.recent_outage(table.elapsed_ms())).reduce(liveness_audit::merge)
     }
 
     /// Detects an outage from the table's clocks, so that nodes which were down learn of it too.

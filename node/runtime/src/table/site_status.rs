@@ -22,10 +22,7 @@ pub struct SiteStatus {
 impl SiteStatus {
     fn retain(&mut self, is_kept: impl Fn(SessionIds) -> bool) {
         self.sessions.retain(|ids| is_kept(*ids));
-        self.session = self
-            .session
-            .filter(|ids| is_kept(*ids))
-            .or(self.sessions.first().copied());
+        self.session = self.session.filter(|ids| is_kept(*ids)).or(self.sessions.first().copied());
     }
 }
 
@@ -80,8 +77,7 @@ impl SiteStatuses {
 
     /// Removes the sites that are no longer configured and have no session.
     pub fn forget(&self, is_known: impl Fn(&str) -> bool) {
-        self.lock()
-            .retain(|site, line| line.session.is_some() || is_known(site));
+        self.lock().retain(|site, line| line.session.is_some() || is_known(site));
     }
 }
 
@@ -94,10 +90,7 @@ mod tests {
     #[test]
     fn end_of_an_old_session_keeps_the_current_session() {
         let ids = |id| TunnelId::new(id).zip(SessionId::new(id)).expect("not zero");
-        let end = || LastDisconnect {
-            endpoint: None,
-            reason: Arc::default(),
-        };
+        let end = || LastDisconnect { endpoint: None, reason: Arc::default() };
         let lines = SiteStatuses::default();
         lines.put("berlin", ids(1));
         lines.put("berlin", ids(2));

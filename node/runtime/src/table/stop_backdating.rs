@@ -75,10 +75,7 @@ impl AccountingStopTimes {
     pub fn end_ms(&self, now: Now, name: &str) -> Option<u64> {
         let state = self.state();
         let removed = state.sessions.get(name)?;
-        let last_rx_ms = removed
-            .local_rx
-            .map_or(0, |at| now.elapsed_ms_at(at))
-            .max(removed.remote_rx_ms);
+        let last_rx_ms = removed.local_rx.map_or(0, |at| now.elapsed_ms_at(at)).max(removed.remote_rx_ms);
         let audit = removed.audit.filter(|audit| !has_outlived(*audit, last_rx_ms))?;
         Some(last_rx_ms.max(audit.since_ms).max(removed.reported_ms))
     }
@@ -88,9 +85,7 @@ impl AccountingStopTimes {
         let mut state = self.state();
         if now >= state.expired_at + RETENTION {
             state.expired_at = now;
-            state
-                .sessions
-                .retain(|_, removed| !std::mem::replace(&mut removed.is_old, true));
+            state.sessions.retain(|_, removed| !std::mem::replace(&mut removed.is_old, true));
             state.sessions.shrink_to_fit();
         }
     }
@@ -102,13 +97,9 @@ impl AccountingStopTimes {
 
 /// Encodes messages that report that these sessions lasted at least until these elapsed times.
 pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>> {
-    let lines: Vec<String> = sessions
-        .map(|(name, elapsed_ms)| format!("{elapsed_ms} {name}\n"))
-        .collect();
+    let lines: Vec<String> = sessions.map(|(name, elapsed_ms)| format!("{elapsed_ms} {name}\n")).collect();
     let messages = lines.chunks(SESSIONS_PER_MESSAGE);
-    messages
-        .map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes()))
-        .collect()
+    messages.map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes())).collect()
 }
 
 impl TopicListener for AccountingStopTimes {
@@ -129,18 +120,12 @@ mod tests {
     use crate::members::topics::TopicListeners;
 
     /// The node booted 1,000 seconds before the table began.
-    const NOW: Now = Now {
-        monotonic: Duration::from_secs(1_500),
-        table_ms: 200_000,
-        elapsed_ms: 500_000,
-    };
+    const NOW: Now = Now { monotonic: Duration::from_secs(1_500), table_ms: 200_000, elapsed_ms: 500_000 };
 
     /// Returns the state of a node that has seen an outage from second 100 to second 400.
     fn node(last_rx_s: Option<u64>, reported_s: u64) -> AccountingStopTimes {
-        let (times, last_rx) = (
-            AccountingStopTimes::default(),
-            last_rx_s.map(|at| Duration::from_secs(1_000 + at)),
-        );
+        let (times, last_rx) =
+            (AccountingStopTimes::default(), last_rx_s.map(|at| Duration::from_secs(1_000 + at)));
         times.record_removal("a", AuditDue::new(100_000, 400_000), reported_s * 1_000, last_rx);
         times
     }
@@ -154,20 +139,13 @@ mod tests {
             (Some(250), 300, Some(300_000)),
             (Some(410), 90, None),
         ] {
-            assert_eq!(
-                node(last_rx_s, reported_s).end_ms(NOW, "a"),
-                end_ms,
-                "{last_rx_s:?}, {reported_s}"
-            );
+            assert_eq!(node(last_rx_s, reported_s).end_ms(NOW, "a"), end_ms, "{last_rx_s:?}, {reported_s}");
         }
     }
 
     #[test]
     fn stop_is_not_backdated_before_the_previous_owners_interim_update() {
-        let (successor, listeners) = (
-            Arc::new(AccountingStopTimes::default()),
-            TopicListeners::default(),
-        );
+        let (successor, listeners) = (Arc::new(AccountingStopTimes::default()), TopicListeners::default());
         listeners.listen(Topic::LastHeard, successor.clone());
         assert!(listeners.take(NodeId::new(3), &encode([("a", 420_000)].into_iter())[0]));
         successor.record_removal("a", AuditDue::new(100_000, 450_000), 90_000, None);
@@ -182,10 +160,7 @@ mod tests {
             assert!(listeners.take(NodeId::new(3), &message));
         }
         owner.expire(RETENTION);
-        assert_eq!(
-            (owner.end_ms(NOW, "a"), owner.end_ms(NOW, "b")),
-            (Some(250_000), None)
-        );
+        assert_eq!((owner.end_ms(NOW, "a"), owner.end_ms(NOW, "b")), (Some(250_000), None));
         owner.expire(2 * RETENTION);
         assert_eq!(owner.end_ms(NOW, "a"), None);
     }

@@ -67,12 +67,7 @@ mod tests {
 
     #[test]
     fn s_217_call_that_returns_twice_is_detected_as_a_loop() {
-        let ids = |number| {
-            (
-                TunnelId::new(1).expect("not zero"),
-                SessionId::new(number).expect("not zero"),
-            )
-        };
+        let ids = |number| (TunnelId::new(1).expect("not zero"), SessionId::new(number).expect("not zero"));
         let row = |calling: &[u8]| SessionRow {
             call_serial: 7,
             calling_number: calling.to_vec(),

@@ -182,10 +182,7 @@ impl TableThread {
             round.time = clock::since_boot().saturating_sub(start);
         }
         self.queues.metrics.count(Counter::TableRoundsCut);
-        Ok(ApplyRoundStats {
-            is_cut: true,
-            ..round
-        })
+        Ok(ApplyRoundStats { is_cut: true, ..round })
     }
 
     fn size_entries(&mut self, round: ApplyRoundStats) {

@@ -65,19 +65,14 @@ impl CounterFileContents {
             let (own, shown) = (total(tally.of(node)), tally.sum());
             (id.as_str(), OwnAndShownTotals { own, shown })
         }));
-        Self {
-            text,
-            others: of_others,
-            sums,
-        }
+        Self { text, others: of_others, sums }
     }
 }
 
 /// Formats totals as a counter file.
 pub fn to_text(all: &HashMap<String, TrafficTotals>) -> String {
     let mut text = format!("{HEADER}\n");
-    all.iter()
-        .for_each(|(id, totals)| write_line(&mut text, id, *totals));
+    all.iter().for_each(|(id, totals)| write_line(&mut text, id, *totals));
     text
 }
 
@@ -132,13 +127,8 @@ mod tests {
 
     #[test]
     fn counter_file_round_trips() {
-        let totals = TrafficTotals {
-            rx_packets: 1,
-            rx_octets: u64::MAX,
-            tx_packets: 3,
-            tx_octets: 4,
-            drops: 0,
-        };
+        let totals =
+            TrafficTotals { rx_packets: 1, rx_octets: u64::MAX, tx_packets: 3, tx_octets: 4, drops: 0 };
         let mut text = format!("{HEADER}\n");
         write_line(&mut text, "00000001abcdef", totals);
         let read = parse(&text).expect("our own format");
@@ -147,15 +137,7 @@ mod tests {
 
     #[test]
     fn only_changed_totals_are_reported_and_each_session_once() {
-        let totals = |(id, rx_octets)| {
-            (
-                id,
-                TrafficTotals {
-                    rx_octets,
-                    ..TrafficTotals::default()
-                },
-            )
-        };
+        let totals = |(id, rx_octets)| (id, TrafficTotals { rx_octets, ..TrafficTotals::default() });
         let sums = |counted: &[(&'static str, u64)]| {
             CounterFileContents::new(
                 &HashMap::new(),
@@ -166,14 +148,8 @@ mod tests {
         };
         let before = sums(&[("same", 1), ("gone", 2), ("more", 3)]);
         let now = sums(&[("more", 5), ("same", 1), ("new", 6), ("more", 4), ("idle", 0)]);
-        assert_eq!(
-            Vec::from_iter(now.changed_since(&before)),
-            [("more", 5), ("new", 6)].map(totals)
-        );
-        assert_eq!(
-            (now.get("idle"), now.get("gone")),
-            (Some(OwnAndShownTotals::default()), None)
-        );
+        assert_eq!(Vec::from_iter(now.changed_since(&before)), [("more", 5), ("new", 6)].map(totals));
+        assert_eq!((now.get("idle"), now.get("gone")), (Some(OwnAndShownTotals::default()), None));
     }
 
     #[test]

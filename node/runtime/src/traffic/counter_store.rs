@@ -109,10 +109,7 @@ impl CounterStore {
     }
 
     pub(super) fn identity(&self) -> (NodeId, ProcessIncarnation) {
-        self.identity
-            .get()
-            .copied()
-            .unwrap_or((NodeId::NONE, ProcessIncarnation::default()))
+        self.identity.get().copied().unwrap_or((NodeId::NONE, ProcessIncarnation::default()))
     }
 
     /// Merges a report with another node's own totals. Returns `None` if it is malformed.
@@ -141,19 +138,13 @@ impl CounterStore {
         let before = closed.entry(node).or_default();
         *before = closed_before.max(*before);
         drop(closed);
-        ReportOutcome {
-            clock: Duration::from_millis(report.unix_ms),
-            refused,
-        }
+        ReportOutcome { clock: Duration::from_millis(report.unix_ms), refused }
     }
 
     /// Merges tallies from another member. Returns how many were refused.
     pub(super) fn merge(&self, sessions: &[SessionTally]) -> u64 {
         let admits = self.admission();
-        let is_merged = |SessionTally {
-                             acct_session_id: id,
-                             tally,
-                         }: &SessionTally| {
+        let is_merged = |SessionTally { acct_session_id: id, tally }: &SessionTally| {
             let theirs = SessionTrafficByProcess::decode(tally).filter(|_| admits(id));
             theirs.is_some_and(|theirs| {
                 self.change(id, CounterUpdateSource::Member, |tally| tally.merge(&theirs))
@@ -259,10 +250,7 @@ impl CounterStore {
 
     /// Returns a session's counters from all nodes.
     pub fn tally(&self, id: &str) -> SessionTrafficByProcess {
-        self.known
-            .get(id)
-            .map(|session| session.tally())
-            .unwrap_or_default()
+        self.known.get(id).map(|session| session.tally()).unwrap_or_default()
     }
 
     /// What all other nodes have counted for a session.
@@ -280,10 +268,7 @@ impl CounterStore {
         if is_planted(Bug::CountersNotPassedOn) {
             let mut own = self.tally(id).only(self.identity().0);
             own.billed = self.tally(id).billed;
-            return SessionTally {
-                acct_session_id: id.to_owned(),
-                tally: own.encode(),
-            };
+            return SessionTally { acct_session_id: id.to_owned(), tally: own.encode() };
         }
         let known = self.known.get(id).map(|session| session.tally.to_vec());
         SessionTally {
@@ -405,11 +390,7 @@ pub fn encode_closing<'a>(
             sessions: counters.by_ref().take(SESSIONS_PER_FRAME).collect(),
             unix_ms,
             // The counters are final only once the last frame has arrived.
-            closed_before: if counters.peek().is_none() {
-                closed_before
-            } else {
-                0
-            },
+            closed_before: if counters.peek().is_none() { closed_before } else { 0 },
             ways: Vec::new(),
         };
         frames.push(report.encode_to_vec());
@@ -423,10 +404,8 @@ pub fn encode_path_mtus(unix: Duration, mtus: impl IntoIterator<Item = (IpAddr, 
         IpAddr::V4(lac) => lac.octets().to_vec(),
         IpAddr::V6(lac) => lac.octets().to_vec(),
     };
-    let mtus = mtus.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| Way {
-        lac: octets(lac),
-        mtu: mtu.into(),
-    });
+    let mtus =
+        mtus.into_iter().take(PATH_MTUS_MAX).map(|(lac, mtu)| Way { lac: octets(lac), mtu: mtu.into() });
     let report = Counters {
         ways: mtus.collect(),
         unix_ms: u64::try_from(unix.as_millis()).unwrap_or(u64::MAX),
@@ -445,10 +424,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1_800_000_000);
 
     fn totals(rx_octets: u64) -> TrafficTotals {
-        TrafficTotals {
-            rx_octets,
-            ..TrafficTotals::default()
-        }
+        TrafficTotals { rx_octets, ..TrafficTotals::default() }
     }
 
     fn sweep_twice(reports: &CounterStore, is_live: fn(&str) -> bool) -> u64 {
@@ -478,10 +454,7 @@ mod tests {
         let reports = CounterStore::default();
         for (node, octets) in [(2, 100), (3, 7), (2, 130), (2, 110)] {
             let frames = encode(NOW, [("a", totals(octets))].into_iter());
-            let taken = ReportOutcome {
-                clock: NOW,
-                refused: 0,
-            };
+            let taken = ReportOutcome { clock: NOW, refused: 0 };
             assert_eq!(reports.take(NodeId::new(node), &frames[0]), Some(taken));
         }
         assert_eq!(reports.of("a"), totals(137));
@@ -499,26 +472,16 @@ mod tests {
         let contents = CounterFileContents::new(&HashMap::new(), &reports, counted());
         assert_eq!(contents.sums.get("a").expect("it is listed").shown, totals(207));
 
-        let (reports, inherited) = (
-            CounterStore::default(),
-            parse(&contents.text).expect("our own format"),
-        );
+        let (reports, inherited) = (CounterStore::default(), parse(&contents.text).expect("our own format"));
         assert!(reports.restore(&contents.others));
         let next = CounterFileContents::new(&inherited, &reports, counted());
-        assert_eq!(
-            next.sums.get("a").map(|sum| (sum.shown, sum.own)),
-            Some((totals(214), totals(14)))
-        );
+        assert_eq!(next.sums.get("a").map(|sum| (sum.shown, sum.own)), Some((totals(214), totals(14))));
     }
 
     #[test]
     fn damaged_counter_file_is_detected() {
         let reports = CounterStore::default();
-        for text in [
-            "",
-            "holdfast counters of others 2\n",
-            "holdfast counters of others 1\na 2 1 2 3\n",
-        ] {
+        for text in ["", "holdfast counters of others 2\n", "holdfast counters of others 1\na 2 1 2 3\n"] {
             assert!(!reports.restore(text), "{text:?}");
         }
     }
@@ -526,19 +489,11 @@ mod tests {
     #[test]
     fn many_sessions_take_several_frames_and_garbage_is_refused() {
         let ids: Vec<String> = (0..1001).map(|id| format!("{id}")).collect();
-        assert_eq!(
-            encode(NOW, std::iter::empty()).len(),
-            1,
-            "the clock is always sent"
-        );
+        assert_eq!(encode(NOW, std::iter::empty()).len(), 1, "the clock is always sent");
         let frames = encode(NOW, ids.iter().map(|id| (id.as_str(), totals(1))));
         assert_eq!(frames.len(), 3);
         let reports = CounterStore::default();
-        assert!(
-            frames
-                .iter()
-                .all(|frame| reports.take(NodeId::new(9), frame).is_some())
-        );
+        assert!(frames.iter().all(|frame| reports.take(NodeId::new(9), frame).is_some()));
         assert_eq!(reports.of("1000"), totals(1));
         assert_eq!(reports.take(NodeId::new(9), &[0xff; 7]), None);
     }
@@ -548,39 +503,16 @@ mod tests {
         let [four, six, other] =
             ["192.0.2.1", "2001:db8::1", "192.0.2.2"].map(|text| text.parse().expect("an address"));
         let reports = CounterStore::default();
+        assert!(reports.take(NodeId::new(2), &encode_path_mtus(NOW, [(four, 1500), (six, 1480)])).is_some());
+        assert!(reports.take(NodeId::new(3), &encode_path_mtus(NOW, [(four, 9000)])).is_some());
         assert!(
-            reports
-                .take(
-                    NodeId::new(2),
-                    &encode_path_mtus(NOW, [(four, 1500), (six, 1480)])
-                )
-                .is_some()
-        );
-        assert!(
-            reports
-                .take(NodeId::new(3), &encode_path_mtus(NOW, [(four, 9000)]))
-                .is_some()
-        );
-        assert!(
-            reports
-                .take(NodeId::new(2), &encode(NOW, std::iter::empty())[0])
-                .is_some(),
+            reports.take(NodeId::new(2), &encode(NOW, std::iter::empty())[0]).is_some(),
             "a report without path MTUs is valid"
         );
         let reported = |lac| [2, 3].map(|node| reports.way(NodeId::new(node), lac));
-        assert_eq!(
-            [four, six].map(reported),
-            [[Some(1500), Some(9000)], [Some(1480), None]]
-        );
-        assert!(
-            reports
-                .take(NodeId::new(2), &encode_path_mtus(NOW, [(other, 1400)]))
-                .is_some()
-        );
-        assert_eq!(
-            [four, other].map(reported),
-            [[None, Some(9000)], [Some(1400), None]]
-        );
+        assert_eq!([four, six].map(reported), [[Some(1500), Some(9000)], [Some(1480), None]]);
+        assert!(reports.take(NodeId::new(2), &encode_path_mtus(NOW, [(other, 1400)])).is_some());
+        assert_eq!([four, other].map(reported), [[None, Some(9000)], [Some(1400), None]]);
     }
 
     #[test]
@@ -590,25 +522,11 @@ mod tests {
         let reports = CounterStore::default();
         let decoded: Vec<_> = frames
             .iter()
-            .map(|frame| {
-                reports
-                    .take(NodeId::new(2), frame)
-                    .map(|_| reports.closed_before(NodeId::new(2)))
-            })
+            .map(|frame| reports.take(NodeId::new(2), frame).map(|_| reports.closed_before(NodeId::new(2))))
             .collect();
         assert_eq!(decoded, [Some(0), Some(7)]);
-        assert!(
-            reports
-                .take(NodeId::new(2), &encode(NOW, std::iter::empty())[0])
-                .is_some()
-        );
-        assert_eq!(
-            (
-                reports.closed_before(NodeId::new(2)),
-                reports.closed_before(NodeId::new(3))
-            ),
-            (7, 0)
-        );
+        assert!(reports.take(NodeId::new(2), &encode(NOW, std::iter::empty())[0]).is_some());
+        assert_eq!((reports.closed_before(NodeId::new(2)), reports.closed_before(NodeId::new(3))), (7, 0));
     }
 
     #[test]
@@ -620,10 +538,7 @@ mod tests {
         let taken = reports.take(NodeId::new(2), &frames[0]).expect("decodes");
         assert_eq!(taken.refused, 5);
         assert_eq!(reports.of(ids[0]), totals(1));
-        assert!(
-            CounterStore::default().restore(&file(&reports, &ids)),
-            "the file can be restored"
-        );
+        assert!(CounterStore::default().restore(&file(&reports, &ids)), "the file can be restored");
     }
 
     #[test]
@@ -632,17 +547,10 @@ mod tests {
         let frames = encode(NOW, ["ours", "nobodys"].into_iter().map(|id| (id, totals(1))));
         assert!(reports.take(NodeId::new(2), &frames[0]).is_some());
         assert_eq!(sweep_twice(&reports, |id| id == "ours"), 1);
-        assert_eq!(
-            (reports.of("ours"), reports.of("nobodys")),
-            (totals(1), TrafficTotals::default())
-        );
+        assert_eq!((reports.of("ours"), reports.of("nobodys")), (totals(1), TrafficTotals::default()));
         let kept = file(&reports, &["ours", "nobodys"]);
         assert_eq!(sweep_twice(&reports, |_| false), 0, "the session has ended");
         assert!(reports.restore(&kept));
-        assert_eq!(
-            sweep_twice(&reports, |_| false),
-            0,
-            "the session ended while this node was down"
-        );
+        assert_eq!(sweep_twice(&reports, |_| false), 0, "the session ended while this node was down");
     }
 }

@@ -71,10 +71,7 @@ pub struct PendingCounterQuery {
 impl PendingCounterQuery {
     /// The members to which its messages go.
     pub fn recipients(&self) -> impl Iterator<Item = NodeId> {
-        self.peers
-            .iter()
-            .filter(|peer| peer.is_connected && !peer.is_legacy)
-            .map(|peer| peer.node)
+        self.peers.iter().filter(|peer| peer.is_connected && !peer.is_legacy).map(|peer| peer.node)
     }
 }
 
@@ -118,10 +115,8 @@ impl CounterExchange {
     /// Handles a report, a query or a reply. Returns `None` if the message is malformed.
     pub fn handle_message(&self, now: Duration, from: NodeId, message: &[u8]) -> Option<MessageOutcome> {
         let message = Tallies::decode(message).ok()?;
-        let mut handled = MessageOutcome {
-            refused: self.reports.merge(&message.sessions),
-            replies: Vec::new(),
-        };
+        let mut handled =
+            MessageOutcome { refused: self.reports.merge(&message.sessions), replies: Vec::new() };
         if message.query != 0 {
             handled.replies = self.reply(&message);
         }
@@ -152,21 +147,13 @@ impl CounterExchange {
         let connected = peers.iter().filter(|peer| peer.is_connected);
         let recipients: Vec<_> = connected.map(|peer| (*peer, state.scope(peer.node))).collect();
         state.in_sync = recipients.iter().map(|(peer, _)| peer.node).collect();
-        let missing = peers
-            .iter()
-            .filter(|peer| !peer.is_heard && (peer.forwards || peer.votes));
-        let relayed = self
-            .freshness
-            .direct_reports()
-            .into_iter()
-            .map(|(node, at)| RelayedReport {
-                node: node.get(),
-                age_ms: now.saturating_sub(at).as_millis() as u64,
-            });
-        let end = ReportEnd {
-            missing: missing.map(|peer| peer.node.get()).collect(),
-            relayed: relayed.collect(),
-        };
+        let missing = peers.iter().filter(|peer| !peer.is_heard && (peer.forwards || peer.votes));
+        let relayed = self.freshness.direct_reports().into_iter().map(|(node, at)| RelayedReport {
+            node: node.get(),
+            age_ms: now.saturating_sub(at).as_millis() as u64,
+        });
+        let end =
+            ReportEnd { missing: missing.map(|peer| peer.node.get()).collect(), relayed: relayed.collect() };
         state.is_settled &=
             end.missing.is_empty() && recipients.iter().all(|(_, scope)| *scope == ReportScope::Own);
         ReportRecipients { recipients, end }
@@ -193,13 +180,8 @@ impl CounterExchange {
         if scope == ReportScope::Own {
             end.relayed.clear();
         }
-        let last = Tallies {
-            end: Some(end),
-            ..Tallies::default()
-        };
-        split(sessions)
-            .chain([last])
-            .map(|message| message.encode_to_vec())
+        let last = Tallies { end: Some(end), ..Tallies::default() };
+        split(sessions).chain([last]).map(|message| message.encode_to_vec())
     }
 
     /// The messages that report this node's counters of some sessions between two periodic reports.
@@ -230,10 +212,7 @@ impl CounterExchange {
         }
         drop(state);
         let numbers = first..first + messages.len() as u64;
-        (
-            PendingCounterQuery { numbers, peers },
-            messages.iter().map(Message::encode_to_vec).collect(),
-        )
+        (PendingCounterQuery { numbers, peers }, messages.iter().map(Message::encode_to_vec).collect())
     }
 
     /// Whether all recipients have replied.
@@ -247,48 +226,31 @@ impl CounterExchange {
     /// of the previous release cannot reply, and is counted while it is connected.
     pub fn finish(&self, query: PendingCounterQuery) -> bool {
         let mut state = self.state();
-        let replies: Vec<_> = query
-            .numbers
-            .filter_map(|number| state.replies.remove(&number))
-            .collect();
+        let replies: Vec<_> = query.numbers.filter_map(|number| state.replies.remove(&number)).collect();
         let voters = || query.peers.iter().filter(|peer| peer.votes);
         let present = voters().filter(|peer| match peer.is_legacy {
             true => peer.is_connected,
-            false => replies
-                .iter()
-                .all(|replies| replies.get(&peer.node) == Some(&true)),
+            false => replies.iter().all(|replies| replies.get(&peer.node) == Some(&true)),
         });
         2 * (present.count() + 1) > voters().count() + 1
     }
 
     fn reply(&self, query: &Tallies) -> Vec<Vec<u8>> {
-        let last = Tallies {
-            reply_to: query.query,
-            is_starting: !self.reports.has_begun(),
-            ..Tallies::default()
-        };
+        let last =
+            Tallies { reply_to: query.query, is_starting: !self.reports.has_begun(), ..Tallies::default() };
         let updates = query.sessions.iter().filter_map(|queried| {
             Some(self.reports.encoded(&queried.acct_session_id)).filter(|known| known != queried)
         });
-        split(updates)
-            .chain([last])
-            .map(|message| message.encode_to_vec())
-            .collect()
+        split(updates).chain([last]).map(|message| message.encode_to_vec()).collect()
     }
 
     fn on_report_end(&self, now: Duration, from: NodeId, end: ReportEnd) {
         self.freshness.note_report(now, from);
         for RelayedReport { node, age_ms } in end.relayed {
-            self.freshness.note_relayed(
-                now.saturating_sub(Duration::from_millis(age_ms)),
-                NodeId::new(node),
-            );
+            self.freshness.note_relayed(now.saturating_sub(Duration::from_millis(age_ms)), NodeId::new(node));
         }
         let mut state = self.state();
-        let before = state
-            .missing
-            .insert(from, end.missing.clone())
-            .unwrap_or_default();
+        let before = state.missing.insert(from, end.missing.clone()).unwrap_or_default();
         // The sender has lost its connection to a third member, whose last report may have reached only this
         // node. So the sender gets a full report.
         if end.missing.iter().any(|node| !before.contains(node)) {

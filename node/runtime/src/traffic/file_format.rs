@@ -41,15 +41,10 @@ pub(super) fn read_each<'a>(
 pub(super) fn write(text: &mut String, key: impl Display, parts: &[ProcessTraffic]) {
     append(text, key);
     append_totals(text, total(parts));
-    for (at, part) in parts
-        .iter()
-        .enumerate()
-        .filter(|(_, part)| part.incarnation != ProcessIncarnation::UNKNOWN)
+    for (at, part) in
+        parts.iter().enumerate().filter(|(_, part)| part.incarnation != ProcessIncarnation::UNKNOWN)
     {
-        append(
-            text,
-            format_args!(" {} {}", part.incarnation.generation, part.incarnation.number),
-        );
+        append(text, format_args!(" {} {}", part.incarnation.generation, part.incarnation.number));
         append_totals(text, part.base);
         if at + 1 < parts.len() {
             append_totals(text, part.counted);
@@ -66,21 +61,14 @@ pub(super) fn read_parts<'a>(
     let (mut words, mut parts) = (words.peekable(), Vec::new());
     let totals = read_totals(&mut words)?;
     while let Some(generation) = words.next() {
-        let incarnation = ProcessIncarnation {
-            generation: generation.parse().ok()?,
-            number: words.next()?.parse().ok()?,
-        };
+        let incarnation =
+            ProcessIncarnation { generation: generation.parse().ok()?, number: words.next()?.parse().ok()? };
         let base = read_totals(&mut words)?;
         let counted = match words.peek() {
             Some(_) => read_totals(&mut words)?,
             None => totals.minus(total(&parts).highest(base)),
         };
-        parts.push(ProcessTraffic {
-            node,
-            incarnation,
-            base,
-            counted,
-        });
+        parts.push(ProcessTraffic { node, incarnation, base, counted });
     }
     parts.push(ProcessTraffic::at_least(node, totals));
     (total(&parts) == totals).then_some(parts)

@@ -55,11 +55,7 @@ impl ReportFreshness {
     /// Returns the members that may be forwarding and whose last report is older than `time`.
     pub fn silent_since(&self, time: Duration) -> Vec<NodeId> {
         self.with(|state| {
-            state
-                .awaited()
-                .filter(|(_, member)| member.reported_at < time)
-                .map(|(node, _)| node)
-                .collect()
+            state.awaited().filter(|(_, member)| member.reported_at < time).map(|(node, _)| node).collect()
         })
     }
 
@@ -67,17 +63,12 @@ impl ReportFreshness {
     /// still runs.
     pub fn set_members(&self, now: Duration, peers: &[CounterExchangePeer], silence_max: Duration) {
         self.with(|state| {
-            state
-                .members
-                .retain(|node, _| peers.iter().any(|peer| peer.node == *node));
+            state.members.retain(|node, _| peers.iter().any(|peer| peer.node == *node));
             let expected = peers.iter().filter(|peer| peer.forwards).filter(|peer| {
                 let member = state.members.entry(peer.node).or_default();
                 // Do not time out a connected member of the previous release, because it sends no reports
                 // while its disk is full.
-                let seen_at = member
-                    .seen_at
-                    .filter(|_| !(peer.is_legacy && peer.is_heard))
-                    .unwrap_or(now);
+                let seen_at = member.seen_at.filter(|_| !(peer.is_legacy && peer.is_heard)).unwrap_or(now);
                 member.seen_at = Some(seen_at);
                 now < seen_at.max(member.reported_at) + silence_max
             });
@@ -122,10 +113,7 @@ impl ReportFreshness {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(&mut state);
         if state.expected.is_some() {
-            let oldest = state
-                .awaited()
-                .map(|(_, member)| member.reported_at.as_millis() as u64)
-                .min();
+            let oldest = state.awaited().map(|(_, member)| member.reported_at.as_millis() as u64).min();
             self.reported_until_ms.store(oldest.unwrap_or(u64::MAX), Release);
         }
         result
@@ -134,18 +122,13 @@ impl ReportFreshness {
 
 impl FreshnessState {
     fn awaited(&self) -> impl Iterator<Item = (NodeId, &MemberReportTimes)> {
-        let expected = self
-            .expected
-            .iter()
-            .flatten()
-            .map(|node| (*node, &self.members[node]));
+        let expected = self.expected.iter().flatten().map(|node| (*node, &self.members[node]));
         expected.filter(|(_, member)| !member.has_exited())
     }
 }
 
 impl MemberReportTimes {
     fn has_exited(&self) -> bool {
-        self.exited_at
-            .is_some_and(|at| self.reported_at <= at + LAST_REPORT_DELAY)
+        self.exited_at.is_some_and(|at| self.reported_at <= at + LAST_REPORT_DELAY)
     }
 }

@@ -42,7 +42,5 @@ impl CheckpointRoundState {
 
 /// The Stop records without final counters. A round counts their sessions beside the live ones.
 pub fn open_stops(table: &Table) -> impl Iterator<Item = &Arc<Owed>> {
-    table
-        .outbox()
-        .filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none())
+    table.outbox().filter(|record| record.kind == AccountingKind::Stop && record.traffic.is_none())
 }

@@ -50,18 +50,13 @@ impl TotalsBySession {
 
     /// Returns the totals of one session.
     pub fn get(&self, id: &str) -> Option<OwnAndShownTotals> {
-        let at = self
-            .offsets
-            .binary_search_by(|offsets| self.id(offsets).cmp(id))
-            .ok()?;
+        let at = self.offsets.binary_search_by(|offsets| self.id(offsets).cmp(id)).ok()?;
         Some(self.sum(&self.offsets[at]))
     }
 
     /// This node's own totals, of the sessions for which they differ from `before`.
     pub fn changed_since<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = (&'a str, TrafficTotals)> {
-        let changed = self
-            .paired_with(before)
-            .filter(|(_, sum, before)| sum.own != before.own);
+        let changed = self.paired_with(before).filter(|(_, sum, before)| sum.own != before.own);
         changed.map(|(id, sum, _)| (id, sum.own))
     }
 
@@ -79,9 +74,7 @@ impl TotalsBySession {
     }
 
     fn iter(&self) -> impl Iterator<Item = (&str, OwnAndShownTotals)> {
-        self.offsets
-            .iter()
-            .map(|offsets| (self.id(offsets), self.sum(offsets)))
+        self.offsets.iter().map(|offsets| (self.id(offsets), self.sum(offsets)))
     }
 
     fn id(&self, offsets: &BufferOffsets) -> &str {
@@ -91,10 +84,7 @@ impl TotalsBySession {
     fn sum(&self, offsets: &BufferOffsets) -> OwnAndShownTotals {
         let mut bytes = &self.numbers[offsets.numbers as usize..];
         let mut next = || TrafficTotals::decode(&mut bytes).expect("`of_sorted` has encoded it");
-        OwnAndShownTotals {
-            own: next(),
-            shown: next(),
-        }
+        OwnAndShownTotals { own: next(), shown: next() }
     }
 }
 
@@ -111,15 +101,8 @@ mod tests {
             tx_octets: first + 3,
             drops: first + 4,
         };
-        let sessions = [("a", 0), ("ab", u64::MAX - 9), ("b", 125)].map(|(id, first)| {
-            (
-                id,
-                OwnAndShownTotals {
-                    own: totals(first),
-                    shown: totals(first + 5),
-                },
-            )
-        });
+        let sessions = [("a", 0), ("ab", u64::MAX - 9), ("b", 125)]
+            .map(|(id, first)| (id, OwnAndShownTotals { own: totals(first), shown: totals(first + 5) }));
         let sums = TotalsBySession::of_sorted(sessions.into_iter());
         for (id, sum) in sessions {
             assert_eq!(sums.get(id), Some(sum));

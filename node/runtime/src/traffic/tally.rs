@@ -37,10 +37,7 @@ pub struct ProcessIncarnation {
 
 impl ProcessIncarnation {
     /// Marks a total that may include any of the node's processes. It sorts last, so nothing is added to it.
-    pub const UNKNOWN: Self = Self {
-        generation: u64::MAX,
-        number: 0,
-    };
+    pub const UNKNOWN: Self = Self { generation: u64::MAX, number: 0 };
 }
 
 /// The traffic that one process has forwarded.
@@ -98,17 +95,12 @@ impl SessionTrafficByProcess {
 
     /// The traffic of all nodes.
     pub fn sum(&self) -> TrafficTotals {
-        self.by_node()
-            .map(total)
-            .fold(TrafficTotals::default(), TrafficTotals::plus)
+        self.by_node().map(total).fold(TrafficTotals::default(), TrafficTotals::plus)
     }
 
     /// Returns a copy with only the parts of `node`.
     pub fn only(&self, node: NodeId) -> Self {
-        Self {
-            parts: self.of(node).to_vec(),
-            billed: TrafficTotals::default(),
-        }
+        Self { parts: self.of(node).to_vec(), billed: TrafficTotals::default() }
     }
 
     /// Records what the calling process has counted so far.
@@ -128,12 +120,7 @@ impl SessionTrafficByProcess {
         let unexplained = find(ProcessIncarnation::UNKNOWN)
             .map_or_else(TrafficTotals::default, |part| part.base.minus(recorded));
         let base = earlier.highest(unexplained).without_drops();
-        self.add(ProcessTraffic {
-            node,
-            incarnation,
-            base,
-            counted,
-        });
+        self.add(ProcessTraffic { node, incarnation, base, counted });
     }
 
     /// Merges another tally. Returns `false` if a part was dropped because the tally is full.
@@ -161,11 +148,8 @@ impl SessionTrafficByProcess {
 
     /// Folds the parts of each node into its last one.
     pub fn compact(&mut self) {
-        let long: Vec<_> = self
-            .by_node()
-            .filter(|parts| parts.len() > 1)
-            .map(|parts| parts[0].node)
-            .collect();
+        let long: Vec<_> =
+            self.by_node().filter(|parts| parts.len() > 1).map(|parts| parts[0].node).collect();
         long.into_iter().for_each(|node| self.fold_oldest_parts(node, 1));
     }
 
@@ -175,11 +159,7 @@ impl SessionTrafficByProcess {
         let mut bytes = Vec::with_capacity(32 * (1 + self.parts.len()));
         self.billed.encode(&mut bytes);
         for part in &self.parts {
-            for number in [
-                part.node.get(),
-                part.incarnation.generation,
-                part.incarnation.number,
-            ] {
+            for number in [part.node.get(), part.incarnation.generation, part.incarnation.number] {
                 encode_varint(number, &mut bytes);
             }
             part.base.encode(&mut bytes);
@@ -195,17 +175,12 @@ impl SessionTrafficByProcess {
             let mut next = || decode_varint(&mut bytes).ok();
             parts.push(ProcessTraffic {
                 node: NodeId::new(next()?),
-                incarnation: ProcessIncarnation {
-                    generation: next()?,
-                    number: next()?,
-                },
+                incarnation: ProcessIncarnation { generation: next()?, number: next()? },
                 base: TrafficTotals::decode(&mut bytes)?,
                 counted: TrafficTotals::decode(&mut bytes)?,
             });
         }
-        parts
-            .is_sorted_by(|a, b| a.key() < b.key())
-            .then_some(Self { parts, billed })
+        parts.is_sorted_by(|a, b| a.key() < b.key()).then_some(Self { parts, billed })
     }
 
     fn range(&self, node: NodeId) -> std::ops::Range<usize> {

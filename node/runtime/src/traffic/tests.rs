@@ -26,13 +26,7 @@ fn bytes(count: u64) -> TrafficTotals {
 }
 
 fn identity(node: u64, number: u64) -> (NodeId, ProcessIncarnation) {
-    (
-        NodeId::new(node),
-        ProcessIncarnation {
-            generation: number / 3,
-            number: number % 3 + 1,
-        },
-    )
+    (NodeId::new(node), ProcessIncarnation { generation: number / 3, number: number % 3 + 1 })
 }
 
 /// Returns every state that three nodes have had in a random history, and the traffic that they have
@@ -52,11 +46,7 @@ fn history(
         let before = tally.sum();
         match rng.random_range(0..10) {
             0..2 if *starts < starts_max => {
-                *tally = if rng.random() {
-                    old.clone()
-                } else {
-                    SessionTrafficByProcess::default()
-                };
+                *tally = if rng.random() { old.clone() } else { SessionTrafficByProcess::default() };
                 (*starts, *counted) = (*starts + 1, 0);
                 continue;
             }
@@ -64,8 +54,7 @@ fn history(
             // Merge only each node's total, as if the member that held this state had been rolled back to the
             // previous release.
             3 if is_lossy => assert!(
-                old.by_node()
-                    .all(|parts| tally.add(ProcessTraffic::at_least(parts[0].node, total(parts))))
+                old.by_node().all(|parts| tally.add(ProcessTraffic::at_least(parts[0].node, total(parts))))
             ),
             4..6 => assert!(tally.merge(old)),
             _ => {
@@ -76,10 +65,7 @@ fn history(
                 assert_eq!(tally.sum(), before.plus(bytes(more)), "new traffic counts once");
             }
         }
-        assert!(
-            (before.rx_packets..=forwarded).contains(&tally.sum().rx_packets),
-            "{tally:?}"
-        );
+        assert!((before.rx_packets..=forwarded).contains(&tally.sum().rx_packets), "{tally:?}");
         states.push(tally.clone());
     }
     (states, bytes(forwarded))
@@ -119,10 +105,7 @@ fn compaction_and_restarts_never_double_count_and_stay_bounded() {
         let mut all = merged(&states);
         let sum = all.sum();
         assert_eq!(sum.highest(forwarded), forwarded, "seed {seed}");
-        assert!(
-            all.by_node().all(|parts| parts.len() <= NODE_PARTS_MAX + 1),
-            "seed {seed}"
-        );
+        assert!(all.by_node().all(|parts| parts.len() <= NODE_PARTS_MAX + 1), "seed {seed}");
         all.compact();
         assert_eq!(all.sum(), sum, "seed {seed}");
         assert!(all.by_node().all(|parts| parts.len() <= 2), "seed {seed}");
@@ -133,10 +116,7 @@ fn compaction_and_restarts_never_double_count_and_stay_bounded() {
 fn files_of(tally: &SessionTrafficByProcess) -> CounterFileContents {
     let reports = CounterStore::default();
     reports.begin(identity(1, 1000));
-    let session = crate::peers::proto::SessionTally {
-        acct_session_id: ID.into(),
-        tally: tally.encode(),
-    };
+    let session = crate::peers::proto::SessionTally { acct_session_id: ID.into(), tally: tally.encode() };
     assert_eq!(reports.merge(&[session]), 0);
     CounterFileContents::of(&reports, [(ID, bytes(0))].into_iter())
 }
@@ -166,10 +146,7 @@ fn truncated_file_restores_exactly_its_complete_lines() {
     for cut in (0..text.len()).map(|length| &text[..length]) {
         let read = CounterStore::default();
         assert_eq!(read.restore(cut), cut.ends_with('\n'));
-        let whole = tally
-            .by_node()
-            .skip(1)
-            .take(cut.matches('\n').count().saturating_sub(1));
+        let whole = tally.by_node().skip(1).take(cut.matches('\n').count().saturating_sub(1));
         assert!(read.tally(ID).by_node().eq(whole), "{cut}");
     }
 }
@@ -184,11 +161,7 @@ impl TestMember {
     fn start(node: u64, number: u64) -> Self {
         let exchange = CounterExchange::default();
         exchange.reports.begin(identity(node, number));
-        Self {
-            node: NodeId::new(node),
-            exchange,
-            reported: TotalsBySession::default(),
-        }
+        Self { node: NodeId::new(node), exchange, reported: TotalsBySession::default() }
     }
 
     fn peers(&self, connected: &[&Self]) -> Vec<CounterExchangePeer> {
@@ -203,26 +176,17 @@ impl TestMember {
                 forwards: true,
             }
         };
-        (1..=3)
-            .map(NodeId::new)
-            .filter(|node| *node != self.node)
-            .map(peer)
-            .collect()
+        (1..=3).map(NodeId::new).filter(|node| *node != self.node).map(peer).collect()
     }
 
     fn report(&mut self, second: u64, counted: u64, connected: &[&Self]) -> Vec<ReportScope> {
         let (now, peers) = (Duration::from_secs(second), self.peers(connected));
-        self.exchange
-            .freshness
-            .set_members(now, &peers, Duration::from_secs(600));
+        self.exchange.freshness.set_members(now, &peers, Duration::from_secs(600));
         let plan = self.exchange.plan(now, &peers);
         let sums = CounterFileContents::of(&self.exchange.reports, [(ID, bytes(counted))].into_iter()).sums;
         for ((_, scope), other) in plan.recipients.iter().zip(connected) {
             for message in self.exchange.report(&plan, *scope, &sums, &self.reported) {
-                other
-                    .exchange
-                    .handle_message(now, self.node, &message)
-                    .expect("well-formed");
+                other.exchange.handle_message(now, self.node, &message).expect("well-formed");
             }
         }
         self.reported = sums;
@@ -277,16 +241,10 @@ fn counter_query_needs_a_majority_and_returns_already_billed_totals() {
     let [one, two, three] = [1, 2, 3].map(|node| TestMember::start(node, 1));
     one.exchange.reports.count(ID, bytes(70));
     one.exchange.reports.bill(ID, bytes(50));
-    let starting = TestMember {
-        exchange: CounterExchange::default(),
-        ..TestMember::start(3, 1)
-    };
+    let starting = TestMember { exchange: CounterExchange::default(), ..TestMember::start(3, 1) };
     assert!(!one.query(&[]) && !one.query(&[&starting]));
     assert!(one.query(&[&three]) && two.query(&[&three]));
-    assert_eq!(
-        (two.exchange.reports.bill(ID, bytes(0)), two.sum()),
-        (bytes(50), bytes(70))
-    );
+    assert_eq!((two.exchange.reports.bill(ID, bytes(0)), two.sum()), (bytes(50), bytes(70)));
 
     let with_new_disk = TestMember::start(1, 2);
     with_new_disk.exchange.reports.count(ID, bytes(100));
@@ -298,28 +256,16 @@ fn counter_query_needs_a_majority_and_returns_already_billed_totals() {
 fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
     let mut one = TestMember::start(1, 1);
     let hear = |one: &TestMember, second, node, report: &[u8]| {
-        one.exchange
-            .handle_totals(Duration::from_secs(second), NodeId::new(node), report)
+        one.exchange.handle_totals(Duration::from_secs(second), NodeId::new(node), report)
     };
     let periodic = counter_store::encode_path_mtus(Duration::ZERO, []);
     one.report(1, 0, &[]);
     hear(&one, 5, 2, &periodic);
     assert_eq!(one.reported_until(), 0);
     hear(&one, 7, 3, &periodic);
-    hear(
-        &one,
-        9,
-        2,
-        &counter_store::encode_closing(Duration::ZERO, std::iter::empty(), 4)[0],
-    );
-    assert_eq!(
-        one.reported_until(),
-        5,
-        "a closed Stop does not count as a report"
-    );
-    one.exchange
-        .freshness
-        .note_exit(Duration::from_secs(10), NodeId::new(2));
+    hear(&one, 9, 2, &counter_store::encode_closing(Duration::ZERO, std::iter::empty(), 4)[0]);
+    assert_eq!(one.reported_until(), 5, "a closed Stop does not count as a report");
+    one.exchange.freshness.note_exit(Duration::from_secs(10), NodeId::new(2));
     one.report(606, 0, &[]);
     assert_eq!(one.reported_until(), 7);
     hear(&one, 606, 2, &periodic);
@@ -330,11 +276,7 @@ fn missing_report_is_awaited_until_the_member_exits_or_times_out() {
 #[test]
 fn damaged_messages_cause_no_panic_and_leave_readable_files() {
     let (one, rng) = (TestMember::start(1, 1), &mut StdRng::seed_from_u64(1));
-    assert!(
-        one.exchange
-            .reports
-            .restore(&files_of(&merged(&history(rng, 9, true).0)).others)
-    );
+    assert!(one.exchange.reports.restore(&files_of(&merged(&history(rng, 9, true).0)).others));
     let (_, messages) = one.exchange.query(Vec::new(), [ID].into_iter());
     for _ in 0..2000 {
         let (two, mut message) = (TestMember::start(2, 1), messages[0].clone());

@@ -64,13 +64,7 @@ impl TrafficTotals {
 
     /// Appends five varints.
     pub(super) fn encode(self, bytes: &mut Vec<u8>) {
-        for number in [
-            self.rx_packets,
-            self.rx_octets,
-            self.tx_packets,
-            self.tx_octets,
-            self.drops,
-        ] {
+        for number in [self.rx_packets, self.rx_octets, self.tx_packets, self.tx_octets, self.drops] {
             encode_varint(number, bytes);
         }
     }

@@ -66,10 +66,7 @@ impl Observations {
     pub fn faults(&self, vrf: &VrfConfig) -> Vec<String> {
         let fault = match self.on_host(vrf) {
             None => "the VRF has not been set up yet",
-            Some(HostVrf {
-                interface: Err(faults),
-                ..
-            }) => return faults.clone(),
+            Some(HostVrf { interface: Err(faults), .. }) => return faults.clone(),
             Some(host) if host.lacks_carrier => "no interface in the VRF has a carrier; check its VLAN",
             Some(_) if vrf.neighbours.is_empty() || self.connected.contains(&vrf.vrf_id()) => {
                 return Vec::new();
@@ -87,10 +84,7 @@ pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, Vr
     let mut all = BTreeMap::new();
     for (space, vrf) in config.spaces().filter_map(|space| Some((space, space.vrf?))) {
         let host = seen.on_host(vrf);
-        let hosts = host
-            .into_iter()
-            .flat_map(|host| &host.addresses)
-            .chain(&vrf.neighbours);
+        let hosts = host.into_iter().flat_map(|host| &host.addresses).chain(&vrf.neighbours);
         let forwarding = VrfForwarding {
             name: vrf.name.clone(),
             is_configured: true,
@@ -108,10 +102,9 @@ pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, Vr
     }
     for ((id, node), report) in &seen.members {
         // During a change of the configuration, another member can have a VRF before this node.
-        let vrf = all.entry(*id).or_insert_with(|| VrfForwarding {
-            name: report.name.clone(),
-            ..VrfForwarding::default()
-        });
+        let vrf = all
+            .entry(*id)
+            .or_insert_with(|| VrfForwarding { name: report.name.clone(), ..VrfForwarding::default() });
         if vrf.name == report.name {
             vrf.protected.extend(report.addresses().map(IpNet::from));
             if report.is_up && !(vrf.is_configured && vrf.faults.is_empty()) {
@@ -133,27 +126,18 @@ mod tests {
             let report = |(node, &(name, is_up)): (u64, &(&str, bool))| {
                 (
                     (VrfId(1), NodeId::new(node)),
-                    VrfReport {
-                        name: name.to_owned(),
-                        is_up,
-                        ..VrfReport::default()
-                    },
+                    VrfReport { name: name.to_owned(), is_up, ..VrfReport::default() },
                 )
             };
-            let seen = Observations {
-                members: (2..).zip(members).map(report).collect(),
-                ..Observations::default()
-            };
+            let seen =
+                Observations { members: (2..).zip(members).map(report).collect(), ..Observations::default() };
             decide(&holdfast_config::test_config::with(sections), &seen)[&VrfId(1)]
                 .entry()
                 .map(|entry| entry.relay)
         };
         let red = "[[vrf]]\nname = 'red'\nid = 1\n";
         assert_eq!(relay(red, &[("red", false), ("blue", true)]), None);
-        assert_eq!(
-            relay(red, &[("red", false), ("blue", true), ("red", true)]),
-            Some(Some(4))
-        );
+        assert_eq!(relay(red, &[("red", false), ("blue", true), ("red", true)]), Some(Some(4)));
         assert_eq!(relay("", &[("red", true)]), Some(Some(2)));
     }
 }

@@ -61,18 +61,12 @@ pub(crate) fn encode(reports: &[VrfReport]) -> impl Iterator<Item = Vec<u8>> {
 impl Inbox {
     /// The reports of a dead member stay, because its host may still have the addresses.
     pub fn current(&self, is_alive: impl Fn(NodeId) -> bool) -> MemberReports {
-        let (mut reports, now) = (
-            self.0.lock().unwrap_or_else(PoisonError::into_inner),
-            clock::since_boot(),
-        );
+        let (mut reports, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), clock::since_boot());
         for (_, (at, report)) in reports.iter_mut().filter(|((_, node), _)| !is_alive(*node)) {
             (*at, report.is_up) = (now, false);
         }
         reports.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
-        reports
-            .iter()
-            .map(|(key, (_, report))| (*key, report.clone()))
-            .collect()
+        reports.iter().map(|(key, (_, report))| (*key, report.clone())).collect()
     }
 }
 

@@ -23,25 +23,13 @@ pub(super) fn summarize_connecting(
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let problem = diagnosis.problem.iter();
     let problem = problem.map(|it| {
-        DiagnosisFinding::fault(
-            format!("Problem so far: {}.", it.cause),
-            &it.side_text,
-            &it.remedy,
-        )
+        DiagnosisFinding::fault(format!("Problem so far: {}.", it.cause), &it.side_text, &it.remedy)
     });
-    let mut findings: Vec<DiagnosisFinding> = problem
-        .chain(findings::check_tunnels(session, &diagnosis))
-        .collect();
-    let last = report
-        .past
-        .first()
-        .filter(|call| call.over_unix_s + 2 * REDIAL_S >= clock.now_unix_s);
+    let mut findings: Vec<DiagnosisFinding> =
+        problem.chain(findings::check_tunnels(session, &diagnosis)).collect();
+    let last = report.past.first().filter(|call| call.over_unix_s + 2 * REDIAL_S >= clock.now_unix_s);
     findings.extend(last.map(|last| {
-        let text = format!(
-            "The previous call ended at {}: {}.",
-            clock.at(last.over_unix_s),
-            last.cause
-        );
+        let text = format!("The previous call ended at {}: {}.", clock.at(last.over_unix_s), last.cause);
         // The disconnect cause of an established session does not explain this attempt.
         match last.online_seconds {
             Some(_) => DiagnosisFinding::caveat(text),
@@ -53,10 +41,6 @@ pub(super) fn summarize_connecting(
     Story::new(
         headline,
         findings,
-        if is_stuck {
-            if_stuck
-        } else {
-            "not known yet; repeat the command in a few seconds"
-        },
+        if is_stuck { if_stuck } else { "not known yet; repeat the command in a few seconds" },
     )
 }

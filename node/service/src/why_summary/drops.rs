@@ -29,10 +29,7 @@ pub struct DropExplanation {
 
 /// Parses the drop reason of a counter. Returns `None` if it is unknown to this release.
 pub fn reason(count: &DropCount) -> Option<DropReason> {
-    DropReason::ALL
-        .iter()
-        .copied()
-        .find(|reason| reason.name() == count.reason)
+    DropReason::ALL.iter().copied().find(|reason| reason.name() == count.reason)
 }
 
 pub fn explain(reason: Option<DropReason>) -> DropExplanation {
@@ -45,11 +42,9 @@ pub fn explain(reason: Option<DropReason>) -> DropExplanation {
             "The CPE sends from addresses that are not assigned to it: check its NAT, or \
              add a route for the subscriber's network.",
         ),
-        Some(R::Filter | R::FilterAnswerRate) => (
-            "by a filter",
-            ACCOUNT,
-            "If that traffic should pass, change the filter or the account.",
-        ),
+        Some(R::Filter | R::FilterAnswerRate) => {
+            ("by a filter", ACCOUNT, "If that traffic should pass, change the filter or the account.")
+        }
         Some(R::Protected) => (
             "because the destination is protected",
             PROVIDER,
@@ -66,11 +61,9 @@ pub fn explain(reason: Option<DropReason>) -> DropExplanation {
             PEER,
             "Check that both ends of the pseudowire have the same mode, cookie length and sublayer.",
         ),
-        Some(R::LinkControl) => (
-            "because they were for the switch itself, such as BPDUs; see link_control",
-            "",
-            "",
-        ),
+        Some(R::LinkControl) => {
+            ("because they were for the switch itself, such as BPDUs; see link_control", "", "")
+        }
         Some(R::BroadcastRate) => (
             "by the limit on broadcasts and multicast",
             "a loop, or broadcast_rate",
@@ -108,11 +101,9 @@ pub fn explain(reason: Option<DropReason>) -> DropExplanation {
             ROUTER,
             "Turn off router advertisements and the DHCPv6 server on the WAN interface of the CPE.",
         ),
-        Some(R::LinkScope) => (
-            "as link-local, broadcast, multicast or self-addressed, which is normal",
-            "",
-            "",
-        ),
+        Some(R::LinkScope) => {
+            ("as link-local, broadcast, multicast or self-addressed, which is normal", "", "")
+        }
         Some(R::Cookie | R::Sublayer) => (
             "because their L2TPv3 cookie or sublayer was wrong",
             CARRIER,
@@ -124,11 +115,9 @@ pub fn explain(reason: Option<DropReason>) -> DropExplanation {
             "Check the circuit at the peer.",
         ),
         Some(R::SequenceOld) => ("because they arrived out of order", CARRIER, "Ask the carrier."),
-        Some(R::SequenceMissing) => (
-            "because they lacked the sequence numbers that the LAC requested",
-            CARRIER,
-            "Ask the carrier.",
-        ),
+        Some(R::SequenceMissing) => {
+            ("because they lacked the sequence numbers that the LAC requested", CARRIER, "Ask the carrier.")
+        }
         Some(R::Congestion) => (
             "because of congestion between the LAC and this LNS",
             CARRIER,
@@ -151,11 +140,7 @@ pub fn explain(reason: Option<DropReason>) -> DropExplanation {
             "MPPE pauses while the cluster has no quorum or a disk is slow: see \"holdfast cluster status\".",
         ),
         Some(R::NoOwner | R::PassFull) => ("between two nodes of the cluster", PROVIDER, STATUS),
-        Some(R::Isolated) => (
-            "by a node that had lost contact with the cluster",
-            PROVIDER,
-            STATUS,
-        ),
+        Some(R::Isolated) => ("by a node that had lost contact with the cluster", PROVIDER, STATUS),
         Some(R::NoTun) => ("because the node has no TUN device", PROVIDER, STATUS),
         _ => ("for an unknown reason", PROVIDER, STATUS),
     };
@@ -181,12 +166,7 @@ mod tests {
     #[test]
     fn every_per_session_drop_reason_has_an_explanation() {
         for reason in &DropReason::ALL[..DropReason::OF_SESSIONS] {
-            assert_ne!(
-                explain(Some(*reason)).text,
-                explain(None).text,
-                "{}",
-                reason.name()
-            );
+            assert_ne!(explain(Some(*reason)).text, explain(None).text, "{}", reason.name());
         }
     }
 }

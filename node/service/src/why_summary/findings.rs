@@ -28,11 +28,7 @@ pub struct DiagnosisFinding {
 
 impl DiagnosisFinding {
     pub fn fault(text: String, fault: &str, remedy: &str) -> Self {
-        Self {
-            text,
-            fault: fault.to_owned(),
-            remedy: remedy.to_owned(),
-        }
+        Self { text, fault: fault.to_owned(), remedy: remedy.to_owned() }
     }
 
     /// Creates a finding that is not a fault, but prevents the summary "nothing is wrong".
@@ -103,23 +99,16 @@ pub fn check_tunnels(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<Diagno
         ReportedSessionKind::Terminated | ReportedSessionKind::Switched => {
             (format!("LAC {} ({})", session.lac, session.lac_address), CARRIER)
         }
-        ReportedSessionKind::Site => (
-            format!("The remote site ({})", session.lac_address),
-            "the remote site",
-        ),
+        ReportedSessionKind::Site => {
+            (format!("The remote site ({})", session.lac_address), "the remote site")
+        }
     };
     let next = (format!("The next LNS ({})", session.onward), "the next LNS");
     let protected = [(&diagnosis.ipsec, &first), (&diagnosis.ipsec_to_next_lns, &next)];
     let mut findings: Vec<_> = diagnosis.unserved.iter().map(unserved).collect();
-    findings.extend(
-        protected
-            .into_iter()
-            .filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?)),
-    );
-    let peers = [
-        (diagnosis.unacknowledged, first),
-        (diagnosis.unacknowledged_by_next_lns, next),
-    ];
+    findings
+        .extend(protected.into_iter().filter_map(|(ipsec, (peer, _))| without_ipsec(peer, ipsec.as_ref()?)));
+    let peers = [(diagnosis.unacknowledged, first), (diagnosis.unacknowledged_by_next_lns, next)];
     let overdue = peers.into_iter().filter(|(count, _)| *count > 0);
     let finding = |(count, (peer, fault)): (u32, (String, &str))| {
         let messages = human::count(count.into(), "unacknowledged control message");
@@ -164,11 +153,7 @@ pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = DiagnosisFin
              from this report."
         )
     };
-    diagnosis
-        .missing_nodes
-        .iter()
-        .map(text)
-        .map(DiagnosisFinding::caveat)
+    diagnosis.missing_nodes.iter().map(text).map(DiagnosisFinding::caveat)
 }
 
 fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
@@ -177,10 +162,8 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisF
         policy => format!(" because of the policy {policy}"),
     };
     if !diagnosis.unknown_filter.is_empty() {
-        let text = format!(
-            "All traffic is blocked: the configuration has no filter {}.",
-            diagnosis.unknown_filter
-        );
+        let text =
+            format!("All traffic is blocked: the configuration has no filter {}.", diagnosis.unknown_filter);
         return vec![DiagnosisFinding::fault(
             text,
             PROVIDER,
@@ -199,10 +182,7 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisF
             "If the subscriber should have full access, check the account for a block or an unpaid bill.",
         )
     };
-    let portals = diagnosis
-        .portals
-        .iter()
-        .map(|name| garden(name, "redirects web requests to a portal"));
+    let portals = diagnosis.portals.iter().map(|name| garden(name, "redirects web requests to a portal"));
     let closed = diagnosis
         .denying_by_default
         .iter()
@@ -212,25 +192,17 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisF
     let rules = rules.map(|rules| format!("{} from RADIUS", human::count(rules, "rule")));
     let all: Vec<String> = session.filters.iter().cloned().chain(rules).collect();
     if all.len() > findings.len() {
-        findings.push(DiagnosisFinding::caveat(format!(
-            "Filters apply{policy}: {}.",
-            all.join(", ")
-        )));
+        findings.push(DiagnosisFinding::caveat(format!("Filters apply{policy}: {}.", all.join(", "))));
     }
     findings
 }
 
 fn is_current(count: &DropCount) -> bool {
-    count
-        .last_seconds_ago
-        .is_some_and(|seconds| seconds <= RECENT_DROPS_S)
+    count.last_seconds_ago.is_some_and(|seconds| seconds <= RECENT_DROPS_S)
 }
 
 fn dropped(count: &DropCount) -> DiagnosisFinding {
-    let (text, meaning) = (
-        format!("{}.", drops::text(count)),
-        drops::explain(drops::reason(count)),
-    );
+    let (text, meaning) = (format!("{}.", drops::text(count)), drops::explain(drops::reason(count)));
     match is_current(count) {
         true => DiagnosisFinding::fault(text, meaning.fault, meaning.remedy),
         false => DiagnosisFinding::caveat(text),
@@ -259,27 +231,16 @@ fn without_dns(session: &SessionInfo) -> Option<DiagnosisFinding> {
 /// it.
 pub fn phase(key: &str) -> (&'static str, &'static str) {
     match key {
-        "wait_connect" => (
-            "L2TP call setup, waiting for the LAC to connect the call (ICCN)",
-            CARRIER,
-        ),
-        "lcp" => (
-            "LCP, waiting for the CPE to negotiate the link",
-            "router, line or carrier",
-        ),
-        "authentication" => (
-            "authentication, waiting for the user name and password",
-            drops::ROUTER,
-        ),
-        "held" => (
-            "authentication, delayed because the line redials often or still has a session",
-            drops::ROUTER,
-        ),
+        "wait_connect" => ("L2TP call setup, waiting for the LAC to connect the call (ICCN)", CARRIER),
+        "lcp" => ("LCP, waiting for the CPE to negotiate the link", "router, line or carrier"),
+        "authentication" => ("authentication, waiting for the user name and password", drops::ROUTER),
+        "held" => {
+            ("authentication, delayed because the line redials often or still has a session", drops::ROUTER)
+        }
         "radius" => ("authentication, waiting for RADIUS", PROVIDER),
-        "ncp" => (
-            "IPCP or IPV6CP, authenticated and waiting for the CPE to accept its address",
-            drops::ROUTER,
-        ),
+        "ncp" => {
+            ("IPCP or IPV6CP, authenticated and waiting for the CPE to accept its address", drops::ROUTER)
+        }
         "switching" => ("tunnel switching, waiting for the next LNS", "the next LNS"),
         "terminating" => ("terminating", ""),
         _ => ("unknown", ""),

@@ -24,16 +24,10 @@ pub(super) fn outage(
     if !is_of_lac || !is_recent || report.together < OUTAGE_LINES || newest.online_seconds.is_none() {
         return None;
     }
-    let lac = if newest.lac.is_empty() {
-        &newest.lac_address
-    } else {
-        &newest.lac
-    };
+    let lac = if newest.lac.is_empty() { &newest.lac_address } else { &newest.lac };
     let (count, when) = (report.together, clock.since(newest.over_unix_s));
-    let text = format!(
-        "{count} lines of LAC {lac} went down in the same minute, at {when}: {}.",
-        newest.cause
-    );
+    let text =
+        format!("{count} lines of LAC {lac} went down in the same minute, at {when}: {}.", newest.cause);
     Some(match newest.side.as_str() {
         "line" => DiagnosisFinding::fault(text, CARRIER, "Ask the carrier."),
         _ => DiagnosisFinding::fault(text, &newest.side_text, &newest.remedy),
@@ -52,11 +46,7 @@ pub(super) fn outage_note(report: &WhyReport, clock: LocalTimeFormatter) -> Opti
     };
     Some(format!(
         "The {} at {} was part of the {} {when}: {}.",
-        if call.online_seconds.is_some() {
-            "disconnect"
-        } else {
-            "failed call"
-        },
+        if call.online_seconds.is_some() { "disconnect" } else { "failed call" },
         clock.at(call.over_unix_s),
         timeline::outage_noun(event),
         timeline::describe(event).trim_end_matches('.')
@@ -71,11 +61,7 @@ pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Lo
     let is_recent = newest.over_unix_s + OUTAGE_S > report.now_unix_s;
     let is_explained = is_recent && matches!(newest.side.as_str(), "provider" | "carrier");
     let headline = if let Some(outage) = outage(newest, report, clock) {
-        findings.push(DiagnosisFinding::fault(
-            String::new(),
-            &outage.fault,
-            &outage.remedy,
-        ));
+        findings.push(DiagnosisFinding::fault(String::new(), &outage.fault, &outage.remedy));
         format!("{query} is offline: {}", outage.text)
     } else if newest.online_seconds.is_none() {
         let is_same = |call: &&PastCall| call.why == newest.why && call.online_seconds.is_none();
@@ -105,11 +91,7 @@ pub(super) fn summarize_offline(newest: &PastCall, report: &WhyReport, clock: Lo
         &newest.side_text
     };
     findings.push(DiagnosisFinding::fault(String::new(), fault, &newest.remedy));
-    Story::new(
-        headline,
-        findings,
-        "not known yet; the CPE should redial within a few minutes",
-    )
+    Story::new(headline, findings, "not known yet; the CPE should redial within a few minutes")
 }
 
 /// Reports newer calls from the subscriber's line that have no user name, so that a search by name misses
@@ -123,10 +105,8 @@ fn unnamed_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<Diagnosis
     });
     let past = report.unnamed_call.iter().map(|call| {
         let when = clock.since(call.over_unix_s);
-        let text = format!(
-            "A later call from the same line ended at {when} without a user name: {}.",
-            call.cause
-        );
+        let text =
+            format!("A later call from the same line ended at {when} without a user name: {}.", call.cause);
         DiagnosisFinding::fault(text, &call.side_text, &call.remedy)
     });
     current.chain(past).collect()
@@ -135,11 +115,7 @@ fn unnamed_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<Diagnosis
 fn call_name(call: &PastCall) -> String {
     match call.why.as_str() {
         "lac_unknown" | "lac_secret" => format!("LAC {} ({})", call.lac, call.lac_address),
-        _ => name(
-            &call.site,
-            &call.user,
-            [&call.calling_number, &call.circuit_id, &call.remote_id],
-        ),
+        _ => name(&call.site, &call.user, [&call.calling_number, &call.circuit_id, &call.remote_id]),
     }
 }
 

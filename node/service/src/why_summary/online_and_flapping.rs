@@ -17,35 +17,22 @@ pub(super) fn summarize_online(
     report: &WhyReport,
     clock: LocalTimeFormatter,
 ) -> Story {
-    let since = report
-        .now_unix_s
-        .saturating_sub(session.connected_seconds.unwrap_or_default());
-    let address = [&session.address, &session.link_prefix, &session.delegated_prefix]
-        .into_iter()
-        .flatten()
-        .next();
+    let since = report.now_unix_s.saturating_sub(session.connected_seconds.unwrap_or_default());
+    let address =
+        [&session.address, &session.link_prefix, &session.delegated_prefix].into_iter().flatten().next();
     let address = address.map_or_else(String::new, |address| format!(" with {address}"));
     let headline = match report.sessions_total {
-        0 | 1 => format!(
-            "{} has been online since {}{address}.",
-            session_name(session),
-            clock.since(since)
-        ),
+        0 | 1 => format!("{} has been online since {}{address}.", session_name(session), clock.since(since)),
         count => format!("{} is online and has {count} sessions.", session_name(session)),
     };
     let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     findings.extend(
-        by_urgency(report, clock)
-            .into_iter()
-            .flat_map(|session| session_findings(session, report, clock)),
+        by_urgency(report, clock).into_iter().flat_map(|session| session_findings(session, report, clock)),
     );
     let (silent_lines, other_lines) = crate::customer_lines::findings_and_notes(report);
     findings.extend(silent_lines);
     findings.extend(repeated_disconnects(report));
-    let failed = report
-        .past
-        .first()
-        .filter(|call| call.online_seconds.is_none() && call.over_unix_s > since);
+    let failed = report.past.first().filter(|call| call.online_seconds.is_none() && call.over_unix_s > since);
     findings.extend(failed.map(|call| {
         DiagnosisFinding::caveat(format!(
             "Another call failed at {}: {}.",
@@ -59,27 +46,18 @@ pub(super) fn summarize_online(
     };
     let mut summary = Story::new(headline, findings, otherwise);
     summary.notes.splice(..0, other_lines);
-    let ipsec = session
-        .diagnosis
-        .as_ref()
-        .and_then(|diagnosis| diagnosis.ipsec.as_ref());
+    let ipsec = session.diagnosis.as_ref().and_then(|diagnosis| diagnosis.ipsec.as_ref());
     if let Some(ipsec) = ipsec.filter(|ipsec| !ipsec.is_missing && report.sessions_total <= 1) {
-        summary
-            .notes
-            .push(format!("IPsec protects the tunnel: {}.", ipsec.text));
+        summary.notes.push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
     summary.notes.extend(super::quota::notes(&report.sessions));
     let line = line_quality(session).filter(|_| report.sessions_total <= 1);
     let recent = line.and_then(|line| quality::recent(&line.recent));
-    summary
-        .notes
-        .extend(recent.map(|recent| format!("In the last minutes: {recent}.")));
+    summary.notes.extend(recent.map(|recent| format!("In the last minutes: {recent}.")));
     summary.notes.extend(line.and_then(quality::basis));
     let is_idle = (session.tx_rate_bits_per_second, session.rx_rate_bits_per_second) == (Some(0), Some(0));
     if is_idle && report.sessions_total <= 1 {
-        summary
-            .notes
-            .push("There is no traffic at the moment.".to_owned());
+        summary.notes.push("There is no traffic at the moment.".to_owned());
     }
     summary
 }
@@ -110,10 +88,7 @@ fn session_findings(
 /// How many of the session's other findings come before those from the measurements. An outage matters more
 /// than a filter or a rate limit, and one unresponsive LAC is not the cause if all LACs are affected.
 fn rank_of_measurements(session: &SessionInfo, line: &LineQuality) -> usize {
-    let of_tunnels = session
-        .diagnosis
-        .iter()
-        .flat_map(|known| findings::check_tunnels(session, known));
+    let of_tunnels = session.diagnosis.iter().flat_map(|known| findings::check_tunnels(session, known));
     match line.verdict {
         Some(LineVerdict::SharedFault) => of_tunnels.take_while(|it| it.fault != CARRIER).count(),
         Some(LineVerdict::Silent | LineVerdict::CarrierFault) => of_tunnels.count(),
@@ -123,9 +98,7 @@ fn rank_of_measurements(session: &SessionInfo, line: &LineQuality) -> usize {
 
 /// The online session that the verdict is about: the first one with a fault, preferably a measured fault.
 pub fn session_of_verdict(report: &WhyReport, clock: LocalTimeFormatter) -> Option<&SessionInfo> {
-    by_urgency(report, clock)
-        .into_iter()
-        .find(|session| is_online(session))
+    by_urgency(report, clock).into_iter().find(|session| is_online(session))
 }
 
 fn by_urgency(report: &WhyReport, clock: LocalTimeFormatter) -> Vec<&SessionInfo> {
@@ -146,15 +119,9 @@ fn line_quality(session: &SessionInfo) -> Option<&LineQuality> {
 fn repeated_disconnects(report: &WhyReport) -> Option<DiagnosisFinding> {
     let is_recent =
         |call: &&PastCall| call.online_seconds.is_some() && call.over_unix_s + DAY_S >= report.now_unix_s;
-    let lost: Vec<&PastCall> = report
-        .past
-        .iter()
-        .filter(is_recent)
-        .filter(|call| call.side != "nowhere")
-        .collect();
-    let worst = lost
-        .iter()
-        .max_by_key(|one| lost.iter().filter(|other| other.why == one.why).count())?;
+    let lost: Vec<&PastCall> =
+        report.past.iter().filter(is_recent).filter(|call| call.side != "nowhere").collect();
+    let worst = lost.iter().max_by_key(|one| lost.iter().filter(|other| other.why == one.why).count())?;
     let at_least = if report.past_more > 0 { "at least " } else { "" };
     let text = format!(
         "The session was disconnected {at_least}{} times in the last 24 hours. Most frequent cause: {}.",

@@ -10,16 +10,8 @@ pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormat
     let name = quoted(&wire.name);
     let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
     if !wire.is_up() {
-        let location = if wire.reason.contains(&wire.trunk) {
-            "the trunk"
-        } else {
-            PEER
-        };
-        return Story::new(
-            format!("Pseudowire {name} is down: {}.", wire.reason),
-            findings,
-            location,
-        );
+        let location = if wire.reason.contains(&wire.trunk) { "the trunk" } else { PEER };
+        return Story::new(format!("Pseudowire {name} is down: {}.", wire.reason), findings, location);
     }
     for session in &report.sessions {
         findings.extend(findings::check_pseudowire(session));

@@ -41,19 +41,17 @@ pub fn findings(line: &LineQuality, clock: LocalTimeFormatter) -> Vec<DiagnosisF
 /// States the line's baseline, or that there are too few measurements.
 pub(super) fn basis(line: &LineQuality) -> Option<String> {
     let is_known = line.delay.is_some() || line.baseline_seconds >= BASELINE_MIN_S;
-    Some(
-        match (line.verdict?, line.usual_latency_us.filter(|_| is_known)) {
-            (LineVerdict::TooFewMeasurements, _) => {
-                "There are too few recent probes to rule out loss or high latency.".to_owned()
-            }
-            (_, Some(usual)) => format!(
-                "The line's usual latency is {}, from {} of measurements.",
-                human::latency(usual),
-                human::duration(line.baseline_seconds)
-            ),
-            (_, None) => "The line's usual latency is not known yet.".to_owned(),
-        },
-    )
+    Some(match (line.verdict?, line.usual_latency_us.filter(|_| is_known)) {
+        (LineVerdict::TooFewMeasurements, _) => {
+            "There are too few recent probes to rule out loss or high latency.".to_owned()
+        }
+        (_, Some(usual)) => format!(
+            "The line's usual latency is {}, from {} of measurements.",
+            human::latency(usual),
+            human::duration(line.baseline_seconds)
+        ),
+        (_, None) => "The line's usual latency is not known yet.".to_owned(),
+    })
 }
 
 /// Formats the measurements of the last minutes, such as `0 % loss, latency 12 ms (10 ms to 31 ms)`.
@@ -61,23 +59,16 @@ pub fn recent(recent: &Measurement) -> Option<String> {
     if recent.echoes == Some(EchoQuirk::Ignored) {
         return Some("loss and latency are unknown, because the CPE does not answer LCP echoes".to_owned());
     }
-    let loss = recent.loss_percent().map(|loss| {
-        format!(
-            "{} loss in {}",
-            human::percent(loss),
-            human::count(recent.probes, "probe")
-        )
-    });
-    let times = recent
-        .latency_mean_us
-        .zip(recent.latency_min_us.zip(recent.latency_max_us));
+    let loss = recent
+        .loss_percent()
+        .map(|loss| format!("{} loss in {}", human::percent(loss), human::count(recent.probes, "probe")));
+    let times = recent.latency_mean_us.zip(recent.latency_min_us.zip(recent.latency_max_us));
     let latency = times.map(|(mean, (min, max))| {
         let [mean, min, max] = [mean, min, max].map(human::latency);
         format!("latency {mean} ({min} to {max})")
     });
-    let limited = recent
-        .echoes
-        .map(|_| "probed less often because the CPE rate-limits LCP echoes".to_owned());
+    let limited =
+        recent.echoes.map(|_| "probed less often because the CPE rate-limits LCP echoes".to_owned());
     let parts: Vec<String> = [loss, latency, limited].into_iter().flatten().collect();
     (!parts.is_empty()).then(|| parts.join(", "))
 }
@@ -92,14 +83,10 @@ fn period(episode: &Trouble, clock: LocalTimeFormatter) -> String {
 
 fn observation(symptom: LineSymptom, Trouble { measured, .. }: &Trouble, line: &LineQuality) -> String {
     match symptom {
-        LineSymptom::Silence => format!(
-            "The line is silent: no answer to {}",
-            human::count(measured.lost, "probe")
-        ),
-        LineSymptom::Loss => format!(
-            "{} loss",
-            human::percent(measured.loss_percent().unwrap_or_default())
-        ),
+        LineSymptom::Silence => {
+            format!("The line is silent: no answer to {}", human::count(measured.lost, "probe"))
+        }
+        LineSymptom::Loss => format!("{} loss", human::percent(measured.loss_percent().unwrap_or_default())),
         LineSymptom::Latency => {
             let [mean, usual] = [measured.latency_mean_us, line.usual_latency_us]
                 .map(|us| human::latency(us.unwrap_or_default()));
@@ -164,42 +151,35 @@ fn advice(symptom: LineSymptom, trouble: &Trouble) -> (&'static str, &'static st
             TRAFFIC,
             "Most likely the line is full. Check what is using it, and have it checked if it stays slow when idle.",
         ),
-        (FaultParty::Traffic, _) => (
-            TRAFFIC,
-            "The line is full. Check what is using it, such as a backup or a download.",
-        ),
-        (FaultParty::Line, Silence) => (
-            LINE,
-            "Check that the CPE has power and is plugged in. If so, report a line fault.",
-        ),
-        (FaultParty::Line, Loss) => (
-            LINE,
-            "Check the cabling and restart the CPE. If the loss continues, report a line fault.",
-        ),
+        (FaultParty::Traffic, _) => {
+            (TRAFFIC, "The line is full. Check what is using it, such as a backup or a download.")
+        }
+        (FaultParty::Line, Silence) => {
+            (LINE, "Check that the CPE has power and is plugged in. If so, report a line fault.")
+        }
+        (FaultParty::Line, Loss) => {
+            (LINE, "Check the cabling and restart the CPE. If the loss continues, report a line fault.")
+        }
         (FaultParty::Line, Latency | Load) => (
             LINE,
             "The line is slower than it used to be. Restart the CPE, and then have the line and its profile checked.",
         ),
-        (FaultParty::Carrier, Silence) => (
-            CARRIER,
-            "Check that this LAC is reachable from the LNS, and report an outage to the carrier.",
-        ),
-        (FaultParty::Carrier, _) => (
-            CARRIER,
-            "Check the link to this LAC for congestion; \"holdfast lacs\" compares the LACs.",
-        ),
+        (FaultParty::Carrier, Silence) => {
+            (CARRIER, "Check that this LAC is reachable from the LNS, and report an outage to the carrier.")
+        }
+        (FaultParty::Carrier, _) => {
+            (CARRIER, "Check the link to this LAC for congestion; \"holdfast lacs\" compares the LACs.")
+        }
         (FaultParty::Provider, _) => (
             SHARED_PATH,
             "Check the nodes' NICs and CPU load, and the routers and links that all LACs use; see \"holdfast status\".",
         ),
-        (FaultParty::CarrierOrProvider, _) => (
-            BEYOND_THE_LINE,
-            "Compare the LACs with \"holdfast lacs\" before you report a fault.",
-        ),
-        (FaultParty::Undecided, Silence) => (
-            UNDECIDED,
-            "Check that the CPE has power, and that the LAC is reachable from the LNS.",
-        ),
+        (FaultParty::CarrierOrProvider, _) => {
+            (BEYOND_THE_LINE, "Compare the LACs with \"holdfast lacs\" before you report a fault.")
+        }
+        (FaultParty::Undecided, Silence) => {
+            (UNDECIDED, "Check that the CPE has power, and that the LAC is reachable from the LNS.")
+        }
         (FaultParty::Undecided, _) => (
             UNDECIDED,
             "Ping the LAC from the LNS. If that shows no fault, restart the CPE, and then have the line checked.",
@@ -214,12 +194,7 @@ mod tests {
     fn shared_loss() -> Trouble {
         Trouble {
             party: Some(FaultParty::Carrier),
-            measured: Measurement {
-                from_unix_s: 68_400,
-                probes: 3_600,
-                lost: 144,
-                ..Measurement::default()
-            },
+            measured: Measurement { from_unix_s: 68_400, probes: 3_600, lost: 144, ..Measurement::default() },
             is_shared: true,
             other_lines: 300,
             compared_lines: 32,
@@ -230,18 +205,8 @@ mod tests {
     }
 
     fn describe(loss: Trouble) -> DiagnosisFinding {
-        let clock = LocalTimeFormatter {
-            now_unix_s: 72_000,
-            offset: time::UtcOffset::UTC,
-        };
-        findings(
-            &LineQuality {
-                loss: Some(loss),
-                ..LineQuality::default()
-            },
-            clock,
-        )
-        .remove(0)
+        let clock = LocalTimeFormatter { now_unix_s: 72_000, offset: time::UtcOffset::UTC };
+        findings(&LineQuality { loss: Some(loss), ..LineQuality::default() }, clock).remove(0)
     }
 
     #[test]
@@ -253,28 +218,14 @@ mod tests {
              Other LACs with the same symptom: 0 of 2 compared."
         );
         assert_eq!(current.fault, CARRIER);
-        let past = describe(Trouble {
-            until_unix_s: Some(70_200),
-            ..shared_loss()
-        });
-        assert!(
-            past.text.starts_with("4 % loss from 19:00 to 19:30") && past.fault.is_empty(),
-            "{past:?}"
-        );
+        let past = describe(Trouble { until_unix_s: Some(70_200), ..shared_loss() });
+        assert!(past.text.starts_with("4 % loss from 19:00 to 19:30") && past.fault.is_empty(), "{past:?}");
     }
 
     #[test]
     fn the_report_of_an_older_release_keeps_its_conclusion() {
         for (is_shared, fault) in [(true, CARRIER), (false, LINE)] {
-            assert_eq!(
-                describe(Trouble {
-                    party: None,
-                    is_shared,
-                    ..shared_loss()
-                })
-                .fault,
-                fault
-            );
+            assert_eq!(describe(Trouble { party: None, is_shared, ..shared_loss() }).fault, fault);
         }
     }
 }

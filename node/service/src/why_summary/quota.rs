@@ -10,16 +10,9 @@ use crate::human::octets;
 /// Formats a quota, such as `1.5 GiB of 50.0 GiB left (download)`.
 pub fn text(quota: &SessionQuota) -> String {
     let part = |it: &QuotaBalance| {
-        format!(
-            "{} of {} left ({})",
-            octets(it.left_bytes),
-            octets(it.limit_bytes),
-            it.direction
-        )
+        format!("{} of {} left ({})", octets(it.left_bytes), octets(it.limit_bytes), it.direction)
     };
-    let throttled = quota
-        .throttled
-        .then(|| format!("throttled by the policy {}", quota.policy));
+    let throttled = quota.throttled.then(|| format!("throttled by the policy {}", quota.policy));
     Vec::from_iter(quota.limits.iter().map(part).chain(throttled)).join(", ")
 }
 
@@ -37,10 +30,7 @@ pub(super) fn notes(sessions: &[SessionInfo]) -> impl Iterator<Item = String> {
 pub(super) fn used_up(session: &SessionInfo) -> Option<DiagnosisFinding> {
     let quota = session.quota.as_ref()?;
     let text = match quota.throttled {
-        true => format!(
-            "The quota is used up, so the policy {} restricts the session.",
-            quota.policy
-        ),
+        true => format!("The quota is used up, so the policy {} restricts the session.", quota.policy),
         false if quota.limits.iter().all(|limit| limit.left_bytes > 0) => return None,
         false => {
             "The quota is used up. The limit takes effect within seconds if there is a quorum.".to_owned()

@@ -20,27 +20,20 @@ pub(super) fn summarize_site_down(site: &SiteInfo, report: &WhyReport) -> Story 
             );
         }
         "down" => format!("Site {name} is down."),
-        _ => format!(
-            "Site {name} is not up yet: Holdfast is dialling {}.",
-            site.endpoint
-        ),
+        _ => format!("Site {name} is not up yet: Holdfast is dialling {}.", site.endpoint),
     };
     let mut findings: Vec<DiagnosisFinding> = node_problems(report).collect();
-    let connecting = report.sessions.first().map(|session| {
-        format!(
-            "Phase: {}.",
-            phase(session).0.replace("the CPE", "the remote site")
-        )
-    });
+    let connecting = report
+        .sessions
+        .first()
+        .map(|session| format!("Phase: {}.", phase(session).0.replace("the CPE", "the remote site")));
     findings.extend(connecting.map(DiagnosisFinding::caveat));
     if !site.last_end.is_empty() {
         let text = format!("Last failure: {}.", site.last_end);
-        findings.push(
-            match report.past.first().filter(|call| call.cause == site.last_end) {
-                Some(call) => DiagnosisFinding::fault(text, &call.side_text, &call.remedy),
-                None => DiagnosisFinding::caveat(text),
-            },
-        );
+        findings.push(match report.past.first().filter(|call| call.cause == site.last_end) {
+            Some(call) => DiagnosisFinding::fault(text, &call.side_text, &call.remedy),
+            None => DiagnosisFinding::caveat(text),
+        });
     }
     Story::new(headline, findings, "the remote site, or its [[site]] section")
 }

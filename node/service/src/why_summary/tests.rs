@@ -24,21 +24,10 @@ fn call(minutes_ago: u64, side: &str, cause: &str) -> PastCall {
 }
 
 fn summary_of_report(change: impl FnOnce(&mut WhyReport)) -> Story {
-    let mut report = WhyReport {
-        now_unix_s: NOW,
-        together: 1,
-        ..WhyReport::default()
-    };
+    let mut report = WhyReport { now_unix_s: NOW, together: 1, ..WhyReport::default() };
     change(&mut report);
     report.sessions_total = report.sessions.len() as u64;
-    summarize(
-        "ada",
-        &report,
-        LocalTimeFormatter {
-            now_unix_s: NOW,
-            offset: UtcOffset::UTC,
-        },
-    )
+    summarize("ada", &report, LocalTimeFormatter { now_unix_s: NOW, offset: UtcOffset::UTC })
 }
 
 fn healthy() -> SessionInfo {
@@ -61,47 +50,29 @@ fn summary_of_session(change: impl FnOnce(&mut SessionInfo, &mut Diagnosis)) -> 
 }
 
 fn dropped(reason: &str, seconds_ago: u64) -> Vec<DropCount> {
-    vec![DropCount {
-        reason: reason.to_owned(),
-        packets: 7,
-        last_seconds_ago: Some(seconds_ago),
-    }]
+    vec![DropCount { reason: reason.to_owned(), packets: 7, last_seconds_ago: Some(seconds_ago) }]
 }
 
 #[track_caller]
 fn assert_fault_and_note(summary: &Story, fault: &str, note: &str) {
-    assert!(
-        summary.fault.contains(fault) && summary.notes.join("\n").contains(note),
-        "{summary:?}"
-    );
+    assert!(summary.fault.contains(fault) && summary.notes.join("\n").contains(note), "{summary:?}");
 }
 
 #[test]
 fn only_a_healthy_session_is_reported_as_fault_free() {
     let summary = summary_of_session(|_, _| {});
-    assert_eq!(
-        summary.headline,
-        "ada has been online since 07:00 (1h 00m ago) with 100.64.0.9."
-    );
+    assert_eq!(summary.headline, "ada has been online since 07:00 (1h 00m ago) with 100.64.0.9.");
     assert!(summary.fault.starts_with("nothing is wrong") && summary.notes.is_empty());
 
     let summary = summary_of_session(|_, found| found.portals = vec!["unpaid".to_owned()]);
     assert_fault_and_note(&summary, "account", "walled garden: the filter unpaid redirects");
     let summary =
         summary_of_session(|_, found| found.denying_by_default = vec!["nas-filter-rule".to_owned()]);
-    assert_fault_and_note(
-        &summary,
-        "account",
-        "walled garden: the filter that RADIUS sent denies",
-    );
+    assert_fault_and_note(&summary, "account", "walled garden: the filter that RADIUS sent denies");
     let summary = summary_of_session(|_, found| found.unknown_filter = "gone".to_owned());
     assert_fault_and_note(&summary, "the provider's network", "no filter gone");
     let summary = summary_of_session(|_, found| found.dropped = dropped("source_address", 3));
-    assert_fault_and_note(
-        &summary,
-        "router",
-        "7 packets dropped by the source address check",
-    );
+    assert_fault_and_note(&summary, "router", "7 packets dropped by the source address check");
     let summary = summary_of_session(|session, _| session.dns_servers.clear());
     assert_fault_and_note(&summary, "the provider's network", "no DNS server");
     let summary = summary_of_session(|_, found| found.is_ipcp_down = true);
@@ -124,11 +95,7 @@ fn nodes_that_share_a_reached_rate_limit_are_named() {
         (session.rate_down_bits_per_second, found.is_shaped) = (1_000_000, true);
         found.rate_down_nodes = vec![1, 2, 3];
     });
-    assert_fault_and_note(
-        &summary,
-        "rate limit",
-        "Nodes 1, 2 and 3 forward the downstream traffic",
-    );
+    assert_fault_and_note(&summary, "rate limit", "Nodes 1, 2 and 3 forward the downstream traffic");
 }
 
 #[test]
@@ -140,13 +107,9 @@ fn lowest_of_session_and_aggregate_limits_is_reported_as_bottleneck() {
                 share_down_bits_per_second: share,
                 ..Default::default()
             };
-            session.aggregates = [
-                ("all", None),
-                ("carrier", Some(9_000_000)),
-                ("shop", Some(5_000_000)),
-            ]
-            .map(aggregate)
-            .into();
+            session.aggregates = [("all", None), ("carrier", Some(9_000_000)), ("shop", Some(5_000_000))]
+                .map(aggregate)
+                .into();
             (session.rate_down_bits_per_second, found.is_shaped) = (limit, is_shaped);
         })
     };
@@ -155,11 +118,7 @@ fn lowest_of_session_and_aggregate_limits_is_reported_as_bottleneck() {
         "aggregate rate",
         "shop is full downstream, and limits the session to 5 Mbit/s",
     );
-    assert_fault_and_note(
-        &summary(8_000_000, false),
-        "no current fault",
-        "less than its share of 5 Mbit/s",
-    );
+    assert_fault_and_note(&summary(8_000_000, false), "no current fault", "less than its share of 5 Mbit/s");
     assert_fault_and_note(&summary(1_000_000, true), "rate limit", "rate limit of 1 Mbit/s");
 }
 
@@ -217,20 +176,14 @@ fn online_session_reports_node_problems_and_repeated_disconnects() {
     assert_fault_and_note(&summary, "the provider's network", "no route to the core");
     let summary = summary_of_report(|report| {
         report.sessions = vec![healthy()];
-        report.past = (1..=4)
-            .map(|hour| call(hour * 60, "line", "the line was lost"))
-            .collect();
+        report.past = (1..=4).map(|hour| call(hour * 60, "line", "the line was lost")).collect();
     });
     assert_fault_and_note(&summary, "side line", "disconnected 4 times in the last 24 hours");
 }
 
 #[test]
 fn every_session_of_a_user_is_examined() {
-    let second = SessionInfo {
-        session_id: 2,
-        dns_servers: Vec::new(),
-        ..healthy()
-    };
+    let second = SessionInfo { session_id: 2, dns_servers: Vec::new(), ..healthy() };
     let summary = summary_of_report(|report| report.sessions = vec![healthy(), second]);
     assert_fault_and_note(
         &summary,
@@ -242,11 +195,8 @@ fn every_session_of_a_user_is_examined() {
 #[test]
 fn several_matching_subscribers_are_counted_and_listed() {
     let summary = summary_of_report(|report| {
-        let online = Subscriber {
-            user: "ada@a".to_owned(),
-            state: "online".to_owned(),
-            ..Subscriber::default()
-        };
+        let online =
+            Subscriber { user: "ada@a".to_owned(), state: "online".to_owned(), ..Subscriber::default() };
         let past = Subscriber {
             user: "ada@b".to_owned(),
             over_unix_s: Some(NOW),
@@ -259,11 +209,7 @@ fn several_matching_subscribers_are_counted_and_listed() {
     assert_eq!(summary.headline, "3 subscribers match \"ada\":");
     assert_eq!(
         summary.notes,
-        [
-            "  ada@a is online",
-            "  ada@b is offline, last call ended at 08:00: wrong password",
-            "  and 1 more"
-        ]
+        ["  ada@a is online", "  ada@b is offline, last call ended at 08:00: wrong password", "  and 1 more"]
     );
     assert!(summary.fault.starts_with("not known yet"));
 }
@@ -277,21 +223,11 @@ fn a_call_that_is_negotiating_is_shown_with_its_phase() {
         })
     };
     let summary = connecting("lcp", 1, None);
-    assert!(
-        summary.headline.contains("phase: LCP") && summary.fault.starts_with("not known"),
-        "{summary:?}"
-    );
+    assert!(summary.headline.contains("phase: LCP") && summary.fault.starts_with("not known"), "{summary:?}");
     assert_eq!(connecting("ncp", 9, None).fault, "the subscriber's router");
-    let problem = Problem {
-        cause: "discarded".to_owned(),
-        side_text: "RADIUS".to_owned(),
-        ..Problem::default()
-    };
-    assert_fault_and_note(
-        &connecting("radius", 1, Some(problem)),
-        "RADIUS",
-        "Problem so far: discarded",
-    );
+    let problem =
+        Problem { cause: "discarded".to_owned(), side_text: "RADIUS".to_owned(), ..Problem::default() };
+    assert_fault_and_note(&connecting("radius", 1, Some(problem)), "RADIUS", "Problem so far: discarded");
 }
 
 #[test]
@@ -303,10 +239,7 @@ fn powered_off_cpe_is_inferred_from_the_lack_of_calls() {
     );
     assert_eq!(summary.fault, "router, line or carrier");
     let summary = summary_of_report(|report| report.past = vec![call(1, "router", "the router hung up")]);
-    assert!(
-        summary.headline.starts_with("ada has been offline since 07:59"),
-        "{summary:?}"
-    );
+    assert!(summary.headline.starts_with("ada has been offline since 07:59"), "{summary:?}");
     let summary = summary_of_report(|report| {
         report.past = vec![call(60, "line", "the line was lost")];
         report.unnamed_call = Some(call(2, "router", "no PPP"));
@@ -321,25 +254,15 @@ fn lac_outage_is_not_blamed_on_the_subscribers_line() {
         report.past = vec![call(5, "line", "the carrier lost the line")];
         report.together = 212;
     });
-    assert!(
-        summary
-            .headline
-            .starts_with("ada is offline: 212 lines of LAC bng-7 went down"),
-        "{summary:?}"
-    );
+    assert!(summary.headline.starts_with("ada is offline: 212 lines of LAC bng-7 went down"), "{summary:?}");
     assert_eq!(summary.fault, "the carrier");
 }
 
 #[test]
 fn times_on_another_day_include_the_date() {
-    let clock = LocalTimeFormatter {
-        now_unix_s: NOW,
-        offset: UtcOffset::from_hms(2, 0, 0).expect("an offset"),
-    };
+    let clock =
+        LocalTimeFormatter { now_unix_s: NOW, offset: UtcOffset::from_hms(2, 0, 0).expect("an offset") };
     assert_eq!(clock.at(NOW), "10:00");
     assert_eq!(clock.at(NOW - 11 * 3_600), "2027-01-14 23:00");
-    assert_eq!(
-        [1, 2, 3, 11, 22].map(ordinal),
-        ["1st", "2nd", "3rd", "11th", "22nd"]
-    );
+    assert_eq!([1, 2, 3, 11, 22].map(ordinal), ["1st", "2nd", "3rd", "11th", "22nd"]);
 }

@@ -44,10 +44,7 @@ enum DigestArg {
 }
 
 fn parse_cookie(text: &str) -> Result<CookieLength, &'static str> {
-    text.parse()
-        .ok()
-        .and_then(CookieLength::new)
-        .ok_or("must be 0, 4 or 8")
+    text.parse().ok().and_then(CookieLength::new).ok_or("must be 0, 4 or 8")
 }
 
 impl L2tpv3Args {
@@ -59,10 +56,7 @@ impl L2tpv3Args {
         is_outgoing: bool,
     ) -> Result<Option<DialSettings>, CliError> {
         let usage = |text: &str| Err(CliError::Usage(text.to_owned()));
-        let (fallback, is_over_ip) = (
-            self.versions.contains(&2),
-            self.transport == Some(TransportArg::Ip),
-        );
+        let (fallback, is_over_ip) = (self.versions.contains(&2), self.transport == Some(TransportArg::Ip));
         let has_options =
             self.digest.is_some() || self.cookie.is_some() || self.sequencing || self.remote_end_id.is_some();
         match self.versions.contains(&3) {
@@ -80,10 +74,7 @@ impl L2tpv3Args {
             DigestArg::None => Digest::None,
         });
         Ok(Some(DialSettings {
-            offer: Offer {
-                digest: Digest::algorithm(digest, has_secret),
-                fallback,
-            },
+            offer: Offer { digest: Digest::algorithm(digest, has_secret), fallback },
             transport: if is_over_ip { Transport::Ip } else { Transport::Udp },
             cookie: self.cookie.unwrap_or_default(),
             sequencing: self.sequencing,

@@ -49,9 +49,7 @@ pub fn certificate(args: &CertificateArgs) -> Result<(), CliError> {
     }
     let authority = open_authority(&args.dir)?;
     let now = OffsetDateTime::now_utc();
-    let validity = args
-        .days
-        .map_or_else(|| Validity::starting_at(now), |days| Validity::lasting(now, days));
+    let validity = args.days.map_or_else(|| Validity::starting_at(now), |days| Validity::lasting(now, days));
     for node in &args.nodes {
         let id = NodeId::new(u64::from(*node));
         let issued = authority
@@ -87,10 +85,7 @@ fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
     };
     let pem = Zeroizing::new(read(&key)?);
     CertificateAuthority::open(&id, read(&ca)?, &pem).map_err(|error| {
-        CliError::Failure(format!(
-            "{} does not contain a private key: {error}",
-            key.display()
-        ))
+        CliError::Failure(format!("{} does not contain a private key: {error}", key.display()))
     })
 }
 
@@ -102,11 +97,7 @@ fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliErro
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&temp_path)?;
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temp_path)?;
         file.write_all(octets)?;
         file.sync_all()?;
         fs::rename(&temp_path, path)

@@ -78,21 +78,16 @@ fn validate_init_args(args: &InitArgs) -> Result<(), CliError> {
     if let Some(id) = args.witnesses.iter().find(|id| !is_member(id)) {
         return usage(format!("--witness {id} needs a matching --member {id}=..."));
     }
-    if args
-        .members
-        .iter()
-        .all(|member| args.witnesses.contains(&member.id))
-    {
+    if args.members.iter().all(|member| args.witnesses.contains(&member.id)) {
         return usage("all members are witnesses; at least one member must serve subscribers".to_owned());
     }
     match &args.id {
         Some(id) if !is_cluster_id(id) => usage(format!(
             "--id must consist of 1 to 64 letters, digits, \"-\", \".\" or \"_\", not \"{id}\""
         )),
-        _ if !args.install.is_absolute() => usage(format!(
-            "--install must be an absolute path, not {}",
-            args.install.display()
-        )),
+        _ if !args.install.is_absolute() => {
+            usage(format!("--install must be an absolute path, not {}", args.install.display()))
+        }
         _ => Ok(()),
     }
 }
@@ -134,12 +129,8 @@ fn sections(args: &InitArgs, id: &str, own: &MemberArg) -> String {
         path(format!("node-{node}.key")),
     );
     for member in &args.members {
-        write!(
-            text,
-            "\n[[member]]\nid = {}\naddress = \"{}\"\n",
-            member.id, member.address
-        )
-        .expect("writing to a String cannot fail");
+        write!(text, "\n[[member]]\nid = {}\naddress = \"{}\"\n", member.id, member.address)
+            .expect("writing to a String cannot fail");
         if args.witnesses.contains(&member.id) {
             text.push_str("witness = true\n");
         }
@@ -161,38 +152,25 @@ fn quoted(text: &str) -> String {
 }
 
 fn write(dir: &Path, files: &[FileToWrite]) -> Result<(), CliError> {
-    if let Some(existing) = files
-        .iter()
-        .map(|file| dir.join(&file.name))
-        .find(|path| path.exists())
-    {
+    if let Some(existing) = files.iter().map(|file| dir.join(&file.name)).find(|path| path.exists()) {
         return Err(CliError::Failure(format!(
             "{} already exists, so nothing was written; choose another directory, or remove the file first",
             existing.display()
         )));
     }
     let failed = |path: &Path, error| CliError::Failure(format!("cannot write {}: {error}", path.display()));
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(dir)
-        .map_err(|error| failed(dir, error))?;
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| failed(dir, error))?;
     for file in files {
         let path = dir.join(&file.name);
-        let written = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(file.mode)
-            .open(&path)
-            .and_then(|mut handle| {
+        let written = OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&path).and_then(
+            |mut handle| {
                 handle.write_all(file.text.as_bytes())?;
                 handle.sync_all()
-            });
+            },
+        );
         written.map_err(|error| failed(&path, error))?;
     }
-    fs::File::open(dir)
-        .and_then(|dir| dir.sync_all())
-        .map_err(|error| failed(dir, error))
+    fs::File::open(dir).and_then(|dir| dir.sync_all()).map_err(|error| failed(dir, error))
 }
 
 fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
@@ -206,11 +184,8 @@ fn instructions(args: &InitArgs, id: &str, validity: Validity) -> String {
     );
     for member in &args.members {
         let MemberArg { id, address } = member;
-        writeln!(
-            text,
-            "  node {id} ({address}): ca.pem node-{id}.pem node-{id}.key"
-        )
-        .expect("writing to a String cannot fail");
+        writeln!(text, "  node {id} ({address}): ca.pem node-{id}.pem node-{id}.key")
+            .expect("writing to a String cannot fail");
     }
     let voters = args.members.len();
     if voters == 2 {
@@ -236,22 +211,11 @@ impl FromStr for MemberArg {
     fn from_str(text: &str) -> Result<Self, String> {
         let form = || format!("must be ID=ADDRESS:PORT, such as 1=10.0.0.1:{STANDARD_PEER_PORT}");
         let (id, address) = text.split_once('=').ok_or_else(form)?;
-        let id = id
-            .parse()
-            .ok()
-            .filter(|id: &NodeId| (1..=u64::from(u32::MAX)).contains(&id.get()));
+        let id = id.parse().ok().filter(|id: &NodeId| (1..=u64::from(u32::MAX)).contains(&id.get()));
         let address: MemberAddress = address.parse()?;
-        if address
-            .ip()
-            .is_some_and(|ip| ip.is_unspecified() || ip.is_multicast())
-        {
-            return Err(format!(
-                "{address} is not a unicast address that other members can connect to"
-            ));
+        if address.ip().is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) {
+            return Err(format!("{address} is not a unicast address that other members can connect to"));
         }
-        Ok(Self {
-            id: id.ok_or_else(form)?,
-            address,
-        })
+        Ok(Self { id: id.ok_or_else(form)?, address })
     }
 }

@@ -86,19 +86,14 @@ pub fn recover(args: &RecoverArgs) -> Result<(), CliError> {
     if !args.force {
         show(args, &plan, None)?;
         plan.refuse_if_others_run()?;
-        return Err(CliError::Failure(
-            "nothing was changed: add --force to perform the recovery".to_owned(),
-        ));
+        return Err(CliError::Failure("nothing was changed: add --force to perform the recovery".to_owned()));
     }
     plan.refuse_if_others_run()?;
     if !args.json {
         output::print(plan.text())?;
     }
     let backup = recovery::back_up(&dir).map_err(|error| {
-        CliError::Failure(format!(
-            "nothing was changed: cannot save a backup in {}: {error}",
-            dir.display()
-        ))
+        CliError::Failure(format!("nothing was changed: cannot save a backup in {}: {error}", dir.display()))
     })?;
     let generation = recovery::become_only_member(&config, survivor);
     let generation = generation.map_err(|error| failure(&dir, &error))?;
@@ -240,19 +235,12 @@ impl RecoveryPlan {
         let frozen = self.frozen.iter().map(|node| {
             format!("- Node {node} is frozen. Leave it running: it forwards until this node starts, and then exits.")
         });
-        let lines: Vec<String> = [head]
-            .into_iter()
-            .chain(discarded)
-            .chain(dropped)
-            .chain(frozen)
-            .collect();
+        let lines: Vec<String> = [head].into_iter().chain(discarded).chain(dropped).chain(frozen).collect();
         lines.join("\n")
     }
 
     fn text_of_member(&self) -> String {
-        let Self {
-            node, term, index, ..
-        } = self;
+        let Self { node, term, index, .. } = self;
         format!(
             "Node {node} becomes a one-member cluster with the {} tunnels and {} sessions in its Raft log \
              ({}).\n\

@@ -103,10 +103,8 @@ fn print_header(status: &ClusterStatus, output: &mut BufferedStdout) -> Result<(
         ))?;
     }
     if status.groups_without_owner > 0 {
-        output.line(format_args!(
-            "WARNING: {} tunnel groups have no owner yet",
-            status.groups_without_owner
-        ))?;
+        output
+            .line(format_args!("WARNING: {} tunnel groups have no owner yet", status.groups_without_owner))?;
     }
     Ok(())
 }
@@ -140,8 +138,7 @@ fn row(node: &NodeStatus) -> [String; 12] {
         node.sessions.to_string(),
         format_entry_count(node.applied),
         format_entry_count(node.behind),
-        node.round_trip_us
-            .map_or_else(human::dash, |time| format!("{:.1} ms", time as f64 / 1e3)),
+        node.round_trip_us.map_or_else(human::dash, |time| format!("{:.1} ms", time as f64 / 1e3)),
         node.program.clone(),
         node.last_error.clone(),
     ]

@@ -48,10 +48,7 @@ impl KubernetesClient {
         let read = |name: &str| {
             let file = Path::new(SERVICE_ACCOUNT_DIR).join(name);
             let text = fs::read_to_string(&file).map_err(|error| {
-                format!(
-                    "cannot read {}: {error}; the pod needs a service account",
-                    file.display()
-                )
+                format!("cannot read {}: {error}; the pod needs a service account", file.display())
             })?;
             Ok::<_, String>(text.trim().to_owned())
         };
@@ -67,9 +64,7 @@ impl KubernetesClient {
         let port = variable("KUBERNETES_SERVICE_PORT")?;
         Ok(Self {
             host: variable("KUBERNETES_SERVICE_HOST")?,
-            port: port
-                .parse()
-                .map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?,
+            port: port.parse().map_err(|_| format!("KUBERNETES_SERVICE_PORT is not a valid port: {port}"))?,
             tls: Arc::new(tls),
             namespace: read("namespace")?,
             token: Zeroizing::new(read("token")?),
@@ -92,10 +87,7 @@ impl KubernetesClient {
 
     /// Creates an object in the collection at `path`.
     pub async fn create(&self, path: &str, object: &Value) -> Result<(), String> {
-        match self
-            .request_with_timeout(Method::POST, path, Some(object))
-            .await?
-        {
+        match self.request_with_timeout(Method::POST, path, Some(object)).await? {
             (StatusCode::CREATED, _) => Ok(()),
             (status, answer) => Err(rejection_message("create an object in", path, status, &answer)),
         }
@@ -104,10 +96,7 @@ impl KubernetesClient {
     /// Deletes an object without a grace period. Succeeds if the object no longer exists.
     pub async fn delete(&self, path: &str) -> Result<(), String> {
         let at_once = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0 });
-        match self
-            .request_with_timeout(Method::DELETE, path, Some(&at_once))
-            .await?
-        {
+        match self.request_with_timeout(Method::DELETE, path, Some(&at_once)).await? {
             (StatusCode::OK | StatusCode::ACCEPTED | StatusCode::NOT_FOUND, _) => Ok(()),
             (status, answer) => Err(rejection_message("delete", path, status, &answer)),
         }
@@ -119,14 +108,9 @@ impl KubernetesClient {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(StatusCode, Value), String> {
-        timeout(REQUEST_TIMEOUT, self.send_request(method, path, body))
-            .await
-            .unwrap_or_else(|_| {
-                Err(format!(
-                    "the request to the Kubernetes API server at {} timed out",
-                    self.host
-                ))
-            })
+        timeout(REQUEST_TIMEOUT, self.send_request(method, path, body)).await.unwrap_or_else(|_| {
+            Err(format!("the request to the Kubernetes API server at {} timed out", self.host))
+        })
     }
 
     async fn send_request(
@@ -136,14 +120,9 @@ impl KubernetesClient {
         body: Option<&Value>,
     ) -> Result<(StatusCode, Value), String> {
         let away = |error: &dyn std::fmt::Display| {
-            format!(
-                "the request to the Kubernetes API server at {} failed: {error}",
-                self.host
-            )
+            format!("the request to the Kubernetes API server at {} failed: {error}", self.host)
         };
-        let tcp = TcpStream::connect((self.host.as_str(), self.port))
-            .await
-            .map_err(|error| away(&error))?;
+        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| away(&error))?;
         let name = ServerName::try_from(self.host.clone()).map_err(|error| away(&error))?;
         let tls = TlsConnector::from(self.tls.clone()).connect(name, tcp);
         let stream = TokioIo::new(tls.await.map_err(|error| away(&error))?);
@@ -160,15 +139,11 @@ impl KubernetesClient {
             .header("Authorization", format!("Bearer {}", *self.token))
             .header("Accept", "application/json")
             .header("Content-Type", "application/json")
-            .body(Full::new(Bytes::from(
-                body.map_or_else(String::new, Value::to_string),
-            )))
+            .body(Full::new(Bytes::from(body.map_or_else(String::new, Value::to_string))))
             .map_err(|error| away(&error))?;
         let answer = sender.send_request(request).await.map_err(|error| away(&error))?;
         let status = answer.status();
-        let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX)
-            .collect()
-            .await;
+        let text = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX).collect().await;
         let text = text.map_err(|error| away(&error))?.to_bytes();
         Ok((status, serde_json::from_slice(&text).unwrap_or_default()))
     }

@@ -39,9 +39,8 @@ async fn delete_stranded_resources(
     LostNodesArgs { name, nodes }: &LostNodesArgs,
     api: &KubernetesClient,
 ) -> Result<String, String> {
-    let members: Vec<MemberResourcePaths> = (0..MEMBERS_MAX)
-        .map(|number| MemberResourcePaths::new(api, name, number))
-        .collect();
+    let members: Vec<MemberResourcePaths> =
+        (0..MEMBERS_MAX).map(|number| MemberResourcePaths::new(api, name, number)).collect();
     for node in nodes {
         if !stranded_resources(api, &members, node).await?.is_empty() {
             wait_until_not_ready(api, node).await?;
@@ -55,10 +54,7 @@ async fn delete_stranded_resources(
     for node in nodes {
         lost.extend(stranded_resources(api, &members, node).await?);
     }
-    let disks = lost
-        .iter()
-        .filter(|path| path.contains("/persistentvolumeclaims/"))
-        .count();
+    let disks = lost.iter().filter(|path| path.contains("/persistentvolumeclaims/")).count();
     if disks * 2 >= present && disks > 0 && !has_ready_survivor(api, &members, &lost).await? {
         return Err(format!(
             "{disks} of {present} members would lose their volumes, and the cluster would lose its quorum; \
@@ -120,9 +116,7 @@ impl MemberResourcePaths {
     /// is listed before the pod that uses it.
     async fn stranded_on(&self, api: &KubernetesClient, node: &str) -> Result<Vec<String>, String> {
         let claim = api.read(&self.claim).await?;
-        let volume = claim
-            .as_ref()
-            .and_then(|claim| claim["spec"]["volumeName"].as_str());
+        let volume = claim.as_ref().and_then(|claim| claim["spec"]["volumeName"].as_str());
         let volume = match volume {
             Some(volume) => api.read(&format!("/api/v1/persistentvolumes/{volume}")).await?,
             None => None,
@@ -140,11 +134,7 @@ impl MemberResourcePaths {
 /// Waits until `node` is no longer ready. Kubernetes takes almost a minute to detect a failed node.
 async fn wait_until_not_ready(api: &KubernetesClient, node: &str) -> Result<(), String> {
     let until = Instant::now() + NOT_READY_TIMEOUT;
-    while api
-        .read(&format!("/api/v1/nodes/{node}"))
-        .await?
-        .is_some_and(|node| is_ready(&node))
-    {
+    while api.read(&format!("/api/v1/nodes/{node}")).await?.is_some_and(|node| is_ready(&node)) {
         if Instant::now() > until {
             return Err(format!(
                 "the Kubernetes node {node} is ready and hosts members, so it is not lost; remove it from \
@@ -158,10 +148,7 @@ async fn wait_until_not_ready(api: &KubernetesClient, node: &str) -> Result<(), 
 
 fn is_ready(node_or_pod: &Value) -> bool {
     let conditions = node_or_pod["status"]["conditions"].as_array();
-    conditions.is_some_and(|all| {
-        all.iter()
-            .any(|one| one["type"] == "Ready" && one["status"] == "True")
-    })
+    conditions.is_some_and(|all| all.iter().any(|one| one["type"] == "Ready" && one["status"] == "True"))
 }
 
 /// Returns whether the volume is available only on `node`. Storage drivers use different affinity labels, but
@@ -193,14 +180,8 @@ mod tests {
             assert!(!is_local_volume_of(&volume(key, &["worker-3"]), "worker-2"));
         }
         let two = volume("kubernetes.io/hostname", &["worker-2", "worker-3"]);
-        assert!(
-            !is_local_volume_of(&two, "worker-2"),
-            "worker-3 also has the volume"
-        );
-        assert!(!is_local_volume_of(
-            &volume("topology.kubernetes.io/zone", &["west"]),
-            "worker-2"
-        ));
+        assert!(!is_local_volume_of(&two, "worker-2"), "worker-3 also has the volume");
+        assert!(!is_local_volume_of(&volume("topology.kubernetes.io/zone", &["west"]), "worker-2"));
         assert!(!is_local_volume_of(&json!({ "spec": {} }), "worker-2"));
     }
 

@@ -53,32 +53,23 @@ async fn create_missing_secrets(args: &SecretsArgs, api: &KubernetesClient) -> R
     let ca_name = format!("{name}-ca");
     let authority = match read(api, &ca_name).await? {
         Some(ca) => {
-            let part = |key: &str| {
-                ca.get(key)
-                    .ok_or_else(|| format!("the Secret {ca_name} does not contain {key}"))
-            };
+            let part =
+                |key: &str| ca.get(key).ok_or_else(|| format!("the Secret {ca_name} does not contain {key}"));
             CertificateAuthority::open(&args.id, part("ca.pem")?.to_string(), part("ca.key")?)
                 .map_err(failed)?
         }
         None => {
             let authority = CertificateAuthority::new(&args.id, validity).map_err(failed)?;
             let ca = authority.issued();
-            let parts = [
-                ("ca.pem".to_owned(), Zeroizing::new(ca.certificate)),
-                ("ca.key".to_owned(), ca.key),
-            ];
+            let parts =
+                [("ca.pem".to_owned(), Zeroizing::new(ca.certificate)), ("ca.key".to_owned(), ca.key)];
             create(api, &ca_name, parts.into()).await?;
             authority
         }
     };
-    let mut parts = BTreeMap::from([(
-        "ca.pem".to_owned(),
-        Zeroizing::new(authority.issued().certificate),
-    )]);
+    let mut parts = BTreeMap::from([("ca.pem".to_owned(), Zeroizing::new(authority.issued().certificate))]);
     for node in 1..=args.members {
-        let issued = authority
-            .issue(NodeId::new(node.into()), validity)
-            .map_err(failed)?;
+        let issued = authority.issue(NodeId::new(node.into()), validity).map_err(failed)?;
         parts.insert(format!("node-{node}.pem"), Zeroizing::new(issued.certificate));
         parts.insert(format!("node-{node}.key"), issued.key);
     }
@@ -104,10 +95,7 @@ async fn read(api: &KubernetesClient, name: &str) -> Result<Option<SecretData>, 
 }
 
 async fn create(api: &KubernetesClient, name: &str, parts: SecretData) -> Result<(), String> {
-    let parts: BTreeMap<&str, &str> = parts
-        .iter()
-        .map(|(key, text)| (key.as_str(), text.as_str()))
-        .collect();
+    let parts: BTreeMap<&str, &str> = parts.iter().map(|(key, text)| (key.as_str(), text.as_str())).collect();
     let secret = json!({
         "apiVersion": "v1",
         "kind": "Secret",

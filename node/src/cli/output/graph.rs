@@ -36,11 +36,7 @@ pub fn rows(report: &SeriesReport) -> Vec<String> {
         .into_iter()
         .find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()));
     let is_utf8 = locale.is_some_and(|locale| locale.to_lowercase().replace('-', "").contains("utf8"));
-    draw(
-        report,
-        LocalTimeFormatter::local(report.now_unix_s),
-        if is_utf8 { &BLOCKS } else { &ASCII },
-    )
+    draw(report, LocalTimeFormatter::local(report.now_unix_s), if is_utf8 { &BLOCKS } else { &ASCII })
 }
 
 fn draw(report: &SeriesReport, clock: LocalTimeFormatter, levels: &[char; 9]) -> Vec<String> {
@@ -60,26 +56,15 @@ fn draw(report: &SeriesReport, clock: LocalTimeFormatter, levels: &[char; 9]) ->
     let row = |(label, value, text): &GraphRow| {
         let values: Vec<Option<f64>> = columns.iter().map(|bins| value(bins)).collect();
         let highest = values.iter().flatten().copied().reduce(f64::max)?;
-        let level = |value: f64| {
-            levels[if value > 0.0 {
-                (value / highest * 8.0).ceil() as usize
-            } else {
-                0
-            }]
-        };
-        let cells: String = values
-            .iter()
-            .map(|value| value.map_or(' ', level).to_string().repeat(width))
-            .collect();
+        let level =
+            |value: f64| levels[if value > 0.0 { (value / highest * 8.0).ceil() as usize } else { 0 }];
+        let cells: String =
+            values.iter().map(|value| value.map_or(' ', level).to_string().repeat(width)).collect();
         Some(format!("{label:<15}{cells}  max {}", text(highest)))
     };
     let mut rows: Vec<String> = ROWS.iter().filter_map(row).collect();
     let (from, span) = (clock.at(first), columns.len() * width);
-    rows.push(format!(
-        "{:15}{from:<pad$} to now",
-        "",
-        pad = span.saturating_sub(7)
-    ));
+    rows.push(format!("{:15}{from:<pad$} to now", "", pad = span.saturating_sub(7)));
     rows.push(format!(
         "{:15}in steps of {}; \"{}\" is zero, and a blank was not measured",
         "",
@@ -95,50 +80,19 @@ fn draw(report: &SeriesReport, clock: LocalTimeFormatter, levels: &[char; 9]) ->
 
 /// One row of the graph: its label, a function that computes a column's value from its bins, and a function
 /// that formats the value.
-type GraphRow = (
-    &'static str,
-    fn(&[&Measurement]) -> Option<f64>,
-    fn(f64) -> String,
-);
+type GraphRow = (&'static str, fn(&[&Measurement]) -> Option<f64>, fn(f64) -> String);
 
 const ROWS: [GraphRow; 7] = [
-    (
-        "loss",
-        |bins| ratio(bins, |bin| (100 * bin.lost, bin.probes)),
-        human::percent,
-    ),
-    (
-        "lossy lines",
-        |bins| highest(bins, |bin| bin.lossy_lines),
-        |lines| lines.to_string(),
-    ),
+    ("loss", |bins| ratio(bins, |bin| (100 * bin.lost, bin.probes)), human::percent),
+    ("lossy lines", |bins| highest(bins, |bin| bin.lossy_lines), |lines| lines.to_string()),
     (
         "latency",
-        |bins| {
-            ratio(bins, |bin| {
-                (
-                    bin.latency_mean_us.unwrap_or(0).saturating_mul(bin.replies),
-                    bin.replies,
-                )
-            })
-        },
+        |bins| ratio(bins, |bin| (bin.latency_mean_us.unwrap_or(0).saturating_mul(bin.replies), bin.replies)),
         latency,
     ),
-    (
-        "worst latency",
-        |bins| highest(bins, |bin| bin.latency_max_us),
-        latency,
-    ),
-    (
-        "download",
-        |bins| ratio(bins, |bin| (bin.down_bytes, bin.seconds)),
-        rate,
-    ),
-    (
-        "upload",
-        |bins| ratio(bins, |bin| (bin.up_bytes, bin.seconds)),
-        rate,
-    ),
+    ("worst latency", |bins| highest(bins, |bin| bin.latency_max_us), latency),
+    ("download", |bins| ratio(bins, |bin| (bin.down_bytes, bin.seconds)), rate),
+    ("upload", |bins| ratio(bins, |bin| (bin.up_bytes, bin.seconds)), rate),
     (
         "limit drops",
         |bins| ratio(bins, |bin| (bin.down_drops + bin.up_drops, bin.seconds)),
@@ -153,10 +107,7 @@ fn ratio(bins: &[&Measurement], parts: fn(&Measurement) -> (u64, u64)) -> Option
 }
 
 fn highest(bins: &[&Measurement], value: fn(&Measurement) -> Option<u64>) -> Option<f64> {
-    bins.iter()
-        .filter_map(|bin| value(bin))
-        .max()
-        .map(|value| value as f64)
+    bins.iter().filter_map(|bin| value(bin)).max().map(|value| value as f64)
 }
 
 fn latency(microseconds: f64) -> String {
@@ -190,10 +141,7 @@ mod tests {
             bins: vec![bin(0, 0), bin(1, 1), bin(3, 8), bin(4, 4)],
             missing_nodes: vec![],
         };
-        let clock = LocalTimeFormatter {
-            now_unix_s: 450,
-            offset: time::UtcOffset::UTC,
-        };
+        let clock = LocalTimeFormatter { now_unix_s: 450, offset: time::UtcOffset::UTC };
         let expected = [
             "loss           ····▁▁▁▁    ████▄▄▄▄  max 8 %",
             "latency        ████████    ████████  max 12 ms",
@@ -205,17 +153,9 @@ mod tests {
             "               in steps of 1m 40s; \"·\" is zero, and a blank was not measured",
         ];
         assert_eq!(draw(&report, clock, &BLOCKS), expected);
-        report.bins = (0..900)
-            .map(|at| Measurement {
-                probes: 0,
-                ..bin(at, 0)
-            })
-            .collect();
+        report.bins = (0..900).map(|at| Measurement { probes: 0, ..bin(at, 0) }).collect();
         report.now_unix_s = 89_999;
         let rows = draw(&report, clock, &ASCII);
-        assert!(
-            rows[0].starts_with("latency") && rows.iter().all(|row| row.len() <= 80),
-            "{rows:#?}"
-        );
+        assert!(rows[0].starts_with("latency") && rows.iter().all(|row| row.len() <= 80), "{rows:#?}");
     }
 }

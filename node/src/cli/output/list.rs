@@ -41,14 +41,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> ListPrinter<T, N> {
         table: TextTable<N>,
         cells: fn(&T) -> [String; N],
     ) -> Self {
-        Self {
-            format,
-            noun: Some(noun),
-            table,
-            cells,
-            count: 0,
-            output: BufferedStdout::new(),
-        }
+        Self { format, noun: Some(noun), table, cells, count: 0, output: BufferedStdout::new() }
     }
 
     /// Omits the count below the table. For a partial list, it could be misread as the total.
@@ -67,8 +60,7 @@ impl<T: Serialize + DeserializeOwned, const N: usize> ListPrinter<T, N> {
             if self.count == 1 {
                 self.output.text(csv.header())?;
             }
-            self.output
-                .text(csv.record(row).map_err(crate::cli::output::serialization_error)?)
+            self.output.text(csv.record(row).map_err(crate::cli::output::serialization_error)?)
         } else {
             self.table.row((self.cells)(row), &mut self.output)
         }

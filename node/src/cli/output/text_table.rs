@@ -32,11 +32,7 @@ impl<const N: usize> TextTable<N> {
     /// Creates a table from the title and alignment of each column.
     pub fn new(columns: [(&str, Align); N]) -> Self {
         let head = columns.map(|(title, _)| title.to_owned());
-        Self {
-            aligns: columns.map(|(_, align)| align),
-            widths: [0; N],
-            waiting: Some(vec![head]),
-        }
+        Self { aligns: columns.map(|(_, align)| align), widths: [0; N], waiting: Some(vec![head]) }
     }
 
     /// Adds a row.
@@ -47,11 +43,7 @@ impl<const N: usize> TextTable<N> {
             None => output.line(self.format(&row)),
             Some(rows) => {
                 rows.push(row);
-                if rows.len() <= MEASURED_ROWS {
-                    Ok(())
-                } else {
-                    self.flush_buffered_rows(output)
-                }
+                if rows.len() <= MEASURED_ROWS { Ok(()) } else { self.flush_buffered_rows(output) }
             }
         }
     }
@@ -93,25 +85,17 @@ mod tests {
     #[test]
     fn control_characters_are_escaped_before_a_cell_is_measured() {
         let mut table = TextTable::new([("NAME", Align::Left)]);
-        table
-            .row(["a\x1b[2Jb".to_owned()], &mut BufferedStdout::new())
-            .expect("the rows are buffered");
+        table.row(["a\x1b[2Jb".to_owned()], &mut BufferedStdout::new()).expect("the rows are buffered");
         assert_eq!(table.waiting.expect("the rows are buffered")[1], [r"a\x{1b}[2Jb"]);
     }
 
     #[test]
     fn columns_are_aligned_and_lines_have_no_trailing_spaces() {
-        let mut table = TextTable::new([
-            ("ID", Align::Left),
-            ("SESSIONS", Align::Right),
-            ("NAME", Align::Left),
-        ]);
+        let mut table =
+            TextTable::new([("ID", Align::Left), ("SESSIONS", Align::Right), ("NAME", Align::Left)]);
         table.widths = [6, 8, 4];
         let row = |cells: [&str; 3]| cells.map(str::to_owned);
-        assert_eq!(
-            table.format(&row(["4711", "20", "lac1"])),
-            "4711          20  lac1"
-        );
+        assert_eq!(table.format(&row(["4711", "20", "lac1"])), "4711          20  lac1");
         assert_eq!(table.format(&row(["4711/23", "1", ""])), "4711/23         1");
         // Each of these characters is two terminal columns wide.
         assert_eq!(table.format(&row(["王小明", "1", ""])), "王小明         1");

@@ -9,15 +9,9 @@ use crate::cli::setup::init;
 use crate::cli::{CliError, RunArgs, output, socket_selection};
 
 pub(super) fn dev_config(args: RunArgs) -> Result<DevSetup, CliError> {
-    let explicit = args
-        .listen
-        .map(|address| (address, Secret::new(init::random_secret())));
-    let here = args.port.map(|port| {
-        (
-            (Ipv4Addr::LOCALHOST, port).into(),
-            Secret::new(holdfast_config::dev::DEMO),
-        )
-    });
+    let explicit = args.listen.map(|address| (address, Secret::new(init::random_secret())));
+    let here =
+        args.port.map(|port| ((Ipv4Addr::LOCALHOST, port).into(), Secret::new(holdfast_config::dev::DEMO)));
     // Resolve relative paths now, because the server's working directory may be different.
     let absolute = |path: std::path::PathBuf| {
         std::path::absolute(&path).map_err(|error| CliError::Usage(format!("{}: {error}", path.display())))
@@ -27,11 +21,7 @@ pub(super) fn dev_config(args: RunArgs) -> Result<DevSetup, CliError> {
         data_dir: args.data.map(absolute).transpose()?,
         socket: args.socket.map(absolute).transpose()?,
     };
-    let home = if options.data_dir.is_some() {
-        Default::default()
-    } else {
-        socket_selection::home()?
-    };
+    let home = if options.data_dir.is_some() { Default::default() } else { socket_selection::home()? };
     Ok(Config::dev(&home, options, holdfast_config::environment())?)
 }
 
@@ -44,10 +34,7 @@ pub(super) fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliErro
             .or_else(|_| reserve_port(0))
             .map_err(|error| CliError::Failure(format!("cannot open a TCP port for the console: {error}")))?;
         reservation = Some(socket);
-        config.web = Some(WebConfig {
-            listen: vec![address],
-            ..WebConfig::default()
-        });
+        config.web = Some(WebConfig { listen: vec![address], ..WebConfig::default() });
     }
     let (password, token) = (init::random_secret(), holdfast_web::credentials::new_token());
     let password_hash = holdfast_web::credentials::hash_password(
@@ -61,11 +48,7 @@ pub(super) fn dev_console(config: &mut Config) -> Result<Option<Socket>, CliErro
         token_hash: Some(Secret::new(holdfast_web::credentials::hash_token(&token))),
         limits: holdfast_config::AccountLimits::default(),
     });
-    if let Some(url) = config
-        .web
-        .as_ref()
-        .and_then(|web| Some(web.url(*web.listen.first()?)))
-    {
+    if let Some(url) = config.web.as_ref().and_then(|web| Some(web.url(*web.listen.first()?))) {
         output::print(format_args!(
             "\nConsole: {url}/\n  log in as {} with the password {password}\n  API: curl -H 'Authorization: Bearer {token}' {url}/api/v1/sessions",
             holdfast_config::dev::DEMO
@@ -81,9 +64,6 @@ fn reserve_port(port: u16) -> std::io::Result<(Socket, SocketAddr)> {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())?;
     socket.set_reuse_address(true)?;
-    let address = socket
-        .local_addr()?
-        .as_socket()
-        .expect("an IPv4 socket has an IP address");
+    let address = socket.local_addr()?.as_socket().expect("an IPv4 socket has an IP address");
     Ok((socket, address))
 }

@@ -47,9 +47,7 @@ fn find(node: &NodeArgs, query: &str) -> Result<SessionInfo, CliError> {
     let (mut found, mut count) = (Vec::new(), 0);
     // User names match case-insensitively, but an exact match takes precedence.
     let (mut exact, mut exact_count) = (None, 0);
-    let request = Request::Find {
-        who: query.to_owned(),
-    };
+    let request = Request::Find { who: query.to_owned() };
     socket_selection::connect(node)?.request::<CliError>(request, |reply| {
         let Reply::Session(info) = reply else {
             return Err(request::unexpected_reply());
@@ -66,10 +64,7 @@ fn find(node: &NodeArgs, query: &str) -> Result<SessionInfo, CliError> {
     }
     // The details of a customer's active line also list the other lines.
     if count > 1 && count == found.len() && found[0].has_lines(&found) {
-        let first = found[0]
-            .lines
-            .iter()
-            .find(|line| found.iter().any(|info| line.is(info)));
+        let first = found[0].lines.iter().find(|line| found.iter().any(|info| line.is(info)));
         if let Some(line) = first {
             return find(node, &customer_lines::ids(line));
         }

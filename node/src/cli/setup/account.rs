@@ -64,22 +64,13 @@ pub struct AccountArgs {
 
 pub fn run(command: AccountCommand) -> Result<(), CliError> {
     let (account, keys) = match command {
-        AccountCommand::Password {
-            account,
-            password_file,
-        } => {
+        AccountCommand::Password { account, password_file } => {
             let hash = credentials::hash_password(&choose_password(password_file)?, credentials::ITERATIONS);
             (account, format!("password_hash = \"{hash}\""))
         }
-        AccountCommand::Token {
-            account,
-            links_only,
-            realms,
-        } => {
+        AccountCommand::Token { account, links_only, realms } => {
             let limits = AccountLimits {
-                expires: account.expires.map(|time| Expiry {
-                    unix_s: time.unix_timestamp().unsigned_abs(),
-                }),
+                expires: account.expires.map(|time| Expiry { unix_s: time.unix_timestamp().unsigned_abs() }),
                 links_only,
                 realms: (!realms.is_empty()).then_some(realms),
             };
@@ -93,22 +84,14 @@ pub fn run(command: AccountCommand) -> Result<(), CliError> {
         format!("\nexpires = \"{date}T{hour:02}:{minute:02}:{second:02}Z\"")
     });
     let (name, role) = (toml_edit::Value::from(account.name), account.role.name());
-    output::print(format_args!(
-        "\n[[account]]\nname = {name}\nrole = \"{role}\"\n{keys}{expires}"
-    ))
+    output::print(format_args!("\n[[account]]\nname = {name}\nrole = \"{role}\"\n{keys}{expires}"))
 }
 
 fn token_keys(token: &str, limits: &AccountLimits) -> String {
-    let mut keys = vec![format!(
-        "token_hash = \"{}\"",
-        credentials::hash_token_with(token, limits)
-    )];
+    let mut keys = vec![format!("token_hash = \"{}\"", credentials::hash_token_with(token, limits))];
     keys.extend(limits.links_only.then(|| "links_only = true".to_owned()));
     keys.extend(
-        limits
-            .realms
-            .iter()
-            .map(|realms| format!("realms = {}", toml_edit::Array::from_iter(realms))),
+        limits.realms.iter().map(|realms| format!("realms = {}", toml_edit::Array::from_iter(realms))),
     );
     keys.join("\n")
 }
@@ -159,8 +142,8 @@ fn parse_name(text: &str) -> Result<String, String> {
         && !text.contains(names::is_unprintable)
     {
         true => Ok(text.to_owned()),
-        false => Err(format!(
-            "must be 1 to {NAME_BYTES_MAX} bytes of printable text without spaces around it"
-        )),
+        false => {
+            Err(format!("must be 1 to {NAME_BYTES_MAX} bytes of printable text without spaces around it"))
+        }
     }
 }

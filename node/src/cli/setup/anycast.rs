@@ -36,19 +36,10 @@ pub fn bird_config(file: &Path, log: BirdLogTarget, output: Option<&Path>) -> Re
         return output::print(text);
     };
     let of_vrfs = config.vrfs.iter().map(|vrf| &vrf.password);
-    let has_password = config
-        .anycast
-        .iter()
-        .map(|anycast| &anycast.password)
-        .chain(of_vrfs)
-        .any(Option::is_some);
+    let has_password =
+        config.anycast.iter().map(|anycast| &anycast.password).chain(of_vrfs).any(Option::is_some);
     let mode = if has_password { 0o640 } else { 0o666 };
-    let created = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(to);
+    let created = File::options().write(true).create(true).truncate(true).mode(mode).open(to);
     created
         .and_then(|mut file| file.write_all(text.as_bytes()))
         .map_err(|error| CliError::Failure(format!("cannot write {}: {error}", to.display())))

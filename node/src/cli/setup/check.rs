@@ -46,9 +46,7 @@ pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> 
         config.warnings().iter().for_each(print_warning);
     } else {
         print_warnings(file, &config);
-        mtu_check::small_mtu_warning(&config)
-            .iter()
-            .for_each(print_warning);
+        mtu_check::small_mtu_warning(&config).iter().for_each(print_warning);
     }
     config.no_dns().iter().for_each(print_warning);
     if json {
@@ -80,11 +78,7 @@ fn print_warning(warning: &String) {
 /// Returns the setting's name and an error message for each configured file, Unix group or directory that is
 /// unusable on this host.
 fn host_errors(config: &Config) -> Vec<(String, String)> {
-    let group = config
-        .api
-        .group
-        .as_deref()
-        .and_then(|group| group_id(group).err());
+    let group = config.api.group.as_deref().and_then(|group| group_id(group).err());
     let mut missing: Vec<_> = radius_tls_errors(config).collect();
     missing.extend(group.map(|error| ("api.group".to_owned(), error.to_string())));
     let vrfs = holdfast_io::vrf::host_faults(config)
@@ -107,10 +101,7 @@ fn radius_tls_errors(config: &Config) -> impl Iterator<Item = (String, String)> 
         };
         let address = (server.address, server.auth_port.max(server.acct_port)).into();
         let error = tls::config(files, address).err()?;
-        let text = format!(
-            "cannot set up TLS for the RADIUS server {}: {error}",
-            server.address
-        );
+        let text = format!("cannot set up TLS for the RADIUS server {}: {error}", server.address);
         Some((format!("radius[{index}]"), text))
     })
 }

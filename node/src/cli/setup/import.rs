@@ -47,10 +47,7 @@ pub fn run(command: ImportCommand) -> Result<(), CliError> {
     }
     let octets = read(&args.file).map_err(CliError::Usage)?;
     let name = args.file.file_name().unwrap_or(args.file.as_os_str());
-    let first = SourceFile {
-        name: name.to_string_lossy().into_owned(),
-        octets,
-    };
+    let first = SourceFile { name: name.to_string_lossy().into_owned(), octets };
     let target = args.output.clone().unwrap_or_else(|| PathBuf::from("new file"));
     let mut search = IncludeResolver::new(&args.file);
     let mut find = |named: &str| search.find(named);
@@ -79,10 +76,7 @@ fn report(imported: &ImportResult, format: SourceFormat) {
     let differences = format!("read this first; Holdfast differs from {program} in these points");
     for (kind, heading) in [
         (NoteSeverity::Change, differences.as_str()),
-        (
-            NoteSeverity::Unused,
-            "these settings were not converted; the new file also lists them",
-        ),
+        (NoteSeverity::Unused, "these settings were not converted; the new file also lists them"),
     ] {
         let notes = imported.notes.texts(kind);
         if !notes.is_empty() {
@@ -92,19 +86,13 @@ fn report(imported: &ImportResult, format: SourceFormat) {
     }
     if !imported.missing.is_empty() {
         output::print_stderr("holdfast: complete these settings before you use the new file:");
-        imported
-            .missing
-            .iter()
-            .for_each(|error| output::print_stderr(format_args!("  {error}")));
+        imported.missing.iter().for_each(|error| output::print_stderr(format_args!("  {error}")));
     }
     if !imported.beside.is_empty() {
         output::print_stderr(format_args!(
             "holdfast: change these settings while {program} runs alongside Holdfast:"
         ));
-        imported
-            .beside
-            .iter()
-            .for_each(|text| output::print_stderr(format_args!("  {text}")));
+        imported.beside.iter().for_each(|text| output::print_stderr(format_args!("  {text}")));
     }
 }
 
@@ -134,11 +122,7 @@ impl IncludeResolver {
             return Err(format!("{} is not a file", named.display()));
         }
         let mut other = None;
-        for candidate in self
-            .candidate_paths(&named)
-            .into_iter()
-            .filter(|candidate| candidate.is_file())
-        {
+        for candidate in self.candidate_paths(&named).into_iter().filter(|candidate| candidate.is_file()) {
             let file = canonical_path(&candidate);
             if self.included.get(&file).is_some_and(|earlier| *earlier != named) {
                 other = Some(candidate);
@@ -163,14 +147,10 @@ impl IncludeResolver {
     /// Returns the paths to try: ever shorter suffixes of `named` in the main file's directory, then `named`
     /// itself if it is absolute.
     fn candidate_paths(&self, named: &Path) -> Vec<PathBuf> {
-        let parts: Vec<Component<'_>> = named
-            .components()
-            .filter(|part| *part != Component::RootDir)
-            .collect();
+        let parts: Vec<Component<'_>> =
+            named.components().filter(|part| *part != Component::RootDir).collect();
         let relative = (0..parts.len()).map(|from| self.dir.join(parts[from..].iter().collect::<PathBuf>()));
-        relative
-            .chain(named.is_absolute().then(|| named.to_owned()))
-            .collect()
+        relative.chain(named.is_absolute().then(|| named.to_owned())).collect()
     }
 }
 
@@ -182,14 +162,12 @@ fn canonical_path(file: &Path) -> PathBuf {
 fn read(file: &Path) -> Result<Vec<u8>, String> {
     fs::read(file).map_err(|error| match error.kind() {
         ErrorKind::NotFound => format!("{} does not exist", file.display()),
-        ErrorKind::IsADirectory => format!(
-            "{} is a directory; specify the configuration file in it",
-            file.display()
-        ),
-        ErrorKind::PermissionDenied => format!(
-            "no permission to read {}; run this command as root",
-            file.display()
-        ),
+        ErrorKind::IsADirectory => {
+            format!("{} is a directory; specify the configuration file in it", file.display())
+        }
+        ErrorKind::PermissionDenied => {
+            format!("no permission to read {}; run this command as root", file.display())
+        }
         _ => format!("cannot read {}: {error}", file.display()),
     })
 }
@@ -220,31 +198,15 @@ mod tests {
     fn two_different_include_paths_never_resolve_to_the_same_file() {
         let some = |name: &str| Some(name.to_owned());
         let (here, there) = ("pools.conf", "site-b/pools.conf");
-        assert_eq!(
-            resolve_includes(&[here, there], &[here, there]),
-            [some(here), some(there)]
-        );
-        assert_eq!(
-            resolve_includes(&[here, there], &[there, here]),
-            [some(there), some(here)]
-        );
+        assert_eq!(resolve_includes(&[here, there], &[here, there]), [some(here), some(there)]);
+        assert_eq!(resolve_includes(&[here, there], &[there, here]), [some(there), some(here)]);
         assert_eq!(resolve_includes(&[here], &[here, there]), [some(here), None]);
-        assert_eq!(
-            resolve_includes(&[here], &[there, here]),
-            [some(here), None],
-            "copied"
-        );
-        assert_eq!(
-            resolve_includes(&[here], &[here, "./pools.conf"]),
-            [some(here), some(here)]
-        );
+        assert_eq!(resolve_includes(&[here], &[there, here]), [some(here), None], "copied");
+        assert_eq!(resolve_includes(&[here], &[here, "./pools.conf"]), [some(here), some(here)]);
         let absolute = "/nowhere/site-b/pools.conf";
         assert_eq!(resolve_includes(&[here, there], &[absolute]), [some(there)]);
         assert_eq!(resolve_includes(&[here], &[absolute]), [some(here)]);
-        assert_eq!(
-            resolve_includes(&[], &[absolute, "/", "..", ""]),
-            [None, None, None, None]
-        );
+        assert_eq!(resolve_includes(&[], &[absolute, "/", "..", ""]), [None, None, None, None]);
     }
 
     #[test]

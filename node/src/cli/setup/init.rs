@@ -38,11 +38,7 @@ pub fn write_new(file: &Path, text: &str) -> Result<(), CliError> {
             CliError::Failure(format!("cannot create the directory {}: {error}", dir.display()))
         })?;
     }
-    let created = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(file);
+    let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
     let mut handle = created.map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => already_exists_error(file),
         _ => CliError::Failure(format!("cannot create {shown}: {error}")),
@@ -65,7 +61,5 @@ pub fn already_exists_error(file: &Path) -> CliError {
 /// Returns a random alphanumeric secret, which never needs escaping.
 pub fn random_secret() -> String {
     let mut random = rand::rng();
-    (0..SECRET_LENGTH)
-        .map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())]))
-        .collect()
+    (0..SECRET_LENGTH).map(|_| char::from(ALPHABET[random.random_range(0..ALPHABET.len())])).collect()
 }

@@ -9,10 +9,8 @@ use holdfast_io::path_mtu_query::{PathMtuQuery, interface_mtu};
 
 /// Documentation addresses (RFC 5737, RFC 3849), used to look up the default route in the kernel. No packet
 /// is sent to them.
-const DEFAULT_ROUTE_TARGETS: (Ipv4Addr, Ipv6Addr) = (
-    Ipv4Addr::new(192, 0, 2, 1),
-    Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1),
-);
+const DEFAULT_ROUTE_TARGETS: (Ipv4Addr, Ipv6Addr) =
+    (Ipv4Addr::new(192, 0, 2, 1), Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1));
 
 /// A path to the LACs: its description, the LAC's address (or a placeholder), and the path MTU.
 type EgressPath = (String, SocketAddr, u16);
@@ -41,13 +39,9 @@ fn egress_paths(config: &Config) -> Vec<EgressPath> {
             let peer = SocketAddr::new(net.hosts().next().unwrap_or(net.addr()), 1701);
             let routed = probe.mtu(None, peer).ok();
             let known = routed.into_iter().chain(lac.path_mtu).min();
-            egress_paths.extend(known.map(|mtu| {
-                (
-                    format!("the path to {net} of [[lac]] \"{}\"", lac.name),
-                    peer,
-                    mtu,
-                )
-            }));
+            egress_paths.extend(
+                known.map(|mtu| (format!("the path to {net} of [[lac]] \"{}\"", lac.name), peer, mtu)),
+            );
         }
     }
     if config.lacs.iter().all(|lac| !lac.addresses.is_empty()) {
@@ -61,13 +55,8 @@ fn egress_paths(config: &Config) -> Vec<EgressPath> {
         let peer = SocketAddr::new(far, 1701);
         egress_paths.extend(match listen.ip().is_unspecified() {
             true => (probe.mtu(None, peer).ok()).map(|mtu| ("the default route".to_owned(), peer, mtu)),
-            false => interface_mtu(listen.ip()).map(|mtu| {
-                (
-                    format!("the interface with the address {}", listen.ip()),
-                    peer,
-                    mtu,
-                )
-            }),
+            false => interface_mtu(listen.ip())
+                .map(|mtu| (format!("the interface with the address {}", listen.ip()), peer, mtu)),
         });
     }
     egress_paths

@@ -59,9 +59,7 @@ pub fn run(IpsecCommand::SwanctlConfig(args): &IpsecCommand) -> Result<(), CliEr
     }
     if !config.uses_transport_ipsec() && !config.uses_routed_ipsec() {
         let file = args.config.display();
-        return Err(CliError::Usage(format!(
-            "{file}: nothing uses IPsec; set ipsec in a [[lac]] first"
-        )));
+        return Err(CliError::Usage(format!("{file}: nothing uses IPsec; set ipsec in a [[lac]] first")));
     }
     let mut text = String::new();
     write(&mut text, &config, args).expect("writing to a String cannot fail");
@@ -81,11 +79,7 @@ pub fn summary(status: &IpsecStatus) -> String {
     if !status.interfaces.is_empty() {
         parts.push(format!("interfaces {}", status.interfaces.join(", ")));
     }
-    parts.extend(
-        status
-            .holder
-            .map(|node| format!("node {node} holds the IPsec addresses")),
-    );
+    parts.extend(status.holder.map(|node| format!("node {node} holds the IPsec addresses")));
     parts.join("; ")
 }
 
@@ -119,11 +113,7 @@ connections {{"
 
 fn write_transport(to: &mut String, config: &Config) -> fmt::Result {
     let addresses: Vec<_> = config.ipsec.addresses.iter().map(ToString::to_string).collect();
-    let addresses = if addresses.is_empty() {
-        "%any".to_owned()
-    } else {
-        addresses.join(", ")
-    };
+    let addresses = if addresses.is_empty() { "%any".to_owned() } else { addresses.join(", ") };
     let ports = std::collections::BTreeSet::from_iter(config.node.listen.iter().map(|listen| listen.port()));
     let selectors: Vec<_> = ports.iter().map(|port| format!("dynamic[udp/{port}]")).collect();
     let selectors = selectors.join(", ");
@@ -177,10 +167,7 @@ fn write_routed(to: &mut String, number: u32, ends: (IpAddr, IpAddr), kind: Inte
         InterfaceKind::Vti => (format!("{vti} local {local} remote {remote} key {key}"), "mark"),
     };
     if matches!(kind, InterfaceKind::Vti) {
-        writeln!(
-            to,
-            "    # A VTI needs charon.install_routes = no in strongswan.conf."
-        )?;
+        writeln!(to, "    # A VTI needs charon.install_routes = no in strongswan.conf.")?;
     }
     writeln!(
         to,

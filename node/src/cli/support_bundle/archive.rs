@@ -16,14 +16,8 @@ use super::redaction::{Redactor, without_panic_message};
 
 /// The version of the archive's layout.
 const FORMAT: u32 = 1;
-const NEVER_INCLUDED: [&str; 6] = [
-    "secrets",
-    "logs",
-    "call history",
-    "BIRD's configuration",
-    "IPsec state",
-    "firewall rules",
-];
+const NEVER_INCLUDED: [&str; 6] =
+    ["secrets", "logs", "call history", "BIRD's configuration", "IPsec state", "firewall rules"];
 
 pub struct Archive {
     created: OffsetDateTime,
@@ -35,10 +29,7 @@ pub struct Archive {
 /// The name of the archive's only directory.
 pub fn name(created: OffsetDateTime) -> String {
     let (hour, minute, second) = created.to_hms();
-    format!(
-        "holdfast-support-{}T{hour:02}{minute:02}{second:02}Z",
-        created.date()
-    )
+    format!("holdfast-support-{}T{hour:02}{minute:02}{second:02}Z", created.date())
 }
 
 impl Archive {
@@ -66,11 +57,7 @@ impl Archive {
             "never_included": NEVER_INCLUDED,
         });
         files.insert("manifest.json".to_owned(), format!("{manifest:#}\n"));
-        Self {
-            created,
-            files,
-            missing,
-        }
+        Self { created, files, missing }
     }
 
     pub fn file_count(&self) -> u64 {
@@ -83,9 +70,7 @@ impl Archive {
         for (path, reason) in &self.missing {
             by_reason.entry(reason).or_default().push(path);
         }
-        by_reason
-            .into_iter()
-            .map(|(reason, paths)| format!("missing {}: {reason}", paths.join(", ")))
+        by_reason.into_iter().map(|(reason, paths)| format!("missing {}: {reason}", paths.join(", ")))
     }
 
     pub fn write(&self, to: impl Write) -> io::Result<()> {
@@ -97,11 +82,7 @@ impl Archive {
             header.set_uid(0);
             header.set_gid(0);
             header.set_mtime(self.created.unix_timestamp().unsigned_abs());
-            tar.append_data(
-                &mut header,
-                format!("{}/{path}", name(self.created)),
-                text.as_bytes(),
-            )?;
+            tar.append_data(&mut header, format!("{}/{path}", name(self.created)), text.as_bytes())?;
         }
         tar.into_inner()?.finish()?.flush()
     }

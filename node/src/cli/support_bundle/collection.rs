@@ -55,12 +55,7 @@ pub fn collect(local: &LocalNode, personal: PersonalData) -> Files {
     let members = members.into_iter();
     let unasked = "only the selected node's daemon can ask this member; run the command on the member too";
     let others = match can_ask_members {
-        true => ask_all(
-            local,
-            members
-                .map(|id| (id, facts_request(Some(id), personal)))
-                .collect(),
-        ),
+        true => ask_all(local, members.map(|id| (id, facts_request(Some(id), personal))).collect()),
         false => members.map(|id| (id, Err(unasked.to_owned()))).collect(),
     };
     for (node, response) in others {
@@ -77,12 +72,7 @@ fn first_requests(personal: PersonalData) -> Vec<(&'static str, Request)> {
         (OWN_FACTS, facts_request(None, personal)),
         // A daemon of an older release has no facts, but a status.
         (STATUS_FILE, Request::Status { counters: true }),
-        (
-            CLUSTER_FILE,
-            Request::Cluster {
-                order: ClusterOperation::Show,
-            },
-        ),
+        (CLUSTER_FILE, Request::Cluster { order: ClusterOperation::Show }),
         (TIMELINE_FILE, Request::Timeline(whole_timeline())),
         ("problems.json", Request::Problems),
         ("lacs.json", Request::Lacs),
@@ -101,11 +91,7 @@ fn facts_request(node: Option<NodeId>, personal_data: PersonalData) -> Request {
 }
 
 fn whole_timeline() -> TimelineQuery {
-    TimelineQuery {
-        limit: Some(ROWS_MAX),
-        samples: true,
-        ..TimelineQuery::default()
-    }
+    TimelineQuery { limit: Some(ROWS_MAX), samples: true, ..TimelineQuery::default() }
 }
 
 fn without_daemon(mut facts: SupportFacts, status: Response, reason: String) -> SupportFacts {
@@ -131,9 +117,7 @@ fn ask(socket: &Path, request: Request) -> Response {
     let (mut client, mut replies) = (Client::connect(socket).map_err(describe)?, Vec::new());
     let result = client.request(request, |reply| {
         replies.push(reply);
-        (replies.len() <= ROWS_MAX)
-            .then_some(())
-            .ok_or(CliError::OutputClosed)
+        (replies.len() <= ROWS_MAX).then_some(()).ok_or(CliError::OutputClosed)
     });
     match result {
         Err(CliError::Client(error)) => Err(describe(error)),
@@ -162,14 +146,8 @@ fn facts(response: Response) -> Result<SupportFacts, String> {
 }
 
 fn add_node(files: &mut Files, node: NodeId, facts: Result<SupportFacts, String>) {
-    let own = facts.map_or_else(
-        |reason| [("*".to_owned(), Err(reason))].into(),
-        |facts| facts.files,
-    );
-    files.extend(
-        own.into_iter()
-            .map(|(name, file)| (format!("node-{node}/{name}"), file)),
-    );
+    let own = facts.map_or_else(|reason| [("*".to_owned(), Err(reason))].into(), |facts| facts.files);
+    files.extend(own.into_iter().map(|(name, file)| (format!("node-{node}/{name}"), file)));
 }
 
 fn add_report(files: &mut Files, name: &str, response: Response) {
@@ -182,10 +160,7 @@ fn add_report(files: &mut Files, name: &str, response: Response) {
             [Reply::Cluster(cluster)] => (json!(cluster), Vec::new()),
             [Reply::Timeline(timeline)] => {
                 let warnings = timeline.warnings.iter().cloned();
-                (
-                    json!(timeline),
-                    warnings.chain(limited(timeline.events_more > 0)).collect(),
-                )
+                (json!(timeline), warnings.chain(limited(timeline.events_more > 0)).collect())
             }
             rows => (
                 rows.iter().take(ROWS_MAX).filter_map(content).collect(),
@@ -193,9 +168,7 @@ fn add_report(files: &mut Files, name: &str, response: Response) {
             ),
         };
         if !gaps.is_empty() {
-            files
-                .entry(format!("{name} (part)"))
-                .or_insert(Err(gaps.join("; ")));
+            files.entry(format!("{name} (part)")).or_insert(Err(gaps.join("; ")));
         }
         SupportFile::Report(report)
     });

@@ -29,11 +29,7 @@ impl LocalNode {
             let config = LenientConfig::dev();
             let mut storage = config.storage();
             storage.node.data_dir = socket.with_file_name("");
-            return Ok(Self {
-                socket: Ok(socket),
-                storage: Ok(storage),
-                config: Ok(config),
-            });
+            return Ok(Self { socket: Ok(socket), storage: Ok(storage), config: Ok(config) });
         }
         let reason = match LenientConfig::load(Path::new(STANDARD_FILE)) {
             Ok(config) if config.socket() == socket || (args.socket.is_none() && !socket.exists()) => {
@@ -43,10 +39,7 @@ impl LocalNode {
             Err(reason) => reason,
         };
         let unknown = Self::configured(Err(format!("{reason}; name the node's file with --config")));
-        Ok(Self {
-            socket: Ok(socket),
-            ..unknown
-        })
+        Ok(Self { socket: Ok(socket), ..unknown })
     }
 
     /// Stands in for a daemon that does not answer. The node's ID is 0 if it is unknown.
@@ -69,14 +62,10 @@ impl LocalNode {
         let (config, mut jobs) = (self.storage.clone()?, Jobs::<(), _>::begin());
         jobs.add((), move || {
             let directory = &config.node.data_dir;
-            let report = directory
-                .metadata()
-                .and_then(|_| timeline::read_stored(&config, &query));
+            let report = directory.metadata().and_then(|_| timeline::read_stored(&config, &query));
             report.map_err(|error| format!("cannot read {}: {}", directory.display(), error.kind()))
         });
-        jobs.finish(FILE_TIMEOUT)
-            .remove(&())
-            .expect("each job has a result")
+        jobs.finish(FILE_TIMEOUT).remove(&()).expect("each job has a result")
     }
 
     fn configured(config: Result<LenientConfig, String>) -> Self {

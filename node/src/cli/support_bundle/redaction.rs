@@ -28,10 +28,7 @@ pub struct Redactor {
 
 /// Keeps the position of a panic of the session table, but not its message, which can quote a row with keys.
 pub fn without_panic_message(text: &str) -> String {
-    match text
-        .find("(panic)")
-        .and_then(|start| Some(start + text[start..].find(':')?))
-    {
+    match text.find("(panic)").and_then(|start| Some(start + text[start..].find(':')?)) {
         Some(end) => format!("{}: {WITHHELD}", &text[..end]),
         None => text.to_owned(),
     }
@@ -41,22 +38,14 @@ impl Redactor {
     pub fn new(personal: PersonalData) -> Self {
         let reasons = (0..=u8::MAX).filter_map(|number| Why::try_from(i32::from(number)).ok());
         let causes = reasons.map(|why| describe_reason(why).cause).collect();
-        Self {
-            personal,
-            aliases: HashMap::new(),
-            profiles: HashSet::new(),
-            causes,
-        }
+        Self { personal, aliases: HashMap::new(), profiles: HashSet::new(), causes }
     }
 
     /// Notes the names of the `[[lac]]` sections that a redacted configuration shows.
     pub fn note_profiles(&mut self, config: &str) {
         let config: toml_edit::DocumentMut = config.parse().unwrap_or_default();
         let lacs = config.get("lac").and_then(|lacs| lacs.as_array_of_tables());
-        let names = lacs
-            .into_iter()
-            .flatten()
-            .filter_map(|lac| lac.get("name")?.as_str());
+        let names = lacs.into_iter().flatten().filter_map(|lac| lac.get("name")?.as_str());
         self.profiles.extend(names.map(str::to_owned));
     }
 
@@ -83,24 +72,12 @@ impl Redactor {
 
     fn object(&mut self, path: &str, fields: &mut Map<String, Value>) {
         // The conditions repeat the warnings, with the codes that decide what can be shown.
-        if fields
-            .get("conditions")
-            .and_then(Value::as_array)
-            .is_some_and(|all| !all.is_empty())
-        {
+        if fields.get("conditions").and_then(Value::as_array).is_some_and(|all| !all.is_empty()) {
             fields.remove("warnings");
         }
-        let code = fields
-            .get("code")
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned();
+        let code = fields.get("code").and_then(Value::as_str).unwrap_or_default().to_owned();
         for (field, value) in fields.iter_mut() {
-            self.value(
-                &format!("{path}.{field}"),
-                Rule::of_field(path, field, &code),
-                value,
-            );
+            self.value(&format!("{path}.{field}"), Rule::of_field(path, field, &code), value);
         }
         if let Some(Value::String(text)) = fields.get_mut("text")
             && text.ends_with(WITHHELD)
@@ -148,11 +125,7 @@ impl Redactor {
         let (mut shown, mut rest) = (String::new(), line);
         while let Some((head, tail)) = rest.split_once("=\"") {
             // Hide the escapes, and keep the length.
-            let end = tail
-                .replace("\\\\", "__")
-                .replace("\\\"", "__")
-                .find('"')
-                .unwrap_or(tail.len());
+            let end = tail.replace("\\\\", "__").replace("\\\"", "__").find('"').unwrap_or(tail.len());
             let label = head.rsplit(['{', ',']).next().unwrap_or(head);
             shown += &format!("{head}=\"{}", self.text(Rule::of_label(label), &tail[..end]));
             rest = &tail[end..];

@@ -19,17 +19,10 @@ impl PcapWriter {
         /// Packets begin with their IP header.
         const LINK_RAW: u32 = 101;
         // Only the owner may read the capture, because it contains subscribers' data.
-        let file = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(file)?;
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(file)?;
         let mut file = BufWriter::new(file);
         file.write_all(&MAGIC.to_le_bytes())?;
-        VERSION
-            .iter()
-            .try_for_each(|part| file.write_all(&part.to_le_bytes()))?;
+        VERSION.iter().try_for_each(|part| file.write_all(&part.to_le_bytes()))?;
         for word in [0, 0, SNAP_LENGTH, LINK_RAW] {
             file.write_all(&word.to_le_bytes())?;
         }
@@ -49,12 +42,9 @@ impl PcapWriter {
             return Ok(());
         };
         let length = packet.len() as u32;
-        for word in [
-            (line.at_unix_us / 1_000_000) as u32,
-            (line.at_unix_us % 1_000_000) as u32,
-            length,
-            length,
-        ] {
+        for word in
+            [(line.at_unix_us / 1_000_000) as u32, (line.at_unix_us % 1_000_000) as u32, length, length]
+        {
             self.0.write_all(&word.to_le_bytes())?;
         }
         self.0.write_all(&packet)?;
@@ -65,9 +55,7 @@ impl PcapWriter {
 
 fn decode_hex(digits: &str) -> Option<Vec<u8>> {
     let pairs = digits.as_bytes().chunks(2);
-    pairs
-        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-        .collect()
+    pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }
 
 /// Wraps a datagram in IP and UDP headers. The checksums stay zero, which pcap readers tolerate, as they do
@@ -91,11 +79,7 @@ fn build_ip_packet(from: SocketAddr, to: SocketAddr, datagram: &[u8]) -> Option<
     };
     // L2TPv3 over IP has no ports, and is shown as if it used UDP.
     let port = |end: SocketAddr| {
-        if end.port() == 0 {
-            holdfast_protocol::iana::UDP_PORT
-        } else {
-            end.port()
-        }
+        if end.port() == 0 { holdfast_protocol::iana::UDP_PORT } else { end.port() }
     };
     for word in [port(from), port(to), length, 0] {
         packet.extend(word.to_be_bytes());
@@ -115,10 +99,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let file = dir.path().join("trace.pcap");
         let mut capture = PcapWriter::create(&file).expect("a file");
-        for (lac, local) in [
-            ("10.0.0.7:1701", "192.0.2.1:1701"),
-            ("[2001:db8::7]:1701", "[2001:db8::1]:1701"),
-        ] {
+        for (lac, local) in
+            [("10.0.0.7:1701", "192.0.2.1:1701"), ("[2001:db8::7]:1701", "[2001:db8::1]:1701")]
+        {
             let line = TraceLine {
                 datagram: "000200010002c021".to_owned(),
                 lac: lac.to_owned(),

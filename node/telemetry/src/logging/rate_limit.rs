@@ -32,10 +32,7 @@ struct ThrottleWindow {
 
 impl Throttle {
     /// Creates a limiter with the default rate.
-    #[expect(
-        clippy::new_without_default,
-        reason = "made in statics, where Default cannot be called"
-    )]
+    #[expect(clippy::new_without_default, reason = "made in statics, where Default cannot be called")]
     pub const fn new() -> Self {
         Self::allowing(LINES_PER_SECOND)
     }
@@ -44,11 +41,7 @@ impl Throttle {
     pub const fn allowing(lines: usize) -> Self {
         Self {
             lines,
-            window: Mutex::new(ThrottleWindow {
-                start: Duration::ZERO,
-                lines: Vec::new(),
-                suppressed: 0,
-            }),
+            window: Mutex::new(ThrottleWindow { start: Duration::ZERO, lines: Vec::new(), suppressed: 0 }),
         }
     }
 
@@ -101,11 +94,7 @@ mod tests {
     fn flood_from_one_lac_does_not_suppress_lines_of_other_lacs() {
         let throttle = Throttle::new();
         let lac = |last: u8| Some(IpAddr::from([192, 0, 2, last]));
-        let of = |last, ms| {
-            throttle
-                .admit_at(Duration::from_millis(ms), || lac(last))
-                .is_some()
-        };
+        let of = |last, ms| throttle.admit_at(Duration::from_millis(ms), || lac(last)).is_some();
         for second in 0..3 {
             let written = (0..1_000).filter(|ms| of(1, second * 1_000 + ms)).count();
             assert_eq!(written, LINES_PER_SECOND);

@@ -63,10 +63,7 @@ pub fn detach() {
         IS_DETACHED.store(started.is_ok(), Relaxed);
         std::panic::set_hook(Box::new(|panic| {
             let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
-            line(format_args!(
-                "thread '{}' {panic}",
-                thread.name().unwrap_or("unnamed")
-            ));
+            line(format_args!("thread '{}' {panic}", thread.name().unwrap_or("unnamed")));
             if backtrace.status() == BacktraceStatus::Captured {
                 line(backtrace);
             }
@@ -106,11 +103,7 @@ struct PendingLines {
 impl LogLineQueue {
     const fn new() -> Self {
         Self {
-            waiting: Mutex::new(PendingLines {
-                lines: VecDeque::new(),
-                bytes: 0,
-                is_writer_waiting: false,
-            }),
+            waiting: Mutex::new(PendingLines { lines: VecDeque::new(), bytes: 0, is_writer_waiting: false }),
             changed: Condvar::new(),
             dropped: AtomicU64::new(0),
         }
@@ -135,10 +128,7 @@ impl LogLineQueue {
     }
 
     fn flush(&self, timeout: Duration) {
-        drop(
-            self.changed
-                .wait_timeout_while(self.lock(), timeout, |waiting| waiting.bytes > 0),
-        );
+        drop(self.changed.wait_timeout_while(self.lock(), timeout, |waiting| waiting.bytes > 0));
     }
 
     /// Waits for a line, and returns as many whole lines as fit into one write.
@@ -207,9 +197,7 @@ mod tests {
         assert_eq!(kept, QUEUE_BYTES_MAX as u64 / 100);
         std::thread::spawn(|| QUEUE.serve(writer));
         QUEUE.flush(Duration::from_millis(10));
-        let numbers = BufReader::new(reader)
-            .lines()
-            .map(|line| line.expect("a line").parse::<u64>());
+        let numbers = BufReader::new(reader).lines().map(|line| line.expect("a line").parse::<u64>());
         assert!(numbers.take(kept as usize).eq((0..kept).map(Ok)));
     }
 

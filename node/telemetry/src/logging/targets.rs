@@ -22,23 +22,18 @@ const WEB_AUDIT: &str = "holdfast::web::audit";
 
 /// Builds the filter for `[log] level`.
 pub(super) fn filter(level: &str) -> Targets {
-    let targets: Targets = with_moved_targets(level)
-        .parse()
-        .expect("the configuration was validated");
+    let targets: Targets = with_moved_targets(level).parse().expect("the configuration was validated");
     targets.with_target(WEB_AUDIT, Level::INFO)
 }
 
 /// The rest of `path`, if `path` is `module` or a module inside it.
 fn below<'a>(path: &'a str, module: &str) -> Option<&'a str> {
-    path.strip_prefix(module)
-        .filter(|rest| rest.is_empty() || rest.starts_with("::"))
+    path.strip_prefix(module).filter(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 /// Adds the directives that follow from [`MOVED`]. They come first, because the last directive for a target applies.
 fn with_moved_targets(directives: &str) -> String {
-    let levels = directives
-        .split(',')
-        .filter_map(|directive| directive.split_once('='));
+    let levels = directives.split(',').filter_map(|directive| directive.split_once('='));
     let moved = levels.flat_map(|(target, level)| {
         // Add nothing if the directive already covers the new name: the added directive could override others
         // that are more specific than this one.
@@ -70,10 +65,7 @@ mod tests {
     fn most_specific_log_target_sets_the_level() {
         let packet_loop = "holdfast::io::shard";
         assert!(logs_debug("info,holdfast::io=debug", packet_loop));
-        assert!(!logs_debug(
-            "holdfast::io::shard=warn,holdfast::io=debug",
-            packet_loop
-        ));
+        assert!(!logs_debug("holdfast::io::shard=warn,holdfast::io=debug", packet_loop));
         assert!(!logs_debug("holdfast::table=warn,holdfast=debug", ONLINE));
         assert!(logs_debug("warn,holdfast::table", ONLINE));
         assert!(!logs_debug("info,holdfast::io=debug", ONLINE));
@@ -116,19 +108,12 @@ mod tests {
         assert_eq!(json["user"], hostile);
 
         let reloaded = logged(LogFormat::Text, false, |control| {
-            for level in [
-                "info,holdfast::table::online=warn",
-                "off,holdfast::table=info",
-                "off",
-            ] {
+            for level in ["info,holdfast::table::online=warn", "off,holdfast::table=info", "off"] {
                 control.set_level(level).expect("the subscriber exists");
                 tracing::info!(target: ONLINE, "with {level}");
             }
         });
         assert_eq!(reloaded.lines().count(), 1, "{reloaded}");
-        assert!(
-            reloaded.ends_with("with off,holdfast::table=info\n"),
-            "{reloaded}"
-        );
+        assert!(reloaded.ends_with("with off,holdfast::table=info\n"), "{reloaded}");
     }
 }

@@ -41,12 +41,7 @@ impl TwoLacFixture {
 
     /// Runs a command on node 3, at which no LAC's packets arrive.
     pub(super) fn run(&self, command: &[&str]) -> String {
-        text(
-            &self
-                .cluster
-                .holdfast(&[command, &["--config", "3.toml"]].concat())
-                .stdout,
-        )
+        text(&self.cluster.holdfast(&[command, &["--config", "3.toml"]].concat()).stdout)
     }
 
     /// Waits until the lines of `user`'s customer have these roles, in the order of their metrics.
@@ -61,19 +56,14 @@ impl TwoLacFixture {
 
     /// Returns the Error-Cause of the reply to a CoA-Request, or `None` for an ACK.
     fn change_policy(&mut self, (kind, value): (u8, &[u8]), policy: &str) -> Option<u32> {
-        self.send_coa(
-            Code::COA_REQUEST,
-            &[(kind, value), (attribute::FILTER_ID, policy.as_bytes())],
-        )
+        self.send_coa(Code::COA_REQUEST, &[(kind, value), (attribute::FILTER_ID, policy.as_bytes())])
     }
 
     /// Like [`Self::change_policy`], for any request.
     pub(super) fn send_coa(&mut self, code: Code, attributes: &[(u8, &[u8])]) -> Option<u32> {
         let (mut client, mut reply) = (CoaClient::new(&self.cluster), [0; 4096]);
         let request = client.request(code, 0, SECRET, |builder| {
-            attributes
-                .iter()
-                .for_each(|(kind, value)| _ = builder.octets(*kind, value))
+            attributes.iter().for_each(|(kind, value)| _ = builder.octets(*kind, value))
         });
         self.poll_until("a reply arrives", |bed| {
             client.send(&bed.cluster, 3, &request);
@@ -91,13 +81,8 @@ fn only_the_lines_of_one_customer_share_addresses() {
     let users = [line("fibre", "primary", "acme"), line("dsl", "backup", "acme")];
     // A CPE that starts dials all its lines at once.
     let lines = [(0, 0), (0, 1), (1, 1)].map(|(lac, user)| bed.place_call(lac, &users[user]));
-    bed.until("all lines are up", |bed| {
-        lines.iter().all(|line| bed.is_up(*line))
-    });
-    bed.until_roles(
-        "100.64.0.9",
-        &[LineRole::Active, LineRole::Standby, LineRole::Standby],
-    );
+    bed.until("all lines are up", |bed| lines.iter().all(|line| bed.is_up(*line)));
+    bed.until_roles("100.64.0.9", &[LineRole::Active, LineRole::Standby, LineRole::Standby]);
     let strangers = [
         line("eve", "primary", "other"),
         line("eve", "plain", "acme"),
@@ -109,10 +94,7 @@ fn only_the_lines_of_one_customer_share_addresses() {
     }
 
     let fibre = (attribute::USER_NAME, users[0].as_bytes());
-    assert_eq!(
-        bed.change_policy((attribute::FRAMED_IP_ADDRESS, &[100, 64, 0, 9]), "plain"),
-        Some(508)
-    );
+    assert_eq!(bed.change_policy((attribute::FRAMED_IP_ADDRESS, &[100, 64, 0, 9]), "plain"), Some(508));
     assert_eq!(bed.change_policy(fibre, "backup"), Some(401));
     assert_eq!(bed.change_policy(fibre, "plain"), None);
 
@@ -132,38 +114,24 @@ fn only_the_lines_of_one_customer_share_addresses() {
 fn silent_line_loses_its_traffic_until_it_is_stable_under_a_new_owner() {
     let mut bed = start();
     let by_route = |metric| format!("site{metric}+route=198.51.100.0/28 0.0.0.0 {metric}");
-    let customers = [
-        [line("fibre", "primary", "acme"), line("dsl", "backup", "acme")],
-        [by_route(1), by_route(5)],
-    ];
-    let calls = customers
-        .each_ref()
-        .map(|users| [0, 1].map(|lac| bed.dial(lac, &users[lac])));
+    let customers =
+        [[line("fibre", "primary", "acme"), line("dsl", "backup", "acme")], [by_route(1), by_route(5)]];
+    let calls = customers.each_ref().map(|users| [0, 1].map(|lac| bed.dial(lac, &users[lac])));
     let until_all = |bed: &mut TwoLacFixture, roles: [LineRole; 2]| {
-        customers
-            .iter()
-            .for_each(|users| bed.until_roles(&users[0], &roles));
+        customers.iter().for_each(|users| bed.until_roles(&users[0], &roles));
     };
     until_all(&mut bed, [LineRole::Active, LineRole::Standby]);
     // A CPE that has not yet answered a few times gets a longer timeout.
     let began = Instant::now();
-    bed.until("the lines have answered", |_| {
-        began.elapsed() > Duration::from_secs(5)
-    });
+    bed.until("the lines have answered", |_| began.elapsed() > Duration::from_secs(5));
 
     bed.lacs[0].impair = Box::new(|_, _| None);
     until_all(&mut bed, [LineRole::Silent, LineRole::Active]);
     let why = bed.run(&["why", "100.64.0.9"]);
-    let explains = [
-        "metric 0) is silent",
-        "metric 10) is active: the preferred line does not work",
-    ];
+    let explains = ["metric 0) is silent", "metric 10) is active: the preferred line does not work"];
     assert!(explains.iter().all(|text| why.contains(text)), "{why}");
     let has_event = |code| {
-        move |bed: &TwoLacFixture| {
-            bed.run(&["events", "--kind", "line_switch", "--json"])
-                .contains(code)
-        }
+        move |bed: &TwoLacFixture| bed.run(&["events", "--kind", "line_switch", "--json"]).contains(code)
     };
     bed.poll_until("the timeline has the switch", has_event("line_silent"));
 

@@ -43,32 +43,21 @@ fn each_vrf_assigns_its_own_addresses() {
         ("d+10.0.0.2", true),
         ("e+ip:vrf-id=green", false),
         ("f+10.1.0.1+ip:vrf-id=red+policy=blue", false),
-        (
-            "g+10.1.0.1+ip:vrf-id=red+ip:route=vrf blue 10.2.0.0 255.255.0.0",
-            false,
-        ),
-        (
-            "h+10.1.0.1+ip:vrf-id=red+ip:route=vrf red 10.0.0.0 255.0.0.0",
-            true,
-        ),
+        ("g+10.1.0.1+ip:vrf-id=red+ip:route=vrf blue 10.2.0.0 255.255.0.0", false),
+        ("h+10.1.0.1+ip:vrf-id=red+ip:route=vrf red 10.0.0.0 255.0.0.0", true),
     ];
     let calls = logins.map(|(user, is_accepted)| {
         let call = bed.dial(0, user);
         assert_eq!(bed.is_up(call), is_accepted, "{user}");
         call
     });
-    bed.poll_until("node 3 has the sessions", |bed| {
-        found(bed, "10.0.0.2")[0] == ["", "blue", "red"]
-    });
+    bed.poll_until("node 3 has the sessions", |bed| found(bed, "10.0.0.2")[0] == ["", "blue", "red"]);
 
     let file = bed.cluster.path("3.toml");
     let config = std::fs::read_to_string(&file).expect("readable");
     std::fs::write(file, config.replace("'blue'\nid = 2", "'blue'\nid = 3")).expect("written");
     let refusal = text(&bed.cluster.holdfast(&["reload", "--config", "3.toml"]).stderr);
-    assert!(
-        refusal.contains("sessions still use the VRF \"blue\""),
-        "{refusal}"
-    );
+    assert!(refusal.contains("sessions still use the VRF \"blue\""), "{refusal}");
 
     for (call, user) in [(calls[0], "a+10.9.0.1"), (calls[3], "d+10.9.0.2+ip:vrf-id=red")] {
         let now = bed.lacs[0].now();
@@ -84,16 +73,9 @@ fn a_lookup_lists_all_vrfs_and_coa_must_choose_one() {
     let mut bed = start();
     let user =
         |policy: &str| format!("{policy}+{ADDRESS}+2001:db8:1::/56+policy={policy}+holdfast:line-group=acme");
-    let calls = [
-        (0, user("red")),
-        (1, user("red")),
-        (0, user("blue")),
-        (1, format!("ada+{ADDRESS}")),
-    ]
-    .map(|(lac, user)| bed.dial(lac, &user));
-    bed.poll_until("node 3 has the sessions", |bed| {
-        found(bed, ADDRESS)[0] == ["", "blue", "red", "red"]
-    });
+    let calls = [(0, user("red")), (1, user("red")), (0, user("blue")), (1, format!("ada+{ADDRESS}"))]
+        .map(|(lac, user)| bed.dial(lac, &user));
+    bed.poll_until("node 3 has the sessions", |bed| found(bed, ADDRESS)[0] == ["", "blue", "red", "red"]);
     assert_eq!(found(&bed, &format!("{ADDRESS}%default"))[0], [""]);
     assert_eq!(found(&bed, "2001:db8:1::7%blue")[0], ["blue"]);
     assert!(bed.run(&["why", ADDRESS]).contains("in the VRF blue is online"));
@@ -101,35 +83,18 @@ fn a_lookup_lists_all_vrfs_and_coa_must_choose_one() {
     let at = format!("@{}", holdfast_io::clock::unix().as_secs() + 1);
     for (vrf, holders) in [("", 4), ("%red", 2)] {
         let report = bed.run(&["why", &format!("{ADDRESS}{vrf}"), "--at", &at, "--json"]);
-        assert_eq!(
-            serde_json::from_str::<HolderReport>(&report)
-                .expect("a report")
-                .holders
-                .len(),
-            holders
-        );
+        assert_eq!(serde_json::from_str::<HolderReport>(&report).expect("a report").holders.len(), holders);
     }
 
     let address = (attribute::FRAMED_IP_ADDRESS, &[100, 64, 0, 9][..]);
-    let blue = (
-        attribute::VENDOR_SPECIFIC,
-        &b"\0\0\0\x09\x01\x10ip:vrf-id=blue"[..],
-    );
+    let blue = (attribute::VENDOR_SPECIFIC, &b"\0\0\0\x09\x01\x10ip:vrf-id=blue"[..]);
     let policy = |name: &'static str| (attribute::FILTER_ID, name.as_bytes());
     assert_eq!(bed.send_coa(Code::DISCONNECT_REQUEST, &[address]), Some(508));
-    assert_eq!(
-        bed.send_coa(Code::COA_REQUEST, &[address, blue, policy("red")]),
-        Some(401)
-    );
-    assert_eq!(
-        bed.send_coa(Code::COA_REQUEST, &[address, blue, policy("blue")]),
-        None
-    );
+    assert_eq!(bed.send_coa(Code::COA_REQUEST, &[address, blue, policy("red")]), Some(401));
+    assert_eq!(bed.send_coa(Code::COA_REQUEST, &[address, blue, policy("blue")]), None);
     assert_eq!(bed.send_coa(Code::DISCONNECT_REQUEST, &[address, blue]), None);
     bed.until_cleared(calls[2]);
     assert_eq!(calls.map(|call| bed.is_up(call)), [true, true, false, true]);
-    bed.poll_until("the history has the call", |bed| {
-        found(bed, &format!("{ADDRESS}%blue"))[1] == ["blue"]
-    });
+    bed.poll_until("the history has the call", |bed| found(bed, &format!("{ADDRESS}%blue"))[1] == ["blue"]);
     assert!(found(&bed, &format!("{ADDRESS}%red"))[1].is_empty());
 }

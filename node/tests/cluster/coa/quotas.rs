@@ -39,23 +39,19 @@ impl Subscriber {
 
     fn set_limit(&mut self, pings: u64) {
         let bytes = ((pings * PING_BYTES) as u32).to_be_bytes();
-        let reply = self
-            .client
-            .ask(&self.cluster, &mut self.line, 2, Code::COA_REQUEST, |b| {
-                b.text(attribute::USER_NAME, USER)
-                    .vendor(vendor::MIKROTIK, 17, &bytes);
-            });
+        let reply = self.client.ask(&self.cluster, &mut self.line, 2, Code::COA_REQUEST, |b| {
+            b.text(attribute::USER_NAME, USER).vendor(vendor::MIKROTIK, 17, &bytes);
+        });
         assert_eq!(reply, (Code::COA_ACK, None));
     }
 
     /// Pings until this many pings are answered, or the call is cleared. Returns the pings sent and answered.
     fn ping_until(&mut self, nodes: &[u8], answered: u64) -> [u64; 2] {
         let mut pings = [0; 2];
-        self.cluster
-            .until("the pings are answered or the session ends", || {
-                pings = self.line.ping_once(&self.cluster, nodes);
-                pings[1] >= answered || self.line.is_cleared()
-            });
+        self.cluster.until("the pings are answered or the session ends", || {
+            pings = self.line.ping_once(&self.cluster, nodes);
+            pings[1] >= answered || self.line.is_cleared()
+        });
         pings
     }
 
@@ -80,8 +76,7 @@ impl Subscriber {
         let [sent, answered] = self.ping_until(&[], u64::MAX);
         let delay = since.elapsed();
         self.until_shown("the quota is used up (total limit of 38400 bytes)");
-        self.cluster
-            .until("RADIUS has the Stop", || !self.server.records(STOP).is_empty());
+        self.cluster.until("RADIUS has the Stop", || !self.server.records(STOP).is_empty());
         let stop = self.server.records(STOP).remove(0);
         let bytes = |kind| u64::from(stop.number(kind).expect("a counter"));
         let billed =
@@ -90,10 +85,7 @@ impl Subscriber {
             "{case}: ended after {delay:.1?}; pings: {LIMIT} allowed, {answered} answered, {billed} billed"
         );
         assert!((LIMIT.max(answered - unreported)..=sent).contains(&billed));
-        assert_eq!(
-            stop.number(attribute::ACCT_TERMINATE_CAUSE),
-            Some(terminate_cause::SESSION_TIMEOUT)
-        );
+        assert_eq!(stop.number(attribute::ACCT_TERMINATE_CAUSE), Some(terminate_cause::SESSION_TIMEOUT));
     }
 }
 
@@ -109,9 +101,9 @@ mod long {
     fn a_new_owner_enforces_the_quota_with_the_traffic_of_the_dead_one() {
         let mut subscriber = Subscriber::online();
         subscriber.ping_until(&[1, 1, 1], LIMIT / 4);
-        subscriber.cluster.until("node 1 has reported", || {
-            session(&subscriber.cluster, 2).tx_packets >= LIMIT / 4
-        });
+        subscriber
+            .cluster
+            .until("node 1 has reported", || session(&subscriber.cluster, 2).tx_packets >= LIMIT / 4);
         let reported = session(&subscriber.cluster, 2).tx_packets;
         let [sent, _] = subscriber.ping_until(&[1, 1, 1], LIMIT - 30);
         subscriber.kill_owner();
@@ -122,9 +114,7 @@ mod long {
     fn the_quota_takes_effect_when_the_quorum_returns() {
         let mut subscriber = Subscriber::online();
         let signal = |daemons: &[Process], signal| {
-            daemons[1..]
-                .iter()
-                .for_each(|it| it.signal(signal).expect("it runs"));
+            daemons[1..].iter().for_each(|it| it.signal(signal).expect("it runs"));
         };
         signal(&subscriber.daemons, Signal::SIGSTOP);
         subscriber.ping_until(&[1, 1, 1], 2 * LIMIT);

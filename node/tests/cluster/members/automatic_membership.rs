@@ -63,8 +63,6 @@ fn member_that_lost_its_disk_is_removed_and_added_again() {
     second.stop(Signal::SIGKILL);
     fs::remove_dir_all(cluster.path("2")).expect("the data directory");
     let _second = cluster.start(2);
-    cluster.until("the node reports the lost disk", || {
-        cluster.log(2).contains("its disk was lost")
-    });
+    cluster.until("the node reports the lost disk", || cluster.log(2).contains("its disk was lost"));
     until_members(&cluster, 2, &[1, 2, 3]);
 }

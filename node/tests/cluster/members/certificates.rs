@@ -23,11 +23,7 @@ fn expiring_certificate_causes_a_warning_and_is_renewed_by_a_reload() {
     let issued = make(&["--replace", "--days", "20"]);
     assert!(issued.status.success(), "{}", text(&issued.stderr));
     assert!(reload().contains("cluster.certificate: renewed"));
-    let warns = || {
-        cluster.status(2)["warnings"]
-            .to_string()
-            .contains("node-2.pem expires within a day of")
-    };
+    let warns = || cluster.status(2)["warnings"].to_string().contains("node-2.pem expires within a day of");
     assert!(warns());
     // Established connections stay up.
     assert!(
@@ -59,10 +55,7 @@ fn certificate_issued_later_is_accepted_by_the_other_members() {
     assert!(init.status.success(), "{}", text(&init.stderr));
     fs::copy(cluster.path("other/ca.key"), cluster.path("pki/ca.key")).expect("copied");
     let refused = cluster.holdfast(&["cluster", "certificate", &dir, "--node", "5"]);
-    assert!(
-        text(&refused.stderr).contains("ca.key does not match"),
-        "{refused:?}"
-    );
+    assert!(text(&refused.stderr).contains("ca.key does not match"), "{refused:?}");
     assert!(!cluster.path("pki/node-5.pem").exists());
 }
 
@@ -75,10 +68,7 @@ fn node_with_a_revoked_certificate_is_rejected_until_it_has_a_new_one() {
     let stolen = stolen.display().to_string();
     let revoked = cluster.holdfast(&["cluster", "revoke", &stolen, "--config", "1.toml"]);
     assert!(revoked.status.success(), "{}", text(&revoked.stderr));
-    assert!(
-        text(&revoked.stdout).contains("certificate of node 2 with SHA-256 fingerprint"),
-        "{revoked:?}"
-    );
+    assert!(text(&revoked.stdout).contains("certificate of node 2 with SHA-256 fingerprint"), "{revoked:?}");
     for node in 1..=3 {
         cluster.until("all nodes have the revocation", || {
             let status = cluster.status(node);
@@ -86,20 +76,14 @@ fn node_with_a_revoked_certificate_is_rejected_until_it_has_a_new_one() {
         });
     }
     let warnings = cluster.status(2)["warnings"].to_string();
-    assert!(
-        warnings.contains("the certificate of node 2 was revoked"),
-        "{warnings}"
-    );
+    assert!(warnings.contains("the certificate of node 2 was revoked"), "{warnings}");
     cluster.until_all_groups_owned(3, &[1, 3]);
 
     let dir = cluster.path("pki").display().to_string();
     let issued = cluster.holdfast(&["cluster", "certificate", &dir, "--node", "2", "--replace"]);
     assert!(issued.status.success(), "{}", text(&issued.stderr));
     let reloaded = cluster.holdfast(&["reload", "--config", "2.toml"]);
-    assert!(
-        text(&reloaded.stdout).contains("cluster.certificate: renewed"),
-        "{reloaded:?}"
-    );
+    assert!(text(&reloaded.stdout).contains("cluster.certificate: renewed"), "{reloaded:?}");
     let is_back = || (1..=3).all(|node| member(&cluster.status(node), 2, "state") == "alive");
     cluster.until("it is back", is_back);
     assert!(!cluster.status(2)["warnings"].to_string().contains("revoked"));

@@ -42,18 +42,11 @@ fn stop_record_is_discarded_only_if_no_member_has_its_server_group() {
     let cluster = TestCluster::new();
     let server = MockRadius::start(&cluster.address(0));
     for node in 1..=3 {
-        cluster.configure(
-            node,
-            &[1, 2, 3],
-            POOL,
-            &format!("{}group = \"old\"\n", radius_section(&server)),
-        );
+        cluster.configure(node, &[1, 2, 3], POOL, &format!("{}group = \"old\"\n", radius_section(&server)));
     }
     let _daemons = cluster.start_three();
     let rename = |node, from: &str, to: &str| {
-        cluster.edit(node, |text| {
-            text.replace(&format!("\"{from}\""), &format!("\"{to}\""))
-        })
+        cluster.edit(node, |text| text.replace(&format!("\"{from}\""), &format!("\"{to}\"")))
     };
     let sum = |name| (1..=3).map(|node| cluster.counter(node, name)).sum::<u64>();
     cluster.retry_on_leader(1, &["drain", "3"]);
@@ -99,10 +92,10 @@ fn pending_record_counts_as_discarded_once_accounting_is_disabled() {
         std::time::Instant::now() > is_old
     });
     stop_all(daemons, Signal::SIGKILL);
-    configure(&radius_section(&server).replace(
-        &format!("acct_port = {}", server.accounting.port()),
-        "acct_port = 0",
-    ));
+    configure(
+        &radius_section(&server)
+            .replace(&format!("acct_port = {}", server.accounting.port()), "acct_port = 0"),
+    );
     let _daemons = [1, 2, 3].map(|node| cluster.start(node));
     cluster.until("the discarded Stop is logged", || {
         (1..=3).any(|node| cluster.log(node).contains("an accounting record is discarded"))

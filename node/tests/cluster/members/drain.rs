@@ -36,9 +36,7 @@ fn until_up(caller: &mut ConnectedLac, call: SessionId) {
 fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
     let call = caller.place_call(call);
     caller.silent = Some(call);
-    caller.until("the node has begun PPP", |caller| {
-        caller.lac.call(call).client.lcp_requests > 0
-    });
+    caller.until("the node has begun PPP", |caller| caller.lac.call(call).client.lcp_requests > 0);
     call
 }
 
@@ -46,22 +44,13 @@ fn begin_call(caller: &mut ConnectedLac, call: u16) -> SessionId {
 fn drain(cluster: &TestCluster, via: u8, node: u8) -> Child {
     let (file, node) = (format!("{via}.toml"), node.to_string());
     let mut command = cluster.command(&["cluster", "drain", &node, "--json", "--config", &file]);
-    command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("started")
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("started")
 }
 
 /// Waits for the command, asserts that it succeeds, and returns the cluster status that it prints.
 fn expect_success(cluster: &TestCluster, order: Child) -> Value {
     let output = order.wait_with_output().expect("our child");
-    assert!(
-        output.status.success(),
-        "{}\n{}",
-        text(&output.stderr),
-        cluster.logs()
-    );
+    assert!(output.status.success(), "{}\n{}", text(&output.stderr), cluster.logs());
     serde_json::from_slice(&output.stdout).expect("a status")
 }
 
@@ -86,9 +75,7 @@ fn ppp_negotiation_in_progress_finishes_on_the_draining_node() {
         caller.silent = None;
         until_up(&mut caller, call);
         assert_eq!(member(&expect_success(&cluster, drain), 1, "groups"), 0);
-        cluster.until("node 1 has applied the drain", || {
-            member(&cluster.status(1), 1, "groups") == 0
-        });
+        cluster.until("node 1 has applied the drain", || member(&cluster.status(1), 1, "groups") == 0);
         if cluster.counter(1, "groups_cut_total") > 0 {
             // The handover's three-second limit expired before PPP could finish.
             continue;
@@ -122,11 +109,7 @@ fn calls_placed_during_a_graceful_shutdown_complete() {
     place(&mut caller, usize::from(CALLS), &mut placed);
     caller.until("all are online", |caller| {
         let ended = caller.lac.line.calls.values().find_map(|call| call.end.as_ref());
-        assert!(
-            ended.is_none(),
-            "a call was cleared: {ended:?}\n{}",
-            cluster.logs()
-        );
+        assert!(ended.is_none(), "a call was cleared: {ended:?}\n{}", cluster.logs());
         caller.lac.line.calls.values().all(|call| call.client.is_up())
     });
     assert!(caller.lac.closed.is_none());
@@ -166,9 +149,7 @@ fn concurrent_drains_all_succeed() {
     for (node, order) in [2, 3].map(|node| (node, drain(&cluster, node, node))) {
         let status = expect_success(&cluster, order);
         let groups = member(&status, node, "groups").as_u64();
-        let warned = status["warnings"]
-            .to_string()
-            .contains("was assigned tunnel groups during the drain");
+        let warned = status["warnings"].to_string().contains("was assigned tunnel groups during the drain");
         assert_eq!(groups > Some(0), warned, "{status}");
     }
     cluster.until_all_groups_owned(1, &[1, 2, 3]);
@@ -229,12 +210,8 @@ fn call_gets_another_address_after_a_conflict_right_after_a_handover() {
     // delays the handover, may now finish.
     let second = caller.place_call(1);
     caller.silent = Some(second);
-    caller.until("the node has begun PPP", |caller| {
-        caller.lac.call(second).client.lcp_requests > 0
-    });
-    [2, 3]
-        .iter()
-        .for_each(|node| cluster.forget_address(*node, address));
+    caller.until("the node has begun PPP", |caller| caller.lac.call(second).client.lcp_requests > 0);
+    [2, 3].iter().for_each(|node| cluster.forget_address(*node, address));
     caller.silent = None;
     // The earlier subscriber must keep responding, or its session would be replaced.
     caller.until("the second subscriber is up", |caller| {

@@ -33,9 +33,7 @@ pub fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
     let (node, log) = (NodeId::new(1), DiskLog::open(&cluster.path("1")).unwrap());
     let (mut replica, _) = Replica::open(ReplicaConfig::single(node, rand::random()), log).unwrap();
     replica.set_version_ceiling(VersionCeiling::At(version));
-    replica
-        .propose(0, take_command(replica.table(), node, false).into())
-        .unwrap();
+    replica.propose(0, take_command(replica.table(), node, false).into()).unwrap();
     for _ in 0..10 {
         replica.tick(Duration::ZERO, Duration::ZERO).unwrap();
         replica.advance().unwrap();
@@ -46,10 +44,7 @@ pub fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
 fn standalone() -> TestCluster {
     let cluster = TestCluster::new();
     let mut config = fs::read_to_string(cluster.path("1.toml")).unwrap();
-    config.replace_range(
-        config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(),
-        "",
-    );
+    config.replace_range(config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(), "");
     fs::write(cluster.path("1.toml"), config).unwrap();
     cluster
 }
@@ -67,9 +62,7 @@ fn until_pending(cluster: &TestCluster, node: u8, what: &str, is_wanted: impl Fn
 }
 
 fn until_reason(cluster: &TestCluster, node: u8, reason: &str) {
-    until_pending(cluster, node, reason, |it| {
-        it["reason"].as_str().is_some_and(|it| it.contains(reason))
-    });
+    until_pending(cluster, node, reason, |it| it["reason"].as_str().is_some_and(|it| it.contains(reason)));
 }
 
 fn counted_s(pending: &Value) -> Option<u64> {
@@ -78,10 +71,7 @@ fn counted_s(pending: &Value) -> Option<u64> {
 
 fn set_auto_finalize(cluster: &TestCluster, node: u8, value: &str) {
     cluster.edit(node, |config| {
-        format!(
-            "[node]\nauto_finalize = '{value}'{}",
-            &config[config.find("\nid =").unwrap()..]
-        )
+        format!("[node]\nauto_finalize = '{value}'{}", &config[config.find("\nid =").unwrap()..])
     });
 }
 
@@ -93,28 +83,19 @@ fn auto_finalize_timer_survives_a_restart_but_not_a_rollback() {
     let pending = until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(6));
     assert_eq!(pending["waiting_features"][0], "ride-through");
     let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
-    assert!(
-        status.contains("automatic finalization at") && status.contains("ride-through"),
-        "{status}"
-    );
+    assert!(status.contains("automatic finalization at") && status.contains("ride-through"), "{status}");
     daemon.stop(Signal::SIGKILL);
 
     // Set the stored timer to half a week. Otherwise, on a slow machine, a timer that was kept would look
     // like one that restarted from zero.
     let file = cluster.path("1/finalization");
     let mut stored: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    assert!(
-        stored["countdown"]["counted"]["secs"].as_u64() > Some(0),
-        "{stored}"
-    );
+    assert!(stored["countdown"]["counted"]["secs"].as_u64() > Some(0), "{stored}");
     stored["countdown"]["counted"]["secs"] = json!(WEEK_S / 2);
     fs::write(&file, stored.to_string()).unwrap();
     let counted_after_start = || {
         let _daemon = cluster.start(1);
-        counted_s(&until_pending(&cluster, 1, "there is a deadline", |it| {
-            counted_s(it).is_some()
-        }))
-        .unwrap()
+        counted_s(&until_pending(&cluster, 1, "there is a deadline", |it| counted_s(it).is_some())).unwrap()
     };
     assert!(counted_after_start() >= WEEK_S / 2);
     assert!(counted_after_start() >= WEEK_S / 2);
@@ -140,9 +121,7 @@ fn table_keeps_the_version_of_any_earlier_release_until_it_is_finalized() {
         let pending = until_pending(&cluster, 1, "time is counted", |it| counted_s(it) > Some(2));
         assert_eq!(pending["table_version"], version);
         let report = format!("rose from {version} to {COMMAND_VERSION}");
-        cluster.until(&report, || {
-            text(&cluster.cluster(1, &["finalize"]).stdout).contains(&report)
-        });
+        cluster.until(&report, || text(&cluster.cluster(1, &["finalize"]).stdout).contains(&report));
     }
 }
 
@@ -155,10 +134,7 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
     fs::hard_link(env!("CARGO_BIN_EXE_holdfast"), &binary).unwrap();
     let log = fs::File::create(cluster.path("1.log")).unwrap();
     let daemon = Process::start(
-        Command::new(&binary)
-            .args(["run", "--config"])
-            .arg(cluster.path("1.toml"))
-            .stderr(log),
+        Command::new(&binary).args(["run", "--config"]).arg(cluster.path("1.toml")).stderr(log),
     );
     until_pending(&cluster, 1, "the node runs", |it| counted_s(it).is_some());
     fs::remove_file(binary).unwrap();
@@ -168,30 +144,22 @@ fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
 
     let _daemon = cluster.start(1);
     let finalize = || text(&cluster.cluster(1, &["finalize"]).stdout);
-    cluster.until("it is finalized", || {
-        finalize().contains("Now available: ride-through")
-    });
+    cluster.until("it is finalized", || finalize().contains("Now available: ride-through"));
     assert!(finalize().contains("Nothing to finalize"));
-    cluster.until("the audit log has it", || {
-        cluster.log(1).contains("an operator asked to finalize")
-    });
+    cluster.until("the audit log has it", || cluster.log(1).contains("an operator asked to finalize"));
 }
 
 #[test]
 fn finalization_needs_all_members_and_is_not_triggered_by_new_nodes() {
     let cluster = TestCluster::new();
     run_previous_release(&cluster);
-    [2, 3]
-        .into_iter()
-        .for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, "join = true"));
+    [2, 3].into_iter().for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, "join = true"));
     let [first, _second, _third] = [1, 2, 3].map(|node| cluster.start(node));
     cluster.retry_on_leader(1, &["add", "2"]);
     cluster.retry_on_leader(1, &["add", "3"]);
     until_pending(&cluster, 2, "there is a deadline", |it| counted_s(it).is_some());
     set_auto_finalize(&cluster, 3, "never");
-    [1, 2]
-        .into_iter()
-        .for_each(|node| set_auto_finalize(&cluster, node, "1s"));
+    [1, 2].into_iter().for_each(|node| set_auto_finalize(&cluster, node, "1s"));
     until_reason(&cluster, 2, "\"never\" on node 3");
 
     // The new leader remembers that node 1 supports the new version.
@@ -216,9 +184,7 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
     let cluster = TestCluster::new();
     let start_two = || {
         let daemons = [1, 2].map(|node| cluster.start(node));
-        [1, 2]
-            .into_iter()
-            .for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
+        [1, 2].into_iter().for_each(|node| until_reason(&cluster, node, "node 3 does not answer"));
         daemons
     };
     drop(start_two());
@@ -235,19 +201,9 @@ fn check_command_lists_the_settings_to_remove_before_a_rollback() {
     assert!(!printed(&mut check()).contains("rollback"));
     let report = printed(check().arg("--json").env("HOLDFAST_NODE__AUTO_FINALIZE", "never"));
     let report: Value = serde_json::from_str(&report).unwrap();
-    assert_eq!(
-        report["remove_before_rollback"][0]["variable"],
-        "HOLDFAST_NODE__AUTO_FINALIZE"
-    );
+    assert_eq!(report["remove_before_rollback"][0]["variable"], "HOLDFAST_NODE__AUTO_FINALIZE");
     let config = fs::read_to_string(cluster.path("1.toml")).unwrap();
-    fs::write(
-        cluster.path("1.toml"),
-        config.replacen('\n', "\nauto_finalize = '7d'\n", 1),
-    )
-    .unwrap();
+    fs::write(cluster.path("1.toml"), config.replacen('\n', "\nauto_finalize = '7d'\n", 1)).unwrap();
     let report = printed(&mut check());
-    assert!(
-        report.contains("1.toml:2: node.auto_finalize: remove this key before a rollback"),
-        "{report}"
-    );
+    assert!(report.contains("1.toml:2: node.auto_finalize: remove this key before a rollback"), "{report}");
 }

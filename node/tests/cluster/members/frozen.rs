@@ -30,9 +30,7 @@ pub fn trigger(cluster: &TestCluster, nodes: &[u8]) -> ConnectedLac {
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
     caller.until("the tables have panicked", |_| {
-        nodes
-            .iter()
-            .all(|node| cluster.log(*node).contains("internal error (panic)"))
+        nodes.iter().all(|node| cluster.log(*node).contains("internal error (panic)"))
     });
     caller
 }
@@ -66,11 +64,7 @@ fn get(cluster: &TestCluster, node: u8, path: &str) -> String {
 /// The output of a command, or its error message.
 fn run(cluster: &TestCluster, node: u8, command: &[&str]) -> Result<String, String> {
     let output = cluster.holdfast(&[command, &["--config", &format!("{node}.toml")]].concat());
-    output
-        .status
-        .success()
-        .then(|| text(&output.stdout))
-        .ok_or_else(|| text(&output.stderr))
+    output.status.success().then(|| text(&output.stdout)).ok_or_else(|| text(&output.stderr))
 }
 
 #[track_caller]
@@ -87,10 +81,7 @@ fn check_reports(cluster: &TestCluster, node: u8) -> String {
     let failure = &status["table"]["failure"];
     let (index, tunnel) = (&failure["log_index"], &failure["tunnel_id"]);
     let position = format!("log entry {index}, command ChangeTunnel, tunnel {tunnel}");
-    assert_eq!(
-        status["conditions"].to_string().matches("table_failed").count(),
-        1
-    );
+    assert_eq!(status["conditions"].to_string().matches("table_failed").count(), 1);
     let refusal = run(cluster, node, &["cluster", "rebalance"]).expect_err("it needs the table");
     for report in [
         cluster.log(node),
@@ -103,33 +94,21 @@ fn check_reports(cluster: &TestCluster, node: u8) -> String {
         assert_contains(&report, &format!("--before {index} --drop-tunnel {tunnel}"));
     }
     let tunnels = json("tunnels");
-    let fatal = tunnels
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|it| it["host_name"] == "lac-2");
+    let fatal = tunnels.as_array().into_iter().flatten().find(|it| it["host_name"] == "lac-2");
     assert_eq!(fatal.map(|it| &it["tunnel_id"]), Some(tunnel));
     assert_contains(&answer(&["sessions"]), "257");
     assert_contains(&answer(&["why", "257"]), "frozen");
     assert_contains(&get(cluster, node, "/live"), "200 OK");
-    assert_contains(
-        &get(cluster, node, "/metrics"),
-        &format!("holdfast_table_failed_entry {index}\n"),
-    );
+    assert_contains(&get(cluster, node, "/metrics"), &format!("holdfast_table_failed_entry {index}\n"));
     position
 }
 
 /// Checks that node 1 reports why it cannot start, and exits.
 fn check_failed_start(cluster: &TestCluster, stage: &str, position: &str) {
     let daemon = start_faulty(cluster, 1, stage);
-    cluster.until("the metric is set", || {
-        get(cluster, 1, "/metrics").contains("holdfast_table_failed 1\n")
-    });
+    cluster.until("the metric is set", || get(cluster, 1, "/metrics").contains("holdfast_table_failed 1\n"));
     assert!(!get(cluster, 1, "/ready?rollout").contains("200 OK"));
-    assert_contains(
-        &run(cluster, 1, &["status"]).expect_err("it is not ready"),
-        position,
-    );
+    assert_contains(&run(cluster, 1, &["status"]).expect_err("it is not ready"), position);
     assert_eq!(daemon.end(), Some(1));
     assert_contains(&cluster.log(1), position);
 }
@@ -162,14 +141,9 @@ fn all_members_freeze_and_are_restarted_one_by_one_without_the_bug() {
     assert_eq!([stop_in_turn(&cluster, 1), first].map(Process::end), [Some(0); 2]);
     check_failed_start(&cluster, "apply", &position);
     let _first = cluster.start(1);
-    cluster.until("the rollout may go on", || {
-        get(&cluster, 1, "/ready?rollout").contains("200 OK")
-    });
+    cluster.until("the rollout may go on", || get(&cluster, 1, "/ready?rollout").contains("200 OK"));
     assert_contains(&get(&cluster, 1, "/ready"), "503");
-    assert_eq!(
-        [stop_in_turn(&cluster, 2), second].map(Process::end),
-        [Some(0); 2]
-    );
+    assert_eq!([stop_in_turn(&cluster, 2), second].map(Process::end), [Some(0); 2]);
 
     let last_stop = stop_in_turn(&cluster, 3);
     cluster.until("the last node waits", || {
@@ -182,9 +156,7 @@ fn all_members_freeze_and_are_restarted_one_by_one_without_the_bug() {
     cluster.until_all_groups_owned(3, &[1, 2, 3]);
     line.until_answered();
     fatal.place_call(2);
-    fatal.until("calls work again", |caller| {
-        caller.lac.line.calls.values().any(|call| call.client.is_up())
-    });
+    fatal.until("calls work again", |caller| caller.lac.line.calls.values().any(|call| call.client.is_up()));
 }
 
 #[test]
@@ -195,9 +167,7 @@ fn a_frozen_member_exits_when_the_others_forward() {
     line.until_up();
     trigger(&cluster, &[3]);
     cluster.until("the others report it", || {
-        cluster.status(1)["conditions"]
-            .to_string()
-            .contains("member_frozen")
+        cluster.status(1)["conditions"].to_string().contains("member_frozen")
     });
     assert_eq!(third.end(), Some(1));
     assert_contains(&cluster.log(3), "another member forwards the traffic");
@@ -208,12 +178,7 @@ fn a_frozen_member_exits_when_the_others_forward() {
 #[test]
 fn a_standalone_node_reports_the_panic_and_exits() {
     let fixture = cluster_with_http("");
-    fixture.configure(
-        1,
-        &[],
-        POOL,
-        &format!("[http]\nlisten = [\"{}:9701\"]", fixture.address(1)),
-    );
+    fixture.configure(1, &[], POOL, &format!("[http]\nlisten = [\"{}:9701\"]", fixture.address(1)));
     let mut config = fs::read_to_string(fixture.path("1.toml")).expect("written");
     let [cluster, http] = ["\n[cluster]", "\n[http]"].map(|section| config.find(section).expect("a section"));
     config.replace_range(cluster..http, "");
@@ -223,10 +188,7 @@ fn a_standalone_node_reports_the_panic_and_exits() {
     line.until_up();
     trigger(&fixture, &[1]);
     assert_eq!(daemon.end(), Some(1));
-    assert_contains(
-        &fixture.log(1),
-        "while updating the forwarding state for log entry",
-    );
+    assert_contains(&fixture.log(1), "while updating the forwarding state for log entry");
     assert_contains(&fixture.log(1), "holdfast cluster recover --before");
     check_failed_start(&fixture, "derive", "while building the forwarding state, tunnel");
     let _fixed = fixture.start(1);

@@ -10,28 +10,19 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
     let cluster = TestCluster::new();
     let mut daemons: Vec<Process> = cluster.start_three().into();
     let leader = cluster.leader(1);
-    let [removed, via] = *others(leader) else {
-        panic!("expected three nodes")
-    };
+    let [removed, via] = *others(leader) else { panic!("expected three nodes") };
     let id = removed.to_string();
     // Run the command on a follower.
     let done = cluster.cluster(via, &["remove", &id]);
     assert!(done.status.success(), "{}", text(&done.stderr));
     let again = cluster.cluster(via, &["remove", &id]);
-    assert!(
-        text(&again.stderr).contains(&format!("node {id} is not a member")),
-        "{again:?}"
-    );
+    assert!(text(&again.stderr).contains(&format!("node {id} is not a member")), "{again:?}");
 
     let expected = "this node was removed from the cluster";
-    cluster.until("it knows", || {
-        cluster.status(removed)["warnings"].to_string().contains(expected)
-    });
+    cluster.until("it knows", || cluster.status(removed)["warnings"].to_string().contains(expected));
     let status = cluster.holdfast(&["status", "--config", &format!("{removed}.toml")]);
     assert!(text(&status.stdout).contains(expected), "{status:?}");
-    cluster.until("the node logs its removal", || {
-        cluster.log(removed).contains(expected)
-    });
+    cluster.until("the node logs its removal", || cluster.log(removed).contains(expected));
 
     // The node rejoins without a restart.
     let done = cluster.cluster(via, &["add", &id]);
@@ -46,9 +37,7 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
     daemons.remove(usize::from(removed) - 1).stop(Signal::SIGTERM);
     cluster.retry_on_leader(via, &["remove", &id]);
     let _third = cluster.start(removed);
-    cluster.until("it waits to be added", || {
-        cluster.log(removed).contains("waiting to be added")
-    });
+    cluster.until("it waits to be added", || cluster.log(removed).contains("waiting to be added"));
     for command in [&["cluster", "status"][..], &["sessions"], &["reload"]] {
         let file = format!("{removed}.toml");
         let answer = cluster.holdfast(&[command, &["--config", &file]].concat());
@@ -60,9 +49,7 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
         );
     }
     cluster.retry_on_leader(via, &["add", &id]);
-    cluster.until("it is whole", || {
-        member(&cluster.status(removed), removed, "membership") == "voter"
-    });
+    cluster.until("it is whole", || member(&cluster.status(removed), removed, "membership") == "voter");
 }
 
 #[test]
@@ -70,17 +57,13 @@ fn status_shows_the_replication_lag_of_each_node() {
     let cluster = TestCluster::new();
     let mut daemons: Vec<Process> = cluster.start_three().into();
     let number = |node: u8, of: u8, key: &str| member(&cluster.status(node), of, key).as_u64();
-    cluster.until("all have applied much the same", || {
-        (1..=3).all(|of| number(1, of, "applied") > Some(0))
-    });
+    cluster.until("all have applied much the same", || (1..=3).all(|of| number(1, of, "applied") > Some(0)));
     let shown = text(&cluster.cluster(1, &["status"]).stdout);
     assert!(shown.contains("APPLIED") && shown.contains("BEHIND"), "{shown}");
     let stopped = others(cluster.leader(1))[0];
     let via = cluster.leader(1);
     daemons[usize::from(stopped) - 1].signal(Signal::SIGSTOP).unwrap();
-    cluster.until("the node that stands still is behind", || {
-        number(via, stopped, "behind") > Some(2)
-    });
+    cluster.until("the node that stands still is behind", || number(via, stopped, "behind") > Some(2));
     daemons[usize::from(stopped) - 1].signal(Signal::SIGCONT).unwrap();
     cluster.until("it catches up", || number(via, stopped, "behind") <= Some(1));
     stop_all(daemons.drain(..), Signal::SIGTERM);

@@ -32,11 +32,7 @@ fn founding_member_that_starts_late_still_gets_tunnel_groups() {
     cluster.until_balanced(1, &[1, 2, 3]);
     cluster.retry_on_leader(1, &["drain", "3"]);
     std::thread::sleep(std::time::Duration::from_secs(1));
-    assert_eq!(
-        member(&cluster.status(1), 3, "groups"),
-        0,
-        "a drained node stays empty"
-    );
+    assert_eq!(member(&cluster.status(1), 3, "groups"), 0, "a drained node stays empty");
 }
 
 #[test]
@@ -62,18 +58,13 @@ fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
     cluster.configure(3, &[1, 2, 3], "100.64.9.0/24", "");
     assert_eq!(cluster.start(3).end(), Some(1));
     let log = cluster.log(3);
-    assert!(
-        log.contains("has different pools: use the same [[pool]] name"),
-        "{log}"
-    );
+    assert!(log.contains("has different pools: use the same [[pool]] name"), "{log}");
     let logged = format!("{}{}", cluster.log(1), cluster.log(2));
     assert!(logged.contains("node 3 has different pools"), "{logged}");
 
     cluster.configure(3, &[1, 2, 3], POOL, "");
     let file = cluster.path("3.toml");
-    let other = fs::read_to_string(&file)
-        .expect("written above")
-        .replace("hunter2", "hunter3");
+    let other = fs::read_to_string(&file).expect("written above").replace("hunter2", "hunter3");
     fs::write(file, other).expect("written");
     let _third = cluster.start(3);
     // The wait succeeds whether or not node 3 returned before the others took over its tunnel groups.
@@ -82,9 +73,7 @@ fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
         let texts = member(&cluster.status(node), of, "disagreements").to_string();
         texts.contains("has different LACs, policies, filters, users or secrets")
     };
-    cluster.until("all name the other secret", || {
-        named(1, 3) && named(2, 3) && named(3, 1)
-    });
+    cluster.until("all name the other secret", || named(1, 3) && named(2, 3) && named(3, 1));
     let shown = text(&cluster.cluster(1, &["status"]).stdout);
     assert!(shown.contains("WARNING: node 3 has different LACs"), "{shown}");
     assert!(!shown.contains("hunter") && !cluster.logs().contains("hunter"));
@@ -92,9 +81,7 @@ fn different_pools_prevent_a_start_and_different_secrets_cause_a_warning() {
     cluster.configure(3, &[1, 2, 3], POOL, "");
     let reload = cluster.holdfast(&["reload", "--config", "3.toml"]);
     assert!(reload.status.success(), "{}", text(&reload.stderr));
-    cluster.until("after a reload they agree", || {
-        !named(1, 3) && !named(2, 3) && !named(3, 1)
-    });
+    cluster.until("after a reload they agree", || !named(1, 3) && !named(2, 3) && !named(3, 1));
 }
 
 #[test]
@@ -105,10 +92,7 @@ fn duplicate_node_id_is_refused_and_reported() {
     let copied = fs::read_to_string(cluster.path("3.toml")).expect("written");
     let dir = cluster.dir.path().display().to_string();
     let copied = copied
-        .replace(
-            &format!("{}:", cluster.address(3)),
-            &format!("{}:", cluster.address(4)),
-        )
+        .replace(&format!("{}:", cluster.address(3)), &format!("{}:", cluster.address(4)))
         .replace(&format!("{dir}/3"), &format!("{dir}/4"));
     let file = cluster.path("4.toml");
     fs::write(&file, copied).expect("written");
@@ -121,9 +105,7 @@ fn duplicate_node_id_is_refused_and_reported() {
         });
     }
     cluster.until("the node reports that it is refused", || {
-        cluster
-            .log(4)
-            .contains("the peer refused this node; see the peer's log for the reason")
+        cluster.log(4).contains("the peer refused this node; see the peer's log for the reason")
     });
     (1..=3).for_each(|node| cluster.until_all_groups_owned(node, &[1, 2, 3]));
 }
@@ -136,26 +118,18 @@ fn members_can_be_added_and_removed() {
     let refused = cluster.holdfast(&["reload", "--config", "1.toml"]);
     assert!(!refused.status.success(), "{refused:?}");
     let output = text(&refused.stderr);
-    assert!(
-        output.contains("node 3 is still a member of the cluster"),
-        "{output}"
-    );
+    assert!(output.contains("node 3 is still a member of the cluster"), "{output}");
     assert_eq!(member(&cluster.status(1), 3, "connected"), true);
     assert_eq!(cluster.status(1)["nodes"].as_array().map(Vec::len), Some(3));
     let reload = |node: u8, members: &[u8], expected: &str| {
         cluster.configure(node, members, POOL, "");
         let reload = cluster.holdfast(&["reload", "--config", &format!("{node}.toml")]);
         let output = text(&reload.stdout);
-        assert!(
-            output.contains(expected) && !output.contains("needs a restart"),
-            "{reload:?}"
-        );
+        assert!(output.contains(expected) && !output.contains("needs a restart"), "{reload:?}");
     };
     (1..=3).for_each(|node| reload(node, &[1, 2, 3, 4], "member 4: added"));
     cluster.until("the fourth is missed", || {
-        cluster.status(1)["warnings"]
-            .to_string()
-            .contains("holdfast cluster add 4")
+        cluster.status(1)["warnings"].to_string().contains("holdfast cluster add 4")
     });
     let refused = cluster.cluster(others(cluster.leader(1))[0], &["add", "4"]);
     assert!(text(&refused.stderr).contains("is unreachable"), "{refused:?}");
@@ -167,22 +141,16 @@ fn members_can_be_added_and_removed() {
         member(&cluster.status(4), 4, "membership") == "voter"
     });
     cluster.retry_on_leader(1, &["undrain", "4"]);
-    cluster.until("it owns groups", || {
-        member(&cluster.status(2), 4, "groups").as_u64() > Some(0)
-    });
+    cluster.until("it owns groups", || member(&cluster.status(2), 4, "groups").as_u64() > Some(0));
     cluster.until_all_groups_owned(2, &[1, 2, 3, 4]);
 
     cluster.retry_on_leader(1, &["remove", "4"]);
     cluster.until_all_groups_owned(2, &[1, 2, 3]);
-    assert_eq!(
-        member(&cluster.status(cluster.leader(1)), 4, "membership"),
-        "none"
-    );
+    assert_eq!(member(&cluster.status(cluster.leader(1)), 4, "membership"), "none");
     drop(fourth);
     for node in 1..=3 {
-        cluster.until("the node sees the removal", || {
-            member(&cluster.status(node), 4, "membership") == "none"
-        });
+        cluster
+            .until("the node sees the removal", || member(&cluster.status(node), 4, "membership") == "none");
         reload(node, &[1, 2, 3], "member 4: removed");
     }
     cluster.until("nothing is left of it", || {
@@ -207,10 +175,7 @@ fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
     fs::remove_dir_all(cluster.path(&lost.to_string())).expect("the data directory");
     assert_eq!(cluster.start(lost).end(), Some(1));
     let log = cluster.log(lost);
-    assert!(
-        log.contains("its disk was lost") && log.contains("join = true"),
-        "{log}"
-    );
+    assert!(log.contains("its disk was lost") && log.contains("join = true"), "{log}");
     let alive = others(lost);
     cluster.until_all_groups_owned(alive[0], &alive);
 
@@ -233,7 +198,5 @@ fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
         member(&cluster.status(alive[0]), 4, "groups").as_u64() > Some(0)
     });
     cluster.until_all_groups_owned(alive[1], &members);
-    cluster.until("no warning is left", || {
-        cluster.status(alive[1])["warnings"] == serde_json::json!([])
-    });
+    cluster.until("no warning is left", || cluster.status(alive[1])["warnings"] == serde_json::json!([]));
 }

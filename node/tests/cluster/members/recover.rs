@@ -32,23 +32,15 @@ fn recovered_node_serves_all_sessions_and_lost_nodes_can_rejoin() {
         let listed = cluster.holdfast(&["sessions", "--config", &format!("{survivor}.toml")]);
         text(&listed.stdout)
     };
-    cluster.until("the survivor knows both", || {
-        sessions().contains("257") && sessions().contains("513")
-    });
+    cluster.until("the survivor knows both", || sessions().contains("257") && sessions().contains("513"));
 
     let running = recover(&cluster, survivor, &["--force"]);
-    assert!(
-        text(&running.stderr).contains("is in use by process"),
-        "{running:?}"
-    );
+    assert!(text(&running.stderr).contains("is in use by process"), "{running:?}");
     let last = daemons.remove(usize::from(survivor) - 1);
     stop_all(daemons, Signal::SIGKILL);
     for node in &lost {
-        fs::rename(
-            cluster.path(&node.to_string()),
-            cluster.path(&format!("{node}.old")),
-        )
-        .expect("the data directory");
+        fs::rename(cluster.path(&node.to_string()), cluster.path(&format!("{node}.old")))
+            .expect("the data directory");
     }
     last.stop(Signal::SIGTERM);
 
@@ -64,11 +56,7 @@ fn recovered_node_serves_all_sessions_and_lost_nodes_can_rejoin() {
     assert!(text(&plan.stderr).contains("--force"), "{plan:?}");
     let done = recover(&cluster, survivor, &["--force"]);
     let output = text(&done.stdout);
-    assert!(
-        done.status.success() && output.contains("Next steps:"),
-        "{output}{}",
-        text(&done.stderr)
-    );
+    assert!(done.status.success() && output.contains("Next steps:"), "{output}{}", text(&done.stderr));
     let _first = cluster.start(survivor);
     cluster.until_all_groups_owned(survivor, &[survivor]);
     own.until_answered();
@@ -107,17 +95,10 @@ fn old_majority_exits_when_it_reaches_the_recovered_node() {
     for (node, daemon) in [2, 3].into_iter().zip(old) {
         assert_eq!(daemon.end(), Some(1));
         let log = cluster.log(node);
-        assert!(
-            log.contains("the cluster was recovered without this node"),
-            "{log}"
-        );
+        assert!(log.contains("the cluster was recovered without this node"), "{log}");
     }
     cluster.until_all_groups_owned(1, &[1]);
-    assert!(
-        cluster
-            .log(1)
-            .contains("has data from before the cluster was recovered")
-    );
+    assert!(cluster.log(1).contains("has data from before the cluster was recovered"));
 
     // This time the old majority forms a quorum before the recovered node starts.
     first.stop(Signal::SIGTERM);
@@ -134,10 +115,7 @@ fn old_majority_exits_when_it_reaches_the_recovered_node() {
 fn impossible_recovery_is_refused_without_changing_data() {
     let cluster = TestCluster::new();
     let nothing = recover(&cluster, 1, &["--force"]);
-    assert!(
-        text(&nothing.stderr).contains("the data directory does not exist"),
-        "{nothing:?}"
-    );
+    assert!(text(&nothing.stderr).contains("the data directory does not exist"), "{nothing:?}");
     assert!(!cluster.path("1").exists());
     let mut daemons: Vec<Process> = cluster.start_three().into();
     daemons.remove(0).stop(Signal::SIGTERM);
@@ -155,18 +133,12 @@ fn impossible_recovery_is_refused_without_changing_data() {
     broken[4096 + 40] ^= 0xff;
     fs::write(&segment, &broken).expect("written");
     let damaged = recover(&cluster, 2, &["--force"]);
-    assert!(
-        text(&damaged.stderr).contains("is damaged at offset"),
-        "{damaged:?}"
-    );
+    assert!(text(&damaged.stderr).contains("is damaged at offset"), "{damaged:?}");
     assert_eq!(fs::read(&segment).expect("read"), broken);
 
     cluster.configure(1, &[1, 2], POOL, "");
     let nowhere = recover(&cluster, 1, &["--force"]);
-    assert!(
-        text(&nowhere.stderr).contains("cannot check whether node 3 is still running"),
-        "{nowhere:?}"
-    );
+    assert!(text(&nowhere.stderr).contains("cannot check whether node 3 is still running"), "{nowhere:?}");
     cluster.configure(1, &[1, 2, 3], POOL, "");
     let done = recover(&cluster, 1, &["--force", "--json"]);
     let output: serde_json::Value = serde_json::from_slice(&done.stdout).expect("JSON");
@@ -175,10 +147,7 @@ fn impossible_recovery_is_refused_without_changing_data() {
     let backup = output["backup"].as_str().expect("a path").to_owned();
     assert!(fs::read_dir(backup).expect("kept").count() > 0);
     let again = recover(&cluster, 1, &["--force"]);
-    assert!(
-        text(&again.stderr).contains("already the only voting member of its cluster"),
-        "{again:?}"
-    );
+    assert!(text(&again.stderr).contains("already the only voting member of its cluster"), "{again:?}");
 }
 
 /// Asserts that the stopped node 1 cannot be recovered while the other nodes have a quorum.
@@ -191,12 +160,7 @@ fn assert_refused_while_quorum_exists(cluster: &TestCluster) {
         let answers = format!("node {node} answers at {}:1710", cluster.address(node));
         assert!(output.contains(&answers), "{output}");
     }
-    let begins = |entry: fs::DirEntry| {
-        entry
-            .file_name()
-            .to_string_lossy()
-            .starts_with("before-recovery-")
-    };
+    let begins = |entry: fs::DirEntry| entry.file_name().to_string_lossy().starts_with("before-recovery-");
     let dir = fs::read_dir(cluster.path("1")).expect("the data directory");
     assert!(!dir.flatten().any(begins), "nothing was written");
     cluster.until_all_groups_owned(2, &[2, 3]);

@@ -43,10 +43,7 @@ fn data_dir_of_a_standalone_node_is_refused_in_a_cluster() {
 
     cluster.configure(3, &[1, 2, 3], POOL, "");
     let log = expect_failed_start(&cluster);
-    assert!(
-        log.contains("holds the session table of a cluster of only node 3"),
-        "{log}"
-    );
+    assert!(log.contains("holds the session table of a cluster of only node 3"), "{log}");
     assert!(log.contains("set [node] data_dir"), "{log}");
     cluster.until_all_groups_owned(1, &[1, 2]);
     assert_eq!(cluster.status(1)["term"], term, "there was no election");
@@ -82,14 +79,8 @@ fn data_dir_of_another_member_is_refused() {
     fs::rename(&own, &backup).expect("moved");
     fs::rename(cluster.path("2"), &own).expect("mistaken");
     let log = expect_failed_start(&cluster);
-    assert!(
-        log.contains("belongs to node 2, but the configuration is for node 3"),
-        "{log}"
-    );
-    assert!(
-        log.contains("set [node] data_dir to the directory of node 3"),
-        "{log}"
-    );
+    assert!(log.contains("belongs to node 2, but the configuration is for node 3"), "{log}");
+    assert!(log.contains("set [node] data_dir to the directory of node 3"), "{log}");
 
     fs::rename(&own, cluster.path("2")).expect("moved back");
     fs::rename(&backup, &own).expect("moved back");
@@ -103,10 +94,7 @@ fn data_dir_of_another_cluster_is_refused() {
     let _daemons = start_three_and_stop_third(&cluster);
     fs::write(cluster.path("3/cluster"), "lab\n").expect("written");
     let log = expect_failed_start(&cluster);
-    assert!(
-        log.contains("belongs to the cluster \"lab\", but [cluster] id is \"test\""),
-        "{log}"
-    );
+    assert!(log.contains("belongs to the cluster \"lab\", but [cluster] id is \"test\""), "{log}");
     cluster.until_all_groups_owned(1, &[1, 2]);
 }
 
@@ -124,10 +112,7 @@ fn lost_disk_is_detected_after_an_election_and_at_every_start() {
         daemons = [1, 2].map(|node| cluster.start(node)).into();
         cluster.until_all_groups_owned(1, &[1, 2]);
         let log = expect_failed_start(&cluster);
-        assert!(
-            log.contains("reports that node 3 has run before, so its disk was lost"),
-            "{log}"
-        );
+        assert!(log.contains("reports that node 3 has run before, so its disk was lost"), "{log}");
         assert!(log.contains("\"holdfast cluster remove 3\""), "{log}");
     }
 }

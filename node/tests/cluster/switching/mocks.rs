@@ -76,10 +76,7 @@ impl MockLnsState {
             return;
         };
         if let Ok(Message::Sccrq(sccrq)) = Message::decode(packet.body, &Default::default()) {
-            let settings = Settings {
-                secret: self.secret.clone(),
-                ..Settings::default()
-            };
+            let settings = Settings { secret: self.secret.clone(), ..Settings::default() };
             let id = sccrq.assigned_tunnel_id;
             self.tunnels.entry(id).or_insert_with(|| {
                 self.dialled += 1;

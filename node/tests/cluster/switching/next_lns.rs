@@ -72,11 +72,7 @@ impl TunnelSwitchWithRadius {
             access.port,
             accounting.accounting.port()
         );
-        Self {
-            accounting,
-            _access: access,
-            daemon: start(cluster, &sections),
-        }
+        Self { accounting, _access: access, daemon: start(cluster, &sections) }
     }
 
     /// Waits for the Stop of the first session.
@@ -100,9 +96,7 @@ pub fn request(
         .u32(attribute::EVENT_TIMESTAMP, now as u32)
         .text(attribute::USER_NAME, USER);
     let request = builder.finish_request(RADIUS_SECRET.as_bytes()).expect("it fits");
-    socket
-        .send_to(&request, (cluster.address(4), 3799))
-        .expect("sent");
+    socket.send_to(&request, (cluster.address(4), 3799)).expect("sent");
     let mut buffer = [0; 4096];
     let length = socket.recv(&mut buffer).expect("an answer");
     let answer = Packet::parse(&buffer[..length]).expect("well-formed");
@@ -145,11 +139,7 @@ fn site_is_dialled_by_hostname_and_may_answer_from_another_port() {
     // Long enough for the node to close the tunnel if it wrongly treats the endpoint as removed.
     std::thread::sleep(std::time::Duration::from_secs(1));
     assert_eq!(lns.state().dialled, 1, "{}", cluster.log(4));
-    assert!(
-        !cluster.log(4).contains("another LNS is closed"),
-        "{}",
-        cluster.log(4)
-    );
+    assert!(!cluster.log(4).contains("another LNS is closed"), "{}", cluster.log(4));
     daemon.stop(Signal::SIGTERM);
 }
 
@@ -182,17 +172,9 @@ fn secret_mismatch_backs_off_redialling_the_lns() {
         caller.until("the call is cleared", |caller| caller.lac.call(id).over);
     }
     let dialled = lns.state().dialled;
-    assert!(
-        (1..10).contains(&dialled),
-        "{dialled} tunnels\n{}",
-        cluster.log(4)
-    );
+    assert!((1..10).contains(&dialled), "{dialled} tunnels\n{}", cluster.log(4));
     assert!(cluster.counter(4, "lns_held_down_total") > 0);
-    assert!(
-        cluster.log(4).contains("the secret is wrong"),
-        "{}",
-        cluster.log(4)
-    );
+    assert!(cluster.log(4).contains("the secret is wrong"), "{}", cluster.log(4));
     daemon.stop(Signal::SIGTERM);
 }
 
@@ -237,16 +219,11 @@ fn the_idle_timeout_ends_a_switched_session() {
     });
     let mut caller = lac(&cluster);
     caller.place_call(1);
-    assert_eq!(
-        node.terminate_cause(&mut caller),
-        Some(terminate_cause::IDLE_TIMEOUT)
-    );
+    assert_eq!(node.terminate_cause(&mut caller), Some(terminate_cause::IDLE_TIMEOUT));
     cluster.until("the log names the user who went online and offline", || {
         let log = cluster.log(4);
-        let has = |what| {
-            log.lines()
-                .any(|line| line.contains(what) && line.contains(&format!("user={USER}")))
-        };
+        let has =
+            |what| log.lines().any(|line| line.contains(what) && line.contains(&format!("user={USER}")));
         has("subscriber online") && has("subscriber offline")
     });
     node.daemon.stop(Signal::SIGTERM);
@@ -259,23 +236,16 @@ fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
     let mut node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
     let mut caller = lac(&cluster);
     caller.place_call(1);
-    caller.until("the Start is sent", |_| {
-        !node.accounting.records(START).is_empty()
-    });
+    caller.until("the Start is sent", |_| !node.accounting.records(START).is_empty());
     let rate_limit = request(&cluster, Code::COA_REQUEST, |request| {
         request.vendor(MIKROTIK, MIKROTIK_RATE_LIMIT, b"1M/1M")
     });
     assert_eq!(rate_limit, (Code::COA_NAK, Some(401)));
-    let timeout = request(&cluster, Code::COA_REQUEST, |request| {
-        request.u32(attribute::SESSION_TIMEOUT, 4)
-    });
+    let timeout = request(&cluster, Code::COA_REQUEST, |request| request.u32(attribute::SESSION_TIMEOUT, 4));
     assert_eq!(timeout, (Code::COA_ACK, None));
     drop(node.daemon);
     node.daemon = cluster.start(4);
-    assert_eq!(
-        node.terminate_cause(&mut caller),
-        Some(terminate_cause::SESSION_TIMEOUT)
-    );
+    assert_eq!(node.terminate_cause(&mut caller), Some(terminate_cause::SESSION_TIMEOUT));
     node.daemon.stop(Signal::SIGTERM);
 }
 
@@ -286,21 +256,12 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
     let mut caller = lac(&cluster);
     let call = caller.place_call(1);
-    caller.until("the Start is sent", |_| {
-        !node.accounting.records(START).is_empty()
-    });
+    caller.until("the Start is sent", |_| !node.accounting.records(START).is_empty());
     let answer = request(&cluster, Code::DISCONNECT_REQUEST, |request| request);
     assert_eq!(answer, (Code::DISCONNECT_ACK, None));
-    assert_eq!(
-        node.terminate_cause(&mut caller),
-        Some(terminate_cause::ADMIN_RESET)
-    );
+    assert_eq!(node.terminate_cause(&mut caller), Some(terminate_cause::ADMIN_RESET));
     caller.until("both calls are cleared", |caller| {
-        let is_empty = lns
-            .state()
-            .tunnels
-            .values()
-            .all(|(tunnel, _)| tunnel.call_count() == 0);
+        let is_empty = lns.state().tunnels.values().all(|(tunnel, _)| tunnel.call_count() == 0);
         is_empty && caller.lac.call(call).over
     });
     node.daemon.stop(Signal::SIGTERM);
@@ -313,9 +274,7 @@ fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
     let mut caller = lac(&cluster);
     let call = caller.place_call(1);
-    caller.until("the Start is sent", |_| {
-        !node.accounting.records(START).is_empty()
-    });
+    caller.until("the Start is sent", |_| !node.accounting.records(START).is_empty());
     let before = cluster.counter(4, "control_received_total");
     let terminate_request = vec![0xff, 0x03, 0xc0, 0x21, 5, 1, 0, 4];
     let subscriber = caller.lac.line.calls.get_mut(&call).expect("it was placed");
@@ -324,9 +283,6 @@ fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
         cluster.counter(4, "control_received_total") > before + 1
     });
     caller.hang_up(1);
-    assert_eq!(
-        node.terminate_cause(&mut caller),
-        Some(terminate_cause::USER_REQUEST)
-    );
+    assert_eq!(node.terminate_cause(&mut caller), Some(terminate_cause::USER_REQUEST));
     node.daemon.stop(Signal::SIGTERM);
 }

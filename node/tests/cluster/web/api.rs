@@ -40,17 +40,10 @@ impl ApiRouteChecker<'_> {
         for (client, status) in unauthorized.into_iter().chain(lesser) {
             let answer = client.send(method, path, &body.to_string());
             assert_eq!(answer.status, status, "{route}: {answer:?}");
-            self.check(
-                &operation["responses"]["default"],
-                "application/json",
-                &answer.json(),
-            );
+            self.check(&operation["responses"]["default"], "application/json", &answer.json());
         }
         self.seen.insert(route.to_owned());
-        (
-            HttpClient::with_token(self.cluster, 1, role),
-            operation["responses"].clone(),
-        )
+        (HttpClient::with_token(self.cluster, 1, role), operation["responses"].clone())
     }
 
     /// Sends a request, checks the response against the description, and returns its body. The request's path
@@ -80,20 +73,12 @@ impl ApiRouteChecker<'_> {
         body: Value,
     ) -> impl Iterator<Item = Value> + use<> {
         let (method, path) = request(route, rest);
-        let ((client, responses), description) = (
-            self.check_access(role, route, &path, &body),
-            self.description.clone(),
-        );
-        client
-            .events(method, &path, &body.to_string())
-            .inspect(move |event| {
-                schema::check(
-                    &description,
-                    &responses["200"]["content"]["text/event-stream"]["schema"],
-                    event,
-                )
+        let ((client, responses), description) =
+            (self.check_access(role, route, &path, &body), self.description.clone());
+        client.events(method, &path, &body.to_string()).inspect(move |event| {
+            schema::check(&description, &responses["200"]["content"]["text/event-stream"]["schema"], event)
                 .unwrap();
-            })
+        })
     }
 
     fn check(&self, response: &Value, kind: &str, value: &Value) {
@@ -103,10 +88,7 @@ impl ApiRouteChecker<'_> {
 
 fn request<'a>(route: &'a str, rest: &str) -> (&'a str, String) {
     let (method, template) = route.split_once(' ').unwrap();
-    (
-        method,
-        format!("/api/v1{}{rest}", template.split('{').next().unwrap()),
-    )
+    (method, format!("/api/v1{}{rest}", template.split('{').next().unwrap()))
 }
 
 #[test]
@@ -114,9 +96,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     let cluster = TestCluster::new();
     configure(&cluster, &[1, 2, 3], "requests_per_second = 10000\n");
     let [_first, second, third] = cluster.start_three();
-    let description = HttpClient::anonymous(&cluster, 1)
-        .get("/api/v1/openapi.json")
-        .json();
+    let description = HttpClient::anonymous(&cluster, 1).get("/api/v1/openapi.json").json();
     schema::check_references(&description, &description);
     let mut survey = ApiRouteChecker {
         cluster: &cluster,
@@ -137,19 +117,11 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     check_node_routes(&mut survey);
     let one = json!({ "sessions": 1 });
     assert_eq!(
-        survey.ask(
-            "support",
-            "DELETE /sessions/{tunnel_id}/{session_id}",
-            &ids(&sessions[0]),
-            Value::Null
-        ),
+        survey.ask("support", "DELETE /sessions/{tunnel_id}/{session_id}", &ids(&sessions[0]), Value::Null),
         one
     );
     assert!(events.any(|event| event["call_ended"]["user"] == "257"));
-    assert_eq!(
-        survey.ask("support", "POST /disconnect-user", "", json!({ "user": "258" })),
-        one
-    );
+    assert_eq!(survey.ask("support", "POST /disconnect-user", "", json!({ "user": "258" })), one);
     assert_eq!(
         survey.ask(
             "operate",
@@ -160,11 +132,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
         one
     );
     cluster.until("two sessions have ended", || {
-        reader.get("/api/v1/sessions?find=lac-1").json()["items"]
-            .as_array()
-            .unwrap()
-            .len()
-            == 3
+        reader.get("/api/v1/sessions?find=lac-1").json()["items"].as_array().unwrap().len() == 3
     });
     let paced = survey.stream_events(
         "operate",
@@ -176,21 +144,13 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
         paced.last().unwrap(),
         json!({ "done": { "sessions": 3, "tunnels": 1, "left": 0, "returned": 0 } })
     );
-    assert_eq!(
-        survey.get("support", "/export", "?user=257")["past"][0]["user"],
-        "257"
-    );
-    assert_eq!(
-        survey.ask("operate", "POST /forget", "", json!({ "user": "257" }))["calls"],
-        1
-    );
+    assert_eq!(survey.get("support", "/export", "?user=257")["past"][0]["user"], "257");
+    assert_eq!(survey.ask("operate", "POST /forget", "", json!({ "user": "257" }))["calls"], 1);
 
     survey.ask("operate", "POST /shutdown", "", json!({ "node": 3 }));
     assert_eq!(third.end(), Some(0));
-    assert!(
-        events.any(|event| event["problem_raised"]["code"] == "member_unresponsive"
-            && event["problem_raised"]["subject"] == "3")
-    );
+    assert!(events.any(|event| event["problem_raised"]["code"] == "member_unresponsive"
+        && event["problem_raised"]["subject"] == "3"));
     assert_eq!(reader.get("/api/v1/status?node=3").status, 503);
     second.stop(Signal::SIGKILL);
     for body in [json!({ "node": 1 }), json!({ "node": 2, "force": true })] {
@@ -201,12 +161,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
         );
         assert_eq!(refused.status, 400, "{refused:?}");
     }
-    survey.ask(
-        "operate",
-        "POST /cluster/promote",
-        "",
-        json!({ "node": 1, "force": true }),
-    );
+    survey.ask("operate", "POST /cluster/promote", "", json!({ "node": 1, "force": true }));
     cluster.until_all_groups_owned(1, &[1]);
     let paths = survey.description["paths"].as_object().unwrap().iter();
     let routes = paths.flat_map(|(path, methods)| {
@@ -232,9 +187,7 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
     }
     assert!(
         !log.contains("token-of")
-            && cluster
-                .log(3)
-                .contains("an operator sent a command through another member")
+            && cluster.log(3).contains("an operator sent a command through another member")
     );
 }
 
@@ -242,17 +195,9 @@ fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
     let (mut users, mut after) = (Vec::new(), String::new());
     for list in ["limit=4", "limit=2&find=lac-1"] {
         loop {
-            let page = survey.get(
-                "read",
-                "/sessions",
-                &format!("?{list}{}", std::mem::take(&mut after)),
-            );
+            let page = survey.get("read", "/sessions", &format!("?{list}{}", std::mem::take(&mut after)));
             users.extend(
-                page["items"]
-                    .as_array()
-                    .unwrap()
-                    .iter()
-                    .map(|it| it["user"].as_str().unwrap().to_owned()),
+                page["items"].as_array().unwrap().iter().map(|it| it["user"].as_str().unwrap().to_owned()),
             );
             let Some(next) = page["next"].as_str() else { break };
             after = format!("&after={next}");
@@ -260,23 +205,11 @@ fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
     }
     users.sort();
     assert_eq!(users.join(" "), "257 257 258 258 259 259 260 260 261 261 513");
-    assert_eq!(
-        survey.get("read", "/sessions", "?sort=age&limit=2")["items"]
-            .as_array()
-            .unwrap()
-            .len(),
-        2
-    );
+    assert_eq!(survey.get("read", "/sessions", "?sort=age&limit=2")["items"].as_array().unwrap().len(), 2);
     assert!(survey.get("read", "/sessions/{tunnel_id}/{session_id}", &ids(session))["diagnosis"].is_object());
     assert!(survey.get("read", "/tunnels", "?limit=1")["next"].is_string());
     let why = survey.get("read", "/why", "?who=257");
-    assert!(
-        why["headline"]
-            .as_str()
-            .unwrap()
-            .starts_with("257 has been online since"),
-        "{why}"
-    );
+    assert!(why["headline"].as_str().unwrap().starts_with("257 has been online since"), "{why}");
     let holder = survey.get(
         "read",
         "/holder",
@@ -288,56 +221,33 @@ fn check_subscriber_routes(survey: &mut ApiRouteChecker<'_>, session: &Value) {
     );
     assert_eq!(holder["holders"][0]["user"], "257");
     survey.cluster.until("the lines are ranked", || {
-        survey
-            .get("read", "/worst-lines", "?lac=lac-1")
-            .as_array()
-            .unwrap()
-            .len()
-            == 5
+        survey.get("read", "/worst-lines", "?lac=lac-1").as_array().unwrap().len() == 5
     });
     assert!(
         survey.get("read", "/graph/{format}", "json?user=257&last=1h")["bins"][0]["seconds"].as_u64()
             > Some(0)
     );
-    assert_eq!(
-        survey.get("read", "/timeline", "?kind=restart")["events"][0]["code"],
-        "started"
-    );
+    assert_eq!(survey.get("read", "/timeline", "?kind=restart")["events"][0]["code"], "started");
     assert_eq!(survey.get("read", "/lacs", "")[0]["sessions"], 5);
     assert_eq!(
-        [
-            survey.get("read", "/sites", ""),
-            survey.get("read", "/pseudowires", "")
-        ],
+        [survey.get("read", "/sites", ""), survey.get("read", "/pseudowires", "")],
         [json!([]), json!([])]
     );
     assert!(survey.ask("read", "POST /links", "", json!({ "graph": { "lac": "any" } }))["svg"].is_string());
     let with_packets =
         HttpClient::with_token(survey.cluster, 1, "support").get("/api/v1/trace?who=257&packets=ticket");
-    assert!(
-        with_packets.status == 403 && with_packets.text.contains("role operate"),
-        "{with_packets:?}"
-    );
+    assert!(with_packets.status == 403 && with_packets.text.contains("role operate"), "{with_packets:?}");
 }
 
 fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
-    assert_eq!(
-        survey.get("read", "/account", ""),
-        json!({ "name": "read", "role": "read" })
-    );
+    assert_eq!(survey.get("read", "/account", ""), json!({ "name": "read", "role": "read" }));
     let status = survey.get("read", "/status", "?node=2&counters=true");
     assert!(
         status["node_id"] == 2
             && status["counters"].is_array()
             && status["conditions"][0]["code"] == "no_tun"
     );
-    assert_eq!(
-        survey.get("read", "/cluster", "")["nodes"]
-            .as_array()
-            .unwrap()
-            .len(),
-        3
-    );
+    assert_eq!(survey.get("read", "/cluster", "")["nodes"].as_array().unwrap().len(), 3);
     survey.cluster.until("node 1 knows the problems of node 3", || {
         let problems = survey.get("read", "/problems", "");
         problems
@@ -347,51 +257,26 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
             .any(|it| it["code"] == "no_tun" && it["node"] == 3 && it["since_unix_s"].as_u64() > Some(0))
     });
     let file = survey.cluster.path("2.toml");
-    fs::write(
-        &file,
-        fs::read_to_string(&file).unwrap().replace("= 10000", "= 99"),
-    )
-    .unwrap();
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("= 10000", "= 99")).unwrap();
     let reloaded = survey.ask("operate", "POST /reload", "", json!({ "node": 2 }));
-    assert_eq!(
-        reloaded["applied"],
-        json!(["web.requests_per_second: 10000 -> 99"])
-    );
-    let (operator, drain) = (
-        HttpClient::with_token(survey.cluster, 1, "operate"),
-        json!({ "action": "drain", "node": 3 }),
-    );
+    assert_eq!(reloaded["applied"], json!(["web.requests_per_second: 10000 -> 99"]));
+    let (operator, drain) =
+        (HttpClient::with_token(survey.cluster, 1, "operate"), json!({ "action": "drain", "node": 3 }));
     survey.cluster.until("node 3 is drained", || {
-        operator
-            .send("POST", "/api/v1/cluster/change", &drain.to_string())
-            .status
-            == 200
+        operator.send("POST", "/api/v1/cluster/change", &drain.to_string()).status == 200
     });
-    assert_eq!(
-        survey.ask("operate", "POST /cluster/change", "", drain)["nodes"][2]["groups"],
-        0
-    );
-    let (path, body) = (
-        "/api/v1/shared-networks/clear",
-        json!({ "network": "203.0.113.0/24" }),
-    );
+    assert_eq!(survey.ask("operate", "POST /cluster/change", "", drain)["nodes"][2]["groups"], 0);
+    let (path, body) = ("/api/v1/shared-networks/clear", json!({ "network": "203.0.113.0/24" }));
     let (client, _) = survey.check_access("operate", "POST /shared-networks/clear", path, &body);
     let unknown = client.send("POST", path, &body.to_string());
-    assert!(
-        unknown.status == 404 && unknown.text.contains("203.0.113.0/24"),
-        "{unknown:?}"
-    );
+    assert!(unknown.status == 404 && unknown.text.contains("203.0.113.0/24"), "{unknown:?}");
     let (path, body) = ("/api/v1/problems/dismiss", json!({ "subject": "retired" }));
     let (client, _) = survey.check_access("operate", "POST /problems/dismiss", path, &body);
     assert_eq!(client.send("POST", path, &body.to_string()).status, 404);
     let finalized = survey.ask("operate", "POST /cluster/finalize", "", Value::Null);
     assert_eq!(finalized["previous_version"], finalized["table_version"]);
-    let revoked = survey.ask(
-        "operate",
-        "POST /cluster/revoke",
-        "",
-        json!({ "certificate": "ab".repeat(32) }),
-    );
+    let revoked =
+        survey.ask("operate", "POST /cluster/revoke", "", json!({ "certificate": "ab".repeat(32) }));
     assert_eq!(revoked["revoked"][0]["certificate"], "ab".repeat(32));
 }
 
@@ -400,10 +285,7 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
     let cluster = TestCluster::new();
     configure(&cluster, &[1, 2, 3], "");
     let [first, second, _third] = cluster.start_three();
-    let (lac, portal) = (
-        LacThread::new(&cluster, 3, 1),
-        HttpClient::with_token(&cluster, 1, "read"),
-    );
+    let (lac, portal) = (LacThread::new(&cluster, 3, 1), HttpClient::with_token(&cluster, 1, "read"));
     lac.dial(1, "257");
     let link = |valid_for| {
         portal.send(
@@ -415,16 +297,10 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
     assert_eq!(link("31d").status, 400);
     let (short, long) = (link("1s").json(), link("1h").json());
     let path = |link: &Value, format: &str| link[format].as_str().unwrap().to_owned();
-    let (customer, browser) = (
-        HttpClient::anonymous(&cluster, 2),
-        HttpClient::anonymous(&cluster, 1).logged_in("support"),
-    );
-    cluster.until("node 2 has the graph", || {
-        customer.get(&path(&long, "csv")).text.lines().count() > 1
-    });
-    cluster.until("the short link expires", || {
-        customer.get(&path(&short, "svg")).status == 403
-    });
+    let (customer, browser) =
+        (HttpClient::anonymous(&cluster, 2), HttpClient::anonymous(&cluster, 1).logged_in("support"));
+    cluster.until("node 2 has the graph", || customer.get(&path(&long, "csv")).text.lines().count() > 1);
+    cluster.until("the short link expires", || customer.get(&path(&short, "svg")).status == 403);
     cluster.until("node 2 has stored the keys", || {
         fs::read_to_string(cluster.path("2/web-keys")).is_ok_and(|text| text.contains("\"1\":"))
     });
@@ -433,39 +309,18 @@ fn signed_links_and_logins_work_on_every_node_until_expired_or_revoked() {
     let _second = cluster.start(2);
     let customer = HttpClient::anonymous(&cluster, 2);
     let svg = customer.get(&path(&long, "svg"));
-    assert!(
-        svg.header("content-type") == "image/svg+xml" && svg.text.starts_with("<svg xmlns="),
-        "{svg:?}"
-    );
-    assert!(
-        customer
-            .get(&path(&long, "csv"))
-            .text
-            .starts_with("from_unix_s,seconds,probes,lost,")
-    );
-    cluster.until("the link's use is logged", || {
-        cluster.log(2).contains("GET signed link")
-    });
+    assert!(svg.header("content-type") == "image/svg+xml" && svg.text.starts_with("<svg xmlns="), "{svg:?}");
+    assert!(customer.get(&path(&long, "csv")).text.starts_with("from_unix_s,seconds,probes,lost,"));
+    cluster.until("the link's use is logged", || cluster.log(2).contains("GET signed link"));
     assert!(!cluster.log(2).contains("/api/v1/links/"));
 
-    let at = |node| HttpClient {
-        origin: HttpClient::anonymous(&cluster, node).origin,
-        ..browser.clone()
-    };
+    let at = |node| HttpClient { origin: HttpClient::anonymous(&cluster, node).origin, ..browser.clone() };
     let page = at(2).get("/lacs");
-    assert_eq!(
-        at(2).post_form("/logout", &[("csrf", page.field("csrf"))]).status,
-        303
-    );
-    cluster.until("the login has ended on the other node", || {
-        at(3).get("/lacs").status == 303
-    });
+    assert_eq!(at(2).post_form("/logout", &[("csrf", page.field("csrf"))]).status, 303);
+    cluster.until("the login has ended on the other node", || at(3).get("/lacs").status == 303);
     let mut events = HttpClient::with_token(&cluster, 2, "read").events("GET", "/api/v1/events", "");
     cluster.edit(2, |file| {
-        file.replace(
-            &super::hash_token(&super::token("read")),
-            &super::hash_token("another"),
-        )
+        file.replace(&super::hash_token(&super::token("read")), &super::hash_token("another"))
     });
     assert_eq!(customer.get(&path(&long, "svg")).status, 403);
     assert!(events.any(|event| event["failed"]["code"] == "unauthenticated"));

@@ -17,9 +17,7 @@ fn every_way_to_name_a_subscriber_is_logged_with_the_user_name() {
         cluster.log(1).lines().filter(is_match).count()
     };
     let found = cluster.holdfast(&["why", address, "--config", "1.toml"]);
-    cluster.until(&format!("{found:?} is logged"), || {
-        logged("holdfast::api::audit") == 1
-    });
+    cluster.until(&format!("{found:?} is logged"), || logged("holdfast::api::audit") == 1);
     for request in [
         "GET /api/v1/why?who=0301".to_owned(),
         "GET /api/v1/sessions?find=da".to_owned(),
@@ -34,15 +32,10 @@ fn every_way_to_name_a_subscriber_is_logged_with_the_user_name() {
         format!("DELETE /api/v1/sessions/{ids}"),
     ] {
         let (method, path) = request.split_once(' ').unwrap();
-        let source = format!(
-            "\"support\" client=127.0.0.1 request=\"{}\"",
-            request.split('?').next().unwrap()
-        );
+        let source =
+            format!("\"support\" client=127.0.0.1 request=\"{}\"", request.split('?').next().unwrap());
         let before = logged(&source);
-        assert!(
-            client.open(method, path, "").unwrap().status().as_u16() < 400,
-            "{request}"
-        );
+        assert!(client.open(method, path, "").unwrap().status().as_u16() < 400, "{request}");
         cluster.until(&request, || logged(&source) > before);
     }
 }

@@ -24,18 +24,10 @@ impl<'a> Browser<'a> {
         let port = unused_port().unwrap();
         let mut command = Command::new("chromedriver");
         let driver = Process::start(
-            command
-                .arg(format!("--port={port}"))
-                .env("TZ", "Asia/Kolkata")
-                .stdout(Stdio::null()),
+            command.arg(format!("--port={port}")).env("TZ", "Asia/Kolkata").stdout(Stdio::null()),
         );
-        let mut session = HttpClient {
-            origin: format!("http://127.0.0.1:{port}"),
-            headers: Vec::new(),
-        };
-        cluster.until("chromedriver listens", || {
-            session.open("GET", "/status", "").is_ok()
-        });
+        let mut session = HttpClient { origin: format!("http://127.0.0.1:{port}"), headers: Vec::new() };
+        cluster.until("chromedriver listens", || session.open("GET", "/status", "").is_ok());
         let mut arguments = vec![
             "--headless",
             "--disable-gpu",
@@ -54,17 +46,9 @@ impl<'a> Browser<'a> {
             "/session",
             &json!({ "capabilities": { "alwaysMatch": options } }).to_string(),
         );
-        session.origin += &format!(
-            "/session/{}",
-            created.json()["value"]["sessionId"]
-                .as_str()
-                .expect(&created.text)
-        );
-        Self {
-            cluster,
-            session,
-            _driver: driver,
-        }
+        session.origin +=
+            &format!("/session/{}", created.json()["value"]["sessionId"].as_str().expect(&created.text));
+        Self { cluster, session, _driver: driver }
     }
 
     pub fn go(&self, url: &str) {
@@ -82,11 +66,8 @@ impl<'a> Browser<'a> {
 
     /// The value of a JavaScript expression; null while the page changes.
     pub fn evaluate(&self, expression: &str) -> Value {
-        self.command(
-            "/execute/sync",
-            json!({ "script": format!("return {expression}"), "args": [] }),
-        )
-        .unwrap_or_default()
+        self.command("/execute/sync", json!({ "script": format!("return {expression}"), "args": [] }))
+            .unwrap_or_default()
     }
 
     /// The visible text of the first element that a CSS selector matches.
@@ -98,9 +79,7 @@ impl<'a> Browser<'a> {
     }
 
     pub fn until_shows(&self, selector: &str, text: &str) {
-        self.cluster.until(&format!("{selector} shows {text:?}"), || {
-            self.text(selector).contains(text)
-        });
+        self.cluster.until(&format!("{selector} shows {text:?}"), || self.text(selector).contains(text));
     }
 
     pub fn click(&self, selector: &str) {
@@ -127,10 +106,7 @@ impl<'a> Browser<'a> {
 
     /// The cookies of the current page, with their attributes.
     pub fn cookies(&self) -> Vec<Value> {
-        self.session.get("/cookie").json()["value"]
-            .as_array()
-            .unwrap()
-            .clone()
+        self.session.get("/cookie").json()["value"].as_array().unwrap().clone()
     }
 
     /// The errors of scripts and the violations of the content security policy so far.
@@ -161,11 +137,7 @@ impl<'a> Browser<'a> {
 
     fn command(&self, path: &str, parameters: Value) -> Result<Value, String> {
         let answer = self.session.send("POST", path, &parameters.to_string());
-        if answer.status == 200 {
-            Ok(answer.json()["value"].take())
-        } else {
-            Err(answer.text)
-        }
+        if answer.status == 200 { Ok(answer.json()["value"].take()) } else { Err(answer.text) }
     }
 }
 

@@ -12,31 +12,21 @@ fn greedy_clients_leave_streams_links_and_the_login_page_to_others() {
     let (_node, anonymous) = (cluster.start(1), HttpClient::anonymous(&cluster, 1));
     let [greedy, other] = ["support", "operate"].map(|role| HttpClient::with_token(&cluster, 1, role));
     let (_lac, mut held) = (LacThread::new(&cluster, 1, 1), Vec::new());
-    for (path, share, limit) in [
-        ("/api/v1/events", 8, "web_streams"),
-        ("/api/v1/trace?who=x", 4, "web_traces"),
-    ] {
+    for (path, share, limit) in
+        [("/api/v1/events", 8, "web_streams"), ("/api/v1/trace?who=x", 4, "web_traces")]
+    {
         held.extend((0..40).map(|_| greedy.open("GET", path, "").unwrap()));
         assert_eq!(cluster.hits(1, limit), 40 - share);
         assert_eq!(other.open("GET", path, "").unwrap().status(), 200);
     }
-    assert_eq!(
-        other
-            .send("POST", "/api/v1/disconnect-lac", r#"{"lac": "any"}"#)
-            .status,
-        200
-    );
+    assert_eq!(other.send("POST", "/api/v1/disconnect-lac", r#"{"lac": "any"}"#).status, 200);
     drop(held);
     cluster.until("closed streams are free again", || {
         greedy.open("GET", "/api/v1/events", "").unwrap().status() == 200
     });
 
     let links = ["257", "258", "259"].map(|user| {
-        let link = other.send(
-            "POST",
-            "/api/v1/links",
-            &json!({ "graph": { "user": user } }).to_string(),
-        );
+        let link = other.send("POST", "/api/v1/links", &json!({ "graph": { "user": user } }).to_string());
         link.json()["csv"].as_str().unwrap().to_owned()
     });
     cluster.edit(1, |file| format!("{file}requests_per_second = 4\n"));
@@ -56,15 +46,11 @@ fn guessing_at_a_shared_address_locks_out_neither_colleagues_nor_the_victims_bro
     configure(&cluster, &[1], &String::from_iter((0..60).map(account)));
     let (_node, office) = (cluster.start(1), HttpClient::anonymous(&cluster, 1));
     let log_in = |client: &HttpClient, name: &str, password| {
-        client
-            .post_form("/login", &[("name", name), ("password", password)])
-            .status
+        client.post_form("/login", &[("name", name), ("password", password)]).status
     };
     let [victim, colleague] = ["read", "support"].map(|name| {
         let page = office.clone().logged_in(name).get("/lacs");
-        office
-            .clone()
-            .with_header("cookie", page.header("set-cookie").split(';').next().unwrap())
+        office.clone().with_header("cookie", page.header("set-cookie").split(';').next().unwrap())
     });
     assert_eq!(victim.get("/lacs").status, 303, "the cookie is not a login");
     assert!((0..60).any(|name| log_in(&office, &name.to_string(), "wrong") == 429));

@@ -14,21 +14,11 @@ fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
     run_previous_release(&cluster);
     let _daemon = cluster.start(1);
     let browser = HttpClient::anonymous(&cluster, 1).logged_in("read");
-    let prometheus = HttpClient {
-        origin: format!("http://{address}"),
-        headers: Vec::new(),
-    };
+    let prometheus = HttpClient { origin: format!("http://{address}"), headers: Vec::new() };
     let are_set = || {
         let metrics = prometheus.get("/metrics").text;
-        [
-            "pending",
-            "deadline_timestamp_seconds",
-            "waiting{feature=\"ride-through\"}",
-        ]
-        .map(|name| {
-            let (_, value) = metrics
-                .split_once(&format!("\nholdfast_finalization_{name} "))
-                .expect(name);
+        ["pending", "deadline_timestamp_seconds", "waiting{feature=\"ride-through\"}"].map(|name| {
+            let (_, value) = metrics.split_once(&format!("\nholdfast_finalization_{name} ")).expect(name);
             !value.starts_with('0')
         })
     };
@@ -36,23 +26,13 @@ fn console_and_metrics_show_a_pending_finalization_until_it_is_done() {
         let page = browser.get("/").text;
         ["Automatic finalization at", "ride-through"].map(|words| page.contains(words))
     };
-    cluster.until("it is shown", || {
-        is_shown() == [true; 2] && are_set() == [true; 3]
-    });
+    cluster.until("it is shown", || is_shown() == [true; 2] && are_set() == [true; 3]);
     until_once(&cluster, 1, ("upgrade", "not_finalized", 1));
     assert!(!cluster.path("1/timeline").exists());
     let operator = HttpClient::with_token(&cluster, 1, "operate");
-    cluster.until("it is finalized", || {
-        operator.send("POST", "/api/v1/cluster/finalize", "").status == 200
-    });
-    cluster.until("nothing is pending", || {
-        is_shown() == [false; 2] && are_set() == [false; 3]
-    });
+    cluster.until("it is finalized", || operator.send("POST", "/api/v1/cluster/finalize", "").status == 200);
+    cluster.until("nothing is pending", || is_shown() == [false; 2] && are_set() == [false; 3]);
     until_once(&cluster, 1, ("upgrade", "finalized", 0));
-    cluster.until("the timeline is stored", || {
-        cluster.path("1/timeline/process").exists()
-    });
-    cluster.until("the audit log has it", || {
-        cluster.log(1).contains("POST /api/v1/cluster/finalize")
-    });
+    cluster.until("the timeline is stored", || cluster.path("1/timeline/process").exists());
+    cluster.until("the audit log has it", || cluster.log(1).contains("POST /api/v1/cluster/finalize"));
 }

@@ -7,16 +7,13 @@ use super::{HttpClient, LacThread, configure};
 use crate::fixture::{TestCluster, stop_all};
 
 pub fn until_offline(cluster: &TestCluster, node: u8, expected: Option<u64>) {
-    cluster.until(
-        &format!("node {node} reports {expected:?} lost subscribers"),
-        || {
-            let output = cluster.holdfast(&["problems", "--json", "--config", &format!("{node}.toml")]);
-            serde_json::from_slice::<Vec<Value>>(&output.stdout).is_ok_and(|problems| {
-                let outage = problems.iter().find(|it| it["code"] == "lac_outage");
-                outage.map(|it| it["subscribers"].as_u64().unwrap()) == expected
-            })
-        },
-    );
+    cluster.until(&format!("node {node} reports {expected:?} lost subscribers"), || {
+        let output = cluster.holdfast(&["problems", "--json", "--config", &format!("{node}.toml")]);
+        serde_json::from_slice::<Vec<Value>>(&output.stdout).is_ok_and(|problems| {
+            let outage = problems.iter().find(|it| it["code"] == "lac_outage");
+            outage.map(|it| it["subscribers"].as_u64().unwrap()) == expected
+        })
+    });
 }
 
 #[test]
@@ -40,24 +37,13 @@ fn outage_survives_restarts_and_a_dismissal_reaches_a_member_that_was_down() {
         let page = browser.get("/lac?name=lac-1");
         assert!(page.text.contains("has lost 6 subscribers"), "{page:?}");
         assert_eq!(page.text.contains("/dismiss"), role == "operate");
-        let form = [
-            ("subject", "lac-1"),
-            ("code", "lac_outage"),
-            ("csrf", page.field("csrf")),
-        ];
+        let form = [("subject", "lac-1"), ("code", "lac_outage"), ("csrf", page.field("csrf"))];
         assert_eq!(browser.post_form("/dismiss", &form).status, status);
     }
     let _third = cluster.start(3);
     (1..=3).for_each(|node| until_offline(&cluster, node, None));
-    let (api, body) = (
-        HttpClient::with_token(&cluster, 3, "operate"),
-        json!({ "subject": "lac-1" }),
-    );
-    assert_eq!(
-        api.send("POST", "/api/v1/problems/dismiss", &body.to_string())
-            .status,
-        404
-    );
+    let (api, body) = (HttpClient::with_token(&cluster, 3, "operate"), json!({ "subject": "lac-1" }));
+    assert_eq!(api.send("POST", "/api/v1/problems/dismiss", &body.to_string()).status, 404);
 }
 
 mod long {
@@ -82,12 +68,6 @@ mod long {
             let mut problems = problems.as_array().into_iter().flatten();
             problems.any(|it| it["code"] == "logins_unanswered" && it["subscribers"] == 6)
         });
-        assert_eq!(
-            api.get("/api/v1/sessions").json()["items"]
-                .as_array()
-                .unwrap()
-                .len(),
-            6
-        );
+        assert_eq!(api.get("/api/v1/sessions").json()["items"].as_array().unwrap().len(), 6);
     }
 }

@@ -29,11 +29,7 @@ fn forwarded_address_and_scheme_apply_only_from_a_trusted_proxy() {
     let log_in = |client: HttpClient, password| {
         client.post_form("/login", &[("name", "read"), ("password", password)])
     };
-    let is_secure = |client| {
-        log_in(client, PASSWORD)
-            .header("set-cookie")
-            .ends_with("; Secure")
-    };
+    let is_secure = |client| log_in(client, PASSWORD).header("set-cookie").ends_with("; Secure");
     assert!(!is_secure(from("192.0.2.1")));
     until_logged(&cluster, "client=127.0.0.1 scheme=\"http\"");
     assert_eq!(cluster.counter(1, "web_proxy_headers_ignored_total"), 1);
@@ -51,17 +47,10 @@ fn forwarded_address_and_scheme_apply_only_from_a_trusted_proxy() {
 #[test]
 fn single_sign_on_needs_the_address_the_secret_and_a_mapped_group() {
     let cluster = TestCluster::new();
-    configure(
-        &cluster,
-        &[1],
-        &format!("trusted_proxies = ['127.0.0.1']\n{GROUPS}"),
-    );
+    configure(&cluster, &[1], &format!("trusted_proxies = ['127.0.0.1']\n{GROUPS}"));
     let (_node, direct) = (cluster.start(1), HttpClient::anonymous(&cluster, 1));
     let named = |user, groups| {
-        direct
-            .clone()
-            .with_header("x-forwarded-user", user)
-            .with_header("x-forwarded-groups", groups)
+        direct.clone().with_header("x-forwarded-user", user).with_header("x-forwarded-groups", groups)
     };
     let proven = |user, groups| named(user, groups).with_header("x-holdfast-proxy-secret", SECRET);
     let account = |client: HttpClient| client.get("/api/v1/account");
@@ -72,10 +61,7 @@ fn single_sign_on_needs_the_address_the_secret_and_a_mapped_group() {
     assert_eq!(account(user()).text, r#"{"name":"sso:operate","role":"support"}"#);
     for (client, status) in [
         (named("ann", "sales"), 401),
-        (
-            named("ann", "sales").with_header("x-holdfast-proxy-secret", &SECRET[1..]),
-            401,
-        ),
+        (named("ann", "sales").with_header("x-holdfast-proxy-secret", &SECRET[1..]), 401),
         (proven("", "sales"), 401),
         (proven("ann", "presales,"), 403),
         (user().with_header("x-forwarded-groups", "sales"), 400),
@@ -91,11 +77,7 @@ fn single_sign_on_needs_the_address_the_secret_and_a_mapped_group() {
         user()
             .post_form(
                 "/disconnect",
-                &[
-                    ("session", "1/1"),
-                    ("acct_session_id", "x"),
-                    ("csrf", page.field("csrf")),
-                ],
+                &[("session", "1/1"), ("acct_session_id", "x"), ("csrf", page.field("csrf"))],
             )
             .status
     });
@@ -113,21 +95,14 @@ fn start_nginx(cluster: &TestCluster) -> Process {
     fs::write(cluster.path("lns.pem"), certificate.cert.pem()).unwrap();
     fs::write(cluster.path("lns.key"), certificate.signing_key.serialize_pem()).unwrap();
     let [source, node, plain, sso, service] = [0, 1, 2, 3, 4].map(|number| cluster.address(number));
-    let servers = String::from_iter(
-        MANUAL
-            .split("```")
-            .filter_map(|block| block.strip_prefix("text\n")),
-    )
-    .replacen("listen 443", &format!("listen {plain}:8443"), 1)
-    .replacen("listen 443", &format!("listen {sso}:8443"), 1)
-    .replace("127.0.0.1:9702", &format!("{node}:9702"))
-    .replace("127.0.0.1:4180", &format!("{service}:4180"))
-    .replace("/etc/nginx/", "")
-    .replace("SECRET", SECRET);
-    assert!(
-        !servers.contains("listen 443") && !servers.contains("127.0.0.1"),
-        "{servers}"
-    );
+    let servers = String::from_iter(MANUAL.split("```").filter_map(|block| block.strip_prefix("text\n")))
+        .replacen("listen 443", &format!("listen {plain}:8443"), 1)
+        .replacen("listen 443", &format!("listen {sso}:8443"), 1)
+        .replace("127.0.0.1:9702", &format!("{node}:9702"))
+        .replace("127.0.0.1:4180", &format!("{service}:4180"))
+        .replace("/etc/nginx/", "")
+        .replace("SECRET", SECRET);
+    assert!(!servers.contains("listen 443") && !servers.contains("127.0.0.1"), "{servers}");
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .map(|kind| format!("{kind}_temp_path {kind};"))
         .concat();
@@ -145,9 +120,7 @@ fn start_nginx(cluster: &TestCluster) -> Process {
             .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
             .arg(cluster.dir.path()),
     );
-    cluster.until("nginx listens", || {
-        TcpStream::connect((service.as_str(), 4180)).is_ok()
-    });
+    cluster.until("nginx listens", || TcpStream::connect((service.as_str(), 4180)).is_ok());
     nginx
 }
 
@@ -169,17 +142,12 @@ fn console_works_behind_nginx_with_a_password_and_with_single_sign_on() {
     browser.type_into("#password", &format!("{PASSWORD}{ENTER}"));
     browser.until_shows("#verdict", "Online");
     let cookies = browser.cookies();
-    assert!(
-        cookies.len() == 3 && cookies.iter().all(|it| it["secure"] == true),
-        "{cookies:?}"
-    );
+    assert!(cookies.len() == 3 && cookies.iter().all(|it| it["secure"] == true), "{cookies:?}");
     until_logged(&cluster, &format!("operator=\"read\" client={proxy} "));
     open_line(3);
     browser.until_shows("h1", "Log in");
 
-    cluster.edit(1, |file| {
-        format!("{file}trusted_proxies = ['{proxy}']\nsso_secret = '{SECRET}'\n{GROUPS}")
-    });
+    cluster.edit(1, |file| format!("{file}trusted_proxies = ['{proxy}']\nsso_secret = '{SECRET}'\n{GROUPS}"));
     open_line(2);
     until_logged(&cluster, "operator=\"read\" client=127.0.0.1 ");
     open_line(3);

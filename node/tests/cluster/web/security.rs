@@ -20,42 +20,24 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
     lac.dial(1, "257");
     let session = HttpClient::with_token(&cluster, 1, "read").session(&cluster, "257");
     let [reader, supporter] = ["read", "support"].map(|role| anonymous.clone().logged_in(role));
-    for page in [
-        "/",
-        "/search?q=nobody",
-        "/line?who=257",
-        "/lacs",
-        "/lac?name=any",
-        "/timeline",
-    ] {
-        assert_eq!(
-            anonymous.get(page).header("location"),
-            format!("/login?{}", super::query("next", page))
-        );
+    for page in ["/", "/search?q=nobody", "/line?who=257", "/lacs", "/lac?name=any", "/timeline"] {
+        assert_eq!(anonymous.get(page).header("location"), format!("/login?{}", super::query("next", page)));
         let answer = reader.get(page);
         assert!(
             answer.status == 200
-                && answer
-                    .header("content-security-policy")
-                    .starts_with("default-src 'none'"),
+                && answer.header("content-security-policy").starts_with("default-src 'none'"),
             "{answer:?}"
         );
     }
     let [plain, full] = [&reader, &supporter].map(|client| client.get("/line?who=257"));
     assert!(
-        ["/disconnect", "/api/v1/trace"]
-            .iter()
-            .all(|it| full.text.contains(it) && !plain.text.contains(it))
+        ["/disconnect", "/api/v1/trace"].iter().all(|it| full.text.contains(it) && !plain.text.contains(it))
     );
     let disconnect = |client: &HttpClient, csrf, name| {
         client
             .post_form(
                 "/disconnect",
-                &[
-                    ("session", &ids(&session)),
-                    ("acct_session_id", name),
-                    ("csrf", csrf),
-                ],
+                &[("session", &ids(&session)), ("acct_session_id", name), ("csrf", csrf)],
             )
             .status
     };
@@ -64,36 +46,17 @@ fn console_refuses_anonymous_users_lower_roles_and_forged_forms() {
     assert_eq!(disconnect(&reader, plain.field("csrf"), name), 403);
     assert_eq!(disconnect(&supporter, plain.field("csrf"), name), 403);
     assert_eq!(disconnect(&supporter, csrf, "an earlier session"), 404);
-    for (header, value) in [
-        ("origin", "http://portal.example"),
-        ("origin", "null"),
-        ("sec-fetch-site", "same-site"),
-    ] {
+    for (header, value) in
+        [("origin", "http://portal.example"), ("origin", "null"), ("sec-fetch-site", "same-site")]
+    {
         let forged = supporter.clone().with_header(header, value);
         assert_eq!(disconnect(&forged, csrf, name), 403);
         assert_eq!(forged.get("/api/v1/trace?who=257").status, 403);
-        assert_eq!(
-            forged
-                .post_form("/login", &[("name", "read"), ("password", PASSWORD)])
-                .status,
-            403
-        );
+        assert_eq!(forged.post_form("/login", &[("name", "read"), ("password", PASSWORD)]).status, 403);
     }
-    assert_eq!(
-        supporter
-            .send("DELETE", &format!("/api/v1/sessions/{}", ids(&session)), "")
-            .status,
-        403
-    );
+    assert_eq!(supporter.send("DELETE", &format!("/api/v1/sessions/{}", ids(&session)), "").status, 403);
     assert!(lac.is_up(1));
-    assert_eq!(
-        disconnect(
-            &supporter.clone().with_header("origin", &supporter.origin),
-            csrf,
-            name
-        ),
-        303
-    );
+    assert_eq!(disconnect(&supporter.clone().with_header("origin", &supporter.origin), csrf, name), 303);
     cluster.until("the session has ended", || !lac.is_up(1));
     assert!(!cluster.log(1).contains(csrf) && !cluster.log(1).contains(PASSWORD));
 }
@@ -121,13 +84,7 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
         ("POST", "/shutdown", "", 400, "node"),
         ("POST", "/forget", "{", 400, "JSON"),
         ("POST", "/disconnect-user", r#"{"user": ""}"#, 400, "empty"),
-        (
-            "POST",
-            "/disconnect-lac",
-            r#"{"lac": "any", "rate": "51/s"}"#,
-            400,
-            "50/s",
-        ),
+        ("POST", "/disconnect-lac", r#"{"lac": "any", "rate": "51/s"}"#, 400, "50/s"),
         ("POST", "/forget", &" ".repeat(8_193), 413, "8192 bytes"),
     ];
     for (method, path, body, status, hint) in bad {
@@ -137,41 +94,23 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
             "{path}: {answer:?}"
         );
     }
-    assert_eq!(
-        client.get("/api/v1/graph/svg?lac=any&last=4294967295d").status,
-        200
-    );
-    assert_eq!(
-        (
-            cluster.counter(1, "web_bad_requests_total"),
-            cluster.hits(1, "web_request_size")
-        ),
-        (13, 1)
-    );
+    assert_eq!(client.get("/api/v1/graph/svg?lac=any&last=4294967295d").status, 200);
+    assert_eq!((cluster.counter(1, "web_bad_requests_total"), cluster.hits(1, "web_request_size")), (13, 1));
 
     let anonymous = HttpClient::anonymous(&cluster, 1);
     let log_in = |name, password| anonymous.post_form("/login", &[("name", name), ("password", password)]);
     assert_eq!([(); 5].map(|()| log_in("read", "wrong").status), [401; 5]);
-    let throttled = (0..3)
-        .map(|_| log_in("read", "wrong"))
-        .find(|answer| answer.status == 429)
-        .unwrap();
+    let throttled = (0..3).map(|_| log_in("read", "wrong")).find(|answer| answer.status == 429).unwrap();
     assert!(throttled.header("retry-after").parse::<u32>().unwrap() > 0);
     assert_eq!([(); 7].map(|()| log_in("support", PASSWORD).status), [303; 7]);
 
     cluster.edit(1, |file| format!("{file}requests_per_second = 5\n"));
     let lac = LacThread::new(&cluster, 1, 1);
     lac.dial(1, "257");
-    let idle: Vec<_> = (0..300)
-        .map(|_| TcpStream::connect((cluster.address(1), 9702)).unwrap())
-        .collect();
+    let idle: Vec<_> = (0..300).map(|_| TcpStream::connect((cluster.address(1), 9702)).unwrap()).collect();
     let flood = || {
         (0..200)
-            .filter(|_| {
-                client
-                    .open("GET", "/api/v1/why?who=25", "")
-                    .is_ok_and(|it| it.status() == 429)
-            })
+            .filter(|_| client.open("GET", "/api/v1/why?who=25", "").is_ok_and(|it| it.status() == 429))
             .count()
     };
     let refused: usize = thread::scope(|scope| {
@@ -181,9 +120,7 @@ fn bad_requests_and_floods_are_rejected_without_affecting_sessions() {
     });
     assert!(refused > 0 && cluster.hits(1, "web_request_rate") > 0 && cluster.hits(1, "web_connections") > 0);
     assert_eq!(
-        HttpClient::with_token(&cluster, 1, "read")
-            .get("/api/v1/account")
-            .status,
+        HttpClient::with_token(&cluster, 1, "read").get("/api/v1/account").status,
         200,
         "each account has its own rate limit"
     );
@@ -208,24 +145,12 @@ fn generated_token_and_password_accounts_work_over_tls() {
         "--password-file",
         "password",
     ]);
-    let files = format!(
-        "certificate = {:?}\nkey = {:?}\n",
-        cluster.path("web.pem"),
-        cluster.path("web.key")
-    );
-    configure(
-        &cluster,
-        &[1],
-        &(files + &text(&token.stdout) + &text(&password.stdout)),
-    );
+    let files = format!("certificate = {:?}\nkey = {:?}\n", cluster.path("web.pem"), cluster.path("web.key"));
+    configure(&cluster, &[1], &(files + &text(&token.stdout) + &text(&password.stdout)));
     let _node = cluster.start(1);
     let mut roots = RootCertStore::empty();
     roots.add(generated.cert.der().clone()).unwrap();
-    let config = Arc::new(
-        ClientConfig::builder()
-            .with_root_certificates(roots)
-            .with_no_client_auth(),
-    );
+    let config = Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
     let send = |head: &str, body: &str| {
         let connection = ClientConnection::new(config.clone(), "lns.example".try_into().unwrap()).unwrap();
         let (mut stream, mut answer) = (
@@ -250,10 +175,7 @@ fn generated_token_and_password_accounts_work_over_tls() {
         "name=desk&password=p%C3%A4ssword+of+twelve",
     )
     .unwrap();
-    assert!(
-        login.starts_with("HTTP/1.1 303") && login.contains("HttpOnly; SameSite=Lax; Secure"),
-        "{login}"
-    );
+    assert!(login.starts_with("HTTP/1.1 303") && login.contains("HttpOnly; SameSite=Lax; Secure"), "{login}");
 }
 
 #[test]
@@ -265,9 +187,7 @@ fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
     // Two lines log in as the same user. Their calling numbers are 0301 and 0302.
     [1, 2].into_iter().for_each(|call| lac.dial(call, "257"));
     let bins = |line| {
-        reader
-            .get(&format!("/api/v1/graph/json?user=257&line={line}"))
-            .json()["bins"]
+        reader.get(&format!("/api/v1/graph/json?user=257&line={line}")).json()["bins"]
             .as_array()
             .unwrap()
             .len()
@@ -281,20 +201,12 @@ fn subscriber_page_shows_one_access_line_and_is_always_audit_logged() {
     let other = reader.get("/line?who=257&line=0302");
     assert!(other.text.contains(">Online"), "{other:?}");
     assert!(reader.get("/line?who=57").text.contains(">No calls<"));
-    assert_eq!(
-        reader.get("/search?q=0301").header("location"),
-        "/line?who=257&line=0301"
-    );
+    assert_eq!(reader.get("/search?q=0301").header("location"), "/line?who=257&line=0301");
     assert_eq!(reader.get("/search?q=57").header("location"), "/line?who=257");
-    assert_eq!(
-        reader.send("POST", "/api/v1/forget", r#"{"user": "258"}"#).status,
-        403
-    );
+    assert_eq!(reader.send("POST", "/api/v1/forget", r#"{"user": "258"}"#).status, 403);
     cluster.until("the query and the refusal are logged", || {
         let log = cluster.log(1);
         log.contains("who=257 line=0302")
-            && log
-                .lines()
-                .any(|line| line.contains("refused") && line.contains("258"))
+            && log.lines().any(|line| line.contains("refused") && line.contains("258"))
     });
 }

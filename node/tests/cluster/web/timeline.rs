@@ -10,11 +10,7 @@ use super::{HttpClient, LacThread, configure, ids};
 use crate::fixture::{TestCluster, text};
 
 fn run(cluster: &TestCluster, node: u8, args: &[&str]) -> String {
-    text(
-        &cluster
-            .holdfast(&[args, &["--config", &format!("{node}.toml")]].concat())
-            .stdout,
-    )
+    text(&cluster.holdfast(&[args, &["--config", &format!("{node}.toml")]].concat()).stdout)
 }
 
 /// Waits until a node has exactly one event with this kind and code for the node `of`, and returns it.
@@ -30,10 +26,7 @@ pub fn until_once(cluster: &TestCluster, node: u8, (kind, code, of): (&str, &str
 }
 
 fn is_stored(cluster: &TestCluster, node: u8, text: &str) -> bool {
-    let mut files = fs::read_dir(cluster.path(&format!("{node}/timeline")))
-        .into_iter()
-        .flatten()
-        .flatten();
+    let mut files = fs::read_dir(cluster.path(&format!("{node}/timeline"))).into_iter().flatten().flatten();
     files.any(|file| fs::read_to_string(file.path()).is_ok_and(|content| content.contains(text)))
 }
 
@@ -42,18 +35,11 @@ fn outage_is_one_event_that_why_links_to_and_forget_reaches_every_copy() {
     let cluster = TestCluster::new();
     configure(&cluster, &[1, 2, 3], "");
     let [_first, _second, third] = cluster.start_three();
-    let (lac, api) = (
-        LacThread::new(&cluster, 1, 1),
-        HttpClient::with_token(&cluster, 2, "operate"),
-    );
+    let (lac, api) = (LacThread::new(&cluster, 1, 1), HttpClient::with_token(&cluster, 2, "operate"));
     (1..=7).for_each(|call| lac.dial(call, &(256 + call).to_string()));
     cluster.until("the sessions are sampled", || {
         let report = api.get("/api/v1/timeline?last=1h").json();
-        report["samples"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .any(|it| it["sessions_max"] == 7)
+        report["samples"].as_array().into_iter().flatten().any(|it| it["sessions_max"] == 7)
     });
     let session = format!("/api/v1/sessions/{}", ids(&api.session(&cluster, "263")));
     assert_eq!(api.send("DELETE", &session, "").status, 200);
@@ -66,9 +52,7 @@ fn outage_is_one_event_that_why_links_to_and_forget_reaches_every_copy() {
         assert_eq!([&action["operator"], &action["user"]], ["operate", "263"]);
     }
     cluster.until("the mass disconnect is listed once", || {
-        run(&cluster, 3, &["events", "--kind", "mass_disconnect"])
-            .matches("6 sessions of LAC lac-1")
-            .count()
+        run(&cluster, 3, &["events", "--kind", "mass_disconnect"]).matches("6 sessions of LAC lac-1").count()
             == 1
     });
     assert!(run(&cluster, 3, &["why", "257"]).contains("was part of the outage"));
@@ -82,21 +66,14 @@ fn outage_is_one_event_that_why_links_to_and_forget_reaches_every_copy() {
     until_once(&cluster, 2, ("problem_dismissed", "lac_outage", 0));
 
     let name = r#""user":"263""#;
-    assert_eq!(
-        api.get("/api/v1/export?user=263").json()["events"][0]["user"],
-        "263"
-    );
-    cluster.until("all have stored the name", || {
-        (1..=3).all(|node| is_stored(&cluster, node, name))
-    });
+    assert_eq!(api.get("/api/v1/export?user=263").json()["events"][0]["user"], "263");
+    cluster.until("all have stored the name", || (1..=3).all(|node| is_stored(&cluster, node, name)));
     third.stop(Signal::SIGTERM);
     run(&cluster, 1, &["forget", "263"]);
     assert!(!is_stored(&cluster, 1, name));
     let _third = cluster.start(3);
     until_once(&cluster, 1, ("restart", "restarted", 3));
-    cluster.until("no copy has the name", || {
-        !(1..=3).any(|node| is_stored(&cluster, node, name))
-    });
+    cluster.until("no copy has the name", || !(1..=3).any(|node| is_stored(&cluster, node, name)));
     cluster.edit(1, |file| format!("{file}[history]\ndays = 0\n"));
     cluster.until("the timeline is deleted", || !cluster.path("1/timeline").exists());
 }
@@ -105,9 +82,7 @@ fn outage_is_one_event_that_why_links_to_and_forget_reaches_every_copy() {
 fn events_are_recorded_without_a_quorum_and_survive_the_loss_of_their_node() {
     let cluster = TestCluster::new();
     let [first, second, third] = cluster.start_three();
-    cluster.edit(3, |file| {
-        format!("{file}[[user]]\nname = 'ada'\npassword = 'pw'\n")
-    });
+    cluster.edit(3, |file| format!("{file}[[user]]\nname = 'ada'\npassword = 'pw'\n"));
     let reload = until_once(&cluster, 1, ("reload", "applied", 3));
     assert_eq!(reload["text"], "the configuration was reloaded; changed: user");
     third.stop(Signal::SIGKILL);
@@ -120,11 +95,8 @@ fn events_are_recorded_without_a_quorum_and_survive_the_loss_of_their_node() {
     fs::write(cluster.path("1.toml"), format!("{file}[wrong]\n")).unwrap();
     cluster.holdfast(&["reload", "--socket", "1.sock"]);
     fs::write(cluster.path("1.toml"), file).unwrap();
-    cluster.until("it is stored", || {
-        ["no_quorum", "reload_failed"]
-            .iter()
-            .all(|it| is_stored(&cluster, 1, it))
-    });
+    cluster
+        .until("it is stored", || ["no_quorum", "reload_failed"].iter().all(|it| is_stored(&cluster, 1, it)));
     first.stop(Signal::SIGKILL);
 
     let _first = cluster.start(1);

@@ -75,8 +75,7 @@ impl FailedLogins {
     /// Admits an attempt, or returns how long it must wait.
     pub fn admit(&self, now: Duration, attempt: Attempt<'_>) -> Result<Admission, Duration> {
         let mut admission = Admission::default();
-        self.take_tokens(now, attempt, &mut admission)
-            .inspect_err(|_| self.refund(attempt, &admission))?;
+        self.take_tokens(now, attempt, &mut admission).inspect_err(|_| self.refund(attempt, &admission))?;
         Ok(admission)
     }
 
@@ -95,17 +94,13 @@ impl FailedLogins {
         attempt: Attempt<'_>,
         admission: &mut Admission,
     ) -> Result<(), Duration> {
-        let is_first_failure = [Budget::Address, Budget::NameAtAddress]
-            .into_iter()
-            .all(|budget| {
-                let (throttle, key, _) = self.bucket(budget, attempt);
-                throttle.is_full(now, key)
-            });
+        let is_first_failure = [Budget::Address, Budget::NameAtAddress].into_iter().all(|budget| {
+            let (throttle, key, _) = self.bucket(budget, attempt);
+            throttle.is_full(now, key)
+        });
         let mut take = |budget| {
             let (throttle, key, rate) = self.bucket(budget, attempt);
-            throttle
-                .take(now, key, rate)
-                .map(|()| admission.taken.push(budget))
+            throttle.take(now, key, rate).map(|()| admission.taken.push(budget))
         };
         if attempt.is_known_browser && take(Budget::KnownBrowser).is_ok() {
             return Ok(());
@@ -116,9 +111,7 @@ impl FailedLogins {
             take(Budget::AddressReserve).map_err(|_| wait)?;
         }
         take(Budget::Name).or_else(|wait| {
-            let is_known = self
-                .known_addresses
-                .contains(&(attempt.name.to_owned(), attempt.network));
+            let is_known = self.known_addresses.contains(&(attempt.name.to_owned(), attempt.network));
             match (is_known, is_first_failure) {
                 (true, _) => take(Budget::KnownAddress),
                 (false, true) => take(Budget::NameReserve).map_err(|_| wait),
@@ -135,11 +128,7 @@ impl FailedLogins {
     }
 
     fn bucket<'a>(&self, budget: Budget, attempt: Attempt<'a>) -> (&Throttle, BucketKey<'a>, Rate) {
-        let names = if attempt.has_account {
-            &self.accounts
-        } else {
-            &self.unknown_names
-        };
+        let names = if attempt.has_account { &self.accounts } else { &self.unknown_names };
         let (name, network) = (Some(attempt.name), Some(attempt.network));
         match budget {
             Budget::NameAtAddress => (names, (budget, name, network), FAILED_LOGIN_RATE),
@@ -154,10 +143,7 @@ impl FailedLogins {
 }
 
 const fn rate(burst: u32, interval_s: u64) -> Rate {
-    Rate {
-        interval: Duration::from_secs(interval_s),
-        burst,
-    }
+    Rate { interval: Duration::from_secs(interval_s), burst }
 }
 
 #[cfg(test)]
@@ -192,11 +178,7 @@ mod tests {
                 guesses(&limit, now, attempt(&format!("other-{number}"), 1));
             }
             total += guesses(&limit, now, attempt("ann", 1));
-            assert!(
-                limit
-                    .admit(now, attempt(&format!("colleague-{minute}"), 1))
-                    .is_ok()
-            );
+            assert!(limit.admit(now, attempt(&format!("colleague-{minute}"), 1)).is_ok());
         }
         assert_eq!(total, 5 + 3);
     }

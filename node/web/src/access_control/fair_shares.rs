@@ -61,8 +61,7 @@ impl FairShares {
             tokio::spawn(async move { (work.await, own, common).0 }).await
         });
         let bug = "the request failed because of a bug; see the node's log";
-        done.await
-            .map_err(|_| RequestFailure::new(ErrorCode::Internal, bug))
+        done.await.map_err(|_| RequestFailure::new(ErrorCode::Internal, bug))
     }
 
     /// Takes a slot without waiting. Half of the slots are reserved for owners that have none, because a stream
@@ -74,9 +73,7 @@ impl FairShares {
             && let Ok(own) = share.try_acquire_owned()
             && let Ok(common) = self.free.clone().try_acquire_owned()
         {
-            return Ok(StreamSlot {
-                _permits: (own, common),
-            });
+            return Ok(StreamSlot { _permits: (own, common) });
         }
         self.metrics.hit(self.limit);
         let text = format!(

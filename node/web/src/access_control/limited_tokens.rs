@@ -43,10 +43,9 @@ impl Realms {
     /// Refuses a user of another realm, whether or not that user exists.
     pub fn require_user(&self, web: &WebState, user: &str) -> Result<()> {
         match &self.0 {
-            Some(view) if !view.includes_user(user) => Err(refusal(
-                web,
-                "this token is limited to realms; name a user of one of these realms",
-            )),
+            Some(view) if !view.includes_user(user) => {
+                Err(refusal(web, "this token is limited to realms; name a user of one of these realms"))
+            }
             _ => Ok(()),
         }
     }
@@ -66,18 +65,11 @@ impl FromRequestParts<Arc<WebState>> for Realms {
 
 impl WebState {
     pub(super) fn check_token_limits(&self, caller: &AuthenticatedAccount, parts: &Parts) -> Result<()> {
-        let method = if parts.method == Method::HEAD {
-            "GET"
-        } else {
-            parts.method.as_str()
-        };
+        let method = if parts.method == Method::HEAD { "GET" } else { parts.method.as_str() };
         let route = (method, parts.extensions.get().map_or("", MatchedPath::as_str));
         let limits = &caller.account.limits;
         if limits.links_only && !LINKS_ONLY_ROUTES.contains(&route) {
-            return Err(refusal(
-                self,
-                "this token is limited to creating graph links; use another token",
-            ));
+            return Err(refusal(self, "this token is limited to creating graph links; use another token"));
         }
         if limits.realms.is_some() && !REALM_ROUTES.contains(&route) {
             return Err(refusal(

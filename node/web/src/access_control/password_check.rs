@@ -118,14 +118,9 @@ impl PasswordChecks {
         };
         let check = move || {
             let start = Instant::now();
-            (
-                credentials::verify_password(hash.as_ref(), password.as_bytes()),
-                start.elapsed(),
-            )
+            (credentials::verify_password(hash.as_ref(), password.as_bytes()), start.elapsed())
         };
-        let checked = self.turns.run(&owner, connection, async {
-            tokio::task::spawn_blocking(check).await
-        });
+        let checked = self.turns.run(&owner, connection, async { tokio::task::spawn_blocking(check).await });
         let (is_right, duration) = checked.await?.unwrap_or_default();
         self.last_duration_us.store(duration.as_micros() as u64, Relaxed);
         Ok(is_right)

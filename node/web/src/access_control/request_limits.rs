@@ -66,14 +66,8 @@ impl RequestLimits {
         metrics.set_limit(Limit::WebRequestSize, BODY_BYTES_MAX as u64);
         metrics.set_limit(Limit::WebLoginFailures, FAILED_LOGIN_RATE.burst.into());
         metrics.set_limit(Limit::WebAccountRequests, RUNNING_PER_ACCOUNT_MAX as u64);
-        let requests = || {
-            FairShares::new(
-                metrics,
-                Limit::WebAccountRequests,
-                RUNNING_MAX,
-                RUNNING_PER_ACCOUNT_MAX,
-            )
-        };
+        let requests =
+            || FairShares::new(metrics, Limit::WebAccountRequests, RUNNING_MAX, RUNNING_PER_ACCOUNT_MAX);
         let streams = |limit, total, share| {
             metrics.set_limit(limit, total as u64);
             FairShares::new(metrics, limit, total, share)
@@ -89,11 +83,7 @@ impl RequestLimits {
             link_queries: requests(),
             event_streams: streams(Limit::WebStreams, EVENT_STREAMS_MAX, STREAMS_PER_ACCOUNT_MAX),
             traces: streams(Limit::WebTraces, TRACES_MAX, TRACES_PER_ACCOUNT_MAX),
-            lac_disconnects: streams(
-                Limit::WebLacDisconnects,
-                LAC_DISCONNECTS_MAX,
-                STREAMS_PER_ACCOUNT_MAX,
-            ),
+            lac_disconnects: streams(Limit::WebLacDisconnects, LAC_DISCONNECTS_MAX, STREAMS_PER_ACCOUNT_MAX),
         }
     }
 }
@@ -109,11 +99,7 @@ impl WebState {
 
     /// Rate-limits an unauthenticated request by its source address.
     pub fn limit_unauthenticated(&self, client: IpAddr, kind: AnonymousRequest) -> Result<()> {
-        self.limit_rate(
-            &self.limits.anonymous,
-            (client_network(client), kind),
-            self.requests_per_second(),
-        )
+        self.limit_rate(&self.limits.anonymous, (client_network(client), kind), self.requests_per_second())
     }
 
     pub(super) fn limit_account_rate(&self, account: &AccountConfig) -> Result<()> {
@@ -121,20 +107,13 @@ impl WebState {
     }
 
     fn requests_per_second(&self) -> u32 {
-        let per_second = self
-            .config()
-            .web
-            .as_ref()
-            .map_or(1, |web| web.requests_per_second);
+        let per_second = self.config().web.as_ref().map_or(1, |web| web.requests_per_second);
         self.metrics().set_limit(Limit::WebRequestRate, per_second.into());
         per_second
     }
 
     fn limit_rate(&self, throttle: &Throttle, key: impl Hash, per_second: u32) -> Result<()> {
-        let rate = Rate {
-            interval: Duration::from_secs(1) / per_second,
-            burst: 2 * per_second,
-        };
+        let rate = Rate { interval: Duration::from_secs(1) / per_second, burst: 2 * per_second };
         throttle.take(clock::since_boot(), key, rate).map_err(|wait| {
             self.metrics().hit(Limit::WebRequestRate);
             RequestFailure::rate_limited(
@@ -154,9 +133,7 @@ impl WebState {
                     format!("the body of a request can have at most {BODY_BYTES_MAX} bytes"),
                 ))
             }
-            Err(_) => Err(RequestFailure::bad_request(
-                "the body of the request did not arrive in time",
-            )),
+            Err(_) => Err(RequestFailure::bad_request("the body of the request did not arrive in time")),
         }
     }
 }

@@ -63,12 +63,7 @@ pub fn authenticate(config: &Config, headers: &HeaderMap) -> Result<Option<Authe
 /// A repeated header is an error, because the proxy has then added its value to one that the client has sent.
 fn only_value<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a str> {
     let mut values = headers.get_all(name).iter();
-    match (
-        values
-            .next()
-            .map_or(Ok(""), |value| str::from_utf8(value.as_bytes())),
-        values.next(),
-    ) {
+    match (values.next().map_or(Ok(""), |value| str::from_utf8(value.as_bytes())), values.next()) {
         (Ok(value), None) => Ok(value),
         _ => Err(RequestFailure::bad_request(format!(
             "the header {name} is repeated or is not UTF-8; make the proxy replace that header"

@@ -75,11 +75,7 @@ async fn status(
     web: WebStateExtractor,
     Query(StatusQuery { node, counters }): Query<StatusQuery>,
 ) -> Result<Json<StatusReport>> {
-    Ok(Json(
-        web.members
-            .ask(node.map(NodeId::new), MemberRequest::Status { counters })
-            .await?,
-    ))
+    Ok(Json(web.members.ask(node.map(NodeId::new), MemberRequest::Status { counters }).await?))
 }
 
 /// List the current problems of all nodes, LACs, sites and pseudowires
@@ -154,20 +150,13 @@ async fn change_cluster(
         (ClusterAction::Remove, Some(node)) => ClusterOperation::Remove { node },
         (ClusterAction::Rebalance, None) => ClusterOperation::Rebalance,
         (ClusterAction::Rebalance, Some(_)) => {
-            return Err(RequestFailure::bad_request(
-                "rebalance concerns all nodes; remove node",
-            ));
+            return Err(RequestFailure::bad_request("rebalance concerns all nodes; remove node"));
         }
         (_, None) => {
-            return Err(RequestFailure::bad_request(
-                "node is missing; set it to the ID of the member",
-            ));
+            return Err(RequestFailure::bad_request("node is missing; set it to the ID of the member"));
         }
     };
-    Ok(Json(
-        web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order))
-            .await?,
-    ))
+    Ok(Json(web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order)).await?))
 }
 
 /// Finalize an upgrade
@@ -177,10 +166,7 @@ async fn change_cluster(
 #[utoipa::path(post, path = "/cluster/finalize", tag = "cluster", security(("token" = ["operate"])),
     responses((status = 200, description = "The same as `holdfast cluster finalize --json`.", body = Finalized)))]
 async fn finalize(web: WebStateExtractor, audit: Audit) -> Result<Json<Finalized>> {
-    Ok(Json(
-        web.recorded(&audit, Request::Finalize, web.backend().finalize())
-            .await?,
-    ))
+    Ok(Json(web.recorded(&audit, Request::Finalize, web.backend().finalize()).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -210,8 +196,7 @@ async fn promote(
         )));
     }
     let order = ClusterOperation::Promote { force };
-    web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order))
-        .await?;
+    web.recorded(&audit, Request::Cluster { order }, web.backend().cluster(order)).await?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -235,14 +220,8 @@ async fn revoke(
     Body(it): Body<Revocation>,
 ) -> Result<Json<ClusterStatus>> {
     let node = it.node.map_or(NodeId::NONE, NodeId::new);
-    let request = Request::Revoke {
-        certificate: it.certificate.clone(),
-        node,
-    };
-    Ok(Json(
-        web.recorded(&audit, request, web.backend().revoke(&it.certificate, node))
-            .await?,
-    ))
+    let request = Request::Revoke { certificate: it.certificate.clone(), node };
+    Ok(Json(web.recorded(&audit, request, web.backend().revoke(&it.certificate, node)).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -262,8 +241,7 @@ async fn clear_shared_network(
     Body(it): Body<SharedNetwork>,
 ) -> Result<StatusCode> {
     let request = Request::ClearSharedNetwork { network: it.network };
-    web.recorded(&audit, request, web.backend().clear_shared_network(it.network))
-        .await?;
+    web.recorded(&audit, request, web.backend().clear_shared_network(it.network)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -282,9 +260,7 @@ struct Reload {
 async fn reload(web: WebStateExtractor, audit: Audit, Body(it): Body<Reload>) -> Result<Json<ReloadReport>> {
     let (node, operator) = (it.node.map(NodeId::new), audit.operator.clone());
     let reload = web.members.ask(node, MemberRequest::Reload { operator });
-    Ok(Json(
-        web.recorded_on(node, &audit, Request::Reload, reload).await?,
-    ))
+    Ok(Json(web.recorded_on(node, &audit, Request::Reload, reload).await?))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -311,7 +287,6 @@ async fn shutdown(web: WebStateExtractor, audit: Audit, Body(it): Body<Shutdown>
     };
     let (node, disconnect) = (Some(NodeId::new(it.node)), it.disconnect);
     let stop = web.members.ask::<()>(node, question);
-    web.recorded_on(node, &audit, Request::Shutdown { disconnect }, stop)
-        .await?;
+    web.recorded_on(node, &audit, Request::Shutdown { disconnect }, stop).await?;
     Ok(StatusCode::ACCEPTED)
 }

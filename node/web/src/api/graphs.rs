@@ -70,9 +70,7 @@ impl GraphChoice {
     /// Checks the realm, and logs the subscriber. A LAC's graph has no user, and so is in no realm.
     fn authorize(&self, web: &WebState, realms: &Realms, audit: &AuditRecord) -> Result<()> {
         let user = self.user.as_deref().unwrap_or_default();
-        realms
-            .require_user(web, user)
-            .inspect_err(|failure| audit.refused(&failure.error.message))?;
+        realms.require_user(web, user).inspect_err(|failure| audit.refused(&failure.error.message))?;
         audit.accessed_user(&web.config(), user);
         Ok(())
     }
@@ -102,10 +100,7 @@ impl GraphChoice {
         let (report, clock, seconds) = self.fetch(web).await?;
         Ok(match format {
             Format::Json => Json(report).into_response(),
-            Format::Svg => (
-                [(CONTENT_TYPE, "image/svg+xml")],
-                graph::image(&report, clock, seconds, events),
-            )
+            Format::Svg => ([(CONTENT_TYPE, "image/svg+xml")], graph::image(&report, clock, seconds, events))
                 .into_response(),
             Format::Csv => {
                 let csv = CsvColumns::of::<Measurement>();
@@ -137,8 +132,7 @@ async fn graph(
     choice.authorize(&web, &realms, &audit)?;
     let events = match (format, &realms.0) {
         (Format::Svg, None) => {
-            web.graph_events(choice.seconds()?, choice.lac.as_deref().unwrap_or_default())
-                .await?
+            web.graph_events(choice.seconds()?, choice.lac.as_deref().unwrap_or_default()).await?
         }
         _ => Vec::new(),
     };

@@ -74,21 +74,14 @@ async fn sessions(
 ) -> Result<Json<ListPage<SessionInfo>>> {
     let (backend, limit, user) = (web.backend(), limit(query.limit)?, query.user.as_deref());
     if (user.is_some() && query.find.is_some()) || (query.sort.is_some() && query.after.is_some()) {
-        return Err(RequestFailure::bad_request(
-            "user cannot be combined with find, nor sort with after",
-        ));
+        return Err(RequestFailure::bad_request("user cannot be combined with find, nor sort with after"));
     }
     let page = match (realms, &query.find, query.sort) {
-        (Some(view), who, order) => {
-            view.sessions(who.as_deref(), user, order, query.after, limit)
-                .await?
-        }
+        (Some(view), who, order) => view.sessions(who.as_deref(), user, order, query.after, limit).await?,
         (None, None, None) => backend.sessions(user, query.after, limit).await?,
         (None, Some(who), None) => backend.find_page(who, query.after, limit).await?,
         (None, who, Some(order)) => Page {
-            items: backend
-                .rank(who.as_deref(), user, TopSessionsCollector::new(order, limit))
-                .await?,
+            items: backend.rank(who.as_deref(), user, TopSessionsCollector::new(order, limit)).await?,
             after: None,
         },
     };
@@ -118,12 +111,7 @@ async fn tunnels(
     web: WebStateExtractor,
     Query(query): Query<PageQuery>,
 ) -> Result<Json<ListPage<TunnelInfo>>> {
-    Ok(Json(
-        web.backend()
-            .tunnels(query.after, limit(query.limit)?)
-            .await?
-            .into(),
-    ))
+    Ok(Json(web.backend().tunnels(query.after, limit(query.limit)?).await?.into()))
 }
 
 /// List the connected LACs with their recent loss, latency and throughput

@@ -47,10 +47,7 @@ const RATE_DEFAULT: &str = "20/s";
 type Problems = BTreeMap<(u64, String, String), Condition>;
 
 pub fn routes() -> ApiRouter {
-    ApiRouter::new()
-        .routes(routes!(events))
-        .routes(routes!(trace))
-        .routes(routes!(disconnect_lac))
+    ApiRouter::new().routes(routes!(events)).routes(routes!(trace)).routes(routes!(disconnect_lac))
 }
 
 /// The `data` of a server-sent event: an object with one key, which is also the event's name.
@@ -96,11 +93,7 @@ impl FromRequestParts<Arc<WebState>> for StreamPermit {
     async fn from_request_parts(parts: &mut axum::http::request::Parts, web: &Arc<WebState>) -> Result<Self> {
         Ok(Self {
             web: web.clone(),
-            caller: parts
-                .extensions
-                .get::<AuthenticatedAccount>()
-                .expect("the route has a role")
-                .clone(),
+            caller: parts.extensions.get::<AuthenticatedAccount>().expect("the route has a role").clone(),
             headers: parts.headers.clone(),
             connection: access_control::connection(parts),
         })
@@ -172,11 +165,7 @@ impl EventSender {
 
     async fn send_changes(&self, before: &Problems, now: &Problems) {
         let only_in = |one: &Problems, other: &Problems| {
-            Vec::from_iter(
-                one.iter()
-                    .filter(|(key, _)| !other.contains_key(key))
-                    .map(|(_, it)| it.clone()),
-            )
+            Vec::from_iter(one.iter().filter(|(key, _)| !other.contains_key(key)).map(|(_, it)| it.clone()))
         };
         let cleared = only_in(before, now).into_iter().map(StreamEvent::ProblemCleared);
         for event in cleared.chain(only_in(now, before).into_iter().map(StreamEvent::ProblemRaised)) {
@@ -188,9 +177,7 @@ impl EventSender {
 fn encoded(event: &StreamEvent) -> Event {
     let data = json!(event);
     let name = data.as_object().and_then(|object| object.keys().next());
-    Event::default()
-        .event(name.expect("each variant has data"))
-        .data(data.to_string())
+    Event::default().event(name.expect("each variant has data")).data(data.to_string())
 }
 
 /// Follow the logins, ended calls and problems of the whole cluster
@@ -200,10 +187,7 @@ fn encoded(event: &StreamEvent) -> Event {
 #[utoipa::path(get, path = "/events", tag = "subscribers", security(("token" = ["read"])),
     responses((status = 200, description = "Server-sent events.", body = StreamEvent, content_type = "text/event-stream")))]
 async fn events(web: WebStateExtractor, Realms(realms): Realms, stream: StreamPermit) -> Result<Response> {
-    let slot = web
-        .limits
-        .event_streams
-        .open_stream(&stream.caller.account.name)?;
+    let slot = web.limits.event_streams.open_stream(&stream.caller.account.name)?;
     let (mut calls, mut problems) = (web.members.follow_calls(), web.backend().follow_problems());
     problems.mark_changed();
     Ok(stream.run(slot, |events| async move {
@@ -271,22 +255,13 @@ async fn trace(
         }
     }
     let seconds @ 1..=TRACE_MAX_S = query.seconds.unwrap_or(TRACE_DEFAULT_S) else {
-        return Err(RequestFailure::bad_request(format!(
-            "seconds must be from 1 to {TRACE_MAX_S}"
-        )));
+        return Err(RequestFailure::bad_request(format!("seconds must be from 1 to {TRACE_MAX_S}")));
     };
     let slot = web.limits.traces.open_stream(&caller.account.name)?;
-    let mut lines = web
-        .backend()
-        .trace(&query.who, Duration::from_secs(seconds), query.packets.is_some())
-        .await?;
+    let mut lines =
+        web.backend().trace(&query.who, Duration::from_secs(seconds), query.packets.is_some()).await?;
     // A quiet session adds no line to the trace, but it is being watched.
-    audit.accessed(
-        &web.backend()
-            .find_page(&query.who, None, AUDITED_MAX)
-            .await?
-            .items[..],
-    );
+    audit.accessed(&web.backend().find_page(&query.who, None, AUDITED_MAX).await?.items[..]);
     Ok(stream.run(slot, |events| async move {
         let mut audited = HashSet::new();
         while let Some(line) = lines.recv().await {
@@ -322,31 +297,17 @@ async fn disconnect_lac(
     stream: StreamPermit,
     Body(request): Body<LacDisconnect>,
 ) -> Result<Response> {
-    let rate: DisconnectRate = request
-        .rate
-        .as_deref()
-        .unwrap_or(RATE_DEFAULT)
-        .parse()
-        .map_err(RequestFailure::bad_request)?;
-    let slot = web
-        .limits
-        .lac_disconnects
-        .open_stream(&stream.caller.account.name)?;
+    let rate: DisconnectRate =
+        request.rate.as_deref().unwrap_or(RATE_DEFAULT).parse().map_err(RequestFailure::bad_request)?;
+    let slot = web.limits.lac_disconnects.open_stream(&stream.caller.account.name)?;
     let mut node = LocalNode(web.backend().clone());
     let selection = LacTunnelsAndSessions::of_lac(&mut node, &request.lac).await?;
     let action = OperatorAction::disconnect_lac(&request.lac).by(&stream.caller.account.name);
     web.backend().record_action(action, None);
     Ok(stream.run(slot, |events| async move {
         let report = |progress| events.try_send(StreamEvent::Progress(progress));
-        report(Progress {
-            left: selection.sessions.len() as u64,
-            ..Progress::default()
-        });
-        let outcome = selection
-            .disconnect(&mut node, rate, std::future::pending(), report)
-            .await;
-        events
-            .send(outcome.map_or_else(StreamEvent::Failed, StreamEvent::Done))
-            .await;
+        report(Progress { left: selection.sessions.len() as u64, ..Progress::default() });
+        let outcome = selection.disconnect(&mut node, rate, std::future::pending(), report).await;
+        events.send(outcome.map_or_else(StreamEvent::Failed, StreamEvent::Done)).await;
     }))
 }

@@ -104,11 +104,7 @@ async fn holder(
 ) -> Result<Json<HolderReport>> {
     let report = match (realms, query.vrf) {
         (Some(view), vrf) => view.holder((query.address, vrf), query.at_unix_s).await?,
-        (None, Some(vrf)) => {
-            web.backend()
-                .holder_in_vrf(query.address, vrf, query.at_unix_s)
-                .await?
-        }
+        (None, Some(vrf)) => web.backend().holder_in_vrf(query.address, vrf, query.at_unix_s).await?,
         (None, None) => web.backend().holder(query.address, query.at_unix_s).await?,
     };
     audit.accessed(&report);
@@ -274,23 +270,12 @@ struct Forgotten {
     responses((status = 200, description = "What was deleted.", body = Forgotten)))]
 async fn forget(web: WebStateExtractor, audit: Audit, Body(user): Body<User>) -> Result<Json<Forgotten>> {
     audit.accessed_user(&web.config(), user.name()?);
-    let request = Request::Forget {
-        user: user.user.clone(),
-    };
-    let Reply::Forgotten {
-        calls,
-        sessions,
-        missing,
-    } = web
-        .recorded(&audit, request, web.backend().forget(user.name()?))
-        .await?
+    let request = Request::Forget { user: user.user.clone() };
+    let Reply::Forgotten { calls, sessions, missing } =
+        web.recorded(&audit, request, web.backend().forget(user.name()?)).await?
     else {
         return Err(ApiError::new(ErrorCode::Internal, "the node gave an unexpected answer").into());
     };
     let missing = missing.into_iter().map(|node| node.get()).collect();
-    Ok(Json(Forgotten {
-        calls,
-        sessions,
-        missing,
-    }))
+    Ok(Json(Forgotten { calls, sessions, missing }))
 }

@@ -44,21 +44,15 @@ async fn timeline(
 ) -> Result<Json<TimelineReport>> {
     let since_unix_s = match (it.since_unix_s, &it.last) {
         (since, None) => since.unwrap_or(0),
-        (None, Some(last)) => it
-            .until_unix_s
-            .unwrap_or_else(now_unix_s)
-            .saturating_sub(period("last", last)?),
+        (None, Some(last)) => {
+            it.until_unix_s.unwrap_or_else(now_unix_s).saturating_sub(period("last", last)?)
+        }
         (Some(_), Some(_)) => return Err(RequestFailure::bad_request("use either since_unix_s or last")),
     };
     let query = TimelineQuery {
         since_unix_s,
         until_unix_s: it.until_unix_s,
-        kinds: it
-            .kind
-            .iter()
-            .flat_map(|kinds| kinds.split(','))
-            .map(str::to_owned)
-            .collect(),
+        kinds: it.kind.iter().flat_map(|kinds| kinds.split(',')).map(str::to_owned).collect(),
         limit: it.limit,
         samples: true,
     };

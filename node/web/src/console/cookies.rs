@@ -18,9 +18,7 @@ pub fn set(name: &str, value: &str, seconds: u64, is_secure: bool) -> String {
 /// browser's own headers tell. They need no trust, because they can only restrict their sender's cookie.
 pub fn needs_secure(scheme: Scheme, headers: &HeaderMap) -> bool {
     let is_from = |prefix: &[u8]| {
-        let mut urls = ["origin", "referer"]
-            .into_iter()
-            .filter_map(|name| headers.get(name));
+        let mut urls = ["origin", "referer"].into_iter().filter_map(|name| headers.get(name));
         urls.any(|url| url.as_bytes().starts_with(prefix))
     };
     // A proxy's referrer policy can hide both URLs. Browsers send Sec-Fetch-Site only over HTTPS and to loopback.
@@ -36,9 +34,7 @@ pub fn for_new_browser(web: &WebState, headers: &HeaderMap, caller: &Authenticat
     };
     let is_secure = login.is_secure?;
     (web.last_account_of_browser(headers).as_ref() != Some(&caller.account.name)).then(|| {
-        let signed = web
-            .keyring
-            .sign(&caller.account, now_unix_s() + BROWSER_COOKIE_S, &KnownBrowser {});
+        let signed = web.keyring.sign(&caller.account, now_unix_s() + BROWSER_COOKIE_S, &KnownBrowser {});
         set(BROWSER_COOKIE, &signed, BROWSER_COOKIE_S, is_secure)
     })
 }

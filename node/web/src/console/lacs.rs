@@ -70,9 +70,7 @@ pub async fn page(
         it.is_any(&problems::OF_LACS)
             && (it.subject == name || it.subject.rsplit_once('@').is_some_and(is_part))
     });
-    let series = web
-        .backend()
-        .series(QualityQueryTarget::Lac(name.clone()), period.seconds);
+    let series = web.backend().series(QualityQueryTarget::Lac(name.clone()), period.seconds);
     let (report, worst) = tokio::try_join!(series, web.members.worst_lines(&name))?;
     frame.audit(&worst[..]);
     let graph = GraphCard {
@@ -119,9 +117,7 @@ pub fn url_of(host_name: &str, address: &str) -> String {
 
 /// Returns `HOST@ADDRESS`. `address` may include a port.
 pub fn full_name(host_name: &str, address: &str) -> String {
-    let without_port = address
-        .parse()
-        .map(|address: std::net::SocketAddr| address.ip().to_string());
+    let without_port = address.parse().map(|address: std::net::SocketAddr| address.ip().to_string());
     format!("{host_name}@{}", without_port.as_deref().unwrap_or(address))
 }
 
@@ -145,10 +141,7 @@ pub fn table_of(lacs: &[LacInfo]) -> Markup {
     ];
     let row = |lac: &LacInfo| {
         [
-            link(
-                &url_of(&lac.host_name, &lac.address),
-                first_non_empty(&[&lac.host_name, &lac.address]),
-            ),
+            link(&url_of(&lac.host_name, &lac.address), first_non_empty(&[&lac.host_name, &lac.address])),
             text(&lac.address),
             link(&url("/lac", &[("name", &lac.profile)]), &lac.profile),
             value_or_dash(Some(lac.sessions), human::number),
@@ -165,10 +158,7 @@ pub fn table_of(lacs: &[LacInfo]) -> Markup {
 fn gone_table(lacs: &[GoneLac], frame: &PageLayout) -> Markup {
     let rows = lacs.iter().take(LACS_PER_PAGE).map(|lac| {
         [
-            link(
-                &url_of(&lac.host_name, &lac.address),
-                first_non_empty(&[&lac.host_name, &lac.address]),
-            ),
+            link(&url_of(&lac.host_name, &lac.address), first_non_empty(&[&lac.host_name, &lac.address])),
             text(&lac.address),
             text(&frame.clock.at(lac.since_unix_s)),
         ]
@@ -189,14 +179,9 @@ fn worst_lines(lines: &[WorstLine]) -> Markup {
         MoreNumber("Highest latency"),
         MoreNumber("Download"),
     ];
-    let row = |WorstLine {
-                   user, line, recent, ..
-               }: &WorstLine| {
+    let row = |WorstLine { user, line, recent, .. }: &WorstLine| {
         [
-            link(
-                &line_url([user, ""], [line, "", ""]),
-                first_non_empty(&[user, line]),
-            ),
+            link(&line_url([user, ""], [line, "", ""]), first_non_empty(&[user, line])),
             text(line),
             loss(recent.loss_percent()),
             value_or_dash(recent.latency_mean_us, human::latency),

@@ -58,10 +58,7 @@ impl PageLayout {
         let offset = minutes.and_then(|minutes| UtcOffset::from_whole_seconds(i32::from(minutes) * 60).ok());
         let node = &web.config().node;
         Self {
-            clock: LocalTimeFormatter {
-                now_unix_s: now_unix_s(),
-                offset: offset.unwrap_or(UtcOffset::UTC),
-            },
+            clock: LocalTimeFormatter { now_unix_s: now_unix_s(), offset: offset.unwrap_or(UtcOffset::UTC) },
             caller,
             audit: None,
             node: format!("node {} ({})", node.id, node.name),
@@ -87,9 +84,7 @@ impl PageLayout {
     }
 
     pub fn has_role(&self, role: Role) -> bool {
-        self.caller
-            .as_ref()
-            .is_some_and(|caller| caller.account.role >= role)
+        self.caller.as_ref().is_some_and(|caller| caller.account.role >= role)
     }
 
     /// Returns the hidden CSRF field, which every POST form must contain.

@@ -56,10 +56,7 @@ pub async fn page(
 ) -> Result<Page> {
     let is_period_chosen = last.is_some();
     let (mut period, clock, is_pinned) = (GraphPeriod::parse(last)?, frame.clock, !line.is_empty());
-    let report = web
-        .backend()
-        .why_exactly(&who, is_pinned.then_some(&line))
-        .await?;
+    let report = web.backend().why_exactly(&who, is_pinned.then_some(&line)).await?;
     frame.audit(&report);
     if has_several_customers(&report) && report.pseudowire.is_none() {
         let content =
@@ -70,22 +67,12 @@ pub async fn page(
     let report = &explained.report;
     let session = session_of_verdict(report, clock);
     let shown_since = report.now_unix_s.saturating_sub(period.seconds);
-    if !is_period_chosen
-        && session
-            .and_then(fault_start)
-            .is_some_and(|start| start < shown_since)
-    {
+    if !is_period_chosen && session.and_then(fault_start).is_some_and(|start| start < shown_since) {
         period = GraphPeriod::parse(Some(BASELINE_PERIOD.to_owned()))?;
     }
     let (user, id) = measured_line(report, session);
-    let (series, is_of_one_id) = series(
-        &web,
-        (user, id),
-        session,
-        is_pinned || report.sessions_total > 1,
-        &period,
-    )
-    .await?;
+    let (series, is_of_one_id) =
+        series(&web, (user, id), session, is_pinned || report.sessions_total > 1, &period).await?;
     let own_url = url("/line", &[("who", &who), ("line", &line)]);
     let graph = GraphCard {
         report: &series,
@@ -143,17 +130,12 @@ async fn series(
         return Ok(Default::default());
     }
     let of = |target| web.backend().series(target, period.seconds);
-    let line = |line| QualityQueryTarget::Line {
-        user: user.to_owned(),
-        line,
-    };
+    let line = |line| QualityQueryTarget::Line { user: user.to_owned(), line };
     let ids = session.and_then(|it| format!("{}/{}", it.tunnel_id, it.session_id).parse().ok());
     let joined = match wants_one_id {
         true => None,
         // This fails if many lines share the user name, or if the session has just ended.
-        false => of(ids.map_or_else(|| line(None), QualityQueryTarget::Session))
-            .await
-            .ok(),
+        false => of(ids.map_or_else(|| line(None), QualityQueryTarget::Session)).await.ok(),
     };
     let own = of(line(Some(id.to_owned()))).await?;
     // Without a session, the joined series is that of the user's newest line, which may be another one.
@@ -162,56 +144,27 @@ async fn series(
         let has_own_bins = own.bins.is_empty() || own.bins.last() == joined.bins.last();
         all > one && (session.is_some() || has_own_bins)
     };
-    Ok(joined
-        .filter(extends_own)
-        .map_or((own, true), |joined| (joined, false)))
+    Ok(joined.filter(extends_own).map_or((own, true), |joined| (joined, false)))
 }
 
 /// When the measured fault of a session's line began, unless it is over.
 fn fault_start(session: &SessionInfo) -> Option<u64> {
     let (_, trouble) = *session.diagnosis.as_ref()?.quality.as_ref()?.troubles().first()?;
-    trouble
-        .until_unix_s
-        .is_none()
-        .then_some(trouble.measured.from_unix_s)
+    trouble.until_unix_s.is_none().then_some(trouble.measured.from_unix_s)
 }
 
 /// Returns the user name and line ID of the session, or else of the last call that was online.
 fn measured_line<'a>(report: &'a WhyReport, current: Option<&'a SessionInfo>) -> (&'a str, &'a str) {
-    let current = current.map(|it| {
-        (
-            &it.user,
-            [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number],
-        )
-    });
-    let past = report
-        .past
-        .iter()
-        .find(|it| it.online_seconds.is_some())
-        .or(report.past.first());
-    let past = past.map(|it| {
-        (
-            &it.user,
-            [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number],
-        )
-    });
-    current.or(past).map_or(("", ""), |(user, ids)| {
-        (user, first_non_empty(&ids.map(String::as_str)))
-    })
+    let current = current.map(|it| (&it.user, [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number]));
+    let past = report.past.iter().find(|it| it.online_seconds.is_some()).or(report.past.first());
+    let past = past.map(|it| (&it.user, [&it.site, &it.circuit_id, &it.remote_id, &it.calling_number]));
+    current.or(past).map_or(("", ""), |(user, ids)| (user, first_non_empty(&ids.map(String::as_str))))
 }
 
 /// Returns the LAC of the session, or else of the last call.
 fn lac_of(report: &WhyReport, session: Option<&SessionInfo>) -> String {
-    let past = || {
-        report
-            .past
-            .first()
-            .map(|it| lacs::full_name(&it.lac, &it.lac_address))
-    };
-    session
-        .map(|it| lacs::full_name(&it.lac, &it.lac_address))
-        .or_else(past)
-        .unwrap_or_default()
+    let past = || report.past.first().map(|it| lacs::full_name(&it.lac, &it.lac_address));
+    session.map(|it| lacs::full_name(&it.lac, &it.lac_address)).or_else(past).unwrap_or_default()
 }
 
 fn summary_card(Explanation { story, report }: &Explanation) -> Markup {
@@ -368,11 +321,8 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
     };
     let row = |calls: &[PastCall]| {
         let call = &calls[0];
-        let outage = report
-            .outages
-            .iter()
-            .find(|it| report.past.get(it.call) == Some(call))
-            .map(|it| &it.event);
+        let outage =
+            report.outages.iter().find(|it| report.past.get(it.call) == Some(call)).map(|it| &it.event);
         let bytes = |bytes| value_or_dash(call.online_seconds.map(|_| bytes), human::octets);
         [
             html! { span.nowrap { (clock.at(call.over_unix_s)) } },
@@ -382,12 +332,7 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
                 @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } }
                 @if let Some(event) = outage { " " a href=(timeline::url_of(event)) { "Show the " (outage_noun(event)) } }
             },
-            text(
-                call.address
-                    .as_ref()
-                    .or(call.link_prefix.as_ref())
-                    .map_or("", String::as_str),
-            ),
+            text(call.address.as_ref().or(call.link_prefix.as_ref()).map_or("", String::as_str)),
             text(first_non_empty(&[&call.lac, &call.lac_address])),
             bytes(call.tx_octets),
             bytes(call.rx_octets),
@@ -401,8 +346,5 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
 }
 
 fn url_of(it: &SessionInfo) -> String {
-    line_url(
-        [&it.user, &it.site],
-        [&it.circuit_id, &it.remote_id, &it.calling_number],
-    )
+    line_url([&it.user, &it.site], [&it.circuit_id, &it.remote_id, &it.calling_number])
 }

@@ -35,37 +35,19 @@ pub async fn log_in(
     headers: HeaderMap,
     Form(fields): Form<LoginForm>,
 ) -> Response {
-    let account = match web
-        .check_password(&connection, &headers, fields.name.trim(), fields.password)
-        .await
-    {
+    let account = match web.check_password(&connection, &headers, fields.name.trim(), fields.password).await {
         Ok(account) => account,
         Err(failure) => {
-            return failure.with_body(form(
-                &frame,
-                &fields.name,
-                &fields.next,
-                Some(&failure.error.message),
-            ));
+            return failure.with_body(form(&frame, &fields.name, &fields.next, Some(&failure.error.message)));
         }
     };
-    let seconds = web
-        .config()
-        .web
-        .as_ref()
-        .map_or(0, |web| web.login_duration.as_secs());
+    let seconds = web.config().web.as_ref().map_or(0, |web| web.login_duration.as_secs());
     let seconds = seconds.min(account.limits.end_unix_s().saturating_sub(now_unix_s()));
     let is_secure = cookies::needs_secure(connection.scheme, &headers);
-    let login = LoginCookie {
-        is_secure: Some(is_secure),
-        logouts: web.keyring.logouts(&account.name),
-    };
+    let login = LoginCookie { is_secure: Some(is_secure), logouts: web.keyring.logouts(&account.name) };
     let signed = web.keyring.sign(&account, now_unix_s() + seconds, &login);
     (
-        [(
-            SET_COOKIE,
-            cookies::set(LOGIN_COOKIE, &signed, seconds, is_secure),
-        )],
+        [(SET_COOKIE, cookies::set(LOGIN_COOKIE, &signed, seconds, is_secure))],
         Redirect::to(safe_redirect_target(&fields.next)),
     )
         .into_response()
@@ -80,12 +62,7 @@ pub async fn log_out(
     if let Credential::Login(login) = caller.credential {
         web.keyring.log_out(&caller.account.name, login.logouts);
     }
-    let cookie = cookies::set(
-        LOGIN_COOKIE,
-        "",
-        0,
-        cookies::needs_secure(connection.scheme, &headers),
-    );
+    let cookie = cookies::set(LOGIN_COOKIE, "", 0, cookies::needs_secure(connection.scheme, &headers));
     ([(SET_COOKIE, cookie)], Redirect::to("/login")).into_response()
 }
 
@@ -93,11 +70,7 @@ pub async fn log_out(
 /// backslash as a slash and skip tabs, so both are rejected.
 pub fn safe_redirect_target(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
-    if is_plain && next.starts_with('/') && !next.starts_with("//") {
-        next
-    } else {
-        "/"
-    }
+    if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
 }
 
 fn form(frame: &PageLayout, name: &str, next: &str, error: Option<&str>) -> Page {
@@ -123,14 +96,9 @@ mod tests {
     #[test]
     fn login_redirects_only_to_local_paths() {
         assert_eq!(safe_redirect_target("/line?who=a%2Fb"), "/line?who=a%2Fb");
-        for other in [
-            "",
-            "//example.org",
-            "/\\example.org",
-            "/\t/example.org",
-            "https://example.org",
-            "/a\r\nb: c",
-        ] {
+        for other in
+            ["", "//example.org", "/\\example.org", "/\t/example.org", "https://example.org", "/a\r\nb: c"]
+        {
             assert_eq!(safe_redirect_target(other), "/", "{other}");
         }
     }

@@ -66,25 +66,15 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout) -> Result<Page> {
 
 fn totals(status: &StatusReport, cluster: Option<&ClusterStatus>, lacs: &[LacInfo]) -> Markup {
     let count = |counts: &[StateCount], states: &[&str]| -> u64 {
-        counts
-            .iter()
-            .filter(|it| states.contains(&it.state.as_str()))
-            .map(|it| it.count)
-            .sum()
+        counts.iter().filter(|it| states.contains(&it.state.as_str())).map(|it| it.count).sum()
     };
     let online = count(&status.sessions, &["open", "forwarded"]);
     let rate = |of: fn(&LacInfo) -> Option<u64>| human::throughput(lacs.iter().filter_map(of).sum());
     let (nodes, quorum) = match cluster {
-        None => (
-            "1".to_owned(),
-            format!("standalone, up {}", human::duration(status.uptime_seconds)),
-        ),
+        None => ("1".to_owned(), format!("standalone, up {}", human::duration(status.uptime_seconds))),
         Some(cluster) => {
             let alive = cluster.nodes.iter().filter(|node| node.state == "alive").count();
-            let no_quorum = cluster
-                .conditions
-                .iter()
-                .any(|it| it.code == ConditionCode::NoQuorum.name());
+            let no_quorum = cluster.conditions.iter().any(|it| it.code == ConditionCode::NoQuorum.name());
             let quorum = match cluster.leader.get() {
                 leader if leader == 0 || no_quorum => "no quorum".to_owned(),
                 leader => format!("quorum, node {leader} leads"),
@@ -166,35 +156,14 @@ fn aggregates(status: &StatusReport) -> Markup {
         };
         [text(&format!("{}, {}", row.name, row.direction)), meter, text(&row.used), text(&row.limit), text(&row.state)]
     });
-    table(
-        [
-            Text("Aggregate"),
-            MoreText("Use"),
-            Number("In use"),
-            MoreNumber("Limit"),
-            Text("State"),
-        ],
-        rows,
-    )
+    table([Text("Aggregate"), MoreText("Use"), Number("In use"), MoreNumber("Limit"), Text("State")], rows)
 }
 
 fn pools(status: &StatusReport) -> Markup {
-    let addresses = status
-        .pools
-        .iter()
-        .map(|pool| (&pool.name, "IPv4", pool.in_use, pool.size));
+    let addresses = status.pools.iter().map(|pool| (&pool.name, "IPv4", pool.in_use, pool.size));
     let prefixes = status.prefix_pools.iter();
     let prefixes = prefixes.map(|pool| {
-        (
-            &pool.pool,
-            if pool.delegated {
-                "IPv6 delegated"
-            } else {
-                "IPv6 link"
-            },
-            pool.in_use,
-            pool.size,
-        )
+        (&pool.pool, if pool.delegated { "IPv6 delegated" } else { "IPv6 link" }, pool.in_use, pool.size)
     });
     let row = |(name, kind, in_use, size): (&String, &str, u64, u64)| {
         let percent = 100.0 * in_use as f64 / size.max(1) as f64;

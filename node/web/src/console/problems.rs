@@ -45,10 +45,8 @@ pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
     // Group identical problems, because several nodes often report the same one.
     let mut groups: Vec<Vec<&Condition>> = Vec::new();
     for problem in problems {
-        let same = groups
-            .iter_mut()
-            .filter(|_| problem.node != 0)
-            .find(|group| group[0].text == problem.text);
+        let same =
+            groups.iter_mut().filter(|_| problem.node != 0).find(|group| group[0].text == problem.text);
         match same {
             Some(group) => group.push(problem),
             None => groups.push(vec![problem]),
@@ -58,11 +56,7 @@ pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
     groups.sort_by_key(|group| std::cmp::Reverse(group[0].subscribers));
     let (first, rest) = groups.split_at(groups.len().min(PROBLEMS_SHOWN));
     let list = |groups: &[Vec<&Condition>]| html! { ul.problems { @for group in groups { (problem(group, frame)) } } };
-    let tone = if groups.is_empty() {
-        StatusColour::Good
-    } else {
-        StatusColour::Bad
-    };
+    let tone = if groups.is_empty() { StatusColour::Good } else { StatusColour::Bad };
     html! {
         section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
             h2 #problems-heading data-announce {
@@ -75,16 +69,11 @@ pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
 }
 
 fn problem(group: &[&Condition], frame: &PageLayout) -> Markup {
-    let Condition {
-        code, subject, text, ..
-    } = group[0];
+    let Condition { code, subject, text, .. } = group[0];
     let clock = frame.clock;
     let since = group.iter().map(|it| it.since_unix_s).min().unwrap_or_default();
-    let mut nodes: Vec<String> = group
-        .iter()
-        .filter(|it| it.node != 0)
-        .map(|it| it.node.to_string())
-        .collect();
+    let mut nodes: Vec<String> =
+        group.iter().filter(|it| it.node != 0).map(|it| it.node.to_string()).collect();
     nodes.sort();
     let page = match group[0] {
         it if it.is_any(&OF_LACS) => Some(url("/lac", &[("name", subject)])),

@@ -53,10 +53,7 @@ pub async fn page(
         && let Ok(it) = web.backend().session(id).await
     {
         frame.audit(&it);
-        return go(line_url(
-            [&it.user, &it.site],
-            [&it.circuit_id, &it.remote_id, &it.calling_number],
-        ));
+        return go(line_url([&it.user, &it.site], [&it.circuit_id, &it.remote_id, &it.calling_number]));
     }
     lacs::sort(&mut lacs);
     let content = html! {
@@ -86,9 +83,7 @@ pub fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter
             "connecting" => StatusColour::Doubtful,
             _ => StatusColour::Bad,
         };
-        let last = it
-            .over_unix_s
-            .map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
+        let last = it.over_unix_s.map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
         let line = first_non_empty(&[&it.circuit_id, &it.remote_id]);
         [
             link(&url_of(it, searched), name(it)),
@@ -105,11 +100,7 @@ pub fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter
         MoreText("Circuit or remote ID"),
         MoreText("Last call"),
     ];
-    let mut named: Vec<_> = report
-        .subscribers
-        .iter()
-        .filter(|it| !name(it).is_empty())
-        .collect();
+    let mut named: Vec<_> = report.subscribers.iter().filter(|it| !name(it).is_empty()).collect();
     named.sort_by_key(|it| name(it));
     html! {
         h2 { @if report.subscribers_more { "At least " } (human::count(report.subscribers_total, "subscriber")) }
@@ -121,13 +112,7 @@ pub fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter
 }
 
 fn name(it: &Subscriber) -> &str {
-    first_non_empty(&[
-        &it.site,
-        &it.user,
-        &it.circuit_id,
-        &it.remote_id,
-        &it.calling_number,
-    ])
+    first_non_empty(&[&it.site, &it.user, &it.circuit_id, &it.remote_id, &it.calling_number])
 }
 
 /// Returns the link for a search result: to all lines of the user if the name matched, and otherwise to the
@@ -135,8 +120,5 @@ fn name(it: &Subscriber) -> &str {
 fn url_of(it: &Subscriber, searched: &str) -> String {
     let is_by_name = it.user.to_lowercase().contains(&searched.to_lowercase());
     let page = if is_by_name { user_url } else { line_url };
-    page(
-        [&it.user, &it.site],
-        [&it.circuit_id, &it.remote_id, &it.calling_number],
-    )
+    page([&it.user, &it.site], [&it.circuit_id, &it.remote_id, &it.calling_number])
 }

@@ -44,13 +44,10 @@ pub struct Selection {
 
 pub async fn page(web: WebStateExtractor, frame: PageLayout, Query(it): Query<Selection>) -> Result<Page> {
     let (clock, period) = (frame.clock, GraphPeriod::parse(it.last.clone())?);
-    let at = (!it.at.is_empty())
-        .then(|| parse_moment(&it.at, clock))
-        .transpose()?;
+    let at = (!it.at.is_empty()).then(|| parse_moment(&it.at, clock)).transpose()?;
     let query = TimelineQuery {
-        since_unix_s: at.map_or(clock.now_unix_s.saturating_sub(period.seconds), |at| {
-            at.saturating_sub(AROUND_S)
-        }),
+        since_unix_s: at
+            .map_or(clock.now_unix_s.saturating_sub(period.seconds), |at| at.saturating_sub(AROUND_S)),
         until_unix_s: at.map(|at| at + AROUND_S),
         kinds: it.kind.split_terminator(',').map(str::to_owned).collect(),
         limit: Some(TimelineQuery::LIMIT_MAX),
@@ -63,12 +60,7 @@ pub async fn page(web: WebStateExtractor, frame: PageLayout, Query(it): Query<Se
     let skipping = |skip: usize| {
         url(
             "/timeline",
-            &[
-                ("last", &period.text),
-                ("at", &it.at),
-                ("kind", &it.kind),
-                ("skip", &skip.to_string()),
-            ],
+            &[("last", &period.text), ("at", &it.at), ("kind", &it.kind), ("skip", &skip.to_string())],
         )
     };
     let content = html! {
@@ -108,16 +100,10 @@ fn parse_moment(text: &str, clock: LocalTimeFormatter) -> Result<u64> {
     let local = || {
         dates::parse_unix_s(&format!("{text}Z"), dates::UTC)?.checked_sub(clock.offset.whole_seconds().into())
     };
-    let unix_s = text
-        .parse()
-        .ok()
-        .or_else(local)
-        .and_then(|unix_s| u64::try_from(unix_s).ok());
-    unix_s
-        .filter(|unix_s| *unix_s <= clock.now_unix_s + AROUND_S)
-        .ok_or_else(|| {
-            RequestFailure::bad_request("the time must be in the past, and have the form 2026-12-24T03:10")
-        })
+    let unix_s = text.parse().ok().or_else(local).and_then(|unix_s| u64::try_from(unix_s).ok());
+    unix_s.filter(|unix_s| *unix_s <= clock.now_unix_s + AROUND_S).ok_or_else(|| {
+        RequestFailure::bad_request("the time must be in the past, and have the form 2026-12-24T03:10")
+    })
 }
 
 fn form(at: Option<u64>, kind: &str, period: &GraphPeriod, clock: LocalTimeFormatter) -> Markup {
@@ -157,12 +143,7 @@ fn events(events: &[TimelineEvent], clock: LocalTimeFormatter) -> Markup {
             text(&timeline::lasted(event)),
         ]
     };
-    let columns = [
-        Text("Time"),
-        MoreText("Kind"),
-        Text("What happened"),
-        MoreNumber("Lasted"),
-    ];
+    let columns = [Text("Time"), MoreText("Kind"), Text("What happened"), MoreNumber("Lasted")];
     html! {
         @if events.is_empty() { p.empty { "No event is recorded for this selection." } }
         @else { (table(columns, events.iter().rev().map(row))) }

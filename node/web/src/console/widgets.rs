@@ -11,13 +11,8 @@ use crate::error::{RequestFailure, Result};
 use crate::graph::{self, SessionEventMarker};
 
 /// The selectable graph periods: the value of the parameter `last`, and its label.
-pub const PERIODS: [(&str, &str); 5] = [
-    ("1h", "1 hour"),
-    ("6h", "6 hours"),
-    ("25h", "25 hours"),
-    ("7d", "7 days"),
-    ("30d", "30 days"),
-];
+pub const PERIODS: [(&str, &str); 5] =
+    [("1h", "1 hour"), ("6h", "6 hours"), ("25h", "25 hours"), ("7d", "7 days"), ("30d", "30 days")];
 const PERIOD_DEFAULT: &str = "25h";
 
 /// The colour of a status. The text next to it always gives the same information.
@@ -133,11 +128,7 @@ pub fn loss(percent: Option<f64>) -> Markup {
 pub fn sentence(message: &str) -> String {
     let message = printable(message);
     let mut characters = message.trim_end_matches('.').chars();
-    let first: String = characters
-        .next()
-        .into_iter()
-        .flat_map(char::to_uppercase)
-        .collect();
+    let first: String = characters.next().into_iter().flat_map(char::to_uppercase).collect();
     format!("{first}{}.", characters.as_str())
 }
 
@@ -204,9 +195,7 @@ fn summary(all: &Measurement) -> Markup {
     let range = all.latency_min_us.zip(all.latency_max_us);
     let range =
         range.map(|(lowest, highest)| format!("{} to {}", human::latency(lowest), human::latency(highest)));
-    let [down, up] = all
-        .rates()
-        .map(|rate| format!("{} on average", human::throughput(rate)));
+    let [down, up] = all.rates().map(|rate| format!("{} on average", human::throughput(rate)));
     let probes = match all.probes {
         0 => "not measured".to_owned(),
         probes => format!("{} of {} probes", human::number(all.lost), human::number(probes)),

@@ -9,9 +9,7 @@ const COLUMNS_MAX: u64 = 300;
 const TICKS_MAX: u64 = 6;
 const DAY_S: u64 = 86_400;
 /// The distances between labels, in minutes.
-const TICK_MINUTES: [u64; 15] = [
-    1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440, 2_880, 7_200, 20_160,
-];
+const TICK_MINUTES: [u64; 15] = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1_440, 2_880, 7_200, 20_160];
 
 /// A time axis that is divided into columns of equal duration.
 #[derive(Debug)]
@@ -43,18 +41,11 @@ impl TimeAxis {
         times: impl Iterator<Item = u64>,
     ) -> Self {
         let bin_s = bin_s.max(1);
-        let first = times
-            .filter(|at| at + bin_s > last.saturating_sub(seconds))
-            .fold(last, u64::min);
+        let first = times.filter(|at| at + bin_s > last.saturating_sub(seconds)).fold(last, u64::min);
         let column_s = (last / bin_s - first / bin_s + 1).div_ceil(COLUMNS_MAX) * bin_s;
         let end = last / column_s + 1;
         let columns = (end - first / column_s).max(COLUMNS_MIN).min(end);
-        Self {
-            clock,
-            start: (end - columns) * column_s,
-            column_s,
-            columns,
-        }
+        Self { clock, start: (end - columns) * column_s, column_s, columns }
     }
 
     pub fn start(&self) -> u64 {
@@ -89,27 +80,19 @@ impl TimeAxis {
 
     /// Returns in which of `places` equal parts of the axis a time lies, or `None` if it is outside.
     pub fn place(&self, unix_s: u64, places: u64) -> Option<u64> {
-        let after = unix_s
-            .checked_sub(self.start)
-            .filter(|after| *after < self.span())?;
+        let after = unix_s.checked_sub(self.start).filter(|after| *after < self.span())?;
         Some(after * places / self.span())
     }
 
     /// Returns the x position of a time, in percent of the width.
     pub fn position(&self, unix_s: u64) -> String {
-        format!(
-            "{:.2}%",
-            100.0 * unix_s.saturating_sub(self.start) as f64 / self.span() as f64
-        )
+        format!("{:.2}%", 100.0 * unix_s.saturating_sub(self.start) as f64 / self.span() as f64)
     }
 
     /// Returns the positions and labels of the ticks, which are at round local times and away from the edges.
     pub fn ticks(&self) -> Vec<(String, String)> {
         let (span, offset) = (self.span(), i64::from(self.clock.offset.whole_seconds()));
-        let step = TICK_MINUTES
-            .into_iter()
-            .map(|minutes| 60 * minutes)
-            .find(|step| step * TICKS_MAX >= span);
+        let step = TICK_MINUTES.into_iter().map(|minutes| 60 * minutes).find(|step| step * TICKS_MAX >= span);
         let step = step.unwrap_or_else(|| span.div_ceil(TICKS_MAX * DAY_S) * DAY_S);
         let [first, last] =
             [span / 18, span - span / 18].map(|after| (self.start + after).saturating_add_signed(offset));
@@ -122,10 +105,7 @@ impl TimeAxis {
             };
             (self.position(local.saturating_add_signed(-offset)), label)
         };
-        (first.next_multiple_of(step)..=last)
-            .step_by(step as usize)
-            .map(tick)
-            .collect()
+        (first.next_multiple_of(step)..=last).step_by(step as usize).map(tick).collect()
     }
 
     fn span(&self) -> u64 {
@@ -136,9 +116,7 @@ impl TimeAxis {
 /// Rounds up to a number that makes a readable axis label, both whole and halved.
 pub fn round_up(value: f64) -> f64 {
     let power = 10_f64.powf(value.log10().floor());
-    let mut rounds = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 6.0, 8.0]
-        .into_iter()
-        .map(|digits| digits * power);
+    let mut rounds = [1.0, 1.2, 1.6, 2.0, 3.0, 4.0, 6.0, 8.0].into_iter().map(|digits| digits * power);
     rounds.find(|round| *round >= value).unwrap_or(10.0 * power)
 }
 
@@ -150,24 +128,15 @@ mod tests {
 
     #[test]
     fn time_axis_has_round_local_time_labels_and_a_bounded_width() {
-        let clock = LocalTimeFormatter {
-            now_unix_s: 1_800_000_000,
-            offset: UtcOffset::from_hms(5, 30, 0).unwrap(),
-        };
+        let clock =
+            LocalTimeFormatter { now_unix_s: 1_800_000_000, offset: UtcOffset::from_hms(5, 30, 0).unwrap() };
         let day = TimeAxis::new(clock, 90_000, 100, [0, clock.now_unix_s - 90_000].into_iter());
         let labels: Vec<String> = day.ticks().into_iter().map(|(_, label)| label).collect();
         assert_eq!(labels, ["18:00", "15 Jan", "06:00", "12:00"]);
         for seconds in [0, 1, 999, 29_999, 30_000, 400 * DAY_S, u64::MAX] {
-            let timeline = TimeAxis::new(
-                clock,
-                seconds,
-                100,
-                [clock.now_unix_s.saturating_sub(seconds)].into_iter(),
-            );
-            assert!(
-                (10..=301).contains(&timeline.columns()) && timeline.ticks().len() <= 6,
-                "{seconds}"
-            );
+            let timeline =
+                TimeAxis::new(clock, seconds, 100, [clock.now_unix_s.saturating_sub(seconds)].into_iter());
+            assert!((10..=301).contains(&timeline.columns()) && timeline.ticks().len() <= 6, "{seconds}");
         }
     }
 }

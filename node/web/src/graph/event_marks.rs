@@ -23,11 +23,7 @@ pub enum Severity {
 
 impl Severity {
     pub fn of(event: &TimelineEvent) -> Self {
-        let faults = [
-            EventKind::ProblemRaised,
-            EventKind::Failover,
-            EventKind::MassDisconnect,
-        ];
+        let faults = [EventKind::ProblemRaised, EventKind::Failover, EventKind::MassDisconnect];
         match event.code.as_str() {
             "restarted_after_crash" | "failed" | "refused" | "line_silent" => Self::Fault,
             "line_recovered" => Self::Recovery,
@@ -71,18 +67,7 @@ fn mark(axis: &TimeAxis, group: &[TimelineEvent], panels: u32, y: u32) -> Markup
 }
 
 fn summary(event: &TimelineEvent) -> String {
-    let short = TimelineEvent {
-        subject: event.subject.clone(),
-        ..event.clone().without_personal_data()
-    };
-    let node = if event.node == 0 {
-        String::new()
-    } else {
-        format!(", node {}", event.node)
-    };
-    names::printable(&format!(
-        "{}{node}: {}",
-        event.kind.replace('_', " "),
-        timeline::describe(&short)
-    ))
+    let short = TimelineEvent { subject: event.subject.clone(), ..event.clone().without_personal_data() };
+    let node = if event.node == 0 { String::new() } else { format!(", node {}", event.node) };
+    names::printable(&format!("{}{node}: {}", event.kind.replace('_', " "), timeline::describe(&short)))
 }

@@ -31,11 +31,8 @@ fn graph(
     panels: &[fn(&Columns) -> GraphPanel],
 ) -> Markup {
     let end_s = query.until_unix_s.unwrap_or(u64::MAX).min(report.now_unix_s);
-    let times = report
-        .samples
-        .iter()
-        .map(|it| it.from_unix_s)
-        .chain(report.events.iter().map(|it| it.at_unix_s));
+    let times =
+        report.samples.iter().map(|it| it.from_unix_s).chain(report.events.iter().map(|it| it.at_unix_s));
     let axis = TimeAxis::ending_at(
         end_s,
         clock,
@@ -46,24 +43,15 @@ fn graph(
     let columns = axis.group(&report.samples, |it| it.from_unix_s, join);
     let panels = Vec::from_iter(panels.iter().map(|panel| panel(&columns)));
     let tips = columns.iter().map(|it| it.map(summary)).collect();
-    let TimelineSample {
-        sessions_min,
-        sessions_max,
-        ..
-    } = join(&report.samples);
-    let label = format!(
-        "Between {sessions_min} and {sessions_max} sessions since {}",
-        clock.at(axis.start())
-    );
+    let TimelineSample { sessions_min, sessions_max, .. } = join(&report.samples);
+    let label =
+        format!("Between {sessions_min} and {sessions_max} sessions since {}", clock.at(axis.start()));
     draw(&axis, &panels, tips, (&[], &report.events), &label)
 }
 
 /// The line shows the lowest count of each column, so that a short outage stays visible.
 fn session_panel(columns: &Columns) -> GraphPanel {
-    let (low, high) = (
-        values(columns, |it| it.sessions_min),
-        values(columns, |it| it.sessions_max),
-    );
+    let (low, high) = (values(columns, |it| it.sessions_min), values(columns, |it| it.sessions_max));
     let top = round_up((1.05 * highest(&high)).max(10.0));
     GraphPanel {
         legend: vec![("Sessions", BLUE), ("lowest and highest", TEXT)],
@@ -74,11 +62,7 @@ fn session_panel(columns: &Columns) -> GraphPanel {
 }
 
 fn traffic_panel(columns: &Columns) -> GraphPanel {
-    rates(
-        &values(columns, |it| it.down_bits_per_second),
-        &values(columns, |it| it.up_bits_per_second),
-        &[],
-    )
+    rates(&values(columns, |it| it.down_bits_per_second), &values(columns, |it| it.up_bits_per_second), &[])
 }
 
 fn values(columns: &Columns, of: fn(TimelineSample) -> u64) -> ColumnValues {
@@ -101,9 +85,5 @@ fn join(samples: &[TimelineSample]) -> TimelineSample {
 fn summary(it: TimelineSample) -> String {
     let [down, up] = [it.down_bits_per_second, it.up_bits_per_second].map(human::throughput);
     let from = (it.sessions_min < it.sessions_max).then(|| format!("{} to ", human::number(it.sessions_min)));
-    format!(
-        "{}{}, {down} down, {up} up",
-        from.unwrap_or_default(),
-        human::count(it.sessions_max, "session")
-    )
+    format!("{}{}, {down} down, {up} up", from.unwrap_or_default(), human::count(it.sessions_max, "session"))
 }

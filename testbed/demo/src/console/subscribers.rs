@@ -22,11 +22,8 @@ pub const CONGESTED: &str = "bras-west";
 /// A LAC's host name, number of lines, and minimum delay in milliseconds.
 pub type DemoLacProfile = (&'static str, u16, f64);
 
-pub const LACS: [DemoLacProfile; 3] = [
-    ("bras-north", 64, 7.0),
-    ("bras-south", 48, 11.0),
-    (CONGESTED, 24, 15.0),
-];
+pub const LACS: [DemoLacProfile; 3] =
+    [("bras-north", 64, 7.0), ("bras-south", 48, 11.0), (CONGESTED, 24, 15.0)];
 
 const TICK: Duration = Duration::from_millis(100);
 const REDIAL: Duration = Duration::from_secs(20);
@@ -48,19 +45,13 @@ type SubscriberNumbersByCall = Mutex<BTreeMap<SessionId, u16>>;
 
 /// The names of all subscribers.
 pub fn all() -> impl Iterator<Item = String> {
-    LACS.iter()
-        .enumerate()
-        .flat_map(|(index, lac)| numbers(index, lac))
-        .map(name)
+    LACS.iter().enumerate().flat_map(|(index, lac)| numbers(index, lac)).map(name)
 }
 
 /// Runs a LAC on a thread of its own.
 pub fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops) -> io::Result<()> {
-    let settings = Settings {
-        host_name: lac.0.into(),
-        hello_interval: Duration::from_secs(1),
-        ..Settings::default()
-    };
+    let settings =
+        Settings { host_name: lac.0.into(), hello_interval: Duration::from_secs(1), ..Settings::default() };
     let mut line = ConnectedLac::open(
         UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?,
         lock(&routes)[index],
@@ -77,16 +68,9 @@ pub fn start(index: usize, lac: &'static DemoLacProfile, routes: AnycastNextHops
             matches!(frame, [0xff, 3, 0xc0, 0x21, 9, ..] | [0xff, 3, 0, 0x21, ..]) && random_bool(loss);
         (!is_lost).then(|| Duration::from_secs_f64(delay_ms / 1e3))
     });
-    let cpe = |number| Cpe {
-        number,
-        call: None,
-        next_change: start,
-    };
+    let cpe = |number| Cpe { number, call: None, next_change: start };
     let cpes = numbers(index, lac).map(cpe).collect();
-    thread::Builder::new()
-        .name(lac.0.into())
-        .spawn(move || run(line, cpes, &by_call, &routes))
-        .map(drop)
+    thread::Builder::new().name(lac.0.into()).spawn(move || run(line, cpes, &by_call, &routes)).map(drop)
 }
 
 fn run(
@@ -108,10 +92,7 @@ fn run(
         if line.lac.established {
             cpes.iter_mut().for_each(|cpe| cpe.tick(&mut line, &mut calls));
         }
-        *lock(by_call) = cpes
-            .iter()
-            .filter_map(|cpe| Some((cpe.call?, cpe.number)))
-            .collect();
+        *lock(by_call) = cpes.iter().filter_map(|cpe| Some((cpe.call?, cpe.number))).collect();
     }
 }
 
@@ -124,9 +105,7 @@ impl Cpe {
         let (now, time) = (Instant::now(), line.now());
         let Some(id) = self.call else {
             if now >= self.next_change {
-                let free = calls
-                    .filter_map(SessionId::new)
-                    .find(|id| !line.lac.line.calls.contains_key(id));
+                let free = calls.filter_map(SessionId::new).find(|id| !line.lac.line.calls.contains_key(id));
                 let id = free.expect("the LAC has few calls");
                 // Ofcom reserves these numbers for fiction.
                 line.lac.line.calling_number =
@@ -171,10 +150,7 @@ fn quality((lac, _, least_ms): &DemoLacProfile, number: u16, seconds: f64) -> (f
         _ if *lac == CONGESTED => (0.02 + 0.04 * busy, 40.0 * busy),
         _ => (0.0, 0.0),
     };
-    (
-        loss,
-        least_ms + f64::from(number % 7) + (queue_ms + 2.0) * random_range(0.3..1.0),
-    )
+    (loss, least_ms + f64::from(number % 7) + (queue_ms + 2.0) * random_range(0.3..1.0))
 }
 
 /// The probability that a subscriber sends a packet in one tick.

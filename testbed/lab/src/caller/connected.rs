@@ -99,8 +99,7 @@ impl ConnectedLac {
                 let due = data
                     .session
                     .and_then(|session| Some((now + (self.impair)(session, data.payload)?, session)));
-                self.delayed
-                    .extend(due.map(|(due, session)| (due, session, data.payload.to_vec())));
+                self.delayed.extend(due.map(|(due, session)| (due, session, data.payload.to_vec())));
             }
         }
     }
@@ -140,11 +139,7 @@ impl ConnectedLac {
     pub fn until(&mut self, what: &str, mut done: impl FnMut(&mut Self) -> bool) {
         let start = Instant::now();
         while !done(self) {
-            assert!(
-                start.elapsed() < WAIT_TIMEOUT,
-                "timed out: {what}: {:?}",
-                self.lac.line.calls
-            );
+            assert!(start.elapsed() < WAIT_TIMEOUT, "timed out: {what}: {:?}", self.lac.line.calls);
             self.step();
         }
     }

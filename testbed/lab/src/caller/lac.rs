@@ -58,19 +58,11 @@ impl Lac {
     /// Places a call. Returns `false` if the tunnel cannot take one now.
     pub fn place_call(&mut self, now: Duration, local: SessionId, serial: u32, client: Client) -> bool {
         let placed = match self.called_number.clone() {
-            Some(number) => self
-                .connection
-                .place_outgoing_call(now, local, ocrq(local, serial, number)),
+            Some(number) => self.connection.place_outgoing_call(now, local, ocrq(local, serial, number)),
             None => self.connection.place_call(now, local, self.dial(local, serial)),
         };
         if placed.is_ok() {
-            let call = Call {
-                serial,
-                client,
-                peer: None,
-                over: false,
-                end: None,
-            };
+            let call = Call { serial, client, peer: None, over: false, end: None };
             self.calls.insert(local, call);
         }
         placed.is_ok()
@@ -83,9 +75,7 @@ impl Lac {
             bearer_type: None,
             physical_channel: None,
             calling_number: Some(
-                self.calling_number
-                    .clone()
-                    .unwrap_or_else(|| format!("030{serial}").into_bytes()),
+                self.calling_number.clone().unwrap_or_else(|| format!("030{serial}").into_bytes()),
             ),
             called_number: None,
             sub_address: None,
@@ -97,11 +87,7 @@ impl Lac {
             sequencing_required: self.sequencing,
             ..Iccn::default()
         };
-        Dial {
-            icrq,
-            iccn,
-            random_vector: None,
-        }
+        Dial { icrq, iccn, random_vector: None }
     }
 
     /// Sends a CDN for loss of carrier. Returns `false` if the call no longer exists.

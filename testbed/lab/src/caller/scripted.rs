@@ -86,11 +86,7 @@ impl ScriptedLac {
                     call.client.dial(now);
                     started.push(local);
                 }
-                Event::CallClosed {
-                    local: Some(local),
-                    reason,
-                    ..
-                } => {
+                Event::CallClosed { local: Some(local), reason, .. } => {
                     if let Some(call) = self.line.calls.get_mut(&local) {
                         (call.over, call.end) = (true, Some(reason));
                         started.push(local);

@@ -78,9 +78,7 @@ pub struct V2ToV3Translator {
 
 impl AvpList {
     fn of(message: &[u8]) -> Self {
-        let avps = Avps::new(&message[HEADER..])
-            .map_while(Result::ok)
-            .filter(|avp| avp.vendor == 0);
+        let avps = Avps::new(&message[HEADER..]).map_while(Result::ok).filter(|avp| avp.vendor == 0);
         Self(avps.map(|avp| (avp.attribute, avp.value.to_vec())).collect())
     }
 
@@ -90,11 +88,7 @@ impl AvpList {
     }
 
     fn take_number(&mut self, number: u16) -> Option<u32> {
-        Some(
-            self.take(number)?
-                .iter()
-                .fold(0, |sum, byte| sum << 8 | u32::from(*byte)),
-        )
+        Some(self.take(number)?.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 
     fn put(&mut self, number: u16, value: impl Into<Vec<u8>>) {
@@ -107,18 +101,9 @@ impl AvpList {
 
     /// The message, with Ns and Nr from `original`.
     fn message(&self, version: u8, id: u32, original: &[u8]) -> Vec<u8> {
-        let mut message = [
-            &[0xc8, version, 0, 0][..],
-            &id.to_be_bytes(),
-            &original[8..HEADER],
-        ]
-        .concat();
+        let mut message = [&[0xc8, version, 0, 0][..], &id.to_be_bytes(), &original[8..HEADER]].concat();
         for (number, value) in &self.0 {
-            message.extend(
-                [0x8000 | (6 + value.len() as u16), 0, *number]
-                    .map(u16::to_be_bytes)
-                    .concat(),
-            );
+            message.extend([0x8000 | (6 + value.len() as u16), 0, *number].map(u16::to_be_bytes).concat());
             message.extend(value);
         }
         let length = message.len() as u16;
@@ -129,10 +114,7 @@ impl AvpList {
 
 impl V2ToV3Translator {
     pub fn new(options: Options) -> Self {
-        Self {
-            options,
-            ..Self::default()
-        }
+        Self { options, ..Self::default() }
     }
 
     /// Translates what the LAC sends. Returns `None` if it is addressed to a tunnel or session that the LNS
@@ -141,11 +123,7 @@ impl V2ToV3Translator {
         match header::decode(datagram).ok()? {
             Packet::Data(packet) => self.outgoing_data(&packet),
             Packet::Control(packet) => {
-                let lead = if self.options.transport == Transport::Ip {
-                    &[0; 4][..]
-                } else {
-                    &[]
-                };
+                let lead = if self.options.transport == Transport::Ip { &[0; 4][..] } else { &[] };
                 Some([lead, &self.outgoing_control(packet.header, datagram)?].concat())
             }
         }
@@ -164,22 +142,13 @@ impl V2ToV3Translator {
     fn outgoing_data(&mut self, packet: &DataPacket<'_>) -> Option<Vec<u8>> {
         let id = join_ids(packet.tunnel?.get(), packet.session?.get());
         let session = self.sessions.get_mut(&id)?;
-        let lead = if self.options.transport == Transport::Udp {
-            &[0, 3, 0, 0][..]
-        } else {
-            &[]
-        };
+        let lead = if self.options.transport == Transport::Udp { &[0, 3, 0, 0][..] } else { &[] };
         let mut message = [lead, &id.to_be_bytes(), &session.cookie].concat();
         if session.has_sublayer {
             message.extend((0x4000_0000 | session.next_number).to_be_bytes());
             session.next_number = (session.next_number + 1) & 0xff_ffff;
         }
-        message.extend(
-            packet
-                .payload
-                .strip_prefix(&ADDRESS_CONTROL)
-                .unwrap_or(packet.payload),
-        );
+        message.extend(packet.payload.strip_prefix(&ADDRESS_CONTROL).unwrap_or(packet.payload));
         Some(message)
     }
 
@@ -208,8 +177,7 @@ impl V2ToV3Translator {
                 body.0.retain(|(number, _)| !matches!(number, 2..=4 | 6));
                 body.put(60, u32::from(own).to_be_bytes());
                 body.put(62, [0, 7]);
-                body.0
-                    .extend(self.options.secret.as_ref().map(|_| (73, nonce(own))));
+                body.0.extend(self.options.secret.as_ref().map(|_| (73, nonce(own))));
             }
             Some(ICRQ..) => self.translate_session_avps(header, own, &mut body)?,
             None if self.options.secret.is_some() => body.put(0, ACK.to_be_bytes()),
@@ -238,10 +206,7 @@ impl V2ToV3Translator {
             .zip(header.session)
             .map_or(0, |(tunnel, session)| join_ids(tunnel.get(), session.get()));
         let own = body.take_number(14).map(|id| id as u16);
-        let own = join_ids(
-            own_tunnel,
-            own.or(self.sessions.get(&theirs).map(|session| session.own))?,
-        );
+        let own = join_ids(own_tunnel, own.or(self.sessions.get(&theirs).map(|session| session.own))?);
         body.take(39);
         body.put(63, own.to_be_bytes());
         body.put(64, theirs.to_be_bytes());
@@ -273,14 +238,8 @@ impl V2ToV3Translator {
         if let Some(id) = body.take_number(61) {
             body.put(9, ((id >> 16) as u16).to_be_bytes());
             if body.kind() == Some(SCCRP) {
-                self.tunnels.insert(
-                    (id >> 16) as u16,
-                    Tunnel {
-                        own,
-                        id,
-                        nonce: new_nonce.unwrap_or_default(),
-                    },
-                );
+                self.tunnels
+                    .insert((id >> 16) as u16, Tunnel { own, id, nonce: new_nonce.unwrap_or_default() });
                 body.put(2, [1, 0]);
                 body.put(3, [0, 0, 0, 3]);
             }
@@ -305,15 +264,9 @@ impl V2ToV3Translator {
         let Some(secret) = &self.options.secret else {
             return true;
         };
-        let known = self
-            .tunnels
-            .values()
-            .filter(|tunnel| tunnel.own == own)
-            .map(|tunnel| &tunnel.nonce[..]);
-        let mut nonces = known
-            .chain(new_nonce)
-            .map(|theirs| [theirs, &nonce(own)].concat())
-            .chain([Vec::new()]);
+        let known = self.tunnels.values().filter(|tunnel| tunnel.own == own).map(|tunnel| &tunnel.nonce[..]);
+        let mut nonces =
+            known.chain(new_nonce).map(|theirs| [theirs, &nonce(own)].concat()).chain([Vec::new()]);
         message.len() >= DIGEST.end
             && nonces.any(|nonces| digest(secret, &nonces, message) == message[DIGEST])
     }
@@ -333,11 +286,7 @@ pub fn without_digest(message: &[u8]) -> Vec<u8> {
     if body.kind() == Some(ACK) {
         body.0.clear();
     }
-    body.message(
-        2,
-        u32::from_be_bytes([message[4], message[5], message[6], message[7]]),
-        message,
-    )
+    body.message(2, u32::from_be_bytes([message[4], message[5], message[6], message[7]]), message)
 }
 
 fn join_ids(high: u16, low: u16) -> u32 {
@@ -353,8 +302,5 @@ fn digest(secret: &[u8], nonces: &[u8], message: &[u8]) -> Vec<u8> {
         let mac = <Hmac<Md5> as KeyInit>::new_from_slice(key).expect("HMAC takes any key");
         mac.chain_update(text).finalize().into_bytes().to_vec()
     };
-    hmac(
-        &hmac(secret, &[2]),
-        &[nonces, &message[..DIGEST.start], &[0; 16], &message[DIGEST.end..]].concat(),
-    )
+    hmac(&hmac(secret, &[2]), &[nonces, &message[..DIGEST.start], &[0; 16], &message[DIGEST.end..]].concat())
 }

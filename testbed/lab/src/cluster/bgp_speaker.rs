@@ -39,10 +39,7 @@ impl BgpSpeaker {
         let file = dir.join(format!("{name}.conf"));
         fs::write(&file, configuration)?;
         let control = dir.join(format!("{name}.ctl"));
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(dir.join(format!("{name}.log")))?;
+        let log = File::options().create(true).append(true).open(dir.join(format!("{name}.log")))?;
         let mut command = namespace.command("bird");
         command
             .arg("-f")
@@ -53,10 +50,7 @@ impl BgpSpeaker {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        let mut speaker = Self {
-            process: ProcessGroup::spawn(&mut command)?,
-            control,
-        };
+        let mut speaker = Self { process: ProcessGroup::spawn(&mut command)?, control };
         let deadline = Instant::now() + START_TIMEOUT;
         while let Err(error) = speaker.birdc(&["show", "status"]) {
             if speaker.process.status().is_some() || Instant::now() > deadline {
@@ -73,9 +67,7 @@ impl BgpSpeaker {
         fs::write(self.control.with_extension("conf"), configuration)?;
         match self.birdc(&["configure"])? {
             answer if answer.contains("Reconfigur") => Ok(()),
-            answer => Err(Error::Unmet(format!(
-                "BIRD rejects its new configuration: {answer}"
-            ))),
+            answer => Err(Error::Unmet(format!("BIRD rejects its new configuration: {answer}"))),
         }
     }
 
@@ -98,11 +90,7 @@ const SIDES: [&str; 2] = ["10.10.0.0/16", "0.0.0.0/0"];
 /// and router 2 to the core.
 fn near_and_far(side: &RouterParams) -> [&'static str; 2] {
     let [lacs, core] = SIDES;
-    if side.number == 1 {
-        [lacs, core]
-    } else {
-        [core, lacs]
-    }
+    if side.number == 1 { [lacs, core] } else { [core, lacs] }
 }
 
 /// Returns a router's BIRD configuration. If the routers are linked, each also announces the other's side

@@ -54,14 +54,9 @@ impl ChaosLab {
     /// Runs `holdfast cluster VERB NODE` on another node, and repeats it while the cluster is not ready for it.
     pub fn command_cluster(&self, verb: &str, about: u8) -> Result<()> {
         let mut others = self.nodes.values().filter(|node| node.id != about);
-        let other = others
-            .find(|node| node.pid().is_some())
-            .ok_or_else(|| Error::unmet("no other node runs"))?;
-        retry(|| {
-            other
-                .run_cli(&["cluster", verb, &about.to_string()])
-                .map_err(Error::unmet)
-        })?;
+        let other =
+            others.find(|node| node.pid().is_some()).ok_or_else(|| Error::unmet("no other node runs"))?;
+        retry(|| other.run_cli(&["cluster", verb, &about.to_string()]).map_err(Error::unmet))?;
         Ok(())
     }
 }

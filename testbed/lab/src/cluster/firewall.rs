@@ -45,9 +45,7 @@ pub fn block(namespace: &Namespace, device: &str, dropped: BlockedTraffic) -> Re
     namespace.ip(&format!("rule add pref {LOCAL_RULE_PRIORITY} lookup local"))?;
     namespace.ip("rule del pref 0")?;
     for selector in dropped.selectors() {
-        namespace.ip(&format!(
-            "rule add pref {DROP_RULE_PRIORITY} iif {device} {selector} blackhole"
-        ))?;
+        namespace.ip(&format!("rule add pref {DROP_RULE_PRIORITY} iif {device} {selector} blackhole"))?;
     }
     Ok(())
 }
@@ -58,10 +56,7 @@ pub fn unblock(namespace: &Namespace) -> Result<()> {
         namespace.ip("rule add pref 0 lookup local")?;
         namespace.ip(&format!("rule del pref {LOCAL_RULE_PRIORITY}"))?;
     }
-    for _ in namespace
-        .ip(&format!("rule show pref {DROP_RULE_PRIORITY}"))?
-        .lines()
-    {
+    for _ in namespace.ip(&format!("rule show pref {DROP_RULE_PRIORITY}"))?.lines() {
         namespace.ip(&format!("rule del pref {DROP_RULE_PRIORITY}"))?;
     }
     Ok(())

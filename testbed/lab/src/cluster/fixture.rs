@@ -80,11 +80,7 @@ impl ScenarioParams {
     /// Limits the sessions so that each can be checked individually, with enough tunnels that every node owns
     /// some.
     pub fn small(self) -> Self {
-        Self {
-            sessions: self.sessions.min(60),
-            tunnels: self.tunnels.min(12),
-            ..self
-        }
+        Self { sessions: self.sessions.min(60), tunnels: self.tunnels.min(12), ..self }
     }
 
     /// Returns the ping interval of all sessions except the fast ones.
@@ -176,23 +172,15 @@ impl ChaosFixture {
         self.establish()?;
         self.connect_real_client()?;
         let has_radius = self.bed.radius().is_ok();
-        self.checks = has_radius
-            .then(|| InvariantChecks::begin(&self.bed))
-            .transpose()?;
+        self.checks = has_radius.then(|| InvariantChecks::begin(&self.bed)).transpose()?;
         self.simulator.request(&Command::Ping {
             interval_ms: self.params.slow_interval().as_millis() as u64,
             host: Some(CORE),
             fast_sessions: FAST_SESSIONS,
-            fast_interval_us: if has_radius {
-                METERED_INTERVAL_US
-            } else {
-                FAST_INTERVAL_US
-            },
+            fast_interval_us: if has_radius { METERED_INTERVAL_US } else { FAST_INTERVAL_US },
         })?;
-        self.simulator.request(&Command::Probe {
-            interval_ms: HELLO_INTERVAL_MS,
-            repeat_ms: HELLO_REPEAT_MS,
-        })?;
+        self.simulator
+            .request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: HELLO_REPEAT_MS })?;
         self.before = self.simulator.report()?;
         self.take_panics();
         self.times = ScenarioTimings::default();
@@ -201,9 +189,7 @@ impl ChaosFixture {
         let far_end = self.bed.remote_lns.as_mut();
         let lost = far_end.map_or(Ok(0), RemoteLns::begin)?;
         if lost > 0 {
-            self.violation(format!(
-                "{lost} site-to-site tunnels were lost since the previous scenario"
-            ));
+            self.violation(format!("{lost} site-to-site tunnels were lost since the previous scenario"));
         }
         Ok(())
     }
@@ -305,18 +291,14 @@ impl ChaosFixture {
         let tunnels = self.bed.node(node)?.tunnels()?;
         let tunnels = tunnels.iter().filter_map(lac_and_id).collect();
         self.simulator.request(&Command::Disarm)?;
-        self.simulator.request(&Command::Watch {
-            tunnels: Some(tunnels),
-        })?;
+        self.simulator.request(&Command::Watch { tunnels: Some(tunnels) })?;
         self.simulator.arm(moment, count, delay, pid)?;
         provoke(&mut self.simulator)?;
         if !self.bed.node(node)?.wait_gone(Duration::from_secs(10)) {
             self.simulator.request(&Command::Disarm)?;
             self.simulator.request(&Command::Mark)?;
             self.bed.node(node)?.kill()?;
-            self.note(format!(
-                "{moment:?} number {count} did not come: killed without it"
-            ));
+            self.note(format!("{moment:?} number {count} did not come: killed without it"));
         }
         self.simulator.request(&Command::Watch { tunnels: None })?;
         if !self.is_cluster() {
@@ -425,8 +407,7 @@ impl ChaosFixture {
         }
         let view = self.bed.cluster_view()?;
         let most = view.nodes.iter().max_by_key(|member| member.groups);
-        most.map(|member| member.id)
-            .ok_or_else(|| Error::Unmet("cluster status names no node".into()))
+        most.map(|member| member.id).ok_or_else(|| Error::Unmet("cluster status names no node".into()))
     }
 
     /// The Raft leader.
@@ -502,10 +483,7 @@ impl ChaosFixture {
         }
         self.simulator.request(&Command::Disarm)?;
         self.hang_up_spare_calls()?;
-        self.simulator.request(&Command::Probe {
-            interval_ms: 0,
-            repeat_ms: 0,
-        })?;
+        self.simulator.request(&Command::Probe { interval_ms: 0, repeat_ms: 0 })?;
         let checked = self.simulator.check(CHECK_TIMEOUT)?;
         let real_client = self.check_real_client();
         let far_end = self.bed.remote_lns.as_ref();
@@ -520,10 +498,7 @@ impl ChaosFixture {
             scenario: scenario.into(),
             seed: self.params.seed,
             nodes: self.bed.nodes.len(),
-            sessions: report
-                .since_mark
-                .as_ref()
-                .map_or(0, |since| since.sessions_before),
+            sessions: report.since_mark.as_ref().map_or(0, |since| since.sessions_before),
             sessions_lost: report.marked_lost - before.marked_lost,
             sessions_renegotiated: report.marked_renegotiated - before.marked_renegotiated,
             control_channels_stuck: checked.control_channels_stuck(&stuck_since),
@@ -580,12 +555,8 @@ impl ChaosFixture {
         let name = format!("holdfast-chaos-{scenario}-{}", self.params.seed);
         let to = std::env::temp_dir().join(name);
         copy_dir(self.bed.directory(), &to)?;
-        let events: Vec<_> = self
-            .simulator
-            .take_events()
-            .iter()
-            .map(|event| format!("{event:?}\n"))
-            .collect();
+        let events: Vec<_> =
+            self.simulator.take_events().iter().map(|event| format!("{event:?}\n")).collect();
         fs::write(to.join("events"), events.concat())?;
         let lines: Vec<_> = sessions.iter().map(|session| format!("{session:?}\n")).collect();
         fs::write(to.join("sessions"), lines.concat())?;
@@ -603,9 +574,7 @@ fn lac_and_id(tunnel: &TunnelInfo) -> Option<(u16, u16)> {
 }
 
 fn difference(now: &BTreeMap<String, u64>, before: &BTreeMap<String, u64>) -> BTreeMap<String, u64> {
-    let since = now
-        .iter()
-        .map(|(reason, count)| (reason.clone(), count - before.get(reason).unwrap_or(&0)));
+    let since = now.iter().map(|(reason, count)| (reason.clone(), count - before.get(reason).unwrap_or(&0)));
     since.filter(|(_, count)| *count > 0).collect()
 }
 

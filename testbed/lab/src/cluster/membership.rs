@@ -35,12 +35,7 @@ pub fn sections(
     run(&mut command)?;
     members
         .keys()
-        .map(|member| {
-            Ok((
-                *member,
-                fs::read_to_string(dir.join(format!("node-{member}.toml")))?,
-            ))
-        })
+        .map(|member| Ok((*member, fs::read_to_string(dir.join(format!("node-{member}.toml")))?)))
         .collect()
 }
 
@@ -53,11 +48,7 @@ pub fn restricted(sections: &str, members: &[u8], join: bool) -> String {
         text += "\njoin = true";
     }
     text.push('\n');
-    let is_one = |part: &&str| {
-        members
-            .iter()
-            .any(|member| part.starts_with(&format!("id = {member}\n")))
-    };
+    let is_one = |part: &&str| members.iter().any(|member| part.starts_with(&format!("id = {member}\n")));
     for part in parts.filter(is_one) {
         text += &format!("\n[[member]]\n{part}");
     }

@@ -35,12 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PROTOCOL_AT: usize = 9;
 const UDP: u8 = 17;
 /// Drops every packet.
-const DROP_ALL: Impairment = Impairment {
-    loss: 100.0,
-    duplication: 0.0,
-    reordering: 0.0,
-    delay_ms: 0,
-};
+const DROP_ALL: Impairment = Impairment { loss: 100.0, duplication: 0.0, reordering: 0.0, delay_ms: 0 };
 
 /// A node's address on this network.
 pub fn address(node: u8) -> Ipv4Addr {
@@ -88,13 +83,8 @@ impl EmulatedClusterNetwork {
             stop: AtomicBool::new(false),
         });
         let of_thread = shared.clone();
-        let thread = std::thread::Builder::new()
-            .name("mesh".into())
-            .spawn(move || of_thread.run())?;
-        Ok(Self {
-            shared,
-            thread: Some(thread),
-        })
+        let thread = std::thread::Builder::new().name("mesh".into()).spawn(move || of_thread.run())?;
+        Ok(Self { shared, thread: Some(thread) })
     }
 
     /// Creates a node's TUN device and connects it to the switch.
@@ -108,23 +98,16 @@ impl EmulatedClusterNetwork {
             anycast: Vec::new(),
             offload: false,
         };
-        let tun = namespace
-            .enter(|| Tun::open(&config, 1))?
-            .map_err(|error| Error::Unmet(error.to_string()))?;
-        let queue = tun
-            .into_descriptors()
-            .into_iter()
-            .next()
-            .expect("one queue was requested");
+        let tun =
+            namespace.enter(|| Tun::open(&config, 1))?.map_err(|error| Error::Unmet(error.to_string()))?;
+        let queue = tun.into_descriptors().into_iter().next().expect("one queue was requested");
         let mut state = self.shared.lock();
         let others: Vec<u8> = state.ports.keys().copied().collect();
         state.ports.insert(node, Arc::new(File::from(queue)));
         for other in others {
             for pair in [(node, other), (other, node)] {
                 let seed = state.seed ^ u64::from(pair.0) << 8 ^ u64::from(pair.1);
-                state
-                    .links
-                    .insert(pair, ImpairedLink::new(Impairment::default(), seed));
+                state.links.insert(pair, ImpairedLink::new(Impairment::default(), seed));
             }
         }
         Ok(())
@@ -219,13 +202,10 @@ impl UserSpaceSwitch {
                 state.deliver_due(origin.elapsed());
                 (state.ports.clone(), state.poll_timeout())
             };
-            let wait = next.map_or(POLL_INTERVAL, |next| {
-                next.saturating_sub(origin.elapsed()).min(POLL_INTERVAL)
-            });
-            let mut descriptors: Vec<_> = ports
-                .values()
-                .map(|port| PollFd::new(port.as_fd(), PollFlags::POLLIN))
-                .collect();
+            let wait =
+                next.map_or(POLL_INTERVAL, |next| next.saturating_sub(origin.elapsed()).min(POLL_INTERVAL));
+            let mut descriptors: Vec<_> =
+                ports.values().map(|port| PollFd::new(port.as_fd(), PollFlags::POLLIN)).collect();
             // An interrupted poll just ends early.
             let _ = ppoll(&mut descriptors, Some(TimeSpec::from_duration(wait)), None);
             for ((from, port), descriptor) in ports.iter().zip(&descriptors) {
@@ -247,9 +227,7 @@ impl SwitchState {
                 continue;
             };
             let protocol = buffer[PROTOCOL_AT];
-            if self
-                .blocked
-                .is_some_and(|(node, blocked)| (node == from || node == to) && blocked == protocol)
+            if self.blocked.is_some_and(|(node, blocked)| (node == from || node == to) && blocked == protocol)
             {
                 continue;
             }
@@ -275,11 +253,7 @@ impl SwitchState {
 
     fn poll_timeout(&self) -> Option<Duration> {
         let next = self.in_flight.front().map(|(arrival, ..)| *arrival);
-        self.links
-            .values()
-            .filter_map(ImpairedLink::poll_timeout)
-            .chain(next)
-            .min()
+        self.links.values().filter_map(ImpairedLink::poll_timeout).chain(next).min()
     }
 }
 

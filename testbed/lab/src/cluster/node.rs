@@ -260,11 +260,7 @@ impl Node {
 
     /// Writes the configuration with these cluster sections. It takes effect at the next start.
     pub fn configure(&self, sections: &str) -> Result<()> {
-        let anycast = if self.witness {
-            String::new()
-        } else {
-            self.template.anycast_section(self.id)
-        };
+        let anycast = if self.witness { String::new() } else { self.template.anycast_section(self.id) };
         let settings = Settings {
             id: u64::from(self.id),
             shards: 1,
@@ -290,10 +286,7 @@ impl Node {
         let is_unknown = |line: &str| {
             self.template.starts_with_0_1 && UNKNOWN_IN_0_1.iter().any(|key| line.starts_with(key))
         };
-        let known: String = text
-            .split_inclusive('\n')
-            .filter(|line| !is_unknown(line))
-            .collect();
+        let known: String = text.split_inclusive('\n').filter(|line| !is_unknown(line)).collect();
         Ok(node_config::write(&self.config, &known)?)
     }
 
@@ -305,10 +298,7 @@ impl Node {
 
     /// Changes the text of the configuration for the next start.
     pub fn edit_configuration(&self, change: impl FnOnce(String) -> String) -> Result<()> {
-        Ok(fs::write(
-            &self.config,
-            change(fs::read_to_string(&self.config)?),
-        )?)
+        Ok(fs::write(&self.config, change(fs::read_to_string(&self.config)?))?)
     }
 
     /// Starts the process and waits until it answers; BIRD too, if it does not run.
@@ -325,9 +315,7 @@ impl Node {
     }
 
     fn register(&self, pid: Option<u32>) {
-        self.template
-            .faults
-            .set_process(self.id, pid, self.fault_dir.clone());
+        self.template.faults.set_process(self.id, pid, self.fault_dir.clone());
     }
 
     /// The control socket.
@@ -382,9 +370,7 @@ impl Node {
 
     fn speaker_configuration(&self) -> Result<String> {
         let mut command = std::process::Command::new(&self.template.program);
-        command
-            .args(["anycast", "bird-config", "--config"])
-            .arg(&self.config);
+        command.args(["anycast", "bird-config", "--config"]).arg(&self.config);
         Ok(run(&mut command)?)
     }
 
@@ -446,18 +432,13 @@ impl Node {
         if status.success() {
             Ok(())
         } else {
-            Err(Error::Unmet(format!(
-                "node {} ended with {status} on SIGTERM",
-                self.id
-            )))
+            Err(Error::Unmet(format!("node {} ended with {status} on SIGTERM", self.id)))
         }
     }
 
     /// Sends a signal to the daemon, but not to its parent process.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = self
-            .pid()
-            .ok_or_else(|| Error::Unmet(format!("node {} does not run", self.id)))?;
+        let pid = self.pid().ok_or_else(|| Error::Unmet(format!("node {} does not run", self.id)))?;
         kill(Pid::from_raw(pid.cast_signed()), signal).map_err(std::io::Error::from)?;
         Ok(())
     }
@@ -488,9 +469,7 @@ impl Node {
         if let Some(watch) = &self.watch {
             watch.signal(signal)?;
         }
-        self.speaker
-            .as_ref()
-            .map_or(Ok(()), |speaker| speaker.signal(signal))
+        self.speaker.as_ref().map_or(Ok(()), |speaker| speaker.signal(signal))
     }
 
     /// Returns the daemon's PID. Under a supervising parent process, that is the child's PID.
@@ -516,11 +495,7 @@ impl Node {
     /// Runs a `holdfast` command with `--json` and returns the parsed output.
     pub fn run_cli(&self, arguments: &[&str]) -> Result<serde_json::Value> {
         let mut command = std::process::Command::new(&self.template.program);
-        command
-            .args(arguments)
-            .arg("--json")
-            .arg("--config")
-            .arg(&self.config);
+        command.args(arguments).arg("--json").arg("--config").arg(&self.config);
         let text = run(&mut command)?;
         serde_json::from_str(&text)
             .map_err(|error| Error::Unmet(format!("{arguments:?}: {error} in {text:?}")))
@@ -555,9 +530,7 @@ impl Node {
 
     /// Returns the reason why `/ready` fails, or an empty string if the node is ready.
     pub fn unready_reason(&self) -> Result<String> {
-        let result = self
-            .namespace
-            .enter(|| get(([127, 0, 0, 1], 9701).into(), "/ready"))?;
+        let result = self.namespace.enter(|| get(([127, 0, 0, 1], 9701).into(), "/ready"))?;
         match result? {
             (200, _) => Ok(String::new()),
             (_, why) => Ok(why),

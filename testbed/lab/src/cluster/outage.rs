@@ -56,9 +56,7 @@ impl ChaosFixture {
     fn pings(&mut self) -> Result<PingCountsBySubscriber> {
         let sessions = self.simulator.sessions()?.into_iter();
         let open = sessions.filter(|session| session.state == SessionState::Open);
-        Ok(open
-            .map(|session| (session.subscriber, (session.pings_sent, session.pings_answered)))
-            .collect())
+        Ok(open.map(|session| (session.subscriber, (session.pings_sent, session.pings_answered))).collect())
     }
 }
 
@@ -69,10 +67,7 @@ fn count_blackholed(before: &PingCountsBySubscriber, after: &PingCountsBySubscri
             .get(subscriber)
             .is_some_and(|(sent_since, answered_since)| sent_since - sent > 1 && answered_since == answered)
     };
-    before
-        .iter()
-        .filter(|(subscriber, pings)| is_blackholed(subscriber, pings))
-        .count()
+    before.iter().filter(|(subscriber, pings)| is_blackholed(subscriber, pings)).count()
 }
 
 #[cfg(test)]

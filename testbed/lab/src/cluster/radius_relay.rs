@@ -108,16 +108,9 @@ impl RadiusRelay {
                 let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
                 socket.connect((Ipv4Addr::LOCALHOST, PORTS[port]))?;
                 socket.set_nonblocking(true)?;
-                upstream.push(UpstreamSocket {
-                    port,
-                    socket,
-                    from: None,
-                    requests: BTreeMap::new(),
-                });
+                upstream.push(UpstreamSocket { port, socket, from: None, requests: BTreeMap::new() });
             }
-            sockets
-                .iter()
-                .try_for_each(|socket| socket.set_nonblocking(true))?;
+            sockets.iter().try_for_each(|socket| socket.set_nonblocking(true))?;
             Ok((sockets, upstream))
         };
         let (sockets, mut upstream) = namespace.enter(open)??;
@@ -134,10 +127,7 @@ impl RadiusRelay {
                 of_thread.relay_pending(&mut upstream, &mut next);
             }
         })?;
-        Ok(Self {
-            shared,
-            thread: Some(thread),
-        })
+        Ok(Self { shared, thread: Some(thread) })
     }
 
     /// Starts holding back replies of this kind.
@@ -202,9 +192,7 @@ impl Drop for RadiusRelay {
 
 impl RelayInner {
     fn lock(&self) -> MutexGuard<'_, RelayState> {
-        self.state
-            .lock()
-            .expect("nothing panics while the state is locked")
+        self.state.lock().expect("nothing panics while the state is locked")
     }
 
     fn log(&self, state: &mut RelayState, line: &str) {
@@ -214,13 +202,9 @@ impl RelayInner {
 
     /// Waits for datagrams and relays all that are queued.
     fn relay_pending(&self, upstream: &mut [UpstreamSocket], next: &mut usize) {
-        let sockets = self
-            .sockets
-            .iter()
-            .chain(upstream.iter().map(|upstream| &upstream.socket));
-        let mut ready: Vec<_> = sockets
-            .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN))
-            .collect();
+        let sockets = self.sockets.iter().chain(upstream.iter().map(|upstream| &upstream.socket));
+        let mut ready: Vec<_> =
+            sockets.map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)).collect();
         // The result is not needed, because all sockets are non-blocking.
         let _ = poll(&mut ready, PollTimeout::from(POLL_TIMEOUT_MS));
         drop(ready);
@@ -249,9 +233,7 @@ impl RelayInner {
             let line = format!("malformed packet from {from}");
             return self.log(&mut self.lock(), &line);
         };
-        let known = upstream
-            .iter()
-            .position(|upstream| upstream.port == port && upstream.from == Some(from));
+        let known = upstream.iter().position(|upstream| upstream.port == port && upstream.from == Some(from));
         let index = known.unwrap_or_else(|| {
             *next += 1;
             (*next * PORTS.len() + port) % UPSTREAM_SOCKETS
@@ -262,12 +244,7 @@ impl RelayInner {
             upstream.requests.clear();
         }
         let subject = request_info(&packet);
-        let line = format!(
-            "{from} id {} asks: {:?} of {:?}",
-            packet.id(),
-            subject.held,
-            subject.user
-        );
+        let line = format!("{from} id {} asks: {:?} of {:?}", packet.id(), subject.held, subject.user);
         self.log(&mut self.lock(), &line);
         upstream.requests.insert(packet.id(), subject);
         // Sending fails if the server is dead. The node detects that by a timeout.
@@ -290,10 +267,7 @@ impl RelayInner {
         }
         let is_held = state.held.is_some() && subject.held == state.held;
         let word = if is_held { "waits" } else { "passes" };
-        let line = format!(
-            "{to} id {id}: the answer {} for {:?} {word}",
-            octets[0], subject.user
-        );
+        let line = format!("{to} id {id}: the answer {} for {:?} {word}", octets[0], subject.user);
         self.log(&mut state, &line);
         if is_held {
             state.waiting.push(HeldReply {
@@ -309,22 +283,16 @@ impl RelayInner {
 }
 
 fn request_info(packet: &Packet<'_>) -> RequestInfo {
-    let status = packet
-        .first(attribute::ACCT_STATUS_TYPE)
-        .and_then(|status| status.u32().ok());
+    let status = packet.first(attribute::ACCT_STATUS_TYPE).and_then(|status| status.u32().ok());
     let held = match (packet.code(), status) {
         (Code::ACCESS_REQUEST, _) => Some(ReplyKind::Access),
         (_, Some(START)) => Some(ReplyKind::Start),
         (_, Some(INTERIM)) => Some(ReplyKind::Interim),
         _ => None,
     };
-    let user = packet
-        .first(attribute::USER_NAME)
-        .map(|user| String::from_utf8_lossy(user.value).into_owned());
-    RequestInfo {
-        held,
-        user: user.unwrap_or_default(),
-    }
+    let user =
+        packet.first(attribute::USER_NAME).map(|user| String::from_utf8_lossy(user.value).into_owned());
+    RequestInfo { held, user: user.unwrap_or_default() }
 }
 
 /// Returns the node ID N of the address 10.1.N.2 or 10.2.N.2.

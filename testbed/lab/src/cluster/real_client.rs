@@ -41,19 +41,11 @@ impl RealClient {
         lac.ip(&format!("addr add {GATEWAY}/24 dev {TAP}"))?;
         lac.ip(&format!("link set {TAP} up"))?;
         let guest = Guest::boot(image, &image.client(), lac, TAP, &dir.join("guest"), ADDRESS)?;
-        guest.check(&format!(
-            "ip addr add {ADDRESS}/24 dev eth0; ip route add {ANYCAST} via {GATEWAY}"
-        ))?;
+        guest.check(&format!("ip addr add {ADDRESS}/24 dev eth0; ip route add {ANYCAST} via {GATEWAY}"))?;
         let mut dialup = DialupSettings::new(ANYCAST, user, user);
-        dialup
-            .ppp_options
-            .extend(options.iter().map(|option| (*option).to_owned()));
+        dialup.ppp_options.extend(options.iter().map(|option| (*option).to_owned()));
         let (_, interface) = Xl2tpdClient::connect(&guest, &dialup)?;
-        let mut client = Self {
-            guest,
-            interface,
-            configure_requests: 0,
-        };
+        let mut client = Self { guest, interface, configure_requests: 0 };
         client.ping()?;
         client.configure_requests = client.count_configure_requests();
         Ok(client)
@@ -63,15 +55,10 @@ impl RealClient {
     pub fn expect_undisturbed(&self) -> Result<()> {
         let events = self.guest.journal_since(0);
         let ppp: Vec<_> = events.iter().filter(|line| line.starts_with("ppp ")).collect();
-        expect_that(ppp.len() == 1, || {
-            format!("{} should have come up once: {ppp:?}", self.interface.name)
-        })?;
+        expect_that(ppp.len() == 1, || format!("{} should have come up once: {ppp:?}", self.interface.name))?;
         let requests = self.count_configure_requests();
         expect_that(requests == self.configure_requests, || {
-            format!(
-                "{} Configure-Requests after it was up",
-                requests - self.configure_requests
-            )
+            format!("{} Configure-Requests after it was up", requests - self.configure_requests)
         })?;
         self.ping()
     }

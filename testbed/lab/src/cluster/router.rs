@@ -60,13 +60,7 @@ impl Router {
         params: RouterParams,
         dir: &Path,
     ) -> Result<Self> {
-        let mut router = Self {
-            process: None,
-            program,
-            params,
-            dir: dir.to_owned(),
-            namespace,
-        };
+        let mut router = Self { process: None, program, params, dir: dir.to_owned(), namespace };
         router.resume()?;
         Ok(router)
     }
@@ -101,9 +95,9 @@ impl Router {
     pub fn neighbours(&mut self) -> String {
         match &mut self.process {
             None => "it does not run".into(),
-            Some(RoutingProcess::Bird(speaker)) => speaker
-                .birdc(&["show", "protocols"])
-                .unwrap_or_else(|error| error.to_string()),
+            Some(RoutingProcess::Bird(speaker)) => {
+                speaker.birdc(&["show", "protocols"]).unwrap_or_else(|error| error.to_string())
+            }
             Some(RoutingProcess::Frr(frr)) => frr.log(),
         }
     }

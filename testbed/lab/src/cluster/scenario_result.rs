@@ -83,10 +83,9 @@ impl MedianAndMax {
         let tenths = |time: f64| (time * 10.0).round() / 10.0;
         match sorted.last() {
             None => Self::default(),
-            Some(longest) => Self {
-                median: tenths(sorted[(sorted.len() - 1) / 2]),
-                longest: tenths(*longest),
-            },
+            Some(longest) => {
+                Self { median: tenths(sorted[(sorted.len() - 1) / 2]), longest: tenths(*longest) }
+            }
         }
     }
 }
@@ -146,19 +145,14 @@ impl ScenarioResult {
             (self.sessions_renegotiated, "sessions renegotiated"),
             (self.control_channels_stuck, "control channels stuck"),
             (self.addresses_duplicated, "addresses assigned twice"),
-            (
-                self.data_numbers_wrong,
-                "data messages with a duplicate or missing sequence number",
-            ),
+            (self.data_numbers_wrong, "data messages with a duplicate or missing sequence number"),
             (self.sessions_silent, "sessions unresponsive"),
             (self.lines_lost, "site-to-site tunnels lost"),
             (self.lines_renegotiated, "site-to-site tunnels renegotiated"),
             (disturbed, "real client disturbed"),
         ];
-        let counted = counts
-            .into_iter()
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, what)| format!("{count} {what}"));
+        let counted =
+            counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}"));
         counted.chain(self.broken.iter().cloned()).collect()
     }
 }
@@ -273,10 +267,7 @@ mod tests {
 
     #[test]
     fn lost_session_fails_the_scenario_but_a_failed_call_setup_does_not() {
-        let mut verdict = ScenarioResult {
-            calls_failed: 3,
-            ..ScenarioResult::default()
-        };
+        let mut verdict = ScenarioResult { calls_failed: 3, ..ScenarioResult::default() };
         assert!(verdict.passed());
         verdict.sessions_lost = 1;
         verdict.data_gap_ms = MedianAndMax::of(&[7.0]);

@@ -25,11 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Returns the nodes' `[[site]]` sections.
 pub fn sections() -> String {
     let line = |number: usize| {
-        let keys = if number.is_multiple_of(2) {
-            "call_number = \"0800\"\n"
-        } else {
-            "versions = [2, 3]\n"
-        };
+        let keys = if number.is_multiple_of(2) { "call_number = \"0800\"\n" } else { "versions = [2, 3]\n" };
         format!(
             "[[site]]\nname = \"line{number}\"\nendpoints = [\"{ADDRESS}\"]\nuser = \"line{number}\"\npassword = \"line\"\nmppe = \"optional\"\n{keys}\n"
         )
@@ -61,26 +57,18 @@ impl RemoteLns {
         };
         let mut node = NodeUnderTest::with(program, &settings)?;
         node.daemon.start()?;
-        Ok(Self {
-            node,
-            before: Default::default(),
-        })
+        Ok(Self { node, before: Default::default() })
     }
 
     fn ids(&self) -> Result<BTreeSet<(u16, u16)>> {
         let sessions = node_api::sessions(&self.node.socket())?;
         let open = sessions.iter().filter(|session| session.state == "open");
-        Ok(open
-            .map(|session: &SessionInfo| (session.tunnel_id, session.session_id))
-            .collect())
+        Ok(open.map(|session: &SessionInfo| (session.tunnel_id, session.session_id)).collect())
     }
 
     fn renegotiations(&self) -> Result<u64> {
         let status = node_api::status(&self.node.socket())?;
-        let row = status
-            .counters
-            .iter()
-            .find(|row| row.name == "ppp_renegotiations_total");
+        let row = status.counters.iter().find(|row| row.name == "ppp_renegotiations_total");
         row.map(|row| row.value)
             .ok_or_else(|| Error::Unmet("the far end does not count renegotiations".into()))
     }

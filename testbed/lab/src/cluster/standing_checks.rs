@@ -67,9 +67,8 @@ pub struct InvariantChecks {
 impl InvariantChecks {
     pub fn begin(bed: &ChaosLab) -> Result<Self> {
         let (origin, records) = (bed.recorder()?.origin, bed.radius()?.accounting());
-        let earlier = billing::by_session(&records)
-            .into_iter()
-            .filter(|(_, bill)| bill.record("Stop").is_some());
+        let earlier =
+            billing::by_session(&records).into_iter().filter(|(_, bill)| bill.record("Stop").is_some());
         Ok(Self {
             canaries: CanarySubscribers::start(bed, origin, origin.elapsed().as_secs())?,
             checked: earlier.map(|(id, _)| id.to_owned()).collect(),
@@ -82,12 +81,7 @@ impl InvariantChecks {
 
     /// The violations of checks 1 to 3 since the last call.
     pub fn review(&mut self, bed: &ChaosLab) -> Result<Vec<String>> {
-        Ok([
-            self.check_bills(bed)?,
-            self.check_logins(bed)?,
-            self.check_graphs(bed)?,
-        ]
-        .concat())
+        Ok([self.check_bills(bed)?, self.check_logins(bed)?, self.check_graphs(bed)?].concat())
     }
 
     /// Closes the tunnels of the canaries and of `simulator`, and returns the remaining violations of all checks.
@@ -96,19 +90,15 @@ impl InvariantChecks {
         let mut found = self.review(bed)?;
         lacs.request(&Command::Close)?;
         simulator.request(&Command::Close)?;
-        found.extend(wait_until_empty(|| {
-            leftovers(bed, self.waits_for_closed_tunnels)
-        })?);
+        found.extend(wait_until_empty(|| leftovers(bed, self.waits_for_closed_tunnels))?);
         found.extend(self.check_bills(bed)?);
         let (report, records) = (lacs.report()?, bed.radius()?.accounting());
         let recording = bed.recorder()?.recording();
         let own = billing::by_session(&records)
             .into_values()
             .filter(|bill| bill.user().starts_with(&self.canaries.prefix));
-        let metered = own.filter(|bill| {
-            bill.label()
-                .is_some_and(|label| recording.meter.calls.contains_key(&label))
-        });
+        let metered =
+            own.filter(|bill| bill.label().is_some_and(|label| recording.meter.calls.contains_key(&label)));
         let (billed, opened) = (metered.count() as u64, report.sessions_established);
         if billed < opened {
             found.push(format!(
@@ -153,9 +143,7 @@ impl InvariantChecks {
             }
             let ended = stop.get("Event-Timestamp").map_or("", String::as_str);
             found.extend(
-                wrong
-                    .iter()
-                    .map(|what| format!("session {id} of {}, ended {ended}: {what}", bill.user())),
+                wrong.iter().map(|what| format!("session {id} of {}, ended {ended}: {what}", bill.user())),
             );
         }
         Ok(format_violations("bills", found))
@@ -175,22 +163,12 @@ impl InvariantChecks {
     }
 
     fn check_graphs(&mut self, bed: &ChaosLab) -> Result<Vec<String>> {
-        let node = running(bed)
-            .next()
-            .ok_or_else(|| Error::Unmet("no node runs".into()))?;
+        let node = running(bed).next().ok_or_else(|| Error::Unmet("no node runs".into()))?;
         let mut found = Vec::new();
         for user in self.canaries.steady_users() {
-            let of = QualityQueryTarget::Line {
-                user: user.clone(),
-                line: None,
-            };
-            let replies = node_api::send_request(
-                &node.socket(),
-                Request::Series {
-                    of,
-                    seconds: GRAPH_SECONDS,
-                },
-            )?;
+            let of = QualityQueryTarget::Line { user: user.clone(), line: None };
+            let replies =
+                node_api::send_request(&node.socket(), Request::Series { of, seconds: GRAPH_SECONDS })?;
             let Some(Reply::Series(series)) = replies.first() else {
                 return Err(Error::Unmet(format!("{user} has no graph: {replies:?}")));
             };
@@ -198,10 +176,7 @@ impl InvariantChecks {
             let seen = (series.bins.iter().map(|bin| bin.probes).sum(), spurious.len());
             let (_, reported) = self.graphs.insert(user.clone(), seen).unwrap_or_default();
             found.extend(
-                spurious
-                    .iter()
-                    .skip(reported)
-                    .map(|what| format!("{user} answered every probe, but {what}")),
+                spurious.iter().skip(reported).map(|what| format!("{user} answered every probe, but {what}")),
             );
         }
         Ok(format_violations("graphs", found))
@@ -231,11 +206,7 @@ fn leftovers(bed: &ChaosLab, with_closed_tunnels: bool) -> Result<Vec<String>> {
         .into_iter()
         .filter(|(id, bill)| bill.record("Stop").is_none() && !online.contains(*id));
     let open = open.map(|(id, bill)| format!("session {id} of {} has no Stop", bill.user()));
-    Ok([
-        format_violations("leftovers", found),
-        format_violations("bills", open.collect()),
-    ]
-    .concat())
+    Ok([format_violations("leftovers", found), format_violations("bills", open.collect())].concat())
 }
 
 /// Whether a tunnel belongs to a LAC that must have closed it by the end of [`InvariantChecks::finish`].
@@ -250,11 +221,7 @@ pub fn is_canary_tunnel(tunnel: &TunnelInfo) -> bool {
 }
 
 fn is_among(tunnel: &TunnelInfo, first: Ipv4Addr, count: u16) -> bool {
-    let address = tunnel
-        .peer
-        .split(':')
-        .next()
-        .and_then(|address| address.parse::<Ipv4Addr>().ok());
+    let address = tunnel.peer.split(':').next().and_then(|address| address.parse::<Ipv4Addr>().ok());
     address.is_some_and(|it| it.to_bits().wrapping_sub(first.to_bits()) < count.into())
 }
 

@@ -231,11 +231,7 @@ impl ChaosLab {
     /// Starts the initial nodes and waits until the routers use them.
     fn start_nodes(&mut self, settings: &ChaosLabSettings) -> Result<()> {
         if settings.radius {
-            self.recorder = Some(LabRecorder::start(
-                self.faults.clone(),
-                &self.mesh,
-                self.relay()?,
-            )?);
+            self.recorder = Some(LabRecorder::start(self.faults.clone(), &self.mesh, self.relay()?)?);
         }
         let ids: Vec<u8> = (1..=settings.nodes).collect();
         let witness = ids.last().copied().filter(|_| settings.witness);
@@ -269,10 +265,7 @@ impl ChaosLab {
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         while self.nodes.len() > 1 && !self.cluster_view()?.is_balanced() {
             if Instant::now() > deadline {
-                return Err(Error::Unmet(format!(
-                    "the shares are uneven: {:?}",
-                    self.cluster_view()?
-                )));
+                return Err(Error::Unmet(format!("the shares are uneven: {:?}", self.cluster_view()?)));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -287,9 +280,7 @@ impl ChaosLab {
 
     /// Rewrites every node's configuration file with these members.
     pub fn set_members(&self, members: &[u8]) -> Result<()> {
-        self.nodes
-            .iter()
-            .try_for_each(|(id, node)| node.configure(&self.sections_of(*id, members, false)))
+        self.nodes.iter().try_for_each(|(id, node)| node.configure(&self.sections_of(*id, members, false)))
     }
 
     /// Starts a node that is not yet a member. It waits to be added.
@@ -358,9 +349,7 @@ impl ChaosLab {
     }
 
     pub fn node(&mut self, id: u8) -> Result<&mut Node> {
-        self.nodes
-            .get_mut(&id)
-            .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
+        self.nodes.get_mut(&id).ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
     }
 
     /// Returns the nodes' initial binary and the one to upgrade to.
@@ -407,11 +396,7 @@ impl ChaosLab {
                 !is_starting && MESSAGES.iter().any(|text| line.contains(text))
             })?;
             let around = &lines[at.saturating_sub(CONTEXT_LINES)..lines.len().min(at + 1 + CONTEXT_LINES)];
-            Some(format!(
-                "node {} withdrew its routes:\n    {}",
-                node.id,
-                around.join("\n    ")
-            ))
+            Some(format!("node {} withdrew its routes:\n    {}", node.id, around.join("\n    ")))
         };
         self.nodes.values().zip(log_ends).filter_map(withdrawal).collect()
     }
@@ -432,9 +417,7 @@ impl ChaosLab {
             let status = node.run_cli(&["status", "--counters"])?;
             let rows = status[table].as_array();
             let rows = rows.ok_or_else(|| Error::Unmet(format!("status shows no {table}")))?;
-            let wanted = rows
-                .iter()
-                .filter(|row| row["name"].as_str().is_some_and(&is_wanted));
+            let wanted = rows.iter().filter(|row| row["name"].as_str().is_some_and(&is_wanted));
             sum += wanted.filter_map(|row| row[column].as_u64()).sum::<u64>();
         }
         Ok(sum)

@@ -29,16 +29,7 @@ pub(super) fn configuration(
     more: &ExtraConfig,
 ) -> String {
     let (tree, dir) = (tree.display(), dir.display());
-    let ExtraConfig {
-        modules,
-        policies,
-        sites,
-        authorize,
-        preacct,
-        accounting,
-        session,
-        post_auth,
-    } = more;
+    let ExtraConfig { modules, policies, sites, authorize, preacct, accounting, session, post_auth } = more;
     format!(
         r#"
 prefix = {dir}

@@ -35,14 +35,8 @@ pub(super) fn prepare(tree: &Path, dir: &Path, leases: &[Ipv4Addr]) -> Result<Ex
         .expect("writing to a string cannot fail");
     }
     write("schema.sql", &schema)?;
-    write(
-        "accounting.conf",
-        &without_verification(&read("main/sqlite/queries.conf")?),
-    )?;
-    write(
-        "leases.conf",
-        &add_missing_and(&read("ippool/sqlite/queries.conf")?),
-    )?;
+    write("accounting.conf", &without_verification(&read("main/sqlite/queries.conf")?))?;
+    write("leases.conf", &add_missing_and(&read("ippool/sqlite/queries.conf")?))?;
     Ok(ExtraConfig {
         modules: modules(dir),
         policies: format!("  $INCLUDE {}/policy.d/accounting", shipped.display()),
@@ -60,18 +54,14 @@ fn without_verification(queries: &str) -> String {
     let Some(start) = queries.find("\nsimul_verify_query") else {
         return queries.to_owned();
     };
-    let end = queries[start..]
-        .find("\n\n")
-        .map_or(queries.len(), |end| start + end);
+    let end = queries[start..].find("\n\n").map_or(queries.len(), |end| start + end);
     [&queries[..start], &queries[end..]].concat()
 }
 
 /// Fixes the SQLite query for a free address, which lacks an AND.
 fn add_missing_and(queries: &str) -> String {
-    queries.replace(
-        "'%{control:${pool_name}}' \\\n\texpiry_time",
-        "'%{control:${pool_name}}' AND expiry_time",
-    )
+    queries
+        .replace("'%{control:${pool_name}}' \\\n\texpiry_time", "'%{control:${pool_name}}' AND expiry_time")
 }
 
 fn modules(dir: &Path) -> String {

@@ -37,9 +37,5 @@ server originate-coa {{
         &Home-Server-Pool = "lns"
       }
     }"#;
-    ExtraConfig {
-        sites,
-        accounting: accounting.to_owned(),
-        ..ExtraConfig::default()
-    }
+    ExtraConfig { sites, accounting: accounting.to_owned(), ..ExtraConfig::default() }
 }

@@ -77,16 +77,10 @@ pub(super) fn prepare(
     edit(
         "radiusd.conf",
         &[
-            (
-                "= /usr/lib/freeradius",
-                &format!("= {}/usr/lib/freeradius", tree.display()),
-            ),
+            ("= /usr/lib/freeradius", &format!("= {}/usr/lib/freeradius", tree.display())),
             ("= /etc/freeradius/3.0", &format!("= {here}")),
             ("= /var/log/freeradius", &format!("= {here}")),
-            (
-                "run_dir = ${localstatedir}/run/${name}",
-                &format!("run_dir = {here}"),
-            ),
+            ("run_dir = ${localstatedir}/run/${name}", &format!("run_dir = {here}")),
             ("user = freerad", ""),
             ("group = freerad", ""),
         ],
@@ -111,22 +105,10 @@ pub(super) fn prepare(
     edit(
         "mods-available/eap",
         &[
-            (
-                "/etc/ssl/private/ssl-cert-snakeoil.key",
-                &format!("{certificates}/server.key"),
-            ),
-            (
-                "/etc/ssl/certs/ssl-cert-snakeoil.pem",
-                &format!("{certificates}/server.pem"),
-            ),
-            (
-                "/etc/ssl/certs/ca-certificates.crt",
-                &format!("{certificates}/ca.pem"),
-            ),
-            (
-                "private_key_password = whatever",
-                &format!("private_key_password = {PASSWORD}"),
-            ),
+            ("/etc/ssl/private/ssl-cert-snakeoil.key", &format!("{certificates}/server.key")),
+            ("/etc/ssl/certs/ssl-cert-snakeoil.pem", &format!("{certificates}/server.pem")),
+            ("/etc/ssl/certs/ca-certificates.crt", &format!("{certificates}/ca.pem")),
+            ("private_key_password = whatever", &format!("private_key_password = {PASSWORD}")),
         ],
     )?;
     edit("clients.conf", &[(SHIPPED_SECRET, SECRET)])?;

@@ -35,12 +35,7 @@ impl OutgoingMessage {
     /// Encodes `message` for the peer's session, if it concerns one.
     pub fn new(message: &Message, session: Option<SessionId>, tag: MessageTag) -> Self {
         // The header fields are known only at transmission, and the body does not depend on them.
-        let placeholder = ControlHeader {
-            tunnel: None,
-            session,
-            ns: 0,
-            nr: 0,
-        };
+        let placeholder = ControlHeader { tunnel: None, session, ns: 0, nr: 0 };
         let body = message.encode(placeholder, None).split_off(CONTROL_HEADER_LEN);
         Self { session, body, tag }
     }
@@ -165,10 +160,7 @@ impl Channel {
         if packet.is_zlb() {
             return;
         }
-        let message = IncomingMessage {
-            session: packet.header.session,
-            body: packet.body.to_vec(),
-        };
+        let message = IncomingMessage { session: packet.header.session, body: packet.body.to_vec() };
         match packet.header.ns.wrapping_sub(self.expected) {
             0 => {
                 self.acknowledgement_due = true;
@@ -199,9 +191,7 @@ impl Channel {
         if self.repeat.is_none() {
             self.timeouts += 1;
         }
-        let timed_out = self
-            .unanswered_since
-            .is_some_and(|since| now >= since + FULL_CYCLE);
+        let timed_out = self.unanswered_since.is_some_and(|since| now >= since + FULL_CYCLE);
         if self.timeouts == MAX_TIMEOUTS || self.repeat.is_some() && timed_out {
             return Err(PeerDead);
         }
@@ -216,10 +206,7 @@ impl Channel {
         if self.next < open {
             let (index, ns) = (self.next, self.oldest.wrapping_add(self.next as u16));
             let message = &self.queue[index];
-            let mut octets = self
-                .header(message.session, ns)
-                .encode(message.body.len())
-                .to_vec();
+            let mut octets = self.header(message.session, ns).encode(message.body.len()).to_vec();
             octets.extend_from_slice(&message.body);
             let hello = message.tag == MessageTag::Hello;
             let first = (index >= self.sent).then_some(message.tag);
@@ -237,20 +224,11 @@ impl Channel {
         }
         // A ZLB carries the next Ns without consuming it.
         let ns = self.oldest.wrapping_add(self.sent as u16);
-        Some(OutgoingDatagram {
-            octets: self.header(None, ns).encode(0).to_vec(),
-            first: None,
-            hello: false,
-        })
+        Some(OutgoingDatagram { octets: self.header(None, ns).encode(0).to_vec(), first: None, hello: false })
     }
 
     fn header(&self, session: Option<SessionId>, ns: u16) -> ControlHeader {
-        ControlHeader {
-            tunnel: self.peer,
-            session,
-            ns,
-            nr: self.expected,
-        }
+        ControlHeader { tunnel: self.peer, session, ns, nr: self.expected }
     }
 
     fn handle_acknowledgement(&mut self, now: Duration, nr: u16, acknowledged: &mut Vec<MessageTag>) {
@@ -282,11 +260,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(100);
 
     fn message(tag: MessageTag) -> OutgoingMessage {
-        OutgoingMessage {
-            session: None,
-            body: vec![0x80, 0x08, 0, 0, 0, 0, 0, 6],
-            tag,
-        }
+        OutgoingMessage { session: None, body: vec![0x80, 0x08, 0, 0, 0, 0, 0, 6], tag }
     }
 
     fn feed(channel: &mut Channel, octets: &[u8]) -> (Vec<MessageTag>, usize) {
@@ -299,17 +273,8 @@ mod tests {
     }
 
     fn from_peer(ns: u16, nr: u16, body: bool) -> Vec<u8> {
-        let body: &[u8] = if body {
-            &[0x80, 0x08, 0, 0, 0, 0, 0, 6]
-        } else {
-            &[]
-        };
-        let header = ControlHeader {
-            tunnel: TunnelId::new(1),
-            session: None,
-            ns,
-            nr,
-        };
+        let body: &[u8] = if body { &[0x80, 0x08, 0, 0, 0, 0, 0, 6] } else { &[] };
+        let header = ControlHeader { tunnel: TunnelId::new(1), session: None, ns, nr };
         [&header.encode(body.len())[..], body].concat()
     }
 

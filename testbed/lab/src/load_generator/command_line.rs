@@ -45,11 +45,7 @@ impl Options {
         }
         let mut simulator = Simulator::start_thread(&self.plan)?;
         let sessions = self.plan.sessions;
-        simulator.request(&Command::Dial {
-            sessions,
-            rate: self.rate,
-            concurrency: self.concurrency,
-        })?;
+        simulator.request(&Command::Dial { sessions, rate: self.rate, concurrency: self.concurrency })?;
         let all = u64::from(sessions);
         simulator.wait_until("call setup to finish", SETUP_TIMEOUT, |report| {
             report.sessions_asked == all && report.sessions_pending == 0
@@ -59,10 +55,6 @@ impl Options {
         simulator.request(&Command::Close)?;
         println!("{}", serde_json::to_string_pretty(&report)?);
         let intact = report.sessions_open == all && report.sessions_renegotiated == 0;
-        Ok(if intact {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(if intact { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }

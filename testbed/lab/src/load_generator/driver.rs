@@ -41,11 +41,7 @@ pub struct CommandStreams {
 
 impl CommandStreams {
     pub fn new(input: OwnedFd, output: OwnedFd) -> Self {
-        Self {
-            input: input.into(),
-            output: output.into(),
-            buffer: Vec::new(),
-        }
+        Self { input: input.into(), output: output.into(), buffer: Vec::new() }
     }
 
     /// Blocks until a complete line has arrived and returns it.
@@ -66,10 +62,7 @@ impl CommandStreams {
         let count = self.input.read(&mut chunk)?;
         self.buffer.extend_from_slice(&chunk[..count]);
         if self.buffer.len() > MAX_LINE {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "command without an end",
-            ));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "command without an end"));
         }
         Ok(count > 0)
     }
@@ -130,10 +123,7 @@ impl FleetIoDriver {
         mut port: CommandStreams,
         sockets: Vec<UdpSocket>,
     ) -> io::Result<Self> {
-        let sources = sockets
-            .iter()
-            .map(UdpSocket::local_addr)
-            .collect::<io::Result<Vec<_>>>()?;
+        let sources = sockets.iter().map(UdpSocket::local_addr).collect::<io::Result<Vec<_>>>()?;
         port.write_line(&OutputLine::Event(Event::Ready { sources }))?;
         Ok(Self {
             inbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(1)),
@@ -183,8 +173,7 @@ impl FleetIoDriver {
     fn flush_outputs(&mut self) -> io::Result<()> {
         let now = self.now();
         while let Some(transmit) = self.fleet.poll_transmit() {
-            self.outbound
-                .offer(now, transmit, |transmit| send(&self.sockets, &transmit));
+            self.outbound.offer(now, transmit, |transmit| send(&self.sockets, &transmit));
         }
         self.fire_triggers()?;
         while let Some(event) = self.fleet.poll_event() {
@@ -212,10 +201,7 @@ impl FleetIoDriver {
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
             }
             let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-            self.port.write_line(&OutputLine::Event(Event::Triggered {
-                moment: trigger.moment,
-                at_ms,
-            }))?;
+            self.port.write_line(&OutputLine::Event(Event::Triggered { moment: trigger.moment, at_ms }))?;
         }
         Ok(())
     }
@@ -224,11 +210,7 @@ impl FleetIoDriver {
     /// readable.
     fn wait(&self) -> io::Result<(bool, Vec<u16>)> {
         let mut descriptors = vec![PollFd::new(self.port.input.as_fd(), PollFlags::POLLIN)];
-        descriptors.extend(
-            self.sockets
-                .iter()
-                .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)),
-        );
+        descriptors.extend(self.sockets.iter().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
         // `poll` has only millisecond resolution. Pings may be 1 ms apart, and a trigger's delay may be
         // shorter.
         match ppoll(&mut descriptors, self.timeout(), None) {
@@ -238,10 +220,7 @@ impl FleetIoDriver {
         }
         let is_ready = |descriptor: &PollFd<'_>| descriptor.any().unwrap_or(false);
         let sockets = descriptors[1..].iter().zip(0_u16..);
-        let readable = sockets
-            .filter(|(descriptor, _)| is_ready(descriptor))
-            .map(|(_, lac)| lac)
-            .collect();
+        let readable = sockets.filter(|(descriptor, _)| is_ready(descriptor)).map(|(_, lac)| lac).collect();
         Ok((is_ready(&descriptors[0]), readable))
     }
 
@@ -249,11 +228,7 @@ impl FleetIoDriver {
         let now = self.now();
         let triggers = self.triggers.iter().filter_map(|trigger| trigger.due).min();
         let links = [self.inbound.poll_timeout(), self.outbound.poll_timeout()];
-        let next = [self.fleet.poll_timeout(), triggers]
-            .into_iter()
-            .chain(links)
-            .flatten()
-            .min();
+        let next = [self.fleet.poll_timeout(), triggers].into_iter().chain(links).flatten().min();
         let left = next?.saturating_sub(now);
         // Busy-wait just before a trigger, because the scheduler's wake-ups are too imprecise.
         let soon = triggers.is_some() && left < Duration::from_millis(2);
@@ -271,16 +246,11 @@ impl FleetIoDriver {
             };
             let now = self.now();
             // A raw socket delivers the IP header too.
-            let start = if self.fleet.plan().is_over_ip() {
-                usize::from(buffer[0] & 0x0f) * 4
-            } else {
-                0
-            };
+            let start = if self.fleet.plan().is_over_ip() { usize::from(buffer[0] & 0x0f) * 4 } else { 0 };
             let arrival = (lac, from, buffer[start..len].to_vec());
             let fleet = &mut self.fleet;
-            self.inbound.offer(now, arrival, |(lac, from, octets)| {
-                fleet.handle_datagram(now, lac, from, &octets)
-            });
+            self.inbound
+                .offer(now, arrival, |(lac, from, octets)| fleet.handle_datagram(now, lac, from, &octets));
             self.flush_outputs()?;
         }
         Ok(())
@@ -293,9 +263,7 @@ impl FleetIoDriver {
         while let Some(line) = self.port.take_line() {
             let answer = match serde_json::from_str(&line) {
                 Ok(command) => self.execute(command),
-                Err(error) => CommandReply::Error {
-                    text: format!("{error} in {line}"),
-                },
+                Err(error) => CommandReply::Error { text: format!("{error} in {line}") },
             };
             self.flush_outputs()?;
             self.port.write_line(&OutputLine::Answer(answer))?;
@@ -307,30 +275,20 @@ impl FleetIoDriver {
         let now = self.now();
         let fleet = &mut self.fleet;
         match command {
-            Command::Dial {
-                sessions,
-                rate,
-                concurrency,
-            } => fleet.dial(now, sessions, rate, concurrency),
+            Command::Dial { sessions, rate, concurrency } => fleet.dial(now, sessions, rate, concurrency),
             Command::HangUp { from, sessions, by } => fleet.hang_up(now, from, sessions, by),
             Command::Close => fleet.close(now),
             Command::Vanish { tunnels } => fleet.drop_tunnels_silently(now, tunnels),
-            Command::Ping {
-                interval_ms,
-                host,
-                fast_sessions,
-                fast_interval_us,
-            } => {
+            Command::Ping { interval_ms, host, fast_sessions, fast_interval_us } => {
                 let fast = FastPingSettings {
                     sessions: fast_sessions,
                     interval: Duration::from_micros(fast_interval_us),
                 };
                 fleet.set_ping(now, interval_ms, host, fast);
             }
-            Command::Probe {
-                interval_ms,
-                repeat_ms,
-            } => fleet.set_probe(now, millis(interval_ms), millis(repeat_ms)),
+            Command::Probe { interval_ms, repeat_ms } => {
+                fleet.set_probe(now, millis(interval_ms), millis(repeat_ms))
+            }
             Command::Mark => fleet.mark(now),
             Command::Impair { impairment } => {
                 fleet.set_impairment(impairment);
@@ -340,23 +298,9 @@ impl FleetIoDriver {
             Command::Hold { on } => fleet.set_hold(now, on),
             Command::Hello => fleet.hello(now),
             Command::Check { within_ms } => fleet.start_check(now, Duration::from_millis(within_ms)),
-            Command::Trigger {
-                moment,
-                count,
-                delay_us,
-                kill,
-            } => {
-                let (at, delay) = (
-                    fleet.milestone_count(moment) + count,
-                    Duration::from_micros(delay_us),
-                );
-                self.triggers.push(MilestoneTrigger {
-                    moment,
-                    at,
-                    delay,
-                    kill,
-                    due: None,
-                });
+            Command::Trigger { moment, count, delay_us, kill } => {
+                let (at, delay) = (fleet.milestone_count(moment) + count, Duration::from_micros(delay_us));
+                self.triggers.push(MilestoneTrigger { moment, at, delay, kill, due: None });
             }
             Command::Watch { tunnels } => fleet.watch(tunnels.as_deref()),
             Command::Disarm => self.triggers.clear(),
@@ -365,9 +309,7 @@ impl FleetIoDriver {
             Command::ResetMeasurements => fleet.reset_measurements(),
             Command::Report => return CommandReply::Report(Box::new(self.report(now))),
             Command::Sessions => {
-                return CommandReply::Sessions {
-                    sessions: fleet.sessions(now),
-                };
+                return CommandReply::Sessions { sessions: fleet.sessions(now) };
             }
             Command::Quit => self.quit = true,
         }
@@ -376,31 +318,17 @@ impl FleetIoDriver {
 
     fn report(&self, now: Duration) -> SimulatorReport {
         let dropped = self.inbound.dropped + self.outbound.dropped;
-        SimulatorReport {
-            datagrams_dropped: dropped,
-            ..self.fleet.report(now)
-        }
+        SimulatorReport { datagrams_dropped: dropped, ..self.fleet.report(now) }
     }
 
     fn inject(&self, lac: u16, octets: &str) -> CommandReply {
         let Some(octets) = hex::decode(octets) else {
-            return CommandReply::Error {
-                text: "octets are not hexadecimal".into(),
-            };
+            return CommandReply::Error { text: "octets are not hexadecimal".into() };
         };
         if usize::from(lac) >= self.sockets.len() {
-            return CommandReply::Error {
-                text: format!("there is no LAC {lac}"),
-            };
+            return CommandReply::Error { text: format!("there is no LAC {lac}") };
         }
-        send(
-            &self.sockets,
-            &DatagramToSend {
-                lac,
-                to: self.fleet.plan().target,
-                octets,
-            },
-        );
+        send(&self.sockets, &DatagramToSend { lac, to: self.fleet.plan().target, octets });
         CommandReply::Done
     }
 
@@ -428,12 +356,8 @@ fn bind(source: SocketAddr, is_over_ip: bool) -> io::Result<UdpSocket> {
         let socket = holdfast_io::socket::raw_socket(source)?;
         socket.bind(&source.into()).map(|()| socket.into())
     };
-    let socket = if is_over_ip {
-        raw()
-    } else {
-        UdpSocket::bind(source)
-    }
-    .map_err(|error| io::Error::new(error.kind(), format!("cannot bind {source}: {error}")))?;
+    let socket = if is_over_ip { raw() } else { UdpSocket::bind(source) }
+        .map_err(|error| io::Error::new(error.kind(), format!("cannot bind {source}: {error}")))?;
     socket.set_nonblocking(true)?;
     if setsockopt(&socket, sockopt::RcvBufForce, &SOCKET_BUFFER_SIZE).is_err() {
         setsockopt(&socket, sockopt::RcvBuf, &SOCKET_BUFFER_SIZE)?;

@@ -41,11 +41,7 @@ impl Lns {
                 }
             }
         });
-        Self {
-            address,
-            stop,
-            thread: Some(thread),
-        }
+        Self { address, stop, thread: Some(thread) }
     }
 }
 
@@ -68,47 +64,22 @@ fn sessions_come_up_answer_and_end_over_real_sockets() {
         ..LoadGeneratorConfig::default()
     };
     let mut simulator = Simulator::start_thread(&plan).unwrap();
-    simulator
-        .arm(ProtocolMilestone::Opened, 10, Duration::from_micros(50), None)
-        .unwrap();
+    simulator.arm(ProtocolMilestone::Opened, 10, Duration::from_micros(50), None).unwrap();
     simulator.dial(50, Some(8)).unwrap();
-    let report = simulator
-        .wait_until("50 up", TIMEOUT, |report| report.sessions_open == 50)
-        .unwrap();
+    let report = simulator.wait_until("50 up", TIMEOUT, |report| report.sessions_open == 50).unwrap();
     assert!(report.setup_rate > 0.0 && report.setup_p99_ms >= report.setup_p50_ms);
-    simulator
-        .wait_event(TIMEOUT, |event| matches!(event, Event::Triggered { .. }))
-        .unwrap();
-    simulator
-        .wait_until("pings", TIMEOUT, |report| report.pings_answered > 200)
-        .unwrap();
+    simulator.wait_event(TIMEOUT, |event| matches!(event, Event::Triggered { .. })).unwrap();
+    simulator.wait_until("pings", TIMEOUT, |report| report.pings_answered > 200).unwrap();
     let checked = simulator.check(TIMEOUT).unwrap();
     assert_eq!((checked.tunnels_asked, checked.sessions_asked), (4, 50));
     assert_eq!((checked.tunnels_stuck(), checked.sessions_silent()), (0, 0));
     simulator
-        .request(&Command::HangUp {
-            from: 25,
-            sessions: Some(5),
-            by: HangUpMethod::Disconnect,
-        })
+        .request(&Command::HangUp { from: 25, sessions: Some(5), by: HangUpMethod::Disconnect })
         .unwrap();
     let sessions = simulator.sessions().unwrap();
-    assert_eq!(
-        sessions
-            .iter()
-            .filter(|session| session.state == SessionState::Open)
-            .count(),
-        45
-    );
+    assert_eq!(sessions.iter().filter(|session| session.state == SessionState::Open).count(), 45);
     assert_eq!(sessions[25].state, SessionState::Idle);
-    assert!(
-        simulator
-            .request(&Command::Inject {
-                lac: 0,
-                octets: "xyz".into()
-            })
-            .is_err()
-    );
+    assert!(simulator.request(&Command::Inject { lac: 0, octets: "xyz".into() }).is_err());
 }
 
 mod long {

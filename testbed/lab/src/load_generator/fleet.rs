@@ -89,11 +89,7 @@ pub struct LacFleet {
 impl LacFleet {
     /// Creates the LACs and subscribers that `plan` describes. No call is placed yet.
     pub fn new(plan: LoadGeneratorConfig) -> Self {
-        let secret = plan
-            .secret
-            .as_deref()
-            .filter(|_| plan.l2tpv3.is_none())
-            .map(Secret::new);
+        let secret = plan.secret.as_deref().filter(|_| plan.l2tpv3.is_none()).map(Secret::new);
         let traits = (0..plan.lacs)
             .map(|lac| LacSettings {
                 host_name: plan.host_name(lac),
@@ -104,9 +100,7 @@ impl LacFleet {
             })
             .collect();
         let lac_of = |tunnel: u32| (tunnel % u32::from(plan.lacs.max(1))) as u16;
-        let tunnels = (0..plan.tunnels)
-            .map(|index| Tunnel::new(lac_of(index), plan.target))
-            .collect();
+        let tunnels = (0..plan.tunnels).map(|index| Tunnel::new(lac_of(index), plan.target)).collect();
         let subscribers = subscribers(&plan);
         Self {
             rng: StdRng::seed_from_u64(plan.seed),
@@ -160,20 +154,15 @@ impl LacFleet {
     }
 
     fn count_milestone(&mut self, tunnel: u32, moment: ProtocolMilestone) {
-        let counts = self
-            .watched
-            .as_ref()
-            .is_none_or(|watched| watched.contains(&tunnel));
+        let counts = self.watched.as_ref().is_none_or(|watched| watched.contains(&tunnel));
         self.moments[moment as usize] += u64::from(counts);
     }
 
     /// Processes a datagram received on a LAC's socket.
     pub fn handle_datagram(&mut self, now: Duration, lac: u16, from: SocketAddr, octets: &[u8]) {
         self.counts.received += 1;
-        let translated = self
-            .translators
-            .get_mut(usize::from(lac))
-            .map(|v3| v3.incoming(octets).unwrap_or_default());
+        let translated =
+            self.translators.get_mut(usize::from(lac)).map(|v3| v3.incoming(octets).unwrap_or_default());
         match header::decode(translated.as_deref().unwrap_or(octets)) {
             Ok(Packet::Control(packet)) => self.handle_control(now, lac, from, &packet),
             Ok(Packet::Data(packet)) => self.handle_data(now, lac, &packet),
@@ -186,10 +175,7 @@ impl LacFleet {
         let check = self.check.as_ref().map(LivenessCheck::poll_timeout);
         let dialler = self.dialler.poll_timeout(self.counts.pending);
         let prober = self.prober.as_ref().map(HelloScheduler::poll_timeout);
-        [self.timers.poll_timeout(), dialler, check, prober]
-            .into_iter()
-            .flatten()
-            .min()
+        [self.timers.poll_timeout(), dialler, check, prober].into_iter().flatten().min()
     }
 
     pub fn handle_timeout(&mut self, now: Duration) {
@@ -216,9 +202,8 @@ impl LacFleet {
     pub fn poll_transmit(&mut self) -> Option<DatagramToSend> {
         let mut transmit = self.outbox.pop_front()?;
         if let Some(v3) = self.translators.get_mut(usize::from(transmit.lac)) {
-            transmit.octets = v3
-                .outgoing(&transmit.octets)
-                .expect("a LAC uses only IDs that the LNS has assigned");
+            transmit.octets =
+                v3.outgoing(&transmit.octets).expect("a LAC uses only IDs that the LNS has assigned");
         }
         self.counts.sent += 1;
         Some(transmit)
@@ -315,15 +300,13 @@ impl LacFleet {
         }
         let tunnel = &mut self.tunnels[index as usize];
         let due = tunnel.poll_timeout();
-        self.timers
-            .schedule(TimerOwner::Tunnel(index), &mut tunnel.timer, due);
+        self.timers.schedule(TimerOwner::Tunnel(index), &mut tunnel.timer, due);
     }
 
     fn schedule_subscriber_timer(&mut self, index: u32) {
         let subscriber = &mut self.subscribers[index as usize];
         let due = subscriber.poll_timeout();
-        self.timers
-            .schedule(TimerOwner::Subscriber(index), &mut subscriber.reminder, due);
+        self.timers.schedule(TimerOwner::Subscriber(index), &mut subscriber.reminder, due);
     }
 
     /// Encapsulates a subscriber's PPP frame and queues it for sending.
@@ -336,16 +319,9 @@ impl LacFleet {
         };
         let ns = call.sequenced.then_some(call.data_ns);
         call.data_ns = call.data_ns.wrapping_add(u16::from(call.sequenced));
-        let header = DataHeader {
-            ns,
-            ..DataHeader::short(peer_tunnel, session)
-        };
+        let header = DataHeader { ns, ..DataHeader::short(peer_tunnel, session) };
         let octets = header.message(frame).expect("the frame fits in a data message");
-        self.outbox.push_back(DatagramToSend {
-            lac: tunnel.lac,
-            to: tunnel.remote,
-            octets,
-        });
+        self.outbox.push_back(DatagramToSend { lac: tunnel.lac, to: tunnel.remote, octets });
     }
 
     /// Returns a random tunnel ID that this LAC is not using.
@@ -364,15 +340,9 @@ fn subscribers(plan: &LoadGeneratorConfig) -> Vec<Subscriber> {
     let shared = Arc::new(plan.login(0));
     let same = !plan.user.contains('%') && !plan.password.contains('%');
     let login = |number| {
-        if same {
-            shared.clone()
-        } else {
-            Arc::new(plan.login(number))
-        }
+        if same { shared.clone() } else { Arc::new(plan.login(number)) }
     };
-    (0..plan.sessions)
-        .map(|number| Subscriber::new(number % plan.tunnels.max(1), login(number)))
-        .collect()
+    (0..plan.sessions).map(|number| Subscriber::new(number % plan.tunnels.max(1), login(number))).collect()
 }
 
 /// Starts timing a call's setup when its ICRQ is first sent.

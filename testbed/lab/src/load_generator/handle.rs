@@ -39,11 +39,7 @@ pub enum Error {
     #[error("simulator: {0}")]
     Refused(String),
     #[error("{what} did not happen within {within:?}: {report:?}")]
-    Timeout {
-        what: String,
-        within: Duration,
-        report: Box<SimulatorReport>,
-    },
+    Timeout { what: String, within: Duration, report: Box<SimulatorReport> },
 }
 
 /// A running simulator.
@@ -91,15 +87,8 @@ impl Simulator {
     ) -> Result<Self, Error> {
         let (ours, theirs) = UnixStream::pair()?;
         let port = CommandStreams::new(theirs.try_clone()?.into(), theirs.into());
-        std::thread::Builder::new()
-            .name("simulator".into())
-            .spawn(move || serve(port))?;
-        Self::connect(
-            None,
-            OwnedFd::from(ours.try_clone()?).into(),
-            OwnedFd::from(ours).into(),
-            plan,
-        )
+        std::thread::Builder::new().name("simulator".into()).spawn(move || serve(port))?;
+        Self::connect(None, OwnedFd::from(ours.try_clone()?).into(), OwnedFd::from(ours).into(), plan)
     }
 
     fn connect(
@@ -109,24 +98,17 @@ impl Simulator {
         plan: &LoadGeneratorConfig,
     ) -> Result<Self, Error> {
         let (sender, lines) = channel();
-        std::thread::Builder::new()
-            .name("simulator lines".into())
-            .spawn(move || {
-                for line in BufReader::new(output).lines().map_while(Result::ok) {
-                    let Ok(line) = serde_json::from_str(&line) else {
-                        continue;
-                    };
-                    if sender.send(line).is_err() {
-                        return;
-                    }
+        std::thread::Builder::new().name("simulator lines".into()).spawn(move || {
+            for line in BufReader::new(output).lines().map_while(Result::ok) {
+                let Ok(line) = serde_json::from_str(&line) else {
+                    continue;
+                };
+                if sender.send(line).is_err() {
+                    return;
                 }
-            })?;
-        let mut simulator = Self {
-            child,
-            commands,
-            lines,
-            events: VecDeque::new(),
-        };
+            }
+        })?;
+        let mut simulator = Self { child, commands, lines, events: VecDeque::new() };
         let mut text = serde_json::to_vec(plan).expect("serializable");
         text.push(b'\n');
         simulator.commands.write_all(&text)?;
@@ -152,22 +134,12 @@ impl Simulator {
 
     /// Dials `sessions` subscribers as fast as they come up, at most `concurrency` at once.
     pub fn dial(&mut self, sessions: u32, concurrency: Option<u32>) -> Result<(), Error> {
-        self.request(&Command::Dial {
-            sessions,
-            rate: None,
-            concurrency,
-        })
-        .map(drop)
+        self.request(&Command::Dial { sessions, rate: None, concurrency }).map(drop)
     }
 
     /// Dials `sessions` subscribers at `rate` a second.
     pub fn dial_paced(&mut self, sessions: u32, rate: f64) -> Result<(), Error> {
-        self.request(&Command::Dial {
-            sessions,
-            rate: Some(rate),
-            concurrency: None,
-        })
-        .map(drop)
+        self.request(&Command::Dial { sessions, rate: Some(rate), concurrency: None }).map(drop)
     }
 
     /// Sets a trigger that fires `delay` after `moment` has occurred `count` more times, and then kills the
@@ -181,13 +153,7 @@ impl Simulator {
     ) -> Result<(), Error> {
         let delay_us = u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
         let kill = kill.map(|pid| i32::try_from(pid).expect("a process id fits"));
-        self.request(&Command::Trigger {
-            moment,
-            count,
-            delay_us,
-            kill,
-        })
-        .map(drop)
+        self.request(&Command::Trigger { moment, count, delay_us, kill }).map(drop)
     }
 
     pub fn report(&mut self) -> Result<SimulatorReport, Error> {
@@ -208,9 +174,7 @@ impl Simulator {
     pub fn check(&mut self, within: Duration) -> Result<LivenessResult, Error> {
         let within_ms = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         self.request(&Command::Check { within_ms })?;
-        match self.wait_event(within + ANSWER_TIMEOUT, |event| {
-            matches!(event, Event::Checked(_))
-        })? {
+        match self.wait_event(within + ANSWER_TIMEOUT, |event| matches!(event, Event::Checked(_)))? {
             Event::Checked(checked) => Ok(checked),
             other => unreachable!("unexpected event: {other:?}"),
         }
@@ -223,10 +187,7 @@ impl Simulator {
         }
         let deadline = Instant::now() + within;
         loop {
-            match self
-                .lines
-                .recv_timeout(deadline.saturating_duration_since(Instant::now()))
-            {
+            match self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(OutputLine::Event(event)) if wanted(&event) => return Ok(event),
                 Ok(OutputLine::Event(event)) => self.events.push_back(event),
                 Ok(OutputLine::Answer(CommandReply::Error { text })) => return Err(Error::Refused(text)),
@@ -253,11 +214,7 @@ impl Simulator {
                 return Ok(report);
             }
             if Instant::now() >= deadline {
-                return Err(Error::Timeout {
-                    what: what.into(),
-                    within,
-                    report: Box::new(report),
-                });
+                return Err(Error::Timeout { what: what.into(), within, report: Box::new(report) });
             }
             std::thread::sleep(POLL_INTERVAL.max(answered_in * PAUSE_FACTOR));
         }

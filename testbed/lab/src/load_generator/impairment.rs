@@ -34,12 +34,7 @@ pub struct Impairment {
 
 impl Default for Impairment {
     fn default() -> Self {
-        Self {
-            loss: 0.0,
-            duplication: 0.0,
-            reordering: 0.0,
-            delay_ms: 20,
-        }
+        Self { loss: 0.0, duplication: 0.0, reordering: 0.0, delay_ms: 20 }
     }
 }
 
@@ -65,13 +60,7 @@ impl<T: Clone> ImpairedLink<T> {
     /// Creates a link whose faults are drawn from `seed`.
     pub fn new(impairment: Impairment, seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed);
-        Self {
-            impairment,
-            rng,
-            delayed: BinaryHeap::new(),
-            offered: 0,
-            dropped: 0,
-        }
+        Self { impairment, rng, delayed: BinaryHeap::new(), offered: 0, dropped: 0 }
     }
 
     /// Changes the faults. Datagrams that are already delayed keep their delivery time.
@@ -116,11 +105,7 @@ impl<T: Clone> ImpairedLink<T> {
         if self.delayed.len() < MAX_DELAYED && self.chance(self.impairment.reordering) {
             let micros = self.rng.random_range(0..=self.impairment.delay_ms * 1000);
             let due = now + Duration::from_micros(micros);
-            self.delayed.push(Reverse(DelayedItem {
-                due,
-                order: self.offered,
-                item,
-            }));
+            self.delayed.push(Reverse(DelayedItem { due, order: self.offered, item }));
         } else {
             pass(item);
         }
@@ -186,18 +171,10 @@ mod tests {
 
     #[test]
     fn faults_occur_at_the_configured_rate_and_are_deterministic() {
-        let bad = Impairment {
-            loss: 5.0,
-            duplication: 2.0,
-            reordering: 10.0,
-            delay_ms: 20,
-        };
+        let bad = Impairment { loss: 5.0, duplication: 2.0, reordering: 10.0, delay_ms: 20 };
         let arrived = run(bad, 7);
         assert!((9_500..9_900).contains(&arrived.len()), "{}", arrived.len());
-        assert!(
-            arrived.windows(2).any(|pair| pair[0] > pair[1]),
-            "some packets are reordered"
-        );
+        assert!(arrived.windows(2).any(|pair| pair[0] > pair[1]), "some packets are reordered");
         assert_eq!(arrived, run(bad, 7));
         assert_ne!(arrived, run(bad, 8));
     }

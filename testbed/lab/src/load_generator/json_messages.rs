@@ -392,30 +392,13 @@ mod tests {
     #[test]
     fn commands_parse_and_output_lines_round_trip() {
         let dial: Command = serde_json::from_str(r#"{"command":"dial","sessions":20}"#).unwrap();
-        assert_eq!(
-            dial,
-            Command::Dial {
-                sessions: 20,
-                rate: None,
-                concurrency: None
-            }
-        );
+        assert_eq!(dial, Command::Dial { sessions: 20, rate: None, concurrency: None });
         let hang_up: Command = serde_json::from_str(r#"{"command":"hang_up","by":"terminate"}"#).unwrap();
-        assert_eq!(
-            hang_up,
-            Command::HangUp {
-                from: 0,
-                sessions: None,
-                by: HangUpMethod::Terminate
-            }
-        );
+        assert_eq!(hang_up, Command::HangUp { from: 0, sessions: None, by: HangUpMethod::Terminate });
         for line in [
             OutputLine::Answer(CommandReply::Done),
             OutputLine::Answer(CommandReply::Report(Box::default())),
-            OutputLine::Event(Event::Triggered {
-                moment: ProtocolMilestone::Opened,
-                at_ms: 5,
-            }),
+            OutputLine::Event(Event::Triggered { moment: ProtocolMilestone::Opened, at_ms: 5 }),
             OutputLine::Event(Event::Checked(LivenessResult::default())),
         ] {
             let text = serde_json::to_string(&line).unwrap();

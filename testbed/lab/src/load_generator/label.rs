@@ -19,12 +19,7 @@ impl CallAccountingKey {
     /// checksum stays valid. `lac_ids` are the tunnel ID and the session ID in the call's downstream data
     /// messages.
     pub fn write(self, lac_ids: u32, ping: &mut [u8]) {
-        let words = [
-            MAGIC,
-            self.nas_port.to_be_bytes(),
-            self.serial.to_be_bytes(),
-            lac_ids.to_be_bytes(),
-        ];
+        let words = [MAGIC, self.nas_port.to_be_bytes(), self.serial.to_be_bytes(), lac_ids.to_be_bytes()];
         let label = words.as_flattened();
         for (at, byte) in label.iter().enumerate() {
             ping[HEADERS_BYTES + at] = *byte;

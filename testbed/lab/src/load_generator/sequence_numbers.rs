@@ -15,10 +15,7 @@ pub struct SeenSequenceNumbers {
 
 impl Default for SeenSequenceNumbers {
     fn default() -> Self {
-        Self {
-            highest: None,
-            seen: Box::new([0; WORDS]),
-        }
+        Self { highest: None, seen: Box::new([0; WORDS]) }
     }
 }
 
@@ -54,16 +51,8 @@ mod tests {
     #[test]
     fn repeated_sequence_number_is_a_duplicate_until_wraparound() {
         let mut numbers = SeenSequenceNumbers::default();
-        let cases = [
-            (0, true),
-            (2, true),
-            (1, true),
-            (2, false),
-            (0, false),
-            (4096, true),
-            (3, true),
-            (1, false),
-        ];
+        let cases =
+            [(0, true), (2, true), (1, true), (2, false), (0, false), (4096, true), (3, true), (1, false)];
         for (ns, new) in cases {
             assert_eq!(numbers.insert(ns), new, "{ns}");
         }

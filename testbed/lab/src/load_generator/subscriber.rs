@@ -66,9 +66,7 @@ impl Call {
     }
 
     pub fn is_open(&self) -> bool {
-        self.client
-            .as_ref()
-            .is_some_and(|client| client.phase() == Phase::Open)
+        self.client.as_ref().is_some_and(|client| client.phase() == Phase::Open)
     }
 }
 
@@ -112,9 +110,7 @@ impl PingState {
 
     /// Returns the longest time without a reply, including the current gap.
     pub fn gap(&self, now: Duration) -> Duration {
-        let silence = self
-            .last_answer
-            .map_or(Duration::ZERO, |last| now.saturating_sub(last));
+        let silence = self.last_answer.map_or(Duration::ZERO, |last| now.saturating_sub(last));
         self.longest_gap.max(silence)
     }
 

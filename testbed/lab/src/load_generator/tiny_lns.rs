@@ -86,16 +86,8 @@ impl TinyLns {
         self.next_tunnel += 1;
         let local = TunnelId::new(self.next_tunnel).expect("not zero");
         let peer = sccrq.assigned_tunnel_id;
-        self.tunnels.insert(
-            local,
-            LnsTunnel {
-                remote: from,
-                tunnel: peer,
-                ns: 0,
-                nr: 1,
-                sessions: HashMap::new(),
-            },
-        );
+        self.tunnels
+            .insert(local, LnsTunnel { remote: from, tunnel: peer, ns: 0, nr: 1, sessions: HashMap::new() });
         let sccrp = Sccrp {
             framing: framing::SYNCHRONOUS,
             bearer: None,
@@ -119,23 +111,12 @@ impl TinyLns {
                 let sessions = &mut self.tunnels.get_mut(&local).expect("known").sessions;
                 let ours = SessionId::new(sessions.len() as u16 + 1).expect("not zero");
                 sessions.insert(ours, Session { theirs, address });
-                self.send(
-                    local,
-                    Some(theirs),
-                    Some(&Message::Icrp(Icrp {
-                        assigned_session_id: ours,
-                    })),
-                );
+                self.send(local, Some(theirs), Some(&Message::Icrp(Icrp { assigned_session_id: ours })));
             }
             Message::Iccn(_) => {
                 self.send(local, None, None);
                 let request = [&[1, 1, 0, 14][..], &AUTHENTICATE_BY_PAP].concat();
-                self.send_ppp(
-                    local,
-                    session.expect("an ICCN names its session"),
-                    0xc021,
-                    &request,
-                );
+                self.send_ppp(local, session.expect("an ICCN names its session"), 0xc021, &request);
             }
             _ => self.send(local, None, None),
         }
@@ -204,16 +185,9 @@ impl TinyLns {
     /// Sends `message`, or a ZLB if it is `None`.
     fn send(&mut self, local: TunnelId, session: Option<SessionId>, message: Option<&Message>) {
         let peer = self.tunnels.get_mut(&local).expect("known");
-        let header = ControlHeader {
-            tunnel: Some(peer.tunnel),
-            session,
-            ns: peer.ns,
-            nr: peer.nr,
-        };
-        let octets = message.map_or_else(
-            || header.encode(0).to_vec(),
-            |message| message.encode(header, None),
-        );
+        let header = ControlHeader { tunnel: Some(peer.tunnel), session, ns: peer.ns, nr: peer.nr };
+        let octets =
+            message.map_or_else(|| header.encode(0).to_vec(), |message| message.encode(header, None));
         peer.ns += u16::from(message.is_some());
         self.outbox.push((peer.remote, octets));
     }

@@ -126,11 +126,7 @@ impl Tunnel {
     /// Sends the SCCRQ. `local` must be new, `challenge` random.
     pub fn open(&mut self, now: Duration, traits: &LacSettings, local: TunnelId, challenge: [u8; 16]) {
         let waiting = std::mem::take(&mut self.waiting);
-        *self = Self {
-            waiting,
-            timer: self.timer,
-            ..Self::new(self.lac, self.remote)
-        };
+        *self = Self { waiting, timer: self.timer, ..Self::new(self.lac, self.remote) };
         (self.local, self.challenge) = (local, challenge);
         (self.last_received, self.hello_interval) = (now, traits.hello_interval);
         self.state = State::WaitReply;
@@ -150,10 +146,7 @@ impl Tunnel {
 
     /// Discards all state, as after a power loss.
     pub fn reset(&mut self) {
-        *self = Self {
-            timer: self.timer,
-            ..Self::new(self.lac, self.remote)
-        };
+        *self = Self { timer: self.timer, ..Self::new(self.lac, self.remote) };
     }
 
     /// Whether the tunnel that has just gone down had been up.
@@ -229,10 +222,7 @@ impl Tunnel {
     /// Sends a CDN and forgets the call.
     pub fn end_call(&mut self, session: SessionId, peer: Option<SessionId>, result: u16) {
         self.calls.remove(&session);
-        let cdn = Cdn {
-            assigned_session_id: Some(session),
-            ..Cdn::new(ResultCode::new(result))
-        };
+        let cdn = Cdn { assigned_session_id: Some(session), ..Cdn::new(ResultCode::new(result)) };
         self.send(&Message::Cdn(cdn), peer, MessageTag::Clear);
     }
 
@@ -244,10 +234,7 @@ impl Tunnel {
     /// Sends a StopCCN.
     pub fn close(&mut self, result: u16) {
         self.state = State::Closing;
-        let stop = StopCcn {
-            assigned_tunnel_id: Some(self.local),
-            result: ResultCode::new(result),
-        };
+        let stop = StopCcn { assigned_tunnel_id: Some(self.local), result: ResultCode::new(result) };
         self.send(&Message::StopCcn(stop), None, MessageTag::Plain);
     }
 
@@ -271,8 +258,7 @@ impl Tunnel {
     ) {
         self.note_received(now);
         let (mut acknowledged, mut messages) = (Vec::new(), Vec::new());
-        self.channel
-            .handle_input(now, packet, &mut acknowledged, &mut messages);
+        self.channel.handle_input(now, packet, &mut acknowledged, &mut messages);
         self.hello_pending &= !acknowledged.contains(&MessageTag::Hello);
         events.extend(acknowledged.into_iter().map(TunnelEvent::Acknowledged));
         for message in messages {
@@ -297,10 +283,7 @@ impl Tunnel {
             self.channel = Channel::new();
             events.push(match was {
                 State::Closing => TunnelEvent::Closed,
-                _ => TunnelEvent::Down {
-                    reason: UNANSWERED.into(),
-                    stuck: true,
-                },
+                _ => TunnelEvent::Down { reason: UNANSWERED.into(), stuck: true },
             });
             return;
         }
@@ -327,10 +310,7 @@ impl Tunnel {
         incoming: &IncomingMessage,
         events: &mut Vec<TunnelEvent>,
     ) {
-        let context = Context {
-            secret: traits.secret.as_ref(),
-            permissive: false,
-        };
+        let context = Context { secret: traits.secret.as_ref(), permissive: false };
         let message = match Message::decode(&incoming.body, &context) {
             Ok(message) => message,
             Err(fault) => return self.fail_protocol(format!("malformed message: {fault}"), events),
@@ -343,20 +323,11 @@ impl Tunnel {
             }
             (
                 State::Established,
-                Message::Icrp(Icrp {
-                    assigned_session_id: peer,
-                })
-                | Message::Ocrp(Ocrp {
-                    assigned_session_id: peer,
-                    ..
-                }),
+                Message::Icrp(Icrp { assigned_session_id: peer })
+                | Message::Ocrp(Ocrp { assigned_session_id: peer, .. }),
             ) => {
                 if let Some((session, subscriber)) = self.call_of(incoming.session) {
-                    events.push(TunnelEvent::CallTaken {
-                        subscriber,
-                        session,
-                        peer,
-                    });
+                    events.push(TunnelEvent::CallTaken { subscriber, session, peer });
                 }
             }
             (_, Message::Cdn(cdn)) => {

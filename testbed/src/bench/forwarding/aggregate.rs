@@ -116,30 +116,18 @@ fn phases(bed: &mut ClusterTopology, traffic: &TrafficGenerator) -> Result<Vec<P
         Ok(())
     };
     phase("start, all on one node", RATE, &mut || Ok(()))?;
-    phase("spread over three nodes", RATE, &mut || {
-        traffic.route(bed, &[2, 1, 3])
-    })?;
-    phase("four fifths on one node", RATE, &mut || {
-        traffic.route(bed, &[3, 1, 1, 1, 1])
-    })?;
+    phase("spread over three nodes", RATE, &mut || traffic.route(bed, &[2, 1, 3]))?;
+    phase("four fifths on one node", RATE, &mut || traffic.route(bed, &[3, 1, 1, 1, 1]))?;
     for member in &bed.members {
-        member
-            .node
-            .reload(|text| text.replace(&rates(RATE), &rates(RATE / 2)))?;
+        member.node.reload(|text| text.replace(&rates(RATE), &rates(RATE / 2)))?;
     }
     // The new rate applies from the last member's reload on.
-    *traffic
-        .counts
-        .lock()
-        .expect("nothing panics with the counts locked") = Default::default();
+    *traffic.counts.lock().expect("nothing panics with the counts locked") = Default::default();
     phase("reload to half the rate", RATE / 2, &mut || Ok(()))?;
     traffic.route(bed, &[3, 1, 2])?;
     let partition = |bed: &ClusterTopology, verb| {
         ["1", "2"].into_iter().try_for_each(|id| {
-            bed.members[2]
-                .namespace
-                .ip(&format!("route {verb} blackhole 10.72.{id}.1"))
-                .map(drop)
+            bed.members[2].namespace.ip(&format!("route {verb} blackhole 10.72.{id}.1")).map(drop)
         })
     };
     phase("a node is partitioned", RATE / 2, &mut || {
@@ -187,10 +175,7 @@ impl TrafficGenerator {
     /// Routes the subscribers' downstream traffic round-robin to `members`, and all upstream traffic to the
     /// first member.
     fn route(&self, bed: &ClusterTopology, members: &[u8]) -> Result<()> {
-        let routes = [LNS.ip()]
-            .into_iter()
-            .chain(&self.subscribers)
-            .zip(members.iter().cycle());
+        let routes = [LNS.ip()].into_iter().chain(&self.subscribers).zip(members.iter().cycle());
         let batch = tempfile::NamedTempFile::new()?;
         fs::write(
             &batch,
@@ -212,9 +197,7 @@ impl TrafficGenerator {
                     _ = lac.send_to(&messages[session], LNS);
                     _ = core.send_to(&buffer[..bytes - packet::HEADERS], (*address, bytes as u16));
                 }
-                counts
-                    .iter_mut()
-                    .for_each(|counts| counts.thin_sent += u64::from(has_thin));
+                counts.iter_mut().for_each(|counts| counts.thin_sent += u64::from(has_thin));
             }
             while let Ok((length, std::net::SocketAddr::V4(from))) = core.recv_from(&mut buffer) {
                 counts[0].record(*from.ip(), length + packet::HEADERS);
@@ -242,11 +225,7 @@ impl TrafficGenerator {
             );
             let bytes = |[bulk, thin]: &[u64; 2]| (bulk * SIZES[0] as u64 + thin * SIZES[1] as u64) as f64;
             let weight = |session| {
-                if session < HEAVY.0 {
-                    f64::from(HEAVY.1)
-                } else {
-                    1.0
-                }
+                if session < HEAVY.0 { f64::from(HEAVY.1) } else { 1.0 }
             };
             let total: f64 = arrived.iter().map(bytes).sum();
             let mean = total / (0..SESSIONS).map(weight).sum::<f64>();
@@ -280,11 +259,7 @@ impl PacketCounts {
 
 impl fmt::Display for AggregateRateLimitResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:<26} direction  of the rate  shares, by weight  thin flows' loss",
-            "aggregate"
-        )?;
+        write!(f, "{:<26} direction  of the rate  shares, by weight  thin flows' loss", "aggregate")?;
         self.rows.iter().try_for_each(|row| {
             let [lowest, highest] = row.share_percent;
             write!(

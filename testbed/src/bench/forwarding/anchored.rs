@@ -89,12 +89,8 @@ pub struct SequencedAndMppeResult {
 pub fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult> {
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     let bed = ClusterTopology::build(program, &cores)?;
-    let lacs = [
-        BenchSessionKind::Plain,
-        BenchSessionKind::Sequenced,
-        BenchSessionKind::Mppe,
-    ]
-    .map(|kind| Lac::dial(&bed, kind));
+    let lacs = [BenchSessionKind::Plain, BenchSessionKind::Sequenced, BenchSessionKind::Mppe]
+        .map(|kind| Lac::dial(&bed, kind));
     let mut lacs = lacs.into_iter().collect::<Result<Vec<_>>>()?;
     let core = bed.bind(CORE)?;
     bed.discard_arrivals()?;
@@ -121,23 +117,13 @@ pub fn anchored(program: &Path, rounds: usize) -> Result<SequencedAndMppeResult>
 fn cases() -> Vec<SessionBenchCase> {
     let anchored = |kind| [(kind, false), (kind, true)];
     let mut cases = Vec::new();
-    for (bytes, upstream) in SIZES
-        .into_iter()
-        .flat_map(|bytes| [(bytes, false), (bytes, true)])
-    {
-        let sequenced = anchored(BenchSessionKind::Sequenced)
-            .into_iter()
-            .filter(|_| !upstream);
+    for (bytes, upstream) in SIZES.into_iter().flat_map(|bytes| [(bytes, false), (bytes, true)]) {
+        let sequenced = anchored(BenchSessionKind::Sequenced).into_iter().filter(|_| !upstream);
         let all = [(BenchSessionKind::Plain, false)]
             .into_iter()
             .chain(sequenced)
             .chain(anchored(BenchSessionKind::Mppe));
-        cases.extend(all.map(|(sessions, passed)| SessionBenchCase {
-            sessions,
-            upstream,
-            passed,
-            bytes,
-        }));
+        cases.extend(all.map(|(sessions, passed)| SessionBenchCase { sessions, upstream, passed, bytes }));
     }
     cases
 }
@@ -182,10 +168,7 @@ fn load(lac: &mut Lac, core: &UdpSocket, case: SessionBenchCase, packets: u64) -
     let (socket, messages) = if case.upstream {
         let packet = |own| packet::udp(SocketAddrV4::new(own, SINK.port()), SINK, 0, case.bytes, &[]);
         let messages = lac.data_messages(packets as usize, packet).into_iter();
-        (
-            lac.socket(),
-            messages.map(|octets| Message { octets, to: LNS }).collect(),
-        )
+        (lac.socket(), messages.map(|octets| Message { octets, to: LNS }).collect())
     } else {
         let message = |address| Message {
             octets: vec![0; case.bytes - packet::HEADERS],
@@ -194,10 +177,7 @@ fn load(lac: &mut Lac, core: &UdpSocket, case: SessionBenchCase, packets: u64) -
         (core, lac.addresses().map(message).collect())
     };
     Ok(UdpLoad {
-        lanes: vec![SocketWithMessages {
-            socket: socket.try_clone()?,
-            messages,
-        }],
+        lanes: vec![SocketWithMessages { socket: socket.try_clone()?, messages }],
         segment: None,
         datagrams: 1,
     })
@@ -229,22 +209,14 @@ impl SequencedAndMppeResult {
 
 impl fmt::Display for SequencedAndMppeResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "two members that share one core, {} sessions, cluster MTU 1500",
-            lac::SESSIONS
-        )?;
+        writeln!(f, "two members that share one core, {} sessions, cluster MTU 1500", lac::SESSIONS)?;
         writeln!(
             f,
             "sessions   direction  bytes  arrives at  packets/s  Mbit/s  ratio to plain       CPU ns: owner  other    lost"
         )?;
         for row in &self.rows {
             let (SessionBenchCase { sessions, bytes, .. }, rate) = (row.case, row.packets_per_second.median);
-            let MinMedianMax {
-                minimum,
-                median,
-                maximum,
-            } = row.ratio;
+            let MinMedianMax { minimum, median, maximum } = row.ratio;
             writeln!(
                 f,
                 "{:<10} {:<10} {bytes:>5}  {:<10} {:>10} {:>7.0}  {median:.2} ({minimum:.2} to {maximum:.2}) {:>14.0} {:>6.0} {:>5.1} %",

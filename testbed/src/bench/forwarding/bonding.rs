@@ -63,19 +63,14 @@ pub struct BondingResult {
 pub fn bonding(program: &Path, filter: &str) -> impl Iterator<Item = (String, Result<BondingResult>)> {
     let mut cluster = None;
     let mut run = move |number, case: &Case| {
-        let bed = match cluster
-            .take()
-            .filter(|(has_fast_path, _)| *has_fast_path == case.has_fast_path)
-        {
+        let bed = match cluster.take().filter(|(has_fast_path, _)| *has_fast_path == case.has_fast_path) {
             Some((_, bed)) => bed,
             None => start_cluster(program, case.has_fast_path)?,
         };
         let (_, bed) = cluster.insert((case.has_fast_path, bed));
         measure(&Customer::connect(bed, number, case)?, case)
     };
-    let wanted = (1..)
-        .zip(cases())
-        .filter(move |(_, case)| case.to_string().contains(filter));
+    let wanted = (1..).zip(cases()).filter(move |(_, case)| case.to_string().contains(filter));
     wanted.map(move |(number, case)| (case.to_string(), run(number, &case)))
 }
 
@@ -119,10 +114,7 @@ fn start_cluster(program: &Path, has_fast_path: bool) -> Result<ClusterTopology>
             );
         }
     }
-    let options = ClusterOptions {
-        has_fast_path,
-        ..ClusterOptions::default()
-    };
+    let options = ClusterOptions { has_fast_path, ..ClusterOptions::default() };
     let cores = cores::CpuCoreAssignment::divide(&cores::allowed()?, 1);
     ClusterTopology::with_options(3, program, &cores, sections, options)
 }
@@ -137,19 +129,11 @@ fn measure(customer: &Customer<'_>, case: &Case) -> Result<BondingResult> {
     thread::sleep(WARM_UP);
     let (goodput_mbit_s, voice) = downloads.goodput_during(|| customer.call(MEASURED));
     let voice = voice?;
-    let voice_lines = customer
-        .lines
-        .has_voice
-        .iter()
-        .filter(|has| has.load(Relaxed))
-        .count();
+    let voice_lines = customer.lines.has_voice.iter().filter(|has| has.load(Relaxed)).count();
     let sent = *voice.iter().max().ok_or("no voice packet arrived")? as usize + 1;
     let voice_reordered = voice.windows(2).filter(|pair| pair[0] > pair[1]).count();
     wait_for_lines(customer, &state, 2)?;
-    let skipped_after_s = case
-        .cut
-        .map(|line| cut_and_repair(customer, &downloads, line))
-        .transpose()?;
+    let skipped_after_s = case.cut.map(|line| cut_and_repair(customer, &downloads, line)).transpose()?;
     // The resets of the downloads still need the lines.
     drop(downloads);
     thread::sleep(IDLE_TIME / 2);
@@ -173,10 +157,8 @@ fn cut_and_repair(customer: &Customer<'_>, downloads: &Downloads, line: usize) -
     lines.uplink.store(1 - line, Relaxed);
     lines.is_cut[line].store(true, Relaxed);
     // TCP backs off, so only a stream above the faster line's rate shows when the line is skipped.
-    let (socket, to) = (
-        customer.bed.bind(super::anchored::topology::CORE)?,
-        (address(customer.number, 2), 9),
-    );
+    let (socket, to) =
+        (customer.bed.bind(super::anchored::topology::CORE)?, (address(customer.number, 2), 9));
     let (mut bytes, mut last_used) = (0, start);
     wait_for("the silent line is skipped", || {
         (0..100).try_for_each(|_| socket.send_to(&[0; 1_200], to).map(drop))?;
@@ -187,9 +169,7 @@ fn cut_and_repair(customer: &Customer<'_>, downloads: &Downloads, line: usize) -
     })?;
     wait_for_lines(customer, "is active: no other line of the bond works", 1)?;
     let exceeds = |rate| Ok(downloads.goodput_during(|| thread::sleep(IDLE_TIME)).0 > rate);
-    wait_for("the download fills the other line", || {
-        exceeds(0.8 * RATES[1 - line])
-    })?;
+    wait_for("the download fills the other line", || exceeds(0.8 * RATES[1 - line]))?;
     lines.is_cut[line].store(false, Relaxed);
     wait_for("the download uses both lines again", || exceeds(0.8 * SUM))?;
     wait_for("the timeline has both switches", || {
@@ -224,22 +204,14 @@ fn wait_for(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()>
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [faster, slower] = self.delays_ms;
-        write!(
-            f,
-            "{}/{}/{faster}+{slower}ms",
-            self.group, self.congestion_control
-        )
+        write!(f, "{}/{}/{faster}+{slower}ms", self.group, self.congestion_control)
     }
 }
 
 impl fmt::Display for BondingResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (goodput, percent) = (self.goodput_mbit_s, 100.0 * self.goodput_mbit_s / SUM);
-        write!(
-            f,
-            "{:<38} {:<9} {goodput:>5.1} Mbit/s {percent:>3.0} %",
-            self.case, self.mode
-        )?;
+        write!(f, "{:<38} {:<9} {goodput:>5.1} Mbit/s {percent:>3.0} %", self.case, self.mode)?;
         write!(
             f,
             "  voice: {} packets, {} reordered, {} lost",

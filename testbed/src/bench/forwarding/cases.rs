@@ -99,12 +99,7 @@ pub struct FrameLoopCase {
 impl fmt::Display for FrameLoopCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let version = if self.ipv6 { "-ipv6" } else { "" };
-        let Self {
-            direction,
-            octets,
-            sessions,
-            ..
-        } = self;
+        let Self { direction, octets, sessions, .. } = self;
         write!(f, "wheel-{direction}-{octets}-s{sessions}{version}")
     }
 }
@@ -145,17 +140,11 @@ pub enum BenchCase {
 impl fmt::Display for BenchCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Udp {
-                direction,
-                send_mode,
-                size,
-                sessions,
-            } => write!(f, "udp-{direction}-{send_mode}-{size}-s{sessions}"),
+            Self::Udp { direction, send_mode, size, sessions } => {
+                write!(f, "udp-{direction}-{send_mode}-{size}-s{sessions}")
+            }
             Self::Tcp { direction, flows } => write!(f, "tcp-{direction}-f{flows}"),
-            Self::Latency {
-                direction,
-                background,
-            } => write!(f, "latency-{direction}-{background}"),
+            Self::Latency { direction, background } => write!(f, "latency-{direction}-{background}"),
             Self::FrameLoop(wheel) => wheel.fmt(f),
             Self::Setup { tunnels, radius } => {
                 write!(f, "setup-{}t{tunnels}", if *radius { "radius-" } else { "" })
@@ -187,16 +176,12 @@ pub struct CaseGroup {
 
 impl CaseGroup {
     pub fn has_loop_cases(&self) -> bool {
-        self.cells
-            .iter()
-            .any(|cell| matches!(cell, BenchCase::FrameLoop(_)))
+        self.cells.iter().any(|cell| matches!(cell, BenchCase::FrameLoop(_)))
     }
 
     /// Whether any case uses inner IPv6 packets.
     pub fn has_ipv6(&self) -> bool {
-        self.cells
-            .iter()
-            .any(|cell| matches!(cell, BenchCase::FrameLoop(FrameLoopCase { ipv6: true, .. })))
+        self.cells.iter().any(|cell| matches!(cell, BenchCase::FrameLoop(FrameLoopCase { ipv6: true, .. })))
     }
 
     /// Returns the full name of a case in this group.
@@ -206,11 +191,7 @@ impl CaseGroup {
 
     /// Prepends the group's name to `name`.
     pub fn prefixed(&self, name: &str) -> String {
-        if self.name.is_empty() {
-            name.to_owned()
-        } else {
-            format!("{}/{name}", self.name)
-        }
+        if self.name.is_empty() { name.to_owned() } else { format!("{}/{name}", self.name) }
     }
 
     /// Keeps only the cases whose name contains one of the patterns.
@@ -259,9 +240,7 @@ pub fn quick_case_names() -> [Vec<String>; 2] {
     let stages = quick(SendMode::Plain);
     [false, true].map(|is_fast| {
         let selected = stages.iter().filter(|group| group.fast.is_empty() != is_fast);
-        selected
-            .flat_map(|group| group.cells.iter().map(|cell| group.name_of(cell)))
-            .collect()
+        selected.flat_map(|group| group.cells.iter().map(|cell| group.name_of(cell))).collect()
     })
 }
 
@@ -304,10 +283,7 @@ fn one_core() -> CaseGroup {
     cells.extend(tcp(1));
     cells.extend(tcp(8));
     for background in [BackgroundLoad::Nothing, BackgroundLoad::HalfPeak] {
-        cells.extend(BOTH_DIRECTIONS.map(|direction| BenchCase::Latency {
-            direction,
-            background,
-        }));
+        cells.extend(BOTH_DIRECTIONS.map(|direction| BenchCase::Latency { direction, background }));
     }
     CaseGroup {
         name: "",
@@ -332,16 +308,7 @@ fn several_cores(name: &'static str, cores: usize) -> CaseGroup {
     }
     cells.extend(tcp(1));
     cells.extend(tcp(8));
-    CaseGroup {
-        name,
-        cores,
-        sessions: 1000,
-        tunnels: 100,
-        rate: None,
-        forwards: false,
-        fast: &[],
-        cells,
-    }
+    CaseGroup { name, cores, sessions: 1000, tunnels: 100, rate: None, forwards: false, fast: &[], cells }
 }
 
 /// Cases with 1,000 active sessions among 100,000.
@@ -377,9 +344,7 @@ fn at_rate(name: &'static str, rate: u32, sessions: u32) -> CaseGroup {
         rate: Some(rate),
         forwards: false,
         fast: &[],
-        cells: BOTH_DIRECTIONS
-            .map(|direction| BenchCase::Rate { direction })
-            .to_vec(),
+        cells: BOTH_DIRECTIONS.map(|direction| BenchCase::Rate { direction }).to_vec(),
     }
 }
 
@@ -405,11 +370,7 @@ fn shaped() -> CaseGroup {
 
 /// Cases for tunnel switching, towards the next LNS only. The return direction takes the same code path.
 fn tunnel_switching() -> CaseGroup {
-    let sizes = [
-        (SendMode::Plain, 64),
-        (SendMode::Plain, 1400),
-        (SendMode::Gso, 1400),
-    ];
+    let sizes = [(SendMode::Plain, 64), (SendMode::Plain, 1400), (SendMode::Gso, 1400)];
     CaseGroup {
         name: "forwarded",
         cores: 1,
@@ -445,9 +406,7 @@ fn fast() -> CaseGroup {
             ServerKind::L2tpns,
             ServerKind::Kernel,
         ],
-        cells: [false, true]
-            .map(|ipv6| loop_cases(&[64, 1400], 1000, ipv6))
-            .concat(),
+        cells: [false, true].map(|ipv6| loop_cases(&[64, 1400], 1000, ipv6)).concat(),
     }
 }
 
@@ -455,12 +414,7 @@ fn fast() -> CaseGroup {
 fn version_3() -> CaseGroup {
     CaseGroup {
         name: "l2tpv3",
-        fast: &[
-            ServerKind::Holdfast,
-            ServerKind::V3,
-            ServerKind::Fast,
-            ServerKind::FastV3,
-        ],
+        fast: &[ServerKind::Holdfast, ServerKind::V3, ServerKind::Fast, ServerKind::FastV3],
         cells: loop_cases(&[64, 1400], 1000, false),
         ..fast()
     }
@@ -475,12 +429,7 @@ fn fast_many_sessions() -> CaseGroup {
         tunnels: 200,
         rate: None,
         forwards: false,
-        fast: &[
-            ServerKind::Holdfast,
-            ServerKind::Fast,
-            ServerKind::L2tpns,
-            ServerKind::Kernel,
-        ],
+        fast: &[ServerKind::Holdfast, ServerKind::Fast, ServerKind::L2tpns, ServerKind::Kernel],
         cells: loop_cases(&[64, 1400], 4000, false),
     }
 }
@@ -495,25 +444,14 @@ fn fast_latency() -> CaseGroup {
         rate: None,
         forwards: false,
         fast: &[ServerKind::Holdfast, ServerKind::Fast],
-        cells: BOTH_DIRECTIONS
-            .map(|direction| BenchCase::Latency {
-                direction,
-                background,
-            })
-            .to_vec(),
+        cells: BOTH_DIRECTIONS.map(|direction| BenchCase::Latency { direction, background }).to_vec(),
     }
 }
 
 fn loop_cases(sizes: &[u16], sessions: usize, ipv6: bool) -> Vec<BenchCase> {
     let cells = sizes.iter().flat_map(|&octets| {
-        BOTH_DIRECTIONS.map(|direction| {
-            BenchCase::FrameLoop(FrameLoopCase {
-                direction,
-                octets,
-                sessions,
-                ipv6,
-            })
-        })
+        BOTH_DIRECTIONS
+            .map(|direction| BenchCase::FrameLoop(FrameLoopCase { direction, octets, sessions, ipv6 }))
     });
     cells.collect()
 }
@@ -534,12 +472,7 @@ fn setup_rates() -> CaseGroup {
 }
 
 fn udp(sending: SendMode, size: PacketSize, sessions: usize) -> [BenchCase; 2] {
-    BOTH_DIRECTIONS.map(|direction| BenchCase::Udp {
-        direction,
-        send_mode: sending,
-        size,
-        sessions,
-    })
+    BOTH_DIRECTIONS.map(|direction| BenchCase::Udp { direction, send_mode: sending, size, sessions })
 }
 
 fn tcp(flows: u32) -> [BenchCase; 2] {
@@ -555,19 +488,14 @@ mod tests {
     #[test]
     fn case_names_are_unique_and_selected_by_pattern() {
         let stages = full();
-        let names: Vec<String> = stages
-            .iter()
-            .flat_map(|group| group.cells.iter().map(|cell| group.name_of(cell)))
-            .collect();
+        let names: Vec<String> =
+            stages.iter().flat_map(|group| group.cells.iter().map(|cell| group.name_of(cell))).collect();
         let unique: BTreeSet<&String> = names.iter().collect();
         assert_eq!(unique.len(), names.len());
         let mut group = several_cores("2-shards", 2);
         group.retain_matching(&["2-shards/udp-up-gso-64".to_owned()]);
         let kept: Vec<String> = group.cells.iter().map(|cell| group.name_of(cell)).collect();
-        assert_eq!(
-            kept,
-            ["2-shards/udp-up-gso-64-s1", "2-shards/udp-up-gso-64-s1000"]
-        );
+        assert_eq!(kept, ["2-shards/udp-up-gso-64-s1", "2-shards/udp-up-gso-64-s1000"]);
     }
 
     #[test]

@@ -46,11 +46,7 @@ pub struct WrongChecksum;
 
 /// Returns the run that starts with the first packet. `packets` must not be empty.
 pub fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> {
-    let single = CoalescedSegments {
-        packets: 1,
-        header: vec![0; VNET_HEADER],
-        skip: 0,
-    };
+    let single = CoalescedSegments { packets: 1, header: vec![0; VNET_HEADER], skip: 0 };
     let Some(first) = Segment::parse(packets[0]) else {
         return Ok(single);
     };
@@ -72,11 +68,7 @@ pub fn first_run(packets: &[&[u8]]) -> Result<CoalescedSegments, WrongChecksum> 
     if !tcp_checksum_is_valid(packets[0]) {
         return Err(WrongChecksum);
     }
-    Ok(CoalescedSegments {
-        packets: count,
-        header: header(&first, &last, total),
-        skip: first.headers,
-    })
+    Ok(CoalescedSegments { packets: count, header: header(&first, &last, total), skip: first.headers })
 }
 
 /// A TCP segment that can be part of a run.
@@ -194,10 +186,8 @@ mod tests {
         let run = run_of(&parts);
         assert_eq!((run.packets, run.skip), (3, 52));
         assert_eq!(run.header[..2], [NEEDS_CHECKSUM, GSO_TCP_IPV4]);
-        let numbers: Vec<u16> = run.header[2..10]
-            .chunks(2)
-            .map(|pair| u16::from_ne_bytes([pair[0], pair[1]]))
-            .collect();
+        let numbers: Vec<u16> =
+            run.header[2..10].chunks(2).map(|pair| u16::from_ne_bytes([pair[0], pair[1]])).collect();
         assert_eq!(numbers, [52, 4, 20, 16]);
         // Complete the checksum as the kernel would, from the start of the TCP header.
         let mut whole = run.header[VNET_HEADER..].to_vec();
@@ -249,9 +239,7 @@ mod tests {
     #[test]
     fn coalesced_packet_fits_the_maximum_ip_size() {
         let payload = vec![7; 1348];
-        let many: Vec<Vec<u8>> = (0..100)
-            .map(|number| segment(80, number * 1348, ACK, &payload))
-            .collect();
+        let many: Vec<Vec<u8>> = (0..100).map(|number| segment(80, number * 1348, ACK, &payload)).collect();
         assert_eq!(run_of(&many).packets, (MAX_PACKET - 52) / 1348);
     }
 }

@@ -22,10 +22,7 @@ impl CpuCoreAssignment {
         let server = all[first..].to_vec();
         // With too few cores, all are shared. The benchmark still runs, but its results mean little.
         let others = if first == 0 { all } else { &all[..first] };
-        Self {
-            server,
-            others: others.to_vec(),
-        }
+        Self { server, others: others.to_vec() }
     }
 
     /// Formats the server's cores for `taskset -c`.
@@ -37,20 +34,14 @@ impl CpuCoreAssignment {
 
 impl fmt::Display for CpuCoreAssignment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "LNS on cores {:?}, all other processes on cores {:?}",
-            self.server, self.others
-        )
+        write!(f, "LNS on cores {:?}, all other processes on cores {:?}", self.server, self.others)
     }
 }
 
 /// The cores that the calling thread may use.
 pub fn allowed() -> Result<Vec<usize>> {
     let set = sched_getaffinity(Pid::from_raw(0)).map_err(|error| Error::io("cores", error.into()))?;
-    Ok((0..CpuSet::count())
-        .filter(|core| set.is_set(*core).unwrap_or(false))
-        .collect())
+    Ok((0..CpuSet::count()).filter(|core| set.is_set(*core).unwrap_or(false)).collect())
 }
 
 /// Pins the calling thread. Threads and processes that it starts inherit the affinity.

@@ -73,11 +73,7 @@ fn parse(text: &str, interface: &str) -> Option<RxCounts> {
     let mut counts = counts.split_whitespace().map(|count| count.parse().ok());
     let (octets, packets) = (counts.next()??, counts.next()??);
     let dropped = counts.nth(1)??;
-    Some(RxCounts {
-        octets,
-        packets,
-        dropped,
-    })
+    Some(RxCounts { octets, packets, dropped })
 }
 
 #[cfg(test)]
@@ -92,14 +88,7 @@ mod tests {
     #[test]
     fn receive_counters_are_parsed() {
         let arrived = parse(TEXT, "eth0").unwrap();
-        assert_eq!(
-            arrived,
-            RxCounts {
-                octets: 10084,
-                packets: 2,
-                dropped: 5
-            }
-        );
+        assert_eq!(arrived, RxCounts { octets: 10084, packets: 2, dropped: 5 });
         assert_eq!(parse(TEXT, "eth1"), None);
     }
 

@@ -27,11 +27,7 @@ impl CpuTime {
             .ok_or_else(|| Error::unmet("no times in /proc/PID/stat"))?;
         let machine = parse_busy_time(&read("/proc/stat".into())?)
             .ok_or_else(|| Error::unmet("no times in /proc/stat"))?;
-        Ok(Self {
-            user,
-            system,
-            machine,
-        })
+        Ok(Self { user, system, machine })
     }
 
     pub fn since(self, before: Self) -> Self {
@@ -60,9 +56,8 @@ pub fn process_cpu_time(pid: u32) -> Result<Duration> {
     let path = format!("/proc/{pid}/task");
     let threads = fs::read_dir(&path).map_err(|source| Error::io(&path, source))?;
     // The time of threads that have exited is not included.
-    let stats = threads
-        .flatten()
-        .filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
+    let stats =
+        threads.flatten().filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
     let nanoseconds = stats.filter_map(|stat| stat.split_whitespace().next()?.parse::<u64>().ok());
     Ok(Duration::from_nanos(nanoseconds.sum()))
 }
@@ -98,10 +93,7 @@ fn parse_core_ticks(stat: &str, cores: &[usize]) -> CoreTicks {
         if !number.is_some_and(|number| cores.contains(&number)) {
             continue;
         }
-        let ticks: Vec<f64> = rest
-            .split_whitespace()
-            .map_while(|field| field.parse().ok())
-            .collect();
+        let ticks: Vec<f64> = rest.split_whitespace().map_while(|field| field.parse().ok()).collect();
         if let Some([user, nice, system, idle, iowait, irq, softirq, steal]) = ticks.first_chunk() {
             let busy = user + nice + system + irq + softirq + steal;
             sum.busy += busy;
@@ -124,10 +116,7 @@ fn parse_process_times(stat: &str) -> Option<(f64, f64)> {
 /// already include.
 fn parse_busy_time(stat: &str) -> Option<f64> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
-    let ticks: Vec<f64> = line
-        .split_whitespace()
-        .map_while(|field| field.parse().ok())
-        .collect();
+    let ticks: Vec<f64> = line.split_whitespace().map_while(|field| field.parse().ok()).collect();
     let [user, nice, system, _idle, _iowait, irq, softirq, steal] = *ticks.first_chunk()?;
     Some((user + nice + system + irq + softirq + steal) / TICKS_PER_SECOND)
 }

@@ -79,20 +79,10 @@ pub fn ethernet(program: &Path, rounds: usize) -> Result<EthernetBenchResult> {
 /// other node.
 fn cases() -> Vec<EthernetBenchCase> {
     let mut cases = Vec::new();
-    for (bytes, to_trunk) in SIZES
-        .into_iter()
-        .flat_map(|bytes| [(bytes, true), (bytes, false)])
-    {
+    for (bytes, to_trunk) in SIZES.into_iter().flat_map(|bytes| [(bytes, true), (bytes, false)]) {
         let direct = PseudowireImplementation::ALL.map(|server| (server, false));
-        let all = direct
-            .into_iter()
-            .chain(to_trunk.then_some((PseudowireImplementation::Cluster, true)));
-        cases.extend(all.map(|(server, passed)| EthernetBenchCase {
-            server,
-            to_trunk,
-            passed,
-            bytes,
-        }));
+        let all = direct.into_iter().chain(to_trunk.then_some((PseudowireImplementation::Cluster, true)));
+        cases.extend(all.map(|(server, passed)| EthernetBenchCase { server, to_trunk, passed, bytes }));
     }
     cases
 }
@@ -122,17 +112,8 @@ impl fmt::Display for EthernetBenchResult {
             f,
             "one static pseudowire over UDP on a whole port; the members of the cluster share one core"
         )?;
-        writeln!(
-            f,
-            "direction   bytes  server                    frames/s  per core  ratio to QEMU"
-        )?;
-        for CaseResult {
-            case,
-            frames_per_second,
-            frames_per_cpu_second,
-            ratio,
-        } in &self.rows
-        {
+        writeln!(f, "direction   bytes  server                    frames/s  per core  ratio to QEMU")?;
+        for CaseResult { case, frames_per_second, frames_per_cpu_second, ratio } in &self.rows {
             let server = match case.server {
                 PseudowireImplementation::Qemu => "QEMU",
                 PseudowireImplementation::Fast => "single node, fast path",

@@ -32,11 +32,7 @@ pub fn measure(fixture: &ServerFixture<'_>, wheel: &FrameLoopCase) -> Result<Vec
         };
         move_to_ipv6(&mut members, node)?;
     }
-    let load = FrameLoopTraffic {
-        direction: wheel.direction,
-        octets: wheel.octets,
-        members: &members,
-    };
+    let load = FrameLoopTraffic { direction: wheel.direction, octets: wheel.octets, members: &members };
     let before = fast_path_packets(&fixture.server)?;
     let server = Some(fixture.server.pid());
     let turned = frame_loop::measure_loop(fixture.bed, threads, server, &load, fixture.plan.times.steady)?;
@@ -98,10 +94,7 @@ pub fn fast_path_share_since(
     let both = before.zip(fast_path_packets(server)?);
     Ok(both.map(|(before, after)| {
         let part = (after - before) as f64 / packets.max(1) as f64;
-        reading(
-            higher_is_better(FAST_PATH_SHARE, "% of the packets"),
-            part * 100.0,
-        )
+        reading(higher_is_better(FAST_PATH_SHARE, "% of the packets"), part * 100.0)
     }))
 }
 
@@ -115,10 +108,8 @@ pub fn measure_kernel_routing(
     if wheel.ipv6 {
         return Ok(Vec::new());
     }
-    let members = (0..wheel.sessions as u32).map(|number| LoopSubscriber {
-        address: address(FIRST_SUBSCRIBER, number).into(),
-        ids: None,
-    });
+    let members = (0..wheel.sessions as u32)
+        .map(|number| LoopSubscriber { address: address(FIRST_SUBSCRIBER, number).into(), ids: None });
     let load = FrameLoopTraffic {
         direction: wheel.direction,
         octets: wheel.octets,
@@ -133,20 +124,11 @@ pub fn measure_kernel_routing(
 
 fn readings(turned: &FrameLoopResult) -> Result<Vec<MeasuredValue>> {
     expect_that(turned.misrouted == 0, || {
-        format!(
-            "{} of {} packets were delivered to the wrong session",
-            turned.misrouted, turned.forwarded
-        )
+        format!("{} of {} packets were delivered to the wrong session", turned.misrouted, turned.forwarded)
     })?;
     let Some(rate) = turned.rate else {
-        let note = format!(
-            "one round has no result: {} looping frames were left at its end",
-            turned.left
-        );
-        let none = MeasuredValue {
-            note: Some(note),
-            ..reading(PACKET_RATE, f64::NAN)
-        };
+        let note = format!("one round has no result: {} looping frames were left at its end", turned.left);
+        let none = MeasuredValue { note: Some(note), ..reading(PACKET_RATE, f64::NAN) };
         return Ok(vec![none, reading(lower_is_better("cost", COST), f64::NAN)]);
     };
     Ok(vec![

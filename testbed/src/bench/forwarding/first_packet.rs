@@ -27,30 +27,19 @@ pub fn overhead(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<u
 
 fn exchange_packets(bed: &BenchTopology, sessions: &EstablishedSessions) -> Result<usize> {
     let io = |source| Error::io("the probe packet", source);
-    let subscriber = sessions
-        .subscribers
-        .first()
-        .ok_or_else(|| Error::unmet("no session is up"))?;
+    let subscriber = sessions.subscribers.first().ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
-    let core = bed
-        .core
-        .enter(|| UdpSocket::bind((CORE, CORE_PORT)))?
-        .map_err(io)?;
+    let core = bed.core.enter(|| UdpSocket::bind((CORE, CORE_PORT)))?.map_err(io)?;
     core.set_read_timeout(Some(Duration::from_secs(2))).map_err(io)?;
-    let (inside, outside) = (
-        SocketAddrV4::new(subscriber.address, SUBSCRIBER_PORT),
-        SocketAddrV4::new(CORE, CORE_PORT),
-    );
+    let (inside, outside) =
+        (SocketAddrV4::new(subscriber.address, SUBSCRIBER_PORT), SocketAddrV4::new(CORE, CORE_PORT));
     let packet = udp(inside, outside, 0, 0, PAYLOAD);
-    lac.load
-        .send_to(&data_message(&subscriber.ids, &packet), SERVER)
-        .map_err(io)?;
+    lac.load.send_to(&data_message(&subscriber.ids, &packet), SERVER).map_err(io)?;
     let mut buffer = [0; 2048];
     let (length, from) = core.recv_from(&mut buffer).map_err(io)?;
-    expect_that(
-        &buffer[..length] == PAYLOAD && from == SocketAddr::V4(inside),
-        || format!("the core got {:02x?} from {from}", &buffer[..length]),
-    )?;
+    expect_that(&buffer[..length] == PAYLOAD && from == SocketAddr::V4(inside), || {
+        format!("the core got {:02x?} from {from}", &buffer[..length])
+    })?;
 
     lac.receive_load().map_err(io)?;
     core.send_to(PAYLOAD, inside).map_err(io)?;
@@ -63,9 +52,7 @@ fn exchange_packets(bed: &BenchTopology, sessions: &EstablishedSessions) -> Resu
         }
     };
     lac.drop_load().map_err(io)?;
-    expect_that(buffer[..length].ends_with(PAYLOAD), || {
-        format!("the LAC got {:02x?}", &buffer[..length])
-    })?;
+    expect_that(buffer[..length].ends_with(PAYLOAD), || format!("the LAC got {:02x?}", &buffer[..length]))?;
     length
         .checked_sub(HEADERS + PAYLOAD.len())
         .ok_or_else(|| Error::unmet("the LAC got a packet without headers"))

@@ -31,28 +31,16 @@ pub(super) const SETUP_RATE: Metric = higher_is_better("", "sessions/s");
 const BYTES_PER_SESSION: Metric = lower_is_better("", SESSION_MEMORY);
 
 pub(super) const fn higher_is_better(name: &'static str, unit: &'static str) -> Metric {
-    Metric {
-        name,
-        unit,
-        better: BetterDirection::Higher,
-    }
+    Metric { name, unit, better: BetterDirection::Higher }
 }
 
 pub(super) const fn lower_is_better(name: &'static str, unit: &'static str) -> Metric {
-    Metric {
-        name,
-        unit,
-        better: BetterDirection::Lower,
-    }
+    Metric { name, unit, better: BetterDirection::Lower }
 }
 
 /// Creates a reading without a note.
 pub(super) fn reading(metric: Metric, value: f64) -> MeasuredValue {
-    MeasuredValue {
-        metric,
-        value,
-        note: None,
-    }
+    MeasuredValue { metric, value, note: None }
 }
 
 /// Returns the throughput and the CPU utilization, which shows whether the server was the bottleneck.
@@ -118,31 +106,15 @@ impl ServerFixture<'_> {
 
     pub fn measure(&self, cell: &BenchCase) -> Result<Vec<MeasuredValue>> {
         match *cell {
-            BenchCase::Udp {
-                direction,
-                send_mode,
-                size,
-                sessions,
-            } => {
-                let shape = LoadProfile {
-                    direction,
-                    sending: send_mode,
-                    size,
-                    train: self.plan.train,
-                };
+            BenchCase::Udp { direction, send_mode, size, sessions } => {
+                let shape = LoadProfile { direction, sending: send_mode, size, train: self.plan.train };
                 self.udp(shape, sessions)
             }
             BenchCase::Tcp { direction, flows } => self.tcp(direction, flows),
-            BenchCase::Latency {
-                direction,
-                background,
-            } => self.latency(direction, background),
+            BenchCase::Latency { direction, background } => self.latency(direction, background),
             // l2tpns preallocates its tables at start, so report the total as well as the growth per session.
             BenchCase::Memory => Ok(self.memory.map_or_else(Vec::new, |(session, all)| {
-                vec![
-                    reading(BYTES_PER_SESSION, session),
-                    reading(lower_is_better("all", MEMORY), all),
-                ]
+                vec![reading(BYTES_PER_SESSION, session), reading(lower_is_better("all", MEMORY), all)]
             })),
             BenchCase::Rate { direction } => self.rate(direction),
             BenchCase::FrameLoop(wheel) => fast_path::measure(self, &wheel),
@@ -173,15 +145,9 @@ impl ServerFixture<'_> {
         expect_that(result.found.rate > 0.0, || {
             format!("forwards nothing in {} direction", shape.direction)
         })?;
-        let note = result
-            .found
-            .generator_bound
-            .then(|| "limited by the load generator".to_owned());
+        let note = result.found.generator_bound.then(|| "limited by the load generator".to_owned());
         Ok(vec![
-            MeasuredValue {
-                note,
-                ..reading(PACKET_RATE, result.found.rate)
-            },
+            MeasuredValue { note, ..reading(PACKET_RATE, result.found.rate) },
             reading(lower_is_better("user", "ns/packet"), result.user_ns),
             reading(lower_is_better("system", "ns/packet"), result.system_ns),
             reading(lower_is_better("machine", "ns/packet"), result.machine_ns),
@@ -195,12 +161,7 @@ impl ServerFixture<'_> {
         };
         // No batching, because a batch would exceed the burst allowance of a low rate limit.
         let (sending, size, train) = (SendMode::Plain, PacketSize::Octets(RATE_PACKET_BYTES), 1);
-        let shape = LoadProfile {
-            direction,
-            sending,
-            size,
-            train,
-        };
+        let shape = LoadProfile { direction, sending, size, train };
         let sessions = self.sessions.subscribers.len();
         let path = self.path(shape, sessions, &self.cores.others)?;
         let allowed = f64::from(rate) * 1e6 * sessions as f64;
@@ -218,11 +179,8 @@ impl ServerFixture<'_> {
     }
 
     fn latency(&self, direction: Direction, background: BackgroundLoad) -> Result<Vec<MeasuredValue>> {
-        let (core, cpus) = self
-            .cores
-            .others
-            .split_first()
-            .ok_or_else(|| Error::unmet("no core for the probes"))?;
+        let (core, cpus) =
+            self.cores.others.split_first().ok_or_else(|| Error::unmet("no core for the probes"))?;
         let time = self.plan.latency;
         let probe = || latency::measure(self.bed, &self.sessions, direction, *core, time);
         let before = fast_path::fast_path_packets(&self.server)?;
@@ -245,24 +203,12 @@ impl ServerFixture<'_> {
                     load.join().expect("a generator does not panic")?;
                     latency
                 })?;
-                (
-                    latency,
-                    Some(format!(
-                        "background load: {rate:.0} packets/s, packet size {}",
-                        shape.size
-                    )),
-                )
+                (latency, Some(format!("background load: {rate:.0} packets/s, packet size {}", shape.size)))
             }
         };
         let lost = (latency.lost > 0.0).then(|| format!("{:.2} % of the probes lost", latency.lost * 100.0));
-        let p50 = MeasuredValue {
-            note,
-            ..reading(lower_is_better("p50", "us"), latency.p50)
-        };
-        let p99 = MeasuredValue {
-            note: lost,
-            ..reading(lower_is_better("p99", "us"), latency.p99)
-        };
+        let p50 = MeasuredValue { note, ..reading(lower_is_better("p50", "us"), latency.p50) };
+        let p99 = MeasuredValue { note: lost, ..reading(lower_is_better("p99", "us"), latency.p99) };
         let part = fast_path::fast_path_share_since(&self.server, before, latency.sent as u64)?;
         Ok([p50, p99].into_iter().chain(part).collect())
     }

@@ -85,9 +85,7 @@ pub fn measure_loop(
         turned.forwarded += before.forwarded;
         turned.misrouted += before.misrouted;
     }
-    expect_that(turned.forwarded > 0, || {
-        format!("forwards nothing in {} direction", load.direction)
-    })?;
+    expect_that(turned.forwarded > 0, || format!("forwards nothing in {} direction", load.direction))?;
     Ok(turned)
 }
 

@@ -62,10 +62,7 @@ pub fn measure(
             probe(&sockets, WARM_UP + count)
         });
         let delays = thread.join().expect("a probe does not panic")?;
-        Ok(LatencyResult {
-            sent: delays.len(),
-            ..evaluate(&delays[WARM_UP..])
-        })
+        Ok(LatencyResult { sent: delays.len(), ..evaluate(&delays[WARM_UP..]) })
     })
 }
 
@@ -75,10 +72,7 @@ fn open_probe_path(
     direction: Direction,
 ) -> Result<ProbeSockets> {
     let io = |source| Error::io("the probes' sockets", source);
-    let subscriber = *sessions
-        .subscribers
-        .first()
-        .ok_or_else(|| Error::unmet("no session is up"))?;
+    let subscriber = *sessions.subscribers.first().ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
     let host = match direction {
         Direction::Up => PROBE_TARGET,
@@ -106,15 +100,10 @@ fn open_probe_path(
 }
 
 fn upstream_probe(subscriber: &Subscriber, number: u64) -> Vec<u8> {
-    let (source, destination) = (
-        SocketAddrV4::new(subscriber.address, PORT),
-        SocketAddrV4::new(PROBE_TARGET, PORT),
-    );
+    let (source, destination) =
+        (SocketAddrV4::new(subscriber.address, PORT), SocketAddrV4::new(PROBE_TARGET, PORT));
     let payload = [vec![0; PROBE_BYTES - 36], number.to_be_bytes().to_vec()].concat();
-    data_message(
-        &subscriber.ids,
-        &udp(source, destination, PROBE_TOS, PROBE_BYTES, &payload),
-    )
+    data_message(&subscriber.ids, &udp(source, destination, PROBE_TOS, PROBE_BYTES, &payload))
 }
 
 /// Sends `count` probes and returns the delay of each, or `None` for a lost probe.
@@ -143,9 +132,7 @@ fn probe(sockets: &ProbeSockets, count: usize) -> Result<Vec<Option<Duration>>> 
             Err(error) => return Err(io(error)),
         };
         let now = Instant::now();
-        let number = buffer[..length]
-            .last_chunk()
-            .map(|octets| u64::from_be_bytes(*octets));
+        let number = buffer[..length].last_chunk().map(|octets| u64::from_be_bytes(*octets));
         let number = number.and_then(|number| usize::try_from(number).ok());
         if let Some((number, sent)) = number.and_then(|number| Some((number, sent.get(number)?))) {
             delays[number].get_or_insert(now - *sent);
@@ -157,10 +144,8 @@ fn probe(sockets: &ProbeSockets, count: usize) -> Result<Vec<Option<Duration>>> 
 /// Computes nearest-rank percentiles. A lost probe counts as a delay of `PROBE_TIMEOUT`.
 fn evaluate(delays: &[Option<Duration>]) -> LatencyResult {
     let lost = delays.iter().filter(|delay| delay.is_none()).count();
-    let mut micros: Vec<f64> = delays
-        .iter()
-        .map(|delay| delay.unwrap_or(PROBE_TIMEOUT).as_secs_f64() * 1e6)
-        .collect();
+    let mut micros: Vec<f64> =
+        delays.iter().map(|delay| delay.unwrap_or(PROBE_TIMEOUT).as_secs_f64() * 1e6).collect();
     micros.sort_by(f64::total_cmp);
     let percentile = |part: f64| {
         let rank = (part * micros.len() as f64).ceil() as usize;

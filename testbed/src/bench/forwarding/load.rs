@@ -76,9 +76,7 @@ impl UdpLoad {
                     })
                 })
                 .collect();
-            let joined = threads
-                .into_iter()
-                .map(|thread| thread.join().expect("a generator does not panic"));
+            let joined = threads.into_iter().map(|thread| thread.join().expect("a generator does not panic"));
             joined.collect::<Result<Vec<SendStats>>>()
         })?;
         let sum = |of: fn(&SendStats) -> u64| results.iter().map(of).sum();
@@ -113,11 +111,7 @@ impl UdpLoad {
                 (seen, progress) = (now, Instant::now());
             } else if progress.elapsed() > stall {
                 // If nothing has arrived at all, give up now instead of waiting for `stall` once per window.
-                lost = if seen == 0 {
-                    count
-                } else {
-                    sent.saturating_sub(seen)
-                };
+                lost = if seen == 0 { count } else { sent.saturating_sub(seen) };
                 progress = Instant::now();
             }
         }
@@ -147,16 +141,8 @@ impl<'a> SenderThread<'a> {
     fn new(load: &'a UdpLoad, number: usize) -> Self {
         let prepare = |lane: &'a SocketWithMessages| SendmmsgBatch {
             socket: lane.socket.as_raw_fd(),
-            slices: lane
-                .messages
-                .iter()
-                .map(|message| [IoSlice::new(&message.octets)])
-                .collect(),
-            addresses: lane
-                .messages
-                .iter()
-                .map(|message| Some(SockaddrIn::from(message.to)))
-                .collect(),
+            slices: lane.messages.iter().map(|message| [IoSlice::new(&message.octets)]).collect(),
+            addresses: lane.messages.iter().map(|message| Some(SockaddrIn::from(message.to))).collect(),
             next: number * BATCH % lane.messages.len(),
         };
         let space = load.segment.map(|_| cmsg_space!(u16));
@@ -237,10 +223,7 @@ mod tests {
     use super::*;
 
     fn lane(to: SocketAddrV4, messages: usize, octets: usize) -> SocketWithMessages {
-        let message = Message {
-            octets: vec![7; octets],
-            to,
-        };
+        let message = Message { octets: vec![7; octets], to };
         SocketWithMessages {
             socket: UdpSocket::bind("127.0.0.1:0").unwrap(),
             messages: vec![message; messages],
@@ -255,11 +238,7 @@ mod tests {
             let std::net::SocketAddr::V4(to) = sink.local_addr().unwrap() else {
                 unreachable!("bound to an IPv4 address")
             };
-            let load = UdpLoad {
-                lanes: vec![lane(to, 3, octets), lane(to, 2, octets)],
-                segment,
-                datagrams,
-            };
+            let load = UdpLoad { lanes: vec![lane(to, 3, octets), lane(to, 2, octets)], segment, datagrams };
             let core = cores::allowed().unwrap()[0];
             let sent = load.run(&[core], 1000.0, Duration::from_millis(50)).unwrap();
             // On a busy machine, the time may be over after the first message.

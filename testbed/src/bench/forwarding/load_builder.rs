@@ -92,12 +92,7 @@ pub fn through_server<'a>(
     // Upstream, each LAC's socket serves some of the subscribers. Downstream, one socket serves all of them.
     let datagrams = shape.datagrams(subscribers.len(), shape.octets());
     let load = load(lanes, shape.octets(), datagrams);
-    Ok(LoadWithRxCounter {
-        load,
-        arrivals,
-        growth,
-        cpus,
-    })
+    Ok(LoadWithRxCounter { load, arrivals, growth, cpus })
 }
 
 /// Builds a load for plain kernel routing without a server, to find the limit of the generator, the veths and
@@ -110,23 +105,13 @@ pub fn through_kernel<'a>(
 ) -> Result<LoadWithRxCounter<'a>> {
     // The datagrams must be L2TP data messages, or the LAC's steering program would not classify them as
     // load.
-    let ids = CallIds {
-        is_v3: false,
-        lac: 0,
-        tunnel: 1,
-        session: 1,
-        peer_tunnel: 1,
-        peer_session: 1,
-    };
+    let ids = CallIds { is_v3: false, lac: 0, tunnel: 1, session: 1, peer_tunnel: 1, peer_session: 1 };
     let datagram = data_message(&ids, &udp(SINK, SINK, 0, shape.size.sequence()[0], &[]));
     let octets = datagram.len();
     let (namespace, to, arrivals) = match shape.direction {
         Direction::Up => (&bed.lac, SINK, &bed.at_core),
         Direction::Down => {
-            let address = lacs[0]
-                .load
-                .local_addr()
-                .map_err(|error| Error::io("a LAC", error))?;
+            let address = lacs[0].load.local_addr().map_err(|error| Error::io("a LAC", error))?;
             let SocketAddr::V4(to) = address else {
                 return Err(Error::unmet("the LACs have IPv4 addresses"));
             };
@@ -135,20 +120,12 @@ pub fn through_kernel<'a>(
     };
     bed.set_sender_segmentation(shape.sending == SendMode::Gso)?;
     let datagrams = shape.datagrams(1, octets);
-    let message = Message {
-        octets: datagram.repeat(datagrams),
-        to,
-    };
+    let message = Message { octets: datagram.repeat(datagrams), to };
     let lane = SocketWithMessages {
         socket: sender(namespace, None)?,
         messages: vec![message; MIN_PREPARED_DATAGRAMS],
     };
-    Ok(LoadWithRxCounter {
-        load: load(vec![lane], octets, datagrams),
-        arrivals,
-        growth: 0,
-        cpus,
-    })
+    Ok(LoadWithRxCounter { load: load(vec![lane], octets, datagrams), arrivals, growth: 0, cpus })
 }
 
 /// Returns how many datagrams of this size fit in a GSO burst.
@@ -164,9 +141,7 @@ fn upstream_loads(
 ) -> Result<Vec<SocketWithMessages>> {
     let mut lanes = Vec::new();
     for (number, lac) in lacs.iter().enumerate() {
-        let own = subscribers
-            .iter()
-            .filter(|subscriber| usize::from(subscriber.ids.lac) == number);
+        let own = subscribers.iter().filter(|subscriber| usize::from(subscriber.ids.lac) == number);
         let own: Vec<&Subscriber> = own.collect();
         if own.is_empty() {
             continue;
@@ -175,10 +150,7 @@ fn upstream_loads(
             let source = SocketAddrV4::new(subscriber.address, SUBSCRIBER_PORT);
             data_message(&subscriber.ids, &udp(source, SINK, 0, octets, &[]))
         };
-        let socket = lac
-            .load
-            .try_clone()
-            .map_err(|source| Error::io("a LAC's socket", source))?;
+        let socket = lac.load.try_clone().map_err(|source| Error::io("a LAC's socket", source))?;
         lanes.push(SocketWithMessages {
             socket,
             messages: messages(&own, shape, |subscriber, octets| Message {
@@ -224,14 +196,9 @@ fn messages(
     if shape.sending == SendMode::Gso {
         let burst = |number| {
             let Message { octets, to } = single(number);
-            Message {
-                octets: octets.repeat(together),
-                to,
-            }
+            Message { octets: octets.repeat(together), to }
         };
-        return (0..cycle * (MIN_PREPARED_DATAGRAMS / together).max(1))
-            .map(burst)
-            .collect();
+        return (0..cycle * (MIN_PREPARED_DATAGRAMS / together).max(1)).map(burst).collect();
     }
     // The count must be a multiple of both the cycle length and the batch size.
     let cycles = (1..)
@@ -259,43 +226,25 @@ mod tests {
 
     fn subscriber(lac: u16, session: u16) -> Subscriber {
         Subscriber {
-            ids: CallIds {
-                is_v3: false,
-                lac,
-                tunnel: 1,
-                session,
-                peer_tunnel: 2,
-                peer_session: session,
-            },
+            ids: CallIds { is_v3: false, lac, tunnel: 1, session, peer_tunnel: 2, peer_session: session },
             address: [100, 64, 0, session as u8].into(),
         }
     }
 
     fn shape(direction: Direction, sending: SendMode, size: PacketSize) -> LoadProfile {
-        LoadProfile {
-            direction,
-            sending,
-            size,
-            train: 16,
-        }
+        LoadProfile { direction, sending, size, train: 16 }
     }
 
     fn message(subscriber: &Subscriber, octets: usize) -> Message {
-        Message {
-            octets: vec![subscriber.ids.session as u8; octets],
-            to: SINK,
-        }
+        Message { octets: vec![subscriber.ids.session as u8; octets], to: SINK }
     }
 
     #[test]
     fn non_gso_traffic_is_sent_round_robin_over_sessions() {
         let all = [subscriber(0, 1), subscriber(0, 2), subscriber(0, 3)];
         let all: Vec<&Subscriber> = all.iter().collect();
-        let messages = messages(
-            &all,
-            shape(Direction::Down, SendMode::Plain, PacketSize::Octets(64)),
-            message,
-        );
+        let messages =
+            messages(&all, shape(Direction::Down, SendMode::Plain, PacketSize::Octets(64)), message);
         assert!(messages.len() >= MIN_PREPARED_DATAGRAMS && messages.len().is_multiple_of(3));
         let firsts: Vec<u8> = messages.iter().take(4).map(|message| message.octets[0]).collect();
         assert_eq!(firsts, [1, 2, 3, 1]);
@@ -309,9 +258,7 @@ mod tests {
         for (octets, datagrams) in [(64, 64), (1400, 47)] {
             let shape = shape(Direction::Down, SendMode::Gso, PacketSize::Octets(octets));
             let payload = usize::from(octets) - HEADERS;
-            let messages = messages(&all, shape, |subscriber, octets| {
-                message(subscriber, octets - HEADERS)
-            });
+            let messages = messages(&all, shape, |subscriber, octets| message(subscriber, octets - HEADERS));
             assert_eq!(messages[0].octets.len(), payload * datagrams);
             assert!(payload * datagrams <= MAX_BURST_BYTES);
         }
@@ -325,35 +272,19 @@ mod tests {
         let trains = messages(&all, up, message);
         assert!(trains.len() >= MIN_PREPARED_DATAGRAMS / 16);
         assert!(trains.iter().all(|train| train.octets.len() == 16 * 64));
-        let sessions: Vec<u8> = trains
-            .iter()
-            .flat_map(|train| train.octets.chunks(64))
-            .map(|one| one[0])
-            .collect();
-        assert!(
-            sessions
-                .iter()
-                .zip([1, 2, 3].iter().cycle())
-                .all(|(got, expected)| got == expected)
-        );
+        let sessions: Vec<u8> =
+            trains.iter().flat_map(|train| train.octets.chunks(64)).map(|one| one[0]).collect();
+        assert!(sessions.iter().zip([1, 2, 3].iter().cycle()).all(|(got, expected)| got == expected));
         assert!(sessions.len().is_multiple_of(3));
         let single = LoadProfile { train: 1, ..up };
-        assert!(
-            messages(&all, single, message)
-                .iter()
-                .all(|message| message.octets.len() == 64)
-        );
+        assert!(messages(&all, single, message).iter().all(|message| message.octets.len() == 64));
     }
 
     #[test]
     fn every_subscriber_gets_every_packet_size() {
         let all: Vec<Subscriber> = (1..=24).map(|session| subscriber(0, session)).collect();
         let all: Vec<&Subscriber> = all.iter().collect();
-        let messages = messages(
-            &all,
-            shape(Direction::Down, SendMode::Plain, PacketSize::Mix),
-            message,
-        );
+        let messages = messages(&all, shape(Direction::Down, SendMode::Plain, PacketSize::Mix), message);
         let of_first = messages.iter().filter(|message| message.octets[0] == 1);
         let sizes: Vec<usize> = of_first.map(|message| message.octets.len()).collect();
         let count = |octets| sizes.iter().filter(|size| **size == octets).count();

@@ -72,10 +72,7 @@ enum ServerVariant {
 
 impl ServerVariant {
     fn is_limited(self) -> bool {
-        matches!(
-            self,
-            Self::Limited | Self::Policed | Self::BaselineLimited | Self::BaselinePoliced
-        )
+        matches!(self, Self::Limited | Self::Policed | Self::BaselineLimited | Self::BaselinePoliced)
     }
 
     /// Returns the workloads whose case name contains one of the patterns.
@@ -90,10 +87,7 @@ impl ServerVariant {
             let name = format!("{workload:?}/{mode}").to_lowercase();
             patterns.iter().any(|pattern| name.contains(pattern))
         };
-        let all = [
-            Some(Workload::Mix),
-            self.is_limited().then_some(Workload::Downloads),
-        ];
+        let all = [Some(Workload::Mix), self.is_limited().then_some(Workload::Downloads)];
         all.into_iter().flatten().filter(is_wanted).collect()
     }
 }
@@ -128,12 +122,7 @@ pub fn isp_mix(
     for _ in 0..rounds {
         for (subject, program) in &subjects {
             let (server, _sessions, generator) = start(&bed, &cores, *subject, program)?;
-            let mut fixture = TrafficMixFixture {
-                subject: *subject,
-                server,
-                generator,
-                threads: &threads,
-            };
+            let mut fixture = TrafficMixFixture { subject: *subject, server, generator, threads: &threads };
             for workload in subject.workloads(patterns) {
                 let measured = fixture.measure(workload)?;
                 eprintln!("{measured}");
@@ -185,11 +174,7 @@ fn start(
         },
         ..Settings::default()
     };
-    let kind = if is_holdfast {
-        ServerKind::Fast
-    } else {
-        ServerKind::L2tpns
-    };
+    let kind = if is_holdfast { ServerKind::Fast } else { ServerKind::L2tpns };
     let server = Server::start(kind, bed, cores, settings, program)?;
     let layout = SessionLayout {
         lacs: LACS,
@@ -238,24 +223,12 @@ impl TrafficMixFixture<'_> {
             Workload::Mix => at_limit * MIXED_PER_DOWNLOAD,
             Workload::Downloads => 0.0,
         };
-        let load_factor = if self.subject.is_limited() {
-            OVERLOAD_FACTOR
-        } else {
-            1.0
-        };
-        self.generator.start(
-            mixed_rate,
-            downloads,
-            at_limit * load_factor,
-            SETTLE + time + SLACK,
-        )?;
+        let load_factor = if self.subject.is_limited() { OVERLOAD_FACTOR } else { 1.0 };
+        self.generator.start(mixed_rate, downloads, at_limit * load_factor, SETTLE + time + SLACK)?;
         sleep(SETTLE);
         let pid = [self.server.pid()];
-        let ([cpu_before, _], before, start) = (
-            self.threads.cpu_times(pid)?,
-            self.generator.counters()?,
-            Instant::now(),
-        );
+        let ([cpu_before, _], before, start) =
+            (self.threads.cpu_times(pid)?, self.generator.counters()?, Instant::now());
         sleep(time);
         let (seconds, after) = (start.elapsed().as_secs_f64(), self.generator.counters()?);
         let cpu = (self.threads.cpu_times(pid)?[0] - cpu_before).as_secs_f64();
@@ -285,10 +258,7 @@ fn a_pattern_selects_a_case_together_with_its_baseline() {
     let patterns = ["mix/policed".to_owned()];
     assert_eq!(
         subjects(new, Some(old), &patterns),
-        [
-            (ServerVariant::Policed, new),
-            (ServerVariant::BaselinePoliced, old)
-        ]
+        [(ServerVariant::Policed, new), (ServerVariant::BaselinePoliced, old)]
     );
     assert_eq!(ServerVariant::Policed.workloads(&patterns), [Workload::Mix]);
     assert_eq!(subjects(new, None, &[String::new()]).len(), 4);

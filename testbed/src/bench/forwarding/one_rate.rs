@@ -72,20 +72,11 @@ pub fn one_rate(
             has_fast_path: case != SLOW_PATH,
             last_program: previous.filter(|_| case == MIXED_RELEASES),
         };
-        let cores = cores::CpuCoreAssignment {
-            server: cores::allowed()?,
-            others: Vec::new(),
-        };
+        let cores = cores::CpuCoreAssignment { server: cores::allowed()?, others: Vec::new() };
         let bed =
             ClusterTopology::with_options(3, program, &cores, configuration(policy, aggregate), options)?;
-        let mut run = Run {
-            subscribers: Subscribers::connect(&bed)?,
-            bed,
-            rows: Vec::new(),
-        };
-        let _neighbour = run
-            .subscribers
-            .download(&run.bed, aggregate.map(|_| NEIGHBOUR).as_slice())?;
+        let mut run = Run { subscribers: Subscribers::connect(&bed)?, bed, rows: Vec::new() };
+        let _neighbour = run.subscribers.download(&run.bed, aggregate.map(|_| NEIGHBOUR).as_slice())?;
         match case {
             MIXED_RELEASES => run.mixed_releases()?,
             _ => run.healthy(options.has_fast_path).and_then(|()| run.failures())?,
@@ -101,16 +92,10 @@ pub fn one_rate(
 fn configuration(policy: &str, aggregate: Option<&str>) -> String {
     // The LAC names its subscribers from 257 on.
     let users = lac::users()
-        .replace(
-            "\"257\"\n",
-            &format!("'257'\npolicy = 'limited'\n{}", NETWORKS[0]),
-        )
+        .replace("\"257\"\n", &format!("'257'\npolicy = 'limited'\n{}", NETWORKS[0]))
         .replace("\"258\"\n", &format!("'258'\n{}", NETWORKS[1]));
     let aggregate = aggregate.map(|rate| format!("[[aggregate]]\nname = 'all'\nrate_down = '{rate}'\n"));
-    format!(
-        "{users}[[policy]]\nname = 'limited'\n{policy}\n{}",
-        aggregate.unwrap_or_default()
-    )
+    format!("{users}[[policy]]\nname = 'limited'\n{policy}\n{}", aggregate.unwrap_or_default())
 }
 
 struct Run {
@@ -138,7 +123,7 @@ impl Run {
                 ["rates_divided_total", "fast_path_total"].map(|name| node_api::counter(&status, name) > 0);
             if counted != [true, has_fast_path] {
                 return Err(
-                    format!("a member has divided a rate, and has used the fast path: {counted:?}").into(),
+                    format!("a member has divided a rate, and has used the fast path: {counted:?}").into()
                 );
             }
         }
@@ -174,9 +159,7 @@ impl Run {
 
     fn partition(&self, verb: &str) -> Result<()> {
         for id in [1, 2] {
-            self.bed.members[2]
-                .namespace
-                .ip(&format!("route {verb} blackhole 10.72.{id}.1"))?;
+            self.bed.members[2].namespace.ip(&format!("route {verb} blackhole 10.72.{id}.1"))?;
         }
         Ok(())
     }

@@ -27,14 +27,10 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("renice", "bsdutils"),
 ];
 
-const QUICK: PhaseDurations = PhaseDurations {
-    step: Duration::from_millis(150),
-    steady: Duration::from_millis(500),
-};
-const FULL: PhaseDurations = PhaseDurations {
-    step: Duration::from_millis(250),
-    steady: Duration::from_secs(1),
-};
+const QUICK: PhaseDurations =
+    PhaseDurations { step: Duration::from_millis(150), steady: Duration::from_millis(500) };
+const FULL: PhaseDurations =
+    PhaseDurations { step: Duration::from_millis(250), steady: Duration::from_secs(1) };
 
 /// Options of the forwarding benchmarks.
 #[derive(Clone, Debug, clap::Args)]
@@ -75,10 +71,7 @@ impl ForwardingOptions {
         cleanup::install_for_namespaces().map_err(|source| Error::io("signals", source))?;
         install_missing(REQUIRED_PROGRAMS)?;
         let plan = self.plan(program, baseline);
-        let has_setup = plan
-            .stages
-            .iter()
-            .any(|group| group.sessions == 0 && !group.cells.is_empty());
+        let has_setup = plan.stages.iter().any(|group| group.sessions == 0 && !group.cells.is_empty());
         if baseline.is_some() && !has_setup {
             return Err(Error::unmet(
                 "--baseline needs --isp-mix or a setup case, such as --only setup-radius-t100",
@@ -97,14 +90,8 @@ impl ForwardingOptions {
     }
 
     fn plan(&self, program: &Path, baseline: Option<&Path>) -> BenchRunParams {
-        let mut stages = if self.quick {
-            cases::quick(self.load)
-        } else {
-            cases::full()
-        };
-        stages
-            .iter_mut()
-            .for_each(|group| group.retain_matching(&self.only));
+        let mut stages = if self.quick { cases::quick(self.load) } else { cases::full() };
+        stages.iter_mut().for_each(|group| group.retain_matching(&self.only));
         let servers = if self.server.is_empty() {
             vec![ServerKind::Holdfast, ServerKind::L2tpns]
         } else {
@@ -145,9 +132,7 @@ fn versions(plan: &BenchRunParams) -> Result<Vec<(ServerKind, String)>> {
 }
 
 fn document(results: Results, settings: Vec<String>, versions: Vec<(ServerKind, String)>) -> JsonReport {
-    let time = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |time| time.as_secs());
+    let time = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs());
     JsonReport {
         format: FORMAT,
         time,
@@ -168,9 +153,6 @@ fn machine() -> MachineInfo {
     MachineInfo {
         processor: model.to_owned(),
         cores: super::cores::allowed().map_or(0, |cores| cores.len()),
-        kernel: fs::read_to_string("/proc/sys/kernel/osrelease")
-            .unwrap_or_default()
-            .trim()
-            .to_owned(),
+        kernel: fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned(),
     }
 }

@@ -120,10 +120,7 @@ pub fn address(first: Ipv4Addr, number: u32) -> Ipv4Addr {
 /// The sum over pseudo-header and datagram of an IPv4 packet with UDP (RFC 768).
 fn udp_sum(packet: &[u8]) -> u16 {
     let length = u16::try_from(packet.len() - IP_HEADER).expect("a packet of the load is short");
-    sum(
-        u32::from(pseudo_sum(&packet[..IP_HEADER], length)),
-        &packet[IP_HEADER..],
-    )
+    sum(u32::from(pseudo_sum(&packet[..IP_HEADER], length)), &packet[IP_HEADER..])
 }
 
 /// Returns the pseudo-header sum for an IPv4 header with `length` bytes of payload.
@@ -156,10 +153,7 @@ mod tests {
 
     #[test]
     fn udp_packet_has_requested_length_and_valid_checksums() {
-        let (source, destination) = (
-            "100.64.0.2:4000".parse().unwrap(),
-            "198.51.100.1:9".parse().unwrap(),
-        );
+        let (source, destination) = ("100.64.0.2:4000".parse().unwrap(), "198.51.100.1:9".parse().unwrap());
         for length in [64, 101, 1400] {
             let packet = udp(source, destination, 0, length, b"abc");
             assert_eq!(packet.len(), length);
@@ -195,9 +189,6 @@ mod tests {
             assert_eq!(inner_packet(message), Some(&[0x45][..]));
         }
         assert_eq!(inner_packet(&[0xc8, 0x02, 0, 12, 0, 1, 0, 0]), None, "control");
-        assert_eq!(
-            inner_packet(&[0x00, 0x02, 0, 1, 0, 1, 0xff, 0x03, 0xc0, 0x21, 9]),
-            None
-        );
+        assert_eq!(inner_packet(&[0x00, 0x02, 0, 1, 0, 1, 0xff, 0x03, 0xc0, 0x21, 9]), None);
     }
 }

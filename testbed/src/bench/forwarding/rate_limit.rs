@@ -34,10 +34,7 @@ pub fn measure(
     let offered = allowed * OVERLOAD_FACTOR / (octets as f64 * BITS_PER_BYTE);
     path.step(1000.0, Duration::from_millis(100))?;
     std::thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            path.load
-                .run(path.cpus, offered, WARM_UP + MEASUREMENT_TIME + WARM_UP)
-        });
+        let load = scope.spawn(|| path.load.run(path.cpus, offered, WARM_UP + MEASUREMENT_TIME + WARM_UP));
         std::thread::sleep(WARM_UP);
         let (before, used, start) = (path.arrivals.read()?, CpuTime::now(server)?, Instant::now());
         std::thread::sleep(MEASUREMENT_TIME);
@@ -46,9 +43,7 @@ pub fn measure(
         let used = CpuTime::now(server)?.since(used);
         let sent = load.join().expect("a generator does not panic")?;
         if (sent.datagrams as f64 / sent.seconds) < offered * 0.97 {
-            return Err(Error::unmet(format!(
-                "the generator reaches less than {offered:.0} packets/s"
-            )));
+            return Err(Error::unmet(format!("the generator reaches less than {offered:.0} packets/s")));
         }
         let payload = sent.payload as f64 / sent.datagrams as f64 + path.growth as f64;
         let packets = arrived.payload() as f64 / payload;

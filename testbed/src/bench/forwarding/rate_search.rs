@@ -96,10 +96,7 @@ impl RateSearch {
     }
 
     pub fn found(&self) -> SearchResult {
-        SearchResult {
-            rate: self.good,
-            generator_bound: self.generator_bound,
-        }
+        SearchResult { rate: self.good, generator_bound: self.generator_bound }
     }
 }
 
@@ -149,10 +146,7 @@ mod tests {
     #[test]
     fn rate_is_lowered_only_after_two_lossy_steps() {
         let mut search = RateSearch::new(100_000.0);
-        let bad = SearchStepResult {
-            offered: 100_000.0,
-            loss: 0.1,
-        };
+        let bad = SearchStepResult { offered: 100_000.0, loss: 0.1 };
         search.handle_step(bad);
         assert_eq!(search.poll_rate(), Some(100_000.0));
         search.handle_step(bad);

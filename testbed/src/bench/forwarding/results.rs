@@ -66,11 +66,7 @@ impl MinMedianMax {
         } else {
             *sorted.get(middle)?
         };
-        Some(Self {
-            minimum: *sorted.first()?,
-            median,
-            maximum: *sorted.last()?,
-        })
+        Some(Self { minimum: *sorted.first()?, median, maximum: *sorted.last()? })
     }
 }
 
@@ -132,14 +128,10 @@ impl Results {
                     row.servers.last_mut().expect("just pushed")
                 }
             };
-            values
-                .values
-                .push(Some(reading.value).filter(|value| !value.is_nan()));
+            values.values.push(Some(reading.value).filter(|value| !value.is_nan()));
             let samples: Vec<f64> = values.values.iter().copied().flatten().collect();
             values.range = MinMedianMax::of(&samples).unwrap_or_default();
-            values
-                .notes
-                .extend(reading.note.filter(|note| !values.notes.contains(note)));
+            values.notes.extend(reading.note.filter(|note| !values.notes.contains(note)));
             row.ratio = ratio(row, ServerKind::Holdfast, row, ServerKind::L2tpns);
         }
     }
@@ -211,11 +203,7 @@ pub fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
     let rows: Vec<&ResultRow> = all.iter().filter(|row| !row.cell.contains(' ')).collect();
     let against_bare = rows.iter().filter_map(|row| {
         let ratio = ratio(row, ServerKind::Holdfast, row, ServerKind::Bare)?;
-        Some(Comparison {
-            cell: row.cell.clone(),
-            against: "the bare forwarder".into(),
-            ratio,
-        })
+        Some(Comparison { cell: row.cell.clone(), against: "the bare forwarder".into(), ratio })
     });
     let against_one_shard = rows.iter().filter_map(|row| {
         let (_, cell) = row.cell.split_once("-shards/")?;
@@ -231,11 +219,7 @@ pub fn comparisons(all: &[ResultRow]) -> Vec<Comparison> {
         let without_rates = of(ServerKind::Rated).map(|ratio| (WITHOUT_RATES, ratio));
         let (against, ratio) =
             without_rates.or_else(|| Some((WITHOUT_SWITCHING, of(ServerKind::Forwarding)?)))?;
-        Some(Comparison {
-            cell: row.cell.clone(),
-            against: against.into(),
-            ratio,
-        })
+        Some(Comparison { cell: row.cell.clone(), against: against.into(), ratio })
     });
     let against_baseline = all.iter().filter_map(|row| {
         Some(Comparison {
@@ -271,24 +255,9 @@ fn fast_path_comparisons(rows: &[ResultRow]) -> Vec<Comparison> {
         };
         add(ServerKind::Fast, row, ServerKind::Holdfast, "its slow path");
         add(ServerKind::Fast, row, ServerKind::L2tpns, "l2tpns");
-        add(
-            ServerKind::Fast,
-            row,
-            ServerKind::Kernel,
-            "a kernel that only routes",
-        );
-        add(
-            ServerKind::V3,
-            row,
-            ServerKind::Holdfast,
-            "L2TPv2 on the slow path",
-        );
-        add(
-            ServerKind::FastV3,
-            row,
-            ServerKind::Fast,
-            "L2TPv2 on the fast path",
-        );
+        add(ServerKind::Fast, row, ServerKind::Kernel, "a kernel that only routes");
+        add(ServerKind::V3, row, ServerKind::Holdfast, "L2TPv2 on the slow path");
+        add(ServerKind::FastV3, row, ServerKind::Fast, "L2TPv2 on the fast path");
         add(ServerKind::Ruled, row, ServerKind::Fast, WITHOUT_RULES);
         let ipv4 = row.cell.replace("-ipv6", "");
         if let Some(ipv4) = rows.iter().find(|other| other.cell == ipv4 && ipv4 != row.cell) {
@@ -310,18 +279,10 @@ pub struct MachineInfo {
 mod tests {
     use super::*;
 
-    const RATE: Metric = Metric {
-        name: "",
-        unit: "packets/s",
-        better: BetterDirection::Higher,
-    };
+    const RATE: Metric = Metric { name: "", unit: "packets/s", better: BetterDirection::Higher };
 
     fn reading(value: f64) -> Vec<MeasuredValue> {
-        vec![MeasuredValue {
-            metric: RATE,
-            value,
-            note: (value > 500.0).then(|| "fast".to_owned()),
-        }]
+        vec![MeasuredValue { metric: RATE, value, note: (value > 500.0).then(|| "fast".to_owned()) }]
     }
 
     #[test]
@@ -331,14 +292,8 @@ mod tests {
             results.add("up", ServerKind::Holdfast, reading(ours));
             results.add("up", ServerKind::L2tpns, reading(theirs));
         }
-        let [row] = results.rows() else {
-            panic!("expected one row: {results:?}")
-        };
-        let expected = MinMedianMax {
-            minimum: 1.0,
-            median: 2.0,
-            maximum: 3.0,
-        };
+        let [row] = results.rows() else { panic!("expected one row: {results:?}") };
+        let expected = MinMedianMax { minimum: 1.0, median: 2.0, maximum: 3.0 };
         assert_eq!(row.ratio, Some(expected));
         assert_eq!(row.of(ServerKind::Holdfast).unwrap().range.median, 600.0);
         assert_eq!(row.of(ServerKind::Holdfast).unwrap().notes, ["fast"]);
@@ -352,15 +307,9 @@ mod tests {
             results.add("up", ServerKind::L2tpns, reading(theirs));
         }
         let row = &results.rows()[0];
-        assert_eq!(
-            row.ratio.map(|ratio| (ratio.minimum, ratio.maximum)),
-            Some((3.0, 3.0))
-        );
+        assert_eq!(row.ratio.map(|ratio| (ratio.minimum, ratio.maximum)), Some((3.0, 3.0)));
         let theirs = row.of(ServerKind::L2tpns).unwrap();
-        assert_eq!(
-            (&theirs.values[..], theirs.range.median),
-            (&[None, Some(100.0)][..], 100.0)
-        );
+        assert_eq!((&theirs.values[..], theirs.range.median), (&[None, Some(100.0)][..], 100.0));
     }
 
     #[test]
@@ -382,32 +331,17 @@ mod tests {
             .into_iter()
             .map(|comparison| (comparison.cell, comparison.ratio.median))
             .collect();
-        assert_eq!(
-            found,
-            [
-                ("tcp-up-f1".to_owned(), 0.8),
-                ("2-shards/tcp-up-f1".to_owned(), 1.5)
-            ]
-        );
+        assert_eq!(found, [("tcp-up-f1".to_owned(), 0.8), ("2-shards/tcp-up-f1".to_owned(), 1.5)]);
     }
 
     #[test]
     fn fast_path_is_compared_by_packet_rate_and_cpu_cost() {
         let mut results = Results::default();
-        let cost = Metric {
-            name: "cost",
-            unit: COST,
-            better: BetterDirection::Lower,
-        };
-        for (server, rate, nanoseconds) in [
-            (ServerKind::Fast, 600.0, 200.0),
-            (ServerKind::L2tpns, 100.0, 1800.0),
-        ] {
-            let cost = MeasuredValue {
-                metric: cost,
-                value: nanoseconds,
-                note: None,
-            };
+        let cost = Metric { name: "cost", unit: COST, better: BetterDirection::Lower };
+        for (server, rate, nanoseconds) in
+            [(ServerKind::Fast, 600.0, 200.0), (ServerKind::L2tpns, 100.0, 1800.0)]
+        {
+            let cost = MeasuredValue { metric: cost, value: nanoseconds, note: None };
             results.add("fast/up", server, [reading(rate), vec![cost]].concat());
         }
         results.add("fast/up-ipv6", ServerKind::Fast, reading(300.0));
@@ -420,10 +354,7 @@ mod tests {
             ("fast/up cost", "l2tpns", 9.0),
             ("fast/up-ipv6", "itself with IPv4", 0.5),
         ];
-        assert_eq!(
-            found,
-            expected.map(|(cell, against, ratio)| (cell.into(), against.into(), ratio))
-        );
+        assert_eq!(found, expected.map(|(cell, against, ratio)| (cell.into(), against.into(), ratio)));
     }
 
     #[test]
@@ -453,9 +384,6 @@ mod tests {
         results.add("setup", ServerKind::Baseline, reading(200.0));
         results.add("setup", ServerKind::Holdfast, reading(300.0));
         let found = comparisons(results.rows());
-        assert_eq!(
-            (found[0].against.as_str(), found[0].ratio.median),
-            ("the baseline", 1.5)
-        );
+        assert_eq!((found[0].against.as_str(), found[0].ratio.median), ("the baseline", 1.5));
     }
 }

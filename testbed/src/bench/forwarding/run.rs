@@ -71,11 +71,7 @@ pub fn run(plan: &BenchRunParams) -> Result<(Results, Vec<String>)> {
         }
         println!(
             "{}{cores}",
-            if group.name.is_empty() {
-                String::new()
-            } else {
-                format!("{}: ", group.name)
-            }
+            if group.name.is_empty() { String::new() } else { format!("{}: ", group.name) }
         );
         ceilings(plan, group, &bed, &cores, &mut results)?;
         let threads = group.has_loop_cases().then(|| NapiThreads::pin(&bed, &cores));
@@ -111,10 +107,7 @@ fn server_order(plan: &BenchRunParams, group: &CaseGroup, round: usize) -> Vec<S
 /// Returns the servers to measure in a group. For rate limits and tunnel switching, Holdfast is compared only
 /// with itself without the feature.
 fn servers_to_measure(plan: &BenchRunParams, group: &CaseGroup) -> Vec<ServerKind> {
-    let compared = group
-        .cells
-        .iter()
-        .any(|cell| matches!(cell, BenchCase::Udp { .. }));
+    let compared = group.cells.iter().any(|cell| matches!(cell, BenchCase::Udp { .. }));
     let ours = plan.servers.contains(&ServerKind::Holdfast);
     if !group.fast.is_empty() {
         let is_wanted = |kind: &ServerKind| match kind {
@@ -124,11 +117,7 @@ fn servers_to_measure(plan: &BenchRunParams, group: &CaseGroup) -> Vec<ServerKin
         return group.fast.iter().copied().filter(is_wanted).collect();
     }
     if group.forwards {
-        return if ours {
-            vec![ServerKind::Holdfast, ServerKind::Forwarding]
-        } else {
-            Vec::new()
-        };
+        return if ours { vec![ServerKind::Holdfast, ServerKind::Forwarding] } else { Vec::new() };
     }
     match (group.rate, ours) {
         (None, _) => plan.servers.clone(),
@@ -147,19 +136,11 @@ fn ceilings(
     results: &mut Results,
 ) -> Result<()> {
     let mut done = Vec::new();
-    let lacs = bed
-        .lac
-        .enter(|| super::steering::LacSockets::bind(super::topology::lac_address(0).into()))?;
+    let lacs = bed.lac.enter(|| super::steering::LacSockets::bind(super::topology::lac_address(0).into()))?;
     let lacs = [lacs.map_err(|source| Error::io("a LAC's sockets", source))?];
     bed.set_peer_gro(false)?;
     for cell in &group.cells {
-        let BenchCase::Udp {
-            direction,
-            send_mode,
-            size: PacketSize::Octets(octets),
-            ..
-        } = *cell
-        else {
+        let BenchCase::Udp { direction, send_mode, size: PacketSize::Octets(octets), .. } = *cell else {
             continue;
         };
         let shape = LoadProfile {
@@ -176,12 +157,7 @@ fn ceilings(
         expect_exact(&path)?;
         let found = path.search(plan.times)?;
         let name = format!("ceiling-{direction}-{send_mode}-{octets}");
-        record(
-            results,
-            &group.prefixed(&name),
-            ServerKind::Bare,
-            vec![reading(PACKET_RATE, found.rate)],
-        );
+        record(results, &group.prefixed(&name), ServerKind::Bare, vec![reading(PACKET_RATE, found.rate)]);
     }
     Ok(())
 }
@@ -199,12 +175,7 @@ fn bare_tcp(
             continue;
         };
         let transfer = tcp::through_bare_forwarder(bed, cores, direction, flows, plan.tcp_seconds)?;
-        record(
-            results,
-            &group.name_of(cell),
-            ServerKind::Bare,
-            tcp_reading(transfer),
-        );
+        record(results, &group.name_of(cell), ServerKind::Bare, tcp_reading(transfer));
     }
     Ok(())
 }
@@ -257,11 +228,8 @@ fn measure_server(
     // XDP can redirect to a veth only if its peer has GRO on.
     bed.set_peer_gro(!group.fast.is_empty())?;
     let server = Server::start(kind, bed, cores, settings(group, kind), &plan.program)?;
-    let sessions = if kind == ServerKind::L2tpns {
-        group.sessions.min(L2TPNS_MAX_SESSIONS)
-    } else {
-        group.sessions
-    };
+    let sessions =
+        if kind == ServerKind::L2tpns { group.sessions.min(L2TPNS_MAX_SESSIONS) } else { group.sessions };
     let layout = SessionLayout {
         lacs: plan.lacs.min(group.tunnels as u16).clamp(1, LACS),
         tunnels: group.tunnels,
@@ -285,14 +253,9 @@ fn measure_server(
     let few = group.cells.contains(&BenchCase::Memory).then_some(sessions / 10);
     let prepared = fixture.prepare(sessions, few);
     prepared.map_err(|error| fixture.with_server_log(error))?;
-    println!(
-        "  {sessions} sessions up in {:.1} s",
-        started.elapsed().as_secs_f32()
-    );
+    println!("  {sessions} sessions up in {:.1} s", started.elapsed().as_secs_f32());
     for cell in &group.cells {
-        let readings = fixture
-            .measure(cell)
-            .map_err(|error| fixture.with_server_log(error))?;
+        let readings = fixture.measure(cell).map_err(|error| fixture.with_server_log(error))?;
         record(results, &group.name_of(cell), kind, readings);
     }
     let lost = fixture.sessions.lost()?;
@@ -315,11 +278,7 @@ fn settings(group: &CaseGroup, kind: ServerKind) -> Settings {
         shards: group.cores,
         pool_lines: pool.to_owned(),
         sections,
-        lac: if kind.is_v3() {
-            "host_name = \"*\"\nversions = [3]"
-        } else {
-            Settings::default().lac
-        },
+        lac: if kind.is_v3() { "host_name = \"*\"\nversions = [3]" } else { Settings::default().lac },
         ..Settings::default()
     }
 }
@@ -329,12 +288,7 @@ fn record(results: &mut Results, cell: &str, kind: ServerKind, readings: Vec<Mea
     for MeasuredValue { metric, value, note } in &readings {
         let name = [cell, metric.name].join(" ");
         let note = note.as_ref().map_or(String::new(), |note| format!(" ({note})"));
-        println!(
-            "  {} {kind}: {} {}{note}",
-            name.trim_end(),
-            format_si(*value),
-            label(metric.unit)
-        );
+        println!("  {} {kind}: {} {}{note}", name.trim_end(), format_si(*value), label(metric.unit));
     }
     results.add(cell, kind, readings);
 }

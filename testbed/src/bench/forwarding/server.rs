@@ -122,10 +122,7 @@ impl Server {
                 } else {
                     SLOW_PATH
                 };
-                let settings = Settings {
-                    tun_lines: tun_lines.to_owned(),
-                    ..settings
-                };
+                let settings = Settings { tun_lines: tun_lines.to_owned(), ..settings };
                 holdfast(bed, &list, settings, program).map(Self::Holdfast)
             }
             ServerKind::L2tpns => L2tpns::start(bed, &list).map(Self::L2tpns),

@@ -116,22 +116,15 @@ impl EstablishedSessions {
             }
             let requested = report.sessions_asked + missing;
             let missing = u32::try_from(missing).expect("the count fits in u32");
-            self.simulator
-                .dial(missing, Some(concurrency))
-                .map_err(Error::unmet)?;
+            self.simulator.dial(missing, Some(concurrency)).map_err(Error::unmet)?;
             let timeout = DIAL_TIMEOUT + TIMEOUT_PER_CALL * missing;
-            let settled = self
-                .simulator
-                .wait_until("call setup to finish", timeout, |report| {
-                    report.sessions_asked == requested && report.sessions_pending == 0
-                });
+            let settled = self.simulator.wait_until("call setup to finish", timeout, |report| {
+                report.sessions_asked == requested && report.sessions_pending == 0
+            });
             report = settled.map_err(Error::unmet)?;
         }
         expect_that(report.sessions_open == all, || {
-            format!(
-                "{} of {sessions} sessions came up: {:?}",
-                report.sessions_open, report.failures
-            )
+            format!("{} of {sessions} sessions came up: {:?}", report.sessions_open, report.failures)
         })
     }
 
@@ -140,12 +133,7 @@ impl EstablishedSessions {
         let lines = self.simulator.sessions().map_err(Error::unmet)?;
         self.subscribers = lines
             .iter()
-            .filter_map(|line| {
-                Some(Subscriber {
-                    ids: line.ids?,
-                    address: line.address?,
-                })
-            })
+            .filter_map(|line| Some(Subscriber { ids: line.ids?, address: line.address? }))
             .collect();
         Ok(())
     }
@@ -162,11 +150,9 @@ impl EstablishedSessions {
         self.simulator.request(&ping(1000)).map_err(Error::unmet)?;
         // Some pings are lost when very many sessions ping at once.
         let all = self.subscribers.len().min(REQUIRED_PING_REPLIES) as u64;
-        let answered = self
-            .simulator
-            .wait_until("answers from the core", PING_TIMEOUT, |report| {
-                report.pings_answered >= before + all
-            });
+        let answered = self.simulator.wait_until("answers from the core", PING_TIMEOUT, |report| {
+            report.pings_answered >= before + all
+        });
         self.simulator.request(&ping(0)).map_err(Error::unmet)?;
         answered.map(drop).map_err(Error::unmet)
     }

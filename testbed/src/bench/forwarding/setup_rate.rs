@@ -42,11 +42,7 @@ pub fn setup(
         .then(|| MockRadiusServer::start_in(&bed.server, FIRST_SUBSCRIBER));
     let radius = radius.transpose()?;
     let sections = radius.as_ref().map(MockRadiusServer::section).unwrap_or_default();
-    let settings = Settings {
-        shards: cores.server.len(),
-        sections,
-        ..Settings::default()
-    };
+    let settings = Settings { shards: cores.server.len(), sections, ..Settings::default() };
     let baseline = plan.baseline.as_ref().filter(|_| kind == ServerKind::Baseline);
     let server = Server::start(kind, bed, cores, settings, baseline.unwrap_or(&plan.program))?;
     let layout = SessionLayout {
@@ -77,9 +73,8 @@ fn measure(
 ) -> Result<Vec<MeasuredValue>> {
     let wait_for_starts = |count: u32| {
         let deadline = Instant::now() + SETUP_TIMEOUT;
-        while let Some(starts) = radius
-            .map(MockRadiusServer::starts)
-            .filter(|starts| *starts < count as usize)
+        while let Some(starts) =
+            radius.map(MockRadiusServer::starts).filter(|starts| *starts < count as usize)
         {
             expect_that(Instant::now() < deadline, || {
                 format!("{starts} of {count} accounting Starts have arrived")
@@ -89,28 +84,17 @@ fn measure(
         Ok::<_, Error>(Instant::now())
     };
     wait_for_starts(open)?;
-    simulator
-        .request(&Command::ResetMeasurements)
-        .map_err(Error::unmet)?;
-    let (ran, others) = (
-        cpu::process_cpu_time(server.pid())?,
-        cpu::CoreTicks::now(&cores.others)?,
-    );
+    simulator.request(&Command::ResetMeasurements).map_err(Error::unmet)?;
+    let (ran, others) = (cpu::process_cpu_time(server.pid())?, cpu::CoreTicks::now(&cores.others)?);
     let start = Instant::now();
-    simulator
-        .dial(SESSIONS, Some(CONCURRENCY))
-        .map_err(Error::unmet)?;
+    simulator.dial(SESSIONS, Some(CONCURRENCY)).map_err(Error::unmet)?;
     let accounted = wait_for_starts(open + SESSIONS)?;
     let all_open = |report: &SimulatorReport| report.sessions_open == u64::from(open + SESSIONS);
-    let report = simulator
-        .wait_until("the end of the setup", SETUP_TIMEOUT, all_open)
-        .map_err(Error::unmet)?;
+    let report =
+        simulator.wait_until("the end of the setup", SETUP_TIMEOUT, all_open).map_err(Error::unmet)?;
     let ran = cpu::process_cpu_time(server.pid())?.saturating_sub(ran);
     let others = cpu::CoreTicks::now(&cores.others)?.busy_since(others);
-    let silent = simulator
-        .check(SETUP_TIMEOUT)
-        .map_err(Error::unmet)?
-        .sessions_silent();
+    let silent = simulator.check(SETUP_TIMEOUT).map_err(Error::unmet)?.sessions_silent();
     expect_that(silent == 0, || format!("{silent} sessions do not answer"))?;
 
     let note = match (server, radius) {
@@ -123,14 +107,8 @@ fn measure(
         None => report.setup_rate,
     };
     Ok(vec![
-        MeasuredValue {
-            note: Some(note.into()),
-            ..reading(SETUP_RATE, rate)
-        },
-        reading(
-            lower_is_better("cpu", "µs/session"),
-            ran.as_micros() as f64 / f64::from(SESSIONS),
-        ),
+        MeasuredValue { note: Some(note.into()), ..reading(SETUP_RATE, rate) },
+        reading(lower_is_better("cpu", "µs/session"), ran.as_micros() as f64 / f64::from(SESSIONS)),
         reading(lower_is_better("other-cores", "% busy"), others),
     ])
 }

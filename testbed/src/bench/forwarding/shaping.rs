@@ -87,16 +87,11 @@ pub struct ShapingResult {
 
 /// Measures the cases whose name contains one of the comma-separated patterns.
 pub fn shaping(program: &Path, patterns: &str) -> Result<ShapingResult> {
-    let is_wanted = |case: &ShapingCase| {
-        patterns
-            .split(',')
-            .any(|pattern| case.to_string().contains(pattern))
-    };
+    let is_wanted =
+        |case: &ShapingCase| patterns.split(',').any(|pattern| case.to_string().contains(pattern));
     let cases = Vec::from_iter(cases().into_iter().filter(is_wanted));
     if cases.is_empty() {
-        return Err(
-            format!("no case matches \"{patterns}\"; a name looks like fast/10M-down-8-cubic").into(),
-        );
+        return Err(format!("no case matches \"{patterns}\"; a name looks like fast/10M-down-8-cubic").into());
     }
     let cores = CpuCoreAssignment::divide(&cores::allowed()?, 1);
     cores::pin(&cores.others)?;
@@ -130,20 +125,13 @@ fn cases() -> Vec<ShapingCase> {
                 has_ecn: false,
                 has_dslam: false,
             };
-            cases.extend(
-                [1, 8, 32]
-                    .into_iter()
-                    .flat_map(|flows| [case(flows, "cubic"), case(flows, "bbr")]),
-            );
+            cases.extend([1, 8, 32].into_iter().flat_map(|flows| [case(flows, "cubic"), case(flows, "bbr")]));
             if rate == 50 {
-                cases.push(ShapingCase {
-                    has_ecn: true,
-                    ..case(8, "cubic")
-                });
-                cases.extend((direction == Direction::Down).then_some(ShapingCase {
-                    has_dslam: true,
-                    ..case(8, "cubic")
-                }));
+                cases.push(ShapingCase { has_ecn: true, ..case(8, "cubic") });
+                cases.extend(
+                    (direction == Direction::Down)
+                        .then_some(ShapingCase { has_dslam: true, ..case(8, "cubic") }),
+                );
             }
         }
     }
@@ -173,28 +161,17 @@ fn measure_all(program: &Path, cores: &CpuCoreAssignment, cases: &[ShapingCase])
         },
         ..Settings::default()
     };
-    let kind = if matches!(
-        shaper,
-        ShaperKind::Fast | ShaperKind::Police | ShaperKind::Aggregate
-    ) {
+    let kind = if matches!(shaper, ShaperKind::Fast | ShaperKind::Police | ShaperKind::Aggregate) {
         ServerKind::Fast
     } else {
         ServerKind::Holdfast
     };
     let server = Server::start(kind, &bed, cores, settings, program)?;
-    let layout = SessionLayout {
-        lacs: 1,
-        tunnels: 1,
-        sessions: 1,
-        ipv6: false,
-        is_v3: false,
-    };
+    let layout = SessionLayout { lacs: 1, tunnels: 1, sessions: 1, ipv6: false, is_v3: false };
     let mut sessions = EstablishedSessions::prepare(&bed, layout)?;
     sessions.dial(1)?;
     sessions.expect_forwarding()?;
-    let _guest = (shaper == ShaperKind::Cake)
-        .then(|| cake::start(&bed, rate, dir.path()))
-        .transpose()?;
+    let _guest = (shaper == ShaperKind::Cake).then(|| cake::start(&bed, rate, dir.path())).transpose()?;
     let rows = measure_on_line(&bed, &sessions, cases)?;
     // Fails if the fast path is configured but not running.
     if kind == ServerKind::Fast {
@@ -209,19 +186,13 @@ fn measure_on_line(
     cases: &[ShapingCase],
 ) -> Result<Vec<CaseResult>> {
     let (subscriber, lac) = (sessions.subscribers[0], &sessions.sockets[0]);
-    let device = bed
-        .lac
-        .enter(|| DeviceBuilder::new().name(DEVICE).mtu(MTU).build_sync())??;
+    let device = bed.lac.enter(|| DeviceBuilder::new().name(DEVICE).mtu(MTU).build_sync())??;
     device.set_nonblocking(true)?;
     lac.receive_load()?;
     setsockopt(&lac.load, sockopt::UdpGroSegment, &false)?;
-    bed.lac
-        .ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
+    bed.lac.ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
     bed.lac.ip(&format!("link set {DEVICE} txqueuelen 5000 up"))?;
-    bed.lac.ip(&format!(
-        "route add {PROBE_TARGET} dev {DEVICE} src {}",
-        subscriber.address
-    ))?;
+    bed.lac.ip(&format!("route add {PROBE_TARGET} dev {DEVICE} src {}", subscriber.address))?;
     let one = |case: &ShapingCase| {
         let line = EmulatedSubscriberLine {
             device: &device,
@@ -254,25 +225,16 @@ fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &ShapingCase) -> Resul
     let idle = calls.measure(IDLE)?.percentile(50);
     let mut client = bed.lac.command("nice");
     let (warm_up, seconds) = (WARM_UP.as_secs(), MEASURED.as_secs());
-    let ShapingCase {
-        flows,
-        congestion_control,
-        ..
-    } = case;
+    let ShapingCase { flows, congestion_control, .. } = case;
     let arguments = format!(
         "-n 19 timeout 60 iperf3 -J -c {PROBE_TARGET} -O {warm_up} -t {seconds} -P {flows} -C {congestion_control}"
     );
-    client
-        .args(arguments.split(' '))
-        .args((case.direction == Direction::Down).then_some("--reverse"));
+    client.args(arguments.split(' ')).args((case.direction == Direction::Down).then_some("--reverse"));
     let (report, replies) = thread::scope(|scope| {
         let transfer = scope.spawn(|| run(&mut client));
         let start = calls.measure(WARM_UP);
         let replies = calls.measure(MEASURED);
-        (
-            transfer.join().expect("no panic"),
-            if case.has_dslam { start } else { replies },
-        )
+        (transfer.join().expect("no panic"), if case.has_dslam { start } else { replies })
     });
     let (end, replies) = (tcp::IperfReport::parse(&report?)?.end, replies?);
     Ok(CaseResult {
@@ -289,11 +251,7 @@ fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &ShapingCase) -> Resul
 impl fmt::Display for ShapingCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let shaper = format!("{:?}", self.shaper).to_lowercase();
-        write!(
-            f,
-            "{shaper}/{}M-{}-{}-{}",
-            self.rate, self.direction, self.flows, self.congestion_control
-        )?;
+        write!(f, "{shaper}/{}M-{}-{}-{}", self.rate, self.direction, self.flows, self.congestion_control)?;
         f.write_str(if self.has_ecn { "-ecn" } else { "" })?;
         f.write_str(if self.has_dslam { "-dslam" } else { "" })
     }
@@ -301,11 +259,7 @@ impl fmt::Display for ShapingCase {
 
 impl fmt::Display for ShapingResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:<30}  goodput  retransmitted  calls: added median        p99     loss",
-            "shaping"
-        )?;
+        write!(f, "{:<30}  goodput  retransmitted  calls: added median        p99     loss", "shaping")?;
         self.rows.iter().try_for_each(|row| {
             write!(
                 f,

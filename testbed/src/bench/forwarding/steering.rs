@@ -104,18 +104,11 @@ impl LacSockets {
         // The bind order determines the indexes in the group.
         let simulator = bind(address)?;
         let mut program = PROGRAM;
-        let steering = libc::sock_fprog {
-            len: PROGRAM.len() as u16,
-            filter: program.as_mut_ptr(),
-        };
+        let steering = libc::sock_fprog { len: PROGRAM.len() as u16, filter: program.as_mut_ptr() };
         setsockopt(&simulator, sockopt::AttachReusePortCbpf, &steering)?;
         let load = bind(address)?;
         setsockopt(&load, sockopt::UdpGroSegment, &true)?;
-        let sockets = Self {
-            simulator,
-            load,
-            probe: bind(address)?,
-        };
+        let sockets = Self { simulator, load, probe: bind(address)? };
         sockets.drop_load()?;
         Ok(sockets)
     }
@@ -208,11 +201,7 @@ mod tests {
             let echo = [0xff, 0x03, 0xc0, 0x21, 9, 1, 0, 8, 0, 0, 0, 0];
             assert_eq!(receiving_socket(&framed(header, &echo, &[])), 0);
         }
-        assert_eq!(
-            receiving_socket(&[0xc8, 2, 0, 12, 0, 1, 0, 0, 0, 0, 0, 1]),
-            0,
-            "control"
-        );
+        assert_eq!(receiving_socket(&[0xc8, 2, 0, 12, 0, 1, 0, 0, 0, 0, 0, 1]), 0, "control");
     }
 
     #[test]
@@ -220,11 +209,8 @@ mod tests {
         let free = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let sockets = LacSockets::bind(free).unwrap();
         let ends = ("10.0.0.1:1".parse().unwrap(), "10.0.0.2:2".parse().unwrap());
-        let message = framed(
-            &[0, 2, 0, 1, 0, 1],
-            &[0xff, 0x03, 0x00, 0x21],
-            &udp(ends.0, ends.1, 0, 64, &[]),
-        );
+        let message =
+            framed(&[0, 2, 0, 1, 0, 1], &[0xff, 0x03, 0x00, 0x21], &udp(ends.0, ends.1, 0, 64, &[]));
         let sender = UdpSocket::bind("127.0.0.1:0").unwrap();
         let mut buffer = [0; 2048];
         let mut arrives = || {

@@ -28,12 +28,7 @@ pub fn render(rows: &[ResultRow]) -> String {
             let _ = write!(text, "  {} {:>7}", values.server, format_si(values.range.median));
         }
         let _ = write!(text, " {}", label(&row.unit));
-        if let Some(MinMedianMax {
-            minimum,
-            median,
-            maximum,
-        }) = row.ratio
-        {
+        if let Some(MinMedianMax { minimum, median, maximum }) = row.ratio {
             let _ = write!(text, "  ratio {median:.2} ({minimum:.2} to {maximum:.2})");
         }
         for values in &row.servers {
@@ -49,11 +44,7 @@ pub fn render(rows: &[ResultRow]) -> String {
 /// Formats one line per comparison.
 pub fn render_comparisons(comparisons: &[Comparison]) -> String {
     let line = |comparison: &Comparison| {
-        let MinMedianMax {
-            minimum,
-            median,
-            maximum,
-        } = comparison.ratio;
+        let MinMedianMax { minimum, median, maximum } = comparison.ratio;
         format!(
             "{}: holdfast compared with {}: ratio {median:.2} ({minimum:.2} to {maximum:.2})\n",
             comparison.cell,
@@ -103,11 +94,7 @@ mod tests {
     #[test]
     fn table_shows_each_servers_result_and_the_ratio_with_its_range() {
         let mut results = Results::default();
-        let metric = Metric {
-            name: "",
-            unit: "packets/s",
-            better: BetterDirection::Higher,
-        };
+        let metric = Metric { name: "", unit: "packets/s", better: BetterDirection::Higher };
         for (server, value) in [(ServerKind::Holdfast, 860_000.0), (ServerKind::L2tpns, 430_000.0)] {
             let note = (server == ServerKind::Holdfast).then(|| "generator at its end".to_owned());
             results.add("udp-up", server, vec![MeasuredValue { metric, value, note }]);

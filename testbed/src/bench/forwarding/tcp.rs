@@ -70,21 +70,12 @@ impl<'a> TcpSubscriber<'a> {
         // Use the last of the non-server cores, because the first is the busiest.
         let cpus = [cores.others[count - 1], cores.others[count.saturating_sub(2)]];
         let forwarder = TunForwarder::start(&bed.lac, DEVICE, ends, cpus)?;
-        bed.lac
-            .ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
+        bed.lac.ip(&format!("addr add {}/32 dev {DEVICE}", subscriber.address))?;
         bed.lac.ip(&format!("link set {DEVICE} up"))?;
-        bed.lac.ip(&format!(
-            "route replace {CORE}/32 dev {DEVICE} src {}",
-            subscriber.address
-        ))?;
+        bed.lac.ip(&format!("route replace {CORE}/32 dev {DEVICE} src {}", subscriber.address))?;
         bed.set_peer_gro(true)?;
         bed.set_sender_segmentation(true)?;
-        Ok(Self {
-            bed,
-            cores,
-            address: subscriber.address,
-            forwarder,
-        })
+        Ok(Self { bed, cores, address: subscriber.address, forwarder })
     }
 
     fn transfer(&mut self, direction: Direction, flows: u32, seconds: u64) -> Result<TransferResult> {
@@ -95,10 +86,7 @@ impl<'a> TcpSubscriber<'a> {
         // iperf3 would wait forever if the server stopped forwarding.
         let mut client = self.bed.lac.command("timeout");
         client
-            .args([
-                &(seconds + WARM_UP + TIMEOUT_MARGIN_SECONDS).to_string(),
-                "iperf3",
-            ])
+            .args([&(seconds + WARM_UP + TIMEOUT_MARGIN_SECONDS).to_string(), "iperf3"])
             .args(["--client", &CORE.to_string(), "--port", PORT])
             .args(["--bind", &self.address.to_string(), "--json"])
             .args(["--time", &seconds.to_string(), "--omit", &WARM_UP.to_string()])
@@ -106,10 +94,7 @@ impl<'a> TcpSubscriber<'a> {
         if direction == Direction::Down {
             client.arg("--reverse");
         }
-        let before = (
-            cpu::CoreTicks::now(&self.cores.server)?,
-            cpu::CoreTicks::now(&self.cores.others)?,
-        );
+        let before = (cpu::CoreTicks::now(&self.cores.server)?, cpu::CoreTicks::now(&self.cores.others)?);
         let text = run(&mut client)?;
         let server_busy = cpu::CoreTicks::now(&self.cores.server)?.busy_since(before.0);
         let others_busy = cpu::CoreTicks::now(&self.cores.others)?.busy_since(before.1);
@@ -125,8 +110,7 @@ impl<'a> TcpSubscriber<'a> {
     /// Stops the forwarder and restores the settings for the UDP cases.
     pub fn stop(self, lac: &LacSockets) -> Result<()> {
         drop(self.forwarder);
-        lac.drop_load()
-            .map_err(|source| Error::io("a LAC's socket", source))?;
+        lac.drop_load().map_err(|source| Error::io("a LAC's socket", source))?;
         self.bed.set_peer_gro(false)
     }
 }
@@ -165,10 +149,7 @@ pub fn through_server(
     flows: u32,
     seconds: u64,
 ) -> Result<TransferResult> {
-    let subscriber = sessions
-        .subscribers
-        .first()
-        .ok_or_else(|| Error::unmet("no session is up"))?;
+    let subscriber = sessions.subscribers.first().ok_or_else(|| Error::unmet("no session is up"))?;
     let lac = &sessions.sockets[usize::from(subscriber.ids.lac)];
     let mut endpoint = TcpSubscriber::start(bed, cores, lac, subscriber)?;
     let rate = endpoint.transfer(direction, flows, seconds);
@@ -186,26 +167,10 @@ pub fn through_bare_forwarder(
     seconds: u64,
 ) -> Result<TransferResult> {
     let io = |source| Error::io("the bare forwarder", source);
-    let ids = CallIds {
-        is_v3: false,
-        lac: 0,
-        tunnel: 1,
-        session: 1,
-        peer_tunnel: 1,
-        peer_session: 1,
-    };
-    let subscriber = Subscriber {
-        ids,
-        address: FIRST_SUBSCRIBER,
-    };
-    let lac = bed
-        .lac
-        .enter(|| LacSockets::bind(lac_address(0).into()))?
-        .map_err(io)?;
-    let server = bed
-        .server
-        .enter(|| LacSockets::bind(SERVER.into()))?
-        .map_err(io)?;
+    let ids = CallIds { is_v3: false, lac: 0, tunnel: 1, session: 1, peer_tunnel: 1, peer_session: 1 };
+    let subscriber = Subscriber { ids, address: FIRST_SUBSCRIBER };
+    let lac = bed.lac.enter(|| LacSockets::bind(lac_address(0).into()))?.map_err(io)?;
+    let server = bed.server.enter(|| LacSockets::bind(SERVER.into()))?.map_err(io)?;
     server.receive_load().map_err(io)?;
     let ends = TunnelEndpoint {
         socket: server.load.try_clone().map_err(io)?,
@@ -214,8 +179,7 @@ pub fn through_bare_forwarder(
     };
     let _forwarder = TunForwarder::start(&bed.server, BARE_DEVICE, ends, [cores.server[0]; 2])?;
     bed.server.ip(&format!("link set {BARE_DEVICE} up"))?;
-    bed.server
-        .ip(&format!("route replace {POOL} dev {BARE_DEVICE}"))?;
+    bed.server.ip(&format!("route replace {POOL} dev {BARE_DEVICE}"))?;
     let mut endpoint = TcpSubscriber::start(bed, cores, &lac, &subscriber)?;
     let rate = endpoint.transfer(direction, flows, seconds);
     endpoint.stop(&lac)?;

@@ -74,10 +74,9 @@ impl BenchTopology {
             format!("mtu {ACCESS_MTU} txqueuelen {TX_QUEUE_LEN} numrxqueues {queues} numtxqueues {queues}");
         let buffers = raise_buffers()?;
         let (lac, server, core) = (quiet_router("lac")?, quiet_router("srv")?, quiet_router("core")?);
-        for (near, far, address) in [
-            ("access", &lac, format!("{}/16", SERVER.ip())),
-            ("core", &core, "203.0.113.1/24".to_owned()),
-        ] {
+        for (near, far, address) in
+            [("access", &lac, format!("{}/16", SERVER.ip())), ("core", &core, "203.0.113.1/24".to_owned())]
+        {
             Veth::create([(&server, near), (far, "eth0")], &both)?;
             server.bring_up(near, address)?;
             far.ip("link set eth0 up")?;
@@ -114,14 +113,8 @@ impl BenchTopology {
     /// Selects whether UDP GSO bursts cross the veths whole (`uncut`) or are segmented by the sender's
     /// kernel.
     pub fn set_sender_segmentation(&self, uncut: bool) -> Result<()> {
-        let feature = if uncut {
-            "tx-udp-segmentation on"
-        } else {
-            "tx-udp-segmentation off"
-        };
-        [&self.lac, &self.core]
-            .into_iter()
-            .try_for_each(|namespace| namespace.offload("eth0", feature))
+        let feature = if uncut { "tx-udp-segmentation on" } else { "tx-udp-segmentation off" };
+        [&self.lac, &self.core].into_iter().try_for_each(|namespace| namespace.offload("eth0", feature))
     }
 
     /// Enables IPv6 routing from the server's namespace to the core. The core host itself has no IPv6.
@@ -148,20 +141,14 @@ impl BenchTopology {
             "LAC and core interfaces: GRO off for UDP, on for TCP; UDP packets are counted by the receiving \
              interface and then dropped"
                 .into(),
-            format!(
-                "socket buffers: net.core.{{{}}} = {SOCKET_BUFFER}",
-                BUFFER_SETTINGS.join(",")
-            ),
+            format!("socket buffers: net.core.{{{}}} = {SOCKET_BUFFER}", BUFFER_SETTINGS.join(",")),
         ]
     }
 }
 
 /// Address and port of a LAC.
 pub fn lac_address(number: u16) -> SocketAddrV4 {
-    SocketAddrV4::new(
-        super::packet::address(FIRST_LAC, u32::from(number)),
-        SERVER.port(),
-    )
+    SocketAddrV4::new(super::packet::address(FIRST_LAC, u32::from(number)), SERVER.port())
 }
 
 /// The Ethernet address of an interface.

@@ -78,10 +78,7 @@ impl TunForwarder {
             let stop = stop.clone();
             move || forward_to_device(&device, &socket, &stop)
         };
-        Ok(Self {
-            stop,
-            threads: vec![spawn(cpus[0], outward), spawn(cpus[1], inward)],
-        })
+        Ok(Self { stop, threads: vec![spawn(cpus[0], outward), spawn(cpus[1], inward)] })
     }
 
     /// Returns the error of a thread that has failed.
@@ -89,11 +86,7 @@ impl TunForwarder {
         let Some(position) = self.threads.iter().position(JoinHandle::is_finished) else {
             return Ok(());
         };
-        let outcome = self
-            .threads
-            .swap_remove(position)
-            .join()
-            .expect("a forwarding thread does not panic");
+        let outcome = self.threads.swap_remove(position).join().expect("a forwarding thread does not panic");
         outcome.map_err(|source| Error::io("the pump", source))
     }
 }
@@ -146,11 +139,7 @@ fn forward_to_peer(device: &SyncDevice, ends: &TunnelEndpoint, stop: &AtomicBool
 fn burst_len(sizes: &[usize]) -> usize {
     let first = sizes[0];
     let max_segments = (BURST / (first + ENCAPSULATION)).clamp(1, SEGMENTS);
-    let same = sizes
-        .iter()
-        .take(max_segments)
-        .take_while(|size| **size == first)
-        .count();
+    let same = sizes.iter().take(max_segments).take_while(|size| **size == first).count();
     let shorter = sizes.get(same).is_some_and(|size| *size < first);
     (same + usize::from(shorter)).min(max_segments)
 }
@@ -218,12 +207,8 @@ fn write(device: &SyncDevice, run: &CoalescedSegments, packets: &[&[u8]]) -> io:
 fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Option<(usize, usize)>> {
     let mut control = cmsg_space!(i32);
     let mut slices = [IoSliceMut::new(buffer)];
-    let received = recvmsg::<SockaddrIn>(
-        socket.as_raw_fd(),
-        &mut slices,
-        Some(&mut control),
-        MsgFlags::empty(),
-    );
+    let received =
+        recvmsg::<SockaddrIn>(socket.as_raw_fd(), &mut slices, Some(&mut control), MsgFlags::empty());
     let message = match received {
         Ok(message) => message,
         Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::ECONNREFUSED) => return Ok(None),

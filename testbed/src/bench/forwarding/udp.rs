@@ -57,13 +57,7 @@ impl LoadWithRxCounter<'_> {
         let loss = 1.0 - arrived.payload() as f64 / expected.max(1) as f64;
         self.wait_until_drained()?;
         let offered = sent.datagrams as f64 / sent.seconds;
-        Ok((
-            sent,
-            SearchStepResult {
-                offered,
-                loss: loss.max(0.0),
-            },
-        ))
+        Ok((sent, SearchStepResult { offered, loss: loss.max(0.0) }))
     }
 
     /// Waits until packets stop arriving.

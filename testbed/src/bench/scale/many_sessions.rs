@@ -51,31 +51,21 @@ impl ScaleFixture {
     fn fill(&mut self, concurrency: u32) -> Result<()> {
         let (sessions, empty) = (self.result.sessions, self.usage()?);
         self.bulk.dial(sessions, Some(concurrency))?;
-        let report = self
-            .bulk
-            .wait_until("the end of the setup", STEP_TIMEOUT, |report| {
-                report.calls_to_place + report.sessions_pending == 0
-            })?;
-        self.expect_none(
-            report.sessions_failed,
-            &format!("calls failed: {:?}", report.failures),
-        );
+        let report = self.bulk.wait_until("the end of the setup", STEP_TIMEOUT, |report| {
+            report.calls_to_place + report.sessions_pending == 0
+        })?;
+        self.expect_none(report.sessions_failed, &format!("calls failed: {:?}", report.failures));
         self.record("setup", report.setup_rate, "sessions/s");
         let cpu = self.usage()?.cpu.saturating_sub(empty.cpu);
         let each = |total: f64| total / 3.0 / f64::from(sessions);
-        self.record(
-            "CPU time of the setup, per session and node",
-            each(cpu.as_micros() as f64),
-            "µs",
-        );
+        self.record("CPU time of the setup, per session and node", each(cpu.as_micros() as f64), "µs");
         self.ping_all()?;
         std::thread::sleep(SETTLE_TIME);
         let (idle, full) = self.idle_usage()?;
         self.record("idle CPU per node", 100.0 * idle / 3.0, "% of a core");
-        for (name, before, after) in [
-            ("daemon", empty.memory_bytes, full.memory_bytes),
-            ("BPF maps", empty.map_bytes, full.map_bytes),
-        ] {
+        for (name, before, after) in
+            [("daemon", empty.memory_bytes, full.memory_bytes), ("BPF maps", empty.map_bytes, full.map_bytes)]
+        {
             self.record(
                 format!("{name}: memory per node without sessions"),
                 ((before / 3) >> 20) as f64,
@@ -113,10 +103,7 @@ impl ScaleFixture {
             fast_interval_us: 0,
         };
         self.bulk.request(&ping(all / PINGS_PER_MS))?;
-        self.bulk
-            .wait_until("a ping of each session", STEP_TIMEOUT, |report| {
-                report.pings_sent >= all
-            })?;
+        self.bulk.wait_until("a ping of each session", STEP_TIMEOUT, |report| report.pings_sent >= all)?;
         self.bulk.request(&ping(0))?;
         std::thread::sleep(Duration::from_secs(1));
         let report = self.bulk.report()?;
@@ -150,15 +137,9 @@ impl ScaleFixture {
                 let agent =
                     ureq::Agent::from(ureq::Agent::config_builder().proxy(None).max_redirects(0).build());
                 let request = agent.get(format!("http://127.0.0.1:{port}{page}"));
-                request
-                    .header("Authorization", &authorization)
-                    .call()?
-                    .into_body()
-                    .read_to_vec()
+                request.header("Authorization", &authorization).call()?.into_body().read_to_vec()
             };
-            self.time(&format!("GET {page}"), |node| {
-                Ok(node.namespace.enter(get)?.map(drop)?)
-            })?;
+            self.time(&format!("GET {page}"), |node| Ok(node.namespace.enter(get)?.map(drop)?))?;
         }
         Ok(())
     }
@@ -167,9 +148,7 @@ impl ScaleFixture {
         let mut times = Vec::new();
         for node in self.fixture.bed.nodes.values().cycle().take(QUERY_ROUNDS) {
             let start = Instant::now();
-            self.result
-                .violations
-                .extend(query(node).err().map(|error| format!("{name}: {error}")));
+            self.result.violations.extend(query(node).err().map(|error| format!("{name}: {error}")));
             times.push(start.elapsed().as_secs_f64() * 1e3);
         }
         self.record(format!("{name}, longest of {QUERY_ROUNDS}"), longest(times), "ms");
@@ -182,19 +161,11 @@ impl ScaleFixture {
         self.fixture.begin()?;
         self.fixture.simulator.request(&Command::Mark)?;
         let before = self.observe(OBSERVATION_TIME)?;
-        self.record(
-            format!("{event}: longest data gap before"),
-            longest(before.fast_gaps_ms),
-            "ms",
-        );
+        self.record(format!("{event}: longest data gap before"), longest(before.fast_gaps_ms), "ms");
         self.fixture.simulator.request(&Command::Mark)?;
         self.fixture.bed.node(victim)?.kill()?;
         let after = self.observe(OBSERVATION_TIME)?;
-        self.record(
-            format!("{event}: longest data gap"),
-            longest(after.fast_gaps_ms),
-            "ms",
-        );
+        self.record(format!("{event}: longest data gap"), longest(after.fast_gaps_ms), "ms");
         self.record(
             format!("{event}: longest control gap"),
             longest(after.control_gaps_ms.into_iter().flatten()),
@@ -214,9 +185,7 @@ impl ScaleFixture {
         for id in map_ids {
             while map_exists(id.try_into()?)? {
                 if start.elapsed() > CLEANUP_TIMEOUT {
-                    self.result
-                        .violations
-                        .push(format!("{event}: its BPF map {id} was not freed"));
+                    self.result.violations.push(format!("{event}: its BPF map {id} was not freed"));
                     return Ok(());
                 }
                 std::thread::sleep(POLL_INTERVAL);
@@ -244,10 +213,7 @@ fn bpf_maps(pid: u32) -> Result<BTreeMap<u64, u64>> {
     let mut maps = BTreeMap::new();
     for entry in std::fs::read_dir(format!("/proc/{pid}/fdinfo"))?.flatten() {
         let text = std::fs::read_to_string(entry.path()).unwrap_or_default();
-        let field = |name| {
-            text.lines()
-                .find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok())
-        };
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
         maps.extend(field("map_id:").zip(field("memlock:")));
     }
     Ok(maps)

@@ -25,12 +25,8 @@ struct ResponseTimes {
 }
 
 pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<ScaleResult> {
-    let mut run = ScaleFixture::start(
-        setting,
-        (sessions, sessions / SESSIONS_PER_TUNNEL),
-        2 * sessions,
-        has_blocks,
-    )?;
+    let mut run =
+        ScaleFixture::start(setting, (sessions, sessions / SESSIONS_PER_TUNNEL), 2 * sessions, has_blocks)?;
     run.fixture.begin()?;
     run.stop_pings()?;
     run.dial_all("first dial", false)?;
@@ -44,11 +40,7 @@ pub fn redial(setting: &BenchParams, sessions: u32, has_blocks: bool) -> Result<
 impl ScaleFixture {
     /// Dials all sessions. With `kills`, kills the leader when a fifth of them are up.
     fn dial_all(&mut self, name: &str, kills: bool) -> Result<()> {
-        let (all, before, start) = (
-            u64::from(self.result.sessions),
-            self.bulk.report()?,
-            Instant::now(),
-        );
+        let (all, before, start) = (u64::from(self.result.sessions), self.bulk.report()?, Instant::now());
         let mut waits = ResponseTimes::default();
         self.dial_until(all / 5, &mut waits)?;
         let victim = kills.then(|| self.fixture.leader()).transpose()?;
@@ -63,21 +55,9 @@ impl ScaleFixture {
             );
         }
         let report = self.dial_until(all, &mut waits)?;
-        self.record(
-            format!("{name}: until all sessions are up"),
-            start.elapsed().as_secs_f64(),
-            "s",
-        );
-        self.record(
-            format!("{name}: longest wait of a HELLO"),
-            longest(waits.hellos),
-            "ms",
-        );
-        self.record(
-            format!("{name}: slowest \"holdfast status\""),
-            longest(waits.status),
-            "ms",
-        );
+        self.record(format!("{name}: until all sessions are up"), start.elapsed().as_secs_f64(), "s");
+        self.record(format!("{name}: longest wait of a HELLO"), longest(waits.hellos), "ms");
+        self.record(format!("{name}: slowest \"holdfast status\""), longest(waits.status), "ms");
         for (reason, count) in &report.failures {
             let count = count - before.failures.get(reason).unwrap_or(&0);
             self.record(format!("{name}: dialled again ({reason})"), count as f64, "calls");
@@ -107,12 +87,7 @@ impl ScaleFixture {
 
     fn watch_period(&mut self, waits: &mut ResponseTimes) -> Result<()> {
         self.fixture.simulator.request(&Command::Mark)?;
-        let running = self
-            .fixture
-            .bed
-            .nodes
-            .values()
-            .filter(|node| node.pid().is_some());
+        let running = self.fixture.bed.nodes.values().filter(|node| node.pid().is_some());
         if waits.hellos.len().is_multiple_of(PERIODS_PER_STATUS)
             && let Some(node) = running.cycle().nth(waits.status.len())
         {

@@ -38,20 +38,13 @@ pub fn linux_cpe(fixture: &mut ChaosFixture) -> Result<()> {
 
 fn download_through_faults(fixture: &mut ChaosFixture) -> Result<()> {
     dial_both_lines(fixture)?;
-    wait(fixture, "both lines are up", |fixture| {
-        Ok(active_line(fixture)?.lines.len() == 2)
-    })?;
+    wait(fixture, "both lines are up", |fixture| Ok(active_line(fixture)?.lines.len() == 2))?;
     start_download(fixture)?;
     // The backup line is idle, and its CPE seems to answer no echo. The primary line is full.
     let echoes = format!("udp dport {} @th,128,24 0xc02109", LINES[1].1);
     set_drops(fixture, std::slice::from_ref(&echoes))?;
     std::thread::sleep(OBSERVATION_TIME);
-    let roles = Vec::from_iter(
-        active_line(fixture)?
-            .lines
-            .iter()
-            .map(|line| (line.metric, line.role)),
-    );
+    let roles = Vec::from_iter(active_line(fixture)?.lines.iter().map(|line| (line.metric, line.role)));
     if roles != [(0, LineRole::Active), (10, LineRole::Standby)] {
         fixture.violation(format!("working lines have the roles {roles:?}"));
     }
@@ -81,10 +74,7 @@ fn download_through_faults(fixture: &mut ChaosFixture) -> Result<()> {
 
 pub fn carrier_outage(fixture: &mut ChaosFixture) -> Result<()> {
     with_customers(fixture, CUSTOMERS, |fixture| {
-        let mut carriers = [
-            connect_carrier(fixture, LINES[0])?,
-            connect_carrier(fixture, LINES[1])?,
-        ];
+        let mut carriers = [connect_carrier(fixture, LINES[0])?, connect_carrier(fixture, LINES[1])?];
         let before = switches(fixture)?;
         kill::machine(fixture)?;
         network::partition_owner(fixture)?;
@@ -104,10 +94,7 @@ pub fn carrier_outage(fixture: &mut ChaosFixture) -> Result<()> {
             }
             carrier.request(&Command::Close)?;
         }
-        wait(fixture, "the lines are gone", |fixture| {
-            Ok(active_line(fixture).is_err())
-        })
-        .map(drop)
+        wait(fixture, "the lines are gone", |fixture| Ok(active_line(fixture).is_err())).map(drop)
     })
 }
 
@@ -122,11 +109,8 @@ fn with_customers(
     for (number, (policy, _)) in (0..count).flat_map(|number| LINES.map(|line| (number, line))) {
         let address = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + number);
         let keys = format!("address = '{address}'\npolicy = '{policy}'\nline_group = 'customer{number}'");
-        writeln!(
-            sections,
-            "[[user]]\nname = '{policy}{number}'\npassword = 'pw'\n{keys}"
-        )
-        .expect("infallible write");
+        writeln!(sections, "[[user]]\nname = '{policy}{number}'\npassword = 'pw'\n{keys}")
+            .expect("infallible write");
     }
     for node in fixture.bed.nodes.values() {
         node.reconfigure(|text| text + &sections)?;
@@ -147,14 +131,11 @@ fn connect_carrier(fixture: &ChaosFixture, (policy, source_port): (&str, u16)) -
         host_name: format!("{policy}%"),
         ..fixture.bed.plan()
     };
-    let mut carrier = Simulator::spawn_by(
-        fixture.bed.lac.command(current_executable()),
-        &fixture.bed.with_version(plan),
-    )?;
+    let mut carrier =
+        Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &fixture.bed.with_version(plan))?;
     carrier.dial(CUSTOMERS, Some(100))?;
-    carrier.wait_until("all lines up", WAIT_TIMEOUT, |report| {
-        report.sessions_open == u64::from(CUSTOMERS)
-    })?;
+    carrier
+        .wait_until("all lines up", WAIT_TIMEOUT, |report| report.sessions_open == u64::from(CUSTOMERS))?;
     Ok(carrier)
 }
 
@@ -164,22 +145,12 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
     client.hang_up()?;
     let guest = client.guest();
     guest.check("while pidof pppd >/dev/null; do sleep 0.05; done")?;
-    guest.write(
-        "ip-up",
-        &Vec::from_iter(file_in_manual("ip-up.d/route")).join("\n"),
-    )?;
+    guest.write("ip-up", &Vec::from_iter(file_in_manual("ip-up.d/route")).join("\n"))?;
     guest.check("cat /share/ip-up >/etc/ppp/ip-up")?;
     for (name, port) in LINES {
-        let options = file_in_manual(&format!("peers/{name}")).filter(|line| {
-            !["plugin", "user", "persist"]
-                .iter()
-                .any(|word| line.starts_with(word))
-        });
-        let idle = if name == "backup" {
-            "lcp-echo-interval 0"
-        } else {
-            ""
-        };
+        let options = file_in_manual(&format!("peers/{name}"))
+            .filter(|line| !["plugin", "user", "persist"].iter().any(|word| line.starts_with(word)));
+        let idle = if name == "backup" { "lcp-echo-interval 0" } else { "" };
         let own = format!("user {name}0 password pw mtu 1400 mru 1400 logfile /share/{name}.log {idle}\n");
         guest.write(name, &format!("{}\n{own}", Vec::from_iter(options).join("\n")))?;
         let tunnel = format!(
@@ -200,12 +171,8 @@ fn start_xl2tpd(fixture: &ChaosFixture, name: &str) -> Result<()> {
 }
 
 fn file_in_manual(name: &str) -> impl Iterator<Item = &'static str> + use<> {
-    let (_, file) = MANUAL
-        .split_once(&format!("# /etc/ppp/{name}"))
-        .expect("the manual has the file");
-    file.lines()
-        .skip(1)
-        .take_while(|line| !["", "```"].contains(line))
+    let (_, file) = MANUAL.split_once(&format!("# /etc/ppp/{name}")).expect("the manual has the file");
+    file.lines().skip(1).take_while(|line| !["", "```"].contains(line))
 }
 
 /// Starts one TCP download, which ends when the CPE stops reading.
@@ -219,10 +186,7 @@ fn start_download(fixture: &ChaosFixture) -> Result<()> {
     fixture.real_client()?.guest().check(&script)?;
     let mut accepted = None;
     wait(fixture, "the download begins", |_| {
-        Ok(accepted
-            .insert(listener.accept()?.0)
-            .set_write_timeout(Some(WAIT_TIMEOUT))
-            .is_ok())
+        Ok(accepted.insert(listener.accept()?.0).set_write_timeout(Some(WAIT_TIMEOUT)).is_ok())
     })?;
     let mut stream = accepted.expect("the wait has succeeded");
     std::thread::spawn(move || while stream.write_all(&[0; 4096]).is_ok() {});
@@ -231,19 +195,9 @@ fn start_download(fixture: &ChaosFixture) -> Result<()> {
 
 fn expect_progress(fixture: &ChaosFixture) -> Result<Duration> {
     let guest = fixture.real_client()?.guest();
-    let received = || {
-        Ok::<_, Error>(
-            guest
-                .check("stat -c %s /share/download")?
-                .trim()
-                .parse()
-                .unwrap_or(0),
-        )
-    };
+    let received = || Ok::<_, Error>(guest.check("stat -c %s /share/download")?.trim().parse().unwrap_or(0));
     let before: u64 = received()?;
-    wait(fixture, "the download continues", |_| {
-        Ok(received()? > before + PROGRESS_BYTES)
-    })
+    wait(fixture, "the download continues", |_| Ok(received()? > before + PROGRESS_BYTES))
 }
 
 fn primary_lines() -> [String; 2] {
@@ -268,22 +222,14 @@ fn active_line(fixture: &ChaosFixture) -> Result<SessionInfo> {
 /// The number of customers in all switches of the timeline.
 fn switches(fixture: &ChaosFixture) -> Result<u64> {
     let events = ask(fixture, &["events", "--kind", "line_switch"])?;
-    Ok(events
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|event| event["subscribers"].as_u64())
-        .sum())
+    Ok(events.as_array().into_iter().flatten().filter_map(|event| event["subscribers"].as_u64()).sum())
 }
 
 /// Runs a command on the first node. `--socket` saves the time to read 10,000 users.
 fn ask(fixture: &ChaosFixture, arguments: &[&str]) -> Result<serde_json::Value> {
     let node = fixture.bed.nodes.values().next().expect("a lab has nodes");
     let mut command = node.namespace.command(fixture.bed.program());
-    let text = run(command
-        .args(arguments)
-        .args(["--json", "--socket"])
-        .arg(node.socket()))?;
+    let text = run(command.args(arguments).args(["--json", "--socket"]).arg(node.socket()))?;
     serde_json::from_str(&text).map_err(|error| Error::Unmet(error.to_string()))
 }
 

@@ -119,10 +119,7 @@ fn restarted_without_lacs(fixture: &mut ChaosFixture, victim: u8, batch: u8) -> 
     fixture.measure_event(|bed| bed.set_router_link(1, victim, true))?;
     let noticed = new_lacs.check_and_close()?;
     fixture.note(format!("{} new LACs have a session", noticed.up));
-    noticed
-        .wrong
-        .into_iter()
-        .for_each(|wrong| fixture.violation(wrong));
+    noticed.wrong.into_iter().for_each(|wrong| fixture.violation(wrong));
     undrain_when_reachable(fixture, victim)
 }
 
@@ -153,11 +150,7 @@ pub fn frozen(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Checks that `router` no longer uses `victim` as a next hop.
 pub(super) fn expect_not_next_hop(fixture: &mut ChaosFixture, router: u8, victim: u8) -> Result<()> {
-    let prefix = if router == 1 {
-        ANYCAST.to_string()
-    } else {
-        POOL.into()
-    };
+    let prefix = if router == 1 { ANYCAST.to_string() } else { POOL.into() };
     if fixture.bed.router(router).nodes_for(&prefix)?.contains(&victim) {
         fixture.violation(format!("router {router} still sends to node {victim}"));
     }

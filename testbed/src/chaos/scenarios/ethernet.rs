@@ -89,11 +89,7 @@ fn with_traffic(
          send_session_id = 1\nreceive_session_id = 1\nsequencing = true\nbroadcast_rate = 100000\n\n\
          [[pseudowire]]\nname = 'dialled'\ntrunk = 'trunk'\nvlan = 101\nsignalling = 'dial'\npeer = '{PEER}'\nlac = 'others'\nbroadcast_rate = 100000\n"
     );
-    fixture
-        .bed
-        .nodes
-        .values()
-        .try_for_each(|node| node.reconfigure(|text| text + &sections))?;
+    fixture.bed.nodes.values().try_for_each(|node| node.reconfigure(|text| text + &sections))?;
     let peer = fixture.bed.lac.enter(|| UdpSocket::bind((PEER, 1702)))??;
     peer.connect((ANYCAST, 1701))?;
     peer.set_nonblocking(true)?;
@@ -108,24 +104,14 @@ fn with_traffic(
         ],
     ]);
     let result = play(fixture, &switch, &traffic);
-    traffic
-        .stop()
-        .into_iter()
-        .for_each(|fault| fixture.violation(fault));
+    traffic.stop().into_iter().for_each(|fault| fixture.violation(fault));
     result?;
-    fixture
-        .bed
-        .nodes
-        .values()
-        .try_for_each(|node| node.reconfigure(|text| text.replace(&sections, "")))?;
+    fixture.bed.nodes.values().try_for_each(|node| node.reconfigure(|text| text.replace(&sections, "")))?;
     Ok(retry(|| {
         let sessions = fixture.bed.nodes[&1].sessions().map_err(Error::unmet)?;
-        expect_that(
-            !sessions
-                .iter()
-                .any(|session| session.user.starts_with("pseudowire:")),
-            || "removed pseudowires stay".to_owned(),
-        )
+        expect_that(!sessions.iter().any(|session| session.user.starts_with("pseudowire:")), || {
+            "removed pseudowires stay".to_owned()
+        })
     })?)
 }
 
@@ -141,10 +127,7 @@ fn inject_faults(fixture: &mut ChaosFixture, switch: &Namespace, traffic: &Traff
         // The switch remembers a MAC address's port for five minutes, so frames reach the silent host only if
         // the new owner announces that address.
         traffic.wait_for_all()?;
-        fixture.note(format!(
-            "{name}: {} ms to a silent host",
-            traffic.take_longest_gap().as_millis()
-        ));
+        fixture.note(format!("{name}: {} ms to a silent host", traffic.take_longest_gap().as_millis()));
         repair(&mut fixture.bed, switch, owner)?;
         fixture.restore()?;
         traffic.wait_for_all()?;
@@ -154,10 +137,7 @@ fn inject_faults(fixture: &mut ChaosFixture, switch: &Namespace, traffic: &Traff
 
 /// The tunnel and session ID of each pseudowire.
 fn sessions(bed: &ChaosLab) -> Result<Vec<(u16, u16)>> {
-    Ok(wait_for_pseudowires(bed)?
-        .iter()
-        .map(|wire| (wire.tunnel_id, wire.session_id))
-        .collect())
+    Ok(wait_for_pseudowires(bed)?.iter().map(|wire| (wire.tunnel_id, wire.session_id)).collect())
 }
 
 fn expect_sessions(bed: &ChaosLab, before: &[(u16, u16)]) -> Result<()> {
@@ -172,10 +152,7 @@ fn wait_for_pseudowires(bed: &ChaosLab) -> Result<Vec<EthernetInfo>> {
     Ok(retry(|| {
         let answer = bed.nodes[&1].run_cli(&["pseudowires"]).map_err(Error::unmet)?;
         let wires: Vec<EthernetInfo> = serde_json::from_value(answer).map_err(Error::unmet)?;
-        expect_that(
-            wires.iter().all(|wire| wire.is_up() && wire.addresses == 2),
-            || format!("{wires:?}"),
-        )?;
+        expect_that(wires.iter().all(|wire| wire.is_up() && wire.addresses == 2), || format!("{wires:?}"))?;
         Ok(wires)
     })?)
 }

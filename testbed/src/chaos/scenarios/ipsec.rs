@@ -16,12 +16,7 @@ use holdfast_lab::error::expect_that;
 
 pub fn kill_announcer_and_fail_owner_link(fixture: &mut ChaosFixture) -> Result<()> {
     let filter = format!("udp and (src {ANYCAST} and dst net 10.10.1.0/28 or port 9)");
-    let capture = Capture::start(
-        &fixture.bed.router(2).namespace,
-        "any",
-        &filter,
-        fixture.bed.directory(),
-    )?;
+    let capture = Capture::start(&fixture.bed.router(2).namespace, "any", &filter, fixture.bed.directory())?;
     let holder = wait_for_announcer(&fixture.bed, None)?;
     let mut elapsed = Duration::ZERO;
     fixture.measure_event(|bed| {
@@ -31,10 +26,7 @@ pub fn kill_announcer_and_fail_owner_link(fixture: &mut ChaosFixture) -> Result<
         elapsed = killed.elapsed();
         Ok(())
     })?;
-    fixture.note(format!(
-        "the IPsec address left node {holder} within {} ms",
-        elapsed.as_millis()
-    ));
+    fixture.note(format!("the IPsec address left node {holder} within {} ms", elapsed.as_millis()));
     fixture.restore()?;
 
     // The owner's default route still leads to the LACs, through the core.
@@ -48,23 +40,17 @@ pub fn kill_announcer_and_fail_owner_link(fixture: &mut ChaosFixture) -> Result<
     fixture.bed.core.enter(last)??;
     let ports = retry(|| {
         let ports = capture.fields(&["udp.dstport"])?;
-        expect_that(ports.lines().any(|port| port == "9"), || {
-            "the capture does not end".to_owned()
-        })?;
+        expect_that(ports.lines().any(|port| port == "9"), || "the capture does not end".to_owned())?;
         Ok(ports)
     })?;
     let clear = ports.lines().filter(|port| *port != "9").count();
-    Ok(expect_that(clear == 0, || {
-        format!("{clear} datagrams left in clear text")
-    })?)
+    Ok(expect_that(clear == 0, || format!("{clear} datagrams left in clear text"))?)
 }
 
 /// Waits until exactly one node announces the address, other than `former`.
 fn wait_for_announcer(bed: &ChaosLab, former: Option<u8>) -> Result<u8> {
     Ok(retry(|| match bed.router(1).nodes_for(&ADDRESS.to_string()) {
         Ok(nodes) if nodes.len() == 1 && Some(nodes[0]) != former => Ok(nodes[0]),
-        other => Err(Error::unmet(format!(
-            "the IPsec address is announced by {other:?}"
-        ))),
+        other => Err(Error::unmet(format!("the IPsec address is announced by {other:?}"))),
     })?)
 }

@@ -45,9 +45,7 @@ pub fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
     let lan = global_address(client.guest(), "eth0")?;
     let line = ClientAddresses { link, lan };
     let prefix = delegated(fixture, line)?;
-    expect(prefix.contains(&lan), || {
-        format!("the client's {lan} is not in {prefix}")
-    })?;
+    expect(prefix.contains(&lan), || format!("the client's {lan} is not in {prefix}"))?;
     expect_addresses(fixture, line, prefix, "at first")?;
 
     let first = owner(fixture, line)?;
@@ -63,9 +61,7 @@ pub fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
     })?;
     expect_addresses(fixture, line, prefix, "after the Renew")?;
     let second = owner(fixture, line)?;
-    expect(second != first, || {
-        format!("node {first} is dead and owns the session")
-    })?;
+    expect(second != first, || format!("node {first} is dead and owns the session"))?;
     fixture.restore()?;
 
     // Drop the next Renew, so that the client must rebind.
@@ -83,10 +79,7 @@ pub fn renew_and_rebind(fixture: &mut ChaosFixture) -> Result<()> {
     advance_clock(guest, PAST_RETRANSMISSION)?;
     wait_for(guest, REPLY, replies + 1)?;
     expect_addresses(fixture, line, prefix, "after the Rebind")?;
-    fixture.note(format!(
-        "{prefix} of nodes {first}, {second}, {}",
-        owner(fixture, line)?
-    ));
+    fixture.note(format!("{prefix} of nodes {first}, {second}, {}", owner(fixture, line)?));
     fixture.restore()?;
     fixture.real_client()?.expect_undisturbed()?;
     fixture.stop_real_client();
@@ -112,9 +105,7 @@ fn expect_addresses(
     let known = delegated(fixture, line)?;
     expect(known == prefix, || format!("{when}: {prefix} has become {known}"))?;
     for address in [line.link, line.lan] {
-        let ping = client
-            .guest()
-            .check(&format!("ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE6}"));
+        let ping = client.guest().check(&format!("ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE6}"));
         ping.map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
     }
     Ok(())
@@ -126,13 +117,8 @@ fn delegated(fixture: &ChaosFixture, line: ClientAddresses) -> Result<Ipv6Net> {
     for node in fixture.bed.nodes.values().filter(|node| node.pid().is_some()) {
         let mut sessions = node.sessions()?;
         sessions.retain(|session| is_client_session(session, line));
-        let prefixes: Vec<_> = sessions
-            .into_iter()
-            .filter_map(|session| session.delegated_prefix)
-            .collect();
-        expect(prefixes.len() == 1, || {
-            format!("the client's prefixes at node {}: {prefixes:?}", node.id)
-        })?;
+        let prefixes: Vec<_> = sessions.into_iter().filter_map(|session| session.delegated_prefix).collect();
+        expect(prefixes.len() == 1, || format!("the client's prefixes at node {}: {prefixes:?}", node.id))?;
         all.extend(prefixes);
     }
     all.dedup();
@@ -154,9 +140,7 @@ fn owner(fixture: &ChaosFixture, line: ClientAddresses) -> Result<u8> {
     for node in fixture.bed.nodes.values().filter(|node| node.pid().is_some()) {
         let sessions = node.sessions()?;
         let is_clients = |tunnel| {
-            sessions
-                .iter()
-                .any(|session| is_client_session(session, line) && session.tunnel_id == tunnel)
+            sessions.iter().any(|session| is_client_session(session, line) && session.tunnel_id == tunnel)
         };
         if node.tunnels()?.iter().any(|tunnel| is_clients(tunnel.tunnel_id)) {
             return Ok(node.id);
@@ -184,10 +168,7 @@ fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     while count(guest, words) < times {
         expect(Instant::now() < deadline, || {
-            format!(
-                "expected {words:?} {times} times in\n{}",
-                guest.read("dhcp6c.log")
-            )
+            format!("expected {words:?} {times} times in\n{}", guest.read("dhcp6c.log"))
         })?;
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -29,10 +29,7 @@ pub fn owner_with_many_threads(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn renice_simulator(fixture: &ChaosFixture, niceness: &str) -> Result<()> {
-    let pid = fixture
-        .simulator
-        .pid()
-        .expect("the fixture's simulator is a process");
+    let pid = fixture.simulator.pid().expect("the fixture's simulator is a process");
     run(Command::new("renice").args(["-n", niceness, "-p", &pid.to_string()]))?;
     Ok(())
 }

@@ -76,11 +76,7 @@ pub fn random_failures(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn run_round(fixture: &mut ChaosFixture, round: LinkFailureRound) -> Result<()> {
-    let LinkFailureRound {
-        node,
-        failure,
-        killed,
-    } = round;
+    let LinkFailureRound { node, failure, killed } = round;
     let wait = MAX_KILL_DELAY.mul_f64(fixture.rng.random());
     fixture.outage(&round.to_string(), FAILURE_DURATION, |bed| {
         failure.begin(bed, node)?;
@@ -119,11 +115,7 @@ impl LinkFailureRound {
             1 => Some(KilledProcess::Bird(second)),
             _ => None,
         };
-        Self {
-            node,
-            failure,
-            killed,
-        }
+        Self { node, failure, killed }
     }
 }
 

@@ -39,9 +39,8 @@ fn join(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
         bed.node(id)?.wait_ready()
     })?;
     fixture.bed.set_members(&members)?;
-    fixture.measure_event_under_load(CALL_RATE, |bed| {
-        move_groups(bed, "undrain", id, |groups| groups > 0)
-    })?;
+    fixture
+        .measure_event_under_load(CALL_RATE, |bed| move_groups(bed, "undrain", id, |groups| groups > 0))?;
     fixture.restore()
 }
 
@@ -49,8 +48,7 @@ fn join(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
 fn leave(fixture: &mut ChaosFixture, id: u8) -> Result<()> {
     let leader = fixture.leader()?;
     fixture.measure_event_under_load(CALL_RATE, |bed| {
-        bed.node(leader)?
-            .run_cli(&["cluster", "remove", &id.to_string()])?;
+        bed.node(leader)?.run_cli(&["cluster", "remove", &id.to_string()])?;
         Ok(())
     })?;
     fixture.bed.remove_node(id)?;
@@ -70,9 +68,7 @@ fn reload_with(fixture: &mut ChaosFixture, members: &[u8]) -> Result<()> {
             let mut texts = applied.filter_map(|text| text.as_str());
             match texts.any(|text| text.starts_with("member ")) {
                 true => Ok(()),
-                false => Err(Error::Unmet(format!(
-                    "node {id} did not apply the new member list: {report}"
-                ))),
+                false => Err(Error::Unmet(format!("node {id} did not apply the new member list: {report}"))),
             }
         })?;
     }

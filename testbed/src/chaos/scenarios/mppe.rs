@@ -10,9 +10,7 @@ use super::kill;
 
 pub fn hand_over_and_kill(fixture: &mut ChaosFixture) -> Result<()> {
     let sessions = fixture.bed.node(1)?.sessions()?;
-    expect_that(sessions.iter().all(|session| session.mppe), || {
-        format!("not all have MPPE: {sessions:?}")
-    })?;
+    expect_that(sessions.iter().all(|session| session.mppe), || format!("not all have MPPE: {sessions:?}"))?;
     hand_over_idle_client(fixture)?;
     let [before, by_tls_before] = inter_node_packets(&fixture.bed)?;
     let entry = fixture.least_loaded_follower()?;
@@ -34,9 +32,7 @@ fn hand_over_idle_client(fixture: &mut ChaosFixture) -> Result<()> {
     };
     for _ in 0..5 {
         let sessions = fixture.bed.node(1)?.sessions()?;
-        let session = sessions
-            .iter()
-            .find(|session| session.address.as_ref() == Some(&address));
+        let session = sessions.iter().find(|session| session.address.as_ref() == Some(&address));
         let owner = session.map_or(0, |session| session.owner.get() as u8);
         super::restart::move_groups(&mut fixture.bed, "drain", owner, |groups| groups == 0)?;
         super::restart::move_groups(&mut fixture.bed, "undrain", owner, |groups| groups > 0)?;
@@ -45,10 +41,7 @@ fn hand_over_idle_client(fixture: &mut ChaosFixture) -> Result<()> {
     client.expect_undisturbed()?;
     // If a full-size packet arrives at a node that does not own the session, passing it to the owner takes
     // two datagrams.
-    let full_size = format!(
-        "ping -c 3 -i 0.2 -W 2 -M do -s 1368 -I {} {CORE}",
-        client.interface()
-    );
+    let full_size = format!("ping -c 3 -i 0.2 -W 2 -M do -s 1368 -I {} {CORE}", client.interface());
     client.guest().check(&full_size)?;
     Ok(())
 }
@@ -66,9 +59,7 @@ pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     let [passed, by_tls] = inter_node_packets(&fixture.bed)?;
     let (passed, by_tls) = (passed - passed_before, by_tls - by_tls_before);
     fixture.note(format!("{passed} packets were passed, {by_tls} of them over TLS"));
-    expect_that(by_tls > 0, || {
-        "the members sent each other no packet by TLS".to_owned()
-    })?;
+    expect_that(by_tls > 0, || "the members sent each other no packet by TLS".to_owned())?;
     fixture.bed.mesh.heal();
     fixture.bed.route_lacs_to("del", victim)?;
     fixture.restore()
@@ -76,8 +67,5 @@ pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
 
 fn inter_node_packets(bed: &ChaosLab) -> Result<[u64; 2]> {
     let counted = |name: &str| bed.sum_counters(|counter| counter.contains(name));
-    Ok([
-        counted("shard_passed_on_total")?,
-        counted("shard_passed_by_tls_total")?,
-    ])
+    Ok([counted("shard_passed_on_total")?, counted("shard_passed_by_tls_total")?])
 }

@@ -24,12 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Duration of each fault in a scenario with two phases.
 const PHASE_DURATION: Duration = Duration::from_secs(15);
 /// Applied independently to each direction between the nodes.
-const LOSSY_LINK: Impairment = Impairment {
-    loss: 5.0,
-    duplication: 5.0,
-    reordering: 5.0,
-    delay_ms: 20,
-};
+const LOSSY_LINK: Impairment = Impairment { loss: 5.0, duplication: 5.0, reordering: 5.0, delay_ms: 20 };
 
 pub fn partition_owner(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
@@ -87,15 +82,10 @@ pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     })?;
     let after = groups_by_node(&fixture.bed)?;
     if after != before {
-        fixture.violation(format!(
-            "TCP passes, and groups moved: {before:?}, then {after:?}"
-        ));
+        fixture.violation(format!("TCP passes, and groups moved: {before:?}, then {after:?}"));
     }
     let warnings = fixture.bed.cluster_view()?.warnings;
-    if !warnings
-        .iter()
-        .any(|warning| warning.starts_with("no UDP arrives"))
-    {
+    if !warnings.iter().any(|warning| warning.starts_with("no UDP arrives")) {
         fixture.violation(format!("cluster status lacks the expected warning: {warnings:?}"));
     }
     fixture.measure_event(|bed| {
@@ -162,9 +152,7 @@ fn without_lac_route(fixture: &mut ChaosFixture, victim: u8, time: Duration) -> 
     }
     let back = member(&fixture.bed, victim)?;
     if back.no_way_to_lacs || back.groups > 0 {
-        fixture.violation(format!(
-            "with its route restored, and without an operator command: {back:?}"
-        ));
+        fixture.violation(format!("with its route restored, and without an operator command: {back:?}"));
     }
     fixture.restore()?;
     fixture.measure_event(|bed| move_groups(bed, "undrain", victim, |groups| groups > 0))?;
@@ -176,9 +164,7 @@ fn without_lac_route(fixture: &mut ChaosFixture, victim: u8, time: Duration) -> 
 fn set_lac_routes(nodes: &[u8], up: bool) -> impl FnOnce(&mut ChaosLab) -> Result<()> {
     move |bed: &mut ChaosLab| {
         bed.set_inter_router_link(up)?;
-        nodes
-            .iter()
-            .try_for_each(|node| bed.set_router_link(1, *node, up))
+        nodes.iter().try_for_each(|node| bed.set_router_link(1, *node, up))
     }
 }
 
@@ -190,11 +176,7 @@ pub(super) fn groups_by_node(bed: &ChaosLab) -> Result<BTreeMap<u8, u32>> {
 
 /// Returns a node's entry in the cluster status.
 pub(super) fn member(bed: &ChaosLab, id: u8) -> Result<MemberStatus> {
-    let found = bed
-        .cluster_view()?
-        .nodes
-        .into_iter()
-        .find(|member| member.id == id);
+    let found = bed.cluster_view()?.nodes.into_iter().find(|member| member.id == id);
     found.ok_or_else(|| Error::Unmet(format!("cluster status does not name node {id}")))
 }
 

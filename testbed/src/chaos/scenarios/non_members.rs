@@ -65,9 +65,7 @@ pub fn connect_non_members(fixture: &mut ChaosFixture) -> Result<()> {
     if intrusions < tried as u64 || noise < u64::from(GARBAGE) {
         fixture.violation("not everything was counted".into());
     }
-    fixture.note(format!(
-        "{tried} intruders, {intrusions} refusals counted; {noise} for noise"
-    ));
+    fixture.note(format!("{tried} intruders, {intrusions} refusals counted; {noise} for noise"));
     fixture.restore()
 }
 

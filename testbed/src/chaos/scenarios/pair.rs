@@ -32,10 +32,7 @@ pub fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
     let survivor = fixture.least_loaded_follower()?;
     inject_and_clear_calls(fixture, BRIEF, |bed| partition(bed, survivor))?;
     promote_survivor(fixture, survivor, OUTAGE)?;
-    match fixture
-        .bed
-        .sum_counters(|name| name == "tunnels_caught_up_total")?
-    {
+    match fixture.bed.sum_counters(|name| name == "tunnels_caught_up_total")? {
         0 => Err(Error::Unmet("no tunnel had to catch up on the survivor".into())),
         _ => Ok(()),
     }
@@ -66,10 +63,7 @@ pub fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
     // node 1's reach.
     partition(&mut fixture.bed, 2)?;
     start_obsolete(&mut fixture.bed, 2)?;
-    let announcing = fixture
-        .bed
-        .router(1)
-        .nodes_for(&holdfast_lab::cluster::ANYCAST.to_string())?;
+    let announcing = fixture.bed.router(1).nodes_for(&holdfast_lab::cluster::ANYCAST.to_string())?;
     if announcing != [1] {
         fixture.violation(format!("the LACs' router sends to the nodes {announcing:?}"));
     }
@@ -83,11 +77,7 @@ pub fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
 pub fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
     let [old, new] = fixture.bed.programs()?;
     let version = upgrade::wait_table_version(&fixture.bed, |version| version > 1)?;
-    fixture
-        .bed
-        .nodes
-        .values_mut()
-        .for_each(|node| node.set_program(&new));
+    fixture.bed.nodes.values_mut().for_each(|node| node.set_program(&new));
     restart::together(fixture)?;
     promote_survivor(fixture, 1, Duration::ZERO)?;
     for (id, program) in [(1, &old), (2, &old), (2, &new), (1, &new)] {
@@ -113,16 +103,8 @@ pub fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// All other hosts lose power. After the promotion they return with their old data.
 fn promote_survivor(fixture: &mut ChaosFixture, survivor: u8, outage: Duration) -> Result<()> {
-    let lost: Vec<u8> = fixture
-        .bed
-        .nodes
-        .keys()
-        .copied()
-        .filter(|id| *id != survivor)
-        .collect();
-    inject_and_clear_calls(fixture, outage, |bed| {
-        lost.iter().try_for_each(|id| power_off(bed, *id))
-    })?;
+    let lost: Vec<u8> = fixture.bed.nodes.keys().copied().filter(|id| *id != survivor).collect();
+    inject_and_clear_calls(fixture, outage, |bed| lost.iter().try_for_each(|id| power_off(bed, *id)))?;
     let mut elapsed = Duration::ZERO;
     fixture.measure_event(|bed| {
         let start = Instant::now();
@@ -183,9 +165,7 @@ fn start_obsolete(bed: &mut ChaosLab, id: u8) -> Result<()> {
 fn expect_obsolete(bed: &mut ChaosLab, id: u8, printed: usize) -> Result<()> {
     match bed.node(id)?.wait_failed_exit(printed)? {
         log if log.contains("this node's data is obsolete") => Ok(()),
-        log => Err(Error::Unmet(format!(
-            "node {id} has exited for another reason:\n{log}"
-        ))),
+        log => Err(Error::Unmet(format!("node {id} has exited for another reason:\n{log}"))),
     }
 }
 
@@ -221,15 +201,9 @@ fn promote(bed: &ChaosLab, id: u8) -> Result<()> {
 }
 
 fn command(bed: &ChaosLab, id: u8, arguments: &[&str]) -> holdfast_host::Result<String> {
-    let program = bed
-        .programs()
-        .map_or_else(|_| bed.program().to_owned(), |[_, new]| new);
+    let program = bed.programs().map_or_else(|_| bed.program().to_owned(), |[_, new]| new);
     let mut command = bed.nodes[&id].namespace.command(program);
-    run(command
-        .arg("cluster")
-        .args(arguments)
-        .arg("--config")
-        .arg(config(bed, id)))
+    run(command.arg("cluster").args(arguments).arg("--config").arg(config(bed, id)))
 }
 
 fn config(bed: &ChaosLab, id: u8) -> PathBuf {

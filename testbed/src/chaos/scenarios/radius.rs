@@ -33,12 +33,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Returns the subscribers that are online according to the simulator.
 fn online_users(fixture: &mut ChaosFixture) -> Result<OnlineUsers> {
     let sessions = fixture.simulator.sessions()?;
-    let open = sessions
-        .into_iter()
-        .filter(|session| session.state == SessionState::Open);
-    Ok(open
-        .filter_map(|session| Some((name_of(session.subscriber), session.address?.to_string())))
-        .collect())
+    let open = sessions.into_iter().filter(|session| session.state == SessionState::Open);
+    Ok(open.filter_map(|session| Some((name_of(session.subscriber), session.address?.to_string()))).collect())
 }
 
 /// Waits until the accounting records and all session tables agree with the subscribers, then checks the
@@ -54,14 +50,9 @@ pub(super) fn check_accounting(fixture: &mut ChaosFixture, when: &str) -> Result
     };
     found.extend(record_checks::inconsistencies(&subscriber_records(fixture)?));
     let records = fixture.bed.radius()?.accounting();
-    let on = records
-        .iter()
-        .filter(|record| record["Acct-Status-Type"] == "Accounting-On")
-        .count();
+    let on = records.iter().filter(|record| record["Acct-Status-Type"] == "Accounting-On").count();
     if on > 1 {
-        found.push(format!(
-            "{on} times Accounting-On: the cluster was founded once, nodes were restarted"
-        ));
+        found.push(format!("{on} times Accounting-On: the cluster was founded once, nodes were restarted"));
     }
     for what in found {
         fixture.violation(format!("{when}: {what}"));
@@ -72,11 +63,8 @@ pub(super) fn check_accounting(fixture: &mut ChaosFixture, when: &str) -> Result
 /// How the server's records and the nodes' tables differ from what the subscribers see.
 pub(super) fn differences(fixture: &mut ChaosFixture) -> Result<Vec<String>> {
     let online = online_users(fixture)?;
-    Ok([
-        record_checks::missing(&subscriber_records(fixture)?, &online),
-        table_differences(fixture, &online)?,
-    ]
-    .concat())
+    Ok([record_checks::missing(&subscriber_records(fixture)?, &online), table_differences(fixture, &online)?]
+        .concat())
 }
 
 /// The Acct-Session-Ids of these subscribers' sessions that have no Stop yet.
@@ -84,24 +72,15 @@ pub(super) fn open_sessions_of(
     fixture: &ChaosFixture,
     subscribers: std::ops::Range<u32>,
 ) -> Result<Vec<String>> {
-    let (names, mut records) = (
-        Vec::from_iter(subscribers.map(name_of)),
-        subscriber_records(fixture)?,
-    );
+    let (names, mut records) = (Vec::from_iter(subscribers.map(name_of)), subscriber_records(fixture)?);
     records.retain(|record| names.contains(&record["User-Name"]));
-    Ok(record_checks::open(&records)
-        .into_iter()
-        .map(str::to_owned)
-        .collect())
+    Ok(record_checks::open(&records).into_iter().map(str::to_owned).collect())
 }
 
 /// The Unix time up to which each of these sessions is billed.
 pub(super) fn billed_ends(fixture: &ChaosFixture, sessions: &[String]) -> Result<Vec<i64>> {
     let records = subscriber_records(fixture)?;
-    Ok(sessions
-        .iter()
-        .filter_map(|id| record_checks::billed_end(&records, id)?.try_into().ok())
-        .collect())
+    Ok(sessions.iter().filter_map(|id| record_checks::billed_end(&records, id)?.try_into().ok()).collect())
 }
 
 /// Lists the differences between each node's session table and the online subscribers.
@@ -113,11 +92,7 @@ fn table_differences(fixture: &ChaosFixture, online: &OnlineUsers) -> Result<Vec
         // in has no user name yet.
         let mut canaries = node_api::tunnels(&node.socket())?;
         canaries.retain(is_canary_tunnel);
-        sessions.retain(|session| {
-            canaries
-                .iter()
-                .all(|tunnel| tunnel.tunnel_id != session.tunnel_id)
-        });
+        sessions.retain(|session| canaries.iter().all(|tunnel| tunnel.tunnel_id != session.tunnel_id));
         sessions.retain(|session| session.user.is_empty() || session.user.starts_with('r'));
         for session in &sessions {
             let address = session.address.clone().unwrap_or_default();
@@ -154,10 +129,7 @@ fn wait_until(
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !holds(fixture)? {
         if Instant::now() > deadline {
-            return Err(Error::Unmet(format!(
-                "{what}: timed out after {} s",
-                WAIT_TIMEOUT.as_secs()
-            )));
+            return Err(Error::Unmet(format!("{what}: timed out after {} s", WAIT_TIMEOUT.as_secs())));
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -93,10 +93,7 @@ fn wave(fixture: &mut ChaosFixture, number: usize, tunnels: u32) -> Result<u64> 
     let redialled = report.failures.get(UNANSWERED).copied().unwrap_or(0);
     let elapsed = start.elapsed().as_secs_f64();
     // Count tunnels that the session table rejected or that were lost, and calls that failed.
-    let refused = fixture
-        .bed
-        .sum_counters(|name| name == "tunnels_not_born_total")?
-        + report.sessions_failed
+    let refused = fixture.bed.sum_counters(|name| name == "tunnels_not_born_total")? + report.sessions_failed
         - redialled
         + report.tunnels_lost;
     if refused > 0 {
@@ -130,9 +127,7 @@ fn watch_until(
     let (deadline, mut longest) = (Instant::now() + limit, 0.0);
     loop {
         fixture.simulator.request(&Command::Mark)?;
-        let gaps = fixture
-            .observe(Duration::from_millis(500), limit)?
-            .control_gaps_ms;
+        let gaps = fixture.observe(Duration::from_millis(500), limit)?.control_gaps_ms;
         longest = gaps.into_iter().flatten().fold(longest, f64::max);
         let (is_done, report) = poll()?;
         if is_done {
@@ -140,9 +135,7 @@ fn watch_until(
             return Ok(report);
         }
         if Instant::now() > deadline {
-            return Err(Error::Unmet(format!(
-                "timed out waiting until {what}: {report:?}"
-            )));
+            return Err(Error::Unmet(format!("timed out waiting until {what}: {report:?}")));
         }
     }
 }

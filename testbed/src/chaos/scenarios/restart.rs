@@ -72,10 +72,7 @@ pub(super) fn restart_all_in_turn(bed: &mut ChaosLab) -> Result<Vec<(Instant, In
     std::thread::scope(|scope| {
         let nodes = bed.nodes.values_mut();
         let tasks: Vec<_> = nodes.map(|node| scope.spawn(|| restart_in_turn(node))).collect();
-        tasks
-            .into_iter()
-            .map(|task| task.join().expect("a restart does not panic"))
-            .collect()
+        tasks.into_iter().map(|task| task.join().expect("a restart does not panic")).collect()
     })
 }
 
@@ -92,9 +89,8 @@ fn restart_in_turn(node: &mut Node) -> Result<(Instant, Instant)> {
 pub fn drain(fixture: &mut ChaosFixture) -> Result<()> {
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for id in nodes {
-        fixture.measure_event_under_load(CALL_RATE, |bed| {
-            move_groups(bed, "drain", id, |groups| groups == 0)
-        })?;
+        fixture
+            .measure_event_under_load(CALL_RATE, |bed| move_groups(bed, "drain", id, |groups| groups == 0))?;
         let reason = fixture.bed.node(id)?.unready_reason()?;
         if !reason.contains("owns no tunnel groups") {
             fixture.violation(format!("node {id} is drained, but /ready reports: {reason:?}"));
@@ -110,9 +106,7 @@ pub fn drain(fixture: &mut ChaosFixture) -> Result<()> {
         fixture.restore()?;
         let reason = fixture.bed.node(id)?.unready_reason()?;
         if !reason.is_empty() {
-            fixture.violation(format!(
-                "node {id} has its groups back, but /ready reports: {reason}"
-            ));
+            fixture.violation(format!("node {id} has its groups back, but /ready reports: {reason}"));
         }
     }
     fixture.expect_no_failures()
@@ -135,11 +129,7 @@ pub(super) fn move_groups(
     }
     loop {
         let view = bed.cluster_view()?;
-        let groups = view
-            .nodes
-            .iter()
-            .find(|member| member.id == id)
-            .map(|member| member.groups);
+        let groups = view.nodes.iter().find(|member| member.id == id).map(|member| member.groups);
         if groups.is_some_and(&wanted) && view.groups_moved == 0 {
             return Ok(());
         }

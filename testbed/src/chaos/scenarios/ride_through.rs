@@ -43,9 +43,7 @@ pub fn long(fixture: &mut ChaosFixture) -> Result<()> {
 /// No node can write to its disk, and the leader does not change.
 pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
     outage_with_accounting(fixture, Duration::from_secs(120), |bed| {
-        bed.nodes
-            .values()
-            .try_for_each(|node| node.inject_fault(ProcessFault::StalledDisk))
+        bed.nodes.values().try_for_each(|node| node.inject_fault(ProcessFault::StalledDisk))
     })
 }
 
@@ -115,11 +113,7 @@ fn outage_with_accounting(
     let start = Instant::now();
     begin(fixture, fault)?;
     let riding_s = unix_s();
-    churn_from(
-        fixture,
-        leaving.end,
-        (duration / 2).saturating_sub(start.elapsed()).max(3 * ROUND),
-    )?;
+    churn_from(fixture, leaving.end, (duration / 2).saturating_sub(start.elapsed()).max(3 * ROUND))?;
     let cleared_s = unix_s();
     churn(fixture, duration / 2)?;
     let returned_s = unix_s();
@@ -142,10 +136,7 @@ fn kill_majority(bed: &mut ChaosLab) -> Result<()> {
 
 fn restart(bed: &mut ChaosLab) -> Result<()> {
     bed.heal()?;
-    bed.nodes
-        .values_mut()
-        .filter(|node| node.pid().is_none())
-        .try_for_each(Node::spawn)
+    bed.nodes.values_mut().filter(|node| node.pid().is_none()).try_for_each(Node::spawn)
 }
 
 /// Causes the outage, and checks a survivor's status, `why` output and metrics. Returns that survivor.
@@ -157,45 +148,26 @@ fn begin(fixture: &mut ChaosFixture, fault: fn(&mut ChaosLab) -> Result<()>) -> 
     expect_that(text.contains("last had") && !text.contains("had 0 "), || {
         format!("the problem does not count the sessions: {text}")
     })?;
-    let address = fixture.simulator.sessions()?[0]
-        .address
-        .map(|address| address.to_string());
+    let address = fixture.simulator.sessions()?[0].address.map(|address| address.to_string());
     let node = fixture.bed.node(survivor)?;
     let why = node
         .run_cli(&["why", &address.unwrap_or_default()])
         .map_or_else(|error| error.to_string(), |why| why.to_string());
-    expect_that(why.contains("riding through"), || {
-        format!("why does not mention the outage: {why}")
-    })?;
-    let (_, metrics) = node
-        .namespace
-        .enter(|| holdfast_lab::http::get(([127, 0, 0, 1], 9701).into(), "/metrics"))??;
-    let remaining = metrics
-        .lines()
-        .find_map(|line| line.strip_prefix("holdfast_ride_through_remaining_seconds "));
-    expect_that(remaining.is_some_and(|seconds| seconds != "0"), || {
-        format!("the metric is {remaining:?}")
-    })?;
+    expect_that(why.contains("riding through"), || format!("why does not mention the outage: {why}"))?;
+    let (_, metrics) =
+        node.namespace.enter(|| holdfast_lab::http::get(([127, 0, 0, 1], 9701).into(), "/metrics"))??;
+    let remaining =
+        metrics.lines().find_map(|line| line.strip_prefix("holdfast_ride_through_remaining_seconds "));
+    expect_that(remaining.is_some_and(|seconds| seconds != "0"), || format!("the metric is {remaining:?}"))?;
     Ok(survivor)
 }
 
 /// Ends the outage. A call on each tunnel must then succeed, with the retransmission timers of RFC 2661.
 pub(super) fn end(fixture: &mut ChaosFixture) -> Result<()> {
-    let gaps = fixture
-        .simulator
-        .report()?
-        .since_mark
-        .unwrap_or_default()
-        .fast_gaps_ms;
-    fixture.note(format!(
-        "longest data gap in the outage {:.0} ms",
-        gaps.into_iter().fold(0.0, f64::max)
-    ));
+    let gaps = fixture.simulator.report()?.since_mark.unwrap_or_default().fast_gaps_ms;
+    fixture.note(format!("longest data gap in the outage {:.0} ms", gaps.into_iter().fold(0.0, f64::max)));
     fixture.hang_up_spare_calls()?;
-    fixture.simulator.request(&Command::Probe {
-        interval_ms: 100,
-        repeat_ms: 0,
-    })?;
+    fixture.simulator.request(&Command::Probe { interval_ms: 100, repeat_ms: 0 })?;
     restart(&mut fixture.bed)?;
     // A call that a survivor still discards would wait for ever, because these LACs have no call timeout.
     wait_for(fixture, "the quorum", |fixture| {
@@ -207,21 +179,13 @@ pub(super) fn end(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.observe(ROUND, SHORT)?;
     fixture.finish_calls()?;
     fixture.restore()?;
-    let skips = fixture
-        .bed
-        .sum_counters(|name| name == "tunnels_resynchronized_total")?;
+    let skips = fixture.bed.sum_counters(|name| name == "tunnels_resynchronized_total")?;
     fixture.note(format!("{skips} resynchronizations"));
-    let calls = fixture
-        .simulator
-        .report()?
-        .since_mark
-        .unwrap_or_default()
-        .new_calls_ms;
+    let calls = fixture.simulator.report()?.since_mark.unwrap_or_default().new_calls_ms;
     let opened = calls.iter().flatten().count();
-    Ok(expect_that(
-        opened == fixture.params.tunnels as usize && skips > 0,
-        || format!("after {skips} resynchronizations, the new calls took {calls:?} ms"),
-    )?)
+    Ok(expect_that(opened == fixture.params.tunnels as usize && skips > 0, || {
+        format!("after {skips} resynchronizations, the new calls took {calls:?} ms")
+    })?)
 }
 
 fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
@@ -240,11 +204,7 @@ fn churn_from(fixture: &mut ChaosFixture, first: u32, time: Duration) -> Result<
 }
 
 fn hang_up(fixture: &mut ChaosFixture, from: u32) -> Result<()> {
-    fixture.simulator.request(&Command::HangUp {
-        from,
-        sessions: None,
-        by: HangUpMethod::Disconnect,
-    })?;
+    fixture.simulator.request(&Command::HangUp { from, sessions: None, by: HangUpMethod::Disconnect })?;
     Ok(())
 }
 
@@ -257,11 +217,7 @@ fn wait_for_stops(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn reconfigure(fixture: &ChaosFixture, change: impl Fn(String) -> String) -> Result<()> {
-    fixture
-        .bed
-        .nodes
-        .values()
-        .try_for_each(|node| node.reconfigure(&change))
+    fixture.bed.nodes.values().try_for_each(|node| node.reconfigure(&change))
 }
 
 /// Replaces a text in every configuration, and restarts all nodes.
@@ -277,9 +233,7 @@ fn restart_with(fixture: &mut ChaosFixture, old: &str, new: &str) -> Result<()> 
 fn problem(node: &Node, code: &str) -> Result<Option<String>> {
     let status = node.run_cli(&["status"])?;
     let mut conditions = status["conditions"].as_array().into_iter().flatten();
-    Ok(conditions
-        .find(|condition| condition["code"] == code)
-        .map(|condition| condition["text"].to_string()))
+    Ok(conditions.find(|condition| condition["code"] == code).map(|condition| condition["text"].to_string()))
 }
 
 fn wait_for_problem(fixture: &mut ChaosFixture, node: u8, code: &str) -> Result<String> {

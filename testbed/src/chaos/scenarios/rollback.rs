@@ -28,10 +28,9 @@ const HELLO_INTERVAL_MS: u64 = 200;
 /// `old_version` is the table version of the release with which the nodes start.
 pub fn upgrade_and_roll_back(fixture: &mut ChaosFixture, old_version: u32) -> Result<()> {
     let [previous, new] = fixture.bed.programs()?;
-    fixture.simulator.request(&Command::Probe {
-        interval_ms: HELLO_INTERVAL_MS,
-        repeat_ms: HELLO_INTERVAL_MS,
-    })?;
+    fixture
+        .simulator
+        .request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: HELLO_INTERVAL_MS })?;
     wait_table_version(&fixture.bed, |version| version == old_version)?;
     let mut callers = LacsAndNextLns::start(&fixture.bed)?;
     callers.place_and_check(&fixture.bed)?;
@@ -72,11 +71,7 @@ fn replace_all(fixture: &mut ChaosFixture, program: &Path, old_version: u32) -> 
 }
 
 fn expect_refusal(bed: &ChaosLab) -> Result<()> {
-    let answers: Vec<_> = bed
-        .nodes
-        .values()
-        .map(|node| node.run_cli(&["cluster", "finalize"]))
-        .collect();
+    let answers: Vec<_> = bed.nodes.values().map(|node| node.run_cli(&["cluster", "finalize"])).collect();
     let text = format!("a cluster with two releases answers \"finalize\" with {answers:?}");
     let is_refused = answers.iter().all(Result::is_err) && text.contains("runs an older release");
     Ok(expect_that(is_refused, || text)?)
@@ -86,9 +81,7 @@ fn expect_refusal(bed: &ChaosLab) -> Result<()> {
 fn take_snapshots(bed: &ChaosLab) -> Result<()> {
     let sizes = || -> Result<Vec<_>> {
         let nodes = bed.nodes.values();
-        nodes
-            .map(|node| Ok(node.run_cli(&["status"])?["table"]["snapshot_octets"].take()))
-            .collect()
+        nodes.map(|node| Ok(node.run_cli(&["status"])?["table"]["snapshot_octets"].take())).collect()
     };
     let before = sizes()?;
     bed.nodes[&1].run_cli(&["forget", "unknown-user", "--yes"])?;

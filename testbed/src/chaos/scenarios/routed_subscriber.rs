@@ -25,9 +25,7 @@ pub fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
     for node in fixture.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
-            expect(routes.contains("dev "), || {
-                format!("node {} has no route for {network}", node.id)
-            })?;
+            expect(routes.contains("dev "), || format!("node {} has no route for {network}", node.id))?;
         }
     }
     fixture.real_client()?.ping_from(HOST)?;
@@ -55,9 +53,7 @@ pub fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
     for node in fixture.bed.nodes.values() {
         for network in NETWORKS {
             let routes = node.kernel_routes(network)?;
-            expect(routes.is_empty(), || {
-                format!("node {} still has {routes}", node.id)
-            })?;
+            expect(routes.is_empty(), || format!("node {} still has {routes}", node.id))?;
         }
     }
     fixture.stop_real_client();
@@ -70,18 +66,11 @@ fn check_fixed_blocks(fixture: &ChaosFixture) -> Result<()> {
     let section = format!("\n[login]\nfixed_blocks = {BLOCKS:?}\n");
     let nodes = || fixture.bed.nodes.values();
     nodes().try_for_each(|node| node.reconfigure(|text| text + &section))?;
-    wait_for_routes(fixture, BLOCKS, "all nodes to announce the blocks", |hops| {
-        hops.len() == nodes().len()
-    })?;
+    wait_for_routes(fixture, BLOCKS, "all nodes to announce the blocks", |hops| hops.len() == nodes().len())?;
     wait_for(fixture, "no routes within the blocks", <[u8]>::is_empty)?;
     fixture.real_client()?.ping_from(HOST)?;
     nodes().try_for_each(|node| node.reconfigure(|text| text.replace(&section, "")))?;
-    wait_for_routes(
-        fixture,
-        BLOCKS,
-        "all nodes to withdraw the blocks",
-        <[u8]>::is_empty,
-    )?;
+    wait_for_routes(fixture, BLOCKS, "all nodes to withdraw the blocks", <[u8]>::is_empty)?;
     wait_for(fixture, "one node to announce the site", |hops| hops.len() == 1)?;
     fixture.real_client()?.ping_from(HOST)?;
     Ok(())
@@ -107,9 +96,7 @@ fn wait_for_routes(
             return Ok(first);
         }
         if Instant::now() > deadline {
-            return Err(Error::Unmet(format!(
-                "timed out waiting for {what}: {first:?} and {second:?}"
-            )));
+            return Err(Error::Unmet(format!("timed out waiting for {what}: {first:?} and {second:?}")));
         }
         std::thread::sleep(POLL_INTERVAL);
     }

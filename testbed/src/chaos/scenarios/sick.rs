@@ -54,16 +54,10 @@ pub fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
     for cycle in [QUOTA, LONG_PAUSES] {
         rebalance(fixture)?;
         let victim = fixture.leader()?;
-        let what = format!(
-            "node {victim} stopped for {} of every {} ms",
-            cycle.0,
-            cycle.0 + cycle.1
-        );
+        let what = format!("node {victim} stopped for {} of every {} ms", cycle.0, cycle.0 + cycle.1);
         while_throttled(fixture, &[victim], cycle, |fixture| {
             fixture.outage(&what, FAULT_DURATION, |_| Ok(()))?;
-            wait_for(fixture, "the node to give up its groups", |view| {
-                !owns(view, victim)
-            })
+            wait_for(fixture, "the node to give up its groups", |view| !owns(view, victim))
         })?;
         fixture.finish_calls()?;
         expect_groups_return(fixture, victim)?;
@@ -76,9 +70,7 @@ pub fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
     rebalance(fixture)?;
     let all: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     while_throttled(fixture, &all, THROTTLED, |fixture| {
-        wait_for(fixture, "long timers", |view| {
-            has_timeout(view, Timers::TIMEOUT_MAX)
-        })?;
+        wait_for(fixture, "long timers", |view| has_timeout(view, Timers::TIMEOUT_MAX))?;
         let before = groups_by_node(&fixture.bed)?;
         fixture.outage("all nodes throttled", FAULT_DURATION, |_| Ok(()))?;
         expect_announced(fixture)?;
@@ -95,11 +87,9 @@ pub fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
 pub fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
     rebalance(fixture)?;
     let victim = fixture.leader()?;
-    fixture.outage(
-        &format!("node {victim} with a hung control thread"),
-        HANG,
-        |bed| bed.node(victim)?.inject_fault(ProcessFault::HungControlThread),
-    )?;
+    fixture.outage(&format!("node {victim} with a hung control thread"), HANG, |bed| {
+        bed.node(victim)?.inject_fault(ProcessFault::HungControlThread)
+    })?;
     expect_out_of_service(fixture, victim, "has a hung thread")?;
     fixture.measure_event(|bed| bed.node(victim)?.clear_faults())?;
     expect_groups_return(fixture, victim)
@@ -107,9 +97,7 @@ pub fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Blocks log output on all nodes. Every call is logged, so the fault takes effect at once.
 pub fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
-    fixture.outage("logs blocked", FAULT_DURATION, |bed| {
-        inject_on_all(bed, ProcessFault::BlockedLog)
-    })?;
+    fixture.outage("logs blocked", FAULT_DURATION, |bed| inject_on_all(bed, ProcessFault::BlockedLog))?;
     expect_announced(fixture)?;
     fixture.finish_calls()?;
     fixture.expect_no_failures()?;
@@ -118,9 +106,7 @@ pub fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Stalls the disks of all nodes. Nothing can be committed, but every node must keep forwarding.
 pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
-    fixture.outage("all disks stalled", DISK_STALL, |bed| {
-        inject_on_all(bed, ProcessFault::StalledDisk)
-    })?;
+    fixture.outage("all disks stalled", DISK_STALL, |bed| inject_on_all(bed, ProcessFault::StalledDisk))?;
     expect_announced(fixture)?;
     for node in fixture.bed.nodes.values() {
         for command in [
@@ -144,10 +130,7 @@ pub fn high_latency(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.finish_calls()?;
     fixture.expect_no_failures()?;
     let view = fixture.bed.cluster_view()?;
-    let far = view
-        .nodes
-        .iter()
-        .filter(|member| member.round_trip_us >= Some(ROUND_TRIP.as_micros() as u64));
+    let far = view.nodes.iter().filter(|member| member.round_trip_us >= Some(ROUND_TRIP.as_micros() as u64));
     if far.count() + 1 != view.nodes.len() || has_timeout(&view, Timers::TIMEOUT_MIN) {
         fixture.violation(format!("cluster status does not show the distance: {view:?}"));
     }
@@ -180,9 +163,7 @@ pub fn wrong_clock(fixture: &mut ChaosFixture) -> Result<()> {
     node.spawn()?;
     let (code, (printed, _)) = (node.wait_exit_code(), node.log_since(offset));
     if code != Some(1) || !printed.contains("is not valid yet") {
-        fixture.violation(format!(
-            "with the clock a year behind, the exit code is {code:?}:\n{printed}"
-        ));
+        fixture.violation(format!("with the clock a year behind, the exit code is {code:?}:\n{printed}"));
     }
     fixture.restore()
 }
@@ -198,11 +179,8 @@ fn while_throttled(
     (stopped, running): (u64, u64),
     play: impl FnOnce(&mut ChaosFixture) -> Result<()>,
 ) -> Result<()> {
-    let pid = |node| {
-        fixture.bed.nodes[node]
-            .pid()
-            .ok_or_else(|| Error::Unmet(format!("node {node} does not run")))
-    };
+    let pid =
+        |node| fixture.bed.nodes[node].pid().ok_or_else(|| Error::Unmet(format!("node {node} does not run")));
     let pids: Vec<u32> = nodes.iter().map(pid).collect::<Result<_>>()?;
     let is_over = &AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -243,15 +221,11 @@ fn expect_out_of_service(fixture: &mut ChaosFixture, victim: u8, why: &str) -> R
     }
     expect_not_next_hop(fixture, 1, victim)?;
     expect_not_next_hop(fixture, 2, victim)?;
-    wait_for(fixture, "a warning about the node", |view| {
-        warns(view, &format!("node {victim} {why}"))
-    })
+    wait_for(fixture, "a warning about the node", |view| warns(view, &format!("node {victim} {why}")))
 }
 
 fn expect_groups_return(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
-    wait_for(fixture, "the node to take its groups back", |view| {
-        owns(view, victim)
-    })?;
+    wait_for(fixture, "the node to take its groups back", |view| owns(view, victim))?;
     // Restart the node to reset its backoff, which would delay its recovery in the next scenario.
     fixture.bed.node(victim)?.terminate()?;
     recover(fixture)
@@ -277,9 +251,7 @@ pub(super) fn recover(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn owns(view: &ParsedClusterStatus, node: u8) -> bool {
-    view.nodes
-        .iter()
-        .any(|member| member.id == node && member.groups > 0)
+    view.nodes.iter().any(|member| member.id == node && member.groups > 0)
 }
 
 fn is_healthy(view: &ParsedClusterStatus) -> bool {

@@ -40,14 +40,8 @@ pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
         fast_sessions: 0,
         fast_interval_us: 0,
     })?;
-    fixture.simulator.request(&Command::Probe {
-        interval_ms: HELLO_INTERVAL_MS,
-        repeat_ms: 0,
-    })?;
-    log(
-        fixture,
-        &format!("soak for {:?} with seed {seed}", fixture.duration),
-    )?;
+    fixture.simulator.request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: 0 })?;
+    log(fixture, &format!("soak for {:?} with seed {seed}", fixture.duration))?;
     let end = Instant::now() + fixture.duration;
     churn(fixture, EPISODE_PAUSE)?;
     for steps in schedule::episodes(seed, members).take_while(|_| Instant::now() < end) {
@@ -113,29 +107,22 @@ fn inject(bed: &mut ChaosLab, fault: Fault, node: u8) -> Result<()> {
         Fault::LacLinkDown => bed.set_router_link(1, node, false)?,
         Fault::NoRadiusForNode => bed.relay()?.drop_replies(node, BlockedPorts::Both),
         Fault::NoRadius => set_radius_down(bed, true)?,
-        Fault::LossyMesh => bed.mesh.impair_connected(Impairment {
-            loss: MESH_LOSS_PERCENT,
-            ..Impairment::default()
-        }),
+        Fault::LossyMesh => {
+            bed.mesh.impair_connected(Impairment { loss: MESH_LOSS_PERCENT, ..Impairment::default() })
+        }
     }
     Ok(())
 }
 
 fn set_radius_down(bed: &ChaosLab, is_down: bool) -> Result<()> {
     bed.faults.set_radius_down(is_down);
-    Ok(bed
-        .radius()?
-        .signal(if is_down { Signal::SIGSTOP } else { Signal::SIGCONT })?)
+    Ok(bed.radius()?.signal(if is_down { Signal::SIGSTOP } else { Signal::SIGCONT })?)
 }
 
 /// Replaces a lost node, after restoring the quorum of the other members.
 fn replace(bed: &mut ChaosLab, lost: u8) -> Result<u8> {
     bed.heal()?;
-    for node in bed
-        .nodes
-        .values_mut()
-        .filter(|node| node.id != lost && node.pid().is_none())
-    {
+    for node in bed.nodes.values_mut().filter(|node| node.id != lost && node.pid().is_none()) {
         node.spawn()?;
     }
     bed.replace_node(lost)
@@ -161,10 +148,9 @@ fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
         hang_up(fixture, subscriber)?;
         std::thread::sleep(left.min(CHURN_INTERVAL));
         let report = fixture.simulator.report()?;
-        fixture.simulator.dial(
-            all.saturating_sub((report.sessions_open + report.sessions_pending) as u32),
-            None,
-        )?;
+        fixture
+            .simulator
+            .dial(all.saturating_sub((report.sessions_open + report.sessions_pending) as u32), None)?;
     }
     Ok(())
 }
@@ -173,9 +159,7 @@ fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
 /// that a node without a quorum has discarded would wait for ever.
 fn redial_pending(fixture: &mut ChaosFixture) -> Result<()> {
     let sessions = fixture.simulator.sessions()?;
-    let mut pending = sessions
-        .iter()
-        .filter(|session| session.state == SessionState::Pending);
+    let mut pending = sessions.iter().filter(|session| session.state == SessionState::Pending);
     pending.try_for_each(|session| hang_up(fixture, session.subscriber))
 }
 
@@ -195,9 +179,7 @@ fn review(fixture: &mut ChaosFixture) -> Result<()> {
     let mut disturbed = fixture.simulator.take_events();
     disturbed.retain(|event| matches!(event, Event::Lost { .. } | Event::Renegotiated { .. }));
     violations.extend(
-        disturbed
-            .first()
-            .map(|first| format!("{} sessions disturbed, first {first:?}", disturbed.len())),
+        disturbed.first().map(|first| format!("{} sessions disturbed, first {first:?}", disturbed.len())),
     );
     violations.iter().try_for_each(|what| report(fixture, what))?;
     log(fixture, &summary)
@@ -205,9 +187,7 @@ fn review(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Reports an error as a violation. Returns whether there was one.
 fn report_error(fixture: &mut ChaosFixture, outcome: Result<()>) -> Result<bool> {
-    outcome.err().map_or(Ok(false), |error| {
-        report(fixture, &error.to_string()).map(|()| true)
-    })
+    outcome.err().map_or(Ok(false), |error| report(fixture, &error.to_string()).map(|()| true))
 }
 
 fn report(fixture: &mut ChaosFixture, violation: &str) -> Result<()> {
@@ -223,14 +203,7 @@ fn log(fixture: &ChaosFixture, text: &str) -> Result<()> {
 /// Formats the time as UTC, to match the nodes' logs, and as seconds since the lab started, to match the
 /// checks.
 fn time(fixture: &ChaosFixture) -> Result<String> {
-    let (unix, lab) = (
-        holdfast_io::clock::unix().as_secs(),
-        fixture.bed.recorder()?.origin.elapsed().as_secs(),
-    );
-    Ok(format!(
-        "{:02}:{:02}:{:02} {lab:>4}s",
-        unix / 3600 % 24,
-        unix / 60 % 60,
-        unix % 60
-    ))
+    let (unix, lab) =
+        (holdfast_io::clock::unix().as_secs(), fixture.bed.recorder()?.origin.elapsed().as_secs());
+    Ok(format!("{:02}:{:02}:{:02} {lab:>4}s", unix / 3600 % 24, unix / 60 % 60, unix % 60))
 }

@@ -42,15 +42,9 @@ pub fn panic(fixture: &mut ChaosFixture) -> Result<()> {
         password: FATAL_USER.into(),
         ..fixture.bed.plan()
     };
-    let mut fatal = Simulator::spawn_by(
-        fixture.bed.lac.command(current_executable()),
-        &fixture.bed.with_version(plan),
-    )?;
-    fixture
-        .bed
-        .nodes
-        .values_mut()
-        .for_each(|node| node.set_table_panic(""));
+    let mut fatal =
+        Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &fixture.bed.with_version(plan))?;
+    fixture.bed.nodes.values_mut().for_each(|node| node.set_table_panic(""));
     stay_frozen(fixture, |_| Ok(fatal.dial(1, None).map(drop)?))?;
     let panics = fixture.take_panics();
     if panics.len() != fixture.bed.nodes.len() {
@@ -69,9 +63,7 @@ pub fn panic(fixture: &mut ChaosFixture) -> Result<()> {
 /// Every disk sync fails on all members, as when they share a storage system.
 pub fn disks(fixture: &mut ChaosFixture) -> Result<()> {
     stay_frozen(fixture, |bed| {
-        bed.nodes
-            .values()
-            .try_for_each(|node| node.inject_fault(ProcessFault::FailingDisk))
+        bed.nodes.values().try_for_each(|node| node.inject_fault(ProcessFault::FailingDisk))
     })?;
     fixture.bed.nodes.values().try_for_each(Node::clear_faults)?;
     restart_all(fixture)
@@ -127,9 +119,7 @@ fn restart_others(bed: &mut ChaosLab) -> Result<()> {
             }
             std::thread::sleep(Duration::from_millis(50));
         }
-        tasks
-            .into_iter()
-            .try_for_each(|task| task.join().expect("a restart does not panic"))
+        tasks.into_iter().try_for_each(|task| task.join().expect("a restart does not panic"))
     });
     bed.nodes = nodes;
     outcome
@@ -155,7 +145,5 @@ fn frozen(bed: &ChaosLab) -> usize {
 /// The upstream packets of each session, by its accounting ID.
 fn packets(bed: &ChaosLab) -> Result<BTreeMap<String, u64>> {
     let sessions = last(bed).sessions()?.into_iter();
-    Ok(sessions
-        .map(|session| (session.acct_session_id, session.rx_packets))
-        .collect())
+    Ok(sessions.map(|session| (session.acct_session_id, session.rx_packets)).collect())
 }

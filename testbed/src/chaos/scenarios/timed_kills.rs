@@ -40,27 +40,21 @@ fn kill_at(fixture: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> 
         fixture.simulator.dial(CALLS_PER_ROUND, None)?;
         fixture
             .simulator
-            .wait_until("the calls to be cleared", DIAL_TIMEOUT, |report| {
-                report.sessions_pending == 0
-            })?;
+            .wait_until("the calls to be cleared", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
     }
-    fixture.measure_kill_at(
-        (moment, count, Duration::ZERO),
-        victim,
-        |simulator| match moment {
-            // The simulator sends HELLOs continuously.
-            ProtocolMilestone::HelloAcknowledged => Ok(()),
-            ProtocolMilestone::CallCleared => {
-                simulator.request(&Command::HangUp {
-                    from: permanent,
-                    sessions: None,
-                    by: HangUpMethod::Disconnect,
-                })?;
-                Ok(())
-            }
-            _ => Ok(simulator.dial(CALLS_PER_ROUND, None)?),
-        },
-    )?;
+    fixture.measure_kill_at((moment, count, Duration::ZERO), victim, |simulator| match moment {
+        // The simulator sends HELLOs continuously.
+        ProtocolMilestone::HelloAcknowledged => Ok(()),
+        ProtocolMilestone::CallCleared => {
+            simulator.request(&Command::HangUp {
+                from: permanent,
+                sessions: None,
+                by: HangUpMethod::Disconnect,
+            })?;
+            Ok(())
+        }
+        _ => Ok(simulator.dial(CALLS_PER_ROUND, None)?),
+    })?;
     fixture.restore()
 }
 
@@ -71,11 +65,9 @@ pub fn burst(fixture: &mut ChaosFixture) -> Result<()> {
         let victim = fixture.owner()?;
         let count = fixture.rng.random_range(1..=u64::from(SPARE_SUBSCRIBERS / 5));
         let delay = Duration::from_micros(fixture.rng.random_range(0..30_000));
-        fixture.measure_kill_at(
-            (ProtocolMilestone::ControlSent, count, delay),
-            victim,
-            |simulator| Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?),
-        )?;
+        fixture.measure_kill_at((ProtocolMilestone::ControlSent, count, delay), victim, |simulator| {
+            Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?)
+        })?;
         fixture.sleep(MAX_RESTART_DELAY);
         fixture.restore()?;
     }

@@ -91,14 +91,11 @@ pub(super) fn finalize(fixture: &mut ChaosFixture) -> Result<()> {
     let follower = fixture.least_loaded_follower()?;
     fixture.measure_event_under_load(CALL_RATE, |bed| {
         let done = retry(|| {
-            bed.nodes[&follower]
-                .run_cli(&["cluster", "finalize"])
-                .map_err(holdfast_host::Error::unmet)
+            bed.nodes[&follower].run_cli(&["cluster", "finalize"]).map_err(holdfast_host::Error::unmet)
         })?;
-        Ok(expect_that(
-            done["previous_version"] != done["table_version"],
-            || format!("the table version had risen without a command: {done}"),
-        )?)
+        Ok(expect_that(done["previous_version"] != done["table_version"], || {
+            format!("the table version had risen without a command: {done}")
+        })?)
     })
 }
 
@@ -117,9 +114,7 @@ pub(super) fn expect_downgrade_refused(fixture: &mut ChaosFixture, id: u8, neede
         Ok(())
     })?;
     if !output.contains(&format!("version {needed} of the session table")) {
-        fixture.violation(format!(
-            "node {id} does not say that it lacks version {needed}:\n{output}"
-        ));
+        fixture.violation(format!("node {id} does not say that it lacks version {needed}:\n{output}"));
     }
     fixture.note(format!("node {id} with the old binary refuses to start again"));
     fixture.bed.node(id)?.set_program(&next);
@@ -133,25 +128,18 @@ fn expect_old_version(fixture: &mut ChaosFixture, version: u32, seen: &[(u8, Par
             fixture.violation(format!("node {id}: the table has version {}", view.table_version));
         }
         if view.rows_of_next_version.is_some_and(|rows| rows > 0) {
-            fixture.violation(format!(
-                "node {id}: rows with a field that old binaries lose: {view:?}"
-            ));
+            fixture.violation(format!("node {id}: rows with a field that old binaries lose: {view:?}"));
         }
     }
 }
 
 /// Waits until all nodes have the same table version and it satisfies `wanted`.
 pub(super) fn wait_table_version(bed: &ChaosLab, wanted: impl Fn(u32) -> bool) -> Result<u32> {
-    wait(
-        bed,
-        VERSION_TIMEOUT,
-        "the same, higher table version on all nodes",
-        |views| {
-            let version = views.first()?.table_version;
-            let same = views.iter().all(|view| view.table_version == version);
-            (same && wanted(version)).then_some(version)
-        },
-    )
+    wait(bed, VERSION_TIMEOUT, "the same, higher table version on all nodes", |views| {
+        let version = views.first()?.table_version;
+        let same = views.iter().all(|view| view.table_version == version);
+        (same && wanted(version)).then_some(version)
+    })
 }
 
 /// Waits until all nodes have the new field in the same number of rows. Only new calls have it, because
@@ -159,16 +147,11 @@ pub(super) fn wait_table_version(bed: &ChaosLab, wanted: impl Fn(u32) -> bool) -
 fn expect_new_field(fixture: &mut ChaosFixture) -> Result<()> {
     let mut rows = 0;
     fixture.measure_event_under_load(CALL_RATE, |bed| {
-        rows = wait(
-            bed,
-            CONVERGENCE_TIMEOUT,
-            "the new field, in as many rows on each node",
-            |views| {
-                let rows = views.first()?.rows_of_next_version?;
-                let same = views.iter().all(|view| view.rows_of_next_version == Some(rows));
-                (same && rows > 0).then_some(rows)
-            },
-        )?;
+        rows = wait(bed, CONVERGENCE_TIMEOUT, "the new field, in as many rows on each node", |views| {
+            let rows = views.first()?.rows_of_next_version?;
+            let same = views.iter().all(|view| view.rows_of_next_version == Some(rows));
+            (same && rows > 0).then_some(rows)
+        })?;
         Ok(())
     })?;
     fixture.note(format!("each node had the new field in {rows} rows"));
@@ -188,10 +171,7 @@ fn wait<T>(
             return Ok(found);
         }
         if Instant::now() > deadline {
-            return Err(Error::Unmet(format!(
-                "timed out after {} s: {what}: {views:?}",
-                limit.as_secs()
-            )));
+            return Err(Error::Unmet(format!("timed out after {} s: {what}: {views:?}", limit.as_secs())));
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -57,10 +57,7 @@ fn apply_script(input: &[u8]) -> Table {
     if script.is_plausible() {
         for (other, how) in [(rebuilt, "a restart"), (installed, "a snapshot")] {
             let differences = Vec::from_iter(applied.symmetric_difference(&other));
-            assert!(
-                differences.is_empty(),
-                "{how} changes the derived state: {differences:#?}"
-            );
+            assert!(differences.is_empty(), "{how} changes the derived state: {differences:#?}");
         }
     }
     table
@@ -73,10 +70,7 @@ fn commit(engine: &mut TableEngine, script: &mut CommandSequenceBuilder) {
     while !engine.is_idle() {
         let now = now(engine.replica().table());
         engine.replica_mut().exchange().expect("the log is in memory");
-        while !matches!(
-            engine.step(now).expect("the entry decodes"),
-            EngineStepResult::Idle
-        ) {}
+        while !matches!(engine.step(now).expect("the entry decodes"), EngineStepResult::Idle) {}
         engine.attach_circuits(now, None);
         engine.update_routes();
         engine.publish();

@@ -11,10 +11,7 @@ pub fn run(text: &[u8]) {
     let environment = variables.lines().filter_map(|line| line.split_once('='));
     let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned()));
     match Config::parse(Path::new("holdfast.toml"), file, environment) {
-        Ok(config) => assert!(
-            !config.node.listen.is_empty(),
-            "a valid config has a listen address"
-        ),
+        Ok(config) => assert!(!config.node.listen.is_empty(), "a valid config has a listen address"),
         Err(error) => assert!(!error.to_string().is_empty(), "an error has a text"),
     }
 }

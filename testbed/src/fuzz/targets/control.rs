@@ -11,21 +11,8 @@ pub fn run(datagram: &[u8]) {
         return;
     };
     let secret = Secret::new(*b"tunnel-secret");
-    let open = Context {
-        secret: None,
-        permissive: false,
-    };
-    let contexts = [
-        open,
-        Context {
-            secret: Some(&secret),
-            ..open
-        },
-        Context {
-            permissive: true,
-            ..open
-        },
-    ];
+    let open = Context { secret: None, permissive: false };
+    let contexts = [open, Context { secret: Some(&secret), ..open }, Context { permissive: true, ..open }];
     for context in contexts {
         match Message::decode(packet.body, &context) {
             Ok(message) if message.message_type().is_some() => assert_round_trip(&message, packet.header),
@@ -38,13 +25,8 @@ pub fn run(datagram: &[u8]) {
 /// Checks that encoding and decoding a message gives the same message.
 fn assert_round_trip(message: &Message, header: header::ControlHeader) {
     let octets = message.encode(header, None);
-    let Ok(Packet::Control(packet)) = decode(&octets) else {
-        panic!("not a control message: {octets:02x?}")
-    };
+    let Ok(Packet::Control(packet)) = decode(&octets) else { panic!("not a control message: {octets:02x?}") };
     assert_eq!(packet.header, header);
-    let permissive = Context {
-        secret: None,
-        permissive: true,
-    };
+    let permissive = Context { secret: None, permissive: true };
     assert_eq!(Message::decode(packet.body, &permissive).as_ref(), Ok(message));
 }

@@ -19,10 +19,7 @@ pub fn run(input: &[u8]) {
     let mut out = [0; 300];
     for carries_tag in [false, true] {
         let mut circuit = EthernetPseudowire::new(EthernetPseudowireEntry {
-            attachment: TrunkAttachment {
-                trunk: "trunk".into(),
-                vlan: Vlan::new(VLAN),
-            },
+            attachment: TrunkAttachment { trunk: "trunk".into(), vlan: Vlan::new(VLAN) },
             carries_tag,
             broadcast_rate: 2,
             link_control: false,

@@ -66,14 +66,8 @@ fn apply(files: &mut Files, edit: &[u8]) -> bool {
     let at = usize::from(u16::from_be_bytes([high, low])) % octets.len().max(1);
     let end = (at + usize::from(length)).min(octets.len());
     match what % 5 {
-        0 => octets[at..]
-            .first_mut()
-            .into_iter()
-            .for_each(|octet| *octet = value),
-        1 => octets[at..]
-            .first_mut()
-            .into_iter()
-            .for_each(|octet| *octet ^= value),
+        0 => octets[at..].first_mut().into_iter().for_each(|octet| *octet = value),
+        1 => octets[at..].first_mut().into_iter().for_each(|octet| *octet ^= value),
         2 => octets[at..end].fill(value),
         3 => octets.truncate(at),
         _ => return fix_checksums(&path.clone(), octets),
@@ -83,25 +77,13 @@ fn apply(files: &mut Files, edit: &[u8]) -> bool {
 
 /// Writes the right checksum into every frame of a file.
 fn fix_checksums(path: &Path, octets: &mut [u8]) -> bool {
-    let name = path
-        .file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or_default();
-    let number = name
-        .rsplit('-')
-        .next()
-        .and_then(|number| number.parse::<u64>().ok())
-        .unwrap_or_default();
-    let starts: Vec<_> = octets
-        .windows(4)
-        .enumerate()
-        .filter(|(_, four)| **four == FRAME_MAGIC)
-        .collect();
+    let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let number = name.rsplit('-').next().and_then(|number| number.parse::<u64>().ok()).unwrap_or_default();
+    let starts: Vec<_> = octets.windows(4).enumerate().filter(|(_, four)| **four == FRAME_MAGIC).collect();
     let starts: Vec<_> = starts.into_iter().map(|(start, _)| start).collect();
     for start in starts {
-        let length = octets
-            .get(start + 8..start + 12)
-            .and_then(|four| Some(u32::from_le_bytes(*four.first_chunk()?)));
+        let length =
+            octets.get(start + 8..start + 12).and_then(|four| Some(u32::from_le_bytes(*four.first_chunk()?)));
         let end = length.and_then(|length| (start + FRAME_HEADER).checked_add(length as usize));
         let Some(covered) = end.and_then(|end| octets.get(start + 8..end)) else {
             continue;
@@ -123,13 +105,8 @@ fn undamaged() -> Files {
         if index == SNAPSHOT {
             let mut table = Table::new();
             table.skip_to(index);
-            let meta = SnapshotMeta {
-                index,
-                term: 1,
-                members: members(),
-            };
-            log.begin_snapshot(meta, table.image())
-                .expect("the snapshot starts");
+            let meta = SnapshotMeta { index, term: 1, members: members() };
+            log.begin_snapshot(meta, table.image()).expect("the snapshot starts");
             while log.finish_snapshot().expect("the snapshot is written").is_none() {
                 std::thread::yield_now();
             }
@@ -141,29 +118,17 @@ fn undamaged() -> Files {
 
 fn entry(index: u64) -> Entry {
     let data = format!("entry {index}").repeat(20).into_bytes();
-    Entry {
-        index,
-        term: 1,
-        data,
-        ..Entry::default()
-    }
+    Entry { index, term: 1, data, ..Entry::default() }
 }
 
 fn members() -> ConfState {
-    ConfState {
-        voters: vec![1],
-        ..ConfState::default()
-    }
+    ConfState { voters: vec![1], ..ConfState::default() }
 }
 
 /// Opens the log on an in-memory disk. Only the lock is a real file.
 fn open(disk: MemoryDisk) -> Result<DiskLog, holdfast_cluster::log::LogError> {
-    let options = DiskLogOptions {
-        segment_octets: SEGMENT,
-        spares: 1,
-        snapshot_octets_min: 0,
-        disk: Arc::new(disk),
-    };
+    let options =
+        DiskLogOptions { segment_octets: SEGMENT, spares: 1, snapshot_octets_min: 0, disk: Arc::new(disk) };
     DiskLog::open_with(&log_dir(), options)
 }
 
@@ -180,9 +145,7 @@ struct MemoryFile(Arc<Mutex<Vec<u8>>>);
 
 impl MemoryDisk {
     fn with(files: Files) -> Self {
-        let files = files
-            .into_iter()
-            .map(|(path, octets)| (path, MemoryFile(Arc::new(Mutex::new(octets)))));
+        let files = files.into_iter().map(|(path, octets)| (path, MemoryFile(Arc::new(Mutex::new(octets)))));
         Self(Arc::new(Mutex::new(files.collect())))
     }
 
@@ -190,12 +153,7 @@ impl MemoryDisk {
         let files = self.0.lock().expect("no panic while locked");
         files
             .iter()
-            .map(|(path, file)| {
-                (
-                    path.clone(),
-                    file.0.lock().expect("no panic while locked").clone(),
-                )
-            })
+            .map(|(path, file)| (path.clone(), file.0.lock().expect("no panic while locked").clone()))
             .collect()
     }
 }
@@ -203,10 +161,7 @@ impl MemoryDisk {
 impl Disk for MemoryDisk {
     fn create(&self, path: &Path, octets: u64) -> io::Result<Box<dyn DiskFile>> {
         let file = MemoryFile(Arc::new(Mutex::new(vec![0; octets as usize])));
-        self.0
-            .lock()
-            .expect("no panic while locked")
-            .insert(path.to_owned(), file.clone());
+        self.0.lock().expect("no panic while locked").insert(path.to_owned(), file.clone());
         Ok(Box::new(file))
     }
 
@@ -233,9 +188,7 @@ impl Disk for MemoryDisk {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let files = self.0.lock().expect("no panic while locked");
         let inside = files.keys().filter(|path| path.parent() == Some(dir));
-        Ok(inside
-            .filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()))
-            .collect())
+        Ok(inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
     }
 
     fn sync_folder(&self, _: &Path) -> io::Result<()> {
@@ -247,9 +200,7 @@ impl DiskFile for MemoryFile {
     fn read_at(&self, octets: &mut [u8], offset: u64) -> io::Result<()> {
         let content = self.0.lock().expect("no panic while locked");
         let start = offset as usize;
-        let found = content
-            .get(start..start + octets.len())
-            .ok_or(ErrorKind::UnexpectedEof)?;
+        let found = content.get(start..start + octets.len()).ok_or(ErrorKind::UnexpectedEof)?;
         octets.copy_from_slice(found);
         Ok(())
     }

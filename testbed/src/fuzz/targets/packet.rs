@@ -41,12 +41,8 @@ pub fn run(datagram: &[u8]) {
 /// Runs the input through both directions of a tunnel. `v3` is the transport if the tunnel uses L2TPv3.
 fn fuzz_tunnel(v3: Option<Transport>, datagram: &[u8]) {
     let mut table = table(v3);
-    let policy = ShardSettings {
-        shard: 0,
-        shards: 1,
-        own_address: Ipv4Addr::new(100, 64, 0, 1),
-        has_tun: true,
-    };
+    let policy =
+        ShardSettings { shard: 0, shards: 1, own_address: Ipv4Addr::new(100, 64, 0, 1), has_tun: true };
     for has_tun in [true, false] {
         let mut octets = datagram.to_vec();
         let policy = ShardSettings { has_tun, ..policy };
@@ -106,18 +102,10 @@ fn fuzz_filter(packet: &[u8]) {
     let Ok(view) = IpHeaderView::parse(packet) else {
         return;
     };
-    let rules = [
-        "permit in udp from any to any 53-99",
-        "permit both tcp from any to any established",
-    ];
+    let rules = ["permit in udp from any to any 53-99", "permit both tcp from any to any established"];
     let rules = rules.map(|rule| rule.parse().expect("a rule")).to_vec();
     let answer = DenyReply::Portal(Redirect::new("http://192.0.2.80/"));
-    let set = FilterSet::Filters(vec![Arc::new(Filter::new(
-        "garden",
-        rules,
-        answer,
-        Arc::default(),
-    ))]);
+    let set = FilterSet::Filters(vec![Arc::new(Filter::new("garden", rules, answer, Arc::default()))]);
     let _ = set.judge(Direction::Out, &view, packet, 1);
     let Err(denied) = set.judge(Direction::In, &view, packet, 1) else {
         return;
@@ -200,13 +188,7 @@ fn fuzz_downstream(table: &ForwardingTable, policy: &ShardSettings, packet: &[u8
             }
         }
         DownlinkAction::TooBig { view, mtu } => {
-            icmp::error(
-                packet,
-                &view,
-                icmp::IcmpErrorKind::TooBig(mtu),
-                None,
-                &mut [0; MAX_ERROR],
-            );
+            icmp::error(packet, &view, icmp::IcmpErrorKind::TooBig(mtu), None, &mut [0; MAX_ERROR]);
         }
         DownlinkAction::Drop(_) => {}
     }
@@ -232,13 +214,8 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
             sublayer: sequencing,
             sequencing,
         };
-        let wire = |transport| Pseudowire {
-            peer_id: 9,
-            transport,
-            send: format,
-            receive: format,
-            is_active: true,
-        };
+        let wire =
+            |transport| Pseudowire { peer_id: 9, transport, send: format, receive: format, is_active: true };
         v3.map(wire).map_or(
             Encapsulation::V2(id(0x1001), SessionId::new(0x3003).expect("not zero")),
             Encapsulation::V3,
@@ -247,11 +224,7 @@ fn table(v3: Option<Transport>) -> ForwardingTable {
     // Mark half of the IPv4 and IPv6 address space as protected from subscribers, so that many packets reach
     // the code that checks for permitted exceptions.
     let ours = ["128.0.0.0/1", "8000::/1"].map(|net| net.parse().expect("a prefix"));
-    table.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
-        ours,
-        [],
-        Vec::new(),
-    ))));
+    table.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(ours, [], Vec::new()))));
     for (session, address, sequencing) in [
         (0x4004, Some(SUBSCRIBER), false),
         (0x4005, None, true),

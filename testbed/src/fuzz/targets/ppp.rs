@@ -33,16 +33,10 @@ pub fn run(input: &[u8]) {
         2 => vec![AuthMethod::ChapMd5, AuthMethod::Pap],
         _ => vec![AuthMethod::MsChapV2],
     };
-    let config = Arc::new(LinkConfig {
-        auth,
-        ..LinkConfig::default()
-    });
+    let config = Arc::new(LinkConfig { auth, ..LinkConfig::default() });
     let mut now = Duration::ZERO;
     let mut link = Link::start(now, Arc::clone(&config), None, 1);
-    let mut sent = PendingRequests {
-        ms_chap: choice % 4 == 3,
-        ..PendingRequests::default()
-    };
+    let mut sent = PendingRequests { ms_chap: choice % 4 == 3, ..PendingRequests::default() };
     sent.drain(&mut link, now);
     for frame in chunks::chunks(input) {
         now += STEP;
@@ -134,23 +128,8 @@ impl PendingRequests {
 fn accept_any_login(request: &AuthRequest) -> Verdict {
     let accepted = request.verify(&Secret::new(*b"password"));
     let address = Ipv4Addr::new(100, 64, 0, 2);
-    let ipcp = IpcpConfig {
-        local: Ipv4Addr::new(100, 64, 0, 1),
-        peer: address,
-        dns: [Some(address), None],
-    };
-    let ipv6cp = Ipv6cpConfig {
-        local: [1; 8],
-        peer: [2; 8],
-        fixed: false,
-    };
-    let ms_chap_success = accepted
-        .and_then(|accepted| accepted.ms_chap_success)
-        .or(Some(b"S=".to_vec()));
-    Verdict::Accept {
-        ipcp: Some(ipcp),
-        ipv6cp: Some(ipv6cp),
-        message: Vec::new(),
-        ms_chap_success,
-    }
+    let ipcp = IpcpConfig { local: Ipv4Addr::new(100, 64, 0, 1), peer: address, dns: [Some(address), None] };
+    let ipv6cp = Ipv6cpConfig { local: [1; 8], peer: [2; 8], fixed: false };
+    let ms_chap_success = accepted.and_then(|accepted| accepted.ms_chap_success).or(Some(b"S=".to_vec()));
+    Verdict::Accept { ipcp: Some(ipcp), ipv6cp: Some(ipv6cp), message: Vec::new(), ms_chap_success }
 }

@@ -13,9 +13,7 @@ pub fn run(input: &[u8]) {
     let proxy = Proxy {
         last_sent: values.next(),
         last_received: values.next(),
-        authen_type: values
-            .next()
-            .and_then(|value| Some(u16::from_be_bytes(*value.first_chunk()?))),
+        authen_type: values.next().and_then(|value| Some(u16::from_be_bytes(*value.first_chunk()?))),
         authen_name: values.next(),
         authen_challenge: values.next(),
         authen_id: values.next().and_then(|value| value.first().copied()),
@@ -27,14 +25,7 @@ pub fn run(input: &[u8]) {
     while let Some(output) = link.poll_output() {
         if let Output::Authenticate { serial, request } = output {
             let _ = request.verify(&Secret::new(*b"password"));
-            link.verdict(
-                now,
-                serial,
-                Verdict::Reject {
-                    message: Vec::new(),
-                    ms_chap_error: None,
-                },
-            );
+            link.verdict(now, serial, Verdict::Reject { message: Vec::new(), ms_chap_error: None });
         }
     }
 }

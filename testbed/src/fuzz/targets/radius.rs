@@ -23,12 +23,7 @@ pub fn run(received: &[u8]) {
     let _ = reply::read(&packet, &info);
     let mut builder = Builder::new(Code(packet.code().0), packet.id());
     for attribute in packet.attributes() {
-        let _ = (
-            attribute.u32(),
-            attribute.text(),
-            attribute.prefix(),
-            attribute.ipv6(),
-        );
+        let _ = (attribute.u32(), attribute.text(), attribute.prefix(), attribute.ipv6());
         let _ = (attribute.tagged_u24(), attribute.tagged_octets());
         for inside in attribute.of_vendor() {
             let _ = (inside.text(), inside.ipv4());

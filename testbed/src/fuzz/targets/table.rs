@@ -27,9 +27,7 @@ pub fn run(input: &[u8]) {
 pub(super) fn snapshot_round_trip(table: &Table) -> Table {
     let mut restore = Restore::default();
     let image = table.image();
-    image
-        .encode(|part| restore.part(part))
-        .expect("a freshly written snapshot can be read");
+    image.encode(|part| restore.part(part)).expect("a freshly written snapshot can be read");
     let restored = restore.finish().expect("a freshly written snapshot is complete");
     assert_eq!(restored.digest(), table.digest());
     restored

@@ -51,10 +51,7 @@ fn open(datagram: &[u8]) -> Option<Connection> {
         return None;
     };
     let secret = Secret::new(*b"tunnel-secret");
-    let context = Context {
-        secret: Some(&secret),
-        permissive: false,
-    };
+    let context = Context { secret: Some(&secret), permissive: false };
     let Ok(Message::Sccrq(sccrq)) = Message::decode(packet.body, &context) else {
         return None;
     };
@@ -63,8 +60,5 @@ fn open(datagram: &[u8]) -> Option<Connection> {
 }
 
 fn settings() -> Settings {
-    Settings {
-        secret: Some(Secret::new(*b"tunnel-secret")),
-        ..Settings::default()
-    }
+    Settings { secret: Some(Secret::new(*b"tunnel-secret")), ..Settings::default() }
 }

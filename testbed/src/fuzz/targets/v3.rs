@@ -11,21 +11,14 @@ use holdfast_protocol::{Connection, Event, Secret, SessionId, Settings, TunnelId
 /// Time between two messages. Long enough for retransmissions and timeouts to occur.
 const STEP: Duration = Duration::from_millis(700);
 const TUNNEL: TunnelId = TunnelId::new(0x2222).expect("not zero");
-const LOCAL: Local = Local {
-    router_id: 2,
-    id_suffix: 0x2222,
-    nonce: [0xb0; 16],
-};
+const LOCAL: Local = Local { router_id: 2, id_suffix: 0x2222, nonce: [0xb0; 16] };
 
 pub fn run(input: &[u8]) {
     let mut messages = chunks::chunks(input);
     if let Some(connection) = messages.next().and_then(answer) {
         feed_messages(connection, messages);
     }
-    let offer = Offer {
-        digest: None,
-        fallback: true,
-    };
+    let offer = Offer { digest: None, fallback: true };
     feed_messages(
         Connection::initiate_v3(Settings::default(), Duration::ZERO, (TUNNEL, LOCAL), offer),
         chunks::chunks(input),
@@ -35,17 +28,11 @@ pub fn run(input: &[u8]) {
 fn answer(datagram: &[u8]) -> Option<Connection> {
     let (opening, secret) = (Opening::of(datagram)?, Some(Secret::new(*b"holdfast")));
     let _ = opening.host_name();
-    let secrets = Secrets {
-        current: secret.clone(),
-        previous: None,
-    };
+    let secrets = Secrets { current: secret.clone(), previous: None };
     let First::Request(request) = opening.read(TUNNEL, &secrets, false).ok()? else {
         return None;
     };
-    let settings = Settings {
-        secret,
-        ..Settings::default()
-    };
+    let settings = Settings { secret, ..Settings::default() };
     Connection::respond_v3(settings, None, Duration::ZERO, (TUNNEL, LOCAL), &request).ok()
 }
 
@@ -68,9 +55,7 @@ fn feed_messages<'a>(mut connection: Connection, messages: impl Iterator<Item = 
             }
         }
         for call in connection.snapshot().calls {
-            let has_peer = connection
-                .pseudowire(call.local)
-                .is_some_and(|wire| wire.peer_id != 0);
+            let has_peer = connection.pseudowire(call.local).is_some_and(|wire| wire.peer_id != 0);
             assert_eq!(has_peer, connection.control().is_some());
         }
     }

@@ -49,17 +49,13 @@ impl Lac {
         let connection = &self.line.connection;
         let progress = connection.progress();
         let position = |ns: u16| ns.wrapping_sub(progress.acknowledged);
-        self.first_copies
-            .retain(|ns, _| position(*ns) < position(progress.queued));
+        self.first_copies.retain(|ns, _| position(*ns) < position(progress.queued));
         for datagram in &mut self.out[from..] {
             if let Ok(Packet::Control(packet)) = header::decode(datagram)
                 && !packet.is_zlb()
                 && packet.header.tunnel == connection.peer().tunnel
             {
-                let (_, nr) = *self
-                    .first_copies
-                    .entry(packet.header.ns)
-                    .or_insert((now, packet.header.nr));
+                let (_, nr) = *self.first_copies.entry(packet.header.ns).or_insert((now, packet.header.nr));
                 if self.is_like_xl2tpd {
                     ControlHeader::patch_nr(datagram, nr);
                 }

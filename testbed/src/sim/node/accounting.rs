@@ -99,9 +99,7 @@ impl Process {
             Some(stops) if self.counters.is_billing => self.query_stops(stops),
             stops => gathered.extend(stops.map(|stops| (stops, true))),
         }
-        let AccountingState {
-            outbox, proposals, ..
-        } = &mut self.accounting;
+        let AccountingState { outbox, proposals, .. } = &mut self.accounting;
         for (stops, is_complete) in gathered {
             let published = self.runtime.shared.table.published();
             let totals = |_, id: &str| self.counters.all(id);
@@ -115,41 +113,30 @@ impl Process {
 
     fn check_proposals(&mut self) {
         let (outbox, table) = (&mut self.accounting.outbox, self.runtime.table.replica().table());
-        self.accounting
-            .proposals
-            .retain_mut(|(kind, sequences, proposal)| {
-                let Poll::Ready(verdict) = proposal.poll(self.now) else {
-                    return true;
-                };
-                let is_accepted = verdict.is_some_and(|verdict| verdict.is_accepted());
-                match kind {
-                    ProposalKind::Acknowledge => outbox.sender.acknowledged(self.now, sequences, is_accepted),
-                    ProposalKind::Finalize => {
-                        let stored = is_accepted.then(|| read_stops(table, sequences));
-                        outbox.handle_finalized(self.now, sequences, stored);
-                    }
+        self.accounting.proposals.retain_mut(|(kind, sequences, proposal)| {
+            let Poll::Ready(verdict) = proposal.poll(self.now) else {
+                return true;
+            };
+            let is_accepted = verdict.is_some_and(|verdict| verdict.is_accepted());
+            match kind {
+                ProposalKind::Acknowledge => outbox.sender.acknowledged(self.now, sequences, is_accepted),
+                ProposalKind::Finalize => {
+                    let stored = is_accepted.then(|| read_stops(table, sequences));
+                    outbox.handle_finalized(self.now, sequences, stored);
                 }
-                false
-            });
+            }
+            false
+        });
     }
 
     fn complete_requests(&mut self) {
         let ticks = self.ticks;
-        let arrived: Vec<InFlightRequest> = self
-            .accounting
-            .in_flight
-            .extract_if(.., |flight| flight.arrives_at <= ticks)
-            .collect();
+        let arrived: Vec<InFlightRequest> =
+            self.accounting.in_flight.extract_if(.., |flight| flight.arrives_at <= ticks).collect();
         for flight in arrived {
-            let lost = if self.sim_time < self.accounting.faults_end {
-                LOSS_PER_MILLE
-            } else {
-                0
-            };
-            let (is_received, is_answered) = (
-                !self.accounting.rng.happens(lost),
-                !self.accounting.rng.happens(lost),
-            );
+            let lost = if self.sim_time < self.accounting.faults_end { LOSS_PER_MILLE } else { 0 };
+            let (is_received, is_answered) =
+                (!self.accounting.rng.happens(lost), !self.accounting.rng.happens(lost));
             if let Request::Owed(record, traffic) = flight.request
                 && is_received
             {
@@ -172,16 +159,10 @@ impl Process {
             match command {
                 Command::Send { key, request, .. } => {
                     let arrives_at = self.ticks + 1 + self.accounting.rng.below(FLIGHT_TICKS);
-                    self.accounting.in_flight.push(InFlightRequest {
-                        arrives_at,
-                        key,
-                        request,
-                    });
+                    self.accounting.in_flight.push(InFlightRequest { arrives_at, key, request });
                 }
                 Command::Acknowledge(sequences) => {
-                    let command = Acknowledge {
-                        sequences: sequences.clone(),
-                    };
+                    let command = Acknowledge { sequences: sequences.clone() };
                     let proposal = self.runtime.propose(command.into(), PROPOSAL_TIMEOUT);
                     let pending = (ProposalKind::Acknowledge, sequences, proposal);
                     self.accounting.proposals.push(pending);

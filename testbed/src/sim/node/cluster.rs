@@ -140,11 +140,7 @@ impl RelayBudget {
     }
 
     fn take(&mut self, message: &[u8]) -> bool {
-        self.0
-            .get_mut(message)
-            .filter(|left| **left > 0)
-            .map(|left| *left -= 1)
-            .is_some()
+        self.0.get_mut(message).filter(|left| **left > 0).map(|left| *left -= 1).is_some()
     }
 }
 
@@ -162,9 +158,9 @@ impl Process {
         match wire {
             NodeMessage::Beat => return,
             NodeMessage::Relay(relay) if pauses.is_stale(&relay) => return,
-            NodeMessage::Raft(octets) => self
-                .inbox
-                .push_back(super::table::TableThreadInput::Message(octets)),
+            NodeMessage::Raft(octets) => {
+                self.inbox.push_back(super::table::TableThreadInput::Message(octets))
+            }
             NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
                 // Track which nodes could take over. Only a node that is unwell or has no lease needs this, and
                 // decoding every heartbeat twice would slow the simulation down.
@@ -179,10 +175,7 @@ impl Process {
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
             NodeMessage::Order(order) if self.topics.take(NodeId::new(from), &order) => {}
             NodeMessage::Order(order) => {
-                match (
-                    RemoteSessionCommand::decode(&order),
-                    EchoReplyNotice::decode(&order),
-                ) {
+                match (RemoteSessionCommand::decode(&order), EchoReplyNotice::decode(&order)) {
                     (Some(order), _) => session_commands::execute(&self.runtime.shared, &order),
                     (None, Some(EchoReplyNotice(ids))) => {
                         self.runtime.shared.table.published().signs.note(ids)
@@ -221,10 +214,7 @@ impl Process {
                 Frame::Passed(passed) => NodeMessage::Passed(passed),
                 Frame::Relay(relay) => {
                     let before = u32::from(!self.relay_budget.take(&relay.octets));
-                    self.fact(ObservedEvent::Relayed {
-                        node: self.id,
-                        before,
-                    });
+                    self.fact(ObservedEvent::Relayed { node: self.id, before });
                     NodeMessage::Relay(relay)
                 }
                 other => panic!("unexpected engine output: {other:?}"),
@@ -235,11 +225,7 @@ impl Process {
 
     pub(super) fn send(&mut self, to: NodeId, wire: NodeMessage) {
         let (to, after) = (to.get(), Duration::ZERO);
-        self.out.push(ProcessOutput::Message {
-            to,
-            after,
-            message: wire,
-        });
+        self.out.push(ProcessOutput::Message { to, after, message: wire });
     }
 
     /// Returns the other members that are alive.
@@ -262,12 +248,7 @@ impl Process {
         self.liveness.handle_timeout(self.now);
         self.send_probes();
         let mut known = self.cluster.known();
-        known.others = self
-            .liveness
-            .alive()
-            .into_keys()
-            .filter(|node| *node != self.node())
-            .collect();
+        known.others = self.liveness.alive().into_keys().filter(|node| *node != self.node()).collect();
         known.fresh_until = self.liveness.fresh_until().unwrap_or(Duration::MAX);
         (known.timers, known.horizon) = (timers, self.liveness.horizon());
         known.applied = self.liveness.applied();
@@ -303,9 +284,7 @@ impl Process {
                     targets: assign.alive.clone(),
                 });
             }
-            self.runtime
-                .table
-                .propose(ProposalReplyTarget::Assign(from), assign.into());
+            self.runtime.table.propose(ProposalReplyTarget::Assign(from), assign.into());
         }
     }
 }

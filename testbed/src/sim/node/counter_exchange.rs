@@ -60,13 +60,7 @@ impl Process {
                 text.truncate(self.rng.index(text.len() * 3 / 2 + 1));
             }
         }
-        self.counters.restore((
-            self.node(),
-            ProcessIncarnation {
-                generation: 0,
-                number,
-            },
-        ));
+        self.counters.restore((self.node(), ProcessIncarnation { generation: 0, number }));
         self.counters.state.has_started = true;
         self.billing(BillingEvent::Started);
     }
@@ -108,14 +102,9 @@ impl Process {
             self.show_counters(&sums);
             for id in ids {
                 let tally = exchange.reports.tally(id);
-                let by_node = tally
-                    .by_node()
-                    .map(|parts| (parts[0].node.get(), total(parts).rx_octets))
-                    .collect();
-                self.billing(BillingEvent::Stored {
-                    id: id.clone(),
-                    by_node,
-                });
+                let by_node =
+                    tally.by_node().map(|parts| (parts[0].node.get(), total(parts).rx_octets)).collect();
+                self.billing(BillingEvent::Stored { id: id.clone(), by_node });
             }
         }
         let round = &mut self.counters.state.round;
@@ -144,14 +133,8 @@ impl Process {
         if !self.ticks.is_multiple_of(INTERIM_TICKS) || is_counting || !has_lease {
             return;
         }
-        let own = self
-            .replica()
-            .table()
-            .tunnels()
-            .filter(|(tunnel, _)| self.owns(tunnel.group()));
-        let open = own
-            .flat_map(|(_, tunnel)| tunnel.sessions())
-            .filter(|(_, row)| row.is_open());
+        let own = self.replica().table().tunnels().filter(|(tunnel, _)| self.owns(tunnel.group()));
+        let open = own.flat_map(|(_, tunnel)| tunnel.sessions()).filter(|(_, row)| row.is_open());
         let ids: Vec<_> = open.map(|(_, row)| row.acct_session_id.clone()).collect();
         let reported = &self.counters.state.round.reported;
         let propose = |id: &String| {
@@ -167,9 +150,7 @@ impl Process {
         let (exchange, now, mut stops) = (self.counters.exchange.clone(), self.now, Vec::new());
         let pending = &mut self.counters.state.pending;
         let over: Vec<_> = pending
-            .extract_if(.., |(until, query, _)| {
-                *until <= now || exchange.is_answered(query)
-            })
+            .extract_if(.., |(until, query, _)| *until <= now || exchange.is_answered(query))
             .collect();
         for (_, query, purpose) in over {
             let answered = query.recipients().filter(|_| exchange.is_answered(&query));
@@ -203,30 +184,19 @@ impl Process {
     }
 
     pub(super) fn billing(&mut self, what: BillingEvent) {
-        self.fact(ObservedEvent::Billing {
-            node: self.id,
-            event: what,
-        });
+        self.fact(ObservedEvent::Billing { node: self.id, event: what });
     }
 
     fn query(&mut self, ids: Vec<String>, purpose: CounterQueryPurpose) {
-        let (query, messages) = self
-            .counters
-            .exchange
-            .query(self.peers(), ids.iter().map(String::as_str));
+        let (query, messages) = self.counters.exchange.query(self.peers(), ids.iter().map(String::as_str));
         for node in query.recipients() {
-            messages
-                .iter()
-                .for_each(|message| self.send(node, NodeMessage::Tallies(message.clone())));
+            messages.iter().for_each(|message| self.send(node, NodeMessage::Tallies(message.clone())));
         }
         self.billing(BillingEvent::Queried {
             ids,
             is_for_stop: matches!(purpose, CounterQueryPurpose::Stops(..)),
         });
-        self.counters
-            .state
-            .pending
-            .push((self.now + QUERY_TIMEOUT, query, purpose));
+        self.counters.state.pending.push((self.now + QUERY_TIMEOUT, query, purpose));
     }
 
     fn peers(&self) -> Vec<CounterExchangePeer> {
@@ -243,11 +213,6 @@ impl Process {
                 forwards: !self.witnesses.contains(&node),
             }
         };
-        members
-            .all()
-            .into_iter()
-            .filter(|node| *node != self.node())
-            .map(peer)
-            .collect()
+        members.all().into_iter().filter(|node| *node != self.node()).map(peer).collect()
     }
 }

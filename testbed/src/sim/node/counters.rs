@@ -80,10 +80,7 @@ impl Counters {
     }
 
     pub(super) fn figures(&self, ids: &[String]) -> CounterFileContents {
-        CounterFileContents::of(
-            &self.exchange.reports,
-            ids.iter().map(|id| (id.as_str(), self.counted(id))),
-        )
+        CounterFileContents::of(&self.exchange.reports, ids.iter().map(|id| (id.as_str(), self.counted(id))))
     }
 
     /// Returns the sequence number below which `node` has reported its final counters for all Stops.
@@ -93,10 +90,7 @@ impl Counters {
 
     /// Stores another node's report of the traffic that it has forwarded.
     pub(super) fn take_report(&self, from: u64, report: &[u8]) {
-        assert!(
-            self.exchange.reports.take(NodeId::new(from), report).is_some(),
-            "the report decodes"
-        );
+        assert!(self.exchange.reports.take(NodeId::new(from), report).is_some(), "the report decodes");
     }
 }
 
@@ -129,20 +123,14 @@ impl Process {
     fn count_packet(&mut self, id: String) {
         // Leave `rx_packets` at zero. This traffic is invented even for a call that the LAC has
         // cleared, and a received packet would make that session look alive.
-        let packet = TrafficTotals {
-            tx_packets: 1,
-            rx_octets: 40 + self.rng.below(1400),
-            ..TrafficTotals::default()
-        };
+        let packet =
+            TrafficTotals { tx_packets: 1, rx_octets: 40 + self.rng.below(1400), ..TrafficTotals::default() };
         // A replaced session forwards nothing, but keeps its row until its owner has cleared the call.
         if open_stops(self.replica().table()).any(|stop| stop.session.acct_session_id == id) {
             return;
         }
         if self.counters.is_billing {
-            self.billing(BillingEvent::Forwarded {
-                id: id.clone(),
-                octets: packet.rx_octets,
-            });
+            self.billing(BillingEvent::Forwarded { id: id.clone(), octets: packet.rx_octets });
         }
         let counted = self.counters.counted.entry(id).or_default();
         *counted = counted.plus(packet);
@@ -158,21 +146,14 @@ impl Process {
             .filter_map(|(tunnel, session)| self.runtime.shared.directory.session(tunnel, session))
             .collect();
         for facts in sessions {
-            let counted = self
-                .counters
-                .counted
-                .entry(facts.row.acct_session_id.clone())
-                .or_default();
+            let counted = self.counters.counted.entry(facts.row.acct_session_id.clone()).or_default();
             counted.rx_packets = counted.rx_packets.max(facts.shared.totals().received_packets);
         }
     }
 
     fn session_ids(&self) -> Vec<String> {
         let tunnels = self.replica().table().tunnels();
-        tunnels
-            .flat_map(|(_, found)| found.sessions())
-            .map(|(_, row)| row.acct_session_id.clone())
-            .collect()
+        tunnels.flat_map(|(_, found)| found.sessions()).map(|(_, row)| row.acct_session_id.clone()).collect()
     }
 
     /// Returns the IDs of sessions in the table, and of ended sessions whose Stop has no traffic totals yet.
@@ -189,10 +170,7 @@ impl Process {
         }
         let totals = self.counters.figures(&ids);
         *self.counters.files.lock() = [totals.text, totals.others];
-        self.counters
-            .exchange
-            .reports
-            .retain(|id| totals.sums.get(id).is_some());
+        self.counters.exchange.reports.retain(|id| totals.sums.get(id).is_some());
         // The timestamp is unused here.
         let frames = counter_store::encode(Duration::ZERO, totals.sums.changed_since(&Default::default()));
         self.show_counters(&totals.sums);
@@ -204,19 +182,13 @@ impl Process {
         // briefly lack.
         for id in self.session_ids() {
             let octets = sums.get(&id).expect("the session has counters").shown.rx_octets;
-            self.fact(ObservedEvent::Counted {
-                node: self.id,
-                id,
-                octets,
-            });
+            self.fact(ObservedEvent::Counted { node: self.id, id, octets });
         }
     }
 
     fn send_reports(&mut self, frames: &[Vec<u8>]) {
         for to in self.others() {
-            frames
-                .iter()
-                .for_each(|frame| self.send(to, NodeMessage::Counters(frame.clone())));
+            frames.iter().for_each(|frame| self.send(to, NodeMessage::Counters(frame.clone())));
         }
     }
 }

@@ -34,9 +34,7 @@ impl Process {
     pub(super) fn check_health(&mut self) -> bool {
         let (now, state) = (self.now, &mut self.health);
         let (ticked, table_ran) = state.ticked.unwrap_or((now, now));
-        state
-            .monitor
-            .handle_pause(if self.busy { ticked..now } else { table_ran..now });
+        state.monitor.handle_pause(if self.busy { ticked..now } else { table_ran..now });
         state.ticked = Some((now, if self.busy { table_ran } else { now }));
         let is_hung = self.busy && ticked > table_ran + HANG_TIMEOUT;
         state.health = state.monitor.check(now, is_hung);

@@ -76,12 +76,7 @@ impl Machine {
         disk.set_sync_time(rng.between(Duration::from_micros(50), Duration::from_micros(1500)));
         Self {
             id,
-            installed: PersistentNodeState {
-                config,
-                metrics,
-                disk,
-                files: SimulatedCounterFiles::default(),
-            },
+            installed: PersistentNodeState { config, metrics, disk, files: SimulatedCounterFiles::default() },
             process: None,
             boots: 0,
             paused_at: None,
@@ -155,9 +150,7 @@ impl Machine {
     /// Whether its process holds this pseudowire VLAN now. A paused process counts if it would use the VLAN
     /// on resuming.
     pub fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
-        self.process
-            .as_ref()
-            .is_some_and(|process| process.uses_vlan(vlan, self.clock(now)))
+        self.process.as_ref().is_some_and(|process| process.uses_vlan(vlan, self.clock(now)))
     }
 
     /// Sets the kernel's routes.
@@ -194,13 +187,7 @@ impl Machine {
         let rng = SimRng::new(self.rng.seed(), self.boots);
         self.installed.disk.begin_turn(now);
         let clock = self.clock(now);
-        self.process = Some(Process::start(
-            clock,
-            (self.id, self.boots),
-            setup,
-            &self.installed,
-            rng,
-        ));
+        self.process = Some(Process::start(clock, (self.id, self.boots), setup, &self.installed, rng));
         self.boots
     }
 
@@ -274,12 +261,8 @@ impl Machine {
         }
         if self.paused_at.is_some() {
             // Queue at most one tick, however long the pause is.
-            let first_tick = || {
-                !self
-                    .backlog
-                    .iter()
-                    .any(|earlier| matches!(earlier, ProcessInput::Tick { .. }))
-            };
+            let first_tick =
+                || !self.backlog.iter().any(|earlier| matches!(earlier, ProcessInput::Tick { .. }));
             if !matches!(arrival, ProcessInput::Tick { .. }) || first_tick() {
                 self.backlog.push_back(arrival);
             }

@@ -20,13 +20,9 @@ impl Process {
             return true;
         }
         if !group.contains(NodeId::new(node)) {
-            self.inbox
-                .push_back(TableThreadInput::Members(MemberChange::Learner(NodeId::new(
-                    node,
-                ))));
+            self.inbox.push_back(TableThreadInput::Members(MemberChange::Learner(NodeId::new(node))));
         } else if self.replica().has_caught_up(NodeId::new(node)) {
-            self.inbox
-                .push_back(TableThreadInput::Members(MemberChange::Voter(NodeId::new(node))));
+            self.inbox.push_back(TableThreadInput::Members(MemberChange::Voter(NodeId::new(node))));
         }
         self.drain();
         false
@@ -48,8 +44,7 @@ impl Process {
         } else if node == self.id {
             self.pass_lead();
         } else {
-            self.inbox
-                .push_back(TableThreadInput::Members(MemberChange::Remove(NodeId::new(node))));
+            self.inbox.push_back(TableThreadInput::Members(MemberChange::Remove(NodeId::new(node))));
             self.drain();
         }
         false
@@ -79,8 +74,7 @@ impl Process {
 
     /// Transfers the leadership to another voter, if this node is the leader.
     pub fn pass_lead(&mut self) {
-        self.inbox
-            .push_back(TableThreadInput::PassLead { at_once: false });
+        self.inbox.push_back(TableThreadInput::PassLead { at_once: false });
         self.drain();
     }
 

@@ -23,9 +23,7 @@ impl Process {
     /// Makes a random session's actor panic. Returns a description, or `None` if this process has no session.
     pub fn panic_a_session(&mut self, rng: &mut SimRng) -> Option<String> {
         let ids = rng.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
-        self.runtime
-            .shared
-            .order_session(ids, SessionCommand::InjectPanic);
+        self.runtime.shared.order_session(ids, SessionCommand::InjectPanic);
         self.drain();
         Some(format!("session {}/{} panics", ids.0, ids.1))
     }
@@ -62,9 +60,7 @@ impl Process {
     /// Marks each of this node's primary and backup lines at random as silent or as working.
     fn mark_lines(&self, rng: &mut SimRng, own: &[SessionIds]) {
         let shared = &self.runtime.shared;
-        let lines = own
-            .iter()
-            .filter(|ids| shared.directory.customer_lines().multi_line(**ids).is_some());
+        let lines = own.iter().filter(|ids| shared.directory.customer_lines().multi_line(**ids).is_some());
         for (tunnel, session) in lines {
             let silence = rng.happens(500).then(|| Silence::new(1));
             shared.order_tunnel(*tunnel, TunnelCommand::MarkLines(vec![*session], silence));
@@ -73,17 +69,8 @@ impl Process {
 
     /// The session that gets the packets for an address, and whether the pools consider the address to be in use.
     pub fn use_of(&self, address: Ipv4Addr) -> (Option<SessionIds>, bool) {
-        let pools = self
-            .runtime
-            .shared
-            .subscribers
-            .pools
-            .lock()
-            .expect("not poisoned");
-        (
-            self.runtime.route(address.into()),
-            pools.default.claimant(address).is_some(),
-        )
+        let pools = self.runtime.shared.subscribers.pools.lock().expect("not poisoned");
+        (self.runtime.route(address.into()), pools.default.claimant(address).is_some())
     }
 
     /// The number of CoA and Disconnect requests that this process has not answered.
@@ -101,11 +88,7 @@ impl Process {
     fn online(&self) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let is_online =
             |row: &SessionRow| row.is_open() && matches!(SessionKind::of(row), SessionKind::Terminated);
-        let mut online = self
-            .runtime
-            .shared
-            .directory
-            .select(usize::MAX, |_, facts| is_online(&facts.row));
+        let mut online = self.runtime.shared.directory.select(usize::MAX, |_, facts| is_online(&facts.row));
         online.sort_by_key(|(ids, _)| *ids);
         online
     }
@@ -120,9 +103,7 @@ impl Process {
         };
         let order = RemoteSessionCommand::new(*ids, row, change, disconnects);
         if disconnects {
-            self.fact(ObservedEvent::DisconnectRequested {
-                serial: row.call_serial,
-            });
+            self.fact(ObservedEvent::DisconnectRequested { serial: row.call_serial });
         }
         let what = format!("{order:?}");
         session_commands::send(&self.runtime.shared, &order);

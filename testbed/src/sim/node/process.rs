@@ -41,17 +41,9 @@ use crate::sim::setup::SimulationParams;
 #[derive(Debug)]
 pub enum ProcessOutput {
     /// A datagram for a LAC.
-    Datagram {
-        to: SocketAddr,
-        octets: Vec<u8>,
-        origin: DatagramOrigin,
-    },
+    Datagram { to: SocketAddr, octets: Vec<u8>, origin: DatagramOrigin },
     /// A message for another node, to be sent after the delay `after`.
-    Message {
-        to: u64,
-        after: Duration,
-        message: NodeMessage,
-    },
+    Message { to: u64, after: Duration, message: NodeMessage },
     /// Resumes the table's thread after the delay `after`.
     Resume { after: Duration },
     /// The process takes over tunnel groups, which disturbs calls as a drain or rebalance does.
@@ -128,11 +120,7 @@ impl Process {
         mut rng: SimRng,
     ) -> Self {
         let (node, outbox) = (NodeId::new(id), RaftOutbox::new(installed.disk.clone()));
-        let config = ReplicaConfig {
-            node_id: node,
-            members: NodeId::each(setup.first_members(id)),
-            boot,
-        };
+        let config = ReplicaConfig { node_id: node, members: NodeId::each(setup.first_members(id)), boot };
         let (mut replica, _) = Replica::open_with(config, installed.disk.open(), outbox.clone())
             .expect("the synced log has everything that Raft expects");
         if setup.bug == Some(Bug::BlockLeasedTwice) {
@@ -256,9 +244,7 @@ impl Process {
 
     /// Proposes a command and ignores the result.
     pub(super) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
-        self.runtime
-            .table
-            .propose(ProposalReplyTarget::Nobody, command.into());
+        self.runtime.table.propose(ProposalReplyTarget::Nobody, command.into());
     }
 
     /// Runs the engines and the table's thread until both have to wait.
@@ -286,11 +272,7 @@ impl Process {
                     to,
                     octets: holdfast_lab::caller::v3::without_digest(&octets),
                 });
-                self.out.push(ProcessOutput::Datagram {
-                    to,
-                    octets,
-                    origin: about,
-                });
+                self.out.push(ProcessOutput::Datagram { to, octets, origin: about });
             }
             Event::RideThroughReply { tunnel, to, octets } => {
                 self.fact(ObservedEvent::RideThroughReply {
@@ -305,33 +287,20 @@ impl Process {
                 });
             }
             Event::Skipped(tunnel) => self.fact(ObservedEvent::Skipped { tunnel }),
-            Event::Frame {
-                ids,
-                to,
-                frame,
-                message,
-                known,
-            } => {
+            Event::Frame { ids, to, frame, message, known } => {
                 if let Some(about) = self.note_frame(ids, frame, known) {
-                    self.out.push(ProcessOutput::Datagram {
-                        to,
-                        octets: message,
-                        origin: about,
-                    });
+                    self.out.push(ProcessOutput::Datagram { to, octets: message, origin: about });
                 }
             }
             Event::KeysUsed { from, until } => self.fact(ObservedEvent::KeysUsed { from, until }),
             Event::RadiusRequest(_, request, callback) => self.ask_radius(*request, callback),
             Event::Started((tunnel, session)) => self.fact(ObservedEvent::PppStarted { tunnel, session }),
-            Event::Refused {
-                ids: (tunnel, session),
-                ..
-            } => self.fact(ObservedEvent::Refused { tunnel, session }),
-            Event::Granted((tunnel, session), address) => self.fact(ObservedEvent::Granted {
-                tunnel,
-                session,
-                address,
-            }),
+            Event::Refused { ids: (tunnel, session), .. } => {
+                self.fact(ObservedEvent::Refused { tunnel, session })
+            }
+            Event::Granted((tunnel, session), address) => {
+                self.fact(ObservedEvent::Granted { tunnel, session, address })
+            }
         }
     }
 
@@ -344,14 +313,7 @@ impl Process {
         let row = self.runtime.shared.directory.session(tunnel, session)?.row;
         let (node, about) = (self.id, DatagramOrigin::Call(row.call_serial));
         if let Some(known) = known {
-            self.fact(ObservedEvent::Frame {
-                node,
-                tunnel,
-                session,
-                row,
-                known,
-                octets,
-            });
+            self.fact(ObservedEvent::Frame { node, tunnel, session, row, known, octets });
         }
         Some(about)
     }

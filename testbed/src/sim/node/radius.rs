@@ -83,12 +83,7 @@ impl SimulatedRadius {
 
 impl Process {
     pub(super) fn ask_radius(&mut self, request: RadiusRequest, callback: OutcomeCallback) {
-        let SimulatedRadius {
-            client,
-            callbacks,
-            rng,
-            ..
-        } = &mut self.radius;
+        let SimulatedRadius { client, callbacks, rng, .. } = &mut self.radius;
         callbacks.insert(request.token, callback);
         let submitted = client.ask(self.now, &mut || random(rng), request);
         submitted.expect("servers are configured and the queue has space");
@@ -99,14 +94,10 @@ impl Process {
     pub(super) fn poll_radius(&mut self) {
         let now = self.now;
         let radius = &mut self.radius;
-        let arrived: Vec<InFlightReply> = radius
-            .in_flight
-            .extract_if(.., |flight| flight.arrives_at <= now)
-            .collect();
+        let arrived: Vec<InFlightReply> =
+            radius.in_flight.extract_if(.., |flight| flight.arrives_at <= now).collect();
         for flight in arrived {
-            radius
-                .client
-                .handle_reply(now, flight.endpoint, flight.socket, &flight.octets);
+            radius.client.handle_reply(now, flight.endpoint, flight.socket, &flight.octets);
         }
         if radius.client.poll_timeout().is_some_and(|at| at <= now) {
             let rng = &mut radius.rng;
@@ -118,27 +109,13 @@ impl Process {
     fn drain_client(&mut self) {
         while let Some(output) = self.radius.client.poll_output() {
             match output {
-                Output::Send {
-                    endpoint,
-                    socket,
-                    octets,
-                } => self.send_to_server(endpoint, socket, &octets),
-                Output::Answered {
-                    token,
-                    group,
-                    server,
-                    reply: octets,
-                } => self.radius.answer(
-                    token,
-                    RadiusOutcome::Reply {
-                        group,
-                        server,
-                        octets,
-                    },
-                ),
-                Output::Unanswered { token, .. } => self
-                    .radius
-                    .answer(token, RadiusOutcome::None(RadiusFailure::Silence)),
+                Output::Send { endpoint, socket, octets } => self.send_to_server(endpoint, socket, &octets),
+                Output::Answered { token, group, server, reply: octets } => {
+                    self.radius.answer(token, RadiusOutcome::Reply { group, server, octets })
+                }
+                Output::Unanswered { token, .. } => {
+                    self.radius.answer(token, RadiusOutcome::None(RadiusFailure::Silence))
+                }
                 Output::Changed { .. }
                 | Output::Dropped { .. }
                 | Output::Unwanted { .. }
@@ -153,22 +130,16 @@ impl Process {
     fn send_to_server(&mut self, endpoint: EndpointId, socket: u16, octets: &Arc<[u8]>) {
         let faults_active = self.sim_time < self.radius.faults_end;
         let into_span = Duration::from_micros((self.sim_time.as_micros() % OUTAGE_PERIOD.as_micros()) as u64);
-        let first = self
-            .radius
-            .client
-            .endpoint(endpoint)
-            .is_some_and(|server| server.address.ip() == FIRST_SERVER);
+        let first =
+            self.radius.client.endpoint(endpoint).is_some_and(|server| server.address.ip() == FIRST_SERVER);
         let rng = &mut self.radius.rng;
         let lost = (0..2).any(|_| rng.happens(LOSS_PER_MILLE));
         if faults_active && (lost || (first && into_span < OUTAGE_DURATION)) {
             return;
         }
         let refused = faults_active && rng.happens(REJECT_PER_MILLE);
-        let (least, most) = if faults_active && rng.happens(SLOW_REPLY_PER_MILLE) {
-            SLOW_REPLY_MS
-        } else {
-            FAST_REPLY_MS
-        };
+        let (least, most) =
+            if faults_active && rng.happens(SLOW_REPLY_PER_MILLE) { SLOW_REPLY_MS } else { FAST_REPLY_MS };
         let times = 1 + usize::from(faults_active && rng.happens(DUPLICATE_PER_MILLE));
         let arrivals: Vec<Duration> = (0..times).map(|_| self.now + rng.millis(least, most)).collect();
         let Some(reply) = self.serve(octets, refused) else {
@@ -186,32 +157,19 @@ impl Process {
     fn serve(&mut self, octets: &[u8], refused: bool) -> Option<Vec<u8>> {
         let request = verify_request(octets, SECRET.as_bytes()).expect("the client signs what it sends");
         let user = request.first(attribute::USER_NAME)?.value.to_vec();
-        let mut reply = Builder::new(
-            if refused {
-                Code::ACCESS_REJECT
-            } else {
-                Code::ACCESS_ACCEPT
-            },
-            request.id(),
-        );
+        let mut reply =
+            Builder::new(if refused { Code::ACCESS_REJECT } else { Code::ACCESS_ACCEPT }, request.id());
         reply.message_authenticator();
         if !refused {
             self.radius.accepts = self.radius.accepts.wrapping_add(1);
             let class = self.radius.accepts.to_be_bytes();
-            reply
-                .octets(attribute::CLASS, &class)
-                .octets(attribute::CHARGEABLE_USER_IDENTITY, &class);
+            reply.octets(attribute::CLASS, &class).octets(attribute::CHARGEABLE_USER_IDENTITY, &class);
             if let Some(prefix) = static_prefix(&user) {
                 reply.octets(attribute::DELEGATED_IPV6_PREFIX, &prefix);
             }
-            self.fact(ObservedEvent::Accepted {
-                user,
-                class: class.to_vec(),
-            });
+            self.fact(ObservedEvent::Accepted { user, class: class.to_vec() });
         }
-        reply
-            .finish_reply(SECRET.as_bytes(), &request.authenticator())
-            .ok()
+        reply.finish_reply(SECRET.as_bytes(), &request.authenticator()).ok()
     }
 }
 

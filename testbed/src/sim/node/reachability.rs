@@ -29,11 +29,7 @@ pub struct SimulatedRoutingState {
 
 impl Default for SimulatedRoutingState {
     fn default() -> Self {
-        Self {
-            lacs: Found::Specific,
-            core: Found::Specific,
-            all_routers: true,
-        }
+        Self { lacs: Found::Specific, core: Found::Specific, all_routers: true }
     }
 }
 
@@ -68,33 +64,20 @@ impl Process {
         if self.watch.sampler.is_due(self.watch.polls) {
             let lacs = self.runtime.shared.directory.established_lacs();
             let is_caught_up = self.runtime.shared.table.published().caught_up();
-            self.watch
-                .sampler
-                .renew(lacs, self.watch.lacs.way(), is_caught_up);
+            self.watch.sampler.renew(lacs, self.watch.lacs.way(), is_caught_up);
         }
         self.watch.polls += 1;
         let started = *self.watch.started.get_or_insert(self.now);
         if self.watch.time_to_first_lac.is_none() && !self.watch.sampler.sample.is_empty() {
             self.watch.time_to_first_lac = Some(self.now - started);
         }
-        let lacs = self
-            .watch
-            .sampler
-            .sample
-            .iter()
-            .map(|(lac, _)| (lac, routes.lacs));
+        let lacs = self.watch.sampler.sample.iter().map(|(lac, _)| (lac, routes.lacs));
         let lacs: BTreeMap<IpAddr, Found> = lacs.collect();
         self.watch.lacs.handle_look(&lacs, routes.all_routers);
         let others_have_core = others_reach_core(&self.liveness.ways(), self.node());
-        check_core(
-            &mut self.watch.core,
-            [(CORE, routes.core)].into(),
-            others_have_core,
-        );
-        let reach = Ways {
-            lacs: self.watch.sampler.reported(self.watch.lacs.way()),
-            core: self.watch.core.way(),
-        };
+        check_core(&mut self.watch.core, [(CORE, routes.core)].into(), others_have_core);
+        let reach =
+            Ways { lacs: self.watch.sampler.reported(self.watch.lacs.way()), core: self.watch.core.way() };
         self.watch.reach = Some(reach);
         self.liveness.set_ways(reach);
     }

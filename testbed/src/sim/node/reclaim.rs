@@ -30,10 +30,7 @@ impl Process {
             return;
         };
         if tasks.is_empty() {
-            tasks.push(GroupReclaimTask(
-                TunnelGroupReclaimer::monitor(self.now, incarnation == 1),
-                None,
-            ));
+            tasks.push(GroupReclaimTask(TunnelGroupReclaimer::monitor(self.now, incarnation == 1), None));
             if incarnation > 1 {
                 tasks.push(GroupReclaimTask(
                     TunnelGroupReclaimer::rejoin(self.now, RebalanceScope::FitMembers, true),
@@ -48,9 +45,7 @@ impl Process {
     fn poll_reclaim(&mut self, GroupReclaimTask(reclaim, attempt): &mut GroupReclaimTask) {
         let (me, now) = (self.node(), self.now);
         if let Some((deadline, groups)) = attempt {
-            let has_all = groups
-                .iter()
-                .all(|group| self.groups[*group as usize].owner == me);
+            let has_all = groups.iter().all(|group| self.groups[*group as usize].owner == me);
             if has_all || *deadline <= now {
                 reclaim.handle_result(now, has_all.then_some(groups.len() as u32));
                 *attempt = None;
@@ -64,14 +59,10 @@ impl Process {
             has_unowned_groups: is_owner(NodeId::NONE),
             ..NodeState::default()
         };
-        match reclaim
-            .handle_timeout(now, node)
-            .map(|among| self.plan_share(among))
-        {
+        match reclaim.handle_timeout(now, node).map(|among| self.plan_share(among)) {
             Some(Some(moves)) => {
                 *attempt = Some((now + MOVE_TIMEOUT, moves.get(&me).cloned().unwrap_or_default()));
-                self.out
-                    .extend((!moves.is_empty()).then_some(ProcessOutput::GroupsMove));
+                self.out.extend((!moves.is_empty()).then_some(ProcessOutput::GroupsMove));
                 self.propose_moves(moves);
             }
             Some(None) => _ = reclaim.handle_result(now, None),

@@ -46,24 +46,14 @@ pub(super) struct RaftOutbox {
 
 impl RaftOutbox {
     pub(super) fn new(disk: SimulatedDisk) -> Self {
-        Self {
-            messages: Arc::default(),
-            disk,
-        }
+        Self { messages: Arc::default(), disk }
     }
 }
 
 impl Transport for RaftOutbox {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         let (to, after, wire) = (to.get(), self.disk.taken(), NodeMessage::Raft(message));
-        self.messages
-            .lock()
-            .expect("not poisoned")
-            .push(ProcessOutput::Message {
-                to,
-                after,
-                message: wire,
-            });
+        self.messages.lock().expect("not poisoned").push(ProcessOutput::Message { to, after, message: wire });
     }
 }
 
@@ -81,8 +71,7 @@ impl Process {
         if let Err(error) = self.exchange() {
             return self.die(&error);
         }
-        self.out
-            .append(&mut self.outbox.messages.lock().expect("not poisoned"));
+        self.out.append(&mut self.outbox.messages.lock().expect("not poisoned"));
         match self.outbox.disk.taken() {
             Duration::ZERO => self.apply(),
             taken => self.pause(taken),
@@ -113,19 +102,14 @@ impl Process {
                 before_open: row.is_open(),
                 after_open: row.is_open(),
             });
-            self.out.extend(changed.map(|effect| {
-                ProcessOutput::Event(ObservedEvent::Effect {
-                    node: self.id,
-                    effect,
-                })
-            }));
+            self.out.extend(
+                changed.map(|effect| ProcessOutput::Event(ObservedEvent::Effect { node: self.id, effect })),
+            );
         }
     }
 
     fn read_groups(&mut self) {
-        self.groups = Group::all()
-            .map(|group| self.replica().table().ownership(group))
-            .collect();
+        self.groups = Group::all().map(|group| self.replica().table().ownership(group)).collect();
     }
 
     fn pause(&mut self, after: Duration) -> bool {
@@ -136,20 +120,15 @@ impl Process {
 
     fn die(&mut self, error: &ReplicaError) -> bool {
         let why = error.to_string();
-        self.fact(ObservedEvent::Died {
-            node: self.id,
-            reason: why,
-        });
+        self.fact(ObservedEvent::Died { node: self.id, reason: why });
         false
     }
 
     fn exchange(&mut self) -> Result<(), ReplicaError> {
         self.runtime.table.replica_mut().serve_snapshots()?;
         while let Some(request) = self.runtime.poll_request() {
-            let is_change = matches!(
-                request,
-                TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _)
-            );
+            let is_change =
+                matches!(request, TableRequest::ProposeExtended(ProposalReplyTarget::Change { .. }, _));
             if !(self.loses_proposals && is_change && self.rng.happens(LOST_PROPOSALS_PER_MILLE)) {
                 self.runtime.table.handle_input(request);
             }
@@ -201,10 +180,7 @@ impl Process {
                     Effect::TableReplaced => self.read_table(),
                     _ => {}
                 }
-                self.fact(ObservedEvent::Effect {
-                    node: self.id,
-                    effect,
-                });
+                self.fact(ObservedEvent::Effect { node: self.id, effect });
             }
             Output::Members(members) => {
                 self.liveness.set_members(self.now, to_liveness_members(&members));

@@ -49,9 +49,8 @@ impl TrunkFailureSchedule {
     }
 
     fn faults(self, node: NodeId, at: Duration) -> TrunkFaults {
-        let fault = self
-            .is_unplugged(node.get(), at)
-            .then(|| (TrunkFaults::ALL, "has no carrier".to_owned()));
+        let fault =
+            self.is_unplugged(node.get(), at).then(|| (TrunkFaults::ALL, "has no carrier".to_owned()));
         TrunkFaults([(TRUNK.into(), fault.into_iter().collect())].into())
     }
 }

@@ -93,13 +93,7 @@ impl Shard {
         let (shared, index) = (self.context.shared.clone(), self.context.index);
         self.context = Rc::new(ShardContext::new(shared.clone(), index, self.rng.seed()));
         self.engine = ShardEngine::new(self.context.clone());
-        (
-            self.tunnels,
-            self.sessions,
-            self.messages,
-            self.delayed,
-            self.running,
-        ) = Default::default();
+        (self.tunnels, self.sessions, self.messages, self.delayed, self.running) = Default::default();
         self.has_started = false;
         let (restore, runs) = (restore_tunnels(&shared, index, why), self.running.clone());
         shared.table.query(move |table| {
@@ -178,9 +172,7 @@ impl Shard {
             (actor, &message)
         {
             let engine = Rc::downgrade(engine);
-            let earlier = self
-                .generations
-                .insert((*id, image.row.created_ms, image.life), engine.clone());
+            let earlier = self.generations.insert((*id, image.row.created_ms, image.life), engine.clone());
             assert!(
                 earlier.is_none_or(|earlier| earlier.ptr_eq(&engine)),
                 "two actors of tunnel {id} have the same generation"
@@ -223,9 +215,7 @@ impl Shard {
         let before = directory.address_of(ids);
         engine.handle_input(input);
         events.extend((restores && engine.core().is_some()).then_some(Event::Started(ids)));
-        let reserved = directory
-            .address_of(ids)
-            .filter(|address| Some(*address) != before);
+        let reserved = directory.address_of(ids).filter(|address| Some(*address) != before);
         events.extend(reserved.map(|address| Event::Granted(ids, address)));
     }
 
@@ -237,64 +227,46 @@ impl Shard {
     }
 
     fn post(&mut self, message: ActorMessage) {
-        self.messages
-            .extend(self.addressee(&message).map(|actor| (actor, message)));
+        self.messages.extend(self.addressee(&message).map(|actor| (actor, message)));
     }
 
     /// Drains the outputs of `actor`, or of the shard's own engine.
     fn carry_out(&mut self, actor: Option<&Actor>, events: &mut Vec<Event>) {
-        let own = || {
-            actor
-                .expect("only tunnels and sessions restart or schedule messages")
-                .clone()
-        };
+        let own = || actor.expect("only tunnels and sessions restart or schedule messages").clone();
         while let Some(output) = self.context.poll_output() {
             let (context, clock) = (self.context.clone(), &self.context.shared.clock);
             match output {
                 Output::StartTunnel(id) => {
-                    _ = self
-                        .tunnels
-                        .insert(id, Rc::new(TunnelEngine::new(context, id).into()))
+                    _ = self.tunnels.insert(id, Rc::new(TunnelEngine::new(context, id).into()))
                 }
                 Output::StopTunnel(id) => _ = self.tunnels.remove(&id),
                 Output::StartSession(ids) => {
-                    _ = self
-                        .sessions
-                        .insert(ids, Rc::new(SessionEngine::new(context, ids).into()))
+                    _ = self.sessions.insert(ids, Rc::new(SessionEngine::new(context, ids).into()))
                 }
                 Output::StopSession(ids) => _ = self.sessions.remove(&ids),
                 Output::Deliver(message) | Output::Offer(message) => self.post(message),
                 Output::Later(delay, message) => {
                     self.scheduled += 1;
-                    self.delayed
-                        .insert((clock.since_boot() + delay, self.scheduled), (own(), message));
+                    self.delayed.insert((clock.since_boot() + delay, self.scheduled), (own(), message));
                 }
                 Output::Restart => self.restart(own()),
-                Output::Control {
-                    tunnel: Some(tunnel),
-                    peer: to,
-                    datagram: octets,
-                    ..
-                } if actor.is_none() => events.push(Event::RideThroughReply { tunnel, to, octets }),
-                Output::Control {
-                    tunnel,
-                    peer: to,
-                    datagram: octets,
-                    ..
-                } => events.push(Event::Control { tunnel, to, octets }),
-                Output::Frame {
-                    fresh_until: Some(end),
-                    ..
-                } if end < clock.since_boot() => {}
+                Output::Control { tunnel: Some(tunnel), peer: to, datagram: octets, .. }
+                    if actor.is_none() =>
+                {
+                    events.push(Event::RideThroughReply { tunnel, to, octets })
+                }
+                Output::Control { tunnel, peer: to, datagram: octets, .. } => {
+                    events.push(Event::Control { tunnel, to, octets })
+                }
+                Output::Frame { fresh_until: Some(end), .. } if end < clock.since_boot() => {}
                 Output::Frame { route, frame, .. } => events.push(frame_event(actor, &route, frame)),
                 Output::AskRadius(request, callback) => match own() {
                     Actor::Session(ids, _) => events.push(Event::RadiusRequest(ids, request, callback)),
                     Actor::Tunnel(..) => panic!("only sessions authenticate"),
                 },
-                Output::InspectRadius(ids, login) => self.post(ActorMessage::Session(
-                    ids,
-                    SessionInput::RadiusPending(login, None),
-                )),
+                Output::InspectRadius(ids, login) => {
+                    self.post(ActorMessage::Session(ids, SessionInput::RadiusPending(login, None)))
+                }
                 Output::Resolve(host) => {
                     handle_lookup(&context.shared, &host, Err("there is no DNS server".into()))
                 }
@@ -324,11 +296,5 @@ fn frame_event(sender: Option<&Actor>, route: &holdfast_io::PppFrameAddressing, 
         }
         Some(_) | None => None,
     };
-    Event::Frame {
-        ids,
-        to: route.peer,
-        message: data_message(route.encapsulation, &frame),
-        frame,
-        known,
-    }
+    Event::Frame { ids, to: route.peer, message: data_message(route.encapsulation, &frame), frame, known }
 }

@@ -22,12 +22,8 @@ use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use super::Event;
 
 /// One packet thread serves all shards.
-const POLICY: ShardSettings = ShardSettings {
-    shard: 0,
-    shards: 1,
-    own_address: std::net::Ipv4Addr::UNSPECIFIED,
-    has_tun: true,
-};
+const POLICY: ShardSettings =
+    ShardSettings { shard: 0, shards: 1, own_address: std::net::Ipv4Addr::UNSPECIFIED, has_tun: true };
 
 /// Every node has one network interface, which is treated as an IPsec interface.
 const INTERFACE: InterfaceIndex = InterfaceIndex::MIN;
@@ -85,11 +81,8 @@ impl SimulatedPacketPath {
     ) -> Option<InboundMessage> {
         let table = &mut *self.0.lock().expect("not poisoned");
         let now_ms = shared.clock.since_boot().as_millis() as u64;
-        let ppp = |tunnel, session, frame: &[u8]| InboundMessage::Ppp {
-            tunnel,
-            session,
-            frame: frame.to_vec(),
-        };
+        let ppp =
+            |tunnel, session, frame: &[u8]| InboundMessage::Ppp { tunnel, session, frame: frame.to_vec() };
         let to = shared.config.load().node.listen[0];
         let arrival = table.ipsec().arrival(from, to.ip(), 0, INTERFACE.get());
         if !ipsec::admits(table, arrival, to.ip(), &octets) {
@@ -103,32 +96,16 @@ impl SimulatedPacketPath {
             UplinkAction::Packet { session, packet } => {
                 answer_ping(shared, table, session, &octets[packet], events)
             }
-            UplinkAction::Control { tunnel, end } => Some(InboundMessage::Control {
-                from,
-                to,
-                tunnel,
-                datagram: octets[..end].to_vec(),
-            }),
-            UplinkAction::Ppp {
-                tunnel,
-                session,
-                frame,
-            } => Some(ppp(tunnel, session, &octets[frame])),
-            UplinkAction::Early {
-                tunnel,
-                session,
-                frame,
-            } => shared
-                .cluster
-                .is_some()
-                .then(|| ppp(tunnel, session, &octets[frame])),
+            UplinkAction::Control { tunnel, end } => {
+                Some(InboundMessage::Control { from, to, tunnel, datagram: octets[..end].to_vec() })
+            }
+            UplinkAction::Ppp { tunnel, session, frame } => Some(ppp(tunnel, session, &octets[frame])),
+            UplinkAction::Early { tunnel, session, frame } => {
+                shared.cluster.is_some().then(|| ppp(tunnel, session, &octets[frame]))
+            }
             UplinkAction::LcpEcho { session, packet } => {
                 lcp_echo::answer(&mut octets[packet.clone()], table.session(session).magics);
-                events.push(send(
-                    table,
-                    session,
-                    frame::encode(protocol::LCP, &octets[packet]),
-                ));
+                events.push(send(table, session, frame::encode(protocol::LCP, &octets[packet])));
                 None
             }
             UplinkAction::Onward { session, to, frame } => {
@@ -179,13 +156,7 @@ fn forward_to_owner(shared: &ControlPlaneState, table: &ForwardingTable, session
     let owner = published.owner(tunnel.group());
     if let Some(cluster) = shared.cluster.as_ref().filter(|_| owner != published.me()) {
         let packet = [&session.id.get().to_be_bytes(), frame].concat();
-        cluster.send(
-            owner,
-            Frame::Passed(TcpForwardedPacket {
-                tunnel: tunnel.get().into(),
-                packet,
-            }),
-        );
+        cluster.send(owner, Frame::Passed(TcpForwardedPacket { tunnel: tunnel.get().into(), packet }));
     }
 }
 

@@ -23,8 +23,7 @@ impl World {
             let boot = machine.start(self.now, &self.setup);
             self.down_since.remove(&node);
             let phase = self.rng.between(Duration::ZERO, TICK);
-            self.queue
-                .schedule(self.now + phase, ScheduledEvent::Tick { node, boot });
+            self.queue.schedule(self.now + phase, ScheduledEvent::Tick { node, boot });
             self.note(&format!("node {node} starts"));
             self.network.shuffle();
         }
@@ -53,13 +52,9 @@ impl World {
     }
 
     pub(super) fn stop(&mut self, node: u64, duration: Duration) {
-        self.machines
-            .get_mut(&node)
-            .expect("the node exists")
-            .stop(self.now);
+        self.machines.get_mut(&node).expect("the node exists").stop(self.now);
         self.down_since.insert(node, self.now);
-        self.queue
-            .schedule(self.now + duration, ScheduledEvent::Resume(node));
+        self.queue.schedule(self.now + duration, ScheduledEvent::Resume(node));
     }
 
     pub(super) fn die(&mut self, node: u64, death: CrashKind, back_after: Duration) {
@@ -67,8 +62,7 @@ impl World {
         if !machine.is_dead() {
             machine.die(self.now, death);
             self.down_since.insert(node, self.now);
-            self.queue
-                .schedule(self.now + back_after, ScheduledEvent::Start(node));
+            self.queue.schedule(self.now + back_after, ScheduledEvent::Start(node));
         }
     }
 
@@ -78,11 +72,7 @@ impl World {
         self.note(&format!("{fault:?}"));
         self.record_disturbance(fault.lasts());
         match fault {
-            Fault::Crash {
-                node,
-                crash,
-                duration,
-            } => self.die(node, crash, duration),
+            Fault::Crash { node, crash, duration } => self.die(node, crash, duration),
             Fault::CrashAll { crash, duration } => {
                 let ids: Vec<u64> = self.machines.keys().copied().collect();
                 for node in ids {
@@ -91,30 +81,15 @@ impl World {
                 }
             }
             Fault::Pause { node, duration } => self.stop(node, duration),
-            Fault::PauseLeader {
-                leader,
-                other,
-                dies_after,
-                duration,
-            } => {
+            Fault::PauseLeader { leader, other, dies_after, duration } => {
                 self.stop(leader, duration);
                 if other != leader {
                     self.queue.schedule(now + dies_after, ScheduledEvent::Kill(other));
                 }
             }
-            Fault::LateProposals {
-                leader,
-                other,
-                dies_after,
-                duration,
-            } => {
-                self.network.cut(
-                    NetworkHost::Node(other),
-                    NetworkHost::Node(leader),
-                    now + duration,
-                );
-                self.queue
-                    .schedule(now + dies_after / 2, ScheduledEvent::LacActivity);
+            Fault::LateProposals { leader, other, dies_after, duration } => {
+                self.network.cut(NetworkHost::Node(other), NetworkHost::Node(leader), now + duration);
+                self.queue.schedule(now + dies_after / 2, ScheduledEvent::LacActivity);
                 self.queue.schedule(now + dies_after, ScheduledEvent::Kill(other));
             }
             Fault::Partition { paths, duration } => {
@@ -132,23 +107,14 @@ impl World {
                     self.network.cut_streams(from, to, now + duration);
                 }
             }
-            Fault::Links {
-                nodes,
-                side,
-                lost,
-                duration,
-            } => self.break_links(&nodes, side, lost, duration),
+            Fault::Links { nodes, side, lost, duration } => self.break_links(&nodes, side, lost, duration),
             Fault::SlowDisk { node, sync, duration } => {
                 self.machines[&node].disk().set_sync_time(sync);
-                self.queue
-                    .schedule(now + duration, ScheduledEvent::DiskRecovers(node));
+                self.queue.schedule(now + duration, ScheduledEvent::DiskRecovers(node));
             }
             Fault::EcmpRehash => self.network.shuffle(),
             Fault::ClockJump { node, ahead } => {
-                self.machines
-                    .get_mut(&node)
-                    .expect("the node exists")
-                    .jump(now, ahead);
+                self.machines.get_mut(&node).expect("the node exists").jump(now, ahead);
             }
             Fault::SetWallClock { node, epoch } => {
                 let machine = self.machines.get_mut(&node);

@@ -41,10 +41,7 @@ impl World {
     /// Returns the members that may be removed: all voters except the witness.
     pub fn removable(&self) -> Vec<u64> {
         let voters = self.members().voters.into_iter();
-        voters
-            .map(|id| id.get())
-            .filter(|id| self.setup.witness != Some(*id))
-            .collect()
+        voters.map(|id| id.get()).filter(|id| self.setup.witness != Some(*id)).collect()
     }
 
     pub fn has_short_crashes(&self) -> bool {
@@ -62,11 +59,11 @@ impl World {
     /// Returns whether no membership change is pending and no voter is retired.
     pub fn is_idle(&self) -> bool {
         self.commands.is_empty()
-            && self.members().voters.iter().all(|id| {
-                self.machines
-                    .get(&id.get())
-                    .is_some_and(|machine| !machine.is_retired())
-            })
+            && self
+                .members()
+                .voters
+                .iter()
+                .all(|id| self.machines.get(&id.get()).is_some_and(|machine| !machine.is_retired()))
     }
 
     /// The id that a new machine gets.
@@ -84,8 +81,7 @@ impl World {
             }
         }
         if self.commands.is_empty() {
-            self.queue
-                .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
+            self.queue.schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
         }
         self.commands.extend(commands);
     }
@@ -107,13 +103,11 @@ impl World {
             self.note(&format!("{order:?} is carried out"));
             if let MembershipCommand::Remove(node) = order {
                 let notice = self.rng.millis(0, 5_000);
-                self.queue
-                    .schedule(self.now + notice, ScheduledEvent::Retire(node));
+                self.queue.schedule(self.now + notice, ScheduledEvent::Retire(node));
             }
         }
         if !self.commands.is_empty() {
-            self.queue
-                .schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
+            self.queue.schedule(self.now + POLL_INTERVAL, ScheduledEvent::Operator);
         }
     }
 
@@ -144,10 +138,7 @@ impl World {
             return;
         }
         let node = rng.pick(&nodes).expect("there are nodes");
-        if let Some(what) = self
-            .at_process(node, |process| process.inject_panic_or_coa(&mut rng))
-            .flatten()
-        {
+        if let Some(what) = self.at_process(node, |process| process.inject_panic_or_coa(&mut rng)).flatten() {
             self.note(&format!("node {node}: {what}"));
         }
         let next = self.now + rng.millis(0, 8_000);

@@ -54,10 +54,7 @@ impl World {
         // tunnel is guaranteed then.
         let restarts = self.metrics.get(Counter::ArbiterRestarts);
         self.outages.protected.contains(&tunnel)
-            && self
-                .outages
-                .shard_restarts
-                .is_none_or(|before| before == restarts)
+            && self.outages.shard_restarts.is_none_or(|before| before == restarts)
     }
 
     /// The tunnels of which a node has ever discarded a message.
@@ -76,11 +73,7 @@ impl World {
             OutageStep::Kill { nodes, until } => {
                 self.note(&format!("nodes {nodes:?} are dead until {until:?}"));
                 for node in nodes {
-                    let death = if self.rng.happens(500) {
-                        CrashKind::Killed
-                    } else {
-                        CrashKind::PowerLoss
-                    };
+                    let death = if self.rng.happens(500) { CrashKind::Killed } else { CrashKind::PowerLoss };
                     let back = until - self.now - self.rng.millis(0, 3_000);
                     self.die(node, death, back);
                 }
@@ -91,9 +84,7 @@ impl World {
             }
             OutageStep::Wrap => {
                 for lac in 0..self.lacs.len() {
-                    self.outages
-                        .discarded
-                        .extend(self.lacs[lac].approach_wrap(self.now));
+                    self.outages.discarded.extend(self.lacs[lac].approach_wrap(self.now));
                     self.flush_lac(lac);
                 }
             }
@@ -125,13 +116,7 @@ impl World {
                 survivors.extend(majority);
             }
             2 => {
-                self.after(
-                    Duration::ZERO,
-                    OutageStep::Kill {
-                        nodes: majority,
-                        until,
-                    },
-                );
+                self.after(Duration::ZERO, OutageStep::Kill { nodes: majority, until });
                 let nodes = survivors.pop().into_iter().collect();
                 self.after(RIDING_FROM + duration / 4, OutageStep::Kill { nodes, until });
             }
@@ -139,13 +124,7 @@ impl World {
                 // The survivors miss the majority's last changes.
                 let lag = self.rng.millis(0, 4_000);
                 self.partition(&survivors, &majority, duration / 2);
-                self.after(
-                    lag,
-                    OutageStep::Kill {
-                        nodes: majority,
-                        until,
-                    },
-                );
+                self.after(lag, OutageStep::Kill { nodes: majority, until });
                 self.after(RIDING_FROM, OutageStep::Wrap);
             }
         }
@@ -167,20 +146,14 @@ impl World {
     }
 
     fn partition(&mut self, one: &[u64], other: &[u64], duration: Duration) {
-        let pairs = one.iter().flat_map(|a| {
-            other
-                .iter()
-                .map(|b| (NetworkHost::Node(*a), NetworkHost::Node(*b)))
-        });
+        let pairs =
+            one.iter().flat_map(|a| other.iter().map(|b| (NetworkHost::Node(*a), NetworkHost::Node(*b))));
         let paths = pairs.flat_map(|(a, b)| [(a, b), (b, a)]).collect();
         self.inject_fault(Fault::Partition { paths, duration });
     }
 
     fn tunnels_in_use(&self, node: u64) -> BTreeSet<TunnelId> {
-        let tunnels = self
-            .process(node)
-            .into_iter()
-            .flat_map(|process| process.replica().table().tunnels());
+        let tunnels = self.process(node).into_iter().flat_map(|process| process.replica().table().tunnels());
         tunnels
             .filter(|(_, tunnel)| tunnel.row().state() == TunnelState::Established)
             .filter(|(_, tunnel)| tunnel.sessions().any(|(_, row)| row.is_open()))
@@ -189,7 +162,6 @@ impl World {
     }
 
     fn after(&mut self, delay: Duration, step: OutageStep) {
-        self.queue
-            .schedule(self.now + delay, ScheduledEvent::Outage(step));
+        self.queue.schedule(self.now + delay, ScheduledEvent::Outage(step));
     }
 }

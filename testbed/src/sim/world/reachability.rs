@@ -40,8 +40,7 @@ impl World {
             };
             self.links.fail(self.now, *node, side, failure);
         }
-        self.queue
-            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::CheckLinks);
+        self.queue.schedule(self.now + POLL_INTERVAL, ScheduledEvent::CheckLinks);
     }
 
     /// Records a disturbance while link failures may cause LACs to time out. If some node has a stable route
@@ -55,15 +54,12 @@ impl World {
             let gap = self.links.last_gap(self.now, machine.id(), UplinkNetwork::Lacs);
             gap.is_none_or(|gap| gap.until + ROUTE_STABLE_TIME < self.now)
         };
-        let waits = |machine: &Machine| {
-            self.route_missing_since(machine)
-                .is_some_and(|since| since > self.now)
-        };
+        let waits =
+            |machine: &Machine| self.route_missing_since(machine).is_some_and(|since| since > self.now);
         if !owners().any(is_stable) || owners().any(waits) {
             self.record_disturbance(Duration::ZERO);
         }
-        self.queue
-            .schedule(self.now + POLL_INTERVAL, ScheduledEvent::CheckLinks);
+        self.queue.schedule(self.now + POLL_INTERVAL, ScheduledEvent::CheckLinks);
     }
 
     /// Returns whether a node can own tunnel groups: it is running, not retired and not a vote-only witness.
@@ -108,29 +104,25 @@ impl World {
     /// Returns the time from which a node's process should have detected a missing route. The time may be in
     /// the future.
     pub fn route_missing_since(&self, machine: &Machine) -> Option<Duration> {
-        let known = [UplinkNetwork::Lacs, UplinkNetwork::Core]
-            .into_iter()
-            .filter_map(|side| {
-                let gap = self.links.last_gap(self.now, machine.id(), side)?;
-                let is_old = self.started_without_route(machine, side)?;
-                match side {
-                    _ if gap.is_over(self.now) => None,
-                    // The process expects a core route only after another node has reported one, and its grace
-                    // period starts then.
-                    UplinkNetwork::Core if is_old => None,
-                    UplinkNetwork::Lacs if is_old => Some(self.monitors_lacs_since(machine) + STARTUP_GRACE),
-                    UplinkNetwork::Lacs | UplinkNetwork::Core => Some(gap.from),
-                }
-            });
+        let known = [UplinkNetwork::Lacs, UplinkNetwork::Core].into_iter().filter_map(|side| {
+            let gap = self.links.last_gap(self.now, machine.id(), side)?;
+            let is_old = self.started_without_route(machine, side)?;
+            match side {
+                _ if gap.is_over(self.now) => None,
+                // The process expects a core route only after another node has reported one, and its grace
+                // period starts then.
+                UplinkNetwork::Core if is_old => None,
+                UplinkNetwork::Lacs if is_old => Some(self.monitors_lacs_since(machine) + STARTUP_GRACE),
+                UplinkNetwork::Lacs | UplinkNetwork::Core => Some(gap.from),
+            }
+        });
         known.min()
     }
 
     /// Returns whether the latest outage began before the process could see the route. `None` if there was no
     /// outage.
     fn started_without_route(&self, machine: &Machine, side: UplinkNetwork) -> Option<bool> {
-        let outage_start = self
-            .links
-            .outage_start(self.now, machine.id(), side, STARTUP_WINDOW)?;
+        let outage_start = self.links.outage_start(self.now, machine.id(), side, STARTUP_WINDOW)?;
         Some(outage_start < machine.started() + STARTUP_WINDOW)
     }
 
@@ -139,18 +131,14 @@ impl World {
     fn monitors_lacs_since(&self, machine: &Machine) -> Duration {
         let awake = machine.steady_since().unwrap_or(self.now);
         let delay = machine.running().and_then(|process| process.time_to_first_lac());
-        delay
-            .map_or(self.now, |delay| machine.started() + delay)
-            .max(awake)
+        delay.map_or(self.now, |delay| machine.started() + delay).max(awake)
     }
 
     /// Returns since when two nodes have run without a pause and been connected by both streams and
     /// datagrams. `None` if one is not running.
     pub fn connected_since(&self, one: u64, other: u64) -> Option<Duration> {
         let steady = |node| self.machines.get(&node)?.steady_since();
-        let network = self
-            .network
-            .restored_at(NetworkHost::Node(one), NetworkHost::Node(other));
+        let network = self.network.restored_at(NetworkHost::Node(one), NetworkHost::Node(other));
         Some(network.max(steady(one)?).max(steady(other)?))
     }
 

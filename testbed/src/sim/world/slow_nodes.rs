@@ -63,9 +63,7 @@ impl World {
             }
             TimingFault::StalledDisks => {
                 self.record_disturbance(duration);
-                self.machines
-                    .values_mut()
-                    .for_each(|machine| machine.stall_disk(until));
+                self.machines.values_mut().for_each(|machine| machine.stall_disk(until));
             }
             TimingFault::HighLatency { round_trip } => {
                 self.record_disturbance(duration);
@@ -73,8 +71,7 @@ impl World {
             }
             TimingFault::Timeout { node, timeout } => self.set_shortest_timeout(*node, *timeout),
         }
-        self.queue
-            .schedule(until, ScheduledEvent::TimingFault(TimingFaultStep::End(fault)));
+        self.queue.schedule(until, ScheduledEvent::TimingFault(TimingFaultStep::End(fault)));
     }
 
     pub(super) fn continue_timing_fault(&mut self, step: TimingFaultStep) {
@@ -114,15 +111,10 @@ impl World {
         let fault = match rng.below(8) {
             kind @ 0..3 => TimingFault::Throttled {
                 nodes: if kind == 0 { nodes } else { vec![node] },
-                cycle: ThrottleCycle {
-                    stopped: rng.millis(80, 600),
-                    running: rng.millis(10, 100),
-                },
+                cycle: ThrottleCycle { stopped: rng.millis(80, 600), running: rng.millis(10, 100) },
             },
             3 => TimingFault::StalledDisks,
-            4..6 => TimingFault::HighLatency {
-                round_trip: rng.millis(40, 200),
-            },
+            4..6 => TimingFault::HighLatency { round_trip: rng.millis(40, 200) },
             _ => {
                 // The timers lengthen now, and shorten a fixed time after the fault is over.
                 let hold = Duration::from_millis(holdfast_cluster::limits::TIMERS_HOLD_MS);
@@ -133,8 +125,7 @@ impl World {
                         duration: rng.millis(200, 5_000),
                     };
                     let at = self.now + change + rng.millis(0, 60);
-                    self.queue
-                        .schedule(at, ScheduledEvent::TimingFault(TimingFaultStep::Cut(cut)));
+                    self.queue.schedule(at, ScheduledEvent::TimingFault(TimingFaultStep::Cut(cut)));
                 }
                 let timeout = rng.between(Timers::TIMEOUT_MIN, Timers::TIMEOUT_MAX);
                 TimingFault::Timeout { node, timeout }
@@ -142,7 +133,6 @@ impl World {
         };
         self.inject_timing_fault(fault, duration);
         let next = self.now + duration + rng.millis(5_000, 50_000);
-        self.queue
-            .schedule(next, ScheduledEvent::TimingFault(TimingFaultStep::Draw(rng)));
+        self.queue.schedule(next, ScheduledEvent::TimingFault(TimingFaultStep::Draw(rng)));
     }
 }

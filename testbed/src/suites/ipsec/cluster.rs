@@ -66,20 +66,14 @@ fn start_cluster(lab: &Lab, image: &Image) -> Result<Vec<Node>> {
              [[lac]]\nname = 'remote'\nhost_name = '*'\nipsec = 'required'\n{cluster}"
         );
         let node = Node::boot(lab, image, id, &sections)?;
-        for name in [
-            "ca.pem".to_owned(),
-            format!("node-{id}.pem"),
-            format!("node-{id}.key"),
-        ] {
+        for name in ["ca.pem".to_owned(), format!("node-{id}.pem"), format!("node-{id}.key")] {
             node.guest.put(&dir.join(name))?;
         }
         fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
         nodes.push(node);
     }
     nodes.iter().try_for_each(Node::start)?;
-    nodes
-        .iter()
-        .try_for_each(|node| node.with_logs(node.wait_ready()))?;
+    nodes.iter().try_for_each(|node| node.with_logs(node.wait_ready()))?;
     Ok(nodes)
 }
 
@@ -90,10 +84,7 @@ fn find_holder(nodes: &[Node]) -> Result<usize> {
             let routes = node.guest.run(&format!("ip route show table 1701 {LNS}"));
             routes.is_ok_and(|routes| !routes.stdout.is_empty())
         };
-        match (0..nodes.len())
-            .filter(|index| announces(&nodes[*index]))
-            .collect::<Vec<_>>()[..]
-        {
+        match (0..nodes.len()).filter(|index| announces(&nodes[*index])).collect::<Vec<_>>()[..] {
             [only] => Ok(only),
             ref others => nodes[0].with_logs(Err(Error::unmet(format!("announced by {others:?}")))),
         }

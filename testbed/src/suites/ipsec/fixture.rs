@@ -48,10 +48,7 @@ swanctl {
 
 /// Boots a guest that has a default route to the router.
 pub fn boot(lab: &Lab, image: &Image) -> Result<Guest> {
-    let guest = lab.boot_system(&BootSettings {
-        memory: "512M",
-        ..image.client()
-    })?;
+    let guest = lab.boot_system(&BootSettings { memory: "512M", ..image.client() })?;
     guest.check(&format!(
         "echo 0 >/proc/sys/net/ipv4/conf/eth0/accept_redirects; echo 0 >/proc/sys/net/ipv4/conf/all/accept_redirects
         ip link set eth0 mtu 1500 up; ip route add default via {ROUTER}"
@@ -73,10 +70,7 @@ pub fn start_charon(guest: &Guest, connections: &str) -> Result<()> {
 
 /// Replaces the connections of a running charon.
 pub fn load(guest: &Guest, connections: &str) -> Result<()> {
-    guest.write(
-        "swanctl.conf",
-        &format!("{connections}secrets {{\n ike {{\n secret = {KEY}\n }}\n}}\n"),
-    )?;
+    guest.write("swanctl.conf", &format!("{connections}secrets {{\n ike {{\n secret = {KEY}\n }}\n}}\n"))?;
     guest.check("swanctl --load-creds --file /share/swanctl.conf && swanctl --load-conns --file /share/swanctl.conf").map(drop)
 }
 
@@ -124,16 +118,12 @@ pub fn client_connection(IkeAndEspProposals(ike_version, ike, esp): IkeAndEspPro
 
 /// Has a client's charon set up its SA. The kernel's first SA can take many seconds, for modules and entropy.
 pub fn initiate(guest: &Guest) -> Result<()> {
-    guest
-        .check("swanctl --initiate --child l2tp --timeout 55")
-        .map(drop)
+    guest.check("swanctl --initiate --child l2tp --timeout 55").map(drop)
 }
 
 /// Starts xl2tpd and dials, without waiting. The core is reachable only through PPP.
 pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Xl2tpdClient<'g>> {
-    guest.check(&format!(
-        "ip route replace unreachable {CORE_HOST_ADDRESS} metric 9"
-    ))?;
+    guest.check(&format!("ip route replace unreachable {CORE_HOST_ADDRESS} metric 9"))?;
     let dialup = DialupSettings {
         mru: 1492,
         // A client may dial before its SA exists, and that can take a minute on a busy machine.
@@ -148,9 +138,7 @@ pub fn dial<'g>(guest: &'g Guest, user: &str) -> Result<Xl2tpdClient<'g>> {
 /// Waits until a client is online, and returns its address.
 pub fn wait_online(client: &Xl2tpdClient<'_>) -> Result<Ipv4Addr> {
     // xl2tpd doubles the pause between its SCCRQs, so a client that dialled before its SA existed can be minutes late.
-    let interface = (0..7)
-        .find_map(|_| client.wait_up().ok())
-        .map_or_else(|| client.wait_up(), Ok)?;
+    let interface = (0..7).find_map(|_| client.wait_up().ok()).map_or_else(|| client.wait_up(), Ok)?;
     let route = format!("ip route replace {CORE_HOST_ADDRESS} dev {}", interface.name);
     client.guest.check(&route)?;
     Ok(interface.local)
@@ -159,33 +147,15 @@ pub fn wait_online(client: &Xl2tpdClient<'_>) -> Result<Ipv4Addr> {
 /// Pings a subscriber from the core with packets that have to be fragmented inside the tunnel.
 pub fn ping(lab: &Lab, subscriber: Ipv4Addr) -> Result<()> {
     let options = ["-c", "1", "-W", "1", "-s", "1450", "-M", "dont"];
-    run(lab
-        .behind
-        .command("ping")
-        .args(options)
-        .arg(subscriber.to_string()))
-    .map(drop)
+    run(lab.behind.command("ping").args(options).arg(subscriber.to_string())).map(drop)
 }
 
 /// Keeps packets flowing from the core to a subscriber, so that a gap in the protection would show. They have the DSCP
 /// of voice, which must not appear on ESP.
 pub fn keep_pinging(lab: &Lab, subscriber: Ipv4Addr) -> Result<ProcessGroup> {
     let mut ping = lab.behind.command("ping");
-    ping.args([
-        "-q",
-        "-Q",
-        "0xb8",
-        "-i",
-        "0.02",
-        "-w",
-        "600",
-        &subscriber.to_string(),
-    ]);
-    ProcessGroup::spawn(
-        ping.stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null()),
-    )
+    ping.args(["-q", "-Q", "0xb8", "-i", "0.02", "-w", "600", &subscriber.to_string()]);
+    ProcessGroup::spawn(ping.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))
 }
 
 /// Captures the UDP and ESP packets of the guest behind a tap.
@@ -203,9 +173,8 @@ pub fn expect_only_esp(lab: &Lab, capture: &Capture, node: &Guest, esp_source: I
 /// ESP packets.
 pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_source: Ipv4Addr) -> Result<u32> {
     // Send an end marker. The capture is complete once it contains this datagram.
-    let last = lab
-        .lns
-        .enter(|| std::net::UdpSocket::bind("0.0.0.0:0")?.send_to(b"end", (node.address, 9)))?;
+    let last =
+        lab.lns.enter(|| std::net::UdpSocket::bind("0.0.0.0:0")?.send_to(b"end", (node.address, 9)))?;
     last.map_err(|source| Error::io("a UDP socket", source))?;
     let packets = retry(|| {
         let packets = capture.fields(&[
@@ -216,10 +185,7 @@ pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_sour
             "ip.flags.mf",
             "ip.dsfield.dscp",
         ])?;
-        expect_that(packets.contains("\t9\t"), || {
-            "the capture does not end".to_owned()
-        })
-        .map(|()| packets)
+        expect_that(packets.contains("\t9\t"), || "the capture does not end".to_owned()).map(|()| packets)
     })?;
     let (lns, esp_source) = (LNS.to_string(), esp_source.to_string());
     let mut encrypted = 0;
@@ -229,13 +195,9 @@ pub fn expect_no_clear_text(lab: &Lab, capture: &Capture, node: &Guest, esp_sour
         };
         let is_ours = source == lns || source == esp_source;
         let is_wrong = is_ours && (port == "1701" || ["1", "True"].contains(&more_fragments));
-        expect_that(!is_wrong, || {
-            format!("the LNS sent clear text or a fragment: {packet}")
-        })?;
+        expect_that(!is_wrong, || format!("the LNS sent clear text or a fragment: {packet}"))?;
         let is_esp = source == esp_source && !spi.is_empty();
-        expect_that(!is_esp || dscp == "0", || {
-            format!("the LNS sent ESP with a DSCP: {packet}")
-        })?;
+        expect_that(!is_esp || dscp == "0", || format!("the LNS sent ESP with a DSCP: {packet}"))?;
         encrypted += u32::from(is_esp);
     }
     Ok(encrypted)
@@ -272,9 +234,7 @@ impl Node {
 
     /// Has the router send the packets for a prefix to this node.
     pub fn route_here(&self, lab: &Lab, prefix: impl std::fmt::Display) -> Result<()> {
-        lab.lns
-            .ip(&format!("route replace {prefix} via {}", self.guest.address))
-            .map(drop)
+        lab.lns.ip(&format!("route replace {prefix} via {}", self.guest.address)).map(drop)
     }
 
     pub fn start(&self) -> Result<()> {
@@ -294,9 +254,7 @@ impl Node {
 
     /// Runs a `holdfast` command and returns its output, ignoring the exit status.
     pub fn cli(&self, command: &str) -> Result<String> {
-        let output = self.guest.run(&format!(
-            "/share/holdfast {command} --config /share/holdfast.toml"
-        ))?;
+        let output = self.guest.run(&format!("/share/holdfast {command} --config /share/holdfast.toml"))?;
         Ok(output.stdout + &output.stderr)
     }
 

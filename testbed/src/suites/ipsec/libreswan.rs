@@ -26,19 +26,12 @@ pub fn start(guest: &Guest) -> Result<()> {
 /// Adds or replaces the only connection. Spaces separate its `settings`.
 pub fn load(guest: &Guest, settings: &str) -> Result<()> {
     let settings = format!("authby=secret leftupdown=/bin/true {settings}").replace(' ', "\n ");
-    guest.write(
-        "ipsec.conf",
-        &format!("config setup\n dnssec-enable=no\nconn peer\n {settings}\n"),
-    )?;
-    guest
-        .check("/usr/libexec/ipsec/addconn --config /share/ipsec.conf peer")
-        .map(drop)
+    guest.write("ipsec.conf", &format!("config setup\n dnssec-enable=no\nconn peer\n {settings}\n"))?;
+    guest.check("/usr/libexec/ipsec/addconn --config /share/ipsec.conf peer").map(drop)
 }
 
 pub fn initiate(guest: &Guest) -> Result<()> {
-    guest
-        .check("/usr/libexec/ipsec/whack --name peer --initiate")
-        .map(drop)
+    guest.check("/usr/libexec/ipsec/whack --name peer --initiate").map(drop)
 }
 
 /// Rekeys the IKE SA or the ESP SA of an IKEv2 connection.
@@ -49,9 +42,5 @@ pub fn rekey(guest: &Guest, is_ike: bool) -> Result<()> {
         (false, DebianRelease::DEBIAN_12) => "ipsec",
         (false, _) => "child",
     };
-    guest
-        .check(&format!(
-            "/usr/libexec/ipsec/whack --name peer --rekey-{kind} --asynchronous"
-        ))
-        .map(drop)
+    guest.check(&format!("/usr/libexec/ipsec/whack --name peer --rekey-{kind} --asynchronous")).map(drop)
 }

@@ -51,11 +51,8 @@ pub fn libreswan_clients(image: &Image) -> Result<()> {
         fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
         for (user, ikev2) in [("ada", "no"), ("bob", "yes")] {
             // In IKEv2, Libreswan rejects the traffic selectors of transport mode behind a NAT (RFC 7296 §2.23.1).
-            let guest = if ikev2 == "no" {
-                boot_behind_nat(lab, image, 2)?
-            } else {
-                fixture::boot(lab, image)?
-            };
+            let guest =
+                if ikev2 == "no" { boot_behind_nat(lab, image, 2)? } else { fixture::boot(lab, image)? };
             let (own, lifetimes) = (guest.address, libreswan::SHORT_LIFETIMES);
             libreswan::start(&guest)?;
             libreswan::load(
@@ -79,9 +76,7 @@ pub fn twice(node: &Node, initiator: &Guest, traffic: impl Fn() -> Result<()>) -
     let rekey = |state: &str| {
         let kind = if state == IKE { "ike" } else { "child" };
         let id = newest_sa_id(initiator, state)?;
-        initiator
-            .check(&format!("swanctl --rekey --{kind}-id {id}"))
-            .map(drop)
+        initiator.check(&format!("swanctl --rekey --{kind}-id {id}")).map(drop)
     };
     through_rekeys(node, rekey, traffic)
 }
@@ -101,11 +96,7 @@ pub fn through_rekeys(
     for state in [IKE, ESP, IKE, ESP] {
         let old = newest_sa_id(&node.guest, state)?;
         start(state)?;
-        retry(|| {
-            expect_that(newest_sa_id(&node.guest, state)? > old, || {
-                format!("no new SA is {state}")
-            })
-        })?;
+        retry(|| expect_that(newest_sa_id(&node.guest, state)? > old, || format!("no new SA is {state}")))?;
         retry(&traffic)?;
     }
     // A peer may recover from a refused rekey by connecting again, which gives new SAs too.
@@ -117,9 +108,7 @@ pub fn expect_node_does_not_rekey(node: &Node) -> Result<()> {
     let sas = node.guest.check("swanctl --list-sas; ip xfrm state")?;
     let found =
         ["rekeying in", "reauth in", "expires in", "replay_window 1024"].map(|text| sas.contains(text));
-    expect_that(found == [false, false, true, true], || {
-        format!("wrong timers or replay window:\n{sas}")
-    })
+    expect_that(found == [false, false, true, true], || format!("wrong timers or replay window:\n{sas}"))
 }
 
 /// Connects two strongSwan clients behind one NAT, and has each rekey.
@@ -140,9 +129,7 @@ fn strongswan_clients(
         clients.push(client);
     }
     for client in clients {
-        twice(node, client.guest, || {
-            addresses.iter().try_for_each(|address| ping(lab, *address))
-        })?;
+        twice(node, client.guest, || addresses.iter().try_for_each(|address| ping(lab, *address)))?;
         client.expect_undisturbed()?;
     }
     expect_node_does_not_rekey(node)?;
@@ -168,10 +155,5 @@ fn expires(node: &Node, guest: &Guest) -> Result<()> {
 fn newest_sa_id(guest: &Guest, state: &str) -> Result<u32> {
     let sas = guest.check("swanctl --list-sas")?;
     let id = |line: &str| line.split_once('#')?.1.split_once(',')?.0.parse().ok();
-    Ok(sas
-        .lines()
-        .filter(|line| line.contains(state))
-        .filter_map(id)
-        .max()
-        .unwrap_or(0))
+    Ok(sas.lines().filter(|line| line.contains(state)).filter_map(id).max().unwrap_or(0))
 }

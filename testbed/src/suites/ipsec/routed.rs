@@ -41,11 +41,7 @@ pub fn libreswan_gateway(image: &Image) -> Result<()> {
         let address = wait_online(&client)?;
         let traffic = || ping(lab, address);
         rekey::twice(node, &node.guest, traffic)?;
-        rekey::through_rekeys(
-            node,
-            |state| libreswan::rekey(carrier, state == rekey::IKE),
-            traffic,
-        )?;
+        rekey::through_rekeys(node, |state| libreswan::rekey(carrier, state == rekey::IKE), traffic)?;
         // Without PFS, Libreswan needs ESP proposals without Diffie-Hellman groups, as the manual says.
         libreswan::load(carrier, &format!("{ends} pfs=no"))?;
         fixture::load(
@@ -71,8 +67,7 @@ fn with_carrier(image: &Image, play: fn(&Lab, &Node, &mut Guest) -> Result<()>) 
     let mut carrier = fixture::boot(&lab, image)?;
     node.route_here(&lab, LNS)?;
     node.route_here(&lab, POOL)?;
-    lab.lns
-        .ip(&format!("route add 10.99.0.0/24 via {}", carrier.address))?;
+    lab.lns.ip(&format!("route add 10.99.0.0/24 via {}", carrier.address))?;
     let capture = fixture::capture(&lab, "tap0")?;
     node.with_logs(play(&lab, &node, &mut carrier))?;
     fixture::expect_only_esp(&lab, &capture, &node.guest, node.guest.address)
@@ -90,21 +85,13 @@ fn run_scenario(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     // The gateway never initiates, so the node must re-establish the SA.
     let passive = ["start_action", "close_action", "dpd_action"]
         .iter()
-        .fold(generate(node, gateway, own)?, |text, key| {
-            fixture::with_setting(&text, key, "none")
-        });
+        .fold(generate(node, gateway, own)?, |text, key| fixture::with_setting(&text, key, "none"));
     let demanding = |esp| fixture::with_setting(&passive, "esp_proposals", esp);
-    for (guest, connections) in [
-        (&*carrier, &demanding("aes128gcm16-ecp384")),
-        (&node.guest, &connections),
-    ] {
+    for (guest, connections) in [(&*carrier, &demanding("aes128gcm16-ecp384")), (&node.guest, &connections)] {
         create_interface(guest, connections)?;
         fixture::start_charon(guest, connections)?;
     }
-    let route = |verb: &str| {
-        node.guest
-            .check(&format!("ip route {verb} 10.99.0.0/24 dev ipsec0"))
-    };
+    let route = |verb: &str| node.guest.check(&format!("ip route {verb} 10.99.0.0/24 dev ipsec0"));
     route("add")?;
     carrier.check(&format!("ip route add {LNS} dev ipsec0"))?;
     let address = wait_online(&client)?;
@@ -114,9 +101,7 @@ fn run_scenario(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
     let _pings = fixture::keep_pinging(lab, address)?;
     route("del")?;
     node.expect("why ada", "has no route through an IPsec interface")?;
-    expect_that(ping(lab, address).is_err(), || {
-        "the client answers without a route".to_owned()
-    })?;
+    expect_that(ping(lab, address).is_err(), || "the client answers without a route".to_owned())?;
     node.kill_and_restart()?;
     route("add")?;
     retry(|| ping(lab, address))?;
@@ -149,21 +134,15 @@ fn run_scenario(lab: &Lab, node: &Node, carrier: &mut Guest) -> Result<()> {
 }
 
 fn generate(node: &Node, local: Ipv4Addr, remote: Ipv4Addr) -> Result<String> {
-    node.cli(&format!(
-        "ipsec swanctl-config --interface vti --gateway {local},{remote}"
-    ))
+    node.cli(&format!("ipsec swanctl-config --interface vti --gateway {local},{remote}"))
 }
 
 /// Runs the commands in the comments of the generated configuration.
 fn create_interface(guest: &Guest, connections: &str) -> Result<()> {
-    let commands = connections
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("#   ip link"));
+    let commands = connections.lines().filter_map(|line| line.trim().strip_prefix("#   ip link"));
     let script: String = commands.map(|rest| format!("ip link{rest}\n")).collect();
     if script.is_empty() {
         return Err(Error::unmet(format!("no commands in:\n{connections}")));
     }
-    guest
-        .check(&format!("set -e; modprobe ip_vti\n{script}"))
-        .map(drop)
+    guest.check(&format!("set -e; modprobe ip_vti\n{script}")).map(drop)
 }

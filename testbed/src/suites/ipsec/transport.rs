@@ -39,11 +39,8 @@ pub fn with_node(image: &Image, test: impl FnOnce(&Lab, &Node) -> Result<()>) ->
 }
 
 fn run_scenario(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
-    let guests = [
-        boot_behind_nat(lab, image, 2)?,
-        boot_behind_nat(lab, image, 3)?,
-        fixture::boot(lab, image)?,
-    ];
+    let guests =
+        [boot_behind_nat(lab, image, 2)?, boot_behind_nat(lab, image, 3)?, fixture::boot(lab, image)?];
     node.expect("status", "no IKE daemon listens")?;
     fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
 
@@ -51,33 +48,21 @@ fn run_scenario(lab: &Lab, image: &Image, node: &Node) -> Result<()> {
     let eve = dial(&guests[2], "eve")?;
     node.expect_drop("clear_text")?;
     node.expect("status", "tunnels    none")?;
-    for (guest, proposals) in guests
-        .iter()
-        .zip([fixture::WINDOWS, fixture::IKEV2_PFS, fixture::IKEV2])
-        .rev()
+    for (guest, proposals) in guests.iter().zip([fixture::WINDOWS, fixture::IKEV2_PFS, fixture::IKEV2]).rev()
     {
         fixture::start_client_charon(guest, proposals)?;
         initiate(guest)?;
     }
     let clients = [dial(&guests[0], "ada")?, dial(&guests[1], "bob")?, eve];
     let addresses = clients.iter().map(wait_online).collect::<Result<Vec<_>>>()?;
-    let ping_all = || {
-        addresses
-            .iter()
-            .try_for_each(|address| retry(|| ping(lab, *address)))
-    };
+    let ping_all = || addresses.iter().try_for_each(|address| retry(|| ping(lab, *address)));
     ping_all()?;
     node.expect("tunnels", "cbc(aes), NAT")?;
     node.expect("why ada", "IPsec protects the tunnel: SPI ")?;
-    node.expect(
-        "status",
-        "3 tunnels, 0 without an SA or route; 3 transport-mode SAs",
-    )?;
+    node.expect("status", "3 tunnels, 0 without an SA or route; 3 transport-mode SAs")?;
 
-    let _pings = addresses
-        .iter()
-        .map(|address| fixture::keep_pinging(lab, *address))
-        .collect::<Result<Vec<_>>>()?;
+    let _pings =
+        addresses.iter().map(|address| fixture::keep_pinging(lab, *address)).collect::<Result<Vec<_>>>()?;
     rekey::expect_node_does_not_rekey(node)?;
     rekey::twice(node, &guests[1], || ping(lab, addresses[1]))?;
     lose_association(lab, node, &clients[0], addresses[0])?;
@@ -117,10 +102,9 @@ fn crash_charon(node: &Node, clients: &[Guest; 3], ping_all: impl Fn() -> Result
     }
     ping_all()?;
     let left = node.guest.check("ip xfrm state; ip xfrm policy")?;
-    expect_that(
-        left.contains(FOREIGN_SPI) && !left.contains("dport 52000"),
-        || format!("the wrong SAs or policies were deleted:\n{left}"),
-    )
+    expect_that(left.contains(FOREIGN_SPI) && !left.contains("dport 52000"), || {
+        format!("the wrong SAs or policies were deleted:\n{left}")
+    })
 }
 
 /// Checks that a session survives the loss of its SA, even if the client sends no unsolicited traffic.
@@ -128,9 +112,7 @@ fn lose_association(lab: &Lab, node: &Node, client: &Xl2tpdClient<'_>, address: 
     client.guest.check("swanctl --terminate --ike l2tp")?;
     node.expect("why ada", "has no IPsec SA")?;
     node.expect_drop("no_ipsec")?;
-    expect_that(ping(lab, address).is_err(), || {
-        "the client answers without an SA".to_owned()
-    })?;
+    expect_that(ping(lab, address).is_err(), || "the client answers without an SA".to_owned())?;
     initiate(client.guest)?;
     retry(|| ping(lab, address))
 }
@@ -139,8 +121,7 @@ fn lose_association(lab: &Lab, node: &Node, client: &Xl2tpdClient<'_>, address: 
 /// clients.
 fn lose_charon(node: &Node, clients: &[Guest]) -> Result<()> {
     fixture::crash_charon(&node.guest)?;
-    node.guest
-        .check("ip xfrm state flush; ip xfrm policy deleteall action allow")?;
+    node.guest.check("ip xfrm state flush; ip xfrm policy deleteall action allow")?;
     node.expect("status", "3 tunnels, 3 without an SA or route")?;
     fixture::start_charon(&node.guest, &node.cli("ipsec swanctl-config")?)?;
     for guest in clients {

@@ -12,12 +12,8 @@ use super::FEW_SESSIONS;
 use super::fixture::{KeeperFixture, Node, SLOW_PATH_TARGET, build_topology, settings, wait_for};
 
 /// In the order of [`super::packet_stream::PacketStream::moved`].
-const COUNTERS: [&str; 4] = [
-    "Acct-Input-Packets",
-    "Acct-Input-Octets",
-    "Acct-Output-Packets",
-    "Acct-Output-Octets",
-];
+const COUNTERS: [&str; 4] =
+    ["Acct-Input-Packets", "Acct-Input-Octets", "Acct-Output-Packets", "Acct-Output-Octets"];
 
 /// Checks that each Stop matches the delivered traffic exactly, after a kill and a restart under load.
 pub fn stops_match_traffic(program: &Path) -> Result<()> {
@@ -29,9 +25,7 @@ pub fn stops_match_traffic(program: &Path) -> Result<()> {
         ..settings()
     };
     KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |fixture| {
-        wait_for("packets to take the slow path", || {
-            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
-        })?;
+        wait_for("packets to take the slow path", || Ok(fixture.stream.round_to(SLOW_PATH_TARGET)))?;
         fixture.without_loss("kill -9 and SIGTERM with RADIUS", |node| {
             node.inner.kill()?;
             node.start()?;
@@ -46,10 +40,7 @@ pub fn stops_match_traffic(program: &Path) -> Result<()> {
             let stop = stops.get(&subscriber.address.to_string());
             let billed = COUNTERS.map(|name| stop?.get(name)?.parse().ok());
             expect_that(billed == moved.map(Some), || {
-                format!(
-                    "{} has transferred {moved:?}, but its Stop is {stop:?}",
-                    subscriber.address
-                )
+                format!("{} has transferred {moved:?}, but its Stop is {stop:?}", subscriber.address)
             })
         })
     })

@@ -47,20 +47,14 @@ pub fn build_topology() -> Result<BenchTopology> {
     for far in [&bed.lac, &bed.core] {
         far.offload("eth0", "gro on")?;
     }
-    bed.core
-        .ip(&format!("addr add {}/32 dev lo", SLOW_PATH_TARGET.ip()))?;
+    bed.core.ip(&format!("addr add {}/32 dev lo", SLOW_PATH_TARGET.ip()))?;
     bed.server.ip(&format!("route add default via {CORE}"))?;
     Ok(bed)
 }
 
 /// Returns the settings of the node that the LACs dial.
 pub fn settings() -> Settings {
-    Settings {
-        shards: 2,
-        tun: "always",
-        listen: Some(SERVER.into()),
-        ..Settings::default()
-    }
+    Settings { shards: 2, tun: "always", listen: Some(SERVER.into()), ..Settings::default() }
 }
 
 pub fn wait_for(what: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
@@ -80,10 +74,7 @@ impl<'a> Node<'a> {
     pub fn new(bed: &'a BenchTopology, program: &Path, settings: Settings) -> Result<Self> {
         let launcher = bed.server.launcher();
         let own = NodeUnderTest::with(program, &Settings { launcher, ..settings });
-        let mut node = Self {
-            inner: own.map_err(|source| Error::io("configuration", source))?,
-            bed,
-        };
+        let mut node = Self { inner: own.map_err(|source| Error::io("configuration", source))?, bed };
         node.inner.spawn().map(|()| node)
     }
 
@@ -95,9 +86,7 @@ impl<'a> Node<'a> {
 
     pub fn wait_for_keeper(&self) -> Result<()> {
         wait_for("two NICs and a keeper", || {
-            let fast = node_api::status(&self.inner.socket())
-                .ok()
-                .and_then(|status| status.fast_path);
+            let fast = node_api::status(&self.inner.socket()).ok().and_then(|status| status.fast_path);
             Ok(fast.is_some_and(|fast| fast.interfaces.len() == 2 && fast.linger_s > 0))
         })
     }
@@ -105,61 +94,38 @@ impl<'a> Node<'a> {
     pub fn configure(&self, before: &str, after: &str) -> Result<()> {
         let failed = |source| Error::io(self.inner.config_file(), source);
         let text = fs::read_to_string(self.inner.config_file()).map_err(failed)?;
-        expect_that(text.contains(before), || {
-            format!("the configuration has no {before}")
-        })?;
+        expect_that(text.contains(before), || format!("the configuration has no {before}"))?;
         fs::write(self.inner.config_file(), text.replace(before, after)).map_err(failed)
     }
 
     /// Runs a `holdfast` command with this node's configuration.
     pub fn command_with_config(&self, words: &str) -> Result<String> {
-        self.command(&format!(
-            "{words} --config {}",
-            self.inner.config_file().display()
-        ))
+        self.command(&format!("{words} --config {}", self.inner.config_file().display()))
     }
 
     pub fn command(&self, words: &str) -> Result<String> {
-        run(self
-            .bed
-            .server
-            .command(&self.inner.program)
-            .args(words.split(' ')))
+        run(self.bed.server.command(&self.inner.program).args(words.split(' ')))
     }
 
     pub fn keeper(&self) -> Result<Option<Pid>> {
-        let pids = self
-            .bed
-            .server
-            .ip(&format!("netns pids {}", self.bed.server.name()))?;
+        let pids = self.bed.server.ip(&format!("netns pids {}", self.bed.server.name()))?;
         let is_keeper =
             |pid: &&str| fs::read(format!("/proc/{pid}/comm")).is_ok_and(|name| name == b"lns-keeper\n");
-        Ok(pids
-            .lines()
-            .find(is_keeper)
-            .and_then(|pid| pid.parse().ok())
-            .map(Pid::from_raw))
+        Ok(pids.lines().find(is_keeper).and_then(|pid| pid.parse().ok()).map(Pid::from_raw))
     }
 
     /// Waits until the keeper, the XDP programs, the TUN interface and the sockets are gone.
     pub fn wait_until_gone(&self) -> Result<()> {
         wait_for("the keeper, XDP programs, TUN and sockets to disappear", || {
             let links = self.bed.server.ip("link")?;
-            let is_free = self
-                .bed
-                .server
-                .enter(|| std::net::UdpSocket::bind(SERVER).is_ok())?;
+            let is_free = self.bed.server.enter(|| std::net::UdpSocket::bind(SERVER).is_ok())?;
             Ok(self.keeper()?.is_none() && is_free && !links.contains("xdp") && !links.contains("holdfast0"))
         })
     }
 
     /// Returns the number of ICMP Destination Unreachable messages that the host has sent.
     pub fn unreachables_sent(&self) -> Result<String> {
-        let counted = run(self
-            .bed
-            .server
-            .command("nstat")
-            .args(["-asz", "IcmpOutDestUnreachs"]))?;
+        let counted = run(self.bed.server.command("nstat").args(["-asz", "IcmpOutDestUnreachs"]))?;
         let number = counted.split_whitespace().nth(2).map(str::to_owned);
         number.ok_or_else(|| Error::unmet(format!("unexpected nstat output: {counted}")))
     }
@@ -182,11 +148,7 @@ impl<'a> KeeperFixture<'a> {
             |node: &Node<'_>, error| Error::unmet(format!("{error}\n{}", node.inner.daemon.tail()));
         let sessions = dial(&node, count).map_err(|error| with_log(&node, error))?;
         let stream = PacketStream::open(node.bed, &sessions)?;
-        let mut fixture = Self {
-            node,
-            stream,
-            sessions,
-        };
+        let mut fixture = Self { node, stream, sessions };
         let result = fixture.wait_for_packets().and_then(|()| scenario(&mut fixture));
         result.map_err(|error| with_log(&fixture.node, error))
     }
@@ -227,9 +189,7 @@ impl<'a> KeeperFixture<'a> {
             while !worker.is_finished() {
                 send(stream);
             }
-            worker
-                .join()
-                .expect("a failing step returns an error instead of panicking")
+            worker.join().expect("a failing step returns an error instead of panicking")
         })
     }
 
@@ -265,16 +225,8 @@ impl<'a> KeeperFixture<'a> {
 }
 
 fn dial(node: &Node<'_>, count: u32) -> Result<EstablishedSessions> {
-    wait_for("the node to start", || {
-        Ok(node_api::sessions(&node.inner.socket()).is_ok())
-    })?;
-    let layout = SessionLayout {
-        is_v3: false,
-        lacs: LACS,
-        tunnels: 100,
-        sessions: count,
-        ipv6: false,
-    };
+    wait_for("the node to start", || Ok(node_api::sessions(&node.inner.socket()).is_ok()))?;
+    let layout = SessionLayout { is_v3: false, lacs: LACS, tunnels: 100, sessions: count, ipv6: false };
     let mut sessions = EstablishedSessions::prepare(node.bed, layout)?;
     sessions.dial(count).map(|()| sessions)
 }

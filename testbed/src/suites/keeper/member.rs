@@ -24,9 +24,7 @@ pub fn forwards_after_kill(program: &Path) -> Result<()> {
         |fixture| {
             fixture.without_loss("kill -9 of a member", |node| node.inner.kill())?;
             let links = bed.server.ip("link")?;
-            expect_that(!links.contains("holdfast0"), || {
-                "a dead member is not withdrawn".to_owned()
-            })?;
+            expect_that(!links.contains("holdfast0"), || "a dead member is not withdrawn".to_owned())?;
             other.inner.kill()?;
             fixture.node.inner.spawn()?;
             fixture.wait_for_silence("the start of a process that is not in sync with the cluster")?;
@@ -79,10 +77,7 @@ fn keys(program: &Path) -> Result<(TempDir, PathBuf)> {
     let dir = cleanup::temporary_dir("holdfast-keys-").map_err(|source| Error::io("keys", source))?;
     let keys = dir.path().join("keys");
     let members = ["--member", "1=127.0.0.1:1710", "--member", "2=127.0.0.2:1710"];
-    run(Command::new(program)
-        .args(["cluster", "init", "--id", "pair"])
-        .arg(&keys)
-        .args(members))?;
+    run(Command::new(program).args(["cluster", "init", "--id", "pair"]).arg(&keys).args(members))?;
     Ok((dir, keys))
 }
 
@@ -106,9 +101,5 @@ address = "127.0.0.2:1710"
 witness = true
 "#
     );
-    Settings {
-        id,
-        sections,
-        ..settings
-    }
+    Settings { id, sections, ..settings }
 }

@@ -58,19 +58,12 @@ impl PacketStream {
     fn over(core: UdpSocket, sessions: &EstablishedSessions) -> io::Result<Self> {
         let lacs = sessions.sockets.iter().map(|lac| lac.probe.try_clone());
         let lacs = lacs.collect::<io::Result<Vec<_>>>()?;
-        lacs.iter()
-            .chain([&core])
-            .try_for_each(|socket| socket.set_nonblocking(true))?;
+        lacs.iter().chain([&core]).try_for_each(|socket| socket.set_nonblocking(true))?;
         setsockopt(&core, sockopt::RcvBufForce, &BUFFER)?;
         setsockopt(&core, sockopt::Ipv4Tos, &PROBE_TOS.into())?;
         // Sample the whole range. Include the last subscriber, which a restarted process restores last.
         let all = sessions.first_subscribers(LACS, usize::MAX);
-        let subscribers: Vec<_> = all
-            .iter()
-            .rev()
-            .step_by(all.len().div_ceil(ACTIVE))
-            .copied()
-            .collect();
+        let subscribers: Vec<_> = all.iter().rev().step_by(all.len().div_ceil(ACTIVE)).copied().collect();
         Ok(Self {
             moved: vec![[0; 4]; subscribers.len()],
             subscribers,
@@ -131,9 +124,7 @@ impl PacketStream {
     fn receive(&mut self) {
         let mut buffer = [0; 2048];
         while let Ok((length, from)) = self.core.recv_from(&mut buffer) {
-            self.record_arrival(UP, &buffer[..length], |subscriber| {
-                from.ip() == subscriber.address
-            });
+            self.record_arrival(UP, &buffer[..length], |subscriber| from.ip() == subscriber.address);
         }
         for lac in 0..self.lacs.len() {
             while let Ok(length) = self.lacs[lac].recv(&mut buffer) {
@@ -153,15 +144,9 @@ impl PacketStream {
         payload: &[u8],
         matches: impl FnOnce(&Subscriber) -> bool,
     ) {
-        let number = payload
-            .first_chunk()
-            .map_or(usize::MAX, |number| usize::from_be_bytes(*number));
+        let number = payload.first_chunk().map_or(usize::MAX, |number| usize::from_be_bytes(*number));
         let owner = number % self.subscribers.len();
-        match self
-            .arrived
-            .get_mut(number)
-            .filter(|_| matches(&self.subscribers[owner]))
-        {
+        match self.arrived.get_mut(number).filter(|_| matches(&self.subscribers[owner])) {
             None => self.tally.misrouted += 1,
             Some(both) if both[direction] => self.tally.duplicated += 1,
             Some(both) => {
@@ -182,15 +167,7 @@ impl DeliveryCounts {
 
 impl fmt::Display for DeliveryCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            sent,
-            arrived,
-            duplicated,
-            misrouted,
-        } = self;
-        write!(
-            f,
-            "{arrived} of {sent} packets arrived, {duplicated} duplicated, {misrouted} misdelivered"
-        )
+        let Self { sent, arrived, duplicated, misrouted } = self;
+        write!(f, "{arrived} of {sent} packets arrived, {duplicated} duplicated, {misrouted} misdelivered")
     }
 }

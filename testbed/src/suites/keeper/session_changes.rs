@@ -24,27 +24,18 @@ pub fn under_load(program: &Path) -> Result<()> {
         "[history]\ntrace_packets = true\n[coa]\nlisten = [\"{COA}\"]\n[[coa_client]]\naddress = \"{}\"\nsecret = \"{SECRET}\"\n",
         COA.ip()
     );
-    let settings = Settings {
-        sections,
-        ..settings()
-    };
+    let settings = Settings { sections, ..settings() };
     KeeperFixture::run_scenario(Node::new(&bed, program, settings)?, FEW_SESSIONS, |fixture| {
         let some = fixture.stream.subscribers.iter().take(CHANGED);
         let addresses: Vec<Ipv4Addr> = some.map(|one| one.address).collect();
         fixture.without_loss("new rate limits by CoA", |node| {
-            let mut requests = RATES
-                .iter()
-                .flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
+            let mut requests =
+                RATES.iter().flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
             requests.try_for_each(|(address, rate)| set_rate(node, address, rate))
         })?;
         let listed = node_api::sessions(&fixture.node.inner.socket()).map_err(Error::unmet)?;
-        let changed = listed
-            .iter()
-            .filter(|one| one.rate_down_bits_per_second == RATES[1])
-            .count();
-        expect_that(changed == CHANGED, || {
-            format!("{changed} sessions have their new rate limit")
-        })?;
+        let changed = listed.iter().filter(|one| one.rate_down_bits_per_second == RATES[1]).count();
+        expect_that(changed == CHANGED, || format!("{changed} sessions have their new rate limit"))?;
         fixture.without_loss("a packet trace of one subscriber", |node| {
             let shown =
                 node.command_with_config(&format!("trace {} --packets test --for 3s", addresses[0]))?;

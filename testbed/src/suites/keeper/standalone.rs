@@ -31,9 +31,7 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
         let refusals = fixture.node.unreachables_sent()?;
         // Send some packets through the daemon. Their counts are not on disk yet, and must survive the kill
         // too.
-        wait_for("packets to take the slow path", || {
-            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
-        })?;
+        wait_for("packets to take the slow path", || Ok(fixture.stream.round_to(SLOW_PATH_TARGET)))?;
         fixture.without_loss("kill -9", |node| node.inner.kill().map(|()| sleep(DOWNTIME)))?;
         expect_that(!fixture.stream.round_to(SLOW_PATH_TARGET), || {
             "the slow path forwards without a daemon".to_owned()
@@ -47,13 +45,9 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
         fixture.expect_exact_counters()?;
         fixture.without_loss("kills during startup", |node| kill_while_starting(node, start))?;
         fixture.without_loss("kill -9 of the keeper", kill_keeper)?;
-        fixture.without_loss("an upgrade, with more shards and pools", |node| {
-            upgrade(node, next)
-        })?;
+        fixture.without_loss("an upgrade, with more shards and pools", |node| upgrade(node, next))?;
         fixture.without_loss("fewer shards and pools", shrink)?;
-        wait_for("packets to take the slow path again", || {
-            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
-        })?;
+        wait_for("packets to take the slow path again", || Ok(fixture.stream.round_to(SLOW_PATH_TARGET)))?;
         expect_that(fixture.node.unreachables_sent()? == refusals, || {
             "a sender received ICMP Unreachable".to_owned()
         })?;
@@ -106,15 +100,10 @@ fn kill_keeper(node: &mut Node<'_>) -> Result<()> {
     kill(first, Signal::SIGKILL).map_err(Error::unmet)?;
     // The TUN descriptor is the last one that the keeper receives.
     let has_tun = |pid| {
-        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd"))
-            .into_iter()
-            .flatten()
-            .flatten();
+        let mut descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         descriptors.any(|one| fs::read_link(one.path()).is_ok_and(|to| to.ends_with("net/tun")))
     };
-    wait_for("another keeper", || {
-        Ok(node.keeper()?.is_some_and(|next| next != first && has_tun(next)))
-    })?;
+    wait_for("another keeper", || Ok(node.keeper()?.is_some_and(|next| next != first && has_tun(next))))?;
     node.wait_for_keeper()
 }
 
@@ -132,9 +121,7 @@ fn shrink(node: &mut Node<'_>) -> Result<()> {
     node.configure("shards = 3", "shards = 1")?;
     node.configure(&format!(", \"{OTHER_POOL}\""), "")?;
     // Add a stale subscriber route and an operator's route.
-    node.bed
-        .server
-        .ip("route add 172.21.0.0/24 dev holdfast0 proto 171")?;
+    node.bed.server.ip("route add 172.21.0.0/24 dev holdfast0 proto 171")?;
     node.bed.server.ip("route add 172.22.0.0/24 dev holdfast0")?;
     node.start()?;
     expect_route(node, OTHER_POOL, false)?;
@@ -144,9 +131,7 @@ fn shrink(node: &mut Node<'_>) -> Result<()> {
 
 fn expect_route(node: &Node<'_>, which: &str, present: bool) -> Result<()> {
     let what = format!("the route {which} to {}", if present { "come" } else { "go" });
-    wait_for(&what, || {
-        Ok(node.bed.server.ip("route show table all")?.contains(which) == present)
-    })
+    wait_for(&what, || Ok(node.bed.server.ip("route show table all")?.contains(which) == present))
 }
 
 /// Checks that restarts withdraw only stale routes from the routing table that BIRD announces.
@@ -154,14 +139,7 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     let sections = format!("[anycast]\naddresses = [\"{}\"]\n", SERVER.ip());
     KeeperFixture::run_scenario(
-        Node::new(
-            &bed,
-            program,
-            Settings {
-                sections,
-                ..settings()
-            },
-        )?,
+        Node::new(&bed, program, Settings { sections, ..settings() })?,
         FEW_SESSIONS,
         |fixture| {
             expect_route(&fixture.node, &format!("{POOL} dev holdfast0 table 1701"), true)?;
@@ -175,21 +153,17 @@ pub fn routes_stay_announced(program: &Path) -> Result<()> {
             })?;
             fixture.without_loss("a restart behind an anycast address", |node| {
                 node.inner.terminate()?;
-                bed.server.ip(&format!(
-                    "route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"
-                ))?;
+                bed.server
+                    .ip(&format!("route add {OTHER_POOL} dev holdfast0 proto 171 table 1701 metric 100"))?;
                 node.start()
             })?;
             let withdrawn = || -> Result<Vec<String>> {
                 let changes = fs::read_to_string(&path).map_err(failed)?;
-                let deleted = changes
-                    .lines()
-                    .filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
+                let deleted =
+                    changes.lines().filter(|line| line.starts_with("Deleted") && line.contains("table 1701"));
                 Ok(deleted.map(str::to_owned).collect())
             };
-            wait_for("stale routes to be withdrawn", || {
-                Ok(withdrawn()?.concat().contains(OTHER_POOL))
-            })?;
+            wait_for("stale routes to be withdrawn", || Ok(withdrawn()?.concat().contains(OTHER_POOL)))?;
             let withdrawn = withdrawn()?;
             expect_that(withdrawn.len() == 1, || withdrawn.join("\n"))
         },
@@ -222,14 +196,7 @@ pub fn protection_survives_restart(program: &Path) -> Result<()> {
 pub fn linger_expires(program: &Path) -> Result<()> {
     let (bed, tun_lines) = (build_topology()?, "linger = 2\n".to_owned());
     KeeperFixture::run_scenario(
-        Node::new(
-            &bed,
-            program,
-            Settings {
-                tun_lines,
-                ..settings()
-            },
-        )?,
+        Node::new(&bed, program, Settings { tun_lines, ..settings() })?,
         FEW_SESSIONS,
         |fixture| {
             fixture.node.inner.kill()?;
@@ -246,9 +213,7 @@ pub fn resources_are_released(program: &Path) -> Result<()> {
     let bed = build_topology()?;
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, FEW_SESSIONS, |fixture| {
         let refused = fixture.node.command("keeper --end");
-        expect_that(refused.is_err(), || {
-            "the keeper has released a running node".to_owned()
-        })?;
+        expect_that(refused.is_err(), || "the keeper has released a running node".to_owned())?;
         fixture.without_loss("SIGTERM", |node| node.inner.terminate())?;
         fixture.node.command("keeper --end")?;
         fixture.node.wait_until_gone()?;
@@ -261,9 +226,7 @@ pub fn resources_are_released(program: &Path) -> Result<()> {
         fixture.node.inner.kill()?;
         bed.server.ip("link del holdfast0")?;
         fixture.node.start()?;
-        wait_for("packets to go through a new TUN", || {
-            Ok(fixture.stream.round_to(SLOW_PATH_TARGET))
-        })?;
+        wait_for("packets to go through a new TUN", || Ok(fixture.stream.round_to(SLOW_PATH_TARGET)))?;
         fixture.expect_exact_counters()?;
         fixture.node.command_with_config("shutdown --disconnect")?;
         fixture.node.wait_until_gone()

@@ -36,38 +36,25 @@ pub fn follow_the_configuration(program: &Path, is_ipv6: bool) -> Result<()> {
         "[[site]]\nname = 's'\nendpoints = ['{}']\nsecret = '{SECRET}'\nuser = '{USER}'\npassword = '{USER}'\nversions = [3]\nipv6 = false\n",
         bed.ends[1]
     );
-    let settings = |sections, pool| Settings {
-        lac: LAC,
-        sections,
-        pool,
-        ..Settings::default()
-    };
+    let settings = |sections, pool| Settings { lac: LAC, sections, pool, ..Settings::default() };
     let far = bed.start(1, settings(String::new(), "100.121.0.0/16"))?;
     let nodes = [bed.start(0, settings(site + WIRE, "100.120.0.0/16"))?, far];
     let mut lab = ConfigChangeLab { bed, lan, nodes };
     let result = lab.run_scenario();
     result.map_err(|error| {
-        Error::unmet(format!(
-            "{error}\n{}\n{}",
-            lab.nodes[0].daemon.tail(),
-            lab.nodes[1].daemon.tail()
-        ))
+        Error::unmet(format!("{error}\n{}\n{}", lab.nodes[0].daemon.tail(), lab.nodes[1].daemon.tail()))
     })
 }
 
 impl ConfigChangeLab {
     fn run_scenario(&mut self) -> Result<()> {
         retry(|| {
-            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
-                "the site is down".to_owned()
-            })
+            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || "the site is down".to_owned())
         })?;
         // The existing site-to-site tunnel does not accept pseudowires, so the far node must open another
         // tunnel.
         let dial = format!("{WIRE}signalling = 'dial'\npeer = '{}'\n", self.bed.ends[0]);
-        self.reload(1, |text| {
-            text.replace(LAC, &format!("{LAC}\npath_mtu = 1400")) + &dial
-        })?;
+        self.reload(1, |text| text.replace(LAC, &format!("{LAC}\npath_mtu = 1400")) + &dial)?;
         self.expect_full_frames()?;
 
         self.reload(1, |text| text + "transport = 'ip'\n")?;
@@ -75,9 +62,7 @@ impl ConfigChangeLab {
             let tunnels: Vec<TunnelInfo> = self.run_json(1, "tunnels")?;
             let id = self.run_json::<Vec<EthernetInfo>>(1, "pseudowires")?[0].tunnel_id;
             expect_that(
-                tunnels
-                    .iter()
-                    .any(|tunnel| tunnel.tunnel_id == id && tunnel.transport == "ip"),
+                tunnels.iter().any(|tunnel| tunnel.tunnel_id == id && tunnel.transport == "ip"),
                 || format!("{tunnels:?}"),
             )
         })?;
@@ -97,28 +82,19 @@ impl ConfigChangeLab {
         let routed = format!("{LAC}\naddresses = ['{}']\nipsec = 'routed'", self.bed.ends[0]);
         self.reload(1, |text| text.replace(LAC, &routed))?;
         retry(|| {
-            expect_state(
-                &self.run_json::<Vec<_>>(1, "pseudowires")?,
-                "w",
-                Some("no control connection"),
-            )
+            expect_state(&self.run_json::<Vec<_>>(1, "pseudowires")?, "w", Some("no control connection"))
         })
     }
 
     fn expect_full_frames(&self) -> Result<()> {
-        let (receiver, sender) = (
-            VlanPort::open(&self.lan, "lan0", Some(7))?,
-            VlanPort::open(&self.lan, "lan1", Some(7))?,
-        );
+        let (receiver, sender) =
+            (VlanPort::open(&self.lan, "lan0", Some(7))?, VlanPort::open(&self.lan, "lan1", Some(7))?);
         let sent = frame([2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2], 1, 1514);
         retry(|| {
             sender.send(&sent);
             std::thread::sleep(Duration::from_millis(20));
             expect_that(receiver.receive().as_ref() == Some(&sent), || {
-                format!(
-                    "no frame arrives: {:?}",
-                    self.run_json::<Vec<EthernetInfo>>(1, "pseudowires")
-                )
+                format!("no frame arrives: {:?}", self.run_json::<Vec<EthernetInfo>>(1, "pseudowires"))
             })
         })
     }

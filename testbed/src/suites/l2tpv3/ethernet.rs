@@ -27,11 +27,7 @@ const WIRES: [(&str, [u16; 2], [&str; 2]); 5] = [
             "remote_end_id = '1234'\naccounting = 'default'",
         ],
     ),
-    (
-        "vlan",
-        [20, 120],
-        ["mode = 'vlan'\nsequencing = true", "mode = 'vlan'"],
-    ),
+    ("vlan", [20, 120], ["mode = 'vlan'\nsequencing = true", "mode = 'vlan'"]),
     ("both", [30, 130], ["", "signalling = 'dial'\npeer = '192.0.2.1'"]),
     ("other-mode", [40, 140], ["", "mode = 'vlan'"]),
     ("unknown", [50, 150], ["", "remote_end_id = 'another'"]),
@@ -66,42 +62,20 @@ pub fn between_two_nodes(program: &Path) -> Result<()> {
         ),
     ];
     for (name, vlans, keys) in WIRES {
-        for (end, dial) in ["signalling = 'dial'\npeer = '192.0.2.2'\n", ""]
-            .into_iter()
-            .enumerate()
-        {
+        for (end, dial) in ["signalling = 'dial'\npeer = '192.0.2.2'\n", ""].into_iter().enumerate() {
             sections[end] += &format!(
                 "[[pseudowire]]\nname = '{name}'\nlac = 'any'\ntrunk = 'trunk'\nvlan = {}\n{dial}{}\n\n",
                 vlans[end], keys[end]
             );
         }
     }
-    let [near, far] = sections.map(|sections| Settings {
-        lac: LAC,
-        sections,
-        ..Settings::default()
-    });
+    let [near, far] = sections.map(|sections| Settings { lac: LAC, sections, ..Settings::default() });
     let far = bed.start(1, far)?;
-    let near = bed.start(
-        0,
-        Settings {
-            pool: "100.120.0.0/16",
-            ..near
-        },
-    )?;
-    let mut lab = EthernetLab {
-        _namespaces: bed,
-        lan,
-        nodes: [near, far],
-        radius,
-    };
+    let near = bed.start(0, Settings { pool: "100.120.0.0/16", ..near })?;
+    let mut lab = EthernetLab { _namespaces: bed, lan, nodes: [near, far], radius };
     let result = lab.run_scenario();
     result.map_err(|error| {
-        Error::unmet(format!(
-            "{error}\n{}\n{}",
-            lab.nodes[0].daemon.tail(),
-            lab.nodes[1].daemon.tail()
-        ))
+        Error::unmet(format!("{error}\n{}\n{}", lab.nodes[0].daemon.tail(), lab.nodes[1].daemon.tail()))
     })
 }
 
@@ -109,24 +83,17 @@ impl EthernetLab {
     fn run_scenario(&mut self) -> Result<()> {
         self.expect_all_carry()?;
         retry(|| {
-            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || {
-                "the site is down".to_owned()
-            })
+            expect_that(self.nodes[0].ask(&["sites"])?.contains(" up "), || "the site is down".to_owned())
         })?;
         // V-28 and V-29: a mismatched pseudowire type and an unknown Remote End ID are refused, and both ends
         // show why.
         retry(|| expect_state(&self.wires(0)?, "other-mode", Some("has the type 4, and not 5")))?;
         retry(|| {
-            expect_state(
-                &self.wires(0)?,
-                "unknown",
-                Some("no pseudowire with the Remote End ID \"unknown\""),
-            )
+            expect_state(&self.wires(0)?, "unknown", Some("no pseudowire with the Remote End ID \"unknown\""))
         })?;
-        for (name, reason) in [
-            ("other-mode", "has the type 4, and not 5"),
-            ("unknown", "Remote End ID \"unknown\""),
-        ] {
+        for (name, reason) in
+            [("other-mode", "has the type 4, and not 5"), ("unknown", "Remote End ID \"unknown\"")]
+        {
             retry(|| expect_state(&self.wires(1)?, name, Some(reason)))?;
         }
         let why = self.nodes[1].ask(&["why", "unknown"])?;
@@ -139,9 +106,7 @@ impl EthernetLab {
         self.unplug_trunk()?;
         self.limit_the_rate()?;
         let after = self.sessions()?;
-        expect_that(before == after, || {
-            format!("the sessions {before:?} have become {after:?}")
-        })?;
+        expect_that(before == after, || format!("the sessions {before:?} have become {after:?}"))?;
         self.replace_by_a_new_peer()?;
         self.remove_and_account()
     }
@@ -149,20 +114,8 @@ impl EthernetLab {
     /// V-42: both ends report a trunk that loses its carrier.
     fn unplug_trunk(&self) -> Result<()> {
         self.lan.ip("link set lan1 down")?;
-        retry(|| {
-            expect_state(
-                &self.wires(1)?,
-                "port",
-                Some("trunk VLAN 110 is down or has no carrier"),
-            )
-        })?;
-        retry(|| {
-            expect_state(
-                &self.wires(0)?,
-                "port",
-                Some("the peer reports its circuit as down"),
-            )
-        })?;
+        retry(|| expect_state(&self.wires(1)?, "port", Some("trunk VLAN 110 is down or has no carrier")))?;
+        retry(|| expect_state(&self.wires(0)?, "port", Some("the peer reports its circuit as down")))?;
         self.lan.ip("link set lan1 up")?;
         self.expect_all_carry()
     }
@@ -176,9 +129,8 @@ impl EthernetLab {
             retry(|| {
                 (0..20).for_each(|number| port.send(&frame(HOSTS[1 - from], HOSTS[from], number, 1514)));
                 let counters = self.nodes[1].ask(&["status", "--counters"])?;
-                let is_counted = counters
-                    .lines()
-                    .any(|line| line.contains(reason) && !line.trim_end().ends_with(" 0"));
+                let is_counted =
+                    counters.lines().any(|line| line.contains(reason) && !line.trim_end().ends_with(" 0"));
                 expect_that(is_counted, || format!("no drops for {reason}:\n{counters}"))
             })?;
         }
@@ -196,9 +148,7 @@ impl EthernetLab {
             let (after, listed) = (self.sessions()?, self.nodes[1].ask(&["sessions"])?);
             let is_replaced = after.iter().all(|ids| !before.contains(ids))
                 && listed.matches("pseudowire:").count() == WORKING;
-            expect_that(is_replaced, || {
-                format!("the old sessions are not replaced:\n{listed}")
-            })
+            expect_that(is_replaced, || format!("the old sessions are not replaced:\n{listed}"))
         })
     }
 
@@ -232,11 +182,7 @@ impl EthernetLab {
                 std::thread::sleep(Duration::from_millis(20));
                 let has_arrived = std::iter::from_fn(|| receiver.receive()).any(|frame| frame == sent);
                 expect_that(has_arrived, || {
-                    format!(
-                        "{} carries nothing from end {from}: {:?}",
-                        WIRES[wire].0,
-                        self.wires(from)
-                    )
+                    format!("{} carries nothing from end {from}: {:?}", WIRES[wire].0, self.wires(from))
                 })
             })?;
         }
@@ -252,12 +198,7 @@ impl EthernetLab {
     }
 
     fn sessions(&self) -> Result<Vec<(u16, u16)>> {
-        Ok(self
-            .wires(1)?
-            .iter()
-            .take(WORKING)
-            .map(|wire| (wire.tunnel_id, wire.session_id))
-            .collect())
+        Ok(self.wires(1)?.iter().take(WORKING).map(|wire| (wire.tunnel_id, wire.session_id)).collect())
     }
 
     fn reload(&self, end: usize, from: &str, to: &str) -> Result<()> {

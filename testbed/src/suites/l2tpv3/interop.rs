@@ -30,24 +30,10 @@ const START: &str = "exec 3<\"$1\"; for d in /var/lib /var/log /run; do mount -t
 
 pub fn tshark(program: &Path) -> Result<()> {
     let bed = NamespacePair::build(program, false)?;
-    let node = bed.start(
-        1,
-        Settings {
-            lac: LAC,
-            ..Settings::default()
-        },
-    )?;
+    let node = bed.start(1, Settings { lac: LAC, ..Settings::default() })?;
     retry(|| run(&mut bed.call(SECRET, "--versions 2")))?;
-    for arguments in [
-        "--digest md5 --transport ip --cookie 4",
-        "--digest sha1 --cookie 8 --sequencing",
-    ] {
-        let capture = Capture::start(
-            &bed.far,
-            "eth0",
-            "udp port 1701 or ip proto 115",
-            node.directory(),
-        )?;
+    for arguments in ["--digest md5 --transport ip --cookie 4", "--digest sha1 --cookie 8 --sequencing"] {
+        let capture = Capture::start(&bed.far, "eth0", "udp port 1701 or ip proto 115", node.directory())?;
         run(&mut bed.call(SECRET, &format!("--versions 3 {arguments}")))?;
         retry(|| expect_remarks(&capture, SECRET, ""))?;
         expect_remarks(&capture, "another", "Incorrect Digest")?;
@@ -63,23 +49,18 @@ fn expect_remarks(capture: &Capture, secret: &str, remark: &str) -> Result<()> {
         .filter_map(|line| line.split_once('\t'))
         .filter(|(kind, _)| !kind.is_empty())
         .collect();
-    let has_all = TYPES
-        .iter()
-        .all(|wanted| messages.iter().any(|(kind, _)| kind == wanted));
-    expect_that(
-        has_all && messages.iter().all(|(_, text)| *text == remark),
-        || format!("with the secret \"{secret}\":\n{decoded}"),
-    )
+    let has_all = TYPES.iter().all(|wanted| messages.iter().any(|(kind, _)| kind == wanted));
+    expect_that(has_all && messages.iter().all(|(_, text)| *text == remark), || {
+        format!("with the secret \"{secret}\":\n{decoded}")
+    })
 }
 
 /// SoftEther offers only Ethernet, so Holdfast must not request a PPP session.
 pub fn softether(program: &Path) -> Result<()> {
     // Debian 13 has no SoftEther.
     let root = DebianRelease::DEBIAN_12.unpacked(&["softether-vpnserver", "softether-common"])?;
-    let (bed, file) = (
-        NamespacePair::build(program, false)?,
-        tempfile::NamedTempFile::new().map_err(Error::unmet)?,
-    );
+    let (bed, file) =
+        (NamespacePair::build(program, false)?, tempfile::NamedTempFile::new().map_err(Error::unmet)?);
     fs::write(&file, SOFTETHER.replace('|', "\n")).map_err(Error::unmet)?;
     let mut server = bed.far.command("unshare");
     server
@@ -90,9 +71,6 @@ pub fn softether(program: &Path) -> Result<()> {
     let _server = ProcessGroup::spawn(server.stdin(Stdio::null()).stdout(Stdio::null()))?;
     retry(|| {
         let text = printed(bed.call("", "--versions 3 --timeout 5s"))?;
-        expect_that(
-            text.contains("in L2TPv3") && text.contains("pseudowire types [5, 4]"),
-            || text,
-        )
+        expect_that(text.contains("in L2TPv3") && text.contains("pseudowire types [5, 4]"), || text)
     })
 }

@@ -54,24 +54,12 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
             bed.ends[0]
         );
         peers.push(start_qemu(&bed.near, bed.ends, number, options)?);
-        bed.near
-            .ip(&format!("addr add 10.9.{number}.1/24 dev tap{number}"))?;
+        bed.near.ip(&format!("addr add 10.9.{number}.1/24 dev tap{number}"))?;
     }
-    let mut node = bed.start(
-        1,
-        Settings {
-            sections,
-            ..Settings::default()
-        },
-    )?;
+    let mut node = bed.start(1, Settings { sections, ..Settings::default() })?;
     let result = (0..peers.len() as u8).try_for_each(|number| {
         let [near, far] = [1, 2].map(|host| Ipv4Addr::new(10, 9, number, host));
-        retry(|| {
-            run(bed
-                .near
-                .command("ping")
-                .args(format!("-c 1 -W 1 -M do -s 1472 {far}").split(' ')))
-        })?;
+        retry(|| run(bed.near.command("ping").args(format!("-c 1 -W 1 -M do -s 1472 {far}").split(' '))))?;
         transfer((&bed.near, &lan), far)?;
         transfer((&lan, &bed.near), near)
     });
@@ -84,13 +72,9 @@ pub fn pings_and_tcp(program: &Path, is_ipv6: bool) -> Result<()> {
 /// checksums, which Holdfast must segment.
 fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<()> {
     let sent: Vec<u8> = (0..TRANSFER).map(|at| (at % 251) as u8).collect();
-    let listener = to
-        .enter(|| TcpListener::bind((address, 0)))?
-        .map_err(Error::unmet)?;
+    let listener = to.enter(|| TcpListener::bind((address, 0)))?.map_err(Error::unmet)?;
     let address: SocketAddr = listener.local_addr().map_err(Error::unmet)?;
-    let mut sender = from
-        .enter(|| TcpStream::connect_timeout(&address, TIMEOUT))?
-        .map_err(Error::unmet)?;
+    let mut sender = from.enter(|| TcpStream::connect_timeout(&address, TIMEOUT))?.map_err(Error::unmet)?;
     let mut received = vec![0; TRANSFER];
     let moved = std::thread::scope(|scope| {
         let (mut receiver, _) = listener.accept()?;
@@ -100,9 +84,7 @@ fn transfer((from, to): (&Namespace, &Namespace), address: Ipv4Addr) -> Result<(
         receiver.read_exact(&mut received)
     });
     moved.map_err(|error| Error::unmet(format!("TCP to {address}: {error}")))?;
-    expect_that(received == sent, || {
-        format!("TCP to {address} has changed the data")
-    })
+    expect_that(received == sent, || format!("TCP to {address} has changed the data"))
 }
 
 /// Linux answers ARP for any of its addresses on any interface. It must not on a pseudowire's port, even

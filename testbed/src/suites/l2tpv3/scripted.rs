@@ -36,10 +36,8 @@ impl ScriptedV3Lac {
             socket.connect((bed.ends[1], 1701))?;
             socket.set_read_timeout(Some(READ_TIMEOUT)).map(|()| socket)
         })?;
-        let settings = TunnelSettings {
-            setup_timeout: Duration::from_secs(600),
-            ..TunnelSettings::default()
-        };
+        let settings =
+            TunnelSettings { setup_timeout: Duration::from_secs(600), ..TunnelSettings::default() };
         Ok(Self {
             socket: socket.map_err(Error::unmet)?,
             lac: ScriptedLac::new(Duration::ZERO, SocketAddr::new(bed.ends[0], 0), 1, 1, settings),
@@ -54,10 +52,7 @@ impl ScriptedV3Lac {
 
     fn receive(&self) -> Option<Vec<u8>> {
         let mut buffer = vec![0; 2048];
-        self.socket
-            .recv(&mut buffer)
-            .ok()
-            .map(|length| buffer[..length].to_vec())
+        self.socket.recv(&mut buffer).ok().map(|length| buffer[..length].to_vec())
     }
 
     /// Returns the pending datagrams of the LAC and its subscriber.
@@ -77,25 +72,19 @@ impl ScriptedV3Lac {
                     .filter_map(|frame| ids.map(|(tunnel, session)| data_message(tunnel, session, &frame))),
             );
         }
-        out.iter()
-            .filter_map(|datagram| self.translator.outgoing(datagram))
-            .collect()
+        out.iter().filter_map(|datagram| self.translator.outgoing(datagram)).collect()
     }
 
     /// Exchanges datagrams until the node is silent. Returns how many data messages have arrived.
     fn exchange(&mut self) -> usize {
         let mut frames = 0;
         loop {
-            self.due()
-                .iter()
-                .for_each(|datagram| drop(self.socket.send(datagram)));
+            self.due().iter().for_each(|datagram| drop(self.socket.send(datagram)));
             let Some(datagram) = self.receive() else {
                 return frames;
             };
-            let (now, datagram) = (
-                self.started.elapsed(),
-                self.translator.incoming(&datagram).unwrap_or_default(),
-            );
+            let (now, datagram) =
+                (self.started.elapsed(), self.translator.incoming(&datagram).unwrap_or_default());
             if let Ok(Packet::Data(packet)) = header::decode(&datagram) {
                 frames += 1;
                 self.lac
@@ -113,23 +102,14 @@ impl ScriptedV3Lac {
         retry(|| {
             let _ = self.socket.send(datagram);
             // Anything shorter is an ACK.
-            self.receive()
-                .filter(|answer| answer.len() > 64)
-                .ok_or_else(|| Error::unmet("no SCCRP"))
+            self.receive().filter(|answer| answer.len() > 64).ok_or_else(|| Error::unmet("no SCCRP"))
         })
     }
 
     fn report_circuit(&mut self, node: &NodeUnderTest, status: u16) -> Result<()> {
         let session = *self.lac.line.calls.keys().next().expect("the call is up");
-        let accm = Accm {
-            send: 0,
-            receive: status.into(),
-        };
-        self.lac
-            .line
-            .connection
-            .send_link_info(session, accm)
-            .map_err(Error::unmet)?;
+        let accm = Accm { send: 0, receive: status.into() };
+        self.lac.line.connection.send_link_info(session, accm).map_err(Error::unmet)?;
         self.wait_for_circuit(node, status == circuit_status::ACTIVE)
     }
 
@@ -138,22 +118,15 @@ impl ScriptedV3Lac {
             self.exchange();
             let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
             let open = sessions.iter().filter(|session| session.state == "open");
-            let shown: Vec<_> = open
-                .filter_map(|session| Some(session.pseudowire.as_ref()?.circuit_active))
-                .collect();
-            expect_that(shown == [is_active], || {
-                format!("{sessions:?}\n{}", node.daemon.tail())
-            })
+            let shown: Vec<_> =
+                open.filter_map(|session| Some(session.pseudowire.as_ref()?.circuit_active)).collect();
+            expect_that(shown == [is_active], || format!("{sessions:?}\n{}", node.daemon.tail()))
         })
     }
 
     /// Whether the node answers an LCP Echo-Request.
     fn gets_echo(&mut self) -> bool {
-        self.lac
-            .line
-            .calls
-            .values_mut()
-            .for_each(|call| call.client.send_echo());
+        self.lac.line.calls.values_mut().for_each(|call| call.client.send_echo());
         self.exchange() > 0
     }
 }
@@ -173,35 +146,26 @@ pub fn across_a_restart(program: &Path) -> Result<()> {
     let sccrq = peer.due().remove(0);
     let sccrp = peer.answer_to(&sccrq)?;
     restart(&mut node)?;
-    expect_that(peer.answer_to(&sccrq)? == sccrp, || {
-        "V-19: the SCCRP has changed".to_owned()
-    })?;
+    expect_that(peer.answer_to(&sccrq)? == sccrp, || "V-19: the SCCRP has changed".to_owned())?;
     peer.wait_for_circuit(&node, true)?;
 
     peer.report_circuit(&node, 0)?;
     // Rename the `[[lac]]` profile. The restored tunnel must still find its secret.
     let file = node.config_file();
-    let renamed = std::fs::read_to_string(&file)
-        .map_err(Error::unmet)?
-        .replace("\"any\"", "\"renamed\"");
+    let renamed = std::fs::read_to_string(&file).map_err(Error::unmet)?.replace("\"any\"", "\"renamed\"");
     std::fs::write(file, renamed).map_err(Error::unmet)?;
     restart(&mut node)?;
     peer.wait_for_circuit(&node, false)?;
     retry(|| {
         let is_answered = peer.gets_echo();
         let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
-        expect_that(
-            !is_answered && node_api::drops(&status, "circuit_down") > 0,
-            || "V-40: frames are not held back".to_owned(),
-        )
+        expect_that(!is_answered && node_api::drops(&status, "circuit_down") > 0, || {
+            "V-40: frames are not held back".to_owned()
+        })
     })?;
     peer.report_circuit(&node, circuit_status::ACTIVE)?;
 
     (0..10).for_each(|_| drop(peer.socket.send(&sccrq)));
     while peer.receive().is_some() {}
-    retry(|| {
-        expect_that(peer.gets_echo(), || {
-            "V-18: a replayed SCCRQ has ended the session".to_owned()
-        })
-    })
+    retry(|| expect_that(peer.gets_echo(), || "V-18: a replayed SCCRQ has ended the session".to_owned()))
 }

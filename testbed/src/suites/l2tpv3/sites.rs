@@ -15,20 +15,11 @@ use super::topology::{LAC, NamespacePair, SECRET, printed};
 /// The settings of each `[[site]]`, and the transport and digest that `holdfast tunnels` shows for it.
 const SITES: [(&str, &str); 6] = [
     ("versions = [3]", "udp md5"),
-    (
-        "versions = [2, 3]\ncookie = 8\nsequencing = true\ndigest = \"sha1\"",
-        "udp sha1",
-    ),
+    ("versions = [2, 3]\ncookie = 8\nsequencing = true\ndigest = \"sha1\"", "udp sha1"),
     ("versions = [3]\ndigest = \"none\"\ncookie = 4", "udp none"),
     ("versions = [3]\ntransport = \"ip\"", "ip md5"),
-    (
-        "versions = [3]\ntransport = \"ip\"\ncookie = 8\nsequencing = true",
-        "ip md5",
-    ),
-    (
-        "versions = [3]\ntransport = \"ip\"\ncookie = 4\nmppe = \"optional\"",
-        "ip md5",
-    ),
+    ("versions = [3]\ntransport = \"ip\"\ncookie = 8\nsequencing = true", "ip md5"),
+    ("versions = [3]\ntransport = \"ip\"\ncookie = 4\nmppe = \"optional\"", "ip md5"),
 ];
 
 /// Permits the pings. They go to addresses of the nodes' own hosts, which are protected by default.
@@ -58,30 +49,12 @@ pub fn between_two_nodes(program: &Path, is_ipv6: bool) -> Result<()> {
         l2tp_lines: "hello_interval = \"1s\"\n[quality]\nprobe_interval = \"3s\"",
         ..Settings::default()
     };
-    let far = bed.start(
-        1,
-        Settings {
-            lac: LAC,
-            sections: users,
-            ..common.clone()
-        },
-    )?;
-    let near = bed.start(
-        0,
-        Settings {
-            pool: "100.120.0.0/16",
-            sections: sites,
-            ..common
-        },
-    )?;
+    let far = bed.start(1, Settings { lac: LAC, sections: users, ..common.clone() })?;
+    let near = bed.start(0, Settings { pool: "100.120.0.0/16", sections: sites, ..common })?;
     let mut nodes = [near, far];
     let result = run_scenario(&bed, &mut nodes);
     result.map_err(|error| {
-        Error::unmet(format!(
-            "{error}\n{}\n{}",
-            nodes[0].daemon.tail(),
-            nodes[1].daemon.tail()
-        ))
+        Error::unmet(format!("{error}\n{}\n{}", nodes[0].daemon.tail(), nodes[1].daemon.tail()))
     })
 }
 
@@ -93,9 +66,7 @@ fn run_scenario(bed: &NamespacePair, nodes: &mut [NodeUnderTest; 2]) -> Result<(
         nodes[end].daemon.kill().map_err(Error::unmet)?;
         // V-46: the other node gets "port unreachable" and "protocol unreachable" meanwhile.
         for number in 0..SITES.len() {
-            expect_that(ping(bed, 1 - end, number, "-W 0.1").is_err(), || {
-                "a dead node forwards".to_owned()
-            })?;
+            expect_that(ping(bed, 1 - end, number, "-W 0.1").is_err(), || "a dead node forwards".to_owned())?;
         }
         nodes[end].daemon.start().map_err(Error::unmet)?;
         retry(|| ping_all(bed))?;
@@ -128,22 +99,14 @@ fn ping_all(bed: &NamespacePair) -> Result<()> {
 
 /// Pings through a site from `near` (0) or `far` (1).
 fn ping(bed: &NamespacePair, from: usize, site: usize, options: &str) -> Result<String> {
-    let arguments = format!(
-        "-c 1 {options} -I 10.{}.{site}.1 10.{}.{site}.1",
-        97 + from,
-        98 - from
-    );
-    run([&bed.near, &bed.far][from]
-        .command("ping")
-        .args(arguments.split(' ')))
+    let arguments = format!("-c 1 {options} -I 10.{}.{site}.1 10.{}.{site}.1", 97 + from, 98 - from);
+    run([&bed.near, &bed.far][from].command("ping").args(arguments.split(' ')))
 }
 
 fn sessions(node: &NodeUnderTest) -> Result<Vec<(u16, u16, u32)>> {
     let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
-    let mut ids: Vec<_> = sessions
-        .iter()
-        .map(|info| (info.tunnel_id, info.session_id, info.peer_session_id))
-        .collect();
+    let mut ids: Vec<_> =
+        sessions.iter().map(|info| (info.tunnel_id, info.session_id, info.peer_session_id)).collect();
     ids.sort_unstable();
     Ok(ids)
 }
@@ -164,42 +127,24 @@ fn expect_tunnels(node: &NodeUnderTest) -> Result<()> {
 fn expect_accepted_messages(nodes: &[NodeUnderTest; 2]) -> Result<()> {
     let count = |name| -> Result<u64> {
         let of = |node: &NodeUnderTest| {
-            Ok(node_api::counter(
-                &node_api::status(&node.socket()).map_err(Error::unmet)?,
-                name,
-            ))
+            Ok(node_api::counter(&node_api::status(&node.socket()).map_err(Error::unmet)?, name))
         };
         nodes.iter().map(of).sum()
     };
     let wanted = count("control_received_total")? + 2 * SITES.len() as u64;
-    retry(|| {
-        expect_that(count("control_received_total")? >= wanted, || {
-            "no HELLOs arrive".to_owned()
-        })
-    })?;
-    expect_that(count("control_digest_refused_total")? == 0, || {
-        "a digest was refused".to_owned()
-    })
+    retry(|| expect_that(count("control_received_total")? >= wanted, || "no HELLOs arrive".to_owned()))?;
+    expect_that(count("control_digest_refused_total")? == 0, || "a digest was refused".to_owned())
 }
 
 pub fn wrong_secret(program: &Path) -> Result<()> {
     let bed = NamespacePair::build(program, false)?;
-    let node = bed.start(
-        1,
-        Settings {
-            lac: LAC,
-            ..Settings::default()
-        },
-    )?;
+    let node = bed.start(1, Settings { lac: LAC, ..Settings::default() })?;
     retry(|| run(&mut bed.call(SECRET, "--versions 3")))?;
     // A raw socket on the node's own host also gets its own packets.
     run(&mut bed.call_from(&bed.far, SECRET, "--versions 3 --transport ip"))?;
     let output = printed(bed.call("a wrong one", "--versions 3 --timeout 2s"))?;
     let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
-    let (refused, log) = (
-        node_api::counter(&status, "control_digest_refused_total"),
-        node.daemon.tail(),
-    );
+    let (refused, log) = (node_api::counter(&status, "control_digest_refused_total"), node.daemon.tail());
     expect_that(
         refused > 0 && log.contains("configure the same secret") && !output.contains("established"),
         || format!("{refused} refused\n{output}\n{log}"),

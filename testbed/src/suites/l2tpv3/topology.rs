@@ -25,19 +25,10 @@ pub struct NamespacePair {
 impl NamespacePair {
     pub fn build(program: &Path, is_ipv6: bool) -> Result<Self> {
         let (near, far) = (Namespace::create("near")?, Namespace::create("far")?);
-        let (network, suffix) = if is_ipv6 {
-            ("2001:db8::", "/64 nodad")
-        } else {
-            ("192.0.2.", "/24")
-        };
+        let (network, suffix) = if is_ipv6 { ("2001:db8::", "/64 nodad") } else { ("192.0.2.", "/24") };
         let ends = [1, 2].map(|host| format!("{network}{host}").parse::<IpAddr>().expect("an address"));
         Veth::create([(&near, "eth0"), (&far, "eth0")], "")?.up(ends.map(|end| format!("{end}{suffix}")))?;
-        Ok(Self {
-            near,
-            far,
-            ends,
-            program: program.to_owned(),
-        })
+        Ok(Self { near, far, ends, program: program.to_owned() })
     }
 
     /// Starts a node in `near` (0) or `far` (1). It has three shards, to exercise the steering of packets to
@@ -61,15 +52,9 @@ impl NamespacePair {
 
     pub fn call_from(&self, namespace: &Namespace, secret: &str, arguments: &str) -> Command {
         let mut call = namespace.command(&self.program);
-        call.args([
-            "call",
-            &SocketAddr::new(self.ends[1], 1701).to_string(),
-            "--user",
-            USER,
-        ])
-        .args(arguments.split(' '));
-        call.env("HOLDFAST_CALL_PASSWORD", USER)
-            .env("HOLDFAST_CALL_SECRET", secret);
+        call.args(["call", &SocketAddr::new(self.ends[1], 1701).to_string(), "--user", USER])
+            .args(arguments.split(' '));
+        call.env("HOLDFAST_CALL_PASSWORD", USER).env("HOLDFAST_CALL_SECRET", secret);
         call
     }
 }
@@ -82,8 +67,5 @@ pub fn printed(mut command: Command) -> Result<String> {
 
 /// Kills the node with SIGKILL and starts it again.
 pub fn restart(node: &mut NodeUnderTest) -> Result<()> {
-    node.daemon
-        .kill()
-        .and_then(|()| node.daemon.start())
-        .map_err(Error::unmet)
+    node.daemon.kill().and_then(|()| node.daemon.start()).map_err(Error::unmet)
 }

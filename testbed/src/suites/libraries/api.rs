@@ -19,10 +19,7 @@ pub struct PublicApiProperty {
 
 /// All facts about the crate that rustdoc's output describes.
 pub fn facts(rustdoc: &Value) -> BTreeSet<PublicApiProperty> {
-    let mut reader = RustdocJsonReader {
-        index: &rustdoc["index"],
-        facts: BTreeSet::new(),
-    };
+    let mut reader = RustdocJsonReader { index: &rustdoc["index"], facts: BTreeSet::new() };
     let root = reader.item(&rustdoc["root"]);
     reader.visit(name(root), root);
     reader.facts
@@ -108,9 +105,7 @@ impl<'a> RustdocJsonReader<'a> {
 
     fn visit_trait(&mut self, path: &str, inner: &Value) {
         let items = self.items(&inner["items"]);
-        let required = items
-            .iter()
-            .filter(|item| item["inner"]["function"]["has_body"] != true);
+        let required = items.iter().filter(|item| item["inner"]["function"]["has_body"] != true);
         let required = Vec::from_iter(required.map(|item| name(item)).collect::<BTreeSet<_>>());
         let claim = format!("requires exactly [{}]", required.join(", "));
         self.note(path, claim, &inner["bounds"]);

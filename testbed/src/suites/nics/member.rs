@@ -37,15 +37,9 @@ impl Member {
         let node = NodeUnderTest::with(program, &Settings { launcher, ..settings });
         let mut node = node.map_err(|source| Error::io("configuration", source))?;
         if wiring == NicKind::Veth {
-            node.daemon
-                .set_environment("HOLDFAST_FAULT_INJECTION", "link-resets");
+            node.daemon.set_environment("HOLDFAST_FAULT_INJECTION", "link-resets");
         }
-        Ok(Self {
-            id,
-            node,
-            namespace,
-            wiring,
-        })
+        Ok(Self { id, node, namespace, wiring })
     }
 
     /// Waits for the links and for LACP. The router refuses the connection as soon as it is reachable.
@@ -61,20 +55,13 @@ impl Member {
     /// Runs a `holdfast` command with this node's configuration.
     pub fn cli(&self, words: &str) -> Result<String> {
         let config = self.node.config_file();
-        run(Command::new(&self.node.program)
-            .args(words.split(' '))
-            .arg("--config")
-            .arg(config))
+        run(Command::new(&self.node.program).args(words.split(' ')).arg("--config").arg(config))
     }
 
     /// Ends the keeper process, which holds the XDP program while the daemon is down, and so detaches the
     /// program.
     pub fn end_keeper(&self) -> Result<()> {
-        run(self
-            .namespace
-            .command(&self.node.program)
-            .args(["keeper", "--end"]))
-        .map(drop)
+        run(self.namespace.command(&self.node.program).args(["keeper", "--end"])).map(drop)
     }
 
     /// Returns the fast path status, or the default value if the node does not respond.
@@ -91,20 +78,13 @@ impl Member {
         };
         wait_for(&format!("the fast path of node {}", self.id), || {
             let fast = self.fast_path();
-            Ok(fast.linger_s > 0
-                && nics
-                    .iter()
-                    .all(|nic| fast.interfaces.iter().any(|open| open == nic)))
+            Ok(fast.linger_s > 0 && nics.iter().all(|nic| fast.interfaces.iter().any(|open| open == nic)))
         })
     }
 
     /// The number of interfaces with an XDP program among those that `ip link show` lists for `which`.
     pub fn programs(&self, which: &str) -> Result<usize> {
-        Ok(self
-            .namespace
-            .ip(&format!("link show {which}"))?
-            .matches("prog/xdp")
-            .count())
+        Ok(self.namespace.ip(&format!("link show {which}"))?.matches("prog/xdp").count())
     }
 
     /// Returns the number of link resets so far. On igb it is the kernel's count. On veth it is the number of
@@ -115,10 +95,7 @@ impl Member {
         }
         let files = ["left", "right", "spare"].map(|nic| format!("/sys/class/net/{nic}/carrier_down_count"));
         let counts = run(self.namespace.command("cat").args(files))?;
-        counts
-            .lines()
-            .map(|count| count.parse::<usize>().map_err(Error::unmet))
-            .sum()
+        counts.lines().map(|count| count.parse::<usize>().map_err(Error::unmet)).sum()
     }
 
     /// Whether the table that BIRD would announce has any route.
@@ -131,17 +108,13 @@ impl Member {
         let status: Value =
             serde_json::from_str(&self.cli("cluster status --json")?).map_err(Error::unmet)?;
         let mut nodes = status["nodes"].as_array().into_iter().flatten();
-        let groups = nodes
-            .find(|node| node["id"] == self.id)
-            .and_then(|node| node["groups"].as_u64());
+        let groups = nodes.find(|node| node["id"] == self.id).and_then(|node| node["groups"].as_u64());
         groups.ok_or_else(|| Error::unmet(format!("node {} is missing in {status}", self.id)))
     }
 
     /// Moves the default route to `spare`.
     pub fn use_spare(&self) -> Result<()> {
-        self.namespace
-            .ip(&format!("route replace default via 10.3.{}.1", self.id))
-            .map(drop)
+        self.namespace.ip(&format!("route replace default via 10.3.{}.1", self.id)).map(drop)
     }
 
     pub fn log(&self) -> String {

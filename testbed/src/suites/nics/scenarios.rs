@@ -28,10 +28,7 @@ struct NicFixture {
 /// After the start, no link is reset until a route moves to another NIC.
 pub fn cluster(program: &Path, wiring: NicKind) -> Result<()> {
     let steps: [(&str, ScenarioStepFn); 5] = [
-        (
-            "the first call, kill -9 and flushed neighbours",
-            NicFixture::killed_after_first_call,
-        ),
+        ("the first call, kill -9 and flushed neighbours", NicFixture::killed_after_first_call),
         ("the last call ends", NicFixture::last_call_ends),
         ("a firewall rule, and a restart with it", NicFixture::firewall),
         ("reload", NicFixture::reload),
@@ -57,9 +54,7 @@ pub fn standalone(program: &Path) -> Result<()> {
         fixture.call()?;
         let node = &fixture.bed.members[0];
         node.use_spare()?;
-        wait_for("status to ask for a reload", || {
-            Ok(node.fast_path().text.contains("holdfast reload"))
-        })?;
+        wait_for("status to ask for a reload", || Ok(node.fast_path().text.contains("holdfast reload")))?;
         fixture.expect_resets("a route moves while a subscriber is online", 2)?;
         node.cli("reload")?;
         wait_for("spare to open", || Ok(node.fast_path().interfaces.len() == 3))?;
@@ -67,13 +62,9 @@ pub fn standalone(program: &Path) -> Result<()> {
         fixture.hang_up()?;
         let node = &mut fixture.bed.members[0];
         node.node.terminate()?;
-        expect_that(node.programs("")? == 3, || {
-            "a stop has detached the XDP program".to_owned()
-        })?;
+        expect_that(node.programs("")? == 3, || "a stop has detached the XDP program".to_owned())?;
         node.end_keeper()?;
-        wait_for("the keeper to detach the XDP program", || {
-            Ok(node.programs("")? == 0)
-        })
+        wait_for("the keeper to detach the XDP program", || Ok(node.programs("")? == 0))
     })
 }
 
@@ -107,22 +98,10 @@ impl NicFixture {
             let created = member.namespace.enter(|| NotrackTable::make("elsewhere", &[9]))?;
             created.map_err(|source| Error::io("nftables", source))
         };
-        let rules = self
-            .bed
-            .members
-            .iter()
-            .map(add_rules)
-            .collect::<Result<Vec<_>>>()?;
+        let rules = self.bed.members.iter().map(add_rules).collect::<Result<Vec<_>>>()?;
         self.poll_nics()?;
-        let is_off = |member: &Member| {
-            member
-                .fast_path()
-                .text
-                .starts_with("off: the host applies firewall")
-        };
-        wait_for("the fast path to close", || {
-            Ok(self.bed.members.iter().all(is_off))
-        })?;
+        let is_off = |member: &Member| member.fast_path().text.starts_with("off: the host applies firewall");
+        wait_for("the fast path to close", || Ok(self.bed.members.iter().all(is_off)))?;
         self.restart_first()?;
         wait_for("node 1", || Ok(is_off(&self.bed.members[0])))?;
         self.expect_pings()?;
@@ -183,9 +162,7 @@ impl NicFixture {
                     handed_over.insert(id);
                 }
             }
-            expect_that(withdrawn.len() < 2, || {
-                format!("the nodes {withdrawn:?} are withdrawn together")
-            })?;
+            expect_that(withdrawn.len() < 2, || format!("the nodes {withdrawn:?} are withdrawn together"))?;
             Ok(done == count)
         })?;
         let uses_spare = |member: &Member| member.fast_path().interfaces.iter().any(|nic| nic == "spare");
@@ -203,16 +180,10 @@ impl NicFixture {
     }
 
     fn hang_up(&mut self) -> Result<()> {
-        let all = Command::HangUp {
-            from: 0,
-            sessions: None,
-            by: Default::default(),
-        };
+        let all = Command::HangUp { from: 0, sessions: None, by: Default::default() };
         self.lac.request(&all).map_err(Error::unmet)?;
         let is_empty = |member: &Member| member.fast_path().sessions == 0;
-        wait_for("the end of the call", || {
-            Ok(self.bed.members.iter().all(is_empty))
-        })
+        wait_for("the end of the call", || Ok(self.bed.members.iter().all(is_empty)))
     }
 
     /// Checks that ten more pings are answered and that no session has been lost.
@@ -220,19 +191,14 @@ impl NicFixture {
         let mut first = None;
         wait_for("answers to the subscriber's pings", || {
             let report = self.lac.report().map_err(Error::unmet)?;
-            expect_that(report.sessions_lost == 0, || {
-                format!("a session was lost: {:?}", report.losses)
-            })?;
+            expect_that(report.sessions_lost == 0, || format!("a session was lost: {:?}", report.losses))?;
             Ok(report.pings_answered >= *first.get_or_insert(report.pings_answered) + 10)
         })
     }
 
     /// A reload makes each node poll its NICs at once.
     fn poll_nics(&self) -> Result<()> {
-        self.bed
-            .members
-            .iter()
-            .try_for_each(|member| member.cli("reload").map(drop))
+        self.bed.members.iter().try_for_each(|member| member.cli("reload").map(drop))
     }
 
     fn wait_for_fast_path(&self) -> Result<()> {
@@ -246,8 +212,6 @@ impl NicFixture {
     fn expect_resets(&self, after: &str, expected: usize) -> Result<()> {
         let resets = self.resets()?;
         println!("    {after}: {resets} link resets so far");
-        expect_that(resets == expected, || {
-            format!("{after}: {resets} link resets instead of {expected}")
-        })
+        expect_that(resets == expected, || format!("{after}: {resets} link resets instead of {expected}"))
     }
 }

@@ -79,21 +79,14 @@ impl NicTopology {
         }
         members.iter().try_for_each(Member::wait_for_router)?;
         members.iter_mut().try_for_each(|member| member.node.spawn())?;
-        let bed = Self {
-            members,
-            router,
-            _keys: keys,
-        };
+        let bed = Self { members, router, _keys: keys };
         bed.route_to(1).map(|()| bed)
     }
 
     /// Makes the router send all subscriber traffic to one node.
     pub fn route_to(&self, id: u8) -> Result<()> {
-        self.router
-            .ip(&format!("route replace {ANYCAST} via 10.1.{id}.2"))?;
-        self.router
-            .ip(&format!("route replace {POOL} via 10.2.{id}.2"))
-            .map(drop)
+        self.router.ip(&format!("route replace {ANYCAST} via 10.1.{id}.2"))?;
+        self.router.ip(&format!("route replace {POOL} via 10.2.{id}.2")).map(drop)
     }
 
     /// A LAC whose subscribers ping the host.
@@ -114,10 +107,7 @@ impl NicTopology {
 
     /// Adds the nodes' logs to an error.
     pub fn with_logs(&self, error: Error) -> Error {
-        let logs = self
-            .members
-            .iter()
-            .map(|member| format!("\nnode {}:\n{}", member.id, member.log()));
+        let logs = self.members.iter().map(|member| format!("\nnode {}:\n{}", member.id, member.log()));
         Error::unmet(format!("{error}{}", logs.collect::<String>()))
     }
 }
@@ -127,10 +117,7 @@ pub fn cluster_sections(program: &Path, keys: &Path, nodes: u8) -> Result<impl F
     let address = |id: u8| format!("10.1.{id}.2:1710");
     if nodes > 1 {
         let members = (1..=nodes).map(|id| format!("--member={id}={}", address(id)));
-        run(Command::new(program)
-            .args(["cluster", "init", "--id", "nics"])
-            .arg(keys)
-            .args(members))?;
+        run(Command::new(program).args(["cluster", "init", "--id", "nics"]).arg(keys).args(members))?;
     }
     let member = |id| format!("\n[[member]]\nid = {id}\naddress = \"{}\"\n", address(id));
     let (members, keys): (String, _) = ((1..=nodes).map(member).collect(), keys.display().to_string());
@@ -156,11 +143,8 @@ fn wire_veth(node: &Namespace, router: &Namespace, id: u8) -> Result<()> {
 fn wire_igb(node: &Namespace, router: &Namespace, id: u8) -> Result<()> {
     for (end, namespace, suffix) in [(0, node, String::new()), (1, router, id.to_string())] {
         for (cable, name) in (3 * (id - 1)..).zip(["left", "right", "spare"]) {
-            let moved = format!(
-                "link set eth{} netns {} name {name}{suffix}",
-                2 * cable + end,
-                namespace.name()
-            );
+            let moved =
+                format!("link set eth{} netns {} name {name}{suffix}", 2 * cable + end, namespace.name());
             run(Command::new("ip").args(moved.split(' ')))?;
         }
         let bond = format!("bond{suffix}");

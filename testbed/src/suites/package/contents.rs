@@ -14,26 +14,14 @@ use holdfast_lab::error::expect_that;
 
 use super::FIRST;
 
-const UNITS: [&str; 3] = [
-    "holdfast.service",
-    "holdfast-keeper.service",
-    "holdfast-watch.service",
-];
+const UNITS: [&str; 3] = ["holdfast.service", "holdfast-keeper.service", "holdfast-watch.service"];
 
 pub fn check(node: &Path) -> Result<()> {
     let directory = cleanup::temporary_dir("holdfast-package-")
         .map_err(|source| Error::io("temporary directory", source))?;
-    let (package, root) = (
-        package::build(node, FIRST, directory.path())?,
-        directory.path().join("root"),
-    );
-    run(Command::new("dpkg-deb")
-        .arg("--raw-extract")
-        .arg(package)
-        .arg(&root))?;
-    run(Command::new("md5sum")
-        .args(["--check", "--quiet", "DEBIAN/md5sums"])
-        .current_dir(&root))?;
+    let (package, root) = (package::build(node, FIRST, directory.path())?, directory.path().join("root"));
+    run(Command::new("dpkg-deb").arg("--raw-extract").arg(package).arg(&root))?;
+    run(Command::new("md5sum").args(["--check", "--quiet", "DEBIAN/md5sums"]).current_dir(&root))?;
     for script in ["postinst", "prerm", "postrm"] {
         run(Command::new("sh").arg("-n").arg(root.join("DEBIAN").join(script)))?;
     }
@@ -54,11 +42,7 @@ fn verify_units(root: &Path) -> Result<()> {
         fs::write(units.join(target), "[Unit]\n").map_err(|source| Error::io(&units, source))?;
     }
     let mut verify = Command::new(systemd.join("usr/bin/systemd-analyze"));
-    verify
-        .env("LD_LIBRARY_PATH", libraries)
-        .args(["verify", "--man=no", "--root"])
-        .arg(root)
-        .args(UNITS);
+    verify.env("LD_LIBRARY_PATH", libraries).args(["verify", "--man=no", "--root"]).arg(root).args(UNITS);
     let (succeeded, output) = crate::suites::cargo::run_captured(&mut verify, super::GUEST_COMMAND_TIMEOUT);
     expect_that(succeeded && output.is_empty(), || output.clone())
 }

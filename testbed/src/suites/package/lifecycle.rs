@@ -58,9 +58,7 @@ pub fn rollback(packages: &[PathBuf]) -> Result<()> {
     host.check("holdfast check | grep 'auto_finalize: remove' && cp /usr/bin/holdfast /root/new")?;
     host.check(&format!("{downgrade} 2>&1 | grep 'rejects the configuration'"))?;
     host.check("/root/new cluster finalize 2>&1 | grep 'was replaced'")?;
-    host.check(&format!(
-        "sed -i /^auto_finalize/d /etc/holdfast/holdfast.toml && {downgrade}"
-    ))?;
+    host.check(&format!("sed -i /^auto_finalize/d /etc/holdfast/holdfast.toml && {downgrade}"))?;
     has_restarted("the rollback")?;
 
     install(&host, FIRST)?;
@@ -72,13 +70,9 @@ pub fn rollback(packages: &[PathBuf]) -> Result<()> {
 /// Checks that a start without a configuration fails with a hint to run `holdfast init`.
 fn not_yet_configured(host: &Guest) -> Result<()> {
     let started = host.run("systemctl start holdfast")?;
-    expect_that(started.status != 0, || {
-        "the service starts without a configuration".to_owned()
-    })?;
+    expect_that(started.status != 0, || "the service starts without a configuration".to_owned())?;
     let log = host.check("journalctl --no-pager -u holdfast")?;
-    expect_that(log.contains("holdfast init"), || {
-        format!("the log does not say what to do:\n{log}")
-    })
+    expect_that(log.contains("holdfast init"), || format!("the log does not say what to do:\n{log}"))
 }
 
 /// Sets the node up as the manual describes, and returns its configuration file.
@@ -91,11 +85,7 @@ fn set_up(host: &Guest) -> Result<String> {
     let watch = "systemctl show holdfast-watch -p ActiveState -p ExecMainStatus | sort | xargs";
     let has_ended = format!("{watch} | grep -x 'ActiveState=inactive ExecMainStatus=[02]'");
     wait_for(host, "the watch process to end", &has_ended)?;
-    wait_for(
-        host,
-        "its log",
-        "journalctl --no-pager -u holdfast-watch | grep -F '[anycast]'",
-    )?;
+    wait_for(host, "its log", "journalctl --no-pager -u holdfast-watch | grep -F '[anycast]'")?;
     let warnings = host.check("holdfast status --json")?;
     expect_that(
         warnings.contains("\"warnings\":[]")
@@ -127,11 +117,7 @@ fn upgrade(host: &Guest, client: &Xl2tpdClient<'_>) -> Result<()> {
 
 fn stays_online(host: &Guest, client: &Xl2tpdClient<'_>, what: &str) -> Result<()> {
     wait_for(host, "the node to serve", "holdfast status")?;
-    let answered = wait_for(
-        client.guest,
-        "an answer through the session",
-        "ping -c 1 -W 2 100.64.0.1",
-    );
+    let answered = wait_for(client.guest, "an answer through the session", "ping -c 1 -W 2 100.64.0.1");
     answered
         .and_then(|()| client.expect_undisturbed())
         .map_err(|error| with_log(host, &format!("after {what}: {error}")))
@@ -139,6 +125,5 @@ fn stays_online(host: &Guest, client: &Xl2tpdClient<'_>, what: &str) -> Result<(
 
 fn remove(host: &Guest) -> Result<()> {
     host.check("apt-get remove -y holdfast; ! pidof holdfast lns-keeper && [ -s /etc/holdfast/holdfast.toml ] && ls /var/lib/holdfast/segment*")?;
-    host.check("apt-get purge -y holdfast; ! ls -d /etc/holdfast /var/lib/holdfast /run/holdfast")
-        .map(drop)
+    host.check("apt-get purge -y holdfast; ! ls -d /etc/holdfast /var/lib/holdfast /run/holdfast").map(drop)
 }

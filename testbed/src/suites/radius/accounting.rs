@@ -25,10 +25,7 @@ pub(super) const TESTS: &[Test] = &[
         name: "freeradius: S-160, accounting survives a server outage with a node restart",
         run: stop_survives_server_outage_and_restart,
     },
-    Test {
-        name: "the session time includes the node's downtime",
-        run: session_time_includes_downtime,
-    },
+    Test { name: "the session time includes the node's downtime", run: session_time_includes_downtime },
 ];
 
 /// The shortest interim interval is a minute.
@@ -83,45 +80,31 @@ pub(super) fn octets_of(record: &AccountingRecord, direction: &str) -> Result<u6
 /// Sends at least 100 pings, waits for all replies, and returns the number of pings.
 pub(super) fn ping(simulator: &mut Simulator) -> Result<u64> {
     let set = |simulator: &mut Simulator, interval_ms| {
-        let command = Command::Ping {
-            interval_ms,
-            host: None,
-            fast_sessions: 0,
-            fast_interval_us: 0,
-        };
+        let command = Command::Ping { interval_ms, host: None, fast_sessions: 0, fast_interval_us: 0 };
         simulator.request(&command).map(drop).map_err(Error::unmet)
     };
     set(simulator, 10)?;
     let some = simulator.wait_until("answers", TIMEOUT, |report| report.pings_answered >= 100);
     some.map_err(Error::unmet)?;
     set(simulator, 0)?;
-    let all = simulator.wait_until("all answers", TIMEOUT, |report| {
-        report.pings_answered == report.pings_sent
-    });
+    let all =
+        simulator.wait_until("all answers", TIMEOUT, |report| report.pings_answered == report.pings_sent);
     all.map_err(Error::unmet)?;
     Ok(simulator.report().map_err(Error::unmet)?.pings_sent)
 }
 
 pub(super) fn hang_up(simulator: &mut Simulator) -> Result<()> {
-    let command = Command::HangUp {
-        from: 0,
-        sessions: None,
-        by: HangUpMethod::Terminate,
-    };
+    let command = Command::HangUp { from: 0, sessions: None, by: HangUpMethod::Terminate };
     simulator.request(&command).map_err(Error::unmet)?;
-    let ended = simulator.wait_until("the end of the session", TIMEOUT, |report| {
-        report.sessions_open == 0
-    });
+    let ended = simulator.wait_until("the end of the session", TIMEOUT, |report| report.sessions_open == 0);
     ended.map(drop).map_err(Error::unmet)
 }
 
 /// Checks that the record counts exactly `pings` pings in each direction.
 fn expect_traffic(fixture: &RadiusFixture, record: &AccountingRecord, pings: u64) -> Result<()> {
     for direction in ["Input", "Output"] {
-        let (octets, packets) = (
-            octets_of(record, direction)?,
-            number(record, &format!("Acct-{direction}-Packets"))?,
-        );
+        let (octets, packets) =
+            (octets_of(record, direction)?, number(record, &format!("Acct-{direction}-Packets"))?);
         fixture.expect((octets, packets) == (pings * PING_OCTETS, pings), || {
             format!("{pings} pings each way: {record:?}")
         })?;
@@ -138,14 +121,7 @@ fn first_interim(name: &str) -> Duration {
         families: 1,
     };
     let mut schedule = interim_schedule::InterimScheduler::default();
-    schedule.put(
-        0,
-        (
-            TunnelId::new(1).expect("not zero"),
-            SessionId::new(1).expect("not zero"),
-        ),
-        &session,
-    );
+    schedule.put(0, (TunnelId::new(1).expect("not zero"), SessionId::new(1).expect("not zero")), &session);
     Duration::from_millis(schedule.poll_timeout().expect("a timer is set"))
 }
 
@@ -180,12 +156,7 @@ fn records_match_traffic(program: &Path) -> Result<()> {
                 format!("no {name} = {value} in {record:?}")
             })?;
         }
-        for same in [
-            "Acct-Session-Id",
-            "NAS-Identifier",
-            "NAS-Port-Id",
-            "Framed-IP-Address",
-        ] {
+        for same in ["Acct-Session-Id", "NAS-Identifier", "NAS-Port-Id", "Framed-IP-Address"] {
             let is_same = record.contains_key(same) && record.get(same) == start.get(same);
             fixture.expect(is_same, || format!("{same}: {record:?} and {start:?}"))?;
         }
@@ -201,11 +172,8 @@ fn records_match_traffic(program: &Path) -> Result<()> {
 fn session_time_includes_downtime(program: &Path) -> Result<()> {
     let radius = Server::start(Box::new(|request: &Request| {
         let code = Packet::parse(&request.octets).expect("a verified request").code();
-        let answer = if code == Code::ACCESS_REQUEST {
-            Code::ACCESS_ACCEPT
-        } else {
-            Code::ACCOUNTING_RESPONSE
-        };
+        let answer =
+            if code == Code::ACCESS_REQUEST { Code::ACCESS_ACCEPT } else { Code::ACCOUNTING_RESPONSE };
         vec![request.reply(answer, |_| {})]
     }))?;
     let mut fixture = RadiusFixture::open(program, &server(radius.port, radius.port, scripted::SECRET, ""))?;
@@ -230,20 +198,14 @@ fn session_time_includes_downtime(program: &Path) -> Result<()> {
     let [began, ended] =
         [1, 2].map(|status| reported(status, attribute::EVENT_TIMESTAMP).unwrap_or_default());
     let lasted = reported(2, attribute::ACCT_SESSION_TIME).unwrap_or_default();
-    fixture.expect(
-        lasted >= DOWNTIME.as_secs() && lasted.abs_diff(ended - began) <= 1,
-        || format!("it lasted {lasted} s, from {began} to {ended}"),
-    )
+    fixture.expect(lasted >= DOWNTIME.as_secs() && lasted.abs_diff(ended - began) <= 1, || {
+        format!("it lasted {lasted} s, from {began} to {ended}")
+    })
 }
 
 fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
-    let sections = server(
-        radius.auth_port,
-        radius.acct_port,
-        SECRET,
-        "timeout = \"200ms\"\n",
-    );
+    let sections = server(radius.auth_port, radius.acct_port, SECRET, "timeout = \"200ms\"\n");
     let mut fixture = RadiusFixture::open(program, &sections)?;
     let (mut bob, _) = fixture.expect_up("bob")?;
     wait_for_record(&fixture, &radius, "Start")?;
@@ -258,7 +220,5 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     expect_traffic(&fixture, &stop, pings)?;
     let is_same =
         |pair: &[AccountingRecord]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");
-    fixture.expect(records(&radius, "Stop").windows(2).all(is_same), || {
-        radius.records()
-    })
+    fixture.expect(records(&radius, "Stop").windows(2).all(is_same), || radius.records())
 }

@@ -41,10 +41,7 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         let number: u32 = request.user.parse().unwrap_or_default();
         vec![request.reply(Code::ACCESS_ACCEPT, |builder| {
             if has_bad_record(number) {
-                write_bad_record(
-                    builder,
-                    &mut StdRng::seed_from_u64(seed << 32 | u64::from(number)),
-                );
+                write_bad_record(builder, &mut StdRng::seed_from_u64(seed << 32 | u64::from(number)));
             }
         })]
     };
@@ -53,16 +50,11 @@ fn dial_at_once(program: &Path, seed: u64) -> Result<()> {
         RadiusFixture::open_for_faults(program, "100.64.0.0/27", &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = fixture.subscribers(ALL, "%", "secret", AllowedAuthMethods::Pap)?;
     simulator.dial(FIRST, None).map_err(Error::unmet)?;
-    let up = simulator.wait_until("the first subscribers", TIMEOUT, |report| {
-        report.sessions_open == u64::from(FIRST)
-    });
+    let up = simulator
+        .wait_until("the first subscribers", TIMEOUT, |report| report.sessions_open == u64::from(FIRST));
     up.map_err(Error::unmet)?;
     let sessions = simulator.sessions().map_err(Error::unmet)?;
-    for address in sessions
-        .iter()
-        .filter_map(|session| session.address)
-        .take(FORGOTTEN)
-    {
+    for address in sessions.iter().filter_map(|session| session.address).take(FORGOTTEN) {
         node_api::inject(&fixture.node.socket(), InjectedFault::ForgetAddress(address))
             .map_err(Error::unmet)?;
     }
@@ -91,17 +83,13 @@ fn check_sessions(fixture: &RadiusFixture, sessions: &[SessionReport]) -> Result
         let reason = session.reason.as_deref().unwrap_or_default();
         reason.to_lowercase().contains("no address available")
     };
-    let mut valid = sessions
-        .iter()
-        .filter(|session| !has_bad_record(session.subscriber));
+    let mut valid = sessions.iter().filter(|session| !has_bad_record(session.subscriber));
     let affected = valid.find(|session| !open(session) && !came_late(session));
     fixture.expect(affected.is_none(), || {
         format!("subscribers with a valid record were affected: {affected:?}")
     })?;
     let restarts = fixture.counter("tunnel_rebirths_total")?;
-    fixture.expect(restarts == 0, || {
-        format!("the tunnel was restarted {restarts} times")
-    })
+    fixture.expect(restarts == 0, || format!("the tunnel was restarted {restarts} times"))
 }
 
 fn has_bad_record(number: u32) -> bool {
@@ -116,9 +104,7 @@ fn write_bad_record(builder: &mut Builder, rng: &mut StdRng) {
     match rng.random_range(0..6) {
         0 => builder.ipv4(ADDRESS, Ipv4Addr::new(198, 51, 100, 7)),
         1 => builder.ipv4(ADDRESS, Ipv4Addr::new(100, 64, 0, 2)),
-        2 => builder
-            .prefix(LINK, net("2001:db8:5:1::/64"))
-            .prefix(DELEGATED, net("2001:db8:5::/56")),
+        2 => builder.prefix(LINK, net("2001:db8:5:1::/64")).prefix(DELEGATED, net("2001:db8:5::/56")),
         3 => builder.prefix(DELEGATED, net("2001:db8:5::/48")),
         4 => builder.prefix(LINK, net("2001:db8:5:2::/64")),
         _ => builder.text(22, "0.0.0.0/0 0.0.0.0 1"),

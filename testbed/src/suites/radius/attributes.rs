@@ -12,14 +12,8 @@ use super::Test;
 use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
-    Test {
-        name: "freeradius: attributes are applied, rejected or reported",
-        run: logins,
-    },
-    Test {
-        name: "freeradius: holdfast radius test",
-        run: dry_run,
-    },
+    Test { name: "freeradius: attributes are applied, rejected or reported", run: logins },
+    Test { name: "freeradius: holdfast radius test", run: dry_run },
 ];
 
 const USERS: &str = r#"
@@ -50,10 +44,8 @@ rules = ["permit both ip from any to 192.0.2.80"]
 
 fn open(program: &Path) -> Result<(FreeRadius, RadiusFixture)> {
     let radius = FreeRadius::start(USERS)?;
-    let fixture = RadiusFixture::open(
-        program,
-        &(server(radius.auth_port, radius.acct_port, SECRET, "") + SECTIONS),
-    )?;
+    let fixture =
+        RadiusFixture::open(program, &(server(radius.auth_port, radius.acct_port, SECRET, "") + SECTIONS))?;
     Ok((radius, fixture))
 }
 
@@ -64,15 +56,8 @@ fn logins(program: &Path) -> Result<()> {
         fixture.expect_refused(user, "Authentication failed")?;
         fixture.expect_logged(&[&format!("user={user}"), attribute, "ignore_attributes"])?;
     }
-    let log = fixture
-        .node
-        .daemon
-        .printed()
-        .map_err(|error| Error::io("log", error))?;
-    let lines: Vec<_> = log
-        .lines()
-        .filter(|line| line.contains("Mikrotik-Address-List"))
-        .collect();
+    let log = fixture.node.daemon.printed().map_err(|error| Error::io("log", error))?;
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("Mikrotik-Address-List")).collect();
     fixture.expect(matches!(lines[..], [line] if line.contains("user=ada")), || {
         "the ignored attribute is logged once".into()
     })?;
@@ -81,13 +66,8 @@ fn logins(program: &Path) -> Result<()> {
         let row = status.radius_attributes.iter().find(|row| row.attribute == name);
         row.map(|row| (row.rejected, row.count))
     };
-    let counts = [
-        "Mikrotik-Address-List",
-        "ERX-Virtual-Router-Name",
-        "Port-Limit",
-        "Ascend-Xmit-Rate",
-    ]
-    .map(count);
+    let counts =
+        ["Mikrotik-Address-List", "ERX-Virtual-Router-Name", "Port-Limit", "Ascend-Xmit-Rate"].map(count);
     fixture.expect(counts == [Some((false, 2)), Some((true, 1)), None, None], || {
         format!("{:?}", status.radius_attributes)
     })?;
@@ -106,15 +86,11 @@ fn dry_run(program: &Path) -> Result<()> {
         let output = command.env("HOLDFAST_RADIUS_PASSWORD", password).output();
         let output = output.map_err(|error| Error::io("holdfast radius test", error))?;
         let report = serde_json::from_slice::<Value>(&output.stdout);
-        report
-            .map(|report| (output.status.code(), report))
-            .map_err(|_| Error::unmet(format!("{output:?}")))
+        report.map(|report| (output.status.code(), report)).map_err(|_| Error::unmet(format!("{output:?}")))
     };
     let action = |report: &Value, name: &str| {
         let mut lines = report["attributes"].as_array().into_iter().flatten();
-        lines
-            .find(|line| line["attribute"] == name)
-            .map_or(Value::Null, |line| line["action"].clone())
+        lines.find(|line| line["attribute"] == name).map_or(Value::Null, |line| line["action"].clone())
     };
     for method in ["pap", "chap", "mschapv2"] {
         let (code, report) = test("ada", "secret", method)?;
@@ -131,12 +107,8 @@ fn dry_run(program: &Path) -> Result<()> {
         fixture.expect(seen == expected, || format!("{method}: {report}"))?;
     }
     let (code, report) = test("ada", "wrong", "pap")?;
-    fixture.expect(code == Some(1) && report["reply"] == "Access-Reject", || {
-        report.to_string()
-    })?;
+    fixture.expect(code == Some(1) && report["reply"] == "Access-Reject", || report.to_string())?;
     let (code, report) = test("shop", "any", "pap")?;
     let is_rejected = code == Some(1) && action(&report, "Tunnel-Type") == "rejected";
-    fixture.expect(is_rejected && !report.to_string().contains("never-shown"), || {
-        report.to_string()
-    })
+    fixture.expect(is_rejected && !report.to_string().contains("never-shown"), || report.to_string())
 }

@@ -22,16 +22,12 @@ use super::mock_server::{Request, SECRET, Server};
 use crate::bench::CpuTime;
 use crate::suites::cargo::run_captured;
 
-pub(super) const TESTS: &[Test] = &[Test {
-    name: "CoA sets new rates for 2,000 subscribers",
-    run: |program| new_rates(program, 2_000),
-}];
+pub(super) const TESTS: &[Test] =
+    &[Test { name: "CoA sets new rates for 2,000 subscribers", run: |program| new_rates(program, 2_000) }];
 
 /// Tests that take minutes.
-pub(super) const LONG_TESTS: &[Test] = &[Test {
-    name: "CoA sets new rates for 50,000 subscribers",
-    run: |program| new_rates(program, 50_000),
-}];
+pub(super) const LONG_TESTS: &[Test] =
+    &[Test { name: "CoA sets new rates for 50,000 subscribers", run: |program| new_rates(program, 50_000) }];
 
 const TUNNELS: u32 = 100;
 /// A node handles up to 256 requests concurrently.
@@ -190,12 +186,8 @@ fn build_coa_requests(sessions: &[SessionInfo]) -> Result<Vec<String>> {
 
 /// Starts continuous pings from the first subscriber.
 fn ping(simulator: &mut Simulator) -> Result<()> {
-    let command = Command::Ping {
-        interval_ms: 0,
-        host: None,
-        fast_sessions: 1,
-        fast_interval_us: PING_INTERVAL_US,
-    };
+    let command =
+        Command::Ping { interval_ms: 0, host: None, fast_sessions: 1, fast_interval_us: PING_INTERVAL_US };
     simulator.request(&command).map(drop).map_err(Error::unmet)
 }
 

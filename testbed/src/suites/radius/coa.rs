@@ -18,18 +18,9 @@ use super::Test;
 use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
-    Test {
-        name: "radclient: CoA, refused requests and Disconnect",
-        run: radclient_requests,
-    },
-    Test {
-        name: "freeradius: originate-coa",
-        run: freeradius_originate_coa,
-    },
-    Test {
-        name: "radclient: a CoA may repeat a route's tag, but not change it",
-        run: route_tags,
-    },
+    Test { name: "radclient: CoA, refused requests and Disconnect", run: radclient_requests },
+    Test { name: "freeradius: originate-coa", run: freeradius_originate_coa },
+    Test { name: "radclient: a CoA may repeat a route's tag, but not change it", run: route_tags },
 ];
 
 /// The `pre-proxy` setting that Holdfast's log recommends for FreeRADIUS's `originate-coa` site.
@@ -52,18 +43,8 @@ fn radclient_requests(program: &Path) -> Result<()> {
     let (_ada, _) = fixture.expect_up("ada")?;
     let change = "Session-Timeout=3600,WISPr-Bandwidth-Max-Down=2000000,Class=0x73696c766572";
     for (kind, attributes, secret, expected) in [
-        (
-            "disconnect",
-            "User-Name=eve",
-            SECRET,
-            "Error-Cause = Session-Context-Not-Found",
-        ),
-        (
-            "coa",
-            &format!("User-Name=ada,{change}"),
-            SECRET,
-            "Received CoA-ACK",
-        ),
+        ("disconnect", "User-Name=eve", SECRET, "Error-Cause = Session-Context-Not-Found"),
+        ("coa", &format!("User-Name=ada,{change}"), SECRET, "Received CoA-ACK"),
         // S-158: a CoA with one supported and one unsupported attribute is refused as a whole.
         (
             "coa",
@@ -72,12 +53,7 @@ fn radclient_requests(program: &Path) -> Result<()> {
             "Error-Cause = Unsupported-Attribute",
         ),
         ("disconnect", "User-Name=ada", "another-secret", "No reply"),
-        (
-            "disconnect",
-            "User-Name=ada",
-            SECRET,
-            "Acct-Terminate-Cause = Admin-Reset",
-        ),
+        ("disconnect", "User-Name=ada", SECRET, "Acct-Terminate-Cause = Admin-Reset"),
     ] {
         let reply = radclient::send_request(None, target, kind, attributes, secret)?;
         fixture.expect(reply.contains(expected), || {
@@ -89,10 +65,7 @@ fn radclient_requests(program: &Path) -> Result<()> {
         std::thread::sleep(Duration::from_millis(100));
     }
     let records = radius.records();
-    let stop = records
-        .split("Acct-Status-Type = Stop")
-        .nth(1)
-        .unwrap_or_default();
+    let stop = records.split("Acct-Status-Type = Stop").nth(1).unwrap_or_default();
     fixture.expect(
         stop.contains("Acct-Terminate-Cause = Admin-Reset") && records.contains("Class = 0x73696c766572"),
         || format!("the Stop of a session that was changed and ended:\n{records}"),
@@ -116,26 +89,17 @@ fn route_tags(program: &Path) -> Result<()> {
         ..Settings::default()
     };
     let _node = NodeUnderTest::start(program, &settings)?;
-    let plan = LoadGeneratorConfig {
-        target: l2tp,
-        user: "ada".into(),
-        ..LoadGeneratorConfig::default()
-    };
+    let plan = LoadGeneratorConfig { target: l2tp, user: "ada".into(), ..LoadGeneratorConfig::default() };
     let mut ada = Simulator::spawn_by(host.command(current_executable()), &plan).map_err(Error::unmet)?;
     ada.dial(1, None).map_err(Error::unmet)?;
-    ada.wait_until("ada is online", TIMEOUT, |report| report.sessions_open == 1)
-        .map_err(Error::unmet)?;
-    for (tag, expected) in [
-        ("", "Received CoA-ACK"),
-        (" tag 5", "Received CoA-ACK"),
-        (" tag 7", "Unsupported-Attribute"),
-    ] {
+    ada.wait_until("ada is online", TIMEOUT, |report| report.sessions_open == 1).map_err(Error::unmet)?;
+    for (tag, expected) in
+        [("", "Received CoA-ACK"), (" tag 5", "Received CoA-ACK"), (" tag 7", "Unsupported-Attribute")]
+    {
         let attributes =
             format!("User-Name=ada,Session-Timeout=3600,Framed-Route=\"203.0.113.16/28 0.0.0.0 1{tag}\"");
         let reply = radclient::send_request(Some(&host), coa, "coa", &attributes, SECRET)?;
-        expect_that(reply.contains(expected), || {
-            format!("{attributes}: no \"{expected}\" in\n{reply}")
-        })?;
+        expect_that(reply.contains(expected), || format!("{attributes}: no \"{expected}\" in\n{reply}"))?;
     }
     Ok(())
 }
@@ -155,11 +119,7 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         // The Disconnect-Request may end the session before the client regards it as up, so ask the node.
         let (_ada, _) = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?;
         fixture.expect_logged(&["subscriber online", "user=ada"])?;
-        let counter = if lines.is_empty() {
-            "coa_out_of_window_total"
-        } else {
-            "coa_done_total"
-        };
+        let counter = if lines.is_empty() { "coa_out_of_window_total" } else { "coa_done_total" };
         let start = Instant::now();
         while fixture.counter(counter)? == 0 {
             fixture.expect(start.elapsed() < TIMEOUT, || {

@@ -54,12 +54,7 @@ impl RadiusFixture {
         sections: &str,
         prepare: impl FnOnce(&mut Daemon),
     ) -> Result<Self> {
-        let settings = Settings {
-            shards: 1,
-            pool,
-            sections: sections.to_owned(),
-            ..Settings::default()
-        };
+        let settings = Settings { shards: 1, pool, sections: sections.to_owned(), ..Settings::default() };
         let mut node = NodeUnderTest::with(program, &settings).map_err(|error| Error::io("node", error))?;
         prepare(&mut node.daemon);
         node.daemon.start().map_err(Error::unmet)?;
@@ -100,9 +95,7 @@ impl RadiusFixture {
     /// Dials with PAP and expects the login to succeed.
     pub(super) fn expect_up(&self, user: &str) -> Result<(Simulator, SessionReport)> {
         let (simulator, session) = self.dial(user, "secret", AllowedAuthMethods::Pap)?;
-        self.expect(session.state == SessionState::Open, || {
-            format!("{user} is up: {session:?}")
-        })?;
+        self.expect(session.state == SessionState::Open, || format!("{user} is up: {session:?}"))?;
         Ok((simulator, session))
     }
 
@@ -110,18 +103,16 @@ impl RadiusFixture {
     pub(super) fn expect_refused(&self, user: &str, words: &str) -> Result<()> {
         let (_, session) = self.dial(user, "secret", AllowedAuthMethods::Pap)?;
         let reason = session.reason.clone().unwrap_or_default();
-        self.expect(
-            session.state != SessionState::Open && reason.contains(words),
-            || format!("{user} is refused with \"{words}\": {session:?}"),
-        )
+        self.expect(session.state != SessionState::Open && reason.contains(words), || {
+            format!("{user} is refused with \"{words}\": {session:?}")
+        })
     }
 
     /// A counter of the node.
     pub(super) fn counter(&self, name: &str) -> Result<u64> {
         let status = self.status()?;
         let row = status.counters.iter().find(|row| row.name == name);
-        row.map(|row| row.value)
-            .ok_or_else(|| Error::unmet(format!("no counter {name}")))
+        row.map(|row| row.value).ok_or_else(|| Error::unmet(format!("no counter {name}")))
     }
 
     pub(super) fn status(&self) -> Result<StatusReport> {
@@ -134,9 +125,7 @@ impl RadiusFixture {
         let found = loop {
             let printed = self.node.daemon.printed();
             let printed = printed.map_err(|error| Error::io("log", error))?;
-            let found = printed
-                .lines()
-                .any(|line| parts.iter().all(|part| line.contains(part)));
+            let found = printed.lines().any(|line| parts.iter().all(|part| line.contains(part)));
             if found || Instant::now() > deadline {
                 break found;
             }
@@ -147,9 +136,7 @@ impl RadiusFixture {
 
     /// Fails unless `holds` is true. The error includes the end of the node's log.
     pub(super) fn expect(&self, holds: bool, what: impl FnOnce() -> String) -> Result<()> {
-        expect_that(holds, || {
-            format!("{}\nthe node's log:\n{}", what(), self.node.daemon.tail())
-        })
+        expect_that(holds, || format!("{}\nthe node's log:\n{}", what(), self.node.daemon.tail()))
     }
 }
 

@@ -12,34 +12,16 @@ use super::Test;
 use super::fixture::{RadiusFixture, server};
 
 pub(super) const TESTS: &[Test] = &[
-    Test {
-        name: "freeradius: PAP, CHAP, MS-CHAPv2",
-        run: each_authentication,
-    },
+    Test { name: "freeradius: PAP, CHAP, MS-CHAPv2", run: each_authentication },
     Test {
         name: "freeradius: Access-Reject, Access-Challenge and an unsupported Service-Type",
         run: refusals,
     },
-    Test {
-        name: "freeradius: fixed address, pool by name",
-        run: addresses,
-    },
-    Test {
-        name: "freeradius: the attributes of the Access-Request",
-        run: requests,
-    },
-    Test {
-        name: "freeradius: local users apply as configured",
-        run: local_users,
-    },
-    Test {
-        name: "freeradius: Debian's default configuration",
-        run: as_shipped,
-    },
-    Test {
-        name: "freeradius: RADIUS over TLS, with certificates from the FreeRADIUS scripts",
-        run: by_tls,
-    },
+    Test { name: "freeradius: fixed address, pool by name", run: addresses },
+    Test { name: "freeradius: the attributes of the Access-Request", run: requests },
+    Test { name: "freeradius: local users apply as configured", run: local_users },
+    Test { name: "freeradius: Debian's default configuration", run: as_shipped },
+    Test { name: "freeradius: RADIUS over TLS, with certificates from the FreeRADIUS scripts", run: by_tls },
 ];
 
 const USERS: &str = r#"
@@ -77,11 +59,7 @@ fn open(program: &Path, more: &str) -> Result<(FreeRadius, RadiusFixture)> {
 
 fn each_authentication(program: &Path) -> Result<()> {
     let (radius, fixture) = open(program, "")?;
-    for method in [
-        AllowedAuthMethods::Pap,
-        AllowedAuthMethods::Chap,
-        AllowedAuthMethods::MsChapV2,
-    ] {
+    for method in [AllowedAuthMethods::Pap, AllowedAuthMethods::Chap, AllowedAuthMethods::MsChapV2] {
         let (_simulator, session) = fixture.dial("bob", "hello", method)?;
         fixture.expect(session.state == SessionState::Open, || {
             format!("{method:?}: {session:?}\n{}", radius.log())
@@ -91,18 +69,11 @@ fn each_authentication(program: &Path) -> Result<()> {
             format!("{method:?}, wrong password: {session:?}")
         })?;
     }
-    fixture.expect(fixture.counter("auth_rejected_total")? == 3, || {
-        "three were rejected".into()
-    })?;
+    fixture.expect(fixture.counter("auth_rejected_total")? == 3, || "three were rejected".into())?;
     let status = fixture.status()?;
     let access = status.radius.iter().find(|server| server.purpose == "access");
     let right = access.is_some_and(|server| {
-        (
-            server.state.as_str(),
-            server.accepted,
-            server.rejected,
-            server.dropped,
-        ) == ("alive", 3, 3, 0)
+        (server.state.as_str(), server.accepted, server.rejected, server.dropped) == ("alive", 3, 3, 0)
     });
     fixture.expect(right, || format!("the server's counts: {access:?}"))
 }
@@ -120,26 +91,18 @@ fn refusals(program: &Path) -> Result<()> {
 fn addresses(program: &Path) -> Result<()> {
     let (_radius, fixture) = open(program, "")?;
     let (_bob, session) = fixture.dial("bob", "hello", AllowedAuthMethods::Pap)?;
-    fixture.expect(session.address == Some(Ipv4Addr::new(100, 64, 0, 77)), || {
-        format!("{session:?}")
-    })?;
+    fixture.expect(session.address == Some(Ipv4Addr::new(100, 64, 0, 77)), || format!("{session:?}"))?;
     let (_ada, session) = fixture.expect_up("ada")?;
     let octets = session.address.map(|address| address.octets());
-    fixture.expect(octets.is_some_and(|octets| octets[..2] == [100, 65]), || {
-        format!("{session:?}")
-    })?;
+    fixture.expect(octets.is_some_and(|octets| octets[..2] == [100, 65]), || format!("{session:?}"))?;
     let (_cid, session) = fixture.expect_up("cid")?;
     let octets = session.address.map(|address| address.octets());
-    fixture.expect(octets.is_some_and(|octets| octets[..2] == [100, 64]), || {
-        format!("{session:?}")
-    })
+    fixture.expect(octets.is_some_and(|octets| octets[..2] == [100, 64]), || format!("{session:?}"))
 }
 
 fn requests(program: &Path) -> Result<()> {
-    let (radius, fixture) = open(
-        program,
-        "[aaa]\nnas_identifier = \"isp-1\"\nnas_ip_address = \"192.0.2.1\"\n",
-    )?;
+    let (radius, fixture) =
+        open(program, "[aaa]\nnas_identifier = \"isp-1\"\nnas_ip_address = \"192.0.2.1\"\n")?;
     let (_bob, _) = fixture.dial("bob", "hello", AllowedAuthMethods::Pap)?;
     let requests = radius.requests();
     for expected in [
@@ -164,19 +127,11 @@ fn requests(program: &Path) -> Result<()> {
         "Acct-Tunnel-Connection = ",
         "Message-Authenticator = ",
     ] {
-        fixture.expect(requests.contains(expected), || {
-            format!("no {expected} in\n{requests}")
-        })?;
+        fixture.expect(requests.contains(expected), || format!("no {expected} in\n{requests}"))?;
     }
-    fixture.expect(
-        !fixture
-            .node
-            .daemon
-            .printed()
-            .unwrap_or_default()
-            .contains("hello"),
-        || "no password in the log".into(),
-    )
+    fixture.expect(!fixture.node.daemon.printed().unwrap_or_default().contains("hello"), || {
+        "no password in the log".into()
+    })
 }
 
 fn local_users(program: &Path) -> Result<()> {
@@ -219,9 +174,7 @@ fn as_shipped(program: &Path) -> Result<()> {
         fixture.expect_up("ada")?;
     }
     drop((fixture, radius));
-    let lines = ADD_MESSAGE_AUTHENTICATOR
-        .replace("{ ", "{\n")
-        .replace(" }", "\n}");
+    let lines = ADD_MESSAGE_AUTHENTICATOR.replace("{ ", "{\n").replace(" }", "\n}");
     let radius = FreeRadius::start_as_shipped(USERS, &lines)?;
     let fixture = RadiusFixture::open(program, &sections(&radius))?;
     fixture.expect_up("ada").map(drop)
@@ -249,6 +202,5 @@ fn by_tls(program: &Path) -> Result<()> {
     drop(fixture);
     let fixture = open(&key, &format!("server_name = \"{SERVER_NAME}\""))?;
     let up = fixture.expect_up("ada");
-    up.map(drop)
-        .map_err(|error| Error::unmet(format!("{error}\n{}", radius.log())))
+    up.map(drop).map_err(|error| Error::unmet(format!("{error}\n{}", radius.log())))
 }

@@ -45,19 +45,16 @@ const SERVER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 const FIXED: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 77);
 const OLD_POOL: &str = "100.66.0.0/24";
 const NEW_POOL: &str = "100.67.0.0/24";
-const LACS: [(&str, Ipv4Addr); 2] = [
-    ("north", Ipv4Addr::new(10, 73, 0, 11)),
-    ("south", Ipv4Addr::new(10, 73, 0, 12)),
-];
+const LACS: [(&str, Ipv4Addr); 2] =
+    [("north", Ipv4Addr::new(10, 73, 0, 11)), ("south", Ipv4Addr::new(10, 73, 0, 12))];
 /// Subscribers that connect through each LAC. One more stays idle, to test a refused call.
 const SUBSCRIBERS_PER_LAC: u32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns FreeRADIUS's users file. `north-0` has a static address.
 fn users() -> String {
-    let names = LACS
-        .iter()
-        .flat_map(|(lac, _)| (0..=SUBSCRIBERS_PER_LAC).map(move |line| format!("{lac}-{line}")));
+    let names =
+        LACS.iter().flat_map(|(lac, _)| (0..=SUBSCRIBERS_PER_LAC).map(move |line| format!("{lac}-{line}")));
     let user = |name: String| match name.as_str() {
         "north-0" => format!("{name} Cleartext-Password := \"secret\"\n    Framed-IP-Address = {FIXED}\n\n"),
         _ => format!("{name} Cleartext-Password := \"secret\"\n\n"),
@@ -81,14 +78,9 @@ fn migrate_and_roll_back(program: &Path) -> Result<()> {
     let new = HoldfastLns::import(program, &topology, &old)?;
     let blamed = |error: Error| {
         let (old, new) = (old.log(), new.daemon.tail());
-        Error::unmet(format!(
-            "{error}\nl2tpns:\n{old}\nHoldfast:\n{new}\nFreeRADIUS:\n{}",
-            radius.log()
-        ))
+        Error::unmet(format!("{error}\nl2tpns:\n{old}\nHoldfast:\n{new}\nFreeRADIUS:\n{}", radius.log()))
     };
-    move_lacs(&topology, &new)
-        .and_then(|()| expect_accounted(&radius))
-        .map_err(blamed)
+    move_lacs(&topology, &new).and_then(|()| expect_accounted(&radius)).map_err(blamed)
 }
 
 /// Checks that each LNS sent accounting records for exactly the sessions of `north-0` that it served.
@@ -112,10 +104,7 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
         std::thread::sleep(POLL);
     }
     expect_that(is_accounted(), || {
-        format!(
-            "a Start and a Stop of each LNS, and a Start: {}",
-            radius.records()
-        )
+        format!("a Start and a Stop of each LNS, and a Start: {}", radius.records())
     })
 }
 
@@ -169,9 +158,7 @@ fn expect_refused(lac: &mut Simulator) -> Result<()> {
 }
 
 fn until_gone(lac: &mut Simulator) -> Result<()> {
-    let ended = lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| {
-        report.sessions_open == 0
-    });
+    let ended = lac.wait_until("the end of the LAC's sessions", TIMEOUT, |report| report.sessions_open == 0);
     ended.map(drop).map_err(Error::unmet)
 }
 
@@ -238,9 +225,8 @@ impl MigrationTopology {
         // retransmission.
         for (lines, all) in [(1, 1), (SUBSCRIBERS_PER_LAC - 1, SUBSCRIBERS_PER_LAC)] {
             lac.dial(lines, None).map_err(Error::unmet)?;
-            let up = lac.wait_until("all lines of the LAC", TIMEOUT, |report| {
-                report.sessions_open == u64::from(all)
-            });
+            let up = lac
+                .wait_until("all lines of the LAC", TIMEOUT, |report| report.sessions_open == u64::from(all));
             up.map_err(Error::unmet)?;
         }
         let sessions = lac.sessions().map_err(Error::unmet)?;
@@ -316,16 +302,11 @@ fn expect_address(session: &SessionReport, lac: &str, pool: &str) -> Result<()> 
     let is_fixed = lac == "north" && session.subscriber == 0;
     let pool: ipnet::Ipv4Net = pool.parse().expect("a prefix");
     let fits = |address: Ipv4Addr| {
-        if is_fixed {
-            address == FIXED
-        } else {
-            pool.contains(&address)
-        }
+        if is_fixed { address == FIXED } else { pool.contains(&address) }
     };
-    expect_that(
-        session.state == SessionState::Open && session.address.is_some_and(fits),
-        || format!("an address of {pool}, or the subscriber's fixed address: {lac} {session:?}"),
-    )
+    expect_that(session.state == SessionState::Open && session.address.is_some_and(fits), || {
+        format!("an address of {pool}, or the subscriber's fixed address: {lac} {session:?}")
+    })
 }
 
 /// The new LNS.
@@ -343,30 +324,20 @@ impl HoldfastLns {
         let dir = cleanup::temporary_dir("holdfast-moving-").map_err(io)?;
         let file = dir.path().join("holdfast.toml");
         let mut command = Command::new(program);
-        command
-            .args(["import", "l2tpns"])
-            .arg(old.configuration().join("startup-config"));
+        command.args(["import", "l2tpns"]).arg(old.configuration().join("startup-config"));
         run(command.arg("--output").arg(&file))?;
         run(Command::new(program).arg("check").arg("--config").arg(&file))?;
         let mode = fs::metadata(&file).map_err(io)?.permissions().mode();
-        expect_that(mode & 0o077 == 0, || {
-            format!("others may read the secrets: {mode:o}")
-        })?;
+        expect_that(mode & 0o077 == 0, || format!("others may read the secrets: {mode:o}"))?;
         let text = fs::read_to_string(&file).map_err(io)?;
-        let text = text
-            .replace(OLD_POOL, NEW_POOL)
-            .replace("100.66.0.1", "100.67.0.1");
+        let text = text.replace(OLD_POOL, NEW_POOL).replace("100.66.0.1", "100.67.0.1");
         fs::write(&file, text.replace(&OLD.to_string(), &NEW.to_string())).map_err(io)?;
         let mut daemon = Daemon::with_config(topology.new.launcher(), program, &file, (NEW, 1701).into());
         let path_of = |name: &str| dir.path().join(name).display().to_string();
         daemon.set_environment("HOLDFAST_NODE__DATA_DIR", &path_of("data"));
         daemon.set_environment("HOLDFAST_API__SOCKET", &path_of("holdfast.sock"));
         daemon.start().map_err(Error::unmet)?;
-        Ok(Self {
-            daemon,
-            dir,
-            program: program.to_owned(),
-        })
+        Ok(Self { daemon, dir, program: program.to_owned() })
     }
 
     /// Rejects further calls from a LAC, with the LAC profile from the manual.
@@ -382,9 +353,6 @@ impl HoldfastLns {
     /// Runs a `holdfast` command and returns its output.
     fn command(&self, words: &[&str]) -> Result<String> {
         let socket = self.dir.path().join("holdfast.sock");
-        run(Command::new(&self.program)
-            .args(words)
-            .arg("--socket")
-            .arg(socket))
+        run(Command::new(&self.program).args(words).arg("--socket").arg(socket))
     }
 }

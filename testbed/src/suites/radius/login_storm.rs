@@ -49,19 +49,12 @@ fn after_an_outage(program: &Path) -> Result<()> {
         if up == LINES {
             break;
         }
-        fixture.expect(start.elapsed() < TIMEOUT, || {
-            format!("{up} of {LINES} lines are up: {report:?}")
-        })?;
+        fixture.expect(start.elapsed() < TIMEOUT, || format!("{up} of {LINES} lines are up: {report:?}"))?;
         let pending = u32::try_from(report.sessions_pending).unwrap_or(0);
-        lines
-            .dial(LINES - up - pending.min(LINES - up), None)
-            .map_err(Error::unmet)?;
+        lines.dial(LINES - up - pending.min(LINES - up), None).map_err(Error::unmet)?;
         std::thread::sleep(REDIAL);
     }
-    let (answers, lost) = (
-        answers.load(Ordering::Relaxed),
-        fixture.counter("radius_server_lost_total")?,
-    );
+    let (answers, lost) = (answers.load(Ordering::Relaxed), fixture.counter("radius_server_lost_total")?);
     let users: BTreeSet<Vec<u8>> = radius.requests().into_iter().collect();
     fixture.expect((answers, lost) == (LINES, 0), || {
         format!(

@@ -59,10 +59,7 @@ impl Request {
         let mut builder = Builder::new(code, request.id());
         write(&mut builder);
         let octets = builder.finish_reply(secret.as_bytes(), &request.authenticator());
-        Reply {
-            octets: octets.expect("the reply fits"),
-            after: Duration::ZERO,
-        }
+        Reply { octets: octets.expect("the reply fits"), after: Duration::ZERO }
     }
 }
 
@@ -82,10 +79,7 @@ impl Reply {
         octets.extend(attributes);
         let signature = Md5::new().chain_update(&octets).chain_update(SECRET).finalize();
         octets[4..20].copy_from_slice(&signature);
-        Self {
-            octets,
-            after: Duration::ZERO,
-        }
+        Self { octets, after: Duration::ZERO }
     }
 }
 
@@ -107,20 +101,12 @@ impl Server {
             let (stop, requests) = (stop.clone(), Arc::clone(&requests));
             std::thread::spawn(move || serve(&socket, script, &stop, &requests))
         };
-        Ok(Self {
-            stop,
-            thread: Some(thread),
-            port,
-            requests,
-        })
+        Ok(Self { stop, thread: Some(thread), port, requests })
     }
 
     /// Returns all valid requests received so far.
     pub(super) fn requests(&self) -> Vec<Vec<u8>> {
-        self.requests
-            .lock()
-            .expect("no panic while they are locked")
-            .clone()
+        self.requests.lock().expect("no panic while they are locked").clone()
     }
 }
 
@@ -144,21 +130,12 @@ fn serve(socket: &UdpSocket, mut script: ReplyFn, stop: &AtomicBool, requests: &
         let Ok(packet) = verify_request(&octets, SECRET.as_bytes()) else {
             continue;
         };
-        let user = packet
-            .first(1)
-            .map(|name| String::from_utf8_lossy(name.value).into_owned());
+        let user = packet.first(1).map(|name| String::from_utf8_lossy(name.value).into_owned());
         let times = seen.entry(octets.clone()).or_default();
         let repeats = *times;
         *times += 1;
-        requests
-            .lock()
-            .expect("no panic while they are locked")
-            .push(octets.clone());
-        let request = Request {
-            user: user.unwrap_or_default(),
-            octets: octets.clone(),
-            repeats,
-        };
+        requests.lock().expect("no panic while they are locked").push(octets.clone());
+        let request = Request { user: user.unwrap_or_default(), octets: octets.clone(), repeats };
         for reply in script(&request) {
             std::thread::sleep(reply.after);
             let _: io::Result<usize> = send(socket, &reply.octets, from);

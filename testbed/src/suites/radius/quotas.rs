@@ -40,12 +40,7 @@ fn prepaid_volume(program: &Path) -> Result<()> {
 
 fn use_up(fixture: &RadiusFixture, radius: &FreeRadius) -> Result<()> {
     let (mut line, _) = fixture.expect_up("q-small")?;
-    let pings = Command::Ping {
-        interval_ms: 10,
-        host: None,
-        fast_sessions: 0,
-        fast_interval_us: 0,
-    };
+    let pings = Command::Ping { interval_ms: 10, host: None, fast_sessions: 0, fast_interval_us: 0 };
     line.request(&pings).map_err(Error::unmet)?;
     let stop = wait_for_record(fixture, radius, "Stop")?;
     let delivered = 2 * PING_OCTETS * line.report().map_err(Error::unmet)?.pings_answered;
@@ -69,7 +64,5 @@ fn expect_limit(fixture: &RadiusFixture, bytes: u64) -> Result<()> {
     let sessions = node_api::sessions(&fixture.node.socket()).map_err(Error::unmet)?;
     let quotas = sessions.iter().filter_map(|session| session.quota.as_ref());
     let limits = Vec::from_iter(quotas.map(|quota| quota.limits[0].limit_bytes));
-    fixture.expect(limits == [bytes], || {
-        format!("a quota of {bytes} bytes: {sessions:?}")
-    })
+    fixture.expect(limits == [bytes], || format!("a quota of {bytes} bytes: {sessions:?}"))
 }

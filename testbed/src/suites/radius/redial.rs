@@ -24,9 +24,7 @@ const STOP: u32 = 2;
 /// Starts a server that rejects users with a Start record but no Stop.
 fn single_session_server() -> Result<Server> {
     let mut online = BTreeSet::new();
-    Server::start(Box::new(move |request: &Request| {
-        vec![answer(&mut online, request)]
-    }))
+    Server::start(Box::new(move |request: &Request| vec![answer(&mut online, request)]))
 }
 
 fn answer(online: &mut BTreeSet<String>, request: &Request) -> Reply {
@@ -51,19 +49,11 @@ fn redial(program: &Path) -> Result<()> {
     let fixture = RadiusFixture::open(program, &server(radius.port, radius.port, SECRET, ""))?;
     let (mut ada, first) = fixture.expect_up("ada")?;
     fixture.expect(first.state == SessionState::Open, || format!("{first:?}"))?;
-    ada.request(&Command::HangUp {
-        from: 0,
-        sessions: None,
-        by: HangUpMethod::PowerLoss,
-    })
-    .map_err(Error::unmet)?;
+    ada.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::PowerLoss })
+        .map_err(Error::unmet)?;
     let again = dial(&mut ada)?;
-    fixture.expect(again.state == SessionState::Open, || {
-        format!("after the loss of power: {again:?}")
-    })?;
-    fixture.expect(fixture.counter("redials_settled_total")? == 1, || {
-        "it is counted".into()
-    })?;
+    fixture.expect(again.state == SessionState::Open, || format!("after the loss of power: {again:?}"))?;
+    fixture.expect(fixture.counter("redials_settled_total")? == 1, || "it is counted".into())?;
     // A second login on the same line must fail while the first CPE still responds.
     let duplicate = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?.1;
     let reason = duplicate.reason.clone().unwrap_or_default();

@@ -17,50 +17,17 @@ use super::fixture::{self, RadiusFixture, server};
 use super::mock_server::{Reply, Request, SECRET, Server};
 
 pub(super) const TESTS: &[Test] = &[
-    Test {
-        name: "S-150: forged, by another secret, unknown identifier",
-        run: forgeries,
-    },
-    Test {
-        name: "S-151: without Message-Authenticator, with Proxy-State",
-        run: unsigned,
-    },
-    Test {
-        name: "S-152: a Reject behind the Accept",
-        run: reject_after_accept,
-    },
-    Test {
-        name: "S-153: an address in use",
-        run: address_in_use,
-    },
-    Test {
-        name: "S-155: truncated attributes",
-        run: truncated,
-    },
-    Test {
-        name: "an Accept that makes no sense",
-        run: invalid_attribute_values,
-    },
-    Test {
-        name: "the first server is dead",
-        run: first_dead,
-    },
-    Test {
-        name: "both servers are dead, then back",
-        run: both_dead_then_back,
-    },
-    Test {
-        name: "no server answers",
-        run: no_server_answers,
-    },
-    Test {
-        name: "a slow server",
-        run: slow,
-    },
-    Test {
-        name: "killed between Access-Request and Accept",
-        run: killed_during_access_request,
-    },
+    Test { name: "S-150: forged, by another secret, unknown identifier", run: forgeries },
+    Test { name: "S-151: without Message-Authenticator, with Proxy-State", run: unsigned },
+    Test { name: "S-152: a Reject behind the Accept", run: reject_after_accept },
+    Test { name: "S-153: an address in use", run: address_in_use },
+    Test { name: "S-155: truncated attributes", run: truncated },
+    Test { name: "an Accept that makes no sense", run: invalid_attribute_values },
+    Test { name: "the first server is dead", run: first_dead },
+    Test { name: "both servers are dead, then back", run: both_dead_then_back },
+    Test { name: "no server answers", run: no_server_answers },
+    Test { name: "a slow server", run: slow },
+    Test { name: "killed between Access-Request and Accept", run: killed_during_access_request },
 ];
 
 /// Server timers short enough for a test.
@@ -95,13 +62,9 @@ fn forgeries(program: &Path) -> Result<()> {
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
     fixture.expect_refused("secret", UNAVAILABLE)?;
-    fixture.expect(fixture.counter("radius_dropped_total")? > 0, || {
-        "forgeries are counted".into()
-    })?;
-    fixture.expect_logged(&[
-        "reply of a RADIUS server dropped",
-        "check that both sides use the same secret",
-    ])?;
+    fixture.expect(fixture.counter("radius_dropped_total")? > 0, || "forgeries are counted".into())?;
+    fixture
+        .expect_logged(&["reply of a RADIUS server dropped", "check that both sides use the same secret"])?;
     fixture.expect_refused("wait", "the true answer")
 }
 
@@ -151,11 +114,9 @@ fn address_in_use(program: &Path) -> Result<()> {
     fixture.expect_refused("ada", "No address available")?;
     let (_second, session) = fixture.expect_up("bob")?;
     fixture.expect(session.address == Some(address), || format!("{session:?}"))?;
-    let ended = first.wait_until(
-        "the end of the stale session",
-        Duration::from_secs(20),
-        |report| report.sessions_open == 0,
-    );
+    let ended = first.wait_until("the end of the stale session", Duration::from_secs(20), |report| {
+        report.sessions_open == 0
+    });
     ended.map(drop).map_err(Error::unmet)
 }
 
@@ -174,10 +135,7 @@ fn truncated(program: &Path) -> Result<()> {
     for user in ["zero", "one", "beyond"] {
         fixture.expect_refused(user, UNAVAILABLE)?;
     }
-    fixture.expect_logged(&[
-        "reply of a RADIUS server dropped",
-        "Framed-IP-Address at offset 20",
-    ])
+    fixture.expect_logged(&["reply of a RADIUS server dropped", "Framed-IP-Address at offset 20"])
 }
 
 fn invalid_attribute_values(program: &Path) -> Result<()> {
@@ -194,21 +152,14 @@ fn invalid_attribute_values(program: &Path) -> Result<()> {
     });
     let radius = Server::start(script)?;
     let fixture = RadiusFixture::open(program, &one_server(radius.port, SHORT_LOGIN_TIMEOUT))?;
-    for (user, attribute) in [
-        ("rate", "WISPr-Bandwidth-Max-Down"),
-        ("timeout", "Session-Timeout"),
-    ] {
+    for (user, attribute) in [("rate", "WISPr-Bandwidth-Max-Down"), ("timeout", "Session-Timeout")] {
         fixture.expect_refused(user, "Authentication failed")?;
         fixture.expect_logged(&[&format!("user={user}"), "127.0.0.1", attribute])?;
     }
-    fixture.expect(fixture.counter("radius_unusable_total")? == 2, || {
-        "they are counted".into()
-    })?;
+    fixture.expect(fixture.counter("radius_unusable_total")? == 2, || "they are counted".into())?;
     fixture.expect_up("route")?;
     fixture.expect_logged(&["user=route", "invalid RADIUS attributes ignored", "Framed-Route"])?;
-    fixture.expect(fixture.counter("radius_passed_over_total")? == 1, || {
-        "that is counted, too".into()
-    })?;
+    fixture.expect(fixture.counter("radius_passed_over_total")? == 1, || "that is counted, too".into())?;
     fixture.expect_refused("pool", "No address available")?;
     fixture.expect_logged(&["user=pool", "no-such-pool"])?;
     fixture.expect_up("bob").map(drop)
@@ -221,12 +172,7 @@ fn first_dead(program: &Path) -> Result<()> {
         server(closed_port, 0, SECRET, SHORT_TIMERS) + &server(radius.port, 0, SECRET, SHORT_TIMERS);
     let fixture = RadiusFixture::open(program, &sections)?;
     fixture.expect_up("bob")?;
-    let states: Vec<String> = fixture
-        .status()?
-        .radius
-        .iter()
-        .map(|server| server.state.clone())
-        .collect();
+    let states: Vec<String> = fixture.status()?.radius.iter().map(|server| server.state.clone()).collect();
     fixture.expect(states == ["dead", "alive"], || format!("{states:?}"))?;
     fixture.expect_logged(&["RADIUS server: dead"])?;
     fixture.expect_up("ada").map(drop)
@@ -248,11 +194,7 @@ fn both_dead_then_back(program: &Path) -> Result<()> {
     let session = fixture::dial(&mut simulator)?;
     let _servers = back.join().expect("no thread panic")?;
     fixture.expect(session.state == SessionState::Open, || format!("{session:?}"))?;
-    let alive = fixture
-        .status()?
-        .radius
-        .iter()
-        .any(|server| server.state == "alive");
+    let alive = fixture.status()?.radius.iter().any(|server| server.state == "alive");
     fixture.expect(alive, || "one is alive again".into())
 }
 
@@ -262,12 +204,8 @@ fn no_server_answers(program: &Path) -> Result<()> {
     let fixture = RadiusFixture::open(program, &one_server(closed_port, SHORT_LOGIN_TIMEOUT))?;
     fixture.expect_refused("bob", UNAVAILABLE)?;
     fixture.expect_logged(&["user=bob", "no RADIUS server answered"])?;
-    fixture.expect(fixture.counter("auth_unavailable_total")? == 1, || {
-        "it is counted".into()
-    })?;
-    fixture.expect(fixture.counter("auth_rejected_total")? == 0, || {
-        "no login was rejected".into()
-    })
+    fixture.expect(fixture.counter("auth_unavailable_total")? == 1, || "it is counted".into())?;
+    fixture.expect(fixture.counter("auth_rejected_total")? == 0, || "no login was rejected".into())
 }
 
 /// Checks that a slow server gets only copies of one Access-Request, although the subscriber repeats its
@@ -283,9 +221,7 @@ fn slow(program: &Path) -> Result<()> {
     fixture.expect_up("bob")?;
     let requests = radius.requests();
     let same = requests.iter().all(|request| *request == requests[0]);
-    fixture.expect(same && requests.len() > 1, || {
-        format!("{} requests, all alike: {same}", requests.len())
-    })
+    fixture.expect(same && requests.len() > 1, || format!("{} requests, all alike: {same}", requests.len()))
 }
 
 /// Kills the node while an Access-Request is pending. The new process must send a new request and accept the
@@ -307,24 +243,18 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
     simulator.dial(1, None).map_err(Error::unmet)?;
     let deadline = Instant::now() + Duration::from_secs(60);
     while radius.requests().is_empty() {
-        fixture.expect(Instant::now() < deadline, || {
-            "an Access-Request within 60 s".into()
-        })?;
+        fixture.expect(Instant::now() < deadline, || "an Access-Request within 60 s".into())?;
         thread::sleep(Duration::from_millis(5));
     }
     fixture.node.daemon.kill().map_err(Error::unmet)?;
     answers.store(true, Ordering::Relaxed);
     fixture.node.daemon.start().map_err(Error::unmet)?;
-    let up = simulator.wait_until("the session", Duration::from_secs(60), |report| {
-        report.sessions_open == 1
-    });
+    let up = simulator.wait_until("the session", Duration::from_secs(60), |report| report.sessions_open == 1);
     up.map_err(Error::unmet)?;
     let status = fixture.status()?;
     let accepted = status.radius.first().map(|server| server.accepted);
     fixture.expect(accepted == Some(1), || format!("granted once: {accepted:?}"))?;
     let requests = radius.requests();
-    let other = requests
-        .iter()
-        .any(|request| request[4..20] != requests[0][4..20]);
+    let other = requests.iter().any(|request| request[4..20] != requests[0][4..20]);
     fixture.expect(other, || "a new process uses a new authenticator".into())
 }

@@ -31,13 +31,7 @@ pub fn ms_chap_v2(image: &Image) -> Result<()> {
 /// Dials a server that allows only one method, and checks that pppd logs that method.
 fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) -> Result<()> {
     let lab = Lab::build(image)?;
-    let server = Server::start(
-        &lab,
-        &Settings {
-            auth,
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { auth, ..Settings::default() })?;
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &subscriber(0))?;
     expect_that(client.count_in_ppp_log(in_log) > 0, || {
@@ -46,9 +40,7 @@ fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) 
     with_daemon_log(&server, ping_host_behind(&guest))?;
     wait_until("pppd has answered a probe", || {
         let session = server.sessions().unwrap_or_default().pop().unwrap_or_default();
-        let shown = server
-            .run_json(&["session", &session.user, "--json"])
-            .unwrap_or_default();
+        let shown = server.run_json(&["session", &session.user, "--json"]).unwrap_or_default();
         shown["diagnosis"]["quality"]["recent"]["replies"].as_u64() > Some(0)
     })
 }
@@ -61,24 +53,13 @@ pub fn wrong_password(image: &Image) -> Result<()> {
     dialup.password = "wrong".into();
     let mut client = Xl2tpdClient::start(&guest, &dialup)?;
     client.dial()?;
-    with_daemon_log(
-        &server,
-        wait_for_log(&client, "pppd.log", "CHAP authentication failed"),
-    )?;
-    wait_until("no session is left", || {
-        server.sessions().is_ok_and(|sessions| sessions.is_empty())
-    })
+    with_daemon_log(&server, wait_for_log(&client, "pppd.log", "CHAP authentication failed"))?;
+    wait_until("no session is left", || server.sessions().is_ok_and(|sessions| sessions.is_empty()))
 }
 
 pub fn secret_right(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
-    let server = Server::start(
-        &lab,
-        &Settings {
-            secret: Some(SECRET),
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { secret: Some(SECRET), ..Settings::default() })?;
     let guest = lab.boot_guest()?;
     let mut dialup = subscriber(0);
     dialup.secret = Some(SECRET.into());
@@ -90,35 +71,19 @@ pub fn secret_right(image: &Image) -> Result<()> {
 /// The client sends no challenge, so the server must detect the wrong secret.
 pub fn secret_wrong(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
-    let server = Server::start(
-        &lab,
-        &Settings {
-            secret: Some(SECRET),
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { secret: Some(SECRET), ..Settings::default() })?;
     let guest = lab.boot_guest()?;
     let mut dialup = subscriber(0);
     dialup.secret = Some("another".into());
     let mut client = Xl2tpdClient::start(&guest, &dialup)?;
     client.dial()?;
     // xl2tpd writes this when a StopCCN reaches it.
-    with_daemon_log(
-        &server,
-        wait_for_log(&client, "xl2tpd.log", "Connection closed to"),
-    )?;
+    with_daemon_log(&server, wait_for_log(&client, "xl2tpd.log", "Connection closed to"))?;
     let up = guest.run("ip link show ppp0")?.status == 0;
     expect_that(!up, || "the client came up with a wrong tunnel secret".to_owned())?;
     let log = server.log().to_lowercase();
-    let why = log
-        .lines()
-        .any(|line| line.contains("secret") || line.contains("challenge response"));
-    expect_that(why, || {
-        format!(
-            "the daemon's log does not say that the secret is wrong:\n{}",
-            server.log()
-        )
-    })
+    let why = log.lines().any(|line| line.contains("secret") || line.contains("challenge response"));
+    expect_that(why, || format!("the daemon's log does not say that the secret is wrong:\n{}", server.log()))
 }
 
 /// Waits until pppd logs an authentication failure for `method`.
@@ -132,10 +97,8 @@ pub fn wait_for_refusal(client: &Xl2tpdClient, method: &str) -> Result<()> {
 
 /// Waits until a log of the client contains a text.
 fn wait_for_log(client: &Xl2tpdClient, file: &str, text: &str) -> Result<()> {
-    wait_until(&format!("{text:?} in the client's {file}"), || {
-        client.guest.read(file).contains(text)
-    })
-    .map_err(|error| Error::unmet(format!("{error}\n{}", client.logs())))
+    wait_until(&format!("{text:?} in the client's {file}"), || client.guest.read(file).contains(text))
+        .map_err(|error| Error::unmet(format!("{error}\n{}", client.logs())))
 }
 
 /// Waits for a condition.
@@ -143,10 +106,7 @@ fn wait_until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
     let deadline = Instant::now() + REFUSAL_TIMEOUT;
     while !holds() {
         if Instant::now() >= deadline {
-            return Err(Error::Timeout {
-                what: what.to_owned(),
-                after: REFUSAL_TIMEOUT,
-            });
+            return Err(Error::Timeout { what: what.to_owned(), after: REFUSAL_TIMEOUT });
         }
         std::thread::sleep(POLL);
     }

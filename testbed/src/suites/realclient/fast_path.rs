@@ -49,11 +49,8 @@ pub fn forwards_traffic(image: &Image) -> Result<()> {
     // which the client would notice.
     lab.behind.offload("eth0", "gro on")?;
     let user = format!("\n[[user]]\nname = {USER:?}\npassword = {PASSWORD:?}\npolicy = \"line\"\n");
-    let settings = Settings {
-        fast_path: true,
-        sections: POLICY_CONFIG.to_owned() + &user,
-        ..Settings::default()
-    };
+    let settings =
+        Settings { fast_path: true, sections: POLICY_CONFIG.to_owned() + &user, ..Settings::default() };
     let server = Server::start(&lab, &settings)?;
     let (client, _) = connect(&guest, &server, &DialupSettings::new(LNS_ADDRESS, USER, PASSWORD))?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
@@ -74,17 +71,14 @@ pub fn forwards_traffic(image: &Image) -> Result<()> {
 /// that any other XFRM policy turns it off.
 fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
     let policy = "src 198.18.0.0/24 dst 198.19.0.0/24";
-    lab.lns
-        .ip(&format!("xfrm policy add {policy} dir out mark 7 action block"))?;
+    lab.lns.ip(&format!("xfrm policy add {policy} dir out mark 7 action block"))?;
     for direction in ["in", "out"] {
-        lab.lns
-            .ip(&format!("xfrm policy add {policy} dir {direction} action block"))?;
+        lab.lns.ip(&format!("xfrm policy add {policy} dir {direction} action block"))?;
         retry(|| {
             let fast = server.run_json(&["status", "--json"])?["fast_path"].to_string();
             expect_that(fast.contains("IPsec policies"), || fast.clone())
         })?;
-        lab.lns
-            .ip(&format!("xfrm policy delete {policy} dir {direction}"))?;
+        lab.lns.ip(&format!("xfrm policy delete {policy} dir {direction}"))?;
         wait_for_nics(server)?;
     }
     Ok(())

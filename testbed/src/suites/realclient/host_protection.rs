@@ -90,30 +90,15 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
             format!("{address} port {port}: reached is {received}\n{}", server.log())
         })?;
     }
-    with_daemon_log(
-        &server,
-        guest.check(&format!("ping -c 2 -i 0.2 -W 2 {}", interface.peer)),
-    )?;
-    let ping = guest.finish(
-        guest.start(&format!("ping -c 2 -i 0.2 -W 2 {LNS_CORE_ADDRESS}"))?,
-        TIMEOUT,
-    )?;
-    expect_that(ping.status != 0, || {
-        format!("the host's own address answers: {ping:?}")
-    })?;
-    with_daemon_log(
-        &server,
-        is_reached_from_the_host(&lab, image, &guest, interface.local),
-    )?;
-    with_daemon_log(
-        &server,
-        guest.check(&format!("ping -c 2 -i 0.2 -W 2 {CORE_HOST_ADDRESS}")),
-    )?;
+    with_daemon_log(&server, guest.check(&format!("ping -c 2 -i 0.2 -W 2 {}", interface.peer)))?;
+    let ping = guest.finish(guest.start(&format!("ping -c 2 -i 0.2 -W 2 {LNS_CORE_ADDRESS}"))?, TIMEOUT)?;
+    expect_that(ping.status != 0, || format!("the host's own address answers: {ping:?}"))?;
+    with_daemon_log(&server, is_reached_from_the_host(&lab, image, &guest, interface.local))?;
+    with_daemon_log(&server, guest.check(&format!("ping -c 2 -i 0.2 -W 2 {CORE_HOST_ADDRESS}")))?;
     let status = server.run_json(&["status", "--counters", "--json"])?;
     let counters = status["counters"].as_array().into_iter().flatten();
-    let counted = counters
-        .filter(|row| row["labels"]["reason"] == "protected")
-        .filter_map(|row| row["value"].as_u64());
+    let counted =
+        counters.filter(|row| row["labels"]["reason"] == "protected").filter_map(|row| row["value"].as_u64());
     expect_that(counted.sum::<u64>() > 0, || format!("not counted: {status}"))?;
     client.expect_undisturbed()
 }
@@ -121,20 +106,13 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
 /// Returns whether the guest receives the banner from this address and port.
 fn receives_banner(guest: &Guest, address: Ipv4Addr, port: u16) -> Result<bool> {
     let script = format!("nc -w 2 {address} {port} </dev/null");
-    Ok(guest
-        .finish(guest.start(&script)?, TIMEOUT)?
-        .stdout
-        .contains(BANNER))
+    Ok(guest.finish(guest.start(&script)?, TIMEOUT)?.stdout.contains(BANNER))
 }
 
 /// Checks that an operator on the LNS host can reach a subscriber's CPE.
 fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber: Ipv4Addr) -> Result<()> {
     for source in [LNS_CORE_ADDRESS.to_string(), String::new()] {
-        let from = if source.is_empty() {
-            source
-        } else {
-            format!("-I {source} ")
-        };
+        let from = if source.is_empty() { source } else { format!("-I {source} ") };
         let mut ping = lab.lns.command("chroot");
         ping.arg(image.root()).arg("/usr/bin/ping");
         let arguments = format!("{from}-c 2 -i 0.2 -W 2 {subscriber}");
@@ -156,8 +134,7 @@ fn is_reached_from_the_host(lab: &Lab, image: &Image, guest: &Guest, subscriber:
         thread::sleep(POLL * 5);
     }
     guest.finish(page, TIMEOUT)?;
-    expect_that(
-        received.as_ref().is_ok_and(|received| received.contains(BANNER)),
-        || format!("connection from the LNS to a service of the subscriber: {received:?}"),
-    )
+    expect_that(received.as_ref().is_ok_and(|received| received.contains(BANNER)), || {
+        format!("connection from the LNS to a service of the subscriber: {received:?}")
+    })
 }

@@ -24,10 +24,7 @@ const PPPD_IPV6_OPTION: &str = "+ipv6";
 const DOWNTIME: Duration = Duration::from_secs(4);
 
 fn settings() -> Settings {
-    Settings {
-        ipv6: true,
-        ..Settings::default()
-    }
+    Settings { ipv6: true, ..Settings::default() }
 }
 
 fn dialup(user: &str) -> DialupSettings {
@@ -42,23 +39,15 @@ pub fn advertised(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
     let (interface, lns) = with_daemon_log(&server, client.wait_ipv6_up())?;
-    expect_that(lns.to_string() == "fe80::1", || {
-        format!("the LNS has the address {lns}")
-    })?;
+    expect_that(lns.to_string() == "fe80::1", || format!("the LNS has the address {lns}"))?;
     let address = with_daemon_log(&server, slaac_address(&guest, &interface))?;
     let session = only_session(&server)?;
     expect_in(address, session.link_prefix.as_deref(), LINK_POOL)?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     with_daemon_log(&server, ping_both_ways(&lab, image, &guest, address))?;
     // An oversized packet gets ICMPv6 Packet Too Big, from which the sender learns the path MTU.
-    let whole = ping_from_behind(
-        &lab,
-        image,
-        &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 -M do {address}"),
-    );
-    expect_that(whole.is_err(), || {
-        "1448 bytes passed a link with an MTU of 1400".into()
-    })?;
+    let whole = ping_from_behind(&lab, image, &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 -M do {address}"));
+    expect_that(whole.is_err(), || "1448 bytes passed a link with an MTU of 1400".into())?;
     with_daemon_log(
         &server,
         ping_from_behind(&lab, image, &format!("-6 -c 3 -i 0.2 -W 2 -s 1400 {address}")).map(drop),
@@ -99,9 +88,7 @@ pub fn ipv6_only(image: &Image) -> Result<()> {
     expect_that(session.address.is_none(), || format!("{session:?}"))?;
     expect_in(address, session.link_prefix.as_deref(), LINK_POOL)?;
     let rejects = client.count_in_ppp_log("rcvd [LCP ProtRej");
-    expect_that(rejects > 0, || {
-        format!("IPCP was not rejected\n{}", client.logs())
-    })
+    expect_that(rejects > 0, || format!("IPCP was not rejected\n{}", client.logs()))
 }
 
 pub fn not_configured(image: &Image) -> Result<()> {
@@ -111,9 +98,7 @@ pub fn not_configured(image: &Image) -> Result<()> {
     let (client, _) = connect(&guest, &server, &dialup("alice"))?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     let rejects = client.count_in_ppp_log("rcvd [LCP ProtRej");
-    expect_that(rejects > 0, || {
-        format!("IPV6CP was not rejected\n{}", client.logs())
-    })?;
+    expect_that(rejects > 0, || format!("IPV6CP was not rejected\n{}", client.logs()))?;
     let session = only_session(&server)?;
     expect_that(session.link_prefix.is_none(), || format!("{session:?}"))?;
     client.expect_undisturbed()
@@ -179,8 +164,6 @@ fn lan_address(guest: &Guest) -> Result<Ipv6Addr> {
 
 /// Pings the core host from the guest, and the guest from the core host.
 pub(super) fn ping_both_ways(lab: &Lab, image: &Image, guest: &Guest, address: Ipv6Addr) -> Result<()> {
-    guest.check(&format!(
-        "ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE_HOST_ADDRESS6}"
-    ))?;
+    guest.check(&format!("ping -6 -c 3 -i 0.2 -W 2 -I {address} {CORE_HOST_ADDRESS6}"))?;
     ping_from_behind(lab, image, &format!("-6 -c 3 -i 0.2 -W 2 {address}")).map(drop)
 }

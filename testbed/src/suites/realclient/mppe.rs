@@ -30,12 +30,8 @@ fn dialup(user: &str, options: &[&str]) -> DialupSettings {
 
 pub fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
-    let settings = Settings {
-        lac: "mppe = \"required\"",
-        ipv6: true,
-        fast_path: true,
-        ..Settings::default()
-    };
+    let settings =
+        Settings { lac: "mppe = \"required\"", ipv6: true, fast_path: true, ..Settings::default() };
     let mut server = Server::start(&lab, &settings)?;
     let filter = format!("src {LNS_ADDRESS} and src port 1701 and {NOT_ENCRYPTED}");
     let capture = Capture::start(&lab.lns, "any", &filter, lab.directory())?;
@@ -51,11 +47,7 @@ pub fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
     for arguments in ["-M do -s 1368", "-M dont -s 4000"] {
         with_daemon_log(
             &server,
-            ping_from_behind(
-                &lab,
-                image,
-                &format!("-c 2 -i 0.2 -W 2 {arguments} {}", interface.local),
-            ),
+            ping_from_behind(&lab, image, &format!("-c 2 -i 0.2 -W 2 {arguments} {}", interface.local)),
         )?;
     }
     for _ in 0..5 {
@@ -76,10 +68,9 @@ pub fn required_mppe_sends_no_plaintext(image: &Image) -> Result<()> {
 fn expect_only_control_frames(capture: &Capture) -> Result<()> {
     let frames = capture.fields(&["ppp.protocol", "ppp.code"])?;
     let has_ip = frames.contains("0x0021") || frames.contains("0x0057");
-    expect_that(
-        !has_ip && frames.contains("0x80fd") && frames.contains("0xc021\t6"),
-        || format!("protocols and codes of the frames that were not encrypted:\n{frames}"),
-    )
+    expect_that(!has_ip && frames.contains("0x80fd") && frames.contains("0xc021\t6"), || {
+        format!("protocols and codes of the frames that were not encrypted:\n{frames}")
+    })
 }
 
 pub fn optional_mppe_is_negotiated(image: &Image) -> Result<()> {
@@ -116,11 +107,7 @@ pub fn optional_mppe_is_negotiated(image: &Image) -> Result<()> {
         ("strict", &[], "the peer refused stateless encryption"),
         ("yan", &["noccp"], "the peer refused stateless encryption"),
         ("strict", &["refuse-mschap-v2"], "the login did not use MS-CHAPv2"),
-        (
-            "carol",
-            &["require-mppe-40"],
-            "the peer did not finish the CCP negotiation",
-        ),
+        ("carol", &["require-mppe-40"], "the peer did not finish the CCP negotiation"),
     ];
     refused
         .into_iter()
@@ -132,9 +119,7 @@ fn expect_refusal(server: &Server, guest: &Guest, dialup: &DialupSettings, why: 
     client.dial()?;
     let result = retry(|| {
         let history = server.run_json(&["why", &dialup.user, "--json"])?.to_string();
-        expect_that(history.contains(why), || {
-            format!("{why:?} is not in {history}\n{}", client.logs())
-        })
+        expect_that(history.contains(why), || format!("{why:?} is not in {history}\n{}", client.logs()))
     });
     with_daemon_log(server, result)?;
     expect_that(client.count_in_ppp_log("local  IP address") == 0, || {
@@ -155,10 +140,7 @@ fn stop_client(guest: &Guest) -> Result<()> {
 fn expect_encrypted(server: &Server, client: &Xl2tpdClient<'_>, is_encrypted: bool) -> Result<()> {
     retry(|| {
         let shown: Vec<_> = server.sessions()?.iter().map(|session| session.mppe).collect();
-        match (
-            shown == [is_encrypted],
-            client.count_in_ppp_log(ENABLED) == usize::from(is_encrypted),
-        ) {
+        match (shown == [is_encrypted], client.count_in_ppp_log(ENABLED) == usize::from(is_encrypted)) {
             (true, true) => Ok(()),
             _ => Err(Error::unmet(format!(
                 "MPPE should be {is_encrypted}, and is {shown:?}\n{}",

@@ -21,13 +21,7 @@ pub fn from_xl2tpd(image: &Image) -> Result<()> {
     let users = format!("zoe Called-Station-Id == \"{NUMBER}\", Cleartext-Password := \"{PASSWORD}\"\n");
     let _radius = FreeRadius::start_in(&lab.lns, &users)?;
     let sections = format!("[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n");
-    let mut server = Server::start(
-        &lab,
-        &Settings {
-            sections,
-            ..Settings::default()
-        },
-    )?;
+    let mut server = Server::start(&lab, &Settings { sections, ..Settings::default() })?;
     let capture = Capture::start(&lab.lns, "any", CONTROL_MESSAGES, lab.directory())?;
     let guest = lab.boot_guest()?;
     let mut client = Xl2tpdClient::start(&guest, &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD))?;
@@ -40,14 +34,7 @@ pub fn from_xl2tpd(image: &Image) -> Result<()> {
     with_daemon_log(&server, client.expect_undisturbed())?;
 
     let mut ours = lab.lns.command(current_executable().with_file_name("holdfast"));
-    ours.args([
-        "call",
-        &LNS_ADDRESS.to_string(),
-        "--user",
-        "zoe",
-        "--outgoing",
-        NUMBER,
-    ]);
+    ours.args(["call", &LNS_ADDRESS.to_string(), "--user", "zoe", "--outgoing", NUMBER]);
     with_daemon_log(&server, run(ours.env("HOLDFAST_CALL_PASSWORD", PASSWORD)))?;
     retry(|| expect_two_calls(&capture))
 }

@@ -35,14 +35,7 @@ fn authenticated_by_radius(image: &Image, auth: &'static [&'static str], in_log:
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {ADDRESS}\n");
     let radius = FreeRadius::start_in(&lab.lns, &users)?;
     let sections = format!("[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n");
-    let server = Server::start(
-        &lab,
-        &Settings {
-            auth,
-            sections,
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { auth, sections, ..Settings::default() })?;
     let guest = lab.boot_guest()?;
     let dialup = DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD);
     let connected = connect(&guest, &server, &dialup);
@@ -51,9 +44,7 @@ fn authenticated_by_radius(image: &Image, auth: &'static [&'static str], in_log:
     expect_that(client.count_in_ppp_log(in_log) > 0, || {
         format!("no {in_log} in pppd's log\n{}", client.logs())
     })?;
-    expect_that(interface.local == ADDRESS, || {
-        format!("the address of the Accept: {interface:?}")
-    })?;
+    expect_that(interface.local == ADDRESS, || format!("the address of the Accept: {interface:?}"))?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     let other_guest = lab.boot_guest()?;
     let mut client = Xl2tpdClient::start(&other_guest, &DialupSettings::new(LNS_ADDRESS, "zoe", "guessed"))?;
@@ -74,24 +65,11 @@ pub fn route_rates_and_timeout(image: &Image) -> Result<()> {
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n{PRODUCT}");
     let radius = FreeRadius::start_in(&lab.lns, &users)?;
     let sections = format!("[[radius]]\naddress = \"127.0.0.1\"\nsecret = \"{SECRET}\"\n");
-    let server = Server::start(
-        &lab,
-        &Settings {
-            sections,
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { sections, ..Settings::default() })?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(
-        &guest,
-        &server,
-        &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD),
-    )?;
+    let (client, _) = connect(&guest, &server, &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD))?;
     guest.check(&format!("ip addr add {HOST}/32 dev lo"))?;
-    with_daemon_log(
-        &server,
-        ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {HOST}")).map(drop),
-    )?;
+    with_daemon_log(&server, ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {HOST}")).map(drop))?;
     let sessions = server.sessions()?;
     let rates: Vec<_> = sessions
         .iter()

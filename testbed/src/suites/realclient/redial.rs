@@ -37,9 +37,7 @@ pub fn power_loss(image: &Image) -> Result<()> {
 /// Checks that a user with a static address gets it again: the new session replaces the stale one.
 pub fn power_loss_with_static_address(image: &Image) -> Result<()> {
     let interface = redial_after_power_loss(image, &DialupSettings::new(LNS_ADDRESS, FIXED_USER, PASSWORD))?;
-    expect_that(interface.local == FIXED_ADDRESS, || {
-        format!("{FIXED_ADDRESS} expected: {interface:?}")
-    })
+    expect_that(interface.local == FIXED_ADDRESS, || format!("{FIXED_ADDRESS} expected: {interface:?}"))
 }
 
 /// Cuts the client's power, and redials at once with the same address, port and user. A second guest, booted
@@ -47,13 +45,7 @@ pub fn power_loss_with_static_address(image: &Image) -> Result<()> {
 fn redial_after_power_loss(image: &Image, dialup: &DialupSettings) -> Result<PppInterface> {
     let lab = Lab::build(image)?;
     // Without keepalives, the stale session is still there when the client dials, however slow the machine is.
-    let server = Server::start(
-        &lab,
-        &Settings {
-            keepalives: false,
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { keepalives: false, ..Settings::default() })?;
     let mut vanishing = lab.boot_guest()?;
     let mut guest = lab.boot_guest()?;
     connect(&vanishing, &server, dialup)?;
@@ -67,13 +59,9 @@ fn redial_after_power_loss(image: &Image, dialup: &DialupSettings) -> Result<Ppp
     let interface = with_daemon_log(&server, client.wait_up())?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
     client.expect_undisturbed()?;
-    let matching = server
-        .sessions()?
-        .into_iter()
-        .filter(|session| session.address == Some(interface.local.to_string()));
-    expect_that(matching.count() == 1, || {
-        format!("one session with {} expected", interface.local)
-    })?;
+    let matching =
+        server.sessions()?.into_iter().filter(|session| session.address == Some(interface.local.to_string()));
+    expect_that(matching.count() == 1, || format!("one session with {} expected", interface.local))?;
     Ok(interface)
 }
 
@@ -86,10 +74,7 @@ fn expect_sessions(server: &Server, count: usize) -> Result<()> {
             return Ok(());
         }
         if Instant::now() >= deadline {
-            return Err(Error::unmet(format!(
-                "{count} sessions expected: {sessions:?}\n{}",
-                server.log()
-            )));
+            return Err(Error::unmet(format!("{count} sessions expected: {sessions:?}\n{}", server.log())));
         }
         std::thread::sleep(POLL);
     }

@@ -31,9 +31,7 @@ pub fn kill(image: &Image) -> Result<()> {
 pub fn terminate(image: &Image) -> Result<()> {
     survives(image, "ping -i 0.2 -W 1", |server| {
         let status = server.terminate()?;
-        expect_that(status.success(), || {
-            format!("SIGTERM: {status}\n{}", server.log())
-        })
+        expect_that(status.success(), || format!("SIGTERM: {status}\n{}", server.log()))
     })
 }
 
@@ -69,16 +67,11 @@ fn survives(image: &Image, ping: &str, stop: impl Fn(&mut Server) -> Result<()>)
     let new = only_session(&server)?;
 
     with_daemon_log(&server, client.expect_undisturbed())?;
-    with_daemon_log(
-        &server,
-        before.expect_same(&ClientSnapshot::now(&client, &interface)?),
-    )?;
+    with_daemon_log(&server, before.expect_same(&ClientSnapshot::now(&client, &interface)?))?;
     expect_same_session(&old, &resumed)?;
     expect_same_session(&resumed, &new)?;
     let moved = new.rx_packets > resumed.rx_packets && new.tx_packets > resumed.tx_packets;
-    expect_that(moved, || {
-        format!("the counters do not increase: {resumed:?} and {new:?}")
-    })
+    expect_that(moved, || format!("the counters do not increase: {resumed:?} and {new:?}"))
 }
 
 /// Client state that changes if the link goes down or is renegotiated.
@@ -97,9 +90,7 @@ impl ClientSnapshot {
     }
 
     fn expect_same(&self, later: &Self) -> Result<()> {
-        expect_that(self == later, || {
-            format!("the client noticed the restart: {self:?} became {later:?}")
-        })
+        expect_that(self == later, || format!("the client noticed the restart: {self:?} became {later:?}"))
     }
 }
 
@@ -107,41 +98,21 @@ fn only_session(server: &Server) -> Result<SessionInfo> {
     let mut sessions = server.sessions()?;
     match (sessions.pop(), sessions.is_empty()) {
         (Some(session), true) => Ok(session),
-        (last, _) => Err(Error::unmet(format!(
-            "one session expected, not {last:?} and {sessions:?}"
-        ))),
+        (last, _) => Err(Error::unmet(format!("one session expected, not {last:?} and {sessions:?}"))),
     }
 }
 
 /// Checks that the session is the same and that no counter has decreased.
 fn expect_same_session(old: &SessionInfo, new: &SessionInfo) -> Result<()> {
     let identity = |session: &SessionInfo| {
-        (
-            session.tunnel_id,
-            session.session_id,
-            session.address.clone(),
-            session.acct_session_id.clone(),
-        )
+        (session.tunnel_id, session.session_id, session.address.clone(), session.acct_session_id.clone())
     };
-    expect_that(identity(old) == identity(new), || {
-        format!("another session: {old:?} became {new:?}")
-    })?;
-    let decreased = counters(old)
-        .iter()
-        .zip(counters(new))
-        .any(|(old, new)| new < *old);
-    expect_that(!decreased, || {
-        format!("counters decreased: {old:?} became {new:?}")
-    })
+    expect_that(identity(old) == identity(new), || format!("another session: {old:?} became {new:?}"))?;
+    let decreased = counters(old).iter().zip(counters(new)).any(|(old, new)| new < *old);
+    expect_that(!decreased, || format!("counters decreased: {old:?} became {new:?}"))
 }
 
 fn counters(session: &SessionInfo) -> [u64; 5] {
     let connected = session.connected_seconds.unwrap_or_default();
-    [
-        session.rx_packets,
-        session.rx_octets,
-        session.tx_packets,
-        session.tx_octets,
-        connected,
-    ]
+    [session.rx_packets, session.rx_octets, session.tx_packets, session.tx_octets, connected]
 }

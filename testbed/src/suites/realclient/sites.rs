@@ -83,15 +83,10 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     let server = Server::start(&lab, &site(NEXT, &format!("ipv6 = false\n{ROUTES}")))?;
     let blamed = |error| Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
     let line = wait_up(&server).map_err(blamed)?;
-    expect_that(line.address == ASSIGNED_ADDRESS.to_string(), || {
-        format!("{line:?}")
-    })?;
+    expect_that(line.address == ASSIGNED_ADDRESS.to_string(), || format!("{line:?}"))?;
     // l2tpns routes the assigned address into the tunnel, and Holdfast's end replies.
-    let answered = ping_from_behind(
-        &lab,
-        image,
-        &format!("-c 3 -i 0.2 -W 2 -I {PEER_LAN_ADDRESS} {ASSIGNED_ADDRESS}"),
-    );
+    let answered =
+        ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 -I {PEER_LAN_ADDRESS} {ASSIGNED_ADDRESS}"));
     with_daemon_log(&server, answered).map_err(blamed).map(drop)
 }
 
@@ -128,24 +123,14 @@ pub fn to_xl2tpd(image: &Image) -> Result<()> {
 
 /// With these options, pppd drops IP packets that are not encrypted.
 pub fn encrypted_to_xl2tpd(image: &Image) -> Result<()> {
-    dial_xl2tpd(
-        image,
-        "require-mschap-v2\nrequire-mppe-128",
-        "mppe = \"required\"\n",
-    )
+    dial_xl2tpd(image, "require-mschap-v2\nrequire-mppe-128", "mppe = \"required\"\n")
 }
 
 fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
     let lab = Lab::build(image)?;
     let guest = lab.boot_guest()?;
     start_lns(&guest, authentication)?;
-    let logs = || {
-        format!(
-            "-- pppd\n{}\n-- xl2tpd\n{}",
-            guest.read("pppd.log"),
-            guest.read("xl2tpd.log")
-        )
-    };
+    let logs = || format!("-- pppd\n{}\n-- xl2tpd\n{}", guest.read("pppd.log"), guest.read("xl2tpd.log"));
     let blamed = |error| Error::unmet(format!("{error}\n{}", logs()));
     let server = Server::start(&lab, &site(guest.address, &format!("{ROUTES}{keys}")))?;
     let line = wait_up(&server).map_err(blamed)?;
@@ -154,11 +139,8 @@ fn dial_xl2tpd(image: &Image, authentication: &str, keys: &str) -> Result<()> {
     let pings = "ping -c 3 -i 0.2 -W 2";
     // Ping Holdfast's end of the link and the network behind Holdfast, then ping in the other direction.
     with_daemon_log(&server, guest.check(&format!("{pings} {}", line.address))).map_err(blamed)?;
-    with_daemon_log(
-        &server,
-        guest.check(&format!("{pings} -I {PEER_LAN_ADDRESS} {CORE_HOST_ADDRESS}")),
-    )
-    .map_err(blamed)?;
+    with_daemon_log(&server, guest.check(&format!("{pings} -I {PEER_LAN_ADDRESS} {CORE_HOST_ADDRESS}")))
+        .map_err(blamed)?;
     let back = ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {PEER_LAN_ADDRESS}"));
     with_daemon_log(&server, back).map_err(blamed).map(drop)
 }
@@ -221,16 +203,10 @@ pub fn between_two_nodes(image: &Image) -> Result<()> {
             Error::unmet(format!("{error}\n-- the remote node\n{log}"))
         };
         let pings = "-c 3 -i 0.2 -W 2";
-        for to in [
-            format!("{pings} {REMOTE_HOST}"),
-            format!("-6 {pings} {REMOTE_HOST6}"),
-        ] {
+        for to in [format!("{pings} {REMOTE_HOST}"), format!("-6 {pings} {REMOTE_HOST6}")] {
             with_daemon_log(server, ping_from_behind(&lab, image, &to)).map_err(blamed)?;
         }
-        for to in [
-            format!("{pings} {CORE_HOST_ADDRESS}"),
-            format!("-6 {pings} 2001:db8:ff::2"),
-        ] {
+        for to in [format!("{pings} {CORE_HOST_ADDRESS}"), format!("-6 {pings} 2001:db8:ff::2")] {
             with_daemon_log(server, ping_from(&far.lan, image, &to)).map_err(blamed)?;
         }
         Ok(())

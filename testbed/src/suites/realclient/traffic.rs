@@ -30,10 +30,7 @@ pub fn ping_behind(image: &Image) -> Result<()> {
     let guest = lab.boot_guest()?;
     let (client, interface) = connect(&guest, &server, &subscriber(0))?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
-    with_daemon_log(
-        &server,
-        guest.check(&format!("ping -c 3 -i 0.2 -W 2 {}", interface.peer)),
-    )?;
+    with_daemon_log(&server, guest.check(&format!("ping -c 3 -i 0.2 -W 2 {}", interface.peer)))?;
     with_daemon_log(
         &server,
         ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {}", interface.local)),
@@ -67,28 +64,17 @@ pub(super) fn expect_transfers(lab: &Lab, server: &Server, guest: &Guest, bytes:
     let seen = with_daemon_log(server, guest.finish(guest.start(&script)?, TRANSFER_TIMEOUT))?.stdout;
     let down = start.elapsed();
     let sent = source.checksum()?;
-    expect_that(seen.starts_with(&sent), || {
-        format!("down: sent {sent}, the client saw {seen}")
-    })?;
+    expect_that(seen.starts_with(&sent), || format!("down: sent {sent}, the client saw {seen}"))?;
 
     let sink = TransferServer::sink(lab)?;
     guest.check(&format!("head -c {bytes} /dev/urandom >/share/up"))?;
-    let script = format!(
-        "md5sum </share/up; nc {CORE_HOST_ADDRESS} {} </share/up",
-        sink.port
-    );
+    let script = format!("md5sum </share/up; nc {CORE_HOST_ADDRESS} {} </share/up", sink.port);
     let start = Instant::now();
     let sent = with_daemon_log(server, guest.finish(guest.start(&script)?, TRANSFER_TIMEOUT))?.stdout;
     let seen = sink.checksum()?;
     let up = start.elapsed();
-    println!(
-        "           down in {:.1} s, up in {:.1} s",
-        down.as_secs_f32(),
-        up.as_secs_f32()
-    );
-    expect_that(sent.starts_with(&seen), || {
-        format!("up: the client sent {sent}, received {seen}")
-    })
+    println!("           down in {:.1} s, up in {:.1} s", down.as_secs_f32(), up.as_secs_f32());
+    expect_that(sent.starts_with(&seen), || format!("up: the client sent {sent}, received {seen}"))
 }
 
 pub fn mru_1400(image: &Image) -> Result<()> {
@@ -103,13 +89,7 @@ pub fn mru_1492(image: &Image) -> Result<()> {
 /// get ICMP Fragmentation Needed.
 fn large_pings(image: &Image, mru: u16) -> Result<()> {
     let lab = Lab::build(image)?;
-    let server = Server::start(
-        &lab,
-        &Settings {
-            mru,
-            ..Settings::default()
-        },
-    )?;
+    let server = Server::start(&lab, &Settings { mru, ..Settings::default() })?;
     let guest = lab.boot_guest()?;
     let mut dialup = subscriber(0);
     dialup.mru = mru;
@@ -126,25 +106,16 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
     up("-M dont -s 4000".to_owned())?;
 
     let down = |arguments: String| {
-        ping_from_behind(
-            &lab,
-            image,
-            &format!("-c 3 -i 0.2 -W 2 {arguments} {}", interface.local),
-        )
+        ping_from_behind(&lab, image, &format!("-c 3 -i 0.2 -W 2 {arguments} {}", interface.local))
     };
     with_daemon_log(&server, down(format!("-M do -s {fitting}")))?;
     with_daemon_log(&server, down("-M dont -s 4000".to_owned()))?;
     match down(format!("-M do -s {}", fitting + 1)) {
         Err(Error::Command { output, .. }) => expect_that(output.contains(&format!("mtu = {mru}")), || {
-            format!(
-                "a packet of {} bytes with DF should be answered with mtu = {mru}:\n{output}",
-                mru + 1
-            )
+            format!("a packet of {} bytes with DF should be answered with mtu = {mru}:\n{output}", mru + 1)
         })?,
         other => {
-            return Err(Error::unmet(format!(
-                "a packet larger than the MRU passed with DF set: {other:?}"
-            )));
+            return Err(Error::unmet(format!("a packet larger than the MRU passed with DF set: {other:?}")));
         }
     }
     client.expect_undisturbed()
@@ -153,9 +124,7 @@ fn large_pings(image: &Image, mru: u16) -> Result<()> {
 pub fn four_clients(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let server = Server::start(&lab, &Settings::default())?;
-    let guests = (0..USERS.len())
-        .map(|_| lab.boot_guest())
-        .collect::<Result<Vec<_>>>()?;
+    let guests = (0..USERS.len()).map(|_| lab.boot_guest()).collect::<Result<Vec<_>>>()?;
     let dial_and_ping = |number: usize| {
         let (client, interface) = connect(&guests[number], &server, &subscriber(number))?;
         with_daemon_log(
@@ -166,21 +135,15 @@ pub fn four_clients(image: &Image) -> Result<()> {
         Ok(interface.local)
     };
     let addresses = thread::scope(|scope| {
-        let dialling: Vec<_> = (0..USERS.len())
-            .map(|number| scope.spawn(move || dial_and_ping(number)))
-            .collect();
-        let joined = dialling
-            .into_iter()
-            .map(|thread| thread.join().expect("a client's thread does not panic"));
+        let dialling: Vec<_> =
+            (0..USERS.len()).map(|number| scope.spawn(move || dial_and_ping(number))).collect();
+        let joined =
+            dialling.into_iter().map(|thread| thread.join().expect("a client's thread does not panic"));
         joined.collect::<Result<BTreeSet<_>>>()
     })?;
-    expect_that(addresses.len() == USERS.len(), || {
-        format!("clients share an address: {addresses:?}")
-    })?;
+    expect_that(addresses.len() == USERS.len(), || format!("clients share an address: {addresses:?}"))?;
     let sessions = server.sessions()?;
-    expect_that(sessions.len() == USERS.len(), || {
-        format!("four sessions expected: {sessions:?}")
-    })
+    expect_that(sessions.len() == USERS.len(), || format!("four sessions expected: {sessions:?}"))
 }
 
 /// Pings from the host behind the LNS, using the guest image's `ping`.
@@ -191,8 +154,5 @@ pub fn ping_from_behind(lab: &Lab, image: &Image, arguments: &str) -> Result<Str
 /// Pings from the namespace `netns`, using the guest image's `ping`.
 pub fn ping_from(netns: &Namespace, image: &Image, arguments: &str) -> Result<String> {
     let mut command = netns.command("chroot");
-    run(command
-        .arg(image.root())
-        .arg("/usr/bin/ping")
-        .args(arguments.split_whitespace()))
+    run(command.arg(image.root()).arg("/usr/bin/ping").args(arguments.split_whitespace()))
 }

@@ -32,16 +32,8 @@ pub fn to_l2tpns(image: &Image) -> Result<()> {
     lab.behind.ip(&format!("addr add {NEXT}/24 dev eth0"))?;
     lab.behind.ip("link set lo up")?;
     let _radius = MockRadiusServer::start_in(&lab.behind, SUBSCRIBER)?;
-    let next = L2tpns::start(
-        &lab.behind,
-        &startup_config("next", NEXT, SECRET),
-        "100.66.0.0/24\n",
-        &[],
-    )?;
-    let settings = Settings {
-        sections: next_lns::sections(NEXT),
-        ..Settings::default()
-    };
+    let next = L2tpns::start(&lab.behind, &startup_config("next", NEXT, SECRET), "100.66.0.0/24\n", &[])?;
+    let settings = Settings { sections: next_lns::sections(NEXT), ..Settings::default() };
     let server = Server::start(&lab, &settings)?;
     let guest = lab.boot_guest()?;
     let blamed = |error| holdfast_host::Error::unmet(format!("{error}\n-- l2tpns\n{}", next.log()));
@@ -89,9 +81,7 @@ pub fn from_l2tpns(image: &Image) -> Result<()> {
     expect_that(interface.starts_with("100.64."), || interface.clone())?;
     with_daemon_log(&server, ping_host_behind(&guest)).map_err(blamed)?;
     let sessions = server.sessions()?;
-    expect_that(sessions.len() == 1 && sessions[0].user == WHOLESALE_USER, || {
-        format!("{sessions:?}")
-    })
+    expect_that(sessions.len() == 1 && sessions[0].user == WHOLESALE_USER, || format!("{sessions:?}"))
 }
 
 /// Connects over PPPoE, and returns the interface's address.
@@ -105,15 +95,10 @@ fn dial_by_pppoe(guest: &Guest) -> Result<String> {
         ),
     )?;
     guest.check("modprobe pppoe; pppd file /share/pppoe.options >>/share/pppd.log 2>&1 &")?;
-    guest.wait_for(
-        "the client's PPPoE interface",
-        INTERFACE_UP_TIMEOUT,
-        since,
-        |line| {
-            let mut words = line.strip_prefix("ppp up")?.split_whitespace();
-            words.nth(1).map(str::to_owned)
-        },
-    )
+    guest.wait_for("the client's PPPoE interface", INTERFACE_UP_TIMEOUT, since, |line| {
+        let mut words = line.strip_prefix("ppp up")?.split_whitespace();
+        words.nth(1).map(str::to_owned)
+    })
 }
 
 /// Returns the l2tpns configuration. l2tpns authenticates with its global `l2tp_secret`, regardless of the

@@ -26,19 +26,9 @@ pub fn toggled_by_coa(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let users = format!("zoe Cleartext-Password := \"{PASSWORD}\"\n    Filter-Id = \"garden\"\n");
     let _radius = FreeRadius::start_in(&lab.lns, &users)?;
-    let mut server = Server::start(
-        &lab,
-        &Settings {
-            sections: sections(),
-            ..Settings::default()
-        },
-    )?;
+    let mut server = Server::start(&lab, &Settings { sections: sections(), ..Settings::default() })?;
     let guest = lab.boot_guest()?;
-    let (client, _) = connect(
-        &guest,
-        &server,
-        &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD),
-    )?;
+    let (client, _) = connect(&guest, &server, &DialupSettings::new(LNS_ADDRESS, "zoe", PASSWORD))?;
     with_daemon_log(&server, expect_inside(&lab, &guest))?;
     set_filter_by_coa(&lab, "open")?;
     with_daemon_log(&server, ping_host_behind(&guest))?;
@@ -69,9 +59,7 @@ fn sections() -> String {
 fn set_filter_by_coa(lab: &Lab, filter: &str) -> Result<()> {
     let attributes = format!("User-Name=zoe,Filter-Id={filter}");
     let reply = radclient::send_request(Some(&lab.lns), COA, "coa", &attributes, SECRET)?;
-    expect_that(reply.contains("Received CoA-ACK"), || {
-        format!("{filter}: {reply}")
-    })
+    expect_that(reply.contains("Received CoA-ACK"), || format!("{filter}: {reply}"))
 }
 
 /// Checks that permitted destinations are reachable, that HTTP is redirected to the portal, and that other
@@ -79,10 +67,9 @@ fn set_filter_by_coa(lab: &Lab, filter: &str) -> Result<()> {
 fn expect_inside(lab: &Lab, guest: &Guest) -> Result<()> {
     let ping = guest.start(&format!("ping -c 2 -i 0.2 -W 2 {CORE_HOST_ADDRESS}"))?;
     let ping = guest.finish(ping, TIMEOUT)?;
-    expect_that(
-        ping.status != 0 && ping.stdout.contains("Packet filtered"),
-        || format!("a ping out of the garden: {ping:?}"),
-    )?;
+    expect_that(ping.status != 0 && ping.stdout.contains("Packet filtered"), || {
+        format!("a ping out of the garden: {ping:?}")
+    })?;
     let page = http_get(guest)?;
     expect_that(
         page.starts_with("HTTP/1.1 302 Found") && page.contains(&format!("Location: {PORTAL}\r\n")),
@@ -92,9 +79,7 @@ fn expect_inside(lab: &Lab, guest: &Guest) -> Result<()> {
     let script = format!("nc {CORE_HOST_ADDRESS} {} </dev/null | md5sum", source.port);
     let seen = guest.finish(guest.start(&script)?, TIMEOUT)?.stdout;
     let sent = source.checksum()?;
-    expect_that(seen.starts_with(&sent), || {
-        format!("sent {sent}, the client saw {seen}")
-    })
+    expect_that(seen.starts_with(&sent), || format!("sent {sent}, the client saw {seen}"))
 }
 
 /// Sends an HTTP request and returns the response.

@@ -11,19 +11,11 @@ pub struct Scenario {
 const MULTILINK: Option<&str> = Some("multilink PPP is not supported");
 
 const fn required(number: u16, case: &'static str) -> Scenario {
-    Scenario {
-        number,
-        case,
-        not_due: None,
-    }
+    Scenario { number, case, not_due: None }
 }
 
 const fn deferred(number: u16, case: &'static str, not_due: Option<&'static str>) -> Scenario {
-    Scenario {
-        number,
-        case,
-        not_due,
-    }
+    Scenario { number, case, not_due }
 }
 
 /// All cases of L2TPv2, PPP and the data plane, in order.
@@ -40,10 +32,7 @@ pub const SCENARIOS: &[Scenario] = &[
     required(9, "flood of SCCRQs"),
     // Tunnel setup.
     required(10, "SCCRQ repeated while half-open"),
-    required(
-        11,
-        "SCCRQ repeated after the tunnel is up: late duplicate or restarted LAC",
-    ),
+    required(11, "SCCRQ repeated after the tunnel is up: late duplicate or restarted LAC"),
     required(12, "second tunnel of the same peer"),
     required(13, "same Assigned Tunnel ID from two peers"),
     required(14, "SCCRQ with Assigned Tunnel ID 0"),
@@ -178,10 +167,7 @@ pub const SCENARIOS: &[Scenario] = &[
     required(204, "the node dies between ICRQ and ICRP, or later"),
     required(205, "ICRQ from the next LNS"),
     required(206, "the subscriber hangs up before the tunnel is open"),
-    required(
-        207,
-        "the next LNS is this one, or the one that the session came from",
-    ),
+    required(207, "the next LNS is this one, or the one that the session came from"),
     // Site-to-site tunnels: Holdfast is the client.
     required(208, "both ends open a tunnel to each other at once"),
     required(209, "CHAP Challenge on an open link"),
@@ -189,10 +175,7 @@ pub const SCENARIOS: &[Scenario] = &[
     required(211, "the peer rejects the user name and password"),
     required(212, "the owner of a site-to-site session fails"),
     required(213, "a site-to-site session goes down, and stays down"),
-    required(
-        214,
-        "DHCPv6: the delegated prefix is renewed, changed, or withdrawn",
-    ),
+    required(214, "DHCPv6: the delegated prefix is renewed, changed, or withdrawn"),
     required(215, "each end dials the other"),
     // Tunnel switching, continued.
     required(216, "the LAC requires data sequence numbers"),
@@ -204,10 +187,7 @@ const IN_LAB: Option<&str> = Some("covered by the suite `l2tpv3`");
 /// The cases of L2TPv3 (RFC 3931), which test functions carry as `v_NUMBER_...`.
 const L2TPV3: &[Scenario] = &[
     required(1, "reserved bits set in a data header over UDP"),
-    required(
-        2,
-        "data message shorter than its headers; Ethernet frame below the minimum size",
-    ),
+    required(2, "data message shorter than its headers; Ethernet frame below the minimum size"),
     required(3, "control message over IP with an invalid header or length"),
     required(4, "data with an unknown Session ID or a wrong cookie"),
     required(5, "valid data from another address or over the other transport"),
@@ -227,25 +207,16 @@ const L2TPV3: &[Scenario] = &[
     deferred(19, "SCCRQ retransmitted: the SCCRP keeps its nonce", IN_LAB),
     required(20, "L2TPv2 Challenge in an L2TPv3 SCCRQ"),
     required(21, "hidden AVP without authentication or a Random Vector"),
-    required(
-        22,
-        "Cisco's vendor AVPs in place of, or next to, the standard ones",
-    ),
+    required(22, "Cisco's vendor AVPs in place of, or next to, the standard ones"),
     required(23, "unknown mandatory AVP"),
     required(24, "assigned connection ID or session ID is 0"),
     required(25, "Router ID is 0 or not unique"),
-    required(
-        26,
-        "message that names its tunnel or session only by the peer's ID",
-    ),
+    required(26, "message that names its tunnel or session only by the peer's ID"),
     required(27, "message for a session of another tunnel"),
     required(28, "pseudowire type not offered, or wrong for the circuit"),
     deferred(29, "Remote End ID that is not configured for this peer", IN_LAB),
     required(30, "numeric Remote End ID, as four bytes or as text"),
-    required(
-        31,
-        "ICRQ or ICRP lacks Remote End ID, Circuit Status or Serial Number",
-    ),
+    required(31, "ICRQ or ICRP lacks Remote End ID, Circuit Status or Serial Number"),
     deferred(32, "restarted peer calls a circuit that is still up", IN_LAB),
     required(33, "both ends open a tunnel or session at the same time"),
     required(34, "cookie length other than 0, 4 or 8"),
@@ -261,10 +232,7 @@ const L2TPV3: &[Scenario] = &[
     required(44, "frame with a missing or foreign VLAN tag"),
     required(45, "frame exceeds the path MTU"),
     deferred(46, "ICMP Port or Protocol Unreachable from the peer", IN_LAB),
-    required(
-        47,
-        "keyed IPv6 with an arbitrary Session ID and two valid cookies",
-    ),
+    required(47, "keyed IPv6 with an arbitrary Session ID and two valid cookies"),
     required(48, "same Session ID from two static peers"),
     required(49, "control message for a static pseudowire"),
     required(50, "PPP frame with or without Address and Control fields"),

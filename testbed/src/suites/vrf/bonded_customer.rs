@@ -91,15 +91,9 @@ impl State {
             self.has_ended[line] |= call.over || call.client.downs > 0;
             if !self.has_ended[line] {
                 let [upload, denied] = PORTS.map(|port| {
-                    [
-                        &PPP_IPV4[..],
-                        &udp_packet(ends, port, (PACKET_BYTES, 64), &[line as u8]),
-                    ]
-                    .concat()
+                    [&PPP_IPV4[..], &udp_packet(ends, port, (PACKET_BYTES, 64), &[line as u8])].concat()
                 });
-                call.client
-                    .out
-                    .extend(std::iter::repeat_n(upload, self.uploads_per_round).chain([denied]));
+                call.client.out.extend(std::iter::repeat_n(upload, self.uploads_per_round).chain([denied]));
                 self.lines[line].up.offered += (self.uploads_per_round * PACKET_BYTES) as u64;
             }
         }
@@ -117,11 +111,7 @@ impl State {
     }
 
     fn packet(&self) -> ForwardedBytes {
-        ForwardedBytes {
-            at: self.started.elapsed(),
-            node: self.node,
-            bytes: PACKET_BYTES as u64,
-        }
+        ForwardedBytes { at: self.started.elapsed(), node: self.node, bytes: PACKET_BYTES as u64 }
     }
 }
 
@@ -130,12 +120,7 @@ fn dial() -> io::Result<ConnectedLac> {
     let mut lac = ConnectedLac::open(UdpSocket::bind((LAC, 0))?, target, 9, Settings::default())?;
     lac.until("the tunnel", |lac| lac.lac.established);
     for (line, user) in USERS.iter().enumerate() {
-        lac.lac.line.place_call(
-            lac.now(),
-            session(line),
-            1 + line as u32,
-            Client::full(user, "pw", 1),
-        );
+        lac.lac.line.place_call(lac.now(), session(line), 1 + line as u32, Client::full(user, "pw", 1));
         lac.until("the login", |lac| lac.lac.call(session(line)).client.is_up());
     }
     Ok(lac)

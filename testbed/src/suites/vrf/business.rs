@@ -39,13 +39,7 @@ struct Run<'a> {
 pub fn run(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     let radius = start_radius(bed)?;
     let customer = BondedCustomer::connect(bed)?;
-    let mut run = Run {
-        bed,
-        traffic,
-        customer,
-        lab: LabSnapshot::default(),
-        timeline: Timeline::default(),
-    };
+    let mut run = Run { bed, traffic, customer, lab: LabSnapshot::default(), timeline: Timeline::default() };
     (1..=3).for_each(|node| run.record(node, ProcessStatus::Running(0)));
     run.route_through(1, 1)?;
     run.expect_lines("bonded", [true; 2])?;
@@ -68,20 +62,15 @@ pub fn run(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     run.expect_service("node replaced")?;
     run.expect_graphs()?;
     run.customer.state().uploads_per_round = FINAL_UPLOADS_PER_ROUND;
-    wait_for("the end of the quotas", || {
-        Ok(run.customer.state().has_ended == [true; 2])
-    })?;
-    expect_that(!run.customer.state().has_passed_filter, || {
-        "a denied packet has arrived".to_owned()
-    })?;
+    wait_for("the end of the quotas", || Ok(run.customer.state().has_ended == [true; 2]))?;
+    expect_that(!run.customer.state().has_passed_filter, || "a denied packet has arrived".to_owned())?;
     (0..USERS.len()).try_for_each(|line| run.check_bill(&radius, line))
 }
 
 impl Run<'_> {
     fn record(&mut self, node: u8, status: ProcessStatus) {
         self.lab.members.insert(node, status);
-        self.timeline
-            .record(self.customer.state().started.elapsed(), self.lab.clone());
+        self.timeline.record(self.customer.state().started.elapsed(), self.lab.clone());
     }
 
     fn kill(&mut self, node: u8) -> Result<()> {
@@ -101,19 +90,10 @@ impl Run<'_> {
 
     /// Waits for a second in which exactly these lines carry uploads and downloads.
     fn expect_lines(&self, step: &str, are_used: [bool; 2]) -> Result<()> {
-        let transfers = |way: &OneWayTraffic| {
-            way.forwarded
-                .iter()
-                .filter(|one| one.bytes == PACKET_BYTES as u64)
-                .count()
-        };
-        let counts = || {
-            self.customer
-                .state()
-                .lines
-                .each_ref()
-                .map(|line| [&line.up, &line.down].map(transfers))
-        };
+        let transfers =
+            |way: &OneWayTraffic| way.forwarded.iter().filter(|one| one.bytes == PACKET_BYTES as u64).count();
+        let counts =
+            || self.customer.state().lines.each_ref().map(|line| [&line.up, &line.down].map(transfers));
         wait_for(step, || {
             let before = counts();
             std::thread::sleep(10 * ROUND);
@@ -145,13 +125,9 @@ impl Run<'_> {
             Ok(records.iter().any(|record| record["Acct-Status-Type"] == "Stop"))
         })?;
         let sessions = Vec::from_iter(billing::by_session(&records).into_values());
-        expect_that(sessions.len() == 1, || {
-            format!("{user} has several sessions: {records:?}")
-        })?;
-        let (stop, mut faults) = (
-            sessions[0].record("Stop").expect("it has arrived"),
-            sessions[0].inconsistencies(),
-        );
+        expect_that(sessions.len() == 1, || format!("{user} has several sessions: {records:?}"))?;
+        let (stop, mut faults) =
+            (sessions[0].record("Stop").expect("it has arrived"), sessions[0].inconsistencies());
         let [up, down] = billing::balances(stop, &self.customer.state().lines[line], &self.timeline);
         println!("    {user}: {up:?}, {down:?}");
         faults.extend(up.violation().into_iter().chain(down.violation()));
@@ -178,9 +154,7 @@ fn start_radius(bed: &VrfTopology) -> Result<FreeRadius> {
          [[policy]]\nname = 'bonded'\nrate_down = '200k'\nmulti_line = 'bond'\nfilters = ['port']\n",
         PORTS[1]
     );
-    bed.members
-        .iter()
-        .try_for_each(|member| member.node.reload(|config| config + &sections))?;
+    bed.members.iter().try_for_each(|member| member.node.reload(|config| config + &sections))?;
     Ok(radius)
 }
 
@@ -193,22 +167,16 @@ fn replace_first_node(bed: &mut VrfTopology) -> Result<()> {
     fs::remove_dir_all(first.node.data_dir()).map_err(Error::unmet)?;
     others[0].cli("cluster remove 1")?;
     command::run(
-        Command::new(&first.node.program)
-            .args(["cluster", "certificate", "--node", "4"])
-            .arg(keys),
+        Command::new(&first.node.program).args(["cluster", "certificate", "--node", "4"]).arg(keys),
     )?;
-    others
-        .iter()
-        .try_for_each(|member| member.node.reload(renumber))?;
+    others.iter().try_for_each(|member| member.node.reload(renumber))?;
     let config = renumber(fs::read_to_string(first.node.config_file()).map_err(Error::unmet)?)
         .replace("id = 1\ndata_dir", "id = 4\ndata_dir")
         .replace("/node-1.", "/node-4.")
         .replace("[cluster]\n", "[cluster]\njoin = true\n");
     fs::write(first.node.config_file(), config).map_err(Error::unmet)?;
     first.node.spawn()?;
-    wait_for("node 4 to be added", || {
-        Ok(others[0].cli("cluster add 4").is_ok())
-    })?;
+    wait_for("node 4 to be added", || Ok(others[0].cli("cluster add 4").is_ok()))?;
     wait_until_serving(first)?;
     others[0].cli("cluster undrain 4").map(drop)
 }

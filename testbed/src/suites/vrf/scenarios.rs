@@ -49,15 +49,11 @@ pub fn run(program: &Path, name: &str) -> Result<()> {
 
 /// Starts the nodes without VRFs, adds these with a reload, and sets up the hosts as `holdfast check` says.
 fn start(bed: &mut VrfTopology) -> Result<Traffic> {
-    bed.members
-        .iter_mut()
-        .try_for_each(|member| member.node.spawn())?;
+    bed.members.iter_mut().try_for_each(|member| member.node.spawn())?;
     for member in &bed.members {
         wait_for("the node", || member.is_announced())?;
         member.node.reload(|config| config + &vrf_sections(member.id))?;
-        wait_for_red(member, "without a device", |red| {
-            red.faults.concat().contains("ip link add name red")
-        })?;
+        wait_for_red(member, "without a device", |red| red.faults.concat().contains("ip link add name red"))?;
         connect_vrfs(member, &NETWORKS[1..])?;
         bed.start_bird(&member.namespace, &member.cli("anycast bird-config")?)?;
     }
@@ -80,13 +76,9 @@ fn isolation(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     }
     expect_fast_path(&bed.members[0], traffic)?;
     expect_communities(bed)?;
-    bed.members[0]
-        .namespace
-        .ip(&format!("route add {} via 10.2.1.1 dev to-blue vrf red", HOST[0]))?;
+    bed.members[0].namespace.ip(&format!("route add {} via 10.2.1.1 dev to-blue vrf red", HOST[0]))?;
     wait_for("the planted leak", || {
-        Ok(traffic
-            .violations()
-            .contains(r#"("red", "upload", 4) reached Router of blue"#))
+        Ok(traffic.violations().contains(r#"("red", "upload", 4) reached Router of blue"#))
     })
 }
 
@@ -106,14 +98,11 @@ fn expect_communities(bed: &VrfTopology) -> Result<()> {
     const HAS_BOTH: &str =
         "((65001, 5) ~ bgp_community && bgp_community.len = 1 && (65001, 1, 2) ~ bgp_large_community)";
     for router in &bed.routers {
-        let (with, without) = (
-            bed.announced(router, HAS_BOTH)?,
-            bed.announced(router, &format!("!{HAS_BOTH}"))?,
-        );
-        expect_that(
-            with.iter().eq(["10.77.0.0/24", "fd77::/48"]) && with.is_disjoint(&without),
-            || format!("with the communities: {with:?}; without: {without:?}"),
-        )?;
+        let (with, without) =
+            (bed.announced(router, HAS_BOTH)?, bed.announced(router, &format!("!{HAS_BOTH}"))?);
+        expect_that(with.iter().eq(["10.77.0.0/24", "fd77::/48"]) && with.is_disjoint(&without), || {
+            format!("with the communities: {with:?}; without: {without:?}")
+        })?;
         let preferred = bed.announced(router, "bgp_path.len < 3")?;
         expect_that(with.is_subset(&preferred), || {
             format!("a tag has made a route the last resort: {preferred:?}")
@@ -144,10 +133,7 @@ fn standalone(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     traffic.expect("restart", &["default", "blue"], ALL_FLOWS)?;
     connect_vrfs(member, &["red"])?;
     traffic.expect("VRF device restored", &NETWORKS, ALL_FLOWS)?;
-    shell(
-        &member.namespace,
-        "ip link set holdfast0v1 down; ip link set holdfast0v2 nomaster",
-    )?;
+    shell(&member.namespace, "ip link set holdfast0v1 down; ip link set holdfast0v2 nomaster")?;
     traffic.expect("own interfaces changed", &NETWORKS, ALL_FLOWS)
 }
 
@@ -164,10 +150,7 @@ fn cluster(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     traffic.expect("VRF device deleted", &NETWORKS, ALL_FLOWS)?;
     traffic.expect_no_loss("the other VRFs", first, &["default", "blue"], LOSSLESS_FLOWS)?;
     wait_for("the advice on tag stripping", || {
-        Ok(bed.members[1]
-            .fast_path()
-            .text
-            .contains("ethtool -K core rxvlan off"))
+        Ok(bed.members[1].fast_path().text.contains("ethtool -K core rxvlan off"))
     })?;
     add_idle_vrfs(bed)?;
     for (id, next) in [(1, 2), (2, 1)] {
@@ -175,13 +158,9 @@ fn cluster(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
         bed.route_to(next)?;
         traffic.expect(&format!("node {id} killed"), &NETWORKS, ALL_FLOWS)?;
         let member = &mut bed.members[id - 1];
-        wait_for("the end of the TUN interface", || {
-            Ok(member.namespace.ip("link show holdfast0").is_err())
-        })?;
+        wait_for("the end of the TUN interface", || Ok(member.namespace.ip("link show holdfast0").is_err()))?;
         member.namespace.ip("link show holdfast0v1")?;
-        expect_that(!member.is_announced()?, || {
-            format!("node {id} still announces routes")
-        })?;
+        expect_that(!member.is_announced()?, || format!("node {id} still announces routes"))?;
         restart(member)?;
         traffic.expect(&format!("node {id} restarted"), &NETWORKS, ALL_FLOWS)?;
     }
@@ -223,9 +202,7 @@ fn add_idle_vrfs(bed: &VrfTopology) -> Result<()> {
     );
     let first = &bed.members[0];
     shell(&first.namespace, &format!("echo '{devices}' | ip -batch -"))?;
-    bed.members
-        .iter()
-        .try_for_each(|member| member.node.reload(|config| config + &sections))?;
+    bed.members.iter().try_for_each(|member| member.node.reload(|config| config + &sections))?;
     connect_vrfs(first, &["red"])?;
     wait_for("all VRFs", || {
         Ok(vrfs(first).iter().filter(|vrf| vrf.faults.is_empty()).count() == usize::from(VRFS))
@@ -236,35 +213,24 @@ fn add_idle_vrfs(bed: &VrfTopology) -> Result<()> {
 fn connect_vrfs(member: &Member, names: &[&str]) -> Result<()> {
     follow_check(member)?;
     for name in names {
-        member
-            .namespace
-            .ip(&format!("link set to-{name} master {name}"))?;
+        member.namespace.ip(&format!("link set to-{name} master {name}"))?;
     }
     follow_check(member)?;
-    names
-        .iter()
-        .try_for_each(|name| add_addresses(&member.namespace, &format!("to-{name}"), member.id, 2))
+    names.iter().try_for_each(|name| add_addresses(&member.namespace, &format!("to-{name}"), member.id, 2))
 }
 
 /// Runs the commands that `holdfast check` prints.
 fn follow_check(member: &Member) -> Result<()> {
     let mut check = member.namespace.command(&member.node.program);
-    let output = check
-        .args(["check", "--config"])
-        .arg(member.node.config_file())
-        .output();
-    let printed = output
-        .map_err(|source| Error::io("holdfast check", source))?
-        .stderr;
+    let output = check.args(["check", "--config"]).arg(member.node.config_file()).output();
+    let printed = output.map_err(|source| Error::io("holdfast check", source))?.stderr;
     let printed = String::from_utf8_lossy(&printed);
     let mut commands = printed.lines().filter_map(|line| line.split_once("run: "));
     commands.try_for_each(|(_, command)| shell(&member.namespace, command).map(drop))
 }
 
 fn vrfs(member: &Member) -> Vec<VrfStatus> {
-    node_api::status(&member.node.socket())
-        .map(|status| status.vrfs)
-        .unwrap_or_default()
+    node_api::status(&member.node.socket()).map(|status| status.vrfs).unwrap_or_default()
 }
 
 fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {

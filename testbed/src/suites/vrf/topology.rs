@@ -46,10 +46,7 @@ impl VrfTopology {
         let mut bed = Self {
             members: Vec::new(),
             switch: Namespace::create_router("switch")?,
-            routers: NETWORKS
-                .into_iter()
-                .map(Namespace::create)
-                .collect::<Result<_>>()?,
+            routers: NETWORKS.into_iter().map(Namespace::create).collect::<Result<_>>()?,
             dir: cleanup::temporary_dir("holdfast-vrf-").map_err(|source| Error::io("directory", source))?,
         };
         bed.switch.ip(&format!("addr add {LAC} dev lo"))?;
@@ -75,12 +72,10 @@ impl VrfTopology {
                 sections: anycast + &users("default") + &cluster(id),
                 ..Settings::default()
             };
-            bed.members
-                .push(Member::new(id, namespace, program, NicKind::Igb, settings)?);
+            bed.members.push(Member::new(id, namespace, program, NicKind::Igb, settings)?);
         }
         for (router, name) in bed.routers.iter().zip(NETWORKS) {
-            HOST.iter()
-                .try_for_each(|address| router.ip(&format!("addr add {address} dev lo")).map(drop))?;
+            HOST.iter().try_for_each(|address| router.ip(&format!("addr add {address} dev lo")).map(drop))?;
             bed.start_bird(router, &router_config(name, nodes))?;
         }
         (1..=nodes).try_for_each(|id| bed.set_tag_stripping(id, "off"))?;
@@ -93,8 +88,7 @@ impl VrfTopology {
             self.switch.offload(&format!("{name}{id}"), "gro on")?;
         }
         node.bring_up("access", format!("10.1.{id}.2/24"))?;
-        self.switch
-            .bring_up(&format!("access{id}"), format!("10.1.{id}.1/24"))?;
+        self.switch.bring_up(&format!("access{id}"), format!("10.1.{id}.1/24"))?;
         shell(node, &format!(
             "echo 1 >/proc/sys/net/ipv6/conf/all/forwarding; echo 1 >/proc/sys/net/ipv6/conf/all/keep_addr_on_down
              ip link set core up; ip route add 10.1.0.0/16 via 10.1.{id}.1; ip route add {LAC} via 10.1.{id}.1"))?;
@@ -112,8 +106,7 @@ impl VrfTopology {
 
     /// `state` is "on" or "off". On a veth, the offload of the other end decides whether XDP sees a tag.
     pub fn set_tag_stripping(&self, id: u8, state: &str) -> Result<()> {
-        self.switch
-            .offload(&format!("core{id}"), &format!("txvlan {state}"))?;
+        self.switch.offload(&format!("core{id}"), &format!("txvlan {state}"))?;
         self.members[usize::from(id) - 1]
             .namespace
             .offload("core", &format!("rxvlan {state} rx-vlan-stag-hw-parse {state}"))
@@ -121,9 +114,7 @@ impl VrfTopology {
 
     /// Sends the LAC's packets to this node.
     pub fn route_to(&self, id: u8) -> Result<()> {
-        self.switch
-            .ip(&format!("route replace {ANYCAST} via 10.1.{id}.2"))
-            .map(drop)
+        self.switch.ip(&format!("route replace {ANYCAST} via 10.1.{id}.2")).map(drop)
     }
 
     /// Starts BIRD, which ends with its namespace.
@@ -136,9 +127,7 @@ impl VrfTopology {
     /// The networks for which a router has a BGP route that meets a condition in BIRD's syntax.
     pub fn announced(&self, router: &Namespace, condition: &str) -> Result<BTreeSet<String>> {
         let query = format!("show route where source = RTS_BGP && {condition}");
-        let routes = run(router
-            .command("birdcl")
-            .args(["-s", &self.bird_file(router, "ctl"), &query]))?;
+        let routes = run(router.command("birdcl").args(["-s", &self.bird_file(router, "ctl"), &query]))?;
         Ok(routes
             .split_whitespace()
             .filter(|word| word.parse::<ipnet::IpNet>().is_ok())
@@ -170,10 +159,7 @@ impl VrfTopology {
                 shell(&member.namespace, &script).unwrap_or_default()
             )
         };
-        Error::unmet(format!(
-            "{error}{}",
-            String::from_iter(self.members.iter().map(state))
-        ))
+        Error::unmet(format!("{error}{}", String::from_iter(self.members.iter().map(state))))
     }
 }
 
@@ -220,11 +206,8 @@ fn users(network: &str) -> String {
 
 /// Only the router of the default VRF announces default routes, which the other VRFs must not use.
 fn router_config(network: &str, nodes: u8) -> String {
-    let announced = if network == "default" {
-        ["0.0.0.0/0", "::/0"]
-    } else {
-        ["198.51.100.0/24", "2001:db8::/64"]
-    };
+    let announced =
+        if network == "default" { ["0.0.0.0/0", "::/0"] } else { ["198.51.100.0/24", "2001:db8::/64"] };
     let mut config = format!(
         "router id {};\nprotocol device {{}}\nprotocol bfd {{ interface \"*\" {{ interval 50 ms; multiplier 3; }}; }}\n",
         HOST[0]
@@ -235,11 +218,7 @@ fn router_config(network: &str, nodes: u8) -> String {
              protocol kernel {{ merge paths; {channel} {{ export where source = RTS_BGP; }}; }}\n"
         );
         for id in 1..=nodes {
-            let node = if channel == "ipv4" {
-                format!("10.2.{id}.2")
-            } else {
-                format!("fd02:{id}::2")
-            };
+            let node = if channel == "ipv4" { format!("10.2.{id}.2") } else { format!("fd02:{id}::2") };
             config += &format!(
                 "protocol bgp {{ local as 65000; neighbor {node} as 65001; password \"of {network}\"; bfd;\n\
                  connect delay time 1; error wait time 1, 2; {channel} {{ import all; export where source = RTS_STATIC; }}; }}\n"

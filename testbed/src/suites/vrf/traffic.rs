@@ -42,14 +42,7 @@ struct Flow {
 }
 
 const fn flow(name: &'static str, from: End, to: [&'static str; 2], at: Option<End>) -> Flow {
-    Flow {
-        name,
-        from,
-        to,
-        at,
-        size: 100,
-        ttl: 64,
-    }
+    Flow { name, from, to, at, size: 100, ttl: 64 }
 }
 
 const SUBSCRIBERS: [[&str; 2]; 2] = [["100.64.0.10", "fd64::1"], ["100.64.0.11", "fd64:0:0:1::1"]];
@@ -104,11 +97,7 @@ impl Traffic {
         let (arrivals, failed) = (Arc::default(), |source| Error::io("socket", source));
         let (mut lacs, mut routers, mut services) = (Vec::new(), Vec::new(), Vec::new());
         for subscriber in 0..SUBSCRIBERS.len() {
-            lacs.push(
-                bed.switch
-                    .enter(|| dial(subscriber, Arc::downgrade(&arrivals)))?
-                    .map_err(failed)?,
-            );
+            lacs.push(bed.switch.enter(|| dial(subscriber, Arc::downgrade(&arrivals)))?.map_err(failed)?);
         }
         for router in &bed.routers {
             routers.push(router.enter(router_sockets)?.map_err(failed)?);
@@ -153,17 +142,10 @@ impl Traffic {
         let (rounds, labels) = (first..self.rounds(), labels(networks, flows));
         // Each flow keeps its order, so no earlier packet arrives after this.
         self.expect(step, networks, flows)?;
-        let losses = labels
-            .iter()
-            .map(|label| (label, rounds.len() - self.arrivals(*label, rounds.clone())));
+        let losses = labels.iter().map(|label| (label, rounds.len() - self.arrivals(*label, rounds.clone())));
         let losses = Vec::from_iter(losses.filter(|(_, lost)| *lost > 0));
-        expect_that(losses.is_empty(), || {
-            format!("{step}: lost in {} rounds: {losses:?}", rounds.len())
-        })?;
-        println!(
-            "    {step}: all {} packets have arrived",
-            rounds.len() * labels.len()
-        );
+        expect_that(losses.is_empty(), || format!("{step}: lost in {} rounds: {losses:?}", rounds.len()))?;
+        println!("    {step}: all {} packets have arrived", rounds.len() * labels.len());
         Ok(())
     }
 
@@ -173,10 +155,7 @@ impl Traffic {
     }
 
     fn arrivals(&self, label: Label, rounds: Range<u16>) -> usize {
-        self.lock()
-            .correct
-            .range((label, rounds.start)..(label, rounds.end))
-            .count()
+        self.lock().correct.range((label, rounds.start)..(label, rounds.end)).count()
     }
 
     pub fn violations(&self) -> BTreeSet<String> {
@@ -207,13 +186,8 @@ impl Traffic {
                 self.lock().record(network, End::Router, &buffer[..length]);
             }
         }
-        if services
-            .iter()
-            .any(|mut service| service.read(&mut buffer).is_ok())
-        {
-            self.lock()
-                .violations
-                .insert(format!("a node's service got {:?}", &buffer[LABEL.len()..][..3]));
+        if services.iter().any(|mut service| service.read(&mut buffer).is_ok()) {
+            self.lock().violations.insert(format!("a node's service got {:?}", &buffer[LABEL.len()..][..3]));
         }
         if lacs
             .iter()
@@ -231,9 +205,7 @@ impl Traffic {
 
 impl Arrivals {
     fn record(&mut self, network: usize, at: End, packet: &[u8]) {
-        let found = packet
-            .windows(LABEL.len() + 4)
-            .find_map(|part| part.strip_prefix(LABEL));
+        let found = packet.windows(LABEL.len() + 4).find_map(|part| part.strip_prefix(LABEL));
         let Some(&[origin, number, high, low]) = found else {
             return;
         };
@@ -241,8 +213,7 @@ impl Arrivals {
         let label = (NETWORKS[usize::from(origin)], flow.name, version);
         let is_error = i32::from(packet[if version == 4 { 9 } else { 6 }]) != libc::IPPROTO_UDP;
         if usize::from(origin) != network {
-            self.violations
-                .insert(format!("{label:?} reached {at:?} of {}", NETWORKS[network]));
+            self.violations.insert(format!("{label:?} reached {at:?} of {}", NETWORKS[network]));
         } else if (Some(at), is_error) == (flow.at, flow.from == at) {
             self.correct.insert((label, u16::from_be_bytes([high, low])));
         }
@@ -253,20 +224,14 @@ impl Arrivals {
 fn labels(networks: &[&'static str], flows: usize) -> BTreeSet<Label> {
     let flows = FLOWS[..flows].iter().filter(|flow| flow.at.is_some());
     let pairs = flows.flat_map(|flow| networks.iter().map(|network| (*network, flow.name)));
-    pairs
-        .flat_map(|(network, flow)| [4, 6].map(|version| (network, flow, version)))
-        .collect()
+    pairs.flat_map(|(network, flow)| [4, 6].map(|version| (network, flow, version))).collect()
 }
 
 /// Opens a tunnel with this subscriber of each network.
 fn dial(subscriber: usize, arrivals: Weak<Mutex<Arrivals>>) -> io::Result<ConnectedLac> {
     let target = SocketAddr::new(ANYCAST.parse().expect("an address"), 1701);
-    let mut lac = ConnectedLac::open(
-        UdpSocket::bind((LAC, 0))?,
-        target,
-        1 + subscriber as u16,
-        Settings::default(),
-    )?;
+    let mut lac =
+        ConnectedLac::open(UdpSocket::bind((LAC, 0))?, target, 1 + subscriber as u16, Settings::default())?;
     lac.lac.line.sequencing = End::Subscriber(subscriber) == SHAPED;
     lac.impair = Box::new(move |session, frame| {
         if let Some(arrivals) = arrivals.upgrade() {
@@ -283,9 +248,7 @@ fn dial(subscriber: usize, arrivals: Weak<Mutex<Arrivals>>) -> io::Result<Connec
         let mut cpe = Client::full(&format!("{subscriber}@{name}"), "pw", 1);
         cpe.wants_ipv6 = true;
         lac.lac.line.place_call(lac.now(), session(network), 1, cpe);
-        lac.until("the login", |lac| {
-            client(lac, network).is_up() && client(lac, network).has_ipv6()
-        });
+        lac.until("the login", |lac| client(lac, network).is_up() && client(lac, network).has_ipv6());
     }
     Ok(lac)
 }
@@ -312,9 +275,7 @@ fn service(device: Option<&str>) -> io::Result<Socket> {
     let socket = Socket::new(Domain::IPV6, Type::DGRAM.nonblocking(), None)?;
     socket.set_reuse_address(true)?;
     socket.bind_device(device.map(str::as_bytes))?;
-    socket
-        .bind(&SocketAddr::from(([0_u8; 16], PORT)).into())
-        .map(|()| socket)
+    socket.bind(&SocketAddr::from(([0_u8; 16], PORT)).into()).map(|()| socket)
 }
 
 /// Builds a flow's UDP packet, and returns it with its destination.
@@ -324,35 +285,20 @@ fn packet(flow: &Flow, family: usize, label: [u8; 4]) -> (IpAddr, Vec<u8>) {
         End::Router => HOST,
     };
     let ends = [from[family], flow.to[family]].map(|text| text.parse::<IpAddr>().expect("an address"));
-    (
-        ends[1],
-        udp_packet(ends, PORT, (flow.size, flow.ttl), &[LABEL, &label].concat()),
-    )
+    (ends[1], udp_packet(ends, PORT, (flow.size, flow.ttl), &[LABEL, &label].concat()))
 }
 
 /// Builds an IP packet of `size` bytes whose UDP payload begins with `payload`.
 pub fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payload: &[u8]) -> Vec<u8> {
-    let addresses = ends
-        .map(|address| holdfast_cluster::records::Prefix::host(address).address)
-        .concat();
-    let (protocol, length) = (
-        libc::IPPROTO_UDP as u8,
-        size - if ends[0].is_ipv4() { 20 } else { 40 },
-    );
+    let addresses = ends.map(|address| holdfast_cluster::records::Prefix::host(address).address).concat();
+    let (protocol, length) = (libc::IPPROTO_UDP as u8, size - if ends[0].is_ipv4() { 20 } else { 40 });
     let [length_field, size_field, port] = [length as u16, size as u16, port].map(u16::to_be_bytes);
     let mut udp = [&port[..], &port, &length_field, &[0; 2], payload].concat();
     udp.resize(length, 0);
     let sum = checksum(&[&addresses[..], &[0, protocol], &length_field, &udp].concat());
     udp[6..8].copy_from_slice(&sum);
     let ipv4 = |sum: [u8; 2]| {
-        [
-            &[0x45, 0][..],
-            &size_field,
-            &[0, 0, 0x40, 0, ttl, protocol],
-            &sum,
-            &addresses,
-        ]
-        .concat()
+        [&[0x45, 0][..], &size_field, &[0, 0, 0x40, 0, ttl, protocol], &sum, &addresses].concat()
     };
     let header = match ends[0] {
         IpAddr::V4(_) => ipv4(checksum(&ipv4([0; 2]))),
@@ -363,11 +309,6 @@ pub fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payloa
 
 /// The internet checksum (RFC 1071) of an even number of bytes.
 fn checksum(bytes: &[u8]) -> [u8; 2] {
-    let sum: u32 = bytes
-        .as_chunks()
-        .0
-        .iter()
-        .map(|word| u32::from(u16::from_be_bytes(*word)))
-        .sum();
+    let sum: u32 = bytes.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
     (!((sum % 0xffff) as u16)).to_be_bytes()
 }

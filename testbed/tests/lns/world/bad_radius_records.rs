@@ -41,22 +41,16 @@ impl World {
         let shared = Ipv4Addr::new(10, 255, 0, 1);
         let prefix = |text: &str| Some(text.parse().expect("a prefix"));
         match self.rng.next_u64() % 9 {
-            0 => {
-                grant.address = self
-                    .random_used_address()
-                    .map(|(address, _)| address)
-                    .or(grant.address)
-            }
+            0 => grant.address = self.random_used_address().map(|(address, _)| address).or(grant.address),
             1 => grant.address = Some(shared),
             2 => grant.profile.identity.classes = vec![vec![0; TOO_LARGE]],
             3 => grant.replaces = self.random_used_address().map(|(_, holder)| holder),
             4 => grant.replaces = Some(SessionKey::new(key.0, key.1)),
             5 => grant.delegated_prefix = prefix("2001:db8:5::/56"),
             6 => grant.link_prefix = prefix("2001:db8:5:1::/64"),
-            7 => grant.inherits.push(ReusedPrefix {
-                network: Prefix::host(shared.into()),
-                from: b"nobody".to_vec(),
-            }),
+            7 => grant
+                .inherits
+                .push(ReusedPrefix { network: Prefix::host(shared.into()), from: b"nobody".to_vec() }),
             _ => {}
         }
     }
@@ -64,9 +58,7 @@ impl World {
     /// Returns a random address that is in use, and its session.
     fn random_used_address(&mut self) -> Option<(Ipv4Addr, SessionKey)> {
         let up = self.lacs.iter().flat_map(|lac| lac.line.calls.values());
-        let up = up
-            .filter(|call| call.client.is_up())
-            .map(|call| call.client.address());
+        let up = up.filter(|call| call.client.is_up()).map(|call| call.client.address());
         let addresses: Vec<Ipv4Addr> = up.collect();
         let at = self.rng.next_u64() as usize % addresses.len().max(1);
         let address = *addresses.get(at)?;

@@ -16,11 +16,7 @@ impl World {
         let Ok(Packet::Control(packet)) = header::decode(datagram) else {
             panic!("the LNS sent no control message");
         };
-        let row = self
-            .table()
-            .tunnel(tunnel)
-            .expect("a tunnel that sends is in the table")
-            .row();
+        let row = self.table().tunnel(tunnel).expect("a tunnel that sends is in the table").row();
         let reached = |number: u16, limit: u32| (limit as u16).wrapping_sub(number) < 0x8000;
         assert!(
             reached(packet.header.nr, row.nr),
@@ -30,12 +26,7 @@ impl World {
         );
         if !packet.is_zlb() {
             let next = packet.header.ns.wrapping_add(1);
-            assert!(
-                reached(next, row.ns),
-                "Ns {} is ahead of the row's {}",
-                packet.header.ns,
-                row.ns
-            );
+            assert!(reached(next, row.ns), "Ns {} is ahead of the row's {}", packet.header.ns, row.ns);
         }
     }
 

@@ -112,9 +112,10 @@ impl World {
     pub(super) fn at_table(&mut self, TableProposal { request, process }: TableProposal) {
         match request {
             request if process == self.process => self.lns.table.handle_input(request),
-            TableRequest::ProposeExtended(_, command) => self.lns.table.handle_input(
-                TableRequest::ProposeExtended(ProposalReplyTarget::Nobody, command),
-            ),
+            TableRequest::ProposeExtended(_, command) => self
+                .lns
+                .table
+                .handle_input(TableRequest::ProposeExtended(ProposalReplyTarget::Nobody, command)),
             _ => {}
         }
         self.commit();
@@ -125,10 +126,7 @@ impl World {
         self.disk.begin_turn(self.now);
         loop {
             table.replica_mut().exchange().expect("the disk works");
-            while !matches!(
-                table.step(self.now).expect("the entry is valid"),
-                EngineStepResult::Idle
-            ) {}
+            while !matches!(table.step(self.now).expect("the entry is valid"), EngineStepResult::Idle) {}
             table.publish();
             if table.is_idle() {
                 return;
@@ -173,10 +171,7 @@ impl World {
             } else {
                 ProposalDelivery::Open
             };
-            let proposal = TableProposal {
-                request,
-                process: self.process,
-            };
+            let proposal = TableProposal { request, process: self.process };
             match delivery {
                 ProposalDelivery::Open => {
                     self.schedule(COMMIT_LATENCY, ArrivingMessage::Table(Box::new(proposal)))
@@ -194,13 +189,7 @@ impl World {
                 self.sent.push(octets.clone());
                 self.send_to_lac(to, octets);
             }
-            Event::Frame {
-                ids,
-                to,
-                frame,
-                message,
-                known,
-            } => {
+            Event::Frame { ids, to, frame, message, known } => {
                 known.inspect(|_| self.check_frame(ids.0, ids.1, &frame));
                 self.sent.push(frame);
                 self.send_to_lac(to, message);
@@ -250,10 +239,7 @@ impl World {
         };
         let matches = |lac: &Lac| lac.address == to && Some(lac.line.connection.local()) == tunnel;
         if let Some(lac) = self.lacs.iter().position(matches) {
-            self.send(|| ArrivingMessage::Lac {
-                lac,
-                datagram: datagram.clone(),
-            });
+            self.send(|| ArrivingMessage::Lac { lac, datagram: datagram.clone() });
         }
     }
 }

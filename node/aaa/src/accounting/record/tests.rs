@@ -14,30 +14,19 @@ use crate::radius::attributes::MAX_VALUE_LEN;
 
 fn nas() -> NasAccountingSettings {
     NasAccountingSettings {
-        identity: NasIdentity {
-            identifier: "isp".into(),
-            ipv4: Some([192, 0, 2, 1].into()),
-            ipv6: None,
-        },
+        identity: NasIdentity { identifier: "isp".into(), ipv4: Some([192, 0, 2, 1].into()), ipv6: None },
         host_name: "lns".into(),
         tunnel_links: false,
     }
 }
 
 fn test_address(last: u8) -> Option<SocketAddress> {
-    Some(SocketAddress {
-        ip: vec![192, 0, 2, last],
-        port: 1701,
-    })
+    Some(SocketAddress { ip: vec![192, 0, 2, last], port: 1701 })
 }
 
 fn session() -> SessionRow {
-    let ipv6cp = NcpRow {
-        protocol: 0x8057,
-        open: true,
-        peer: vec![0, 0, 0, 0, 0, 0, 0, 9],
-        ..NcpRow::default()
-    };
+    let ipv6cp =
+        NcpRow { protocol: 0x8057, open: true, peer: vec![0, 0, 0, 0, 0, 0, 0, 9], ..NcpRow::default() };
     let net = |text: &str| holdfast_lns::rows::grant_row::prefix(text.parse().expect("a network"));
     let ppp = PppRow {
         user: b"ann".to_vec(),
@@ -113,10 +102,7 @@ fn encoded_attributes_for_nas(nas: &NasAccountingSettings, request: &Request) ->
     let packet = Packet::parse(&octets).expect("ours");
     let mut attrs = AttributeMap::new();
     for attribute in packet.attributes() {
-        attrs
-            .entry(attribute.kind)
-            .or_default()
-            .push(attribute.value.to_vec());
+        attrs.entry(attribute.kind).or_default().push(attribute.value.to_vec());
     }
     attrs
 }
@@ -144,10 +130,7 @@ fn event_before_the_replicated_clock_is_set_has_no_timestamp() {
 
 #[test]
 fn switched_session_is_reported_as_tunnel_link_if_configured() {
-    let linked = NasAccountingSettings {
-        tunnel_links: true,
-        ..nas()
-    };
+    let linked = NasAccountingSettings { tunnel_links: true, ..nas() };
     for (kind, of_ours, of_others) in [(AccountingKind::Start, 1, 12), (AccountingKind::Stop, 2, 13)] {
         let mut record = Owed::clone(&pending_record(kind));
         let status = |nas: &NasAccountingSettings, record: &Owed| {
@@ -155,50 +138,28 @@ fn switched_session_is_reported_as_tunnel_link_if_configured() {
             number(&attrs, attribute::ACCT_STATUS_TYPE)
         };
         assert_eq!(status(&linked, &record), Some(of_ours));
-        let next_lns = Onward {
-            name: "shops".into(),
-            endpoint: test_address(7),
-        };
-        record.session = Arc::new(SessionRow {
-            onward: Some(next_lns),
-            ..session()
-        });
+        let next_lns = Onward { name: "shops".into(), endpoint: test_address(7) };
+        record.session = Arc::new(SessionRow { onward: Some(next_lns), ..session() });
         assert_eq!(status(&nas(), &record), Some(of_ours));
         assert_eq!(status(&linked, &record), Some(of_others));
     }
 }
 
 fn check_session(attrs: &AttributeMap) {
-    for (kind, expected) in [
-        (32, "isp"),
-        (44, "0000002a00000000deadbeef"),
-        (1, "ann@isp"),
-        (89, "cui"),
-        (30, "0800"),
-    ] {
+    for (kind, expected) in
+        [(32, "isp"), (44, "0000002a00000000deadbeef"), (1, "ann@isp"), (89, "cui"), (30, "0800")]
+    {
         assert_eq!(text(attrs, kind), expected, "{kind}");
     }
-    for (kind, expected) in [
-        (31, "0301"),
-        (77, "100000000/40000000"),
-        (66, "192.0.2.9"),
-        (67, "192.0.2.1"),
-    ] {
+    for (kind, expected) in [(31, "0301"), (77, "100000000/40000000"), (66, "192.0.2.9"), (67, "192.0.2.1")] {
         assert_eq!(text(attrs, kind), expected, "{kind}");
     }
     for (kind, expected) in [(68, "99"), (82, "769"), (90, "lac"), (91, "lns"), (87, "769/7")] {
         assert_eq!(text(attrs, kind), expected, "{kind}");
     }
-    for (kind, expected) in [
-        (5, 0x0301_0007),
-        (61, 5),
-        (6, 2),
-        (7, 1),
-        (45, 1),
-        (64, 3),
-        (65, 1),
-        (4, 0xc000_0201),
-    ] {
+    for (kind, expected) in
+        [(5, 0x0301_0007), (61, 5), (6, 2), (7, 1), (45, 1), (64, 3), (65, 1), (4, 0xc000_0201)]
+    {
         assert_eq!(number(attrs, kind), Some(expected), "{kind}");
     }
     assert_eq!(attrs[&25], [b"gold".to_vec(), b"x".to_vec()], "each Class");
@@ -207,10 +168,7 @@ fn check_session(attrs: &AttributeMap) {
     assert_eq!(attrs[&96], [[0, 0, 0, 0, 0, 0, 0, 9]]);
     assert_eq!(attrs[&97], [[0, 64, 0x20, 0x01, 0x0d, 0xb8, 0, 1, 0, 0]]);
     assert_eq!(attrs[&123], [[0, 56, 0x20, 0x01, 0x0d, 0xb8, 1, 0, 0]]);
-    assert!(
-        !attrs.contains_key(&41) && !attrs.contains_key(&33),
-        "neither a delay nor Proxy-State"
-    );
+    assert!(!attrs.contains_key(&41) && !attrs.contains_key(&33), "neither a delay nor Proxy-State");
 }
 
 #[test]
@@ -226,22 +184,10 @@ fn start_has_session_attributes_but_no_counters() {
 
 #[test]
 fn s_161_stop_has_gigawords_terminate_cause_and_session_time() {
-    let attrs = encoded_attributes(&Request::Owed(
-        pending_record(AccountingKind::Stop),
-        Some(traffic()),
-    ));
+    let attrs = encoded_attributes(&Request::Owed(pending_record(AccountingKind::Stop), Some(traffic())));
     check_session(&attrs);
-    let expected = [
-        (40, 2),
-        (42, 17),
-        (52, 3),
-        (43, u32::MAX),
-        (53, 0),
-        (47, 12),
-        (48, 34),
-        (46, 60),
-        (49, 4),
-    ];
+    let expected =
+        [(40, 2), (42, 17), (52, 3), (43, u32::MAX), (53, 0), (47, 12), (48, 34), (46, 60), (49, 4)];
     for (kind, expected) in expected {
         assert_eq!(number(&attrs, kind), Some(expected), "{kind}");
     }
@@ -285,16 +231,12 @@ fn interim_has_current_counters_and_no_terminate_cause() {
 #[test]
 fn accounting_on_and_off_have_only_nas_attributes() {
     let unix_s = 1_800_000_000;
-    for (request, status, name) in [
-        (Request::On { unix_s }, 7, "on-6b49d200"),
-        (Request::Off { unix_s }, 8, "off-6b49d200"),
-    ] {
+    for (request, status, name) in
+        [(Request::On { unix_s }, 7, "on-6b49d200"), (Request::Off { unix_s }, 8, "off-6b49d200")]
+    {
         let attrs = encoded_attributes(&request);
         assert_eq!(attrs.keys().copied().collect::<Vec<_>>(), [4, 32, 40, 44, 55]);
-        assert_eq!(
-            (number(&attrs, 40), number(&attrs, 55)),
-            (Some(status), Some(unix_s as u32))
-        );
+        assert_eq!((number(&attrs, 40), number(&attrs, 55)), (Some(status), Some(unix_s as u32)));
         assert_eq!(attrs[&44], [name.as_bytes()]);
     }
 }
@@ -302,14 +244,8 @@ fn accounting_on_and_off_have_only_nas_attributes() {
 #[test]
 fn record_encoding_is_deterministic() {
     assert_eq!(
-        encoded_attributes(&Request::Owed(
-            pending_record(AccountingKind::Stop),
-            Some(traffic())
-        )),
-        encoded_attributes(&Request::Owed(
-            pending_record(AccountingKind::Stop),
-            Some(traffic())
-        ))
+        encoded_attributes(&Request::Owed(pending_record(AccountingKind::Stop), Some(traffic()))),
+        encoded_attributes(&Request::Owed(pending_record(AccountingKind::Stop), Some(traffic())))
     );
 }
 
@@ -317,10 +253,7 @@ fn record_encoding_is_deterministic() {
 fn oversized_record_error_names_the_attribute() {
     let mut session = session();
     session.ppp.as_mut().expect("PPP is up").classes = vec![vec![1; MAX_VALUE_LEN]; 16];
-    let record = Owed {
-        session: Arc::new(session),
-        ..Owed::clone(&pending_record(AccountingKind::Start))
-    };
+    let record = Owed { session: Arc::new(session), ..Owed::clone(&pending_record(AccountingKind::Start)) };
     let refused = build_accounting_request(&nas(), &Request::Owed(Arc::new(record), None)).map(|_| ());
     assert_eq!(refused, Err(AttributeTooLong(attribute::CLASS)));
 }
@@ -340,11 +273,7 @@ fn local_user_record_uses_login_name_and_omits_missing_attributes() {
     };
     let attrs = encoded_attributes(&Request::Owed(Arc::new(record), None));
     assert_eq!((text(&attrs, 1), number(&attrs, 45)), ("ann".into(), Some(2)));
-    assert_eq!(
-        text(&attrs, 31).len(),
-        MAX_VALUE_LEN,
-        "truncated to the attribute size limit"
-    );
+    assert_eq!(text(&attrs, 31).len(), MAX_VALUE_LEN, "truncated to the attribute size limit");
     for kind in [65, 66, 67, 77, 89, 97, 123] {
         assert!(!attrs.contains_key(&kind), "{kind}");
     }

@@ -33,9 +33,7 @@ impl Sender {
     }
 
     pub(super) fn acknowledge_at(&self) -> Option<Duration> {
-        let since = self
-            .unproposed_since
-            .filter(|_| self.proposed.len() < ACKNOWLEDGING_MAX)?;
+        let since = self.unproposed_since.filter(|_| self.proposed.len() < ACKNOWLEDGING_MAX)?;
         Some(since + ACKNOWLEDGE_DELAY)
     }
 

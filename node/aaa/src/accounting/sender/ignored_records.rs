@@ -48,11 +48,7 @@ impl RecordBackoff {
     pub(super) fn after_failure(before: Option<Self>, sent_at: Duration, now: Duration) -> Self {
         let (attempts, wait, lasted) = match before {
             None => (0, WAIT_MIN, Duration::ZERO),
-            Some(before) => (
-                before.attempts,
-                (before.wait * 2).min(WAIT_MAX),
-                before.lasted + before.wait,
-            ),
+            Some(before) => (before.attempts, (before.wait * 2).min(WAIT_MAX), before.lasted + before.wait),
         };
         Self {
             attempts: attempts.saturating_add(1),

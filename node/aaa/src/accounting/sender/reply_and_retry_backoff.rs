@@ -62,10 +62,8 @@ impl Sender {
         match key {
             RequestKey::On(_) => {}
             RequestKey::Owed(sequence) => {
-                let name = self
-                    .records
-                    .get(&sequence)
-                    .map(|record| record.record.session.acct_session_id.clone());
+                let name =
+                    self.records.get(&sequence).map(|record| record.record.session.acct_session_id.clone());
                 name.iter().for_each(|name| self.advance_session_queue(name));
             }
             RequestKey::Interim(number) => {

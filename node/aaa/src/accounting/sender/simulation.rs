@@ -145,11 +145,7 @@ impl AccountingSimulation {
                     self.nodes[owner].interim("isp", interim(&name, octets));
                 }
             }
-            SimulationStep::Deliver {
-                which,
-                arrives,
-                returns,
-            } if !self.in_flight.is_empty() => {
+            SimulationStep::Deliver { which, arrives, returns } if !self.in_flight.is_empty() => {
                 let flight = self.in_flight.swap_remove(which % self.in_flight.len());
                 self.complete_request(&flight, arrives, returns);
             }
@@ -158,9 +154,7 @@ impl AccountingSimulation {
             SimulationStep::Acknowledge { accepted } => {
                 if let Some((node, sequences)) = self.proposed.pop_front() {
                     if accepted {
-                        sequences
-                            .iter()
-                            .for_each(|sequence| drop(self.table.remove(sequence)));
+                        sequences.iter().for_each(|sequence| drop(self.table.remove(sequence)));
                     }
                     self.nodes[node].acknowledged(self.now, &sequences, accepted);
                 }
@@ -206,10 +200,7 @@ impl AccountingSimulation {
                     unreachable!("the simulation sends no Accounting-On or -Off")
                 }
             };
-            self.received
-                .entry(name.acct_session_id.clone())
-                .or_default()
-                .push(what);
+            self.received.entry(name.acct_session_id.clone()).or_default().push(what);
         }
         let node = &mut self.nodes[flight.node];
         match arrives && returns {
@@ -273,11 +264,7 @@ impl AccountingSimulation {
             }
         }
         let sessions: u32 = self.calls.iter().map(|call| call.generation).sum();
-        assert_eq!(
-            self.received.len(),
-            sessions as usize,
-            "the server received no record for some sessions"
-        );
+        assert_eq!(self.received.len(), sessions as usize, "the server received no record for some sessions");
     }
 }
 

@@ -13,10 +13,7 @@ pub(super) const fn ms(ms: u64) -> Duration {
 }
 
 fn row(name: &str) -> Arc<SessionRow> {
-    Arc::new(SessionRow {
-        acct_session_id: name.to_owned(),
-        ..SessionRow::default()
-    })
+    Arc::new(SessionRow { acct_session_id: name.to_owned(), ..SessionRow::default() })
 }
 
 pub(super) fn tunnel(id: u16) -> TunnelId {
@@ -50,10 +47,7 @@ fn stop(sequence: u64, name: &str) -> Arc<Owed> {
 }
 
 pub(super) fn traffic(input_octets: u64) -> Traffic {
-    Traffic {
-        input_octets,
-        ..Traffic::default()
-    }
+    Traffic { input_octets, ..Traffic::default() }
 }
 
 pub(super) fn interim(name: &str, input_octets: u64) -> InterimSnapshot {
@@ -98,10 +92,7 @@ fn start_record_is_sent_once_and_dequeued_after_the_reply() {
     assert_eq!(sender.poll_timeout(), Some(ms(205)));
     assert_eq!(acknowledges(&mut sender, ms(205)), [7]);
     sender.owe(ms(206), &start(7, "a"), GROUP);
-    assert!(
-        sent(&mut sender, ms(300)).is_empty(),
-        "the record's removal is already proposed"
-    );
+    assert!(sent(&mut sender, ms(300)).is_empty(), "the record's removal is already proposed");
     sender.acknowledged(ms(300), &[7], false);
     assert_eq!(acknowledges(&mut sender, ms(500)), [7], "a proposal can be lost");
     sender.acknowledged(ms(600), &[7], true);
@@ -137,18 +128,12 @@ fn stop_waits_for_its_start_and_its_final_counters() {
     assert!(sent(&mut sender, ms(1)).is_empty(), "its traffic is not known");
     sender.finalize(8, traffic(1));
     sender.finalize(8, traffic(2));
-    let Some(Command::Send {
-        request: Request::Owed(record, Some(reported)),
-        ..
-    }) = sender.poll_output(ms(1))
+    let Some(Command::Send { request: Request::Owed(record, Some(reported)), .. }) =
+        sender.poll_output(ms(1))
     else {
         panic!("the Stop is complete");
     };
-    assert_eq!(
-        (record.sequence, reported.input_octets),
-        (8, 1),
-        "the first report wins"
-    );
+    assert_eq!((record.sequence, reported.input_octets), (8, 1), "the first report wins");
 }
 
 #[test]
@@ -197,10 +182,7 @@ fn s_160_dead_server_is_retried_forever_with_exponential_backoff() {
         assert_eq!(sent(&mut sender, now), [RequestKey::Owed(0)], "one, the oldest");
         sender.unanswered(now, RequestKey::Owed(0));
     }
-    assert_eq!(
-        (waits[0], waits[1], waits[2]),
-        (RETRY_MIN, RETRY_MIN * 2, RETRY_MIN * 4)
-    );
+    assert_eq!((waits[0], waits[1], waits[2]), (RETRY_MIN, RETRY_MIN * 2, RETRY_MIN * 4));
     assert!(waits[10..].iter().all(|wait| *wait == RETRY_MAX));
     assert_eq!(sender.waiting(), 100, "nothing is lost");
     assert_eq!(sender.silent().collect::<Vec<_>>(), ["isp"]);
@@ -227,30 +209,17 @@ fn interim_is_dropped_instead_of_being_sent_late() {
     let mut sender = Sender::default();
     sender.interim("isp", interim("a", 1));
     sender.interim("isp", interim("a", 2));
-    let Some(Command::Send {
-        key,
-        request: Request::Interim(reported),
-        ..
-    }) = sender.poll_output(ms(0))
+    let Some(Command::Send { key, request: Request::Interim(reported), .. }) = sender.poll_output(ms(0))
     else {
         panic!("expected one request");
     };
-    assert_eq!(
-        reported.traffic.input_octets, 2,
-        "the newer interim replaces the older"
-    );
+    assert_eq!(reported.traffic.input_octets, 2, "the newer interim replaces the older");
     sender.interim("isp", interim("a", 3));
-    assert!(
-        sent(&mut sender, ms(0)).is_empty(),
-        "the last one is not answered"
-    );
+    assert!(sent(&mut sender, ms(0)).is_empty(), "the last one is not answered");
     sender.interim("isp", interim("b", 1));
     sender.interim("isp", interim("c", 1));
     sender.unanswered(ms(1), key);
-    assert!(
-        sent(&mut sender, ms(1)).is_empty(),
-        "an unresponsive group's interims are dropped"
-    );
+    assert!(sent(&mut sender, ms(1)).is_empty(), "an unresponsive group's interims are dropped");
     sender.interim("isp", interim("d", 1));
     sender.interim("isp", interim("e", 1));
     let keys = sent(&mut sender, ms(60_000));
@@ -258,10 +227,7 @@ fn interim_is_dropped_instead_of_being_sent_late() {
     sender.answered(ms(60_001), keys[0]);
     assert_eq!(sender.silent().count(), 0);
     let tally = sender.take_tally();
-    assert_eq!(
-        (tally.unanswered, tally.interims_dropped, tally.interims),
-        (1, 6, 1)
-    );
+    assert_eq!((tally.unanswered, tally.interims_dropped, tally.interims), (1, 6, 1));
     assert!(sender.queues.is_empty() && sender.interims.is_empty());
 }
 
@@ -289,18 +255,12 @@ fn session_has_at_most_one_request_in_flight() {
     assert_eq!(keys.len(), 1);
     sender.owe(ms(1), &stop(9, "a"), GROUP);
     sender.finalize(9, traffic(2));
-    assert!(
-        sent(&mut sender, ms(1)).is_empty(),
-        "the server would see the interim after the Stop"
-    );
+    assert!(sent(&mut sender, ms(1)).is_empty(), "the server would see the interim after the Stop");
     sender.answered(ms(2), keys[0]);
     assert_eq!(sent(&mut sender, ms(2)), [RequestKey::Owed(9)]);
     sender.interim("isp", interim("a", 1));
     sender.answered(ms(3), RequestKey::Owed(9));
-    assert!(
-        acknowledges(&mut sender, ms(203)) == [9],
-        "an interim after the Stop is ignored"
-    );
+    assert!(acknowledges(&mut sender, ms(203)) == [9], "an interim after the Stop is ignored");
 }
 
 #[test]
@@ -317,11 +277,7 @@ fn stop_replaces_a_queued_interim() {
 fn records_of_moved_tunnels_are_left_to_the_new_owner() {
     let mut sender = Sender::default();
     sender.owe(ms(0), &start(1, "a"), GROUP);
-    sender.owe(
-        ms(0),
-        &pending_record(2, AccountingKind::Start, "b", 0x0201),
-        GROUP,
-    );
+    sender.owe(ms(0), &pending_record(2, AccountingKind::Start, "b", 0x0201), GROUP);
     assert_eq!(sent(&mut sender, ms(0)).len(), 2);
     sender.retain(|tunnel| tunnel.group() == Group::new(1));
     assert_eq!(sender.waiting(), 1);
@@ -440,22 +396,13 @@ fn record_ignored_by_a_live_server_is_abandoned_after_a_day() {
         now = sender.poll_timeout().expect("it is tried again");
     }
     now += ms(30_000);
-    assert!(
-        now >= IGNORED_RECORD_TIMEOUT && now < IGNORED_RECORD_TIMEOUT + ms(1_300_000),
-        "{now:?}"
-    );
+    assert!(now >= IGNORED_RECORD_TIMEOUT && now < IGNORED_RECORD_TIMEOUT + ms(1_300_000), "{now:?}");
     let notices = sender.take_notices();
     let warnings: Vec<_> = notices.iter().map(|n| (n.owed.sequence, n.given_up)).collect();
     assert_eq!(warnings, [(1, false), (1, true)]);
     assert_eq!(sender.take_tally().given_up, 1);
     let commands: Vec<_> = std::iter::from_fn(|| sender.poll_output(now)).collect();
-    let [
-        Command::Acknowledge(sequences),
-        Command::Send {
-            key: RequestKey::Owed(2),
-            ..
-        },
-    ] = &commands[..]
+    let [Command::Acknowledge(sequences), Command::Send { key: RequestKey::Owed(2), .. }] = &commands[..]
     else {
         panic!("expected the Stop: {commands:?}");
     };

@@ -32,9 +32,7 @@ pub(super) fn authenticate(
     datagram: &[u8],
 ) -> Result<(Request, Duration), CoaDropReason> {
     let client = policy.client(from.ip()).ok_or(CoaDropReason::UnknownClient)?;
-    let code = Packet::parse(datagram)
-        .map_err(|_| CoaDropReason::Malformed)?
-        .code();
+    let code = Packet::parse(datagram).map_err(|_| CoaDropReason::Malformed)?.code();
     if !matches!(code, Code::COA_REQUEST | Code::DISCONNECT_REQUEST) {
         return Err(CoaDropReason::Malformed);
     }
@@ -75,10 +73,9 @@ fn event_timestamp(packet: &Packet<'_>) -> Result<Option<u64>, CoaDropReason> {
     let mut all = packet.all(attribute::EVENT_TIMESTAMP);
     match (all.next(), all.next()) {
         (None, _) => Ok(None),
-        (Some(a), None) => a
-            .u32()
-            .map(|timestamp| Some(u64::from(timestamp)))
-            .map_err(|_| CoaDropReason::TimestampMissing),
+        (Some(a), None) => {
+            a.u32().map(|timestamp| Some(u64::from(timestamp))).map_err(|_| CoaDropReason::TimestampMissing)
+        }
         (Some(_), Some(_)) => Err(CoaDropReason::TimestampMissing),
     }
 }

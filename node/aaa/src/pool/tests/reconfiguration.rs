@@ -9,17 +9,12 @@ fn reserve_from(pools: &mut Pools, pool: Option<&str>, user: &str) -> Result<Ipv
 #[test]
 fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
     let configs = |drain| {
-        let first = PoolConfig {
-            drain,
-            ..pool("p", &["10.0.0.0/29"], "10.0.0.1")
-        };
+        let first = PoolConfig { drain, ..pool("p", &["10.0.0.0/29"], "10.0.0.1") };
         [first, pool("q", &["10.1.0.0/29"], "10.1.0.1")]
     };
     let mut pools = Pools::new(&configs(false), &[]);
-    let (ada, bob) = (
-        reserve_from(&mut pools, None, "ada").unwrap(),
-        reserve_from(&mut pools, None, "bob").unwrap(),
-    );
+    let (ada, bob) =
+        (reserve_from(&mut pools, None, "ada").unwrap(), reserve_from(&mut pools, None, "bob").unwrap());
     pools.confirm(ada, "ada", key(1));
     pools.confirm(bob, "bob", key(2));
     pools.configure(&configs(true), &[]);
@@ -33,11 +28,7 @@ fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
     assert_eq!(fallback, address("10.1.0.2"));
     let status = pools.status(T(1));
     assert!(status[0].draining && !status[1].draining);
-    assert_eq!(
-        (status[0].in_use, pools.holder(ada)),
-        (1, Some("ada")),
-        "one is left"
-    );
+    assert_eq!((status[0].in_use, pools.holder(ada)), (1, Some("ada")), "one is left");
     pools.release(T(2), 0, ada, key(1));
     assert_eq!(pools.status(T(2))[0].in_use, 0);
     pools.configure(&configs(false), &[]);
@@ -46,15 +37,9 @@ fn draining_pool_keeps_existing_addresses_and_assigns_no_new_ones() {
 
 #[test]
 fn allocation_fails_if_all_pools_are_draining() {
-    let drained = PoolConfig {
-        drain: true,
-        ..pool("p", &["10.0.0.0/29"], "10.0.0.1")
-    };
+    let drained = PoolConfig { drain: true, ..pool("p", &["10.0.0.0/29"], "10.0.0.1") };
     let mut pools = Pools::new(&[drained], &[]);
-    assert_eq!(
-        reserve_from(&mut pools, None, "ada"),
-        Err(AllocationError::Draining("p".to_owned()))
-    );
+    assert_eq!(reserve_from(&mut pools, None, "ada"), Err(AllocationError::Draining("p".to_owned())));
 }
 
 #[test]
@@ -66,30 +51,17 @@ fn addresses_of_a_removed_prefix_are_kept_but_not_reassigned() {
     }
     pools.configure(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[]);
     let left = |pools: &Pools| (pools.status(T(0))[0].leaving, pools.outside());
-    assert_eq!(
-        (left(&pools), pools.holder(address("10.5.0.0"))),
-        ((2, 2), Some("a"))
-    );
+    assert_eq!((left(&pools), pools.holder(address("10.5.0.0"))), ((2, 2), Some("a")));
     // The removed prefix is still tracked after a second reload.
     pools.configure(&[pool("p", &["10.0.0.0/29"], "10.0.0.1")], &[]);
     pools.release(T(1), 0, address("10.5.0.0"), key(1));
     assert_eq!(left(&pools), (1, 1));
     let again: BTreeSet<_> = (0..5)
         .map(|user| {
-            pools
-                .reserve(
-                    T(100),
-                    None,
-                    if user == 0 { "a" } else { "c" },
-                    STANDALONE_REQUEST,
-                )
-                .expect("free")
+            pools.reserve(T(100), None, if user == 0 { "a" } else { "c" }, STANDALONE_REQUEST).expect("free")
         })
         .collect();
-    assert!(
-        again.iter().all(|address| address.octets()[1] == 0),
-        "not even to a: {again:?}"
-    );
+    assert!(again.iter().all(|address| address.octets()[1] == 0), "not even to a: {again:?}");
     pools.release(T(2), 0, address("10.5.0.1"), key(2));
     assert_eq!(left(&pools), (0, 0));
     pools.configure(&[wide], &[]);
@@ -120,12 +92,7 @@ fn s_153_address_conflict_policy_decides_which_session_wins() {
     ] {
         let mut pools = five_address_pool();
         pools.confirm(at, "ada", key(1));
-        let claim = FixedAddressClaim {
-            user,
-            session: key(session),
-            conflict,
-            horizon: u64::MAX,
-        };
+        let claim = FixedAddressClaim { user, session: key(session), conflict, horizon: u64::MAX };
         let outcome = pools.reserve_fixed(T(1), at, claim);
         assert_eq!(outcome.is_ok(), gets, "{conflict:?}, {user}, session {session}");
         // In every case, Ada keeps the address until the table has decided.
@@ -135,15 +102,11 @@ fn s_153_address_conflict_policy_decides_which_session_wins() {
 
 #[test]
 fn addresses_ending_in_0_or_255_are_assigned_last_or_skipped() {
-    let config = |skip_0_and_255| PoolConfig {
-        skip_0_and_255,
-        ..pool("p", &["10.0.0.0/23"], "10.0.0.1")
-    };
+    let config = |skip_0_and_255| PoolConfig { skip_0_and_255, ..pool("p", &["10.0.0.0/23"], "10.0.0.1") };
     let edges = [address("10.0.0.255"), address("10.0.1.0")];
     let mut pools = Pools::new(&[config(false)], &[]);
-    let mut all: Vec<_> = (0..509)
-        .map(|user| reserve_from(&mut pools, None, &format!("u{user}")).unwrap())
-        .collect();
+    let mut all: Vec<_> =
+        (0..509).map(|user| reserve_from(&mut pools, None, &format!("u{user}")).unwrap()).collect();
     all[507..].sort_unstable();
     assert_eq!(all[507..], edges, "when nothing else is left");
     assert!(reserve_from(&mut pools, None, "late").is_err());
@@ -171,10 +134,7 @@ fn previous_address_ending_in_0_is_reused_if_no_other_is_free() {
     pools.confirm(address("10.0.0.1"), "bob", key(1));
     pools.confirm(address("10.0.0.0"), "ada", key(2));
     pools.release(T(1), 0, address("10.0.0.0"), key(2));
-    assert!(
-        reserve_from(&mut pools, None, "eve").is_err(),
-        "in hold-down for other users"
-    );
+    assert!(reserve_from(&mut pools, None, "eve").is_err(), "in hold-down for other users");
     assert_eq!(reserve_from(&mut pools, None, "ada"), Ok(address("10.0.0.0")));
 }
 
@@ -185,16 +145,10 @@ fn non_default_pool_is_used_only_by_name_or_as_overflow() {
         next: Some(next.to_owned()),
         ..pool(name, &[prefix], "10.9.0.1")
     };
-    let configs = [
-        config("spare", "10.1.0.7/32", false, "p"),
-        config("p", "10.2.0.7/32", true, "spare"),
-    ];
+    let configs = [config("spare", "10.1.0.7/32", false, "p"), config("p", "10.2.0.7/32", true, "spare")];
     let mut pools = Pools::new(&configs, &[]);
     assert_eq!(reserve_from(&mut pools, None, "ada"), Ok(address("10.2.0.7")));
     assert_eq!(reserve_from(&mut pools, None, "bob"), Ok(address("10.1.0.7")));
     let full = reserve_from(&mut pools, None, "eve");
-    assert!(
-        matches!(&full, Err(AllocationError::Exhausted { pool, .. }) if pool == "p"),
-        "{full:?}"
-    );
+    assert!(matches!(&full, Err(AllocationError::Exhausted { pool, .. }) if pool == "p"), "{full:?}");
 }

@@ -26,10 +26,7 @@ pub struct CongestionWindow {
 
 impl Default for CongestionWindow {
     fn default() -> Self {
-        Self {
-            size: INITIAL_WINDOW,
-            used: 0,
-        }
+        Self { size: INITIAL_WINDOW, used: 0 }
     }
 }
 
@@ -69,11 +66,8 @@ mod tests {
 
     #[test]
     fn full_window_grows_on_fast_replies_and_resets_on_timeout() {
-        let (quick, slow, timeout) = (
-            Duration::from_millis(5),
-            Duration::from_secs(1),
-            Duration::from_secs(2),
-        );
+        let (quick, slow, timeout) =
+            (Duration::from_millis(5), Duration::from_secs(1), Duration::from_secs(2));
         let mut window = CongestionWindow::default();
         window.on_reply(quick, timeout);
         assert_eq!(window.size, INITIAL_WINDOW, "it is not full");

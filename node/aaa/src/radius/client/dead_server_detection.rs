@@ -120,16 +120,8 @@ mod tests {
             (trial(old), Event::Asked, trial(old)),
         ];
         for (state, event, expected) in cells {
-            assert_eq!(
-                state.after(event, now, Some(s(30))),
-                expected,
-                "{state:?}, {event:?}"
-            );
+            assert_eq!(state.after(event, now, Some(s(30))), expected, "{state:?}, {event:?}");
         }
-        assert_eq!(
-            dead(old).after(Event::Asked, now, None),
-            dead(old),
-            "only probes revive it"
-        );
+        assert_eq!(dead(old).after(Event::Asked, now, None), dead(old), "only probes revive it");
     }
 }

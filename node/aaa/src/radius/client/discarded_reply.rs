@@ -18,11 +18,7 @@ pub struct DiscardedReply {
 /// The call history stores this sentence, and `support::disconnect_reasons` picks the remedy by its wording.
 impl fmt::Display for DiscardedReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the answers of RADIUS server {} were discarded as ",
-            self.server
-        )?;
+        write!(f, "the answers of RADIUS server {} were discarded as ", self.server)?;
         match self.why {
             VerifyError::MessageAuthenticatorMissing => f.write_str("unsigned (no Message-Authenticator)"),
             VerifyError::MessageAuthenticator => f.write_str("wrongly signed (bad Message-Authenticator)"),

@@ -175,9 +175,7 @@ impl Endpoint {
         if !sent_at.is_some_and(|at| self.has_replied_since(at)) {
             self.timeouts += 1;
         }
-        Event::TimedOut {
-            silent: self.timeouts,
-        }
+        Event::TimedOut { silent: self.timeouts }
     }
 
     /// Returns whether the server has sent a valid reply since `then`.

@@ -33,8 +33,7 @@ impl IdentifierPool {
         if self.free.is_empty() && self.sockets < SOCKETS_MAX {
             let socket = self.sockets;
             self.sockets += 1;
-            self.free
-                .extend((0..=u8::MAX).map(|id| SocketAndIdentifier { socket, id }));
+            self.free.extend((0..=u8::MAX).map(|id| SocketAndIdentifier { socket, id }));
         }
         self.free.pop_front()
     }
@@ -58,10 +57,8 @@ mod tests {
         assert!(first.iter().all(|slot| slot.socket == 0));
         let next = slots.allocate().expect("another socket");
         assert_eq!((next.socket, next.id), (1, 0));
-        let all: BTreeSet<SocketAndIdentifier> = std::iter::from_fn(|| slots.allocate())
-            .chain(first)
-            .chain([next])
-            .collect();
+        let all: BTreeSet<SocketAndIdentifier> =
+            std::iter::from_fn(|| slots.allocate()).chain(first).chain([next]).collect();
         assert_eq!(all.len(), usize::from(SOCKETS_MAX) * 256);
         slots.release(next);
         assert_eq!(slots.allocate(), Some(next));

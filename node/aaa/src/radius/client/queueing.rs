@@ -45,11 +45,7 @@ impl Client {
     /// Schedules an immediate [`ClientTimer::Room`] or [`ClientTimer::Health`] if requests are queued at the
     /// server.
     pub(super) fn schedule_dequeue(&mut self, id: EndpointId, timer: fn(EndpointId) -> ClientTimer) {
-        if self
-            .endpoints
-            .get(&id)
-            .is_some_and(|endpoint| endpoint.waiting.len() > 0)
-        {
+        if self.endpoints.get(&id).is_some_and(|endpoint| endpoint.waiting.len() > 0) {
             self.timers.insert((Duration::ZERO, timer(id)));
         }
     }
@@ -65,10 +61,7 @@ impl Client {
             }
             return;
         }
-        while let Some(endpoint) = self
-            .endpoints
-            .get_mut(&id)
-            .filter(|endpoint| endpoint.has_capacity())
+        while let Some(endpoint) = self.endpoints.get_mut(&id).filter(|endpoint| endpoint.has_capacity())
             && let Some(token) = endpoint.waiting.pop()
         {
             self.send_dequeued(now, random, id, token);

@@ -75,10 +75,7 @@ struct ConsecutiveChecks {
 
 impl ServerGroupService {
     fn of(settings: &EndpointSettings) -> Self {
-        Self {
-            group: settings.group.clone(),
-            purpose: settings.purpose,
-        }
+        Self { group: settings.group.clone(), purpose: settings.purpose }
     }
 }
 
@@ -102,33 +99,20 @@ impl ReachabilityTimestamps {
     fn due(&mut self, now: Duration, purpose: AuthOrAccounting) -> &'static [OutstandingPacketKind] {
         self.series.take_if(|series| now > series.last + GAP_MAX);
         let interval = |series: &ConsecutiveChecks| {
-            if now < series.first + SLOW_AFTER {
-                INTERVAL
-            } else {
-                SLOW_INTERVAL
-            }
+            if now < series.first + SLOW_AFTER { INTERVAL } else { SLOW_INTERVAL }
         };
-        if self
-            .series
-            .as_ref()
-            .is_some_and(|series| now < series.last + interval(series))
-        {
+        if self.series.as_ref().is_some_and(|series| now < series.last + interval(series)) {
             return &[];
         }
-        let series = self.series.get_or_insert(ConsecutiveChecks {
-            first: now,
-            ..ConsecutiveChecks::default()
-        });
+        let series =
+            self.series.get_or_insert(ConsecutiveChecks { first: now, ..ConsecutiveChecks::default() });
         series.last = now;
         series.silent_since.get_or_insert(now);
         match purpose == AuthOrAccounting::Access
             && !series.has_status_server
             && now >= series.first + LOGIN_CHECK_DELAY
         {
-            true => &[
-                OutstandingPacketKind::StatusCheck,
-                OutstandingPacketKind::LoginCheck,
-            ],
+            true => &[OutstandingPacketKind::StatusCheck, OutstandingPacketKind::LoginCheck],
             false => &[OutstandingPacketKind::StatusCheck],
         }
     }
@@ -154,13 +138,8 @@ impl ReachabilityTimestamps {
 impl Client {
     /// Returns the reachability of every configured service.
     pub fn reachability(&self, now: Duration) -> BTreeMap<ServerGroupService, ServiceReachability> {
-        let alive = self
-            .endpoints
-            .values()
-            .filter(|endpoint| endpoint.health == Health::Alive);
-        let alive: BTreeSet<_> = alive
-            .map(|endpoint| ServerGroupService::of(&endpoint.settings))
-            .collect();
+        let alive = self.endpoints.values().filter(|endpoint| endpoint.health == Health::Alive);
+        let alive: BTreeSet<_> = alive.map(|endpoint| ServerGroupService::of(&endpoint.settings)).collect();
         let all = self.measurements.iter();
         all.map(|(service, entry)| (service.clone(), entry.reachability(now, alive.contains(service))))
             .collect()
@@ -206,21 +185,10 @@ impl Client {
         else {
             return endpoint.free_unused_slot(slot);
         };
-        endpoint.open.insert(
-            slot,
-            OutstandingPacket {
-                by,
-                authenticator,
-                sent_at: now,
-            },
-        );
+        endpoint.open.insert(slot, OutstandingPacket { by, authenticator, sent_at: now });
         endpoint.checks.push_back(slot);
         endpoint.counts.probes += 1;
-        self.outputs.push_back(Output::Send {
-            endpoint: id,
-            socket: slot.socket,
-            octets: octets.into(),
-        });
+        self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets: octets.into() });
         self.start_watchdog(now, id);
     }
 
@@ -242,17 +210,13 @@ impl Client {
     }
 
     pub(super) fn measurement(&mut self, id: EndpointId) -> Option<&mut ReachabilityTimestamps> {
-        self.measurements
-            .get_mut(&ServerGroupService::of(&self.endpoints.get(&id)?.settings))
+        self.measurements.get_mut(&ServerGroupService::of(&self.endpoints.get(&id)?.settings))
     }
 
     /// Keeps exactly one measurement for each configured service.
     pub(super) fn configure_measurements(&mut self) {
-        let services: BTreeSet<_> = self
-            .endpoints
-            .values()
-            .map(|entry| ServerGroupService::of(&entry.settings))
-            .collect();
+        let services: BTreeSet<_> =
+            self.endpoints.values().map(|entry| ServerGroupService::of(&entry.settings)).collect();
         self.measurements.retain(|service, _| services.contains(service));
         for service in services {
             self.measurements.entry(service).or_default();

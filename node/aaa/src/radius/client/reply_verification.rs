@@ -17,19 +17,14 @@ impl Endpoint {
         socket: u16,
         octets: &'a [u8],
     ) -> Result<Option<(SocketAndIdentifier, OutstandingPacket, Packet<'a>)>, VerifyError> {
-        let slot = SocketAndIdentifier {
-            socket,
-            id: octets.get(1).copied().unwrap_or_default(),
-        };
+        let slot = SocketAndIdentifier { socket, id: octets.get(1).copied().unwrap_or_default() };
         let Some(open) = self.open.get(&slot).copied() else {
             self.counts.unknown += 1;
             return Ok(None);
         };
         let probe = open.by == OutstandingPacketKind::Probe;
-        let is_check = matches!(
-            open.by,
-            OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck
-        );
+        let is_check =
+            matches!(open.by, OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck);
         let required = match self.settings.message_authenticator {
             // Accounting packets are signed by their authenticator, and the reply to a probe grants no
             // access.
@@ -38,12 +33,7 @@ impl Endpoint {
             Requirement::Auto => self.signs,
             Requirement::No => false,
         };
-        let verified = verify_reply(
-            octets,
-            self.settings.secret.expose(),
-            &open.authenticator,
-            required,
-        );
+        let verified = verify_reply(octets, self.settings.secret.expose(), &open.authenticator, required);
         let verified = verified.and_then(|packet| {
             match is_check || is_valid_reply_code(packet.code(), self.settings.purpose, probe) {
                 true => Ok(packet),
@@ -75,10 +65,9 @@ impl Endpoint {
 fn is_valid_reply_code(code: Code, purpose: AuthOrAccounting, probe: bool) -> bool {
     match purpose {
         _ if probe => matches!(code, Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE),
-        AuthOrAccounting::Access => matches!(
-            code,
-            Code::ACCESS_ACCEPT | Code::ACCESS_REJECT | Code::ACCESS_CHALLENGE
-        ),
+        AuthOrAccounting::Access => {
+            matches!(code, Code::ACCESS_ACCEPT | Code::ACCESS_REJECT | Code::ACCESS_CHALLENGE)
+        }
         AuthOrAccounting::Accounting => code == Code::ACCOUNTING_RESPONSE,
     }
 }

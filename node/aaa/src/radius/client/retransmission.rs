@@ -76,8 +76,7 @@ impl PendingRadiusRequest {
 impl Client {
     pub(super) fn set_exchange_timer(&mut self, token: u64, at: Duration) {
         if let Some(exchange) = self.exchanges.get_mut(&token) {
-            self.timers
-                .remove(&(exchange.timer, ClientTimer::Exchange(token)));
+            self.timers.remove(&(exchange.timer, ClientTimer::Exchange(token)));
             exchange.wait_ends = at;
             exchange.timer = at.min(exchange.deadline);
             self.timers.insert((exchange.timer, ClientTimer::Exchange(token)));
@@ -101,20 +100,14 @@ impl Client {
                 false => self.next_attempt(now, random, token),
             };
         };
-        let (id, first_sent, more) = (
-            attempt.endpoint,
-            attempt.first_sent,
-            attempt.tries_left > 0 && !attempt.is_lost,
-        );
+        let (id, first_sent, more) =
+            (attempt.endpoint, attempt.first_sent, attempt.tries_left > 0 && !attempt.is_lost);
         let (slot, is_lost) = (attempt.slot, attempt.is_lost);
         let endpoint = self.endpoints.get_mut(&id);
         if let Some(event) = endpoint.map(|endpoint| endpoint.on_timeout(slot)) {
             self.update_health(now, id, event);
         }
-        let replied = self
-            .endpoints
-            .get(&id)
-            .is_some_and(|endpoint| endpoint.has_replied_since(first_sent));
+        let replied = self.endpoints.get(&id).is_some_and(|endpoint| endpoint.has_replied_since(first_sent));
         if !more && !replied {
             self.update_health(now, id, Event::Exhausted);
             if !is_lost && self.is_tls(id) {
@@ -143,32 +136,20 @@ impl Client {
     }
 
     fn retransmit(&mut self, now: Duration, random: Random<'_>, token: u64) {
-        let Some(attempt) = self
-            .exchanges
-            .get_mut(&token)
-            .and_then(|exchange| exchange.attempts.last_mut())
+        let Some(attempt) = self.exchanges.get_mut(&token).and_then(|exchange| exchange.attempts.last_mut())
         else {
             return;
         };
         attempt.tries_left -= 1;
         attempt.wait = (attempt.wait * 2).min(MAX_RETRANSMIT_TIMEOUT);
-        let (id, slot, octets, wait) = (
-            attempt.endpoint,
-            attempt.slot,
-            attempt.bytes.clone(),
-            attempt.wait,
-        );
+        let (id, slot, octets, wait) = (attempt.endpoint, attempt.slot, attempt.bytes.clone(), attempt.wait);
         if let Some(endpoint) = self.endpoints.get_mut(&id) {
             endpoint.counts.retransmitted += 1;
             if let Some(open) = endpoint.open.get_mut(&slot) {
                 open.sent_at = now;
             }
         }
-        self.outputs.push_back(Output::Send {
-            endpoint: id,
-            socket: slot.socket,
-            octets,
-        });
+        self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets });
         self.set_exchange_timer(token, now + jittered(wait, random));
     }
 
@@ -201,12 +182,9 @@ impl Client {
         }
         candidates.retain(|(_, id)| !exchange.tried.contains(id));
         let (best, first) = *candidates.first().expect("not all were tried");
-        let alike = candidates
-            .iter()
-            .take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
-        let available = alike
-            .map(|(_, id)| *id)
-            .find(|id| self.endpoints[id].has_capacity());
+        let alike =
+            candidates.iter().take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
+        let available = alike.map(|(_, id)| *id).find(|id| self.endpoints[id].has_capacity());
         match available {
             Some(id) => self.start_attempt(now, random, token, id),
             None => {
@@ -226,19 +204,13 @@ impl Client {
         else {
             return;
         };
-        let slot = endpoint
-            .take_slot()
-            .expect("a server with capacity has a free identifier");
+        let slot = endpoint.take_slot().expect("a server with capacity has a free identifier");
         let content = &exchange.request.content;
         let (octets, authenticator) = content
             .encode(slot.id, endpoint.settings.secret.expose(), random())
             .expect("the request was encoded on submission, and its length is the same for every server");
         let by = OutstandingPacketKind::Exchange(token);
-        let open = OutstandingPacket {
-            by,
-            authenticator,
-            sent_at: now,
-        };
+        let open = OutstandingPacket { by, authenticator, sent_at: now };
         endpoint.open.insert(slot, open);
         endpoint.counts.sent += 1;
         endpoint.sent += 1;
@@ -264,11 +236,7 @@ impl Client {
             in_window: true,
         });
         endpoint.window.acquire();
-        self.outputs.push_back(Output::Send {
-            endpoint: id,
-            socket: slot.socket,
-            octets,
-        });
+        self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets });
         if let Some(measurement) = self.measurement(id) {
             measurement.on_request(now);
         }

@@ -17,11 +17,7 @@ pub(super) fn serves(request: &RadiusRequest, endpoint: &Endpoint) -> bool {
 
 pub(super) fn rank(now: Duration, request: &RadiusRequest, endpoint: &Endpoint) -> ServerSortKey {
     let settings = &endpoint.settings;
-    let group = request
-        .groups
-        .iter()
-        .position(|group| **group == *settings.group)
-        .unwrap_or(usize::MAX);
+    let group = request.groups.iter().position(|group| **group == *settings.group).unwrap_or(usize::MAX);
     let in_order = |class| (class, group, u64::from(settings.priority), endpoint.sent);
     let dead_time = settings.status_interval.is_none().then_some(settings.dead_time);
     match endpoint.health {

@@ -75,10 +75,7 @@ impl Settings {
             let used = ports.into_iter().filter(|(_, port)| *port != 0);
             used.map(|(purpose, port)| EndpointSettings::new(server, purpose, port))
         });
-        Self {
-            nas: NasIdentity::of(config),
-            endpoints: endpoints.collect(),
-        }
+        Self { nas: NasIdentity::of(config), endpoints: endpoints.collect() }
     }
 }
 

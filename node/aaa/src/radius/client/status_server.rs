@@ -71,18 +71,10 @@ impl Client {
             return None;
         };
         let by = OutstandingPacketKind::Probe;
-        let open = OutstandingPacket {
-            by,
-            authenticator,
-            sent_at: now,
-        };
+        let open = OutstandingPacket { by, authenticator, sent_at: now };
         endpoint.open.insert(slot, open);
         endpoint.counts.probes += 1;
-        self.outputs.push_back(Output::Send {
-            endpoint: id,
-            socket: slot.socket,
-            octets: octets.into(),
-        });
+        self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets: octets.into() });
         Some(slot)
     }
 }

@@ -42,9 +42,7 @@ fn server(host: u8, priority: u32) -> EndpointSettings {
 fn content(name: &str) -> RequestContent {
     let request = AuthRequest {
         name: name.as_bytes().to_vec(),
-        credential: Credential::Pap {
-            password: Password::new(*b"hello"),
-        },
+        credential: Credential::Pap { password: Password::new(*b"hello") },
     };
     let row = holdfast_cluster::records::SessionRow::default();
     let facts = ReportedSessionInfo {
@@ -55,10 +53,7 @@ fn content(name: &str) -> RequestContent {
         lac_name: b"lac",
         own_name: "lns",
     };
-    let nas = NasIdentity {
-        identifier: "nas".to_owned(),
-        ..NasIdentity::default()
-    };
+    let nas = NasIdentity { identifier: "nas".to_owned(), ..NasIdentity::default() };
     RequestContent::access(&request, &nas, &facts).expect("packet fits")
 }
 
@@ -84,28 +79,20 @@ struct SentPacket {
 
 impl ClientFixture {
     fn new(endpoints: Vec<EndpointSettings>) -> Self {
-        let mut bench = Self {
-            client: Client::default(),
-            now: Duration::from_secs(1000),
-            drawn: 0,
-            outputs: Vec::new(),
-        };
+        let mut bench =
+            Self { client: Client::default(), now: Duration::from_secs(1000), drawn: 0, outputs: Vec::new() };
         bench.configure(endpoints);
         bench
     }
 
     fn configure(&mut self, endpoints: Vec<EndpointSettings>) {
-        let settings = Settings {
-            nas: NasIdentity::default(),
-            endpoints,
-        };
+        let settings = Settings { nas: NasIdentity::default(), endpoints };
         self.client.configure(self.now, settings);
         self.drain();
     }
 
     fn drain(&mut self) {
-        self.outputs
-            .extend(std::iter::from_fn(|| self.client.poll_output()));
+        self.outputs.extend(std::iter::from_fn(|| self.client.poll_output()));
     }
 
     fn submit(&mut self, request: RadiusRequest) -> Result<(), SubmitError> {
@@ -165,11 +152,7 @@ impl ClientFixture {
     }
 
     fn health(&self) -> Vec<&'static str> {
-        self.client
-            .servers()
-            .iter()
-            .map(|server| server.health.name())
-            .collect()
+        self.client.servers().iter().map(|server| server.health.name()).collect()
     }
 }
 
@@ -183,15 +166,9 @@ fn mock_random(drawn: &mut u8) -> [u8; 16] {
 
 fn sent(outputs: &[Output]) -> Vec<SentPacket> {
     let sent = |output: &Output| match output {
-        Output::Send {
-            endpoint,
-            socket,
-            octets,
-        } => Some(SentPacket {
-            endpoint: *endpoint,
-            socket: *socket,
-            octets: octets.clone(),
-        }),
+        Output::Send { endpoint, socket, octets } => {
+            Some(SentPacket { endpoint: *endpoint, socket: *socket, octets: octets.clone() })
+        }
         _ => None,
     };
     outputs.iter().filter_map(sent).collect()
@@ -201,9 +178,7 @@ fn reply(to: &SentPacket, code: Code, secret: &[u8], write: impl FnOnce(&mut Bui
     let request = Packet::parse(&to.octets).expect("well-formed");
     let mut builder = Builder::new(code, request.id());
     write(&mut builder);
-    builder
-        .finish_reply(secret, &request.authenticator())
-        .expect("packet fits")
+    builder.finish_reply(secret, &request.authenticator()).expect("packet fits")
 }
 
 fn signed(builder: &mut Builder) {
@@ -225,10 +200,7 @@ fn request_completes_with_a_valid_reply() {
     assert_eq!(bench.answers(), [(7, Code::ACCESS_ACCEPT)]);
     assert_eq!((bench.client.under_way(), bench.client.poll_timeout()), (0, None));
     let server = &bench.client.servers()[0];
-    assert_eq!(
-        (server.counts.sent, server.counts.accepted, server.outstanding),
-        (1, 1, 0)
-    );
+    assert_eq!((server.counts.sent, server.counts.accepted, server.outstanding), (1, 1, 0));
 }
 
 #[test]
@@ -261,11 +233,7 @@ fn request_fails_over_and_first_valid_reply_wins() {
         assert_eq!((to_host(&first), to_host(&second)), (1, 2));
         assert_ne!(first.octets[4..20], second.octets[4..20], "another authenticator");
         assert_eq!(bench.health(), ["dead", "alive"]);
-        let (decides, other) = if late {
-            (&first, &second)
-        } else {
-            (&second, &first)
-        };
+        let (decides, other) = if late { (&first, &second) } else { (&second, &first) };
         bench.reply(decides, Code::ACCESS_ACCEPT, signed);
         assert_eq!(bench.answers(), [(7, Code::ACCESS_ACCEPT)]);
         bench.reply(other, Code::ACCESS_REJECT, signed);
@@ -303,15 +271,9 @@ fn s_150_unverifiable_replies_are_dropped() {
     unknown[1] ^= 1;
     bench.deliver(&request, &unknown);
     bench.deliver(&request, &right[..19]);
-    let other = SentPacket {
-        endpoint: EndpointId(1),
-        ..request.clone()
-    };
+    let other = SentPacket { endpoint: EndpointId(1), ..request.clone() };
     bench.deliver(&other, &right);
-    let other_socket = SentPacket {
-        socket: 1,
-        ..request.clone()
-    };
+    let other_socket = SentPacket { socket: 1, ..request.clone() };
     bench.deliver(&other_socket, &right);
     bench.reply(&request, Code::ACCOUNTING_RESPONSE, signed);
     assert_eq!(bench.answers(), []);
@@ -331,10 +293,8 @@ fn s_151_message_authenticator_requirement_is_enforced() {
         (Requirement::Auto, [true, true, false]),
         (Requirement::No, [true, true, true]),
     ] {
-        let mut bench = ClientFixture::new(vec![EndpointSettings {
-            message_authenticator: requirement,
-            ..server(1, 1)
-        }]);
+        let mut bench =
+            ClientFixture::new(vec![EndpointSettings { message_authenticator: requirement, ..server(1, 1) }]);
         for (token, signs) in [(1, false), (2, true), (3, false)] {
             bench.submit(login_request(token, "bob")).expect("taken");
             let sent = bench.sent().remove(0);
@@ -364,10 +324,7 @@ fn request_fails_after_its_overall_timeout() {
     let began = bench.now;
     loop {
         bench.advance_until_output(Duration::from_secs(60));
-        if bench.outputs.contains(&Output::Unanswered {
-            token: 7,
-            discarded: None,
-        }) {
+        if bench.outputs.contains(&Output::Unanswered { token: 7, discarded: None }) {
             break;
         }
         bench.outputs.clear();
@@ -411,10 +368,7 @@ fn dead_server_is_skipped_and_then_tested_with_one_request() {
 fn longest_dead_server_is_tried_first_if_all_are_dead() {
     let mut bench = ClientFixture::new(vec![server(1, 1), server(2, 2)]);
     bench
-        .submit(RadiusRequest {
-            patience: Duration::from_secs(29),
-            ..login_request(1, "bob")
-        })
+        .submit(RadiusRequest { patience: Duration::from_secs(29), ..login_request(1, "bob") })
         .expect("taken");
     bench.run_for_seconds(29);
     assert_eq!(bench.health(), ["dead", "dead"]);
@@ -455,16 +409,10 @@ fn servers_of_equal_priority_are_used_round_robin() {
 
 #[test]
 fn server_groups_are_tried_in_order() {
-    let second = EndpointSettings {
-        group: "second".to_owned(),
-        ..server(1, 0)
-    };
+    let second = EndpointSettings { group: "second".to_owned(), ..server(1, 0) };
     let mut bench = ClientFixture::new(vec![second, server(2, 9)]);
     bench
-        .submit(RadiusRequest {
-            groups: vec!["main".into(), "second".into()],
-            ..login_request(1, "bob")
-        })
+        .submit(RadiusRequest { groups: vec!["main".into(), "second".into()], ..login_request(1, "bob") })
         .expect("taken");
     let first = bench.sent().remove(0);
     assert_eq!(to_host(&first), 2);
@@ -474,15 +422,9 @@ fn server_groups_are_tried_in_order() {
     bench.reply(&last, Code::ACCESS_ACCEPT, signed);
     let of_group = |output: &Output| matches!(output, Output::Answered { group, .. } if group == "second");
     assert!(bench.outputs.iter().any(of_group));
-    let nowhere = RadiusRequest {
-        groups: vec!["third".into()],
-        ..login_request(2, "bob")
-    };
+    let nowhere = RadiusRequest { groups: vec!["third".into()], ..login_request(2, "bob") };
     assert_eq!(bench.submit(nowhere), Err(SubmitError::NoServer));
-    let accounting = RadiusRequest {
-        purpose: AuthOrAccounting::Accounting,
-        ..login_request(3, "bob")
-    };
+    let accounting = RadiusRequest { purpose: AuthOrAccounting::Accounting, ..login_request(3, "bob") };
     assert_eq!(bench.submit(accounting), Err(SubmitError::NoServer));
 }
 
@@ -514,12 +456,7 @@ fn requests_are_queued_while_the_window_is_full() {
     let waiter = Arc::new(());
     for token in first..first + 3 {
         let wanted = (token == first).then(|| Arc::downgrade(&waiter));
-        bench
-            .submit(RadiusRequest {
-                wanted,
-                ..login_request(token, "ada")
-            })
-            .expect("request is queued");
+        bench.submit(RadiusRequest { wanted, ..login_request(token, "ada") }).expect("request is queued");
         assert_eq!(std::mem::take(&mut bench.outputs), [Output::NoRoom]);
     }
     drop(waiter);
@@ -527,10 +464,7 @@ fn requests_are_queued_while_the_window_is_full() {
     bench.outputs.clear();
     bench.advance_until_output(Duration::ZERO);
     let unwanted = Output::Unwanted { token: first };
-    assert!(
-        bench.outputs.contains(&unwanted),
-        "the caller is no longer waiting"
-    );
+    assert!(bench.outputs.contains(&unwanted), "the caller is no longer waiting");
     // The server replied quickly, so its window has grown by one.
     assert_eq!(bench.sent().iter().map(to_host).collect::<Vec<_>>(), [1, 1]);
 }
@@ -545,11 +479,7 @@ fn queued_request_fails_over_when_its_server_becomes_suspect() {
     bench.outputs.clear();
     let all = bench.run_for_seconds(3);
     assert_eq!(bench.health(), ["suspect", "alive"]);
-    let other: Vec<_> = sent(&all)
-        .iter()
-        .filter(|sent| to_host(sent) == 2)
-        .cloned()
-        .collect();
+    let other: Vec<_> = sent(&all).iter().filter(|sent| to_host(sent) == 2).cloned().collect();
     assert_eq!(other.len(), 1);
     bench.reply(&other[0], Code::ACCESS_ACCEPT, signed);
     assert_eq!(bench.answers(), [(first, Code::ACCESS_ACCEPT)]);
@@ -580,18 +510,12 @@ fn requests_are_bounded() {
     for token in 0..limit {
         bench.submit(login_request(token, "bob")).expect("taken");
     }
-    assert_eq!(
-        bench.submit(login_request(limit, "bob")),
-        Err(SubmitError::TooMany)
-    );
+    assert_eq!(bench.submit(login_request(limit, "bob")), Err(SubmitError::TooMany));
 }
 
 #[test]
 fn status_server_detects_that_a_server_has_recovered() {
-    let probed = EndpointSettings {
-        status_interval: Some(Duration::from_secs(30)),
-        ..server(1, 1)
-    };
+    let probed = EndpointSettings { status_interval: Some(Duration::from_secs(30)), ..server(1, 1) };
     let mut bench = ClientFixture::new(vec![probed, server(2, 2)]);
     bench.submit(login_request(1, "bob")).expect("taken");
     let all = bench.run_for_seconds(16);
@@ -601,11 +525,7 @@ fn status_server_detects_that_a_server_has_recovered() {
     let all = bench.run_for_seconds(100);
     let probes = sent(&all);
     assert!(probes.len() >= 3, "{}", probes.len());
-    assert!(
-        probes
-            .iter()
-            .all(|probe| probe.octets[0] == 12 && to_host(probe) == 1)
-    );
+    assert!(probes.iter().all(|probe| probe.octets[0] == 12 && to_host(probe) == 1));
     assert_ne!(probes[0].octets[4..20], probes[1].octets[4..20], "each is new");
     bench.submit(login_request(2, "bob")).expect("taken");
     assert_eq!(to_host(&bench.sent()[0]), 2, "no real request is risked");
@@ -639,13 +559,7 @@ fn request_fails_when_a_reload_removes_its_last_server() {
     bench.submit(login_request(1, "bob")).expect("taken");
     bench.configure(Vec::new());
     let all = bench.run_for_seconds(1);
-    assert!(
-        all.contains(&Output::Unanswered {
-            token: 1,
-            discarded: None
-        }),
-        "{all:?}"
-    );
+    assert!(all.contains(&Output::Unanswered { token: 1, discarded: None }), "{all:?}");
     assert_eq!((bench.client.under_way(), bench.client.poll_timeout()), (0, None));
 }
 

@@ -94,9 +94,7 @@ impl FilterCollector {
             (true, true) => Vec::new(),
             (true, false) => self.list_rules(),
             (false, true) => filter_rules(bytes).unwrap_or_else(|why| {
-                indexes
-                    .iter()
-                    .for_each(|index| correct(*index, Outcome::Rejected(why)));
+                indexes.iter().for_each(|index| correct(*index, Outcome::Rejected(why)));
                 Vec::new()
             }),
             (false, false) => {

@@ -46,10 +46,7 @@ impl RateCollector {
     /// unused attributes with 0.
     pub fn set(&mut self, direction: Direction, limit: RateAndBurst) {
         let at = direction as usize;
-        let (old, new) = (
-            (self.limits[at].unwrap_or_default(), self.sources[at]),
-            (limit, self.source),
-        );
+        let (old, new) = ((self.limits[at].unwrap_or_default(), self.sources[at]), (limit, self.source));
         let replaces = match old.1.is_configured == new.1.is_configured {
             true => limit.rate != 0 || self.limits[at].is_none(),
             false => new.1.is_configured,
@@ -122,8 +119,6 @@ impl RateCollector {
     }
 
     fn rate(&self, direction: Direction) -> Option<u64> {
-        self.limits[direction as usize]
-            .map(|limit| limit.rate)
-            .filter(|rate| *rate != 0)
+        self.limits[direction as usize].map(|limit| limit.rate).filter(|rate| *rate != 0)
     }
 }

@@ -42,10 +42,7 @@ impl AddressAttributeReader {
     pub fn profile_from_attribute(item: &ClassifiedAttribute<'_>, kind: Kind) -> Option<SubscriberProfile> {
         let (mut network, mut profile) = (Self::default(), SubscriberProfile::default());
         let outcome = network.apply(0, &item.value, kind, &mut profile);
-        let mut findings = [AttributeResult {
-            item: item.clone(),
-            outcome,
-        }];
+        let mut findings = [AttributeResult { item: item.clone(), outcome }];
         network.finish(&mut profile, &mut findings);
         matches!(findings[0].outcome, Outcome::Applied | Outcome::Ignored(_)).then_some(profile)
     }
@@ -58,13 +55,12 @@ impl AddressAttributeReader {
         kind: Kind,
         profile: &mut SubscriberProfile,
     ) -> Outcome {
-        self.try_apply(index, a, kind, profile)
-            .unwrap_or_else(|wrong| match kind {
-                // The named pool may be a walled garden, so falling back to the default pool could lift a
-                // restriction.
-                Kind::Pool { .. } => Outcome::rejected(wrong),
-                _ => Outcome::invalid(wrong),
-            })
+        self.try_apply(index, a, kind, profile).unwrap_or_else(|wrong| match kind {
+            // The named pool may be a walled garden, so falling back to the default pool could lift a
+            // restriction.
+            Kind::Pool { .. } => Outcome::rejected(wrong),
+            _ => Outcome::invalid(wrong),
+        })
     }
 
     fn try_apply(
@@ -121,9 +117,7 @@ impl AddressAttributeReader {
             findings[index].outcome = Outcome::Invalid(INCONSISTENT_IPV6_ADDRESS);
         }
         if let Some(pool) = self.stateful_pool {
-            profile
-                .link_prefix
-                .get_or_insert(PrefixAssignment::Pool(Some(pool)));
+            profile.link_prefix.get_or_insert(PrefixAssignment::Pool(Some(pool)));
         }
         profile.ipv4 = match self.address {
             Some((NO_IPV4, index)) if self.pool.is_none() => {

@@ -86,10 +86,7 @@ fn login_with(stores_quotas: bool, more: &str, attributes: &[RawAttribute<'_>]) 
             policies: &policies,
             settings: &config.aaa.attributes,
             stores_quotas,
-            time: dates::WallTime {
-                unix_s: NOW_UNIX_S,
-                zone: dates::UTC,
-            },
+            time: dates::WallTime { unix_s: NOW_UNIX_S, zone: dates::UTC },
         },
     };
     let reading = read(&Packet::parse(&bytes).expect("well-formed"), &request);
@@ -98,18 +95,13 @@ fn login_with(stores_quotas: bool, more: &str, attributes: &[RawAttribute<'_>]) 
     let reported = reading.findings.iter().filter(is_reported);
     let reported = reported.map(|finding| finding.item.name.to_string()).collect();
     let profile = match reading.decision {
-        LoginDecision::Accept(mut profile) => policies
-            .complete_login(&mut profile)
-            .map(|_| *profile)
-            .map_err(|unknown| unknown.to_string()),
+        LoginDecision::Accept(mut profile) => {
+            policies.complete_login(&mut profile).map(|_| *profile).map_err(|unknown| unknown.to_string())
+        }
         LoginDecision::Refuse(refusal) => Err(refusal.why.unwrap_or_default().to_owned()),
         LoginDecision::Unusable(why) | LoginDecision::UnknownName(_, why) => Err(why),
     };
-    LoginResult {
-        config,
-        profile,
-        reported,
-    }
+    LoginResult { config, profile, reported }
 }
 
 impl LoginResult {
@@ -128,34 +120,16 @@ impl LoginResult {
         let service = &self.accepted().service;
         let set =
             Filters::new(&self.config.filters, &Filters::default()).set(&service.filters, &service.rules);
-        let Ok(FilterSet::Filters(filters)) = set else {
-            panic!("{service:?}")
-        };
-        let near = if far.contains(':') {
-            "2001:db8:1::1"
-        } else {
-            "100.64.0.9"
-        };
+        let Ok(FilterSet::Filters(filters)) = set else { panic!("{service:?}") };
+        let near = if far.contains(':') { "2001:db8:1::1" } else { "100.64.0.9" };
         let [near, far] =
             [(near, 50_000), (far, 25)].map(|(ip, port)| (ip.parse().expect("valid address"), port));
         let passes = |direction, (source, from), (destination, to)| {
-            let transport = TransportFields::Tcp {
-                source: from,
-                destination: to,
-                flags: 0x10,
-            };
-            let flow = PacketFields {
-                source,
-                destination,
-                protocol: 6,
-                transport,
-            };
+            let transport = TransportFields::Tcp { source: from, destination: to, flags: 0x10 };
+            let flow = PacketFields { source, destination, protocol: 6, transport };
             filters.iter().all(|filter| filter.passes(direction, &flow))
         };
-        (
-            passes(Direction::In, near, far),
-            passes(Direction::Out, far, near),
-        )
+        (passes(Direction::In, near, far), passes(Direction::Out, far, near))
     }
 
     #[track_caller]
@@ -174,46 +148,23 @@ fn a_named_access_list_applies_in_its_direction() {
     for (sent, expected) in [
         (&[cisco_av_pair("ip:inacl=garden")][..], (false, true)),
         (&[cisco_av_pair("ip:outacl=garden")], (true, false)),
+        (&[cisco_av_pair("lcp:interface-config=ip access-group garden in")], (false, true)),
         (
-            &[cisco_av_pair("lcp:interface-config=ip access-group garden in")],
-            (false, true),
-        ),
-        (
-            &[cisco_av_pair(
-                "lcp:interface-config#1=ip unnumbered Lo0\nip access-group garden out",
-            )],
+            &[cisco_av_pair("lcp:interface-config#1=ip unnumbered Lo0\nip access-group garden out")],
             (true, false),
         ),
-        (
-            &[cisco_av_pair(
-                "lcp:interface-config=ipv4 access-group garden ingress",
-            )],
-            (false, true),
-        ),
+        (&[cisco_av_pair("lcp:interface-config=ipv4 access-group garden ingress")], (false, true)),
         (&[(0, 11, b"garden.in")], (false, true)),
         (&[(0, 11, b"garden.out")], (true, false)),
-        (
-            &[(0, 11, b"garden.in"), cisco_av_pair("ip:outacl=garden")],
-            (false, false),
-        ),
+        (&[(0, 11, b"garden.in"), cisco_av_pair("ip:outacl=garden")], (false, false)),
         (&[(14988, 19, b"garden")], (false, false)),
     ] {
         let login = login("", sent);
         assert_eq!(login.passes(PORTAL), (true, true), "{sent:?}");
         assert_eq!(login.passes(INTERNET), expected, "{sent:?}");
-        assert_eq!(
-            login.passes(INTERNET6),
-            expected,
-            "IPv6 cannot bypass the filter: {sent:?}"
-        );
+        assert_eq!(login.passes(INTERNET6), expected, "IPv6 cannot bypass the filter: {sent:?}");
     }
-    let both = login(
-        "",
-        &[
-            cisco_av_pair("ip:inacl=garden"),
-            cisco_av_pair("ip:outacl=garden"),
-        ],
-    );
+    let both = login("", &[cisco_av_pair("ip:inacl=garden"), cisco_av_pair("ip:outacl=garden")]);
     assert_eq!(both.accepted().service.filters, ["garden"]);
 }
 
@@ -253,16 +204,12 @@ fn acl_entries_apply_in_sequence_order_with_an_implicit_deny() {
 #[test]
 fn each_address_family_may_have_its_own_access_list() {
     let open = cisco_av_pair("ip:inacl#1=permit ip any any");
-    for v6 in [
-        cisco_av_pair("ipv6:inacl=garden6"),
-        cisco_av_pair("ipv6:inacl#1=permit ipv6 any host 2001:db8::80"),
-    ] {
+    for v6 in
+        [cisco_av_pair("ipv6:inacl=garden6"), cisco_av_pair("ipv6:inacl#1=permit ipv6 any host 2001:db8::80")]
+    {
         for (v4, internet) in [
             (&[cisco_av_pair("ip:inacl=garden")][..], false),
-            (
-                &[cisco_av_pair("ip:inacl#1=permit ip any host 192.0.2.80")],
-                false,
-            ),
+            (&[cisco_av_pair("ip:inacl#1=permit ip any host 192.0.2.80")], false),
             (&[open], true),
             (&[], true),
         ] {
@@ -277,10 +224,7 @@ fn each_address_family_may_have_its_own_access_list() {
 fn inapplicable_restriction_rejects_the_login_and_names_the_attribute() {
     for (sent, attribute) in [
         (cisco_av_pair("ip:inacl=nowhere"), "Cisco-AVPair ip:inacl"),
-        (
-            cisco_av_pair("ip:outacl#1=permit ip any any dscp ef"),
-            "Cisco-AVPair ip:outacl",
-        ),
+        (cisco_av_pair("ip:outacl#1=permit ip any any dscp ef"), "Cisco-AVPair ip:outacl"),
         (
             cisco_av_pair("lcp:interface-config=ip access-group garden"),
             "Cisco-AVPair lcp:interface-config=ip access-group",
@@ -312,10 +256,8 @@ fn inapplicable_restriction_rejects_the_login_and_names_the_attribute() {
         assert_eq!(ignored.passes(INTERNET), (true, true), "{attribute}");
         assert!(!ignored.reported.iter().any(|name| name == attribute));
     }
-    let two_lists = [
-        (0, 92, &b"deny in tcp from any to any 25"[..]),
-        cisco_av_pair("ip:inacl#1=permit ip any any"),
-    ];
+    let two_lists =
+        [(0, 92, &b"deny in tcp from any to any 25"[..]), cisco_av_pair("ip:inacl#1=permit ip any any")];
     login("", &two_lists).assert_rejected_for("Cisco-AVPair ip:inacl");
 }
 
@@ -346,14 +288,8 @@ fn mppe_mode_follows_the_reply_and_weak_keys_reject_the_login() {
         (&[allowed, only_40], None),
         (&[required, both], Some(Mode::Required)),
         (&[required, allowed], Some(Mode::Required)),
-        (
-            &command("lcp:interface-config=ppp encrypt mppe auto"),
-            Some(Mode::Optional),
-        ),
-        (
-            &command("lcp:interface-config=ppp encrypt mppe 128 req"),
-            Some(Mode::Required),
-        ),
+        (&command("lcp:interface-config=ppp encrypt mppe auto"), Some(Mode::Optional)),
+        (&command("lcp:interface-config=ppp encrypt mppe 128 req"), Some(Mode::Required)),
     ] {
         assert_eq!(login("", sent).accepted().mppe, mode, "{sent:?}");
     }
@@ -374,10 +310,7 @@ fn ignored_attributes_are_reported() {
         ((4874, 25, b"default"), "ERX-Redirect-VR-Name"),
         ((311, 8, &[0, 0, 0, 2]), "MS-MPPE-Encryption-Types"),
         (cisco_av_pair("shell:priv-lvl=15"), "Cisco-AVPair shell:priv-lvl"),
-        (
-            cisco_av_pair("vpdn:ip-addresses=192.0.2.1"),
-            "Cisco-AVPair vpdn:ip-addresses",
-        ),
+        (cisco_av_pair("vpdn:ip-addresses=192.0.2.1"), "Cisco-AVPair vpdn:ip-addresses"),
         ((0, 67, b"192.0.2.1"), "Tunnel-Server-Endpoint"),
     ] {
         let login = login("", &[sent]);
@@ -405,10 +338,7 @@ fn rate_limits_of_every_vendor_are_applied() {
             cisco_av_pair("ip:qos-policy-out=add-class(sub, (class-default), shape(2000000))"),
         ],
         &[cisco_av_pair(lines)],
-        &[
-            cisco_av_pair(lines),
-            cisco_av_pair("lcp:interface-config=rate-limit output 9000000 8000 8000"),
-        ],
+        &[cisco_av_pair(lines), cisco_av_pair("lcp:interface-config=rate-limit output 9000000 8000 8000")],
         &[
             cisco_av_pair("lcp:interface-config=rate-limit output access-group 101 100000000 8000 8000"),
             cisco_av_pair(lines),
@@ -423,10 +353,7 @@ fn rate_limits_of_every_vendor_are_applied() {
         assert_eq!(login("", sent).rates(), (2_000, 1_000), "{sent:?}");
     }
     assert_eq!(login("", &[(529, 197, &one)]).rates(), (1_000, 1_000));
-    assert_eq!(
-        login("", &[(529, 197, &one), (529, 255, &zero)]).rates(),
-        (0, 1_000)
-    );
+    assert_eq!(login("", &[(529, 197, &one), (529, 255, &zero)]).rates(), (0, 1_000));
     assert_eq!(login("", &[cisco_av_pair("throttle=512")]).rates(), (512, 512));
     let group = cisco_av_pair("lcp:interface-config=rate-limit output access-group 101 1000000 8000 8000");
     let alone = login("", &[group]);
@@ -439,32 +366,20 @@ fn rate_limits_of_every_vendor_are_applied() {
 fn overridden_attributes_are_reported() {
     let rates = [(0, 11, &b"10000/2000"[..]), (14988, 8, b"1M/1M")];
     let last = login("", &rates);
-    assert_eq!(
-        (last.rates(), last.reported),
-        ((1_000, 1_000), vec!["Filter-Id".to_owned()])
-    );
+    assert_eq!((last.rates(), last.reported), ((1_000, 1_000), vec!["Filter-Id".to_owned()]));
     let configured = login("[[rate_attribute]]\nname = \"Filter-Id\"", &rates);
     assert_eq!(
         (configured.rates(), configured.reported),
         ((10_000, 2_000), vec!["Mikrotik-Rate-Limit".to_owned()])
     );
-    let policies = login(
-        "",
-        &[(9, 37, b"100M"), cisco_av_pair("ip:sub-qos-policy-in=garden")],
-    );
-    assert_eq!(
-        (policies.rates(), policies.passes(INTERNET)),
-        ((100_000, 40_000), (false, false))
-    );
+    let policies = login("", &[(9, 37, b"100M"), cisco_av_pair("ip:sub-qos-policy-in=garden")]);
+    assert_eq!((policies.rates(), policies.passes(INTERNET)), ((100_000, 40_000), (false, false)));
 }
 
 #[test]
 fn numeric_value_that_is_a_configured_name_is_not_parsed_as_a_rate() {
     let filter = login("", &[(0, 11, b"101")]);
-    assert_eq!(
-        (filter.rates(), filter.passes(INTERNET)),
-        ((0, 0), (false, false))
-    );
+    assert_eq!((filter.rates(), filter.passes(INTERNET)), ((0, 0), (false, false)));
     assert_eq!(login("", &[(0, 11, b"100M")]).rates(), (100_000, 40_000));
     assert_eq!(login("", &[(14988, 8, b"100M")]).rates(), (100_000, 40_000));
     assert_eq!(login("", &[(0, 11, b"102")]).rates(), (102, 102));
@@ -474,43 +389,19 @@ fn numeric_value_that_is_a_configured_name_is_not_parsed_as_a_rate() {
 fn rate_attribute_setting_overrides_the_default_interpretation() {
     let ten = 10_u32.to_be_bytes();
     for (keys, sent, expected) in [
-        (
-            "name = \"Mikrotik-Rate-Limit\"",
-            (14988, 8, &b"1000/2000 0/0"[..]),
-            (2_000, 1_000),
-        ),
-        (
-            "name = \"Filter-Id\"\nunit = 1000000",
-            (0, 11, b"10/5"),
-            (10_000, 5_000),
-        ),
-        (
-            "name = \"Filter-Id\"\nunit = 1000000",
-            (0, 11, b"1000"),
-            (1_000_000, 1_000_000),
-        ),
-        (
-            "name = \"Filter-Id\"\ndirection = \"up\"",
-            (0, 11, b"10M/5M"),
-            (0, 5_000),
-        ),
+        ("name = \"Mikrotik-Rate-Limit\"", (14988, 8, &b"1000/2000 0/0"[..]), (2_000, 1_000)),
+        ("name = \"Filter-Id\"\nunit = 1000000", (0, 11, b"10/5"), (10_000, 5_000)),
+        ("name = \"Filter-Id\"\nunit = 1000000", (0, 11, b"1000"), (1_000_000, 1_000_000)),
+        ("name = \"Filter-Id\"\ndirection = \"up\"", (0, 11, b"10M/5M"), (0, 5_000)),
         ("name = \"Filter-Id\"", (0, 11, b"100M"), (100_000, 40_000)),
         ("name = \"Filter-Id\"", (0, 11, b"garden"), (0, 0)),
-        (
-            "name = \"26.9999.7\"\ndirection = \"down\"",
-            (9999, 7, &ten),
-            (10, 0),
-        ),
+        ("name = \"26.9999.7\"\ndirection = \"down\"", (9999, 7, &ten), (10, 0)),
         ("name = \"26.9999.7\"", (9999, 7, b"20/5"), (20, 5)),
         ("name = \"Class\"", (0, 25, b"20/5"), (20, 5)),
         ("name = \"Class\"", (0, 25, b"a session"), (0, 0)),
         (
             "name = \"Filter-Id\"",
-            (
-                0,
-                11,
-                b"lcp:interface-config#1=rate-limit output 2000000 8000 8000",
-            ),
+            (0, 11, b"lcp:interface-config#1=rate-limit output 2000000 8000 8000"),
             (2_000, 0),
         ),
         (
@@ -519,11 +410,7 @@ fn rate_attribute_setting_overrides_the_default_interpretation() {
             (2_000, 0),
         ),
     ] {
-        assert_eq!(
-            login(&format!("[[rate_attribute]]\n{keys}"), &[sent]).rates(),
-            expected,
-            "{keys}"
-        );
+        assert_eq!(login(&format!("[[rate_attribute]]\n{keys}"), &[sent]).rates(), expected, "{keys}");
     }
     login("[[rate_attribute]]\nname = \"200\"", &[(0, 200, b"1,2000/2000")]).assert_rejected_for("Attr-200");
 }
@@ -532,33 +419,20 @@ fn rate_attribute_setting_overrides_the_default_interpretation() {
 fn default_policy_applies_if_the_reply_names_none() {
     let more = "[[policy]]\nname = \"basic\"\nrate_down = \"2M\"\nrate_up = \"1M\"\n[aaa]\ndefault_policy = \"basic\"";
     assert_eq!(login(more, &[]).rates(), (2_000, 1_000));
-    assert_eq!(
-        login(more, &[(0, 231, &9_000_u32.to_be_bytes())]).rates(),
-        (9_000, 1_000)
-    );
+    assert_eq!(login(more, &[(0, 231, &9_000_u32.to_be_bytes())]).rates(), (9_000, 1_000));
     assert_eq!(login(more, &[(0, 11, b"100M")]).rates(), (100_000, 40_000));
     assert_eq!(login(more, &[(0, 11, b"100M.out")]).rates(), (100_000, 1_000));
     let garden = login(more, &[(0, 11, b"garden")]);
-    assert_eq!(
-        (garden.rates(), garden.passes(INTERNET)),
-        ((2_000, 1_000), (false, false))
-    );
+    assert_eq!((garden.rates(), garden.passes(INTERNET)), ((2_000, 1_000), (false, false)));
 }
 
 #[test]
 fn login_with_tunnel_attributes_is_never_served_locally() {
     for (known, _) in table::all().filter(|(_, row)| matches!(row.action, Action::Tunnel { .. })) {
-        let value: &[u8] = if known.key.is_empty() {
-            &[0, 0, 0, 3]
-        } else {
-            b"vpdn:tunnel-id=a"
-        };
+        let value: &[u8] = if known.key.is_empty() { &[0, 0, 0, 3] } else { b"vpdn:tunnel-id=a" };
         let login = login(FORWARD, &[(known.vendor.unwrap_or(0), known.kind, value)]);
         assert!(
-            login
-                .profile
-                .as_ref()
-                .is_err_and(|why| why.starts_with(known.name)),
+            login.profile.as_ref().is_err_and(|why| why.starts_with(known.name)),
             "{known:?}: {:?}",
             login.profile
         );
@@ -568,18 +442,10 @@ fn login_with_tunnel_attributes_is_never_served_locally() {
     login(FORWARD, &[(0, 26, b"\0\0\x13\x0a\x40\x02")]).assert_rejected_for("ERX-Tunnel-Group");
     let endpoint = (0, 67, &b"192.0.2.1"[..]);
     login(FORWARD, &[endpoint, (0, 64, &[0, 0, 0, 1])]).assert_rejected_for("Tunnel-Type");
-    login(
-        FORWARD,
-        &[
-            cisco_av_pair("vpdn:tunnel-id=a"),
-            cisco_av_pair("vpdn:ip-addresses=?"),
-        ],
-    )
-    .assert_rejected_for("Cisco-AVPair vpdn:ip-addresses");
-    let on_purpose = login(
-        &format!("{FORWARD}\nignore_attributes = [\"Tunnel-Server-Endpoint\"]"),
-        &[endpoint],
-    );
+    login(FORWARD, &[cisco_av_pair("vpdn:tunnel-id=a"), cisco_av_pair("vpdn:ip-addresses=?")])
+        .assert_rejected_for("Cisco-AVPair vpdn:ip-addresses");
+    let on_purpose =
+        login(&format!("{FORWARD}\nignore_attributes = [\"Tunnel-Server-Endpoint\"]"), &[endpoint]);
     assert!(on_purpose.accepted().next.is_empty());
 }
 
@@ -594,34 +460,16 @@ fn switched_session_ignores_attributes_for_local_service() {
         cisco_av_pair("ip:vrf-id=a"),
     ];
     let switched = login(FORWARD, &sent);
-    assert_eq!(
-        (
-            switched.accepted().next.len(),
-            switched.accepted().session_timeout_s
-        ),
-        (1, 60)
-    );
-    assert_eq!(
-        switched.reported,
-        ["Framed-IP-Address", "Filter-Id", "Cisco-AVPair ip:vrf-id"]
-    );
-    assert!(
-        login("", &sent[..2]).profile.is_err(),
-        "Outbound-User is for switching only"
-    );
+    assert_eq!((switched.accepted().next.len(), switched.accepted().session_timeout_s), (1, 60));
+    assert_eq!(switched.reported, ["Framed-IP-Address", "Filter-Id", "Cisco-AVPair ip:vrf-id"]);
+    assert!(login("", &sent[..2]).profile.is_err(), "Outbound-User is for switching only");
 }
 
 #[test]
 fn a_prefix_of_128_bits_is_an_address() {
     let address: std::net::Ipv6Addr = "2001:db8:7:9::a:b".parse().expect("valid address");
     let prefix = [&[0, 128], &address.octets()[..]].concat();
-    let (as_prefix, as_address) = (
-        login("", &[(0, 97, &prefix)]),
-        login("", &[(0, 168, &address.octets())]),
-    );
-    assert_eq!(
-        as_prefix.accepted().interface_id,
-        Some([0, 0, 0, 0, 0, 10, 0, 11])
-    );
+    let (as_prefix, as_address) = (login("", &[(0, 97, &prefix)]), login("", &[(0, 168, &address.octets())]));
+    assert_eq!(as_prefix.accepted().interface_id, Some([0, 0, 0, 0, 0, 10, 0, 11]));
     assert_eq!(as_prefix.profile, as_address.profile);
 }

@@ -74,10 +74,8 @@ impl MppeCollector {
             // ones.
             (None, _) if profile.ms_chap_success.is_none() => {}
             (None, _) => {
-                profile.mppe_keys = self
-                    .send
-                    .zip(self.receive)
-                    .map(|(send, receive)| Keys::new(*send, *receive))
+                profile.mppe_keys =
+                    self.send.zip(self.receive).map(|(send, receive)| Keys::new(*send, *receive))
             }
         }
     }
@@ -87,11 +85,7 @@ impl MppeCollector {
 /// accepts abbreviations. Returns the mode, and whether the key length is supported.
 fn parse_ppp_encrypt(arguments: &str) -> (Option<Mode>, bool) {
     let has = |keyword: &str| arguments.split_whitespace().any(|word| keyword.starts_with(word));
-    let mode = if has("required") {
-        Mode::Required
-    } else {
-        Mode::Optional
-    };
+    let mode = if has("required") { Mode::Required } else { Mode::Optional };
     // With `stateful`, IOS still accepts the stateless mode.
     (Some(mode), !has("40"))
 }

@@ -27,18 +27,11 @@ pub struct MsChapError {
 /// Parses the MS-CHAP-Error of an Access-Reject: an identifier, followed by
 /// `E=NUMBER R=... C=... V=3 M=TEXT`.
 pub fn error(packet: &Packet<'_>) -> Option<MsChapError> {
-    let mut inside = packet
-        .attributes()
-        .flat_map(|attribute| attribute.of_vendor().collect::<Vec<_>>());
+    let mut inside = packet.attributes().flat_map(|attribute| attribute.of_vendor().collect::<Vec<_>>());
     let error = inside.find(|a| a.vendor == Some(vendor::MICROSOFT) && a.kind == microsoft::MS_CHAP_ERROR)?;
     let text = error.value.get(1..)?;
     let text = std::str::from_utf8(text).ok()?;
     let (numbers, message) = text.split_once("M=").unwrap_or((text, ""));
-    let code = numbers
-        .split_ascii_whitespace()
-        .find_map(|word| word.strip_prefix("E="))?;
-    Some(MsChapError {
-        code: code.parse().ok()?,
-        message: message.as_bytes().to_vec(),
-    })
+    let code = numbers.split_ascii_whitespace().find_map(|word| word.strip_prefix("E="))?;
+    Some(MsChapError { code: code.parse().ok()?, message: message.as_bytes().to_vec() })
 }

@@ -36,10 +36,7 @@ pub fn route4(a: &Attribute<'_>) -> Result<(Route, Outcome), AttributeValueError
 
 /// Converts a netmask to a prefix length. It must begin with 255, which distinguishes it from a gateway.
 fn netmask(word: &str) -> Option<u8> {
-    let mask: Ipv4Addr = word
-        .parse()
-        .ok()
-        .filter(|mask: &Ipv4Addr| mask.octets()[0] == 255)?;
+    let mask: Ipv4Addr = word.parse().ok().filter(|mask: &Ipv4Addr| mask.octets()[0] == 255)?;
     ipnet::ipv4_mask_to_prefix(mask).ok()
 }
 
@@ -76,9 +73,7 @@ fn with_metric<'t>(net: IpNet, words: impl Iterator<Item = &'t str>) -> (Route, 
         _ => None,
     };
     let positional = words.first().and_then(|word| Some((word.parse().ok()?, 1)));
-    let (metric, used) = positional
-        .or_else(|| words.windows(2).find_map(named))
-        .unwrap_or((0, 0));
+    let (metric, used) = positional.or_else(|| words.windows(2).find_map(named)).unwrap_or((0, 0));
     let outcome = match words.len() > used {
         true => Outcome::Ignored(UNUSED_WORDS),
         false => Outcome::Applied,

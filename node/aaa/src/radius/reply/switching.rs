@@ -20,9 +20,7 @@ pub fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextL
     };
     let mut findings: Vec<_> = findings.iter_mut().filter(is_about_tunnels).collect();
     if !may_switch {
-        findings
-            .iter_mut()
-            .for_each(|finding| finding.outcome = Outcome::Ignored(SWITCHING_DISABLED));
+        findings.iter_mut().for_each(|finding| finding.outcome = Outcome::Ignored(SWITCHING_DISABLED));
         return Vec::new();
     }
     let (next, wrong) = tunnel_attributes::read(findings.iter().map(|finding| finding.item.whole));
@@ -32,10 +30,7 @@ pub fn read(findings: &mut [AttributeResult<'_>], may_switch: bool) -> Vec<NextL
             false => Outcome::Invalid(why),
         };
     }
-    for finding in findings
-        .iter_mut()
-        .filter(|finding| finding.outcome == Outcome::Applied)
-    {
+    for finding in findings.iter_mut().filter(|finding| finding.outcome == Outcome::Applied) {
         let key = finding.item.name.key().strip_prefix("vpdn:");
         let is_read = finding.item.action == Action::Tunnel { is_read: true }
             && key.is_none_or(|key| VPDN_KEYS.contains(&key));

@@ -22,10 +22,7 @@ fn request_info() -> AccessRequestInfo<'static> {
         ms_chap: false,
         group: "main",
         passes_on: true,
-        context: AttributeContext {
-            policies: &POLICIES,
-            ..AttributeContext::default()
-        },
+        context: AttributeContext { policies: &POLICIES, ..AttributeContext::default() },
     }
 }
 
@@ -39,9 +36,7 @@ fn interpret_reply(
     write(&mut builder);
     let octets = builder.finish_reply(b"s", &[0; 16]).expect("packet fits");
     let ParsedReply { decision, findings } = read(&Packet::parse(&octets).expect("well-formed"), request);
-    let invalid = findings
-        .iter()
-        .filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
+    let invalid = findings.iter().filter(|finding| matches!(finding.outcome, Outcome::Invalid(_)));
     (decision, invalid.map(ToString::to_string).collect())
 }
 
@@ -79,10 +74,7 @@ fn net(text: &str) -> IpNet {
 fn empty_accept_assigns_from_the_default_pool() {
     let profile = accept(|_| {}).expect("accepted");
     assert_eq!(profile.ipv4, Some(AddressAssignment::Pool(None)));
-    assert_eq!(
-        (profile.user.as_str(), profile.identity.server_group.as_str()),
-        ("bob", "main")
-    );
+    assert_eq!((profile.user.as_str(), profile.identity.server_group.as_str()), ("bob", "main"));
     assert_eq!(profile.service, ServiceSettings::default());
 }
 
@@ -106,73 +98,41 @@ fn all_known_reply_attributes_are_applied() {
             .octets(24, b"st")
             .octets(25, b"c1")
             .octets(25, b"c2");
-        b.u32(27, 3600)
-            .u32(28, 600)
-            .u32(29, 1)
-            .u32(62, 2)
-            .u32(85, 300)
-            .octets(89, b"cui");
+        b.u32(27, 3600).u32(28, 600).u32(29, 1).u32(62, 2).u32(85, 300).octets(89, b"cui");
         b.octets(96, &[1; 8]).text(99, "2001:db8:5::/48 :: 3");
-        b.prefix(97, "2001:db8:1::/64".parse().expect("a prefix"))
-            .text(100, "ignored");
+        b.prefix(97, "2001:db8:1::/64".parse().expect("a prefix")).text(100, "ignored");
         b.prefix(123, "2001:db8:100::/56".parse().expect("a prefix"));
         b.ipv6(169, "2001:db8::53".parse().expect("valid address"));
-        b.vendor(311, 29, &[10, 0, 0, 54])
-            .vendor(311, 28, &[10, 0, 0, 53]);
+        b.vendor(311, 29, &[10, 0, 0, 54]).vendor(311, 28, &[10, 0, 0, 53]);
         b.octets(200, b"who knows").vendor(99999, 1, b"?");
     })
     .expect("accepted");
     assert_eq!(profile.ipv4, Some(AddressAssignment::Fixed([10, 0, 0, 9].into())));
-    let routes: Vec<_> = profile
-        .routes
-        .iter()
-        .map(|route| (route.net, route.metric))
-        .collect();
-    let expected = [
-        (net("192.168.5.0/24"), 7),
-        (net("172.16.0.0/16"), 0),
-        (net("2001:db8:5::/48"), 3),
-    ];
+    let routes: Vec<_> = profile.routes.iter().map(|route| (route.net, route.metric)).collect();
+    let expected = [(net("192.168.5.0/24"), 7), (net("172.16.0.0/16"), 0), (net("2001:db8:5::/48"), 3)];
     assert_eq!(routes, expected);
     assert_eq!(profile.network.map(IpNet::V4), Some(net("10.0.0.8/29")));
     assert_eq!(profile.service.filters, ["customers"]);
     assert_eq!(
-        (
-            profile.service.rate_down,
-            profile.service.rate_up,
-            profile.service.mtu
-        ),
+        (profile.service.rate_down, profile.service.rate_up, profile.service.mtu),
         (20_000_000, 5_000_000, 1400)
     );
     assert_eq!(profile.message, b"welcome");
     assert_eq!(
-        (
-            profile.session_timeout_s,
-            profile.idle_timeout_s,
-            profile.interim_interval_s
-        ),
+        (profile.session_timeout_s, profile.idle_timeout_s, profile.interim_interval_s),
         (3600, 600, 300)
     );
-    assert_eq!(
-        profile.max_sessions, None,
-        "Port-Limit is about the links of a bundle"
-    );
+    assert_eq!(profile.max_sessions, None, "Port-Limit is about the links of a bundle");
     assert_eq!(profile.interface_id, Some([1; 8]));
     let fixed = |text: &str| Some(PrefixAssignment::Fixed(text.parse().expect("a prefix")));
     assert_eq!(profile.link_prefix, fixed("2001:db8:1::/64"));
     assert_eq!(profile.delegated_prefix, fixed("2001:db8:100::/56"));
-    assert_eq!(
-        profile.dns,
-        [Ipv4Addr::new(10, 0, 0, 53), Ipv4Addr::new(10, 0, 0, 54)]
-    );
+    assert_eq!(profile.dns, [Ipv4Addr::new(10, 0, 0, 53), Ipv4Addr::new(10, 0, 0, 54)]);
     assert_eq!(profile.dns6.len(), 1);
     let identity = &profile.identity;
     assert_eq!(identity.accounted_user, b"bob@isp");
     assert_eq!(identity.classes, [b"c1".to_vec(), b"c2".to_vec()]);
-    assert_eq!(
-        (identity.state.as_slice(), identity.chargeable_user.as_slice()),
-        (&b"st"[..], &b"cui"[..])
-    );
+    assert_eq!((identity.state.as_slice(), identity.chargeable_user.as_slice()), (&b"st"[..], &b"cui"[..]));
     assert_eq!(identity.termination_action, 1);
 }
 
@@ -182,10 +142,7 @@ fn special_addresses_and_pool_attributes_select_a_pool() {
         let profile = accept(|b| {
             b.ipv4(8, picks).text(88, "gold");
         });
-        assert_eq!(
-            profile.expect("accepted").ipv4,
-            Some(AddressAssignment::Pool(Some("gold".to_owned())))
-        );
+        assert_eq!(profile.expect("accepted").ipv4, Some(AddressAssignment::Pool(Some("gold".to_owned()))));
     }
     let pool = |vendor: u32, kind: u8, text: &str| {
         let profile = accept(|b| {
@@ -193,14 +150,8 @@ fn special_addresses_and_pool_attributes_select_a_pool() {
         });
         profile.expect("accepted").ipv4
     };
-    assert_eq!(
-        pool(9, 1, "ip:addr-pool=silver"),
-        Some(AddressAssignment::Pool(Some("silver".to_owned())))
-    );
-    assert_eq!(
-        pool(4874, 2, "bronze"),
-        Some(AddressAssignment::Pool(Some("bronze".to_owned())))
-    );
+    assert_eq!(pool(9, 1, "ip:addr-pool=silver"), Some(AddressAssignment::Pool(Some("silver".to_owned()))));
+    assert_eq!(pool(4874, 2, "bronze"), Some(AddressAssignment::Pool(Some("bronze".to_owned()))));
 }
 
 #[test]
@@ -210,10 +161,7 @@ fn ipv6_pool_attributes_select_prefix_pools() {
     })
     .expect("accepted");
     let pool = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
-    assert_eq!(
-        (profile.link_prefix, profile.delegated_prefix),
-        (pool("link"), pool("pd"))
-    );
+    assert_eq!((profile.link_prefix, profile.delegated_prefix), (pool("link"), pool("pd")));
 }
 
 #[test]
@@ -228,36 +176,17 @@ fn vendor_rate_attributes_are_applied() {
     };
     let mega = &1_000_000_u32.to_be_bytes()[..];
     let two_thousand = &2_000_u32.to_be_bytes()[..];
-    assert_eq!(
-        rates(14122, &[(7, mega), (8, two_thousand)]),
-        Ok((1_000_000, 2_000))
-    );
-    assert_eq!(
-        rates(2011, &[(2, mega), (5, two_thousand)]),
-        Ok((1_000_000, 2_000))
-    );
-    assert_eq!(
-        rates(10055, &[(1, two_thousand), (2, mega)]),
-        Ok((2_000_000, 1_000_000_000))
-    );
+    assert_eq!(rates(14122, &[(7, mega), (8, two_thousand)]), Ok((1_000_000, 2_000)));
+    assert_eq!(rates(2011, &[(2, mega), (5, two_thousand)]), Ok((1_000_000, 2_000)));
+    assert_eq!(rates(10055, &[(1, two_thousand), (2, mega)]), Ok((2_000_000, 1_000_000_000)));
     assert_eq!(rates(14988, &[(8, b"1M/2M")]), Ok((1_000_000, 2_000_000)));
     assert_eq!(
-        rates(
-            9,
-            &[(1, b"lcp:interface-config#1=rate-limit output 2000000 9000 9000")]
-        ),
+        rates(9, &[(1, b"lcp:interface-config#1=rate-limit output 2000000 9000 9000")]),
         Ok((0, 2_000_000))
     );
-    assert_eq!(
-        rates(14122, &[(7, &[0; 4]), (8, mega)]),
-        Ok((0, 1_000_000)),
-        "0 is no limit"
-    );
+    assert_eq!(rates(14122, &[(7, &[0; 4]), (8, mega)]), Ok((0, 1_000_000)), "0 is no limit");
     let wrong = rates(14122, &[(7, &[0, 0, 0, 9])]).expect_err("9 bit/s");
-    assert!(
-        wrong.starts_with("WISPr-Bandwidth-Max-Up: must be a rate"),
-        "{wrong}"
-    );
+    assert!(wrong.starts_with("WISPr-Bandwidth-Max-Up: must be a rate"), "{wrong}");
 }
 
 /// An Accept with an unsupported Service-Type or Framed-Protocol is treated as a Reject.
@@ -267,9 +196,7 @@ fn s_154_unsupported_service_is_treated_as_a_reject() {
         let decision = decide(Code::ACCESS_ACCEPT, &request_info(), |b| {
             b.u32(kind, value).text(18, "no");
         });
-        let Ok(LoginDecision::Refuse(refusal)) = decision else {
-            panic!("{kind}={value}: {decision:?}")
-        };
+        let Ok(LoginDecision::Refuse(refusal)) = decision else { panic!("{kind}={value}: {decision:?}") };
         assert!(refusal.why.is_some());
         assert_eq!(refusal.message, b"no");
     }
@@ -282,14 +209,7 @@ fn s_156_zero_timeouts_are_unlimited_and_short_interims_are_raised() {
         b.u32(27, 0).u32(28, 0).u32(85, 1);
     })
     .expect("accepted");
-    assert_eq!(
-        (
-            profile.session_timeout_s,
-            profile.idle_timeout_s,
-            profile.interim_interval_s
-        ),
-        (0, 0, 60)
-    );
+    assert_eq!((profile.session_timeout_s, profile.idle_timeout_s, profile.interim_interval_s), (0, 0, 60));
     let none = accept(|b| {
         b.u32(85, 0);
     });
@@ -303,19 +223,10 @@ type ErrorCase<'a> = (&'a dyn Fn(&mut Builder), &'a str);
 #[test]
 fn invalid_limit_rejects_the_login_and_names_the_attribute() {
     let cases: [ErrorCase<'_>; 5] = [
-        (
-            &|b| _ = b.octets(27, &[0; 3]),
-            "Session-Timeout: must be 4 octets long",
-        ),
-        (
-            &|b| _ = b.octets(28, &[0; 3]),
-            "Idle-Timeout: must be 4 octets long",
-        ),
+        (&|b| _ = b.octets(27, &[0; 3]), "Session-Timeout: must be 4 octets long"),
+        (&|b| _ = b.octets(28, &[0; 3]), "Idle-Timeout: must be 4 octets long"),
         (&|b| _ = b.text(11, "10/"), "Filter-Id: must be a rate"),
-        (
-            &|b| _ = b.vendor(14988, 8, b"fast"),
-            "Mikrotik-Rate-Limit: must be a rate",
-        ),
+        (&|b| _ = b.vendor(14988, 8, b"fast"), "Mikrotik-Rate-Limit: must be a rate"),
         (
             &|b| _ = b.vendor(9, 1, b"lcp:interface-config=rate-limit output much"),
             "Cisco-AVPair lcp:interface-config=rate-limit: must be \"rate-limit",
@@ -331,10 +242,7 @@ fn invalid_limit_rejects_the_login_and_names_the_attribute() {
 fn common_framed_route_formats_are_parsed() {
     let routes = |kind: u8, text: &str| {
         let routes = accept(|b| _ = b.text(kind, text)).expect("accepted").routes;
-        routes
-            .iter()
-            .map(|route| (route.net.to_string(), route.metric))
-            .collect::<Vec<_>>()
+        routes.iter().map(|route| (route.net.to_string(), route.metric)).collect::<Vec<_>>()
     };
     for (text, metric) in [
         ("198.51.100.16/28", 0),
@@ -347,20 +255,10 @@ fn common_framed_route_formats_are_parsed() {
         ("198.51.100.16 255.255.255.240", 0),
         ("198.51.100.16 255.255.255.240 0.0.0.0 7", 7),
     ] {
-        assert_eq!(
-            routes(22, text),
-            [("198.51.100.16/28".to_owned(), metric)],
-            "{text:?}"
-        );
+        assert_eq!(routes(22, text), [("198.51.100.16/28".to_owned(), metric)], "{text:?}");
     }
-    assert_eq!(
-        routes(99, "2001:db8:77::1/48 :: tag 5"),
-        [("2001:db8:77::/48".to_owned(), 0)]
-    );
-    assert_eq!(
-        routes(99, "2001:db8::1 :: 3"),
-        [("2001:db8::1/128".to_owned(), 3)]
-    );
+    assert_eq!(routes(99, "2001:db8:77::1/48 :: tag 5"), [("2001:db8:77::/48".to_owned(), 0)]);
+    assert_eq!(routes(99, "2001:db8::1 :: 3"), [("2001:db8::1/128".to_owned(), 3)]);
     let cisco = accept(|b| _ = b.vendor(9, 1, b"ip:route=198.51.100.16 255.255.255.240"));
     assert_eq!(cisco.expect("accepted").routes[0].net, net("198.51.100.16/28"));
 }
@@ -375,18 +273,9 @@ fn harmless_invalid_attributes_are_ignored_and_reported() {
         named[0].clone()
     };
     let begins = |text: String, beginning: &str| assert!(text.starts_with(beginning), "{text}");
-    begins(
-        wrong(&|b| b.octets(8, &[1])),
-        "Framed-IP-Address: must be an IPv4 address",
-    );
-    begins(
-        wrong(&|b| b.ipv4(8, [127, 0, 0, 1].into())),
-        "Framed-IP-Address: must be a valid host address",
-    );
-    begins(
-        wrong(&|b| b.ipv4(8, [224, 0, 0, 1].into())),
-        "Framed-IP-Address: must be a valid host address",
-    );
+    begins(wrong(&|b| b.octets(8, &[1])), "Framed-IP-Address: must be an IPv4 address");
+    begins(wrong(&|b| b.ipv4(8, [127, 0, 0, 1].into())), "Framed-IP-Address: must be a valid host address");
+    begins(wrong(&|b| b.ipv4(8, [224, 0, 0, 1].into())), "Framed-IP-Address: must be a valid host address");
     begins(
         wrong(&|b| b.ipv4(8, [10, 0, 0, 1].into()).ipv4(9, [255, 0, 255, 0].into())),
         "Framed-IP-Netmask: must be a contiguous netmask",
@@ -396,10 +285,7 @@ fn harmless_invalid_attributes_are_ignored_and_reported() {
     begins(wrong(&|b| b.text(22, "10.0.0.0/33 0.0.0.0 1")), "Framed-Route");
     begins(wrong(&|b| b.text(99, "fast")), "Framed-IPv6-Route");
     begins(wrong(&|b| b.octets(96, &[0; 8])), "Framed-Interface-Id");
-    begins(
-        wrong(&|b| b.octets(97, &[0, 64])),
-        "Framed-IPv6-Prefix: must be a prefix of unicast",
-    );
+    begins(wrong(&|b| b.octets(97, &[0, 64])), "Framed-IPv6-Prefix: must be a prefix of unicast");
     begins(wrong(&|b| b.octets(123, &[0, 200])), "Delegated-IPv6-Prefix");
     begins(wrong(&|b| b.vendor(311, 28, &[0; 4])), "MS-Primary-DNS-Server");
     begins(
@@ -415,17 +301,12 @@ fn harmless_invalid_attributes_are_ignored_and_reported() {
 
 #[test]
 fn ms_chap_accept_requires_a_valid_ms_chap2_success() {
-    let ms_chap = AccessRequestInfo {
-        ms_chap: true,
-        ..request_info()
-    };
+    let ms_chap = AccessRequestInfo { ms_chap: true, ..request_info() };
     let proof = format!("S={}", "0123456789ABCDEF0123456789ABCDEF01234567");
     let accepted = decide(Code::ACCESS_ACCEPT, &ms_chap, |b| {
         b.vendor(311, 26, format!("\x07{proof} M=hello").as_bytes());
     });
-    let Ok(LoginDecision::Accept(profile)) = accepted else {
-        panic!("{accepted:?}")
-    };
+    let Ok(LoginDecision::Accept(profile)) = accepted else { panic!("{accepted:?}") };
     assert_eq!(profile.ms_chap_success, Some(proof.into_bytes()));
     let missing = decide(Code::ACCESS_ACCEPT, &ms_chap, |_| {});
     assert!(missing.expect_err("no proof").contains("missing, but required"));
@@ -438,47 +319,30 @@ fn ms_chap_accept_requires_a_valid_ms_chap2_success() {
 #[test]
 fn rejects_and_challenges_refuse_the_login_with_their_message() {
     let rejected = decide(Code::ACCESS_REJECT, &request_info(), |b| {
-        b.text(18, "unpaid")
-            .vendor(311, 2, b"\x07E=649 R=0 C=00 V=3 M=other");
+        b.text(18, "unpaid").vendor(311, 2, b"\x07E=649 R=0 C=00 V=3 M=other");
     });
-    let expected = AccessRejectReason {
-        message: b"unpaid".to_vec(),
-        ms_chap_error: Some(649),
-        why: None,
-    };
+    let expected = AccessRejectReason { message: b"unpaid".to_vec(), ms_chap_error: Some(649), why: None };
     assert_eq!(rejected, Ok(LoginDecision::Refuse(expected)));
     let with_message = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.vendor(311, 2, b"\x07E=648 R=0 V=3 M=expired");
     });
-    let Ok(LoginDecision::Refuse(refusal)) = with_message else {
-        panic!("{with_message:?}")
-    };
-    assert_eq!(
-        (refusal.message.as_slice(), refusal.ms_chap_error),
-        (&b"expired"[..], Some(648))
-    );
+    let Ok(LoginDecision::Refuse(refusal)) = with_message else { panic!("{with_message:?}") };
+    assert_eq!((refusal.message.as_slice(), refusal.ms_chap_error), (&b"expired"[..], Some(648)));
     let challenged = decide(Code::ACCESS_CHALLENGE, &request_info(), |b| {
         b.octets(24, b"state").text(18, "token?");
     });
-    let Ok(LoginDecision::Refuse(refusal)) = challenged else {
-        panic!("{challenged:?}")
-    };
+    let Ok(LoginDecision::Refuse(refusal)) = challenged else { panic!("{challenged:?}") };
     assert!(refusal.why.is_some_and(|why| why.contains("Access-Challenge")));
     let overlong = decide(Code::ACCESS_REJECT, &request_info(), |b| {
         b.octets(18, &[b'x'; 200]).octets(18, &[b'y'; 200]);
     });
-    let Ok(LoginDecision::Refuse(refusal)) = overlong else {
-        panic!("{overlong:?}")
-    };
+    let Ok(LoginDecision::Refuse(refusal)) = overlong else { panic!("{overlong:?}") };
     assert_eq!(refusal.message.len(), 255);
 }
 
 #[test]
 fn nas_filter_rules_are_reassembled_and_validated() {
-    let (first, second) = (
-        "permit in tcp from any to 192.0.2.1 80",
-        "deny in ip from any to any",
-    );
+    let (first, second) = ("permit in tcp from any to 192.0.2.1 80", "deny in ip from any to any");
     let rules = |fill: &dyn Fn(&mut Builder)| match decide(Code::ACCESS_ACCEPT, &request_info(), fill) {
         Ok(LoginDecision::Accept(profile)) => Ok(profile.service.rules),
         Ok(other) => panic!("{other:?}"),
@@ -495,12 +359,7 @@ fn nas_filter_rules_are_reassembled_and_validated() {
         assert_eq!(rules(fill), Ok(vec![first.to_owned(), second.to_owned()]));
     }
     assert_eq!(rules(&|_| {}), Ok(Vec::new()));
-    for wrong in [
-        &b"allow all"[..],
-        b"\0",
-        b"deny in ip from any to any\xff",
-        b"deny in ip from any",
-    ] {
+    for wrong in [&b"allow all"[..], b"\0", b"deny in ip from any to any\xff", b"deny in ip from any"] {
         let error = rules(&|b| _ = b.octets(92, wrong)).expect_err("it is none");
         assert!(error.contains("NAS-Filter-Rule"), "{error}");
     }
@@ -551,10 +410,7 @@ fn reply_can_select_ipv6_only_or_ipv4_only() {
     let delegated = accept(|b| _ = b.ipv4(8, none).text(171, "sites")).expect("accepted");
     assert_eq!((delegated.ipv4, delegated.link_prefix), (None, None));
     let nothing = accept(|b| _ = b.ipv4(8, none)).expect_err("nothing is left");
-    assert!(
-        nothing.contains("Framed-IP-Address") && nothing.contains("assigns no IPv6 prefix"),
-        "{nothing}"
-    );
+    assert!(nothing.contains("Framed-IP-Address") && nothing.contains("assigns no IPv6 prefix"), "{nothing}");
     // A reply without IPv6 attributes assigns no prefixes.
     let ipv4 = accept(|_| {}).expect("accepted");
     assert_eq!((ipv4.link_prefix, ipv4.delegated_prefix), (None, None));
@@ -566,16 +422,10 @@ fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
     let prefix = || PrefixAssignment::Fixed("2001:db8:7:9::/64".parse().expect("a prefix"));
     let other = "2001:db8:7:a::/64".parse().expect("a prefix");
     let own = "2001:db8:7:9::/64".parse().expect("a prefix");
-    let alike: [&dyn Fn(&mut Builder); 3] = [
-        &|b| _ = b.ipv6(168, address),
-        &|b| _ = b.vendor(6527, 99, &address.octets()),
-        &|b| {
-            _ = b
-                .ipv6(168, address)
-                .prefix(97, own)
-                .octets(96, &[0, 0, 0, 0, 0, 10, 0, 11])
-        },
-    ];
+    let alike: [&dyn Fn(&mut Builder); 3] =
+        [&|b| _ = b.ipv6(168, address), &|b| _ = b.vendor(6527, 99, &address.octets()), &|b| {
+            _ = b.ipv6(168, address).prefix(97, own).octets(96, &[0, 0, 0, 0, 0, 10, 0, 11])
+        }];
     for write in alike {
         let profile = accept(write).expect("accepted");
         assert_eq!(profile.link_prefix, Some(prefix()));
@@ -593,10 +443,7 @@ fn framed_ipv6_address_is_split_into_prefix_and_interface_id() {
     let pool = |write: fn(&mut Builder)| accept(write).expect("accepted").link_prefix;
     let named = |name: &str| Some(PrefixAssignment::Pool(Some(name.to_owned())));
     assert_eq!(pool(|b| _ = b.text(172, "addresses")), named("addresses"));
-    assert_eq!(
-        pool(|b| _ = b.text(172, "addresses").text(100, "links")),
-        named("links")
-    );
+    assert_eq!(pool(|b| _ = b.text(172, "addresses").text(100, "links")), named("links"));
 }
 
 #[test]
@@ -610,10 +457,7 @@ fn vendor_filter_and_policy_attributes_are_applied() {
     }
     for (up, down) in [(37, 38), (55, 56)] {
         let named = service(&|b| _ = b.vendor(9, up, b"fast").vendor(9, down, b"slow")).expect("accepted");
-        assert_eq!(
-            (named.policy.as_str(), named.policy_down.as_str()),
-            ("fast", "slow")
-        );
+        assert_eq!((named.policy.as_str(), named.policy_down.as_str()), ("fast", "slow"));
     }
     for (pair, expected) in [
         (&b"ip:sub-qos-policy-in=fast"[..], ("fast", "")),

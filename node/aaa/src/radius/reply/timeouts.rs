@@ -10,13 +10,7 @@ const SHORTEST_INTERIM_S: u32 = 60;
 
 /// Parses Acct-Interim-Interval in seconds, and raises it to the minimum. 0 selects the configured default.
 pub fn interim_interval(a: &Attribute<'_>) -> Result<u32, AttributeValueError> {
-    a.u32().map(|seconds| {
-        if seconds == 0 {
-            0
-        } else {
-            seconds.max(SHORTEST_INTERIM_S)
-        }
-    })
+    a.u32().map(|seconds| if seconds == 0 { 0 } else { seconds.max(SHORTEST_INTERIM_S) })
 }
 
 /// Merges a timeout attribute into `seconds`. The shortest timeout applies, and 0 means no limit (S-156).

@@ -77,10 +77,7 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Repor
     nas_attributes(packet, nas);
     packet
         .u32(attribute::NAS_PORT, row.nas_port)
-        .text(
-            attribute::NAS_PORT_ID,
-            &format!("{}/{}", facts.tunnel, row.session_id),
-        )
+        .text(attribute::NAS_PORT_ID, &format!("{}/{}", facts.tunnel, row.session_id))
         .u32(attribute::NAS_PORT_TYPE, NAS_PORT_TYPE_VIRTUAL)
         .u32(attribute::SERVICE_TYPE, service_type::FRAMED);
     if !row.is_ethernet() {
@@ -91,10 +88,7 @@ pub fn session_attributes(packet: &mut Builder, nas: &NasIdentity, facts: &Repor
         .clipped(attribute::CALLING_STATION_ID, &row.calling_number)
         .text(attribute::ACCT_SESSION_ID, &row.acct_session_id);
     if row.tx_speed > 0 {
-        packet.text(
-            attribute::CONNECT_INFO,
-            &format!("{}/{}", row.tx_speed, row.rx_speed),
-        );
+        packet.text(attribute::CONNECT_INFO, &format!("{}/{}", row.tx_speed, row.rx_speed));
     }
     access_line::append_attributes(packet, row.line_attributes());
     tunnel_attributes(packet, facts);
@@ -112,33 +106,17 @@ fn tunnel_attributes(packet: &mut Builder, facts: &ReportedSessionInfo<'_>) {
         };
         packet.tagged_u24(attribute::TUNNEL_MEDIUM_TYPE, NO_TAG, medium);
     }
-    for (kind, address) in [
-        (attribute::TUNNEL_CLIENT_ENDPOINT, lac),
-        (attribute::TUNNEL_SERVER_ENDPOINT, local),
-    ] {
+    for (kind, address) in
+        [(attribute::TUNNEL_CLIENT_ENDPOINT, lac), (attribute::TUNNEL_SERVER_ENDPOINT, local)]
+    {
         let text = address.map(|address| address.to_string()).unwrap_or_default();
         packet.tagged_octets(kind, NO_TAG, text.as_bytes());
     }
     packet
-        .text(
-            attribute::ACCT_TUNNEL_CONNECTION,
-            &facts.row.call_serial.to_string(),
-        )
-        .tagged_octets(
-            attribute::TUNNEL_ASSIGNMENT_ID,
-            NO_TAG,
-            facts.tunnel.to_string().as_bytes(),
-        )
-        .tagged_octets(
-            attribute::TUNNEL_CLIENT_AUTH_ID,
-            NO_TAG,
-            clipped_tagged(facts.lac_name),
-        )
-        .tagged_octets(
-            attribute::TUNNEL_SERVER_AUTH_ID,
-            NO_TAG,
-            clipped_tagged(facts.own_name.as_bytes()),
-        );
+        .text(attribute::ACCT_TUNNEL_CONNECTION, &facts.row.call_serial.to_string())
+        .tagged_octets(attribute::TUNNEL_ASSIGNMENT_ID, NO_TAG, facts.tunnel.to_string().as_bytes())
+        .tagged_octets(attribute::TUNNEL_CLIENT_AUTH_ID, NO_TAG, clipped_tagged(facts.lac_name))
+        .tagged_octets(attribute::TUNNEL_SERVER_AUTH_ID, NO_TAG, clipped_tagged(facts.own_name.as_bytes()));
 }
 
 /// Truncates a value to the maximum attribute length, minus one octet for a tag.

@@ -46,10 +46,7 @@ fn order(next: &[NextLns]) -> String {
         let endpoints: Vec<_> = group.iter().map(|next| next.endpoint.to_string()).collect();
         endpoints.join(",").replace(":1701", "")
     };
-    let groups: Vec<_> = next
-        .chunk_by(|a, b| a.priority == b.priority)
-        .map(group)
-        .collect();
+    let groups: Vec<_> = next.chunk_by(|a, b| a.priority == b.priority).map(group).collect();
     groups.join("/")
 }
 
@@ -131,9 +128,7 @@ fn an_lns_with_an_unsupported_type_or_an_unreadable_password_is_not_used() {
     assert_eq!(order(&next), "192.0.2.4");
     assert_eq!(kinds(&wrong), [TUNNEL_TYPE, TUNNEL_MEDIUM_TYPE, TUNNEL_PASSWORD]);
     let (next, wrong) = read_built(|reply| {
-        reply
-            .tagged_octets(TUNNEL_SERVER_ENDPOINT, 1, b"192.0.2.1")
-            .octets(TUNNEL_PASSWORD, b"in the clear")
+        reply.tagged_octets(TUNNEL_SERVER_ENDPOINT, 1, b"192.0.2.1").octets(TUNNEL_PASSWORD, b"in the clear")
     });
     assert_eq!((next, kinds(&wrong)), (vec![], vec![TUNNEL_PASSWORD]));
 }
@@ -176,9 +171,11 @@ fn least_preferred_endpoints_beyond_the_limit_are_dropped() {
     let (next, wrong) = read_built(|reply| {
         (1..=20).fold(reply, |reply, tag| {
             let list = format!("192.0.2.{tag},198.51.100.{tag}");
-            reply
-                .tagged_octets(TUNNEL_SERVER_ENDPOINT, tag, list.as_bytes())
-                .tagged_u24(TUNNEL_PREFERENCE, tag, 100 - u32::from(tag))
+            reply.tagged_octets(TUNNEL_SERVER_ENDPOINT, tag, list.as_bytes()).tagged_u24(
+                TUNNEL_PREFERENCE,
+                tag,
+                100 - u32::from(tag),
+            )
         })
     });
     assert_eq!((next.len(), wrong.len()), (LNS_MAX, 1));

@@ -20,22 +20,14 @@ fn invalid_pseudowire_settings_are_rejected() {
     for (base, keys, error) in [
         ("", "", "is required with signalling = \"answer\""),
         ("", "lac = 'old'", "add 3 to versions"),
-        (
-            ANSWER,
-            "signalling = 'dial'",
-            "is required with signalling = \"dial\"",
-        ),
+        (ANSWER, "signalling = 'dial'", "is required with signalling = \"dial\""),
         (ANSWER, "peer = '203.0.113.1'", "is not among the addresses"),
         (ANSWER, "mode = 'vlan'", "needs vlan"),
         (ANSWER, "send_cookie = '01020304'", "has no effect"),
         (ANSWER, "policy = 'timed'", "use a policy with rates only"),
         (ANSWER, "accounting = 'default'", "there is no [[radius]]"),
         (STATIC, "send_cookie = '+1020304'", "must be 8 or 16 hex digits"),
-        (
-            STATIC,
-            "previous_receive_cookie = '01020304'",
-            "as long as receive_cookie",
-        ),
+        (STATIC, "previous_receive_cookie = '01020304'", "as long as receive_cookie"),
         (STATIC, "source = '2001:db8::1'", "same address family"),
     ] {
         let message = parse(&[&format!("{base}{keys}")]).expect_err(error);

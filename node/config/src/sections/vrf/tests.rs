@@ -15,21 +15,12 @@ fn user(name: &str, keys: &str) -> String {
 
 #[test]
 fn addresses_are_unique_only_within_a_vrf() {
-    let hub = user(
-        "hub",
-        "vrf = 'red'\nroutes = ['0.0.0.0/0', '100.64.0.0/10', '::/0']",
-    );
+    let hub = user("hub", "vrf = 'red'\nroutes = ['0.0.0.0/0', '100.64.0.0/10', '::/0']");
     let config = test_config::with(&format!("{RED}{hub}{}", user("ada", "")));
-    assert_eq!(
-        Vec::from_iter(config.spaces().map(|space| space.networks().len())),
-        [1, 2]
-    );
+    assert_eq!(Vec::from_iter(config.spaces().map(|space| space.networks().len())), [1, 2]);
     for other in [user("ada", "policy = 'private'"), user("ada@RED.example", "")] {
         let error = test_config::parse(&format!("{RED}{hub}{other}")).expect_err("a duplicate");
-        assert!(
-            error.to_string().contains("already assigned to the user \"hub\""),
-            "{error}"
-        );
+        assert!(error.to_string().contains("already assigned to the user \"hub\""), "{error}");
     }
 }
 
@@ -42,40 +33,20 @@ fn settings_that_cannot_be_applied_are_errors() {
         ("[[vrf]]\nname = 'blue'\nid = 2\ndevice = 'red'", "vrf[1].device"),
         ("[[vrf]]\nname = 'blue'\nid = 2\ntable = 10001", "vrf[1].table"),
         ("[[vrf]]\nname = 'blue'\nid = 2\ntable = 254", "vrf[1].table"),
-        (
-            "[[vrf]]\nname = 'blue'\nid = 2\npassword = 'a\"b'",
-            "vrf[1].password",
-        ),
-        (
-            "[[vrf]]\nname = 'blue'\nid = 2\nneighbours = ['10.0.0.1']",
-            "vrf[1].neighbours",
-        ),
-        (
-            "[[pool]]\nname = 'x'\nvrf = 'red'\nprefixes = ['100.64.1.0/24']",
-            "pool[2].prefixes",
-        ),
-        (
-            "[[pool]]\nname = 'x'\nprefixes = ['10.0.0.0/24']\nnext = 'red'",
-            "pool[2].next",
-        ),
+        ("[[vrf]]\nname = 'blue'\nid = 2\npassword = 'a\"b'", "vrf[1].password"),
+        ("[[vrf]]\nname = 'blue'\nid = 2\nneighbours = ['10.0.0.1']", "vrf[1].neighbours"),
+        ("[[pool]]\nname = 'x'\nvrf = 'red'\nprefixes = ['100.64.1.0/24']", "pool[2].prefixes"),
+        ("[[pool]]\nname = 'x'\nprefixes = ['10.0.0.0/24']\nnext = 'red'", "pool[2].next"),
         ("[login]\npool = 'red'", "login.pool"),
         ("[aaa]\nquota_policy = 'private'", "aaa.quota_policy"),
-        (
-            "[aaa]\nunknown_policy = 'x'\n[[policy]]\nname = 'x'",
-            "aaa.unknown_policy",
-        ),
+        ("[aaa]\nunknown_policy = 'x'\n[[policy]]\nname = 'x'", "aaa.unknown_policy"),
         ("allowed_vrfs = ['default']", "realm[0].vrf"),
         (&user("ada", "vrf = 'green'"), "user[0].vrf"),
         (&user("ada", "pool = 'red'"), "user[0].pool"),
         (&user("ada", "routes = ['0.0.0.0/0']"), "user[0].routes"),
-        (
-            &user("ada", "vrf = 'default'\npolicy = 'private'"),
-            "user[0].policy",
-        ),
+        (&user("ada", "vrf = 'default'\npolicy = 'private'"), "user[0].policy"),
     ] {
-        let error = test_config::parse(&format!("{RED}{more}"))
-            .expect_err(more)
-            .to_string();
+        let error = test_config::parse(&format!("{RED}{more}")).expect_err(more).to_string();
         assert!(error.contains(key), "{error}");
     }
 }

@@ -94,10 +94,7 @@ impl Scalar for Realm {
 pub(super) fn rules(account: &AccountConfig, s: &Section<'_>) {
     let limits = &account.limits;
     if limits.realms.as_ref().is_some_and(Vec::is_empty) {
-        s.add_error(
-            "realms",
-            "is empty; list at least one realm, or remove the account",
-        );
+        s.add_error("realms", "is empty; list at least one realm, or remove the account");
     }
     if limits.restricts_routes() && account.password_hash.is_some() {
         s.add_error(
@@ -106,13 +103,8 @@ pub(super) fn rules(account: &AccountConfig, s: &Section<'_>) {
         );
     }
     let is_read = s.has("token_hash") || s.reads_secret_files();
-    let are_limits_valid = ["expires", "links_only", "realms"]
-        .iter()
-        .all(|key| s.has(key) == s.is_set(key));
-    let hash = account
-        .token_hash
-        .as_ref()
-        .filter(|_| is_read && are_limits_valid);
+    let are_limits_valid = ["expires", "links_only", "realms"].iter().all(|key| s.has(key) == s.is_set(key));
+    let hash = account.token_hash.as_ref().filter(|_| is_read && are_limits_valid);
     if hash.is_some_and(|hash| !hash.expose().starts_with(limits.token_scheme().as_bytes())) {
         let text = match limits.token_scheme() {
             TOKEN_SCHEME => "is that of a limited token; restore the account's expires, links_only or realms",
@@ -121,14 +113,7 @@ pub(super) fn rules(account: &AccountConfig, s: &Section<'_>) {
                  create one with \"holdfast account token\" and --expires, --links-only or --realm"
             }
         };
-        s.add_error(
-            if s.has("token_hash") {
-                "token_hash"
-            } else {
-                "token_hash_file"
-            },
-            text,
-        );
+        s.add_error(if s.has("token_hash") { "token_hash" } else { "token_hash_file" }, text);
     }
 }
 
@@ -162,15 +147,9 @@ mod tests {
             (LIMITED_TOKEN_SCHEME, "realms = []", "is empty"),
             (LIMITED_TOKEN_SCHEME, "realms = ['*.example']", "wildcards"),
             (LIMITED_TOKEN_SCHEME, "expires = '30d'", "must be a date"),
-            (
-                LIMITED_TOKEN_SCHEME,
-                "realms = ['a']\npassword_hash_file = 'a'",
-                "console",
-            ),
+            (LIMITED_TOKEN_SCHEME, "realms = ['a']\npassword_hash_file = 'a'", "console"),
         ] {
-            let error = test_config::parse(&account(scheme, rest))
-                .unwrap_err()
-                .to_string();
+            let error = test_config::parse(&account(scheme, rest)).unwrap_err().to_string();
             assert!(error.contains(hint), "{rest}: {error}");
         }
     }

@@ -38,10 +38,7 @@ impl SingleSignOn {
     }
 
     pub(super) fn warning(&self) -> Option<&'static str> {
-        match (
-            &self.secret,
-            Role::ALL.iter().all(|role| self.groups(*role).is_empty()),
-        ) {
+        match (&self.secret, Role::ALL.iter().all(|role| self.groups(*role).is_empty())) {
             (Some(_), true) => Some(
                 "single sign-on refuses every user; set sso_read_groups, sso_support_groups or sso_operate_groups in [web]",
             ),
@@ -72,11 +69,7 @@ impl Scalar for Group {
 }
 
 fn groups(key: &'static str, example: &'static str) -> Key<Vec<String>> {
-    list_of(|group: Group| group.0)
-        .named(key)
-        .example(example)
-        .unset("none", Vec::new())
-        .since(13)
+    list_of(|group: Group| group.0).named(key).example(example).unset("none", Vec::new()).since(13)
 }
 
 pub(super) fn rules(web: &WebConfig, s: &Section<'_>) {
@@ -94,10 +87,7 @@ pub(super) fn rules(web: &WebConfig, s: &Section<'_>) {
         );
     }
     if web.trusted_proxies.is_empty() {
-        s.add_error(
-            "trusted_proxies",
-            "is missing; single sign-on needs the address of the proxy",
-        );
+        s.add_error("trusted_proxies", "is missing; single sign-on needs the address of the proxy");
     }
 }
 
@@ -129,9 +119,7 @@ mod tests {
                 "another name",
             ),
         ] {
-            let error = test_config::parse(&format!("[web]\n{keys}\n"))
-                .unwrap_err()
-                .to_string();
+            let error = test_config::parse(&format!("[web]\n{keys}\n")).unwrap_err().to_string();
             assert!(error.contains(hint) && !error.contains("hunter2"), "{error}");
         }
     }

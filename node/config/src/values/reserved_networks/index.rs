@@ -15,10 +15,7 @@ pub struct NetIndex<V> {
 
 impl<V> Default for NetIndex<V> {
     fn default() -> Self {
-        Self {
-            values: BTreeMap::new(),
-            lengths: BTreeSet::new(),
-        }
+        Self { values: BTreeMap::new(), lengths: BTreeSet::new() }
     }
 }
 
@@ -44,8 +41,7 @@ impl<V> NetIndex<V> {
         let net = net.into().trunc();
         let inside = self.values.range(net..=IpNet::from(net.broadcast()));
         let inside = inside.filter(move |(other, _)| **other != net);
-        self.containing(net)
-            .chain(inside.map(|(other, value)| (*other, value)))
+        self.containing(net).chain(inside.map(|(other, value)| (*other, value)))
     }
 }
 

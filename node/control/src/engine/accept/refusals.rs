@@ -74,10 +74,7 @@ pub(super) fn capacity_refusal(
     } else if shared.directory.tunnels() >= config.l2tp.max_tunnels {
         Some((Limit::Tunnels, CapacityRefusal::Limit("tunnel limit reached")))
     } else if profile_limit.is_some_and(|limit| shared.directory.tunnels_of_profile(profile) >= limit) {
-        Some((
-            Limit::LacTunnels,
-            CapacityRefusal::Limit("tunnel limit of this LAC reached"),
-        ))
+        Some((Limit::LacTunnels, CapacityRefusal::Limit("tunnel limit of this LAC reached")))
     } else {
         None
     }
@@ -100,13 +97,7 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
                 "unknown LAC refused: no [[lac]] section allows this host name and address; add a section \
                  and reload"
             );
-            record_refusal(
-                &shard.shared,
-                from,
-                &host_name,
-                Vec::new(),
-                reason::of(Why::LacUnknown, ""),
-            );
+            record_refusal(&shard.shared, from, &host_name, Vec::new(), reason::of(Why::LacUnknown, ""));
             send_refusal(shard, from, to, &refusal);
         }
         SccrqRejection::Unauthentic { host_name, error } => {
@@ -144,16 +135,9 @@ pub fn record_refusal(
     calling_number: Vec<u8>,
     reason: Reason,
 ) {
-    let away = RefusedTunnelOrCall {
-        lac,
-        host_name: host_name.to_vec(),
-        calling_number,
-        reason,
-    };
+    let away = RefusedTunnelOrCall { lac, host_name: host_name.to_vec(), calling_number, reason };
     let published = shared.table.published();
-    published
-        .calls_over
-        .note(&shared.metrics, HistoryEvent::TurnedAway(Box::new(away)));
+    published.calls_over.note(&shared.metrics, HistoryEvent::TurnedAway(Box::new(away)));
 }
 
 pub(super) fn send_refusal(shard: &ShardContext, from: SocketAddr, to: SocketAddr, refusal: &Refusal) {

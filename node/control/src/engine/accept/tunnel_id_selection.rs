@@ -18,13 +18,9 @@ pub(in crate::engine) fn draw_tunnel_id(
 ) -> Option<TunnelId> {
     // Skip the tunnel groups that are about to move to another node.
     let groups = shard.shared.table.published().own_groups();
-    let groups: Vec<Group> = groups
-        .filter(|group| !shard.shared.gate.departures.is_going(*group))
-        .collect();
+    let groups: Vec<Group> = groups.filter(|group| !shard.shared.gate.departures.is_going(*group)).collect();
     let tiers = ipsec_admission::preferred_groups(&shard.shared, ipsec, groups);
-    tiers
-        .iter()
-        .find_map(|groups| draw_from(shard, reservation, groups))
+    tiers.iter().find_map(|groups| draw_from(shard, reservation, groups))
 }
 
 fn draw_from(

@@ -74,17 +74,11 @@ pub fn link_config(config: &Config, profile: &str) -> Arc<LinkConfig> {
         echo_interval: config.ppp.echo_interval,
         echo_failures: config.ppp.echo_failures,
         setup_timeout: config.ppp.setup_timeout,
-        accept_proxy: lac
-            .and_then(|lac| lac.accept_proxy)
-            .unwrap_or(config.ppp.accept_proxy),
+        accept_proxy: lac.and_then(|lac| lac.accept_proxy).unwrap_or(config.ppp.accept_proxy),
         ..LinkConfig::default()
     };
     let for_mppe = lac.filter(|lac| lac.mppe != holdfast_config::Mppe::Off);
-    Arc::new(
-        for_mppe
-            .and_then(|_| holdfast_lns::session::preferring_ms_chap(&link))
-            .unwrap_or(link),
-    )
+    Arc::new(for_mppe.and_then(|_| holdfast_lns::session::preferring_ms_chap(&link)).unwrap_or(link))
 }
 
 const fn auth_method(method: holdfast_config::AuthMethod) -> AuthMethod {

@@ -56,11 +56,7 @@ pub fn cached(shared: &ControlPlaneState, endpoint: &LnsAddressOrHostname) -> Re
         None => none_usable
             .then(|| "the DNS name has no address of an IP version that [node] listen uses".to_owned()),
     };
-    ResolvedAddresses {
-        addresses,
-        is_pending: answer.is_pending,
-        error,
-    }
+    ResolvedAddresses { addresses, is_pending: answer.is_pending, error }
 }
 
 /// Stores the result of an [`Output::Resolve`]. It may be called on any thread.

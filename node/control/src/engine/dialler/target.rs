@@ -14,11 +14,7 @@ use holdfast_protocol::v3;
 use crate::engine::accept;
 
 /// Site and pseudowire calls have no subscriber whose details could be relayed.
-const RELAY_NOTHING: RelayOptions = RelayOptions {
-    numbers: false,
-    line: false,
-    proxy: false,
-};
+const RELAY_NOTHING: RelayOptions = RelayOptions { numbers: false, line: false, proxy: false };
 
 /// An LNS that may take a session, and how it is dialled.
 #[derive(Clone, Debug)]
@@ -62,10 +58,7 @@ impl TargetLns {
             endpoint: endpoint.clone(),
             address: endpoint.address(),
             priority: LnsPriority { preference, group: 0 },
-            offer: (
-                forward.secret.as_ref().map(accept::protocol_secret),
-                forward.host_name.clone(),
-            ),
+            offer: (forward.secret.as_ref().map(accept::protocol_secret), forward.host_name.clone()),
             source: forward.source,
             told: forward.told,
             sharing: TunnelSharing::Shared,
@@ -81,30 +74,21 @@ impl TargetLns {
             endpoint: endpoint.clone(),
             address: endpoint.address(),
             priority: LnsPriority::default(),
-            offer: (
-                site.secret.as_ref().map(accept::protocol_secret),
-                site.host_name.clone(),
-            ),
+            offer: (site.secret.as_ref().map(accept::protocol_secret), site.host_name.clone()),
             source: site.source,
             told: RELAY_NOTHING,
             v3: site.v3().map(|v3| (v3.offer, v3.transport)),
-            sharing: TunnelSharing::Dedicated {
-                needs_tie_breaker: site.peer_user.is_some(),
-            },
+            sharing: TunnelSharing::Dedicated { needs_tie_breaker: site.peer_user.is_some() },
         };
         site.endpoints.iter().map(target).collect()
     }
 
     /// The target of a `[[pseudowire]]` whose peer this node dials.
     pub fn for_pseudowire(config: &Config, wire: &PseudowireConfig) -> Option<Self> {
-        let (lac, address) = (
-            config.lac_named(wire.lac.as_ref()?)?,
-            SocketAddr::new(wire.peer?, wire.peer_port),
-        );
-        let offer = v3::Offer {
-            digest: Digest::algorithm(wire.digest, lac.secret.is_some()),
-            fallback: false,
-        };
+        let (lac, address) =
+            (config.lac_named(wire.lac.as_ref()?)?, SocketAddr::new(wire.peer?, wire.peer_port));
+        let offer =
+            v3::Offer { digest: Digest::algorithm(wire.digest, lac.secret.is_some()), fallback: false };
         Some(Self {
             name: format!("{PREFIX}{}", lac.name),
             endpoint: LnsAddressOrHostname::Address(address),
@@ -114,9 +98,7 @@ impl TargetLns {
             source: wire.source,
             told: RELAY_NOTHING,
             v3: Some((offer, wire.transport())),
-            sharing: TunnelSharing::Dedicated {
-                needs_tie_breaker: true,
-            },
+            sharing: TunnelSharing::Dedicated { needs_tie_breaker: true },
         })
     }
 
@@ -127,17 +109,10 @@ impl TargetLns {
         let of_site = || config.site(name).map(Self::for_site);
         let of_pseudowire = || {
             let lac = name.strip_prefix(PREFIX)?;
-            let mut of_lac = config
-                .pseudowires
-                .iter()
-                .filter(|wire| wire.lac.as_deref() == Some(lac));
+            let mut of_lac = config.pseudowires.iter().filter(|wire| wire.lac.as_deref() == Some(lac));
             Some(vec![of_lac.find_map(|wire| Self::for_pseudowire(config, wire))?])
         };
-        forward
-            .map(Self::for_forward)
-            .or_else(of_site)
-            .or_else(of_pseudowire)
-            .unwrap_or_default()
+        forward.map(Self::for_forward).or_else(of_site).or_else(of_pseudowire).unwrap_or_default()
     }
 
     /// A target that a RADIUS server has specified.
@@ -152,11 +127,7 @@ impl TargetLns {
             priority: next.priority,
             offer: (next.secret, next.host_name),
             source: None,
-            told: RelayOptions {
-                numbers: true,
-                line: true,
-                proxy: true,
-            },
+            told: RelayOptions { numbers: true, line: true, proxy: true },
             sharing: TunnelSharing::Shared,
             v3: None,
         }
@@ -164,10 +135,7 @@ impl TargetLns {
 
     /// Returns a copy of this target with the given resolved address.
     pub fn with_address(&self, address: Option<SocketAddr>) -> Self {
-        Self {
-            address,
-            ..self.clone()
-        }
+        Self { address, ..self.clone() }
     }
 
     /// Adds this LNS at `address` to `listed`, unless another endpoint has already resolved to the same

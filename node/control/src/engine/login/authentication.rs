@@ -56,10 +56,8 @@ pub fn begin(
         lac_name: tunnel.as_ref().map_or(&[], |tunnel| &tunnel.host_name),
         own_name: &config.node.host_name,
     };
-    let renamed = AuthRequest {
-        name: config.login.radius_name(&request.name),
-        credential: request.credential.clone(),
-    };
+    let renamed =
+        AuthRequest { name: config.login.radius_name(&request.name), credential: request.credential.clone() };
     let content = match RequestContent::access(&renamed, &NasIdentity::of(&config), &facts) {
         Ok(content) => content,
         Err(error) => return Some(Err(denial_for_request_error(shared, error))),
@@ -75,11 +73,7 @@ pub fn begin(
     };
     let inbox = shared.shard_of(ids.0).clone();
     let callback = move |answer| {
-        let answered = AccessRequestResult {
-            question,
-            request,
-            answer,
-        };
+        let answered = AccessRequestResult { question, request, answer };
         inbox.send(ShardInput::Session {
             tunnel: ids.0,
             session: ids.1,
@@ -99,19 +93,14 @@ pub fn finish(
 ) -> Result<AuthorizedLogin, LoginDenial> {
     let request = &answered.request;
     match &answered.answer {
-        RadiusOutcome::Reply {
-            group,
-            server,
-            octets,
-        } => on_reply(shared, ids, request, (group, server), octets, span),
+        RadiusOutcome::Reply { group, server, octets } => {
+            on_reply(shared, ids, request, (group, server), octets, span)
+        }
         RadiusOutcome::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
             authorization::authenticate_local(shared, ids, request, span).map_err(|denial| {
                 match denial.reason.why() {
                     // The user may exist in RADIUS, so report the missing reply as the cause.
-                    Why::UnknownUser => LoginDenial {
-                        reason: no_answer(*why),
-                        ..denial
-                    },
+                    Why::UnknownUser => LoginDenial { reason: no_answer(*why), ..denial },
                     _ => denial,
                 }
             })
@@ -146,11 +135,7 @@ fn on_reply(
         },
     };
     let reading = reply::read(&packet, &info);
-    if reading
-        .findings
-        .iter()
-        .any(|finding| finding.outcome != Outcome::Applied)
-    {
+    if reading.findings.iter().any(|finding| finding.outcome != Outcome::Applied) {
         let _span = span();
         ignored_attribute_log::report(shared, &reading.findings, &request.name, server);
     }

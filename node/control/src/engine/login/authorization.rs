@@ -70,34 +70,20 @@ pub fn grant(
         conflict: config.ppp.address_conflict,
         horizon: horizon(shared),
     };
-    let address = granted
-        .ipv4
-        .as_ref()
-        .map(|assignment| assign(shared, space.id(), claim, assignment));
-    let (address, displaced) = address
-        .transpose()
-        .map_err(|error| no_address(shared, &error))?
-        .unzip();
+    let address = granted.ipv4.as_ref().map(|assignment| assign(shared, space.id(), claim, assignment));
+    let (address, displaced) = address.transpose().map_err(|error| no_address(shared, &error))?.unzip();
     let assigned = ipv6_prefixes::assign(shared, space, claim, displaced.flatten(), &granted, &span);
     let prefixes = assigned.pair;
     if let (None, [None, None], Some(conflict)) = (address, prefixes, assigned.conflict) {
         shared.metrics.count(Counter::AddressTaken);
-        return Err(LoginDenial::new(
-            NO_ADDRESS,
-            Why::AddressInUse,
-            conflict.to_string(),
-        ));
+        return Err(LoginDenial::new(NO_ADDRESS, Why::AddressInUse, conflict.to_string()));
     }
     if let Some(displaced) = assigned.displaced.filter(|displaced| displaced.is_pending) {
         end_pending(shared, displaced.session);
     }
     let inherits = reused_networks(shared, space.id(), &granted.user, address, prefixes);
     shared.metrics.count(Counter::AuthAccepted);
-    let dns = if granted.dns.is_empty() {
-        space.dns()
-    } else {
-        &granted.dns
-    };
+    let dns = if granted.dns.is_empty() { space.dns() } else { &granted.dns };
     let dns = [dns.first().copied(), dns.get(1).copied()];
     if granted.dns6.is_empty() {
         granted.dns6 = space.dns6().to_vec();
@@ -106,9 +92,7 @@ pub fn grant(
         address,
         link_prefix: prefixes[0],
         delegated_prefix: prefixes[1],
-        local: address
-            .and_then(|address| space.gateway_for(address))
-            .unwrap_or(Ipv4Addr::UNSPECIFIED),
+        local: address.and_then(|address| space.gateway_for(address)).unwrap_or(Ipv4Addr::UNSPECIFIED),
         dns,
         replaces: assigned.displaced.map(DisplacedSession::key).or(duplicate),
         inherits,

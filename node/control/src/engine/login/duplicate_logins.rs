@@ -36,9 +36,7 @@ pub fn admit(
         Duplicate::Replace => {
             let users = shared.subscribers.users.load();
             let spellings = users.same_user().spellings(name);
-            let mut earlier = spellings
-                .iter()
-                .flat_map(|name| shared.directory.latest_of_user(name, ids));
+            let mut earlier = spellings.iter().flat_map(|name| shared.directory.latest_of_user(name, ids));
             let earlier = earlier.find(|(_, facts)| {
                 let is_same = |user| users.same_user().matches(user, name);
                 facts.row.ethernet().is_none() && facts.row.user().is_some_and(is_same)
@@ -56,11 +54,7 @@ pub fn admit(
                 let rejection = Rejection::TooManySessions { open, limit: 1 };
                 sessions_per_user::count_rejection(shared, &rejection);
                 let detail = "this user is already online, and [login] duplicate is \"refuse\"";
-                Err(LoginDenial::new(
-                    rejection.message(),
-                    Why::TooManySessions,
-                    detail,
-                ))
+                Err(LoginDenial::new(rejection.message(), Why::TooManySessions, detail))
             }
         },
     }

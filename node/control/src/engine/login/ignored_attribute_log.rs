@@ -19,10 +19,7 @@ const LOG_TARGET: &str = "holdfast::actors::attributes";
 /// rejection.
 pub fn report(shared: &ControlPlaneState, findings: &[AttributeResult<'_>], user: &[u8], server: &str) {
     let (mut ignored, mut invalid) = (AttributesByReason::default(), AttributesByReason::default());
-    for finding in findings
-        .iter()
-        .filter(|finding| finding.outcome != Outcome::Applied)
-    {
+    for finding in findings.iter().filter(|finding| finding.outcome != Outcome::Applied) {
         let is_new = shared.subscribers.attribute_counts().note(finding);
         match finding.outcome {
             Outcome::Ignored(why) if is_new => ignored.add(why, finding),
@@ -54,10 +51,7 @@ struct AttributesByReason(BTreeMap<&'static str, BTreeSet<String>>);
 
 impl AttributesByReason {
     fn add(&mut self, why: &'static str, finding: &AttributeResult<'_>) {
-        self.0
-            .entry(why)
-            .or_default()
-            .insert(finding.item.name.to_string());
+        self.0.entry(why).or_default().insert(finding.item.name.to_string());
     }
 
     fn text(self) -> Option<String> {

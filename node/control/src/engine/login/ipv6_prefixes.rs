@@ -40,20 +40,16 @@ pub fn assign(
     profile: &SubscriberProfile,
     span: impl Fn() -> EnteredSpan,
 ) -> AssignedPrefixes {
-    let mut assigned = AssignedPrefixes {
-        displaced,
-        ..AssignedPrefixes::default()
-    };
+    let mut assigned = AssignedPrefixes { displaced, ..AssignedPrefixes::default() };
     let without = |why: &str| {
         let _span = span();
         let (user, why) = (names::printable(claim.user), names::printable(why));
         shared.metrics.count(Counter::PrefixExhausted);
         throttled!(of shared.lac(claim.session.0) => warn, target: LOG_TARGET, %user, "no IPv6 prefix: {why}");
     };
-    for (purpose, assignment) in [
-        (PrefixKind::Delegated, &profile.delegated_prefix),
-        (PrefixKind::Link, &profile.link_prefix),
-    ] {
+    for (purpose, assignment) in
+        [(PrefixKind::Delegated, &profile.delegated_prefix), (PrefixKind::Link, &profile.link_prefix)]
+    {
         let Some(assignment) = assignment else { continue };
         if let PrefixAssignment::Fixed(prefix) = assignment
             && let Some(why) = space.prefix_error(*prefix, purpose == PrefixKind::Link)
@@ -123,10 +119,7 @@ pub fn reused_prefixes(
     let prefixes = all.of(vrf);
     let from = |prefix: Ipv6Net| {
         let from = prefixes.inherited_from(now, prefix, user)?;
-        Some(ReusedPrefix {
-            network: grant_row::prefix(prefix.into()),
-            from: names::bytes(from),
-        })
+        Some(ReusedPrefix { network: grant_row::prefix(prefix.into()), from: names::bytes(from) })
     };
     let mut inherited: Vec<_> = pair.into_iter().flatten().filter_map(from).collect();
     // Both prefixes may be the same /64, which the table stores only once.

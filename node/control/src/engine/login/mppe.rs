@@ -18,9 +18,7 @@ pub(crate) fn of_lac(shared: &ControlPlaneState, tunnel: TunnelId) -> Mode {
         return Mode::Off;
     };
     let opened_with = config.lac_named(&facts.profile);
-    let lacs = opened_with
-        .into_iter()
-        .chain(config.lac(&facts.host_name, facts.peer.ip()));
+    let lacs = opened_with.into_iter().chain(config.lac(&facts.host_name, facts.peer.ip()));
     lacs.map(|lac| lac.mppe.mode()).max().unwrap_or_default()
 }
 
@@ -36,11 +34,7 @@ pub(crate) fn decide(
         mode => of_lac(shared, tunnel).max(mode.unwrap_or_default()),
     };
     if mode == Mode::Required && lacks_keys(profile) {
-        return Err(LoginDenial::new(
-            "Service not available",
-            Why::RadiusUnusable,
-            REJECT_WITHOUT_KEYS,
-        ));
+        return Err(LoginDenial::new("Service not available", Why::RadiusUnusable, REJECT_WITHOUT_KEYS));
     }
     profile.mppe = Some(supported(shared, mode)?);
     Ok(())
@@ -53,11 +47,7 @@ pub(crate) fn supported(shared: &ControlPlaneState, mode: Mode) -> Result<Mode, 
         mode if shared.table.published().version() >= MPPE_FROM => Ok(mode),
         Mode::Required => {
             let detail = "MPPE is required, but needs session table version 10; upgrade all members";
-            Err(LoginDenial::new(
-                "Service not available",
-                Why::Misconfigured,
-                detail,
-            ))
+            Err(LoginDenial::new("Service not available", Why::Misconfigured, detail))
         }
         _ => Ok(Mode::Off),
     }

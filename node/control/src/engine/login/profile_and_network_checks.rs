@@ -64,11 +64,7 @@ fn check_networks(
     let mut own = InfrastructureAddresses::in_space(space);
     // Members and LACs are in the default VRF.
     let is_default = space.vrf.is_none();
-    let members = shared
-        .cluster
-        .as_ref()
-        .filter(|_| is_default)
-        .map(|members| members.addresses());
+    let members = shared.cluster.as_ref().filter(|_| is_default).map(|members| members.addresses());
     for address in members.into_iter().flatten() {
         own = own.and(address, "the address of a member");
     }

@@ -17,21 +17,11 @@ pub fn admit(shared: &ControlPlaneState, space: AddressSpace<'_>, profile: &mut 
     let can_store = shared.table.published().version() >= ROUTE_TAGS_FROM;
     let pools = LazyCell::new(|| space.networks());
     for (Route { net, .. }, tag) in &profile.route_tags {
-        let why = if space
-            .config
-            .anycast
-            .as_ref()
-            .and_then(|anycast| anycast.metric_offset(*tag))
-            .is_none()
-        {
+        let why = if space.config.anycast.as_ref().and_then(|anycast| anycast.metric_offset(*tag)).is_none() {
             "[anycast] communities does not list the tag"
         } else if !can_store {
             "the upgrade is not finalized"
-        } else if pools
-            .iter()
-            .chain(space.fixed_blocks())
-            .any(|whole| whole.contains(net))
-        {
+        } else if pools.iter().chain(space.fixed_blocks()).any(|whole| whole.contains(net)) {
             "the route is announced only as part of a pool or of fixed_blocks"
         } else {
             continue;

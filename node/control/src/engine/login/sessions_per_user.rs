@@ -14,10 +14,7 @@ pub fn other_sessions(shared: &ControlPlaneState, ids: SessionIds, name: &[u8]) 
     let users = shared.subscribers.users.load();
     if !users.same_user().is_case_sensitive(name) {
         let spellings = users.same_user().spellings(name);
-        return spellings
-            .iter()
-            .map(|name| shared.directory.sessions_of_user(name, ids))
-            .sum();
+        return spellings.iter().map(|name| shared.directory.sessions_of_user(name, ids)).sum();
     }
     let all = shared.directory.sessions_of_user(name, ids);
     let spellings = shared.directory.latest_of_user(name, ids);

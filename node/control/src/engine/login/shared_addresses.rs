@@ -29,17 +29,10 @@ pub fn admit(
 ) -> Result<(), LoginDenial> {
     profile.line.granted = setting(shared, name, profile);
     check_bond(shared, ids, profile)?;
-    shared
-        .directory
-        .customer_lines()
-        .set_granted(ids, profile.line.granted.clone());
+    shared.directory.customer_lines().set_granted(ids, profile.line.granted.clone());
     for net in fixed_networks(profile) {
         let others = Vec::from_iter(
-            shared
-                .directory
-                .customer_lines()
-                .holders(profile.vrf.id(), net)
-                .filter(|other| *other != ids),
+            shared.directory.customer_lines().holders(profile.vrf.id(), net).filter(|other| *other != ids),
         );
         let (lines, can_join) = (others.len(), joins(shared, ids, net, others.first().copied()));
         let why = match lines {
@@ -66,11 +59,7 @@ pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Op
     let vrf = shared.directory.vrfs().granted(ids);
     let lines = shared.directory.customer_lines();
     // A line that authenticates again may be that holder itself.
-    let Some(holder) = holder
-        .into_iter()
-        .chain(lines.holders(vrf, net))
-        .find(|holder| *holder != ids)
-    else {
+    let Some(holder) = holder.into_iter().chain(lines.holders(vrf, net)).find(|holder| *holder != ids) else {
         return false;
     };
     let both = lines.granted(ids).zip(lines.multi_line(holder));
@@ -85,10 +74,8 @@ fn check_bond(
     if profile.line.granted.is_none() {
         return Ok(());
     }
-    let is_sequenced = shared
-        .directory
-        .session(ids.0, ids.1)
-        .is_some_and(|call| call.row.sequencing_required);
+    let is_sequenced =
+        shared.directory.session(ids.0, ids.1).is_some_and(|call| call.row.sequencing_required);
     holdfast_aaa::bonding::check(&shared.config.load(), profile, is_sequenced).map_err(|obstacle| {
         shared.metrics.count(Counter::BondLoginsRejected);
         LoginDenial::new("Service not available", Why::Misconfigured, obstacle.to_string())
@@ -96,28 +83,15 @@ fn check_bond(
 }
 
 fn setting(shared: &ControlPlaneState, name: &[u8], profile: &SubscriberProfile) -> Option<Box<MultiLine>> {
-    let metric = profile
-        .line
-        .metric
-        .filter(|_| shared.table.published().version() >= MULTI_LINE_FROM)?;
+    let metric = profile.line.metric.filter(|_| shared.table.published().version() >= MULTI_LINE_FROM)?;
     let (config, users) = (shared.config.load(), shared.subscribers.users.load());
     let mut line = Box::<MultiLine>::default();
     (line.metric, line.is_named) = (metric, profile.line.group.is_some());
     line.is_bonded = profile.line.bond.is_some();
     line.keeps_flows_whole = profile.line.bond == Some(BondMode::Flows);
-    line.group = profile
-        .line
-        .group
-        .clone()
-        .map_or_else(|| users.same_user().key(name), String::into_bytes);
+    line.group = profile.line.group.clone().map_or_else(|| users.same_user().key(name), String::into_bytes);
     // The sessions of a name in `shared_users` belong to different customers.
-    if line.is_named
-        || !config
-            .login
-            .shared_users
-            .iter()
-            .any(|user| users.same_user().matches(user, name))
-    {
+    if line.is_named || !config.login.shared_users.iter().any(|user| users.same_user().matches(user, name)) {
         line.shared = fixed_networks(profile).map(grant_row::prefix).collect();
     }
     Some(line)

@@ -137,10 +137,7 @@ impl StaleSessionCheck {
             self.until = self.shared.now().monotonic + MIN_POLL_INTERVAL + ACCOUNTING_STOP_TIMEOUT;
             return StaleSessionAction::Wait(MIN_POLL_INTERVAL);
         };
-        let received_here = facts
-            .shared
-            .last_received()
-            .is_some_and(|at| at > self.checked_at);
+        let received_here = facts.shared.last_received().is_some_and(|at| at > self.checked_at);
         match received_here || published.signs.has_come(self.earlier) {
             true => StaleSessionAction::Settled,
             false => self.back_off(),
@@ -148,11 +145,7 @@ impl StaleSessionCheck {
     }
 
     pub(crate) fn handle_stop(&mut self, is_pending: bool) -> StaleSessionAction {
-        if is_pending {
-            self.back_off()
-        } else {
-            StaleSessionAction::Settled
-        }
+        if is_pending { self.back_off() } else { StaleSessionAction::Settled }
     }
 
     fn back_off(&mut self) -> StaleSessionAction {
@@ -180,9 +173,7 @@ fn find_earlier_session(
 ) -> Option<(SessionIds, Arc<SessionRow>)> {
     let line = &row.calling_number;
     let spellings = shared.subscribers.users.load().same_user().spellings(name);
-    let counts = spellings
-        .iter()
-        .map(|name| shared.directory.sessions_of_user(name, ids));
+    let counts = spellings.iter().map(|name| shared.directory.sessions_of_user(name, ids));
     // Many lines may share a name. If the LAC does not identify the line, a user's only session is assumed to be on the
     // same line, and so is a silent one.
     let is_only_one = counts.sum::<u32>() == 1;
@@ -190,9 +181,7 @@ fn find_earlier_session(
         true => is_only_one || shared.directory.customer_lines().silent().contains(&ids),
         false => theirs.calling_number == *line,
     };
-    let mut sessions = spellings
-        .iter()
-        .flat_map(|name| shared.directory.latest_of_user(name, ids));
+    let mut sessions = spellings.iter().flat_map(|name| shared.directory.latest_of_user(name, ids));
     let can_be_probed = |theirs: &SessionRow| match SessionKind::of(theirs).ppp_role() {
         PppRole::Server | PppRole::Client => true,
         PppRole::Relay | PppRole::Absent => false,

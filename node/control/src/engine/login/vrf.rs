@@ -35,10 +35,7 @@ fn pin(shared: &ControlPlaneState, ids: SessionIds, space: AddressSpace<'_>) -> 
     if space.vrf.is_some() && shared.table.published().version() < VRFS_FROM {
         return Err(VrfError::NotFinalized);
     }
-    let has_logged_in = shared
-        .directory
-        .session(ids.0, ids.1)
-        .is_some_and(|call| call.row.ppp.is_some());
+    let has_logged_in = shared.directory.session(ids.0, ids.1).is_some_and(|call| call.row.ppp.is_some());
     let is_same = (!has_logged_in || index.id(ids) == space.id()) && index.grant(ids, space.id());
     is_same.then_some(()).ok_or(VrfError::Changed)
 }

@@ -30,26 +30,17 @@ impl ConfiguredPseudowirePolicy {
     fn requested<'a>(&self, config: &'a Config, requested: &Pseudowire) -> Option<&'a PseudowireConfig> {
         let facts = self.shared.directory.tunnel(self.tunnel)?;
         let (lac, id) = (lac_of(config, &facts)?, &requested.remote_end_id);
-        let of_peer = config
-            .pseudowires
-            .iter()
-            .filter(|wire| wire.is_for(lac, facts.peer.ip()));
+        let of_peer = config.pseudowires.iter().filter(|wire| wire.is_for(lac, facts.peer.ip()));
         // V-31: a peer that has only one pseudowire need not name it.
         let is_only = id.is_empty() && of_peer.clone().count() == 1;
         // A pseudowire for the peer's address takes precedence over one for its whole `[[lac]]`.
-        of_peer
-            .filter(|wire| is_only || wire.has_id(id))
-            .min_by_key(|wire| wire.peer.is_none())
+        of_peer.filter(|wire| is_only || wire.has_id(id)).min_by_key(|wire| wire.peer.is_none())
     }
 }
 
 impl PseudowireLookup for ConfiguredPseudowirePolicy {
     fn name(&self, requested: &Pseudowire) -> Option<String> {
-        Some(
-            self.requested(&self.shared.config.load(), requested)?
-                .name
-                .clone(),
-        )
+        Some(self.requested(&self.shared.config.load(), requested)?.name.clone())
     }
 
     fn find(&self, requested: &Pseudowire) -> Result<PseudowireSettings, ResultCode> {
@@ -98,11 +89,8 @@ fn check<'a>(
 /// The `[[lac]]` that describes a tunnel's peer, if the tunnel can carry signalled pseudowires.
 pub(super) fn lac_of<'a>(config: &Config, tunnel: &'a TunnelIndexEntry) -> Option<&'a str> {
     // The packet threads enforce a changed IPsec mode only on tunnels that the peer has opened.
-    let mode_matches = |name: &&str| {
-        config
-            .lac_named(name)
-            .is_some_and(|lac| lac.ipsec.mode() == tunnel.ipsec)
-    };
+    let mode_matches =
+        |name: &&str| config.lac_named(name).is_some_and(|lac| lac.ipsec.mode() == tunnel.ipsec);
     match tunnel.initiator {
         Initiator::Peer => Some(&tunnel.profile),
         Initiator::Local => tunnel.profile.strip_prefix(PREFIX).filter(mode_matches),
@@ -117,22 +105,18 @@ pub(super) fn refusal(
 ) -> Option<CallRefusal> {
     let of_lac = wire.lac.as_deref().and_then(|name| match config.lac_named(name) {
         Some(lac) if lac.allowed => {
-            let is_full = lac
-                .max_sessions
-                .is_some_and(|limit| shared.directory.sessions_of_profile(name) >= limit);
+            let is_full =
+                lac.max_sessions.is_some_and(|limit| shared.directory.sessions_of_profile(name) >= limit);
             is_full.then_some(CallRefusal::ProfileSessions)
         }
         _ => Some(CallRefusal::NotAllowed),
     });
     // V-32: a session that is about to be replaced must not block its replacement through a session limit.
     let replaces = shared.directory.circuits().get(&wire.name).sessions.len() == 1;
-    of_lac
-        .into_iter()
-        .chain(shared.all_calls_refused())
-        .find(|why| match why {
-            CallRefusal::ProfileSessions | CallRefusal::NodeSessions => !replaces,
-            why => *why != CallRefusal::NoTun,
-        })
+    of_lac.into_iter().chain(shared.all_calls_refused()).find(|why| match why {
+        CallRefusal::ProfileSessions | CallRefusal::NodeSessions => !replaces,
+        why => *why != CallRefusal::NoTun,
+    })
 }
 
 /// Builds the current settings for a session of this pseudowire.
@@ -143,23 +127,15 @@ pub(super) fn circuit(
 ) -> PseudowireSettings {
     let index = shared.directory.circuits();
     let mut row = EthernetRow::default();
-    (row.name, row.trunk, row.vlan) = (
-        wire.name.clone(),
-        wire.trunk.clone(),
-        wire.vlan.unwrap_or(0).into(),
-    );
+    (row.name, row.trunk, row.vlan) = (wire.name.clone(), wire.trunk.clone(), wire.vlan.unwrap_or(0).into());
     (row.broadcast_rate, row.max_addresses, row.link_control) =
         (wire.broadcast_rate, wire.max_addresses, wire.link_control);
     row.generation = index.next_generation();
-    row.is_down = index
-        .trunks()
-        .is_some_and(|trunks| trunks.is_down(&wire.attachment()));
+    row.is_down = index.trunks().is_some_and(|trunks| trunks.is_down(&wire.attachment()));
     row.static_id = wire.is_static().then(|| wire.receive_session_id.unwrap_or(0));
     row.previous_cookie = wire.previous_cookie().as_bytes().to_vec();
-    let policy = wire
-        .policy
-        .as_ref()
-        .and_then(|name| config.policies.iter().find(|policy| policy.name == *name));
+    let policy =
+        wire.policy.as_ref().and_then(|name| config.policies.iter().find(|policy| policy.name == *name));
     let of_lac = || config.lac_named(wire.lac.as_ref()?)?.cookie;
     PseudowireSettings {
         ethernet: row,

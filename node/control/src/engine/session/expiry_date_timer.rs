@@ -19,10 +19,7 @@ impl SessionEngine {
         if !is_online || self.has_expired {
             return None;
         }
-        Some(expiry::time_until_recheck(
-            shared.directory.expiry(self.ids())?,
-            shared.clock.unix(),
-        ))
+        Some(expiry::time_until_recheck(shared.directory.expiry(self.ids())?, shared.clock.unix()))
     }
 
     pub(super) fn is_past_expiry(&self) -> bool {

@@ -80,10 +80,7 @@ impl SessionEngine {
             });
         }
         let state = self.login.as_ref().map(|login| &login.state);
-        Some(
-            self.core()?
-                .progress(matches!(state, Some(LoginState::AtRadius { .. }))),
-        )
+        Some(self.core()?.progress(matches!(state, Some(LoginState::AtRadius { .. }))))
     }
 
     pub(super) fn authenticate(&mut self, serial: u32, request: Box<AuthRequest>) {
@@ -155,8 +152,7 @@ impl SessionEngine {
         let Some(login) = self.take_login(answered.question) else {
             return;
         };
-        self.shard
-            .set_setup_check(self.ids(), StuckSetupCheck::Radius(login.number), None);
+        self.shard.set_setup_check(self.ids(), StuckSetupCheck::Radius(login.number), None);
         if self.core().is_some_and(Session::is_radius_overdue) {
             self.run(|core, _| core.set_radius_overdue(None));
         }
@@ -185,10 +181,7 @@ impl SessionEngine {
             && core.progress(false).phase == CallSetupPhase::Ncp
         {
             let stuck = reason::of(Why::NoAddressesAgreed, "the call ended during IPCP or IPV6CP");
-            self.request(SessionRequest::Refused(Some(reason::with_user(
-                stuck,
-                core.name(),
-            ))));
+            self.request(SessionRequest::Refused(Some(reason::with_user(stuck, core.name()))));
             self.is_stuck_in_ncp = true;
         }
     }
@@ -210,11 +203,7 @@ impl SessionEngine {
     }
 
     fn store_login(&mut self, (number, serial): (u64, u32), state: LoginState) {
-        self.login = Some(Box::new(PendingLogin {
-            number,
-            serial,
-            state,
-        }));
+        self.login = Some(Box::new(PendingLogin { number, serial, state }));
     }
 
     fn wait(&mut self, (number, serial): (u64, u32), state: LoginState, delay: Duration) {
@@ -225,8 +214,7 @@ impl SessionEngine {
 
     fn wait_for_radius(&mut self, (number, serial): (u64, u32), state: LoginState) {
         self.store_login((number, serial), state);
-        self.shard
-            .set_setup_check(self.ids(), StuckSetupCheck::Radius(number), Some(CHECK_INTERVAL));
+        self.shard.set_setup_check(self.ids(), StuckSetupCheck::Radius(number), Some(CHECK_INTERVAL));
     }
 
     /// The delay before authentication: zero unless the line redials too often. The core itself slows down repeated
@@ -313,16 +301,11 @@ impl SessionEngine {
         };
         let wanted = Arc::new(());
         let login = (number, Arc::downgrade(&wanted));
-        match authentication::begin(&self.shard, self.ids(), login, core.row(), request, || {
-            self.span()
-        }) {
+        match authentication::begin(&self.shard, self.ids(), login, core.row(), request, || self.span()) {
             Some(decision) => self.apply_decision(serial, decision),
             None => {
                 self.trace(|| SessionEvent::Words("waiting for RADIUS".to_owned()));
-                let state = LoginState::AtRadius {
-                    waited: Duration::ZERO,
-                    _wanted: wanted,
-                };
+                let state = LoginState::AtRadius { waited: Duration::ZERO, _wanted: wanted };
                 self.wait_for_radius((number, serial), state);
             }
         }
@@ -337,8 +320,7 @@ impl SessionEngine {
         }
         self.trace(|| SessionEvent::decided(&decision));
         if decision.is_ok() {
-            self.shard
-                .set_setup_check(self.ids(), StuckSetupCheck::Ncp, Some(OVERDUE_AFTER));
+            self.shard.set_setup_check(self.ids(), StuckSetupCheck::Ncp, Some(OVERDUE_AFTER));
         }
         self.run(|core, now| match decision {
             Ok(grant) => core.handle_grant(now, serial, grant),

@@ -105,8 +105,7 @@ impl NextLnsSearch {
         let first = self.listed.len();
         for address in addresses {
             if self.is_loop(shared, *address) {
-                self.failure
-                    .get_or_insert_with(|| reason::of(Why::OnwardSilent, LOOP_DETAIL));
+                self.failure.get_or_insert_with(|| reason::of(Why::OnwardSilent, LOOP_DETAIL));
             } else {
                 target.list_at(*address, &mut self.listed);
             }
@@ -186,14 +185,7 @@ fn is_lost(shared: &ControlPlaneState, now: Duration, tunnel: TunnelId) -> bool 
 
 /// Builds a failure reason that names the LNS and includes its CDN for the LAC.
 fn failure(target: &TargetLns, reason: &Reason) -> Reason {
-    let refused = if reason.cdn.is_empty() {
-        ""
-    } else {
-        "the LNS refused the call: "
-    };
+    let refused = if reason.cdn.is_empty() { "" } else { "the LNS refused the call: " };
     let detail = [format!("{target}: {refused}").as_bytes(), &reason.detail].concat();
-    Reason {
-        cdn: reason.cdn.clone(),
-        ..reason::of(Why::OnwardSilent, detail)
-    }
+    Reason { cdn: reason.cdn.clone(), ..reason::of(Why::OnwardSilent, detail) }
 }

@@ -36,10 +36,7 @@ impl SessionEngine {
         let Some((row, before)) = self.latest_row_and_quota() else {
             return;
         };
-        let (usage, policy) = (
-            quotas::usage(&self.shard.shared, self.ids(), &row),
-            self.quota_policy(),
-        );
+        let (usage, policy) = (quotas::usage(&self.shard.shared, self.ids(), &row), self.quota_policy());
         let Some((row, after)) = quota::apply(change, (row, before.as_ref()), usage, policy.as_ref()) else {
             return;
         };
@@ -85,22 +82,14 @@ impl SessionEngine {
     }
 
     pub(super) fn stored_quota(&self) -> Option<Quota> {
-        self.shard
-            .shared
-            .directory
-            .quotas()
-            .get(self.ids())
-            .map(Arc::unwrap_or_clone)
+        self.shard.shared.directory.quotas().get(self.ids()).map(Arc::unwrap_or_clone)
     }
 
     /// `None` if the session has volume left, or is already throttled.
     fn quota_reason(&self, row: &SessionRow, limits: &Quota) -> Option<Reason> {
         let usage = quotas::usage(&self.shard.shared, self.ids(), row);
         let balance = quota::used_up(limits, usage).filter(|_| !quota::is_throttled(limits))?;
-        let detail = format!(
-            "{QUOTA_USED_UP} ({} limit of {} bytes)",
-            balance.direction, balance.limit
-        );
+        let detail = format!("{QUOTA_USED_UP} ({} limit of {} bytes)", balance.direction, balance.limit);
         Some(reason::of(Why::SessionTimeout, detail))
     }
 
@@ -108,20 +97,14 @@ impl SessionEngine {
     fn latest_row_and_quota(&self) -> Option<(SessionRow, Option<Quota>)> {
         match &self.switched {
             Some(switched) => Some(switched.row_and_quota()),
-            None => self
-                .core()
-                .map(|core| (core.latest_row(), core.latest_quota(self.stored_quota()))),
+            None => self.core().map(|core| (core.latest_row(), core.latest_quota(self.stored_quota()))),
         }
     }
 
     /// `None` if the session must end at its limit. A switched session can have no rate limit or filter.
     fn quota_policy(&self) -> Option<Service> {
         let config = self.shard.shared.config.load();
-        let name = config
-            .aaa
-            .quota_policy
-            .as_ref()
-            .filter(|_| self.switched.is_none())?;
+        let name = config.aaa.quota_policy.as_ref().filter(|_| self.switched.is_none())?;
         let policy = config.policies.iter().find(|policy| policy.name == *name)?;
         Some(Service {
             policy: name.clone(),

@@ -72,10 +72,9 @@ impl SessionEngine {
             return self.ask_tunnel(TunnelCommand::ClearRefused(self.id, user.unwrap_or_default()));
         }
         let shared = self.shard.shared.clone();
-        let (Some(tunnel), Some(session)) = (
-            shared.directory.tunnel(self.tunnel),
-            shared.directory.session(self.tunnel, self.id),
-        ) else {
+        let (Some(tunnel), Some(session)) =
+            (shared.directory.tunnel(self.tunnel), shared.directory.session(self.tunnel, self.id))
+        else {
             // The session has left the table, and this actor is about to be stopped.
             return;
         };
@@ -96,9 +95,7 @@ impl SessionEngine {
         // block. Reserve the next block before a packet needs it.
         let needs_numbers = session.shared.sequence.is_used_up() && row.sequencing_required;
         self.shared = Some(session.shared);
-        let overhead = session
-            .encapsulation
-            .overhead(&tunnel.peer, row.sequencing_required);
+        let overhead = session.encapsulation.overhead(&tunnel.peer, row.sequencing_required);
         self.path = Some((tunnel.shared, overhead));
         self.start_core(row, proxy, &tunnel.profile, needs_numbers);
     }

@@ -103,27 +103,18 @@ impl SessionEngine {
         let call = shared.directory.onward((self.tunnel, self.id));
         let existing = call.and_then(|call| shared.directory.session(call.0, call.1));
         if let (Some(call), Some(facts)) = (call, existing) {
-            let attempt = SessionKind::of(&facts.row)
-                .caller()
-                .map_or(0, |(_, attempt)| attempt);
+            let attempt = SessionKind::of(&facts.row).caller().map_or(0, |(_, attempt)| attempt);
             self.resume(row, call, attempt);
             return true;
         }
-        if self
-            .switched
-            .as_ref()
-            .is_some_and(|passed| passed.search.is_some())
-        {
+        if self.switched.as_ref().is_some_and(|passed| passed.search.is_some()) {
             // Only the tunnel's actor has restarted: the search goes on, and PPP must not begin here.
             self.run_switching(|_, _| {});
             return true;
         }
         if SessionKind::of(row).next_lns().is_some() || self.switched.is_some() {
             // The outbound call ended while no node was running this session.
-            self.clear_switched(
-                &reason::of(Why::OnwardCleared, ""),
-                row.user().unwrap_or_default(),
-            );
+            self.clear_switched(&reason::of(Why::OnwardCleared, ""), row.user().unwrap_or_default());
             return true;
         }
         let user = proxy.and_then(|proxy| proxy.authen_name.as_deref());
@@ -162,12 +153,8 @@ impl SessionEngine {
         if recorded.is_some() {
             subscriber.terms.quota = self.stored_quota().map(Box::new);
         }
-        self.switched = Some(SwitchedSession::new(
-            row,
-            subscriber,
-            LnsSelection::standing(call, attempt),
-            None,
-        ));
+        self.switched =
+            Some(SwitchedSession::new(row, subscriber, LnsSelection::standing(call, attempt), None));
         match recorded {
             // The node that had this session died before it could store the next LNS in the row.
             None => self.store_next_lns(call),
@@ -233,14 +220,8 @@ impl SessionEngine {
         });
         let Some(core) = &self.core else { return };
         let row = core.row().clone();
-        let proxy = core
-            .handed()
-            .and_then(|handed| relayed_avps::build_proxy_avps(request, handed));
-        let subscriber = SwitchedSubscriber {
-            user: request.name.clone(),
-            terms,
-            proxy: proxy.map(Box::new),
-        };
+        let proxy = core.handed().and_then(|handed| relayed_avps::build_proxy_avps(request, handed));
+        let subscriber = SwitchedSubscriber { user: request.name.clone(), terms, proxy: proxy.map(Box::new) };
         self.start_switching(targets, subscriber, &row);
     }
 
@@ -270,12 +251,8 @@ impl SessionEngine {
         // Start the attempt number from the replicated clock, so that it keeps rising after a failover.
         let first = self.shard.now().table_ms as u32;
         let (search, targets) = NextLnsSearch::begin(&self.shard, self.tunnel, targets);
-        self.switched = Some(SwitchedSession::new(
-            row,
-            subscriber,
-            LnsSelection::begin(targets, first),
-            Some(search),
-        ));
+        self.switched =
+            Some(SwitchedSession::new(row, subscriber, LnsSelection::begin(targets, first), Some(search)));
         self.run_switching(|_, _| {});
     }
 
@@ -284,11 +261,7 @@ impl SessionEngine {
         let now = self.shard.now().monotonic;
         let Some(passed) = &mut self.switched else { return };
         work(&mut passed.core, now);
-        while let Some(command) = self
-            .switched
-            .as_mut()
-            .and_then(|passed| passed.core.poll_output())
-        {
+        while let Some(command) = self.switched.as_mut().and_then(|passed| passed.core.poll_output()) {
             self.execute_switching_command(command);
         }
         self.set_timer();
@@ -309,11 +282,7 @@ impl SessionEngine {
                 let order = TunnelCommand::GiveUpBrought((self.tunnel, self.id));
                 shared.order_tunnel(tunnel, order);
             }
-            C::NotTaken {
-                target,
-                reason,
-                is_silent,
-            } => self.on_next_lns_failed(&target, &reason, is_silent),
+            C::NotTaken { target, reason, is_silent } => self.on_next_lns_failed(&target, &reason, is_silent),
             C::Taken(call) => self.on_next_lns_accepted(call),
             C::SendFrame(call, frame) => send(&self.shard, call, frame),
             C::Over(reason) => {
@@ -443,10 +412,7 @@ impl SessionEngine {
             endpoint = %next.peer,
             "subscriber switched to the next LNS"
         );
-        let next_lns = Onward {
-            name: next.profile.to_string(),
-            endpoint: Some(next.peer.into()),
-        };
+        let next_lns = Onward { name: next.profile.to_string(), endpoint: Some(next.peer.into()) };
         passed.row = relayed_avps::switched_row(
             &passed.row,
             next_lns,
@@ -455,11 +421,7 @@ impl SessionEngine {
             now,
         );
         let lac = self.shard.shared.directory.tunnel(self.tunnel);
-        online_log::log_online(
-            self.tunnel,
-            lac.as_ref().map_or(&[][..], |lac| &lac.host_name),
-            &passed.row,
-        );
+        online_log::log_online(self.tunnel, lac.as_ref().map_or(&[][..], |lac| &lac.host_name), &passed.row);
         let terms = &passed.subscriber.terms;
         let extensions = ExtensionChanges::of_switched_login(terms.expires_unix_s, terms.quota.clone());
         self.put_row(extensions);
@@ -517,23 +479,12 @@ impl SessionEngine {
         };
         lcp_terminate::send_terminate_request(&self.shard, (self.tunnel, self.id));
         let (cdn, terminate_cause) = rows::cdn(cause);
-        self.clear_call(
-            cdn,
-            SessionEndCause {
-                terminate_cause,
-                reason,
-            },
-            passed.user(),
-        );
+        self.clear_call(cdn, SessionEndCause { terminate_cause, reason }, passed.user());
     }
 
     /// Clears the LAC's call, with the result code of the next LNS if that LNS has sent one.
     fn clear_switched(&mut self, reason: &Reason, user: &[u8]) {
-        self.clear_call(
-            relayed_avps::cdn_for_lac(reason),
-            relayed_avps::session_end(reason),
-            user,
-        );
+        self.clear_call(relayed_avps::cdn_for_lac(reason), relayed_avps::session_end(reason), user);
     }
 
     /// Clears a call that this node cannot serve without a TUN device, and accepted only because it might have been

@@ -30,10 +30,7 @@ pub struct OutgoingCallTunnels(OnceCell<BTreeMap<Arc<str>, Vec<TunnelId>>>);
 impl OutgoingCallTunnels {
     /// The tunnel of this `[[lac]]` whose turn it is.
     pub(super) fn current(&self, shared: &ControlPlaneState, lac: &str) -> Option<TunnelId> {
-        let tunnels = self
-            .0
-            .get_or_init(|| shared.directory.callable_tunnels())
-            .get(lac)?;
+        let tunnels = self.0.get_or_init(|| shared.directory.callable_tunnels()).get(lac)?;
         let turn = shared.now().table_ms / TURN_MS;
         tunnels.get(turn as usize % tunnels.len()).copied()
     }
@@ -68,10 +65,7 @@ pub(super) fn clear_surplus(
     let of_lac = |ids: SessionIds| {
         let facts = shared.directory.tunnel(ids.0)?;
         let is_configured = site.lac.as_deref() == Some(&*facts.profile);
-        let is_open = shared
-            .directory
-            .session(ids.0, ids.1)
-            .is_some_and(|facts| facts.row.is_open());
+        let is_open = shared.directory.session(ids.0, ids.1).is_some_and(|facts| facts.row.is_open());
         (facts.initiator == Initiator::Peer).then_some((!is_configured, !is_open, ids))
     };
     let mut sessions: Vec<_> = sessions.filter_map(of_lac).collect();

@@ -41,13 +41,8 @@ pub fn link_config(config: &Config, name: &str) -> LinkConfig {
 /// The addresses, routes and policy of a site's session.
 pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, LoginDenial> {
     let config = shared.config.load();
-    let removed = || {
-        LoginDenial::new(
-            "",
-            Why::Misconfigured,
-            "the [[site]] was removed from the configuration",
-        )
-    };
+    let removed =
+        || LoginDenial::new("", Why::Misconfigured, "the [[site]] was removed from the configuration");
     let site = config.site(name).ok_or_else(removed)?;
     let mut profile = SubscriberProfile {
         user: display_name(name),

@@ -11,9 +11,8 @@ impl ControlPlaneState {
         let config = self.config.load();
         // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
         // section that disallows this LAC.
-        let current = self
-            .directory
-            .read_tunnel(tunnel, |entry| config.lac(&entry.host_name, entry.peer.ip()));
+        let current =
+            self.directory.read_tunnel(tunnel, |entry| config.lac(&entry.host_name, entry.peer.ip()));
         if current.flatten().is_some_and(|lac| !lac.allowed) {
             return Some(CallRefusal::NotAllowed);
         }
@@ -35,14 +34,8 @@ impl ControlPlaneState {
             (self.is_closing(), CallRefusal::ShuttingDown),
             (!self.gate.carries, CallRefusal::NoTun),
             (self.table.published().reserve_in_use(), CallRefusal::DiskFull),
-            (
-                self.directory.sessions() >= max_sessions,
-                CallRefusal::NodeSessions,
-            ),
+            (self.directory.sessions() >= max_sessions, CallRefusal::NodeSessions),
         ];
-        reasons
-            .into_iter()
-            .filter(|(applies, _)| *applies)
-            .map(|(_, why)| why)
+        reasons.into_iter().filter(|(applies, _)| *applies).map(|(_, why)| why)
     }
 }

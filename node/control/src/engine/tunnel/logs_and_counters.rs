@@ -32,8 +32,7 @@ impl TunnelEngine {
             "the session table rejected a change to a subscriber's session: {}",
             refused.refusal
         );
-        self.shard
-            .send_to_session((self.id, refused.session), SessionCommand::Refused(refused));
+        self.shard.send_to_session((self.id, refused.session), SessionCommand::Refused(refused));
     }
 
     pub(super) fn on_closed(&self, reason: &CloseReason) {

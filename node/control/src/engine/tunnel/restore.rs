@@ -82,10 +82,9 @@ impl TunnelEngine {
             Arc::make_mut(&mut row).unacknowledged.clear();
         }
         let row = &row;
-        let (Some(peer), local) = (
-            row.peer.as_ref().and_then(|a| a.to_std()),
-            row.local.as_ref().and_then(|a| a.to_std()),
-        ) else {
+        let (Some(peer), local) =
+            (row.peer.as_ref().and_then(|a| a.to_std()), row.local.as_ref().and_then(|a| a.to_std()))
+        else {
             tracing::error!(target: LOG_TARGET, tunnel = %self.id, "cannot start the tunnel actor: the tunnel's row in the \
                 session table has no peer address");
             return;
@@ -94,12 +93,7 @@ impl TunnelEngine {
         self.local = local;
         self.profile.clone_from(&row.profile);
         self.initiator = row.initiator();
-        self.shared = self
-            .shard
-            .shared
-            .directory
-            .tunnel(self.id)
-            .map(|facts| facts.shared);
+        self.shared = self.shard.shared.directory.tunnel(self.id).map(|facts| facts.shared);
         let config = self.shard.shared.config.load();
         let params = RestoreParams {
             row,
@@ -121,20 +115,12 @@ impl TunnelEngine {
         // core.
         stop_sessions(&self.shard, self.id, |session| {
             let id = u32::from(session.get());
-            image
-                .sessions
-                .binary_search_by_key(&id, |row| row.session_id)
-                .is_err()
+            image.sessions.binary_search_by_key(&id, |row| row.session_id).is_err()
         });
         let negotiating = |row: &&Arc<SessionRow>| {
             row.state() == SessionState::Connected && session_kind::is_connecting(row)
         };
-        self.negotiating = image
-            .sessions
-            .iter()
-            .filter(negotiating)
-            .filter_map(|row| row.id())
-            .collect();
+        self.negotiating = image.sessions.iter().filter(negotiating).filter_map(|row| row.id()).collect();
         let now = self.shard.now();
         match catch_panic(|| Box::new(Tunnel::born(now, settings, &params))) {
             Some(mut core) => {
@@ -190,10 +176,8 @@ impl TunnelEngine {
             self.clear_replaced(*session);
         }
         // Switched sessions may have ended, or moved to a later call, while this tunnel had no owner.
-        let switched = image
-            .sessions
-            .iter()
-            .filter_map(|row| Some((row.id()?, SessionKind::of(row).caller()?)));
+        let switched =
+            image.sessions.iter().filter_map(|row| Some((row.id()?, SessionKind::of(row).caller()?)));
         for (session, (caller, _)) in switched {
             let directory = &self.shard.shared.directory;
             let is_current = directory.onward(caller) == Some((self.id, session));

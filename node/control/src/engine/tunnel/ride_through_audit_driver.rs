@@ -54,10 +54,7 @@ impl TunnelEngine {
 
     pub(super) fn start_audit(&mut self) {
         let (config, now) = (self.shard.shared.config.load(), self.shard.now().monotonic);
-        let sessions = self
-            .core
-            .as_ref()
-            .map_or_else(Vec::new, |core| core.session_ids());
+        let sessions = self.core.as_ref().map_or_else(Vec::new, |core| core.session_ids());
         let audit = SessionLivenessAudit::new(
             now,
             self.id,
@@ -76,11 +73,7 @@ impl TunnelEngine {
         let (shared, tunnel, now) = (self.shard.shared.clone(), self.id, self.shard.now().monotonic);
         // Without a lease (the leader's permission to send), the echoes would be dropped and count as
         // unanswered.
-        if shared
-            .cluster
-            .as_ref()
-            .is_some_and(|cluster| cluster.fresh_until() < now)
-        {
+        if shared.cluster.as_ref().is_some_and(|cluster| cluster.fresh_until() < now) {
             audit.postpone(now);
         }
         while let Some(action) = audit.poll_output(now, |session| activity(&shared, (tunnel, session))) {
@@ -100,9 +93,7 @@ impl TunnelEngine {
     /// subscriber sent nothing.
     pub(super) fn note_cleared_by_peer(&self, session: SessionId) {
         if let Some(facts) = self.shard.shared.directory.session(self.id, session) {
-            facts
-                .shared
-                .note_received(self.shard.now().monotonic.as_millis() as u64);
+            facts.shared.note_received(self.shard.now().monotonic.as_millis() as u64);
         }
     }
 
@@ -110,11 +101,7 @@ impl TunnelEngine {
         let facts = self.shard.shared.directory.session(self.id, session);
         if let Some(magic) = facts.and_then(|facts| Some(facts.row.ppp.as_ref()?.local_magic)) {
             let request = [[code::ECHO_REQUEST, 0, 0, 8], magic.to_be_bytes()].concat();
-            session::send(
-                &self.shard,
-                (self.id, session),
-                frame::encode(protocol::LCP, &request),
-            );
+            session::send(&self.shard, (self.id, session), frame::encode(protocol::LCP, &request));
         }
     }
 }
@@ -125,10 +112,7 @@ fn activity(shared: &ControlPlaneState, (tunnel, session): SessionIds) -> Option
         .session(tunnel, session)
         .filter(|facts| facts.is_served && gets_echoes(&facts.row))?;
     let reported_until = shared.traffic_reported_until();
-    let remote = shared
-        .cluster
-        .as_ref()
-        .map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
+    let remote = shared.cluster.as_ref().map(|cluster| cluster.traffic_elsewhere(&facts.row.acct_session_id));
     Some(SubscriberActivity {
         heard_at: facts.shared.last_received(),
         packets_elsewhere: remote.unwrap_or_default().rx_packets,

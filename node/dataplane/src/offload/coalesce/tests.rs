@@ -59,11 +59,8 @@ fn run_lengths(packets: &[Vec<u8>]) -> Vec<usize> {
 
 /// Builds two mergeable segments, then applies `change` to the second and fixes its checksums.
 fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
-    let tcp = TcpSegmentSpec {
-        v6,
-        options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2],
-        ..TcpSegmentSpec::default()
-    };
+    let tcp =
+        TcpSegmentSpec { v6, options: &[1, 1, 8, 10, 0, 0, 0, 1, 0, 0, 0, 2], ..TcpSegmentSpec::default() };
     let mut packets = tcp.train(2);
     change(&mut packets[1]);
     fix_checksums(&mut packets[1]);
@@ -73,9 +70,7 @@ fn pair(v6: bool, change: impl Fn(&mut Vec<u8>)) -> Vec<Vec<u8>> {
 #[test]
 fn segments_of_one_connection_become_one_packet() {
     let packets = TcpSegmentSpec::default().train(3);
-    let [(header, whole)] = &written(&packets)[..] else {
-        panic!("expected one packet")
-    };
+    let [(header, whole)] = &written(&packets)[..] else { panic!("expected one packet") };
     let expected = VnetHeader {
         kind: GsoType::Tcp4,
         needs_checksum: true,
@@ -87,10 +82,7 @@ fn segments_of_one_connection_become_one_packet() {
     };
     assert_eq!((*header, whole.len()), (expected, 340));
     assert_eq!(whole[2..4], [0x01, 0x54]);
-    let payloads: Vec<u8> = packets
-        .iter()
-        .flat_map(|packet| packet[HEADERS..].to_vec())
-        .collect();
+    let payloads: Vec<u8> = packets.iter().flat_map(|packet| packet[HEADERS..].to_vec()).collect();
     assert_eq!(whole[HEADERS..], payloads);
     assert_eq!(run_lengths(&packets), [3]);
     let six = TcpSegmentSpec {
@@ -100,10 +92,7 @@ fn segments_of_one_connection_become_one_packet() {
     };
     let six = six.train(3);
     let (header, whole) = &written(&six)[0];
-    assert_eq!(
-        (header.kind, header.header_length, header.checksum_start),
-        (GsoType::Tcp6, 72, 40)
-    );
+    assert_eq!((header.kind, header.header_length, header.checksum_start), (GsoType::Tcp6, 72, 40));
     assert_eq!(usize::from(word(whole, 4)) + 40, whole.len());
     assert_eq!(run_lengths(&six), [3]);
 }
@@ -111,19 +100,11 @@ fn segments_of_one_connection_become_one_packet() {
 #[test]
 fn datagrams_of_one_flow_become_one_packet() {
     for v6 in [false, true] {
-        let packets: Vec<_> = (0..4)
-            .map(|at| udp(v6, 9, at, if at == 3 { 20 } else { 60 }))
-            .collect();
+        let packets: Vec<_> = (0..4).map(|at| udp(v6, 9, at, if at == 3 { 20 } else { 60 })).collect();
         let (header, whole) = &written(&packets)[0];
         let ip = if v6 { 40 } else { 20 };
-        assert_eq!(
-            (header.kind, header.segment, header.checksum_offset),
-            (GsoType::Udp, 60, 6)
-        );
-        assert_eq!(
-            (usize::from(header.checksum_start), whole.len()),
-            (ip, ip + 8 + 200)
-        );
+        assert_eq!((header.kind, header.segment, header.checksum_offset), (GsoType::Udp, 60, 6));
+        assert_eq!((usize::from(header.checksum_start), whole.len()), (ip, ip + 8 + 200));
         assert_eq!(run_lengths(&packets), [4]);
     }
 }
@@ -131,19 +112,13 @@ fn datagrams_of_one_flow_become_one_packet() {
 #[test]
 fn single_packet_is_unchanged() {
     let packet = TcpSegmentSpec::default().packet();
-    assert_eq!(
-        written(std::slice::from_ref(&packet)),
-        [(VnetHeader::default(), packet)]
-    );
+    assert_eq!(written(std::slice::from_ref(&packet)), [(VnetHeader::default(), packet)]);
 }
 
 #[test]
 fn protocols_without_kernel_offload_are_not_coalesced() {
-    let packets = [
-        TcpSegmentSpec::default().train(2),
-        vec![udp(false, 9, 1, 50), udp(false, 9, 2, 50)],
-    ]
-    .concat();
+    let packets =
+        [TcpSegmentSpec::default().train(2), vec![udp(false, 9, 1, 50), udp(false, 9, 2, 50)]].concat();
     let counts = |tcp, udp| -> Vec<usize> {
         let written = written_by(&mut Coalescer::new(tcp, udp), &packets);
         written.iter().map(|run| segments(run).len()).collect()
@@ -178,11 +153,7 @@ fn packets_with_differing_headers_are_not_coalesced() {
         ("the kind of an option", 40, 1),
     ];
     for (what, at, bits) in v4 {
-        assert_eq!(
-            run_lengths(&pair(false, |packet| packet[at] ^= bits)),
-            [1, 1],
-            "{what}"
-        );
+        assert_eq!(run_lengths(&pair(false, |packet| packet[at] ^= bits)), [1, 1], "{what}");
     }
     let v6 = [
         ("ECN", 1, 0x30),
@@ -193,18 +164,10 @@ fn packets_with_differing_headers_are_not_coalesced() {
         ("acknowledgement", 51, 1),
     ];
     for (what, at, bits) in v6 {
-        assert_eq!(
-            run_lengths(&pair(true, |packet| packet[at] ^= bits)),
-            [1, 1],
-            "{what}"
-        );
+        assert_eq!(run_lengths(&pair(true, |packet| packet[at] ^= bits)), [1, 1], "{what}");
     }
     for flag in [0x02, 0x04, 0x20, 0x40, 0x80] {
-        assert_eq!(
-            run_lengths(&pair(false, |packet| packet[FLAGS] ^= flag)),
-            [1, 1],
-            "{flag:#x}"
-        );
+        assert_eq!(run_lengths(&pair(false, |packet| packet[FLAGS] ^= flag)), [1, 1], "{flag:#x}");
     }
     assert_eq!(run_lengths(&pair(false, |packet| packet[FLAGS] ^= ACK)), [1, 1]);
 }
@@ -223,9 +186,7 @@ fn segments_with_reserved_bits_are_not_coalesced() {
 /// Builds one packet each for `count` other flows that hash to the same bucket as `first`.
 fn colliding_flows(first: TcpSegmentSpec, count: usize) -> Vec<Vec<u8>> {
     let packet = first.packet();
-    let PacketClass::Flow(layout) = classify_packet(&packet) else {
-        panic!("expected ports")
-    };
+    let PacketClass::Flow(layout) = classify_packet(&packet) else { panic!("expected ports") };
     let positions = bucket_start(&packet, layout);
     let others = (1..60_000).map(|port| TcpSegmentSpec { port, ..first }.packet());
     let with_address = (1..60_000u16).map(|address| {
@@ -236,12 +197,7 @@ fn colliding_flows(first: TcpSegmentSpec, count: usize) -> Vec<Vec<u8>> {
     });
     let is_other =
         |other: &Vec<u8>| bucket_start(other, layout) == positions && other[12..22] != packet[12..22];
-    let others: Vec<_> = others
-        .take(30_000)
-        .chain(with_address)
-        .filter(is_other)
-        .take(count)
-        .collect();
+    let others: Vec<_> = others.take(30_000).chain(with_address).filter(is_other).take(count).collect();
     assert_eq!(others.len(), count, "enough flows share the bucket");
     others
 }
@@ -250,11 +206,7 @@ fn colliding_flows(first: TcpSegmentSpec, count: usize) -> Vec<Vec<u8>> {
 #[test]
 fn full_hash_bucket_evicts_the_oldest_flow() {
     let first = TcpSegmentSpec::default();
-    let next = TcpSegmentSpec {
-        sequence: 1200,
-        identification: 9,
-        ..first
-    };
+    let next = TcpSegmentSpec { sequence: 1200, identification: 9, ..first };
     let others = colliding_flows(first, BUCKET_SLOTS);
     let mut packets = first.train(2);
     packets.extend_from_slice(&others[1..]);
@@ -270,11 +222,7 @@ fn unmergeable_packet_ends_coalescing_of_its_flow_in_a_shared_bucket() {
     let first = TcpSegmentSpec::default();
     let train = first.train(4);
     for other in colliding_flows(first, BUCKET_SLOTS - 1) {
-        let late = TcpSegmentSpec {
-            sequence: 90_000,
-            identification: 9,
-            ..first
-        };
+        let late = TcpSegmentSpec { sequence: 90_000, identification: 9, ..first };
         let packets = [&other, &train[0], &train[1], &late.packet(), &train[2], &train[3]].map(Clone::clone);
         assert_eq!(run_lengths(&packets), [1, 2, 1, 2]);
     }
@@ -283,17 +231,9 @@ fn unmergeable_packet_ends_coalescing_of_its_flow_in_a_shared_bucket() {
 #[test]
 fn many_interleaved_flows_are_each_coalesced() {
     let trains: Vec<_> = (0..64)
-        .map(|port| {
-            TcpSegmentSpec {
-                port: 4000 + port,
-                ..TcpSegmentSpec::default()
-            }
-            .train(16)
-        })
+        .map(|port| TcpSegmentSpec { port: 4000 + port, ..TcpSegmentSpec::default() }.train(16))
         .collect();
-    let mixed: Vec<_> = (0..16)
-        .flat_map(|at| trains.iter().map(move |train| train[at].clone()))
-        .collect();
+    let mixed: Vec<_> = (0..16).flat_map(|at| trains.iter().map(move |train| train[at].clone())).collect();
     assert_eq!(run_lengths(&mixed), [16; 64]);
 }
 
@@ -314,37 +254,21 @@ fn psh_or_fin_segment_can_only_be_last_in_a_coalesced_packet() {
 #[test]
 fn shorter_packet_ends_a_gso_packet_and_longer_one_starts_the_next() {
     let segment = |sequence, identification, payload| {
-        let tcp = TcpSegmentSpec {
-            sequence,
-            identification,
-            payload,
-            ..TcpSegmentSpec::default()
-        };
+        let tcp = TcpSegmentSpec { sequence, identification, payload, ..TcpSegmentSpec::default() };
         tcp.packet()
     };
-    let packets = [
-        segment(0, 0, 50),
-        segment(50, 1, 49),
-        segment(99, 2, 50),
-        segment(149, 3, 51),
-    ];
+    let packets = [segment(0, 0, 50), segment(50, 1, 49), segment(99, 2, 50), segment(149, 3, 51)];
     assert_eq!(run_lengths(&packets), [2, 1, 1]);
     let lengths = [50, 50, 7, 50, 51];
-    let datagrams: Vec<_> = (0..5)
-        .map(|at| udp(false, 9, at, lengths[usize::from(at)]))
-        .collect();
+    let datagrams: Vec<_> = (0..5).map(|at| udp(false, 9, at, lengths[usize::from(at)])).collect();
     assert_eq!(run_lengths(&datagrams), [3, 1, 1]);
 }
 
 #[test]
 fn packets_without_payload_are_not_coalesced_or_reordered() {
     let mut packets = TcpSegmentSpec::default().train(3);
-    let acknowledgement = TcpSegmentSpec {
-        payload: 0,
-        sequence: 1200,
-        identification: 9,
-        ..TcpSegmentSpec::default()
-    };
+    let acknowledgement =
+        TcpSegmentSpec { payload: 0, sequence: 1200, identification: 9, ..TcpSegmentSpec::default() };
     packets.insert(2, acknowledgement.packet());
     packets[3][4..6].copy_from_slice(&10u16.to_be_bytes());
     fix_checksums(&mut packets[3]);
@@ -387,11 +311,7 @@ fn packet_with_bad_checksum_is_not_coalesced_or_repaired() {
             assert_eq!(run_lengths(&packets), expected, "packet {wrong}, octet {octet}");
             let mut datagrams: Vec<_> = (0..3).map(|at| udp(false, 9, at, 50)).collect();
             datagrams[wrong][if octet == 36 { 26 } else { octet }] ^= 0x11;
-            assert_eq!(
-                run_lengths(&datagrams),
-                expected,
-                "datagram {wrong}, octet {octet}"
-            );
+            assert_eq!(run_lengths(&datagrams), expected, "datagram {wrong}, octet {octet}");
         }
     }
 }
@@ -421,11 +341,7 @@ fn zero_checksum_that_gso_would_rewrite_is_not_coalesced() {
         before[24..28].copy_from_slice(&1000u32.to_be_bytes());
         before.splice(HEADERS.., payload(1000, 100));
         fix_checksums(&mut before);
-        assert_eq!(
-            run_lengths(&[before, packets[1].clone()]),
-            expected,
-            "IPv4 {form:#x}"
-        );
+        assert_eq!(run_lengths(&[before, packets[1].clone()]), expected, "IPv4 {form:#x}");
     }
     for (form, expected) in [(0, &[1, 1][..]), (0xffff, &[2])] {
         let mut datagrams = [udp(false, 9, 0, 50), udp(false, 9, 1, 50)];
@@ -461,13 +377,7 @@ fn fragments_and_ip_options_are_not_coalesced_or_reordered() {
     (options[0], options[3]) = (0x46, options[3] + 4);
     fix_checksums(&mut options);
     for between in [fragment, later, options] {
-        let packets = [
-            datagram(0),
-            datagram(1),
-            between.clone(),
-            datagram(2),
-            datagram(3),
-        ];
+        let packets = [datagram(0), datagram(1), between.clone(), datagram(2), datagram(3)];
         assert_eq!(run_lengths(&packets), [2, 1, 2]);
         assert_eq!(written(&packets)[1].1, between);
     }
@@ -493,11 +403,7 @@ fn other_protocols_do_not_interrupt_coalescing() {
         .icmpv6_echo_request(1, 2)
         .write(&mut echo, &[7; 8])
         .expect("write to a Vec");
-    let mut packets = TcpSegmentSpec {
-        v6: true,
-        ..TcpSegmentSpec::default()
-    }
-    .train(4);
+    let mut packets = TcpSegmentSpec { v6: true, ..TcpSegmentSpec::default() }.train(4);
     packets.insert(2, echo);
     assert_eq!(run_lengths(&packets), [4, 1]);
     assert_eq!(run_lengths(&[vec![], vec![0x45], vec![0x60; 39]]), [1, 1, 1]);
@@ -505,95 +411,43 @@ fn other_protocols_do_not_interrupt_coalescing() {
 
 #[test]
 fn interleaved_flows_are_each_coalesced() {
-    let trains: Vec<_> = (0..8)
-        .map(|port| {
-            TcpSegmentSpec {
-                port,
-                ..TcpSegmentSpec::default()
-            }
-            .train(6)
-        })
-        .collect();
-    let mixed: Vec<_> = (0..6)
-        .flat_map(|at| trains.iter().map(move |train| train[at].clone()))
-        .collect();
+    let trains: Vec<_> =
+        (0..8).map(|port| TcpSegmentSpec { port, ..TcpSegmentSpec::default() }.train(6)).collect();
+    let mixed: Vec<_> = (0..6).flat_map(|at| trains.iter().map(move |train| train[at].clone())).collect();
     assert_eq!(run_lengths(&mixed), [6; 8]);
 }
 
 #[test]
 fn coalescing_stops_at_64_packets_or_65535_octets() {
     assert_eq!(
-        run_lengths(
-            &TcpSegmentSpec {
-                payload: 10,
-                ..TcpSegmentSpec::default()
-            }
-            .train(130)
-        ),
+        run_lengths(&TcpSegmentSpec { payload: 10, ..TcpSegmentSpec::default() }.train(130)),
         [64, 64, 2]
     );
     let datagrams: Vec<_> = (0..70).map(|at| udp(true, 9, at, 10)).collect();
     assert_eq!(run_lengths(&datagrams), [64, 6]);
     assert_eq!(
-        run_lengths(
-            &TcpSegmentSpec {
-                payload: 1400,
-                ..TcpSegmentSpec::default()
-            }
-            .train(60)
-        ),
+        run_lengths(&TcpSegmentSpec { payload: 1400, ..TcpSegmentSpec::default() }.train(60)),
         [46, 14]
     );
     // 40 + 65,495 octets; one more does not fit.
+    assert_eq!(run_lengths(&TcpSegmentSpec { payload: 13_099, ..TcpSegmentSpec::default() }.train(5)), [5]);
     assert_eq!(
-        run_lengths(
-            &TcpSegmentSpec {
-                payload: 13_099,
-                ..TcpSegmentSpec::default()
-            }
-            .train(5)
-        ),
-        [5]
-    );
-    assert_eq!(
-        run_lengths(
-            &TcpSegmentSpec {
-                payload: 13_100,
-                ..TcpSegmentSpec::default()
-            }
-            .train(5)
-        ),
+        run_lengths(&TcpSegmentSpec { payload: 13_100, ..TcpSegmentSpec::default() }.train(5)),
         [4, 1]
     );
     assert_eq!(
-        run_lengths(
-            &TcpSegmentSpec {
-                payload: 13_095,
-                v6: true,
-                ..TcpSegmentSpec::default()
-            }
-            .train(5)
-        ),
+        run_lengths(&TcpSegmentSpec { payload: 13_095, v6: true, ..TcpSegmentSpec::default() }.train(5)),
         [5]
     );
     assert_eq!(
-        run_lengths(
-            &TcpSegmentSpec {
-                payload: 13_096,
-                v6: true,
-                ..TcpSegmentSpec::default()
-            }
-            .train(5)
-        ),
+        run_lengths(&TcpSegmentSpec { payload: 13_096, v6: true, ..TcpSegmentSpec::default() }.train(5)),
         [4, 1]
     );
 }
 
 #[test]
 fn full_coalescer_is_drained_and_starts_a_new_batch() {
-    let packets: Vec<_> = (0..CAPACITY + 3)
-        .map(|at| udp(false, at as u16 & 1, (at / 2) as u16, 9))
-        .collect();
+    let packets: Vec<_> = (0..CAPACITY + 3).map(|at| udp(false, at as u16 & 1, (at / 2) as u16, 9)).collect();
     let counts = run_lengths(&packets);
     assert_eq!(counts.iter().sum::<usize>(), CAPACITY + 3);
     assert_eq!(counts[counts.len() - 2..], [2, 1]);

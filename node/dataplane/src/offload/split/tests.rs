@@ -78,10 +78,7 @@ fn a_udp_checksum_of_zero_is_written_as_all_ones() {
     whole[25] = 10;
     let pseudo = !inverted(checksum::sum(&whole[12..20]) + 17 + 10, false);
     whole[26..28].copy_from_slice(&pseudo.to_be_bytes());
-    let header = VnetHeader {
-        kind: GsoType::Whole,
-        ..header
-    };
+    let header = VnetHeader { kind: GsoType::Whole, ..header };
     finish_checksum(&header, &mut whole).expect("checksum offset is valid");
     assert_eq!(whole[26..28], [0xff, 0xff]);
 }
@@ -118,14 +115,8 @@ fn partial_checksum_is_completed_unless_out_of_bounds() {
         let (header, mut packet) = flow.large();
         finish_checksum(&header, &mut packet).expect("checksum offset is valid");
         assert_eq!(packet, flow.packets()[0]);
-        let outside = VnetHeader {
-            checksum_offset: 200,
-            ..header
-        };
-        assert_eq!(
-            finish_checksum(&outside, &mut packet),
-            Err(DropReason::MalformedIp)
-        );
+        let outside = VnetHeader { checksum_offset: 200, ..header };
+        assert_eq!(finish_checksum(&outside, &mut packet), Err(DropReason::MalformedIp));
         finish_checksum(&VnetHeader::default(), &mut packet).expect("nothing to do");
         assert_eq!(packet, flow.packets()[0]);
     }

@@ -55,16 +55,11 @@ impl RateDivider {
     ) -> DivisionStep {
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.last_step, now));
         let (elapsed, busy) = (elapsed.max(SAMPLE_TIME), BUSY / members.max(1) as f64);
-        self.measured
-            .values_mut()
-            .for_each(|bucket| bucket.measure(now, elapsed));
+        self.measured.values_mut().for_each(|bucket| bucket.measure(now, elapsed));
         let mut is_full = false;
         samples.sort_unstable_by_key(|sample| sample.bucket);
         for same in samples.chunk_by(|first, second| first.bucket == second.bucket) {
-            let (id, weight) = (
-                same[0].bucket,
-                same.iter().map(|sample| sample.weight).sum::<u64>(),
-            );
+            let (id, weight) = (same[0].bucket, same.iter().map(|sample| sample.weight).sum::<u64>());
             let used = weight as f64 * SAMPLE_TIME.div_duration_f64(elapsed);
             let elsewhere = peers.iter().filter_map(|peer| peer.usage(id));
             if used + elsewhere.map(RatePart::fraction).sum::<f64>() < busy || self.measured.contains_key(&id)
@@ -73,16 +68,11 @@ impl RateDivider {
             }
             is_full = self.measured.len() >= MEASURED_MAX;
             if !is_full && let Some(session) = id.session().and_then(&find) {
-                self.measured.insert(
-                    id,
-                    MeasuredBucket::new(now, session, id.direction(), RatePart::of(used)),
-                );
+                self.measured
+                    .insert(id, MeasuredBucket::new(now, session, id.direction(), RatePart::of(used)));
             }
         }
-        DivisionStep {
-            is_full,
-            ..self.divide(peers, busy)
-        }
+        DivisionStep { is_full, ..self.divide(peers, busy) }
     }
 
     fn divide(&mut self, peers: &[Arc<UsageReport>], busy: f64) -> DivisionStep {
@@ -90,17 +80,9 @@ impl RateDivider {
         self.measured.retain(|id, bucket| {
             others.clear();
             others.extend(peers.iter().filter_map(|peer| peer.usage(*id)));
-            let total: f64 = others
-                .iter()
-                .chain([&bucket.used])
-                .map(|used| used.fraction())
-                .sum();
+            let total: f64 = others.iter().chain([&bucket.used]).map(|used| used.fraction()).sum();
             let (has_traffic, was_whole) = (bucket.used > RatePart(0), bucket.part == RatePart::WHOLE);
-            bucket.quiet_steps = if has_traffic && total >= busy {
-                0
-            } else {
-                bucket.quiet_steps + 1
-            };
+            bucket.quiet_steps = if has_traffic && total >= busy { 0 } else { bucket.quiet_steps + 1 };
             bucket.approach(fair_part(&mut others));
             newly_divided += u64::from(was_whole && bucket.part < RatePart::WHOLE);
             report.extend(has_traffic.then_some((*id, bucket.used)));
@@ -162,10 +144,8 @@ impl MeasuredBucket {
     /// traffic comes in bursts, or if one packet takes longer than a step.
     fn measure(&mut self, now: Duration, elapsed: Duration) {
         let buckets = &self.session.buckets;
-        let (forwarded, deficit) = (
-            self.session.forwarded(self.direction),
-            buckets.bucket(self.direction).deficit(now),
-        );
+        let (forwarded, deficit) =
+            (self.session.forwarded(self.direction), buckets.bucket(self.direction).deficit(now));
         let [packets, bytes] = [0, 1].map(|at| forwarded[at].saturating_sub(self.forwarded[at]));
         let spent = match (buckets.undivided(self.direction), bytes.checked_div(packets)) {
             (Some(limit), Some(size)) => {

@@ -67,10 +67,7 @@ impl PeerUsage {
             return false;
         }
         all.extend(entries.iter().map(|&[a, b, c, d, direction, used]| {
-            (
-                BucketId(u64::from_be_bytes([0, 0, 0, a, b, c, d, direction])),
-                RatePart(used),
-            )
+            (BucketId(u64::from_be_bytes([0, 0, 0, a, b, c, d, direction])), RatePart(used))
         }));
         match entries.len() {
             MESSAGE_ENTRIES => self.incomplete = all,

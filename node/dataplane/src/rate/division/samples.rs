@@ -68,8 +68,7 @@ impl<Lines: Deref<Target = [CacheLine]>> RateSamples<Lines> {
     /// Adds a sample.
     pub fn record(&self, RateSample { bucket, weight }: RateSample) {
         let at = self.word(SAMPLE_COUNT).fetch_add(1, Relaxed) as usize % SAMPLES_MAX;
-        self.word(FIRST_SAMPLE + at)
-            .store(weight << BucketId::BITS | bucket.0, Relaxed);
+        self.word(FIRST_SAMPLE + at).store(weight << BucketId::BITS | bucket.0, Relaxed);
     }
 
     /// Moves the samples to `out`, and returns how many have been replaced by later ones.

@@ -50,10 +50,7 @@ impl Node {
             if self.session.buckets.part(Down).is_none()
                 && let Some(weight) = self.sampler.select(&limit, PACKET)
             {
-                self.samples.record(RateSample {
-                    bucket: numbered(0),
-                    weight,
-                });
+                self.samples.record(RateSample { bucket: numbered(0), weight });
             }
             if bucket.take(&limit, now, PACKET) {
                 self.session.count_sent(0, PACKET);
@@ -92,10 +89,8 @@ impl<const N: usize> Cluster<N> {
     /// Returns what each node has forwarded. The nodes' steps are not in phase.
     fn run(&mut self, ms: u64, demands: [f64; N]) -> [f64; N] {
         let sent = |node: &Node| node.session.totals().sent_packets as f64;
-        let (before, packets_per_ms) = (
-            self.nodes.each_ref().map(sent),
-            self.rate as f64 / 8e3 / PACKET as f64,
-        );
+        let (before, packets_per_ms) =
+            (self.nodes.each_ref().map(sent), self.rate as f64 / 8e3 / PACKET as f64);
         for _ in 0..ms {
             self.now += Duration::from_millis(1);
             for (at, demand) in demands.into_iter().enumerate() {
@@ -113,15 +108,8 @@ impl<const N: usize> Cluster<N> {
         let peers = Vec::from_iter(others.filter_map(|other| self.nodes[other].reported.current(self.now)));
         let (node, mut samples) = (&mut self.nodes[at], Vec::new());
         node.samples.drain(&mut samples);
-        let step = node
-            .divider
-            .step(self.now, samples, N, &peers, |_| Some(node.session.clone()));
-        for message in step
-            .report
-            .iter()
-            .filter(|_| !node.is_silent)
-            .flat_map(UsageReport::encode)
-        {
+        let step = node.divider.step(self.now, samples, N, &peers, |_| Some(node.session.clone()));
+        for message in step.report.iter().filter(|_| !node.is_silent).flat_map(UsageReport::encode) {
             assert!(node.reported.handle_input(self.now, &message));
             self.messages += 1;
         }
@@ -137,25 +125,14 @@ impl<const N: usize> Cluster<N> {
 
 #[track_caller]
 fn assert_near<const N: usize>(found: [f64; N], expected: [f64; N]) {
-    let error: f64 = found
-        .iter()
-        .zip(expected)
-        .map(|(found, expected)| (found - expected).abs())
-        .sum();
+    let error: f64 = found.iter().zip(expected).map(|(found, expected)| (found - expected).abs()).sum();
     assert!(error < 0.02, "{found:?} instead of {expected:?}");
 }
 
 #[test]
 fn nodes_share_one_rate_max_min_fairly_whatever_the_kind_of_limit() {
-    let line = AccessLine {
-        rate: RATE,
-        medium: Medium::Atm,
-        overhead: 40,
-    };
-    let on_line = RateLimits {
-        down: RateLimit::on_line(RATE, 0, Some(line)),
-        ..limits(RATE)
-    };
+    let line = AccessLine { rate: RATE, medium: Medium::Atm, overhead: 40 };
+    let on_line = RateLimits { down: RateLimit::on_line(RATE, 0, Some(line)), ..limits(RATE) };
     for limits in [limits(RATE), limits(RATE).policing([0; 2]), on_line] {
         let mut cluster = Cluster::new(limits);
         cluster.assert_settles([BULK; 3], [1.0 / 3.0; 3]);
@@ -183,10 +160,7 @@ fn rate_holds_if_one_packet_takes_longer_than_a_step() {
 
 #[test]
 fn traffic_through_one_node_gets_the_whole_rate_at_once() {
-    assert_near(
-        Cluster::new(limits(RATE)).run(1_000, [0.0, BULK, 0.0]),
-        [0.0, 1.0, 0.0],
-    );
+    assert_near(Cluster::new(limits(RATE)).run(1_000, [0.0, BULK, 0.0]), [0.0, 1.0, 0.0]);
 }
 
 #[test]
@@ -202,19 +176,11 @@ fn others_use_the_part_of_a_silent_member_which_allows_at_most_the_whole_rate() 
 
 #[test]
 fn share_of_a_full_aggregate_is_divided_too() {
-    let membership = AggregateMembership {
-        numbers: [1, 0, 0],
-        weight: 1,
-    };
+    let membership = AggregateMembership { numbers: [1, 0, 0], weight: 1 };
     for own in [RateLimits::default(), limits(2 * RATE)] {
-        let (mut cluster, aggregates) = (
-            Cluster::new(own.within(membership, false)),
-            Arc::new(Aggregates::new(1)),
-        );
-        cluster
-            .nodes
-            .iter()
-            .for_each(|node| node.session.join(&aggregates));
+        let (mut cluster, aggregates) =
+            (Cluster::new(own.within(membership, false)), Arc::new(Aggregates::new(1)));
+        cluster.nodes.iter().for_each(|node| node.session.join(&aggregates));
         aggregates.set(1, Down, RATE, 0);
         cluster.rate = RATE;
         cluster.assert_settles([BULK, BULK, 0.2], [0.4, 0.4, 0.2]);
@@ -229,40 +195,22 @@ fn light_traffic_is_neither_measured_nor_reported() {
     assert!(std::mem::take(&mut cluster.messages) > 0);
     cluster.run(5_000, [0.05; 3]);
     assert_eq!(cluster.messages, 0);
-    assert_eq!(
-        cluster
-            .nodes
-            .each_ref()
-            .map(|node| node.session.buckets.part(Down)),
-        [None; 3]
-    );
+    assert_eq!(cluster.nodes.each_ref().map(|node| node.session.buckets.part(Down)), [None; 3]);
 }
 
 #[test]
 fn samples_and_measured_sessions_are_bounded() {
-    let all = Vec::from_iter((0..=MEASURED_MAX).map(|number| RateSample {
-        bucket: numbered(number),
-        weight: 12,
-    }));
+    let all =
+        Vec::from_iter((0..=MEASURED_MAX).map(|number| RateSample { bucket: numbered(number), weight: 12 }));
     let (buffer, mut kept) = (RateSamples::default(), Vec::new());
-    all[..SAMPLES_MAX + 7]
-        .iter()
-        .for_each(|sample| buffer.record(*sample));
-    assert_eq!(
-        (buffer.drain(&mut kept), buffer.drain(&mut kept), kept.len()),
-        (7, 0, SAMPLES_MAX)
-    );
+    all[..SAMPLES_MAX + 7].iter().for_each(|sample| buffer.record(*sample));
+    assert_eq!((buffer.drain(&mut kept), buffer.drain(&mut kept), kept.len()), (7, 0, SAMPLES_MAX));
 
     let session = session(&limits(RATE));
     let step = RateDivider::default().step(STEP_INTERVAL, all, 3, &[], |_| Some(session.clone()));
     assert_eq!((step.measured, step.is_full), (MEASURED_MAX, true));
     let (report, mut peer) = (step.report.expect("a report"), PeerUsage::default());
-    assert!(
-        report
-            .encode()
-            .iter()
-            .all(|message| peer.handle_input(Duration::ZERO, message))
-    );
+    assert!(report.encode().iter().all(|message| peer.handle_input(Duration::ZERO, message)));
     assert_eq!(peer.current(Duration::ZERO).as_deref(), Some(&report));
 }
 
@@ -274,12 +222,8 @@ fn malformed_or_incomplete_report_leaves_the_last_one_in_place() {
     assert_eq!(report.encode(), [bytes]);
     assert!(peer.handle_input(now, &bytes));
 
-    let long = UsageReport(
-        (0..2 * MESSAGE_ENTRIES)
-            .map(|number| (numbered(number), RatePart(1)))
-            .collect(),
-    )
-    .encode();
+    let long = UsageReport((0..2 * MESSAGE_ENTRIES).map(|number| (numbered(number), RatePart(1))).collect())
+        .encode();
     assert!(peer.handle_input(now, &long[0]));
     let unsorted = [&bytes[..], &[0, 1, 0, 1, 0, 9]].concat();
     for message in [&long[2][..], &[], &bytes[..6], &unsorted] {

@@ -29,21 +29,13 @@ impl Shaper {
         };
         let rate = |line| table.session(line).rate(Direction::Down);
         let target = codel::target(rate(first).map(|(limit, _)| limit).as_ref()).max(BOND_TARGET);
-        let credit = if waiting.waits < WAITS_PER_PACKET_MAX {
-            Duration::ZERO
-        } else {
-            WAIT_MAX
-        };
+        let credit = if waiting.waits < WAITS_PER_PACKET_MAX { Duration::ZERO } else { WAIT_MAX };
         let (mut wait, mut line) = (Duration::ZERO, first);
         let popped = waiting.queue.pop_if(arena, now, target, out, |packet, backlog| {
             (wait, line) = earliest_line(now, (table, first), packet, backlog);
             wait <= credit
         });
-        waiting.waits = if wait <= credit || wait > WAIT_MAX {
-            0
-        } else {
-            waiting.waits + 1
-        };
+        waiting.waits = if wait <= credit || wait > WAIT_MAX { 0 } else { waiting.waits + 1 };
         match (popped.length, rate(line)) {
             (Some(length), Some((limit, bucket))) => bucket.charge(&limit, now, length),
             (Some(_), None) => {}

@@ -16,11 +16,7 @@ fn client_broadcasts_are_counted_as_harmless_link_scope_drops() {
         (SUBSCRIBER, [192, 0, 2, 9], DropReason::Protected),
     ] {
         let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, to, 67));
-        assert_eq!(
-            bench.input(&data(10, None, &frame)),
-            UplinkAction::Drop(reason),
-            "{to:?}"
-        );
+        assert_eq!(bench.input(&data(10, None, &frame)), UplinkAction::Drop(reason), "{to:?}");
     }
 }
 
@@ -31,14 +27,8 @@ fn s_99_a_foreign_source_address_drops() {
         let frame = in_ppp(&[0xff, 3, 0, 0x21], &ipv4(source, [192, 0, 2, 9], 53));
         bench.input(&data(session, None, &frame))
     };
-    assert_eq!(
-        verdict(10, [10, 0, 0, 2]),
-        UplinkAction::Drop(DropReason::SourceAddress)
-    );
-    assert_eq!(
-        verdict(10, [10, 8, 0, 7]),
-        UplinkAction::Drop(DropReason::SourceAddress)
-    );
+    assert_eq!(verdict(10, [10, 0, 0, 2]), UplinkAction::Drop(DropReason::SourceAddress));
+    assert_eq!(verdict(10, [10, 8, 0, 7]), UplinkAction::Drop(DropReason::SourceAddress));
     assert!(
         matches!(verdict(13, [10, 8, 0, 7]), UplinkAction::Packet { .. }),
         "a prefix behind the subscriber"
@@ -64,10 +54,7 @@ fn s_99_source_address_belongs_to_the_most_specific_route() {
             }
             std::net::IpAddr::V6(source) => in_ppp(&[0xff, 3, 0, 0x57], &udp6(source.octets(), FAR, 53)),
         };
-        matches!(
-            bench.input(&data(session, None, &frame)),
-            UplinkAction::Packet { .. }
-        )
+        matches!(bench.input(&data(session, None, &frame)), UplinkAction::Packet { .. })
     };
     for (source, wide, narrow) in [
         ("10.8.0.7", false, true),
@@ -96,21 +83,11 @@ fn s_99_ipv6_source_check_allows_link_local_dhcpv6_and_rs() {
         matches!(udp(13, outside, FAR, 53), UplinkAction::ForeignSource { .. }),
         "the subscriber gets an ICMP error"
     );
-    assert!(
-        matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }),
-        "DHCPv6"
-    );
-    assert_eq!(
-        udp(10, LINK_LOCAL, GROUP, 547),
-        UplinkAction::Drop(DropReason::NotOpen),
-        "no IPv6 there"
-    );
+    assert!(matches!(udp(13, LINK_LOCAL, GROUP, 547), UplinkAction::Ppp { .. }), "DHCPv6");
+    assert_eq!(udp(10, LINK_LOCAL, GROUP, 547), UplinkAction::Drop(DropReason::NotOpen), "no IPv6 there");
     for source in [LINK_LOCAL, [0; 16]] {
         let frame = in_ppp(&[0x57], &icmp6(source, GROUP, 133));
-        assert!(matches!(
-            bench.input(&data(13, None, &frame)),
-            UplinkAction::Ppp { .. }
-        ));
+        assert!(matches!(bench.input(&data(13, None, &frame)), UplinkAction::Ppp { .. }));
     }
     assert_eq!(bench.dropped(13, DropReason::SourceAddress), 1);
 }
@@ -126,14 +103,8 @@ fn s_99_ipv6_gateway_answers_pings_only_from_valid_sources() {
         let verdict = ping(source, LINK_LOCAL);
         assert!(matches!(verdict, UplinkAction::Echo { .. }), "{verdict:?}");
     }
-    assert_eq!(
-        ping(outside, LINK_LOCAL),
-        UplinkAction::Drop(DropReason::SourceAddress)
-    );
-    assert_eq!(
-        ping(LINK_LOCAL, subscriber),
-        UplinkAction::Drop(DropReason::LinkScope)
-    );
+    assert_eq!(ping(outside, LINK_LOCAL), UplinkAction::Drop(DropReason::SourceAddress));
+    assert_eq!(ping(LINK_LOCAL, subscriber), UplinkAction::Drop(DropReason::LinkScope));
 }
 
 #[test]
@@ -175,10 +146,7 @@ fn s_139_subscriber_cannot_act_as_ipv6_router_or_dhcpv6_server() {
 
 fn udp6(source: [u8; 16], to: [u8; 16], port: u16) -> Vec<u8> {
     let mut packet = Vec::new();
-    PacketBuilder::ipv6(source, to, 1)
-        .udp(546, port)
-        .write(&mut packet, &[1])
-        .expect("write to a Vec");
+    PacketBuilder::ipv6(source, to, 1).udp(546, port).write(&mut packet, &[1]).expect("write to a Vec");
     packet
 }
 
@@ -195,10 +163,7 @@ fn icmp6(source: [u8; 16], to: [u8; 16], kind: u8) -> Vec<u8> {
 fn the_ppp_protocol_and_the_ip_version_must_agree() {
     let mut bench = UplinkFixture::new();
     let frame = in_ppp(&[0x57], &ipv4(SUBSCRIBER, [192, 0, 2, 9], 53));
-    assert_eq!(
-        bench.input(&data(10, None, &frame)),
-        UplinkAction::Drop(DropReason::MalformedIp)
-    );
+    assert_eq!(bench.input(&data(10, None, &frame)), UplinkAction::Drop(DropReason::MalformedIp));
     assert_eq!(
         bench.input(&data(10, None, &[0x21, 0x45, 0, 0])),
         UplinkAction::Drop(DropReason::MalformedIp)
@@ -211,27 +176,15 @@ fn s_100_subscriber_packets_to_a_tunnel_endpoint_are_dropped() {
     let to = |destination: [u8; 4], port: u16| {
         data(10, None, &in_ppp(&[0x21], &ipv4(SUBSCRIBER, destination, port)))
     };
-    assert_eq!(
-        bench.input(&to(ENDPOINT, 1701)),
-        UplinkAction::Drop(DropReason::Recursion)
-    );
-    assert_eq!(
-        bench.input(&to(ENDPOINT, 53)),
-        UplinkAction::Drop(DropReason::Recursion)
-    );
+    assert_eq!(bench.input(&to(ENDPOINT, 1701)), UplinkAction::Drop(DropReason::Recursion));
+    assert_eq!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Drop(DropReason::Recursion));
     assert_eq!(bench.dropped(10, DropReason::Recursion), 2);
     assert!(
-        matches!(
-            bench.input(&to([192, 0, 2, 9], 1701)),
-            UplinkAction::Packet { .. }
-        ),
+        matches!(bench.input(&to([192, 0, 2, 9], 1701)), UplinkAction::Packet { .. }),
         "a third-party LNS"
     );
     bench.policy.own_address = ENDPOINT.into();
-    assert_eq!(
-        bench.input(&to(ENDPOINT, 1701)),
-        UplinkAction::Drop(DropReason::Recursion)
-    );
+    assert_eq!(bench.input(&to(ENDPOINT, 1701)), UplinkAction::Drop(DropReason::Recursion));
     assert!(
         matches!(bench.input(&to(ENDPOINT, 53)), UplinkAction::Packet { .. }),
         "it is our address inside too"

@@ -13,10 +13,7 @@ const HEADER_BEFORE_COOKIE: [u8; 8] = [0, 3, 0, 0, 0, 4, 0, 10];
 /// Builds a fixture in which session 10 has a cookie and sequence numbers upstream.
 fn v3_fixture(transport: Transport) -> UplinkFixture {
     let (mut bench, mut entry, mut owner) = (UplinkFixture::new(), tunnel(4), session(4, 10, SUBSCRIBER));
-    let receive = Format {
-        sequencing: true,
-        ..format(4, COOKIE[0], true)
-    };
+    let receive = Format { sequencing: true, ..format(4, COOKIE[0], true) };
     pseudowire(&mut entry, &mut owner, transport, receive, format(8, 0xd0, false));
     bench.table.apply(TableUpdate::RemoveTunnel(entry.tunnel));
     bench.table.apply(TableUpdate::Tunnel(entry));
@@ -25,13 +22,7 @@ fn v3_fixture(transport: Transport) -> UplinkFixture {
 }
 
 fn message(sublayer: u32) -> Vec<u8> {
-    [
-        &HEADER_BEFORE_COOKIE[..],
-        &COOKIE,
-        &sublayer.to_be_bytes(),
-        &from_subscriber(),
-    ]
-    .concat()
+    [&HEADER_BEFORE_COOKIE[..], &COOKIE, &sublayer.to_be_bytes(), &from_subscriber()].concat()
 }
 
 fn changed(at: usize, byte: u8) -> Vec<u8> {
@@ -68,9 +59,7 @@ fn v_02_a_message_that_ends_within_its_header_is_a_runt() {
 #[test]
 fn v_03_control_over_ip_needs_a_valid_header() {
     let input = |flags: u8, version: u8, length: u8| {
-        let datagram = [
-            0, 0, 0, 0, flags, version, 0, length, 0, 4, 9, 9, 0, 0, 0, 0, 0xee,
-        ];
+        let datagram = [0, 0, 0, 0, flags, version, 0, length, 0, 4, 9, 9, 0, 0, 0, 0, 0xee];
         v3_fixture(Transport::Ip).input_from(over_ip(), &datagram)
     };
     assert_eq!(input(0xc8, 3, 12), UplinkAction::Control { tunnel: 4, end: 16 });
@@ -85,38 +74,18 @@ fn v_03_control_over_ip_needs_a_valid_header() {
 #[test]
 fn v_04_wrong_id_or_cookie_does_not_prove_the_peer_alive() {
     let mut bench = v3_fixture(Transport::Udp);
-    assert_eq!(
-        bench.input(&changed(7, 99)),
-        UplinkAction::Drop(DropReason::UnknownSession)
-    );
-    assert_eq!(
-        bench.input(&changed(11, 0)),
-        UplinkAction::Drop(DropReason::Cookie)
-    );
-    assert_eq!(
-        (
-            bench.tunnel_last_received(),
-            bench.dropped(10, DropReason::Cookie)
-        ),
-        (None, 1)
-    );
+    assert_eq!(bench.input(&changed(7, 99)), UplinkAction::Drop(DropReason::UnknownSession));
+    assert_eq!(bench.input(&changed(11, 0)), UplinkAction::Drop(DropReason::Cookie));
+    assert_eq!((bench.tunnel_last_received(), bench.dropped(10, DropReason::Cookie)), (None, 1));
     assert!(passes(&mut bench, &message(0)) && bench.tunnel_last_received().is_some());
 }
 
 #[test]
 fn v_05_another_address_or_transport_is_dropped() {
-    let (spoof, unknown_peer) = (
-        UplinkAction::Drop(DropReason::Spoof),
-        SocketAddr::from(([203, 0, 113, 9], 1701)),
-    );
-    assert_eq!(
-        v3_fixture(Transport::Udp).input_from(unknown_peer, &message(0)),
-        spoof
-    );
-    assert_eq!(
-        v3_fixture(Transport::Udp).input_from(over_ip(), &message(0)[4..]),
-        spoof
-    );
+    let (spoof, unknown_peer) =
+        (UplinkAction::Drop(DropReason::Spoof), SocketAddr::from(([203, 0, 113, 9], 1701)));
+    assert_eq!(v3_fixture(Transport::Udp).input_from(unknown_peer, &message(0)), spoof);
+    assert_eq!(v3_fixture(Transport::Udp).input_from(over_ip(), &message(0)[4..]), spoof);
     assert_eq!(v3_fixture(Transport::Ip).input(&message(0)), spoof);
     assert!(matches!(
         v3_fixture(Transport::Ip).input_from(over_ip(), &message(0)[4..]),
@@ -130,28 +99,16 @@ fn v_06_data_with_the_wrong_l2tp_version_for_its_tunnel_is_dropped() {
         v3_fixture(Transport::Udp).input(&data(10, None, &from_subscriber())),
         UplinkAction::Drop(DropReason::Version)
     );
-    assert_eq!(
-        UplinkFixture::new().input(&message(0)),
-        UplinkAction::Drop(DropReason::Version)
-    );
+    assert_eq!(UplinkFixture::new().input(&message(0)), UplinkAction::Drop(DropReason::Version));
 }
 
 #[test]
 fn v_37_v_38_sequence_numbers_wrap_and_resynchronise() {
     let mut bench = v3_fixture(Transport::Udp);
     let mut numbered = |number: u32| passes(&mut bench, &message(0x4000_0000 | number));
-    assert_eq!(
-        [0xff_ffff, 0, 0xff_ffff, 0x1_0000, 1].map(&mut numbered),
-        [true, true, false, true, false]
-    );
-    assert_eq!(
-        [7, 8, 9, 10, 11, 12].map(&mut numbered),
-        [false, false, false, false, true, true]
-    );
-    assert!(
-        passes(&mut bench, &message(3)) && passes(&mut bench, &message(0x70_0000)),
-        "without the S bit"
-    );
+    assert_eq!([0xff_ffff, 0, 0xff_ffff, 0x1_0000, 1].map(&mut numbered), [true, true, false, true, false]);
+    assert_eq!([7, 8, 9, 10, 11, 12].map(&mut numbered), [false, false, false, false, true, true]);
+    assert!(passes(&mut bench, &message(3)) && passes(&mut bench, &message(0x70_0000)), "without the S bit");
     assert!(passes(&mut bench, &message(0x4000_000d)));
 }
 
@@ -169,12 +126,7 @@ fn v_39_vccv_and_fragments_are_dropped() {
 fn v_45_mtu_accounts_for_the_longer_header() {
     for (transport, mtu) in [(Transport::Udp, 1300 - 46), (Transport::Ip, 1300 - 34)] {
         let mut bench = v3_fixture(transport);
-        bench
-            .table
-            .tunnel(4)
-            .expect("entry exists")
-            .shared
-            .set_path_mtu(1300);
+        bench.table.tunnel(4).expect("entry exists").shared.set_path_mtu(1300);
         bench.table.apply(TableUpdate::Path(tunnel_id(4)));
         assert_eq!(bench.session(10).mtu, mtu);
     }
@@ -185,14 +137,8 @@ fn v_50_address_and_control_are_accepted_but_not_sent() {
     let mut bench = v3_fixture(Transport::Udp);
     let without = [&message(0)[..16], &message(0)[18..]].concat();
     assert!(passes(&mut bench, &message(0)) && passes(&mut bench, &without));
-    assert!(matches!(
-        bench.table.encapsulation(bench.session(10)),
-        Encapsulation::V3(_)
-    ));
+    assert!(matches!(bench.table.encapsulation(bench.session(10)), Encapsulation::V3(_)));
     let mut buffer = [0; downlink::HEADROOM];
     let lead = downlink::build_headers(&bench.table, bench.session(10), true, &mut buffer);
-    assert_eq!(
-        lead,
-        [&[0, 3, 0, 0][..], &PEER_ID.to_be_bytes(), &[0xd0; 8], &[0, 0x21]].concat()
-    );
+    assert_eq!(lead, [&[0, 3, 0, 0][..], &PEER_ID.to_be_bytes(), &[0xd0; 8], &[0, 0x21]].concat());
 }

@@ -14,24 +14,14 @@ pub(super) fn write(to: &mut String, anycast: &AnycastConfig, vrf: &VrfConfig) -
     if vrf.neighbours.is_empty() {
         return Ok(());
     }
-    let (name, in_vrf) = (
-        format!("holdfast_vrf{}", vrf.id),
-        format!("\tvrf \"{}\";\n", vrf.device),
-    );
+    let (name, in_vrf) = (format!("holdfast_vrf{}", vrf.id), format!("\tvrf \"{}\";\n", vrf.device));
     let (announced, table) = (VrfConfig::announced_table(vrf.vrf_id()), vrf.table);
-    writeln!(
-        to,
-        "\n# VRF {}: the routes to announce are in kernel table {announced}.",
-        vrf.name
-    )?;
+    writeln!(to, "\n# VRF {}: the routes to announce are in kernel table {announced}.", vrf.name)?;
     write_bfd(to, anycast, &format!("{name}_bfd "), &in_vrf)?;
     let is_used = |family: &Family| vrf.neighbours.iter().any(|router| Family::of(*router) == *family);
     for family in [Family::V4, Family::V6].into_iter().filter(is_used) {
-        let (channel, own, all) = (
-            family.channel(),
-            format!("{name}_own{family}"),
-            format!("{name}_all{family}"),
-        );
+        let (channel, own, all) =
+            (family.channel(), format!("{name}_own{family}"), format!("{name}_all{family}"));
         writeln!(
             to,
             "{channel} table {own};\n{channel} table {all};\n\

@@ -307,10 +307,7 @@ mod tests {
     #[test]
     fn a_shorter_datagram_ends_a_burst_and_a_longer_one_begins_the_next() {
         assert_eq!(bursts(&[(1, 100); 3]), [(1, 100, 3)]);
-        assert_eq!(
-            bursts(&[(1, 100), (1, 40), (1, 40), (1, 40)]),
-            [(1, 100, 2), (1, 40, 2)]
-        );
+        assert_eq!(bursts(&[(1, 100), (1, 40), (1, 40), (1, 40)]), [(1, 100, 2), (1, 40, 2)]);
         assert_eq!(bursts(&[(1, 40), (1, 100), (1, 100)]), [(1, 40, 1), (1, 100, 2)]);
     }
 
@@ -318,10 +315,7 @@ mod tests {
     fn interleaved_destinations_form_separate_bursts() {
         let mixed = [(1, 100), (2, 60), (1, 100), (2, 60), (1, 30), (1, 100)];
         assert_eq!(bursts(&mixed), [(1, 100, 3), (2, 60, 2), (1, 100, 1)]);
-        let other = Destination {
-            source: Some([198, 51, 100, 1].into()),
-            ..to(1, 0)
-        };
+        let other = Destination { source: Some([198, 51, 100, 1].into()), ..to(1, 0) };
         for (destination, expected) in [(to(1, 0), 1), (to(1, 8), 2), (to(2, 0), 2), (other, 2)] {
             let mut bursts = Bursts::new();
             bursts.add(&to(1, 0), &[0..10], SEGMENTS, false);
@@ -352,12 +346,9 @@ mod tests {
     #[test]
     fn order_sensitive_datagram_joins_only_the_newest_burst() {
         let mut bursts = Bursts::new();
-        for (destination, in_order) in [
-            (to(1, 0), true),
-            (to(1, 0), true),
-            (to(1, 8), true),
-            (to(1, 0), true),
-        ] {
+        for (destination, in_order) in
+            [(to(1, 0), true), (to(1, 0), true), (to(1, 8), true), (to(1, 0), true)]
+        {
             bursts.add(&destination, &[0..10], SEGMENTS, in_order);
         }
         bursts.add(&to(1, 8), &[0..10], SEGMENTS, false);
@@ -376,10 +367,7 @@ mod tests {
         assert_eq!(bursts.sorted(), [0..20, 24..46, 60..68]);
         let mut each = bursts.all()[0].iter_datagrams(bursts.sorted());
         for expected in [&[0..10][..], &[10..20], &[24..34], &[34..44], &[44..46, 60..68]] {
-            assert_eq!(
-                each.next().as_ref().map(DatagramByteRanges::pieces),
-                Some(expected)
-            );
+            assert_eq!(each.next().as_ref().map(DatagramByteRanges::pieces), Some(expected));
         }
         assert_eq!(each.next(), None);
     }

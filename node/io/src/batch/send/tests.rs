@@ -15,9 +15,7 @@ fn socket() -> ShardSocket {
 
 fn lac() -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-    socket
-        .set_read_timeout(Some(Duration::from_secs(30)))
-        .expect("a timeout");
+    socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
     socket
 }
 
@@ -56,10 +54,7 @@ fn a_burst_arrives_as_the_datagrams_that_it_was_made_of() {
         push(&mut batch, &first, sizes);
         push(&mut batch, &second, sizes);
         let flushed = batch.flush(&socket);
-        let sent = FlushResult {
-            sent: 2 * sizes.len() as u64,
-            ..FlushResult::default()
-        };
+        let sent = FlushResult { sent: 2 * sizes.len() as u64, ..FlushResult::default() };
         assert_eq!(flushed, sent);
         received(&first, sizes);
         received(&second, sizes);
@@ -115,10 +110,7 @@ fn without_checksums(socket: &ShardSocket, without: bool) {
 fn each_datagram_of_a_failed_burst_is_counted() {
     let (socket, lac) = ([socket()], lac());
     let mut batch = SendBatch::new(&socket);
-    let foreign = Destination {
-        source: Some([192, 0, 2, 77].into()),
-        ..to(&lac)
-    };
+    let foreign = Destination { source: Some([192, 0, 2, 77].into()), ..to(&lac) };
     for at in 0..5 {
         batch.push(&foreign, 0..if at < 4 { 100 } else { 30 }, false);
     }
@@ -139,10 +131,7 @@ fn send_buffer_fits_a_maximum_gso_packet_plus_one_datagram() {
             batch.flush(&socket);
         }
     }
-    assert!(
-        batch.used > PACKET_AREA_SIZE,
-        "the packet area is what fills the batch"
-    );
+    assert!(batch.used > PACKET_AREA_SIZE, "the packet area is what fills the batch");
     batch.flush(&socket);
     batch.used = PACKET_AREA_SIZE;
     let at = batch.hold(65_535);

@@ -27,19 +27,9 @@ use crate::tun::{EnabledOffloads, TunQueue, UringWriter};
 /// socket and the other end of the TUN queue.
 fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
     let (mut worker, _, _) = worker();
-    let (tun, core) = socketpair(
-        AddressFamily::Unix,
-        SockType::Datagram,
-        None,
-        SockFlag::SOCK_NONBLOCK,
-    )
-    .expect("a pair");
-    let offload = EnabledOffloads {
-        header: true,
-        tcp: true,
-        udp: true,
-        lacks: 0,
-    };
+    let (tun, core) =
+        socketpair(AddressFamily::Unix, SockType::Datagram, None, SockFlag::SOCK_NONBLOCK).expect("a pair");
+    let offload = EnabledOffloads { header: true, tcp: true, udp: true, lacks: 0 };
     worker.shard.tun = Some(TunQueue::new(tun, offload));
     worker.coalescer = Coalescer::new(true, true);
     let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
@@ -60,14 +50,9 @@ fn worker_with_two_tunnels() -> (Worker, UdpSocket, OwnedFd) {
 
 /// Builds a data message for `tunnel` that carries a UDP packet from 10.0.0.`source`.
 fn data_message(tunnel: u8, source: u8, identification: u16) -> Vec<u8> {
-    let mut header = etherparse::Ipv4Header::new(
-        28,
-        64,
-        etherparse::IpNumber(17),
-        [10, 0, 0, source],
-        [192, 0, 2, 9],
-    )
-    .expect("it is short");
+    let mut header =
+        etherparse::Ipv4Header::new(28, 64, etherparse::IpNumber(17), [10, 0, 0, source], [192, 0, 2, 9])
+            .expect("it is short");
     header.identification = identification;
     let mut packet = vec![0, 2, 0, tunnel, 0, 10, 0xff, 3, 0, 0x21];
     PacketBuilder::ip(etherparse::IpHeaders::Ipv4(header, Default::default()))
@@ -142,11 +127,7 @@ fn gro_datagrams_are_classified_separately_and_coalesced_by_flow() {
 fn rejected_gso_write_is_counted_per_segment() {
     let (mut worker, lac, core) = worker_with_two_tunnels();
     drop(core);
-    send(
-        &lac,
-        &[1, 2, 3].map(|at| data_message(4, 4, at)),
-        worker.shard.sockets[0].address,
-    );
+    send(&lac, &[1, 2, 3].map(|at| data_message(4, 4, at)), worker.shard.sockets[0].address);
     worker.receive(0, &mut ReceiveBatch::new());
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.uplink, totals.dropped(DropReason::TunRefused)), (0, 3));
@@ -186,9 +167,7 @@ fn rejected_io_uring_writes_are_counted_per_packet() {
     let (mut worker, lac, core) = worker_with_two_tunnels();
     worker.ring = Some(UringWriter::open().expect("io_uring is permitted where the tests run"));
     drop(core);
-    let datagrams: Vec<_> = (0..6)
-        .map(|at| data_message(4 + 4 * (at % 2), 4 + 4 * (at % 2), 7))
-        .collect();
+    let datagrams: Vec<_> = (0..6).map(|at| data_message(4 + 4 * (at % 2), 4 + 4 * (at % 2), 7)).collect();
     send(&lac, &datagrams, worker.shard.sockets[0].address);
     worker.receive(0, &mut ReceiveBatch::new());
     let totals = worker.shard.counters.totals();
@@ -201,11 +180,7 @@ fn isolated_node_drops_all_upstream_packets() {
     worker.shard.forward_until_ms.store(0, Relaxed);
     let mut receive = ReceiveBatch::new();
     worker.check_for_stall(&mut receive);
-    send(
-        &lac,
-        &[1, 2, 3].map(|at| data_message(4, 4, at)),
-        worker.shard.sockets[0].address,
-    );
+    send(&lac, &[1, 2, 3].map(|at| data_message(4, 4, at)), worker.shard.sockets[0].address);
     worker.receive(0, &mut receive);
     assert_eq!(worker.shard.counters.totals().dropped(DropReason::Isolated), 3);
     assert_eq!(tun_write_sizes(&core), []);
@@ -227,16 +202,10 @@ fn batch_larger_than_the_coalescer_is_written_completely() {
     // The socket pair that replaces the TUN device cannot hold all packets. The rejected ones must be
     // counted.
     let totals = worker.shard.counters.totals();
-    let packets: usize = tun_write_sizes(&core)
-        .iter()
-        .map(|(_, length)| (length - 28) / 20)
-        .sum();
+    let packets: usize = tun_write_sizes(&core).iter().map(|(_, length)| (length - 28) / 20).sum();
     assert_eq!(totals.received, messages as u64 * 64);
     assert_eq!(packets as u64, totals.uplink);
-    assert_eq!(
-        totals.uplink + totals.dropped(DropReason::TunRefused),
-        totals.received
-    );
+    assert_eq!(totals.uplink + totals.dropped(DropReason::TunRefused), totals.received);
     assert!(totals.uplink > 0);
 }
 
@@ -244,10 +213,7 @@ fn batch_larger_than_the_coalescer_is_written_completely() {
 #[test]
 fn cross_shard_datagrams_are_handled_before_the_socket() {
     let (mut worker, lac, core) = worker_with_two_tunnels();
-    let (from, to) = (
-        lac.local_addr().expect("a bound socket"),
-        worker.shard.sockets[0].address,
-    );
+    let (from, to) = (lac.local_addr().expect("a bound socket"), worker.shard.sockets[0].address);
     let handed_over = CrossShardDatagrams {
         via: IpsecPath::Plain,
         from,
@@ -268,12 +234,7 @@ fn cross_shard_datagrams_are_handled_before_the_socket() {
         trunks: 2 + worker.shard.sockets.len(),
         ring: poller.reserve(),
         wake: poller.add(&*worker.shard.mailbox.wake),
-        sockets: worker
-            .shard
-            .sockets
-            .iter()
-            .map(|socket| poller.add(socket))
-            .collect(),
+        sockets: worker.shard.sockets.iter().map(|socket| poller.add(socket)).collect(),
         members: None,
         tun: None,
         poller,
@@ -285,10 +246,7 @@ fn cross_shard_datagrams_are_handled_before_the_socket() {
 #[test]
 fn ppp_frame_flood_does_not_block_control_messages() {
     let (mut worker, lac, _core) = worker_with_two_tunnels();
-    let (from, to) = (
-        lac.local_addr().expect("a bound socket"),
-        worker.shard.sockets[0].address,
-    );
+    let (from, to) = (lac.local_addr().expect("a bound socket"), worker.shard.sockets[0].address);
     let (inbound, _control_side) = inbound::channels(1);
     worker.shard.inbound = inbound;
     let frame = [0, 2, 0, 4, 0, 10, 0xff, 3, 0xc0, 0x21, 9, 1, 0, 4];
@@ -299,10 +257,7 @@ fn ppp_frame_flood_does_not_block_control_messages() {
     worker.handle_datagram(&mut hello.clone(), from, to);
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.ppp, totals.control), (INBOUND_CAPACITY as u64 * 3 / 4, 1));
-    assert_eq!(
-        totals.dropped(DropReason::InboundFull),
-        INBOUND_CAPACITY as u64 / 4
-    );
+    assert_eq!(totals.dropped(DropReason::InboundFull), INBOUND_CAPACITY as u64 / 4);
 }
 
 #[test]
@@ -334,10 +289,7 @@ fn queued_control_messages_survive_only_a_short_stall() {
 #[test]
 fn unknown_session_frames_are_rate_limited_and_kept_only_in_a_cluster() {
     let (mut worker, lac, _core) = worker_with_two_tunnels();
-    let (from, to) = (
-        lac.local_addr().expect("a bound socket"),
-        worker.shard.sockets[0].address,
-    );
+    let (from, to) = (lac.local_addr().expect("a bound socket"), worker.shard.sockets[0].address);
     let (inbound, _control_side) = inbound::channels(1);
     worker.shard.inbound = inbound;
     worker.now = std::time::Duration::from_secs(7);
@@ -391,8 +343,7 @@ fn outer_ecn_mark_is_propagated_to_the_inner_packet() {
 fn oversized_datagram_is_counted_as_truncated() {
     let (mut worker, lac, _core) = worker_with_two_tunnels();
     let long = vec![0; MAX_DATAGRAM + 1];
-    lac.send_to(&long, worker.shard.sockets[0].address)
-        .expect("send on loopback");
+    lac.send_to(&long, worker.shard.sockets[0].address).expect("send on loopback");
     worker.receive(0, &mut ReceiveBatch::new());
     let totals = worker.shard.counters.totals();
     assert_eq!((totals.received, totals.dropped(DropReason::Truncated)), (1, 1));
@@ -405,10 +356,7 @@ fn socket_is_left_out_of_one_wait_only_without_user_data_and_with_a_busy_control
     worker.shard.inbound = senders;
     let (mut poller, to) = (Poller::default(), worker.shard.sockets[0].address);
     let socket = poller.add(&worker.shard.sockets[0]);
-    let (zlb, data) = (
-        &[0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 0, 0, 0][..],
-        data_message(4, 4, 1),
-    );
+    let (zlb, data) = (&[0xc8, 2, 0, 12, 0, 4, 0, 0, 0, 0, 0, 0][..], data_message(4, 4, 1));
     let mut was_paused = false;
     for (batch, pauses) in [
         (vec![zlb; 8], false),
@@ -422,15 +370,8 @@ fn socket_is_left_out_of_one_wait_only_without_user_data_and_with_a_busy_control
         }
         for is_ready in [!was_paused, true] {
             let timeout = worker.socket_pause.prepare_wait(&mut poller, &[socket]);
-            poller
-                .wait(timeout.min(std::time::Duration::from_secs(30)))
-                .expect("an open socket");
-            assert_eq!(
-                poller.is_ready(socket),
-                is_ready,
-                "before {} datagrams",
-                batch.len()
-            );
+            poller.wait(timeout.min(std::time::Duration::from_secs(30))).expect("an open socket");
+            assert_eq!(poller.is_ready(socket), is_ready, "before {} datagrams", batch.len());
         }
         assert_eq!(worker.receive(0, &mut ReceiveBatch::new()), batch.len());
         was_paused = pauses;

@@ -15,9 +15,7 @@ pub(super) fn other_limits(
     view: &IpHeaderView,
 ) -> impl Iterator<Item = RateLimit> {
     let destination = (table.session(first).bond == Some(BondMode::Packets)).then_some(view.destination);
-    let others = destination
-        .into_iter()
-        .flat_map(move |to| table.bond_lines(first, to).skip(1));
+    let others = destination.into_iter().flat_map(move |to| table.bond_lines(first, to).skip(1));
     others.filter_map(|line| Some(table.session(line).rate(Direction::Down)?.0))
 }
 
@@ -27,18 +25,14 @@ impl Worker {
         loop {
             self.free_slot();
             let out = &mut self.send.slot()[V2_DATA_HEADERS_LEN..];
-            let (popped, line) = self
-                .shapers
-                .down
-                .pop_bonded(number, self.now, (&self.table, first), out);
+            let (popped, line) = self.shapers.down.pop_bonded(number, self.now, (&self.table, first), out);
             let Some(length) = self.count_popped(first, popped, DropReason::RateDown) else {
                 return;
             };
             self.count_bonded(first, line, length);
             let packet = &self.send.slot()[V2_DATA_HEADERS_LEN..][..length];
             if self.tracer.is_on() {
-                self.tracer
-                    .note_bonded(self.now, &self.table, [first, line], packet);
+                self.tracer.note_bonded(self.now, &self.table, [first, line], packet);
             }
             match IpHeaderView::parse(packet) {
                 Ok(view) => self.send_charged(line, view),
@@ -60,10 +54,7 @@ impl Worker {
             self.sample(line, Direction::Down, &limit, length);
         }
         if line == first || bucket.is_low(&limit, self.now) {
-            session
-                .shared
-                .buckets
-                .count_held(self.shard.settings.shard, Direction::Down, length);
+            session.shared.buckets.count_held(self.shard.settings.shard, Direction::Down, length);
         }
     }
 }

@@ -96,10 +96,7 @@ impl SocketSearchResult {
             Ok((socket, user)) if accepts(user) => self.found = Some(socket),
             Ok((_, user)) => drop(self.other_users.insert(user)),
             Err(error) => {
-                return matches!(
-                    error.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                );
+                return matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted);
             }
         }
         false
@@ -177,9 +174,7 @@ mod tests {
         let name = unique();
         let not_utf8 = open().unwrap();
         let path = [b"\0", name.as_bytes(), b"/\xff\n"].concat();
-        not_utf8
-            .bind(&SockAddr::unix(OsStr::from_bytes(&path)).unwrap())
-            .unwrap();
+        not_utf8.bind(&SockAddr::unix(OsStr::from_bytes(&path)).unwrap()).unwrap();
         let taken = bound(&name);
         let listener = listen(&name).unwrap();
         assert!(is_found(&name, &listener));
@@ -194,10 +189,7 @@ mod tests {
         let taken = bound(&name);
         taken.listen(0).unwrap();
         let _waiting = connect(&name, None).unwrap();
-        assert_eq!(
-            connect(&name, None).unwrap_err().kind(),
-            io::ErrorKind::WouldBlock
-        );
+        assert_eq!(connect(&name, None).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         assert!(find(&name, is_trusted_user).found.is_none());
         assert!(is_found(&name, &listen(&name).unwrap()));
     }
@@ -208,12 +200,7 @@ mod tests {
         let listener = listen(&name).unwrap();
         let search = find(&name, |_| false);
         assert!(search.found.is_none());
-        assert!(
-            search
-                .other_users
-                .into_iter()
-                .eq([nix::unistd::geteuid().as_raw()])
-        );
+        assert!(search.other_users.into_iter().eq([nix::unistd::geteuid().as_raw()]));
         let received = super::super::receive(&listener.accept().unwrap().0);
         assert_eq!(received.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }

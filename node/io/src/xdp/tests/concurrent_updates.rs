@@ -32,8 +32,7 @@ fn the_lookup_maps_of_an_earlier_process_are_emptied() {
     let bed = XdpFixture::new(&[super::v3::tunnel_over(true)], &sessions);
     let deleted = || {
         let maps = bed.kernel.maps.lookups.iter();
-        maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map"))
-            .collect::<Vec<_>>()
+        maps.map(|map| crate::xdp::map_cleanup::empty(map).expect("a map")).collect::<Vec<_>>()
     };
     // The IPv4 prefixes are the three addresses and a route. The address index needs no cleanup.
     assert_eq!(deleted(), [3, 0, 4, 1, 3, 0, 0]);
@@ -55,10 +54,7 @@ fn under_load(is_index_full: bool, mut change: impl FnMut(&mut XdpFixture, &[Ses
     });
     assert_eq!(misrouted, 0, "of {delivered} packets");
     assert!(delivered > 0);
-    assert_eq!(
-        sessions.map(|one| one.shared.totals().sent_packets),
-        [delivered, 0, 0]
-    );
+    assert_eq!(sessions.map(|one| one.shared.totals().sent_packets), [delivered, 0, 0]);
 }
 
 /// Sends packets for the test's duration. Returns how many were forwarded to the session `to`, and how many
@@ -95,11 +91,7 @@ fn session_updates_under_load_keep_delivery_and_counters_exact() {
     under_load(false, |bed, sessions| {
         for (mtu, sequencing) in [(1300, false), (1400, true), (1400, false)] {
             for session in &sessions[..2] {
-                bed.apply(TableUpdate::Session(SessionEntry {
-                    mtu,
-                    sequencing,
-                    ..session.clone()
-                }));
+                bed.apply(TableUpdate::Session(SessionEntry { mtu, sequencing, ..session.clone() }));
             }
         }
         bed.reclaim_slots();

@@ -48,12 +48,7 @@ fn vlan_on_a_bond_uses_all_members_with_the_suggested_hash_policy() {
     let interfaces = ["access", "bond0"].map(str::to_owned);
     let listen = [tunnel(4).local.expect("an address")];
     let config = config(&interfaces, &listen);
-    let fast = FastPath::start(
-        config,
-        Arc::new(u64::MAX.into()),
-        Arc::default(),
-        XdpRestartState::default(),
-    );
+    let fast = FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), XdpRestartState::default());
     let fast = fast.expect("the XDP program loads");
     add_session(&fast);
 

@@ -24,11 +24,7 @@ pub(super) fn raw_socket(interface: &str) -> OwnedFd {
     let protocol = (libc::ETH_P_ALL as u16).to_be();
     // SAFETY: the descriptor is new, and the address is valid during the bind call.
     let socket = unsafe {
-        let socket = libc::socket(
-            libc::AF_PACKET,
-            libc::SOCK_RAW | libc::SOCK_CLOEXEC,
-            protocol.into(),
-        );
+        let socket = libc::socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_CLOEXEC, protocol.into());
         assert!(socket >= 0, "root may have a packet socket");
         let mut address: libc::sockaddr_ll = std::mem::zeroed();
         address.sll_family = libc::AF_PACKET as u16;
@@ -80,27 +76,13 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
         count_arrivals(&isp, &packet[20..])
     };
     let octets = PACKETS * packet.len() as u64;
-    let received = || {
-        (
-            entry.shared.totals().received_packets,
-            entry.shared.totals().received_octets,
-        )
-    };
-    assert_eq!(
-        (send(), received()),
-        (PACKETS, (PACKETS, octets)),
-        "{:?}",
-        fast.counted()
-    );
+    let received = || (entry.shared.totals().received_packets, entry.shared.totals().received_octets);
+    assert_eq!((send(), received()), (PACKETS, (PACKETS, octets)), "{:?}", fast.counted());
 
     // The session and its tunnel are marked as alive, although no packet thread has seen their traffic.
     let is_heard = (0..600).any(|_| {
         std::thread::sleep(Duration::from_millis(100));
-        entry
-            .shared
-            .last_received()
-            .and(carrier.shared.last_received())
-            .is_some()
+        entry.shared.last_received().and(carrier.shared.last_received()).is_some()
     });
     assert!(is_heard);
 

@@ -48,26 +48,16 @@ fn trunk_fixture(is_whole: bool) -> (XdpFixture, TrunkBpfMaps) {
     shell(SHOW_TAGS);
     let mut bed = XdpFixture::on(&interfaces);
     let mut trunks = TrunkBpfMaps::take(&mut bed.kernel, &interfaces).expect("maps");
-    let links = Netlink::open()
-        .and_then(|mut netlink| netlink.links())
-        .expect("netlink");
+    let links = Netlink::open().and_then(|mut netlink| netlink.links()).expect("netlink");
     trunks.usable = usable(is_whole);
-    let trunk = links
-        .iter()
-        .find(|link| link.name == "trunk")
-        .expect("the interface exists");
-    trunks
-        .open(trunk, &links, ALL_CPUS)
-        .expect("VLAN tags are not stripped");
+    let trunk = links.iter().find(|link| link.name == "trunk").expect("the interface exists");
+    trunks.open(trunk, &links, ALL_CPUS).expect("VLAN tags are not stripped");
     (bed, trunks)
 }
 
 fn circuit(vlan: u16, carries_tag: bool, fixed: Option<StaticPseudowireKey>) -> EthernetPseudowireEntry {
     EthernetPseudowireEntry {
-        attachment: TrunkAttachment {
-            trunk: "trunk".into(),
-            vlan: Vlan::new(vlan),
-        },
+        attachment: TrunkAttachment { trunk: "trunk".into(), vlan: Vlan::new(vlan) },
         carries_tag,
         broadcast_rate: 1_000,
         link_control: false,
@@ -107,11 +97,9 @@ fn fast_path_sends_the_same_ethernet_frames_as_the_slow_path() {
         let (mut bed, _trunks) = trunk_fixture(vlan == 0);
         let cases = [false, true].map(|is_ipv6| [(is_ipv6, Transport::Udp), (is_ipv6, Transport::Ip)]);
         for (is_ipv6, transport) in cases.concat() {
-            for (format, payload) in [
-                (Format::default(), 20),
-                (format(8, 0xa5, true), 1_001),
-                (format(4, 1, false), 46),
-            ] {
+            for (format, payload) in
+                [(Format::default(), 20), (format(8, 0xa5, true), 1_001), (format(4, 1, false), 46)]
+            {
                 let (mut entry, settings) = (tunnel_over(is_ipv6), circuit(vlan, carries_tag, None));
                 attach(&mut bed, &mut entry, (transport, format), |_| settings.clone());
                 let (sent, mut expected) = (frame(&THEIRS, payload), [0; 2_000]);
@@ -120,24 +108,13 @@ fn fast_path_sends_the_same_ethernet_frames_as_the_slow_path() {
                     .expect("valid");
                 let message = format.message(transport, OWN_ID, None, &sent);
                 let (verdict, out) = bed.kernel.test_run("access", &from_peer(&entry, &message));
-                assert_eq!(
-                    (verdict, &out[..]),
-                    (REDIRECT, &expected[..length]),
-                    "{vlan} {entry:?}"
-                );
+                assert_eq!((verdict, &out[..]), (REDIRECT, &expected[..length]), "{vlan} {entry:?}");
 
                 let on_trunk = frame(&[OURS, THEIRS].concat(), payload);
                 let (verdict, out) = bed.kernel.test_run("trunk", &on_trunk);
                 assert_eq!(verdict, REDIRECT, "{vlan} {entry:?}");
-                let carried = if vlan == 0 || carries_tag {
-                    &on_trunk
-                } else {
-                    &sent
-                };
-                assert_eq!(
-                    message_to(&entry, &out),
-                    format.message(transport, PEER_ID, None, carried)
-                );
+                let carried = if vlan == 0 || carries_tag { &on_trunk } else { &sent };
+                assert_eq!(message_to(&entry, &out), format.message(transport, PEER_ID, None, carried));
             }
         }
     }
@@ -158,18 +135,13 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
             true => StaticPseudowireKey::Keyed(entry.peer.ip(), entry.local.expect("an address").ip()),
             false => StaticPseudowireKey::Id(entry.peer, STATIC_ID),
         };
-        attach(&mut bed, &mut entry, (transport, format), |entry| {
-            circuit(7, false, Some(key(entry)))
-        });
+        attach(&mut bed, &mut entry, (transport, format), |entry| circuit(7, false, Some(key(entry))));
         let verdict = |bed: &mut XdpFixture, id, format: Format| {
             let message = format.message(transport, id, None, &frame(&[], 46));
             bed.kernel.test_run("access", &from_peer(&entry, &message)).0
         };
         assert_eq!(verdict(&mut bed, STATIC_ID, format), REDIRECT);
-        assert_eq!(
-            verdict(&mut bed, STATIC_ID + 1, format),
-            if is_keyed { REDIRECT } else { PASS }
-        );
+        assert_eq!(verdict(&mut bed, STATIC_ID + 1, format), if is_keyed { REDIRECT } else { PASS });
         assert_eq!(verdict(&mut bed, 0, format), PASS);
         assert_eq!(verdict(&mut bed, STATIC_ID, self::format(8, 0xc1, false)), PASS);
         bed.apply(TableUpdate::Attach(ids(), false));
@@ -181,15 +153,9 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
 fn other_frames_take_the_slow_path_unchanged() {
     const TAG: [u8; 4] = [0x81, 0, 0, 7];
     let ((mut bed, mut trunks), mut entry) = (trunk_fixture(false), tunnel(4));
-    attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| {
-        circuit(7, true, None)
-    });
-    let from_peer = |frame: &[u8]| {
-        from_peer(
-            &entry,
-            &Format::default().message(Transport::Udp, OWN_ID, None, frame),
-        )
-    };
+    attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| circuit(7, true, None));
+    let from_peer =
+        |frame: &[u8]| from_peer(&entry, &Format::default().message(Transport::Udp, OWN_ID, None, frame));
     let with = |at: usize, bytes: &[u8]| {
         let mut frame = frame(&TAG, 46);
         frame[at..][..bytes.len()].copy_from_slice(bytes);
@@ -214,18 +180,11 @@ fn other_frames_take_the_slow_path_unchanged() {
     // A customer poses as the peer.
     expect_slow("trunk", from_peer(&frame(&TAG, 46)));
     // The trunk has no transmit queue for this CPU.
-    let links = Netlink::open()
-        .and_then(|mut netlink| netlink.links())
-        .expect("netlink");
-    let trunk = links
-        .iter()
-        .find(|link| link.name == "trunk")
-        .expect("the trunk exists");
+    let links = Netlink::open().and_then(|mut netlink| netlink.links()).expect("netlink");
+    let trunk = links.iter().find(|link| link.name == "trunk").expect("the trunk exists");
     trunks.open(trunk, &links, 0).expect("the trunk shows tags");
     expect_slow("access", from_peer(&frame(&TAG, 46)));
-    trunks
-        .open(trunk, &links, ALL_CPUS)
-        .expect("the trunk shows tags");
+    trunks.open(trunk, &links, ALL_CPUS).expect("the trunk shows tags");
     trunks.close(usable(false)[0].interface);
     expect_slow("trunk", frame(&TAG, 46));
     expect_slow("access", from_peer(&frame(&TAG, 46)));
@@ -234,18 +193,14 @@ fn other_frames_take_the_slow_path_unchanged() {
 #[test]
 fn partial_checksum_from_the_trunk_is_completed() {
     let ((mut bed, _trunks), mut entry) = (trunk_fixture(true), tunnel(4));
-    attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| {
-        circuit(0, false, None)
-    });
+    attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| circuit(0, false, None));
     for (is_ipv6, kind, addresses, header) in [(false, [8, 0], 12..20, 20), (true, [0x86, 0xdd], 8..40, 40)] {
         let whole = udp(is_ipv6, 4000, 7, 51);
         let mut unfinished = whole.clone();
         let pseudo = checksum::pseudo_header(&whole[addresses], 17, whole.len() - header);
         unfinished[header + 6..][..2].copy_from_slice(&(checksum::add(0, pseudo) as u16).to_be_bytes());
-        let (_, out) = bed.kernel.test_run(
-            "trunk",
-            &[&HOSTS[..], &[0x81, 0, 0, 9], &kind, &unfinished].concat(),
-        );
+        let (_, out) =
+            bed.kernel.test_run("trunk", &[&HOSTS[..], &[0x81, 0, 0, 9], &kind, &unfinished].concat());
         assert!(out.ends_with(&whole) && whole != unfinished);
     }
 }
@@ -254,34 +209,18 @@ fn partial_checksum_from_the_trunk_is_completed() {
 fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     let _far = nic_detection::build(&["lac", "isp"]);
     let (interfaces, listen) = (add_trunk(), [tunnel(4).local.expect("an address")]);
-    let expected = ConfiguredAddresses {
-        trunks: vec!["trunk".to_owned()],
-        ..ConfiguredAddresses::default()
-    };
+    let expected = ConfiguredAddresses { trunks: vec!["trunk".to_owned()], ..ConfiguredAddresses::default() };
     let start = |is_standalone| {
-        let config = FastPathConfig {
-            expected: &expected,
-            is_standalone,
-            ..config(&interfaces, &listen)
-        };
-        FastPath::start(
-            config,
-            Arc::new(u64::MAX.into()),
-            Arc::default(),
-            XdpRestartState::default(),
-        )
-        .expect("XDP starts")
+        let config = FastPathConfig { expected: &expected, is_standalone, ..config(&interfaces, &listen) };
+        FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), XdpRestartState::default())
+            .expect("XDP starts")
     };
     let status = |fast: &FastPath| {
         fast.reconfigure(expected.clone());
         fast.standing().to_string()
     };
     let fast = start(true);
-    assert!(
-        status(&fast).contains("trunk: the trunk has a fault"),
-        "{}",
-        status(&fast)
-    );
+    assert!(status(&fast).contains("trunk: the trunk has a fault"), "{}", status(&fast));
     fast.note_trunks(usable(false));
     assert!(status(&fast).ends_with(SHOW_TAGS), "{}", status(&fast));
     shell(SHOW_TAGS);
@@ -292,11 +231,7 @@ fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     drop(fast);
     let member = start(false);
     member.note_trunks(usable(false));
-    assert!(
-        status(&member).contains("only on a node without a cluster"),
-        "{}",
-        status(&member)
-    );
+    assert!(status(&member).contains("only on a node without a cluster"), "{}", status(&member));
     assert_eq!(member.standing().cards, ["access", "core"]);
 }
 
@@ -306,9 +241,5 @@ fn daemons_own_nftables_rules_do_not_disable_the_fast_path() {
     guard_ports("tun0", &["isp"]).expect("nftables");
     crate::netlink::suppress_port_unreachable("tun0", &[1701]).expect("nftables");
     assert_eq!(crate::xdp::bypass_checks::find("tun0").expect("netlink"), None);
-    assert!(
-        crate::xdp::bypass_checks::find("other")
-            .expect("netlink")
-            .is_some()
-    );
+    assert!(crate::xdp::bypass_checks::find("other").expect("netlink").is_some());
 }

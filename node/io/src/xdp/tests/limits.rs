@@ -35,23 +35,11 @@ pub(super) fn reply(is_v6: bool, port: u16, bytes: usize) -> Vec<u8> {
 fn rule() -> impl Strategy<Value = String> {
     let word = |words: &[&'static str]| prop::sample::select(words.to_vec());
     let end = || {
-        let nets = [
-            "any",
-            "any",
-            "10.0.0.1",
-            "!10.0.0.1",
-            "192.0.2.0/24",
-            "2020::/16",
-            "!2121::/16",
-        ];
+        let nets = ["any", "any", "10.0.0.1", "!10.0.0.1", "192.0.2.0/24", "2020::/16", "!2121::/16"];
         let ports = ["", "", " 53", " 80", " 0-2", " 1,4-5,80"];
         (word(&nets), word(&ports)).prop_map(|(net, ports)| format!("{net}{ports}"))
     };
-    let head = (
-        word(&["permit", "deny"]),
-        word(&["in", "out", "both"]),
-        word(&["ip", "tcp", "udp"]),
-    );
+    let head = (word(&["permit", "deny"]), word(&["in", "out", "both"]), word(&["ip", "tcp", "udp"]));
     let options = word(&["", "", "", " established", " setup", " frag"]);
     let text =
         (head, end(), end(), options).prop_map(|((action, direction, protocol), from, to, options)| {
@@ -79,9 +67,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
         bed.apply(TableUpdate::Filters(7, set.clone()));
         for packet in packets(&steps) {
             let before = bed.count("filter");
-            let (verdict, _) = bed
-                .kernel
-                .test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            let (verdict, _) = bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
             let is_denied = bed.count("filter") > before;
             if verdict != REDIRECT && !is_denied {
                 continue;
@@ -119,31 +105,17 @@ fn fast_and_slow_path_share_one_rate_limit() {
     };
 
     let up = verdicts("access", &from_lac(&tunnel(4), 0, &message(&packet)));
-    assert_eq!(
-        up,
-        [vec![REDIRECT; 6], vec![PASS; 11], vec![DROP; 3]].concat(),
-        "the last ones are a flood"
-    );
+    assert_eq!(up, [vec![REDIRECT; 6], vec![PASS; 11], vec![DROP; 3]].concat(), "the last ones are a flood");
     assert_eq!(shared.totals().dropped(DropReason::RateUp), 3);
     let down = verdicts("core", &ethernet(&reply(false, 4000, packet.len())));
-    assert_eq!(
-        down,
-        [vec![REDIRECT; 6], vec![PASS; 14]].concat(),
-        "half of the burst is for the slow path"
-    );
+    assert_eq!(down, [vec![REDIRECT; 6], vec![PASS; 14]].concat(), "half of the burst is for the slow path");
     let now = clock::since_boot();
     let rest = |bucket: &holdfast_dataplane::rate::TokenBucket| {
         let limit = bucket.limit().expect("a rate");
         (0..15).filter(|_| bucket.take(&limit, now, packet.len())).count()
     };
     assert_eq!((rest(&shared.buckets.up), rest(&shared.buckets.down)), (5, 5));
-    assert!(
-        shared
-            .buckets
-            .up
-            .wait(&shared.buckets.up.limit().expect("a rate"), now)
-            > Duration::ZERO
-    );
+    assert!(shared.buckets.up.wait(&shared.buckets.up.limit().expect("a rate"), now) > Duration::ZERO);
 }
 
 #[test]
@@ -154,17 +126,10 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
     let frame = from_lac(&tunnel(4), 0, &message(&packet));
     let mut bed = XdpFixture::new(&[tunnel(4)], &[]);
     // The rates are so low that the test's run time does not matter.
-    for (medium, fixed, expected) in [
-        (Medium::Ethernet, 0, 21),
-        (Medium::Atm, 0, 14),
-        (Medium::Atm, 48, 28),
-        (Medium::Ptm, 32, 36),
-    ] {
-        let line = AccessLine {
-            rate: 130,
-            medium,
-            overhead: 40,
-        };
+    for (medium, fixed, expected) in
+        [(Medium::Ethernet, 0, 21), (Medium::Atm, 0, 14), (Medium::Atm, 48, 28), (Medium::Ptm, 32, 36)]
+    {
+        let line = AccessLine { rate: 130, medium, overhead: 40 };
         let limit = RateLimit::on_line(fixed, 4_000, Some(line)).expect("a limit");
         let mut owner = session(4, 11, [10, 0, 0, 1]);
         owner.limits.up = Some(limit);
@@ -172,16 +137,10 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
         bed.apply(TableUpdate::Session(owner));
         let fast = (0..100).take_while(|_| bed.kernel.test_run("access", &frame).0 == REDIRECT);
         // The fast path uses half of the burst.
-        let (half, bucket) = (
-            RateLimit::on_line(fixed, 2_000, Some(line)).expect("a limit"),
-            TokenBucket::default(),
-        );
+        let (half, bucket) =
+            (RateLimit::on_line(fixed, 2_000, Some(line)).expect("a limit"), TokenBucket::default());
         let slow = (0..100).take_while(|_| bucket.take(&half, Duration::ZERO, packet.len()));
-        assert_eq!(
-            (fast.count(), slow.count()),
-            (expected, expected),
-            "{line:?} and {fixed} bit/s"
-        );
+        assert_eq!((fast.count(), slow.count()), (expected, expected), "{line:?} and {fixed} bit/s");
         bed.apply(TableUpdate::RemoveSession(ids.0, ids.1));
     }
 }
@@ -193,10 +152,7 @@ fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
     let frame = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     // The burst lasts 100 s, so the test's run time does not matter.
-    let membership = AggregateMembership {
-        numbers: [1, 0, 255],
-        weight: 2,
-    };
+    let membership = AggregateMembership { numbers: [1, 0, 255], weight: 2 };
     owner.limits = RateLimits::new((8_000, 100_000), (0, 0)).within(membership, false);
     let mut bed = XdpFixture::new(&[tunnel(4)], &[owner]);
     let aggregates = bed.kernel.aggregates;
@@ -224,10 +180,7 @@ fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
         let around = |address, unused: u8| {
             ipnet::IpNet::new(address, if is_v6 { 128_u8 } else { 32 } - unused).expect("a prefix")
         };
-        let neighbour = around(to, 1)
-            .hosts()
-            .find(|other| *other != to)
-            .expect("two addresses");
+        let neighbour = around(to, 1).hosts().find(|other| *other != to).expect("two addresses");
         for (nets, lacs, expected) in [
             (vec![around(neighbour, 0)], vec![], REDIRECT),
             (vec![around(neighbour, 0), around(to, 0)], vec![], PASS),
@@ -238,14 +191,8 @@ fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
             (vec![], vec![], REDIRECT),
         ] {
             let case = format!("{to} with {nets:?} and {lacs:?}");
-            bed.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(
-                nets,
-                lacs,
-                Vec::new(),
-            ))));
-            let (verdict, _) = bed
-                .kernel
-                .test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
+            bed.apply(TableUpdate::Protected(Arc::new(ProtectedAddresses::new(nets, lacs, Vec::new()))));
+            let (verdict, _) = bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message(&packet)));
             assert_eq!(verdict, expected, "{case}");
         }
     }

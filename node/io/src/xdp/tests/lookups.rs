@@ -25,10 +25,8 @@ pub(super) fn fixture(is_index_full: bool, sessions: &[SessionEntry]) -> XdpFixt
 
 /// Session 11 has networks that contain the sample packets' addresses. Session 12 has longer matches.
 fn overlapping() -> [SessionEntry; 2] {
-    let all: [(_, _, &[&str]); 2] = [
-        (11, 9, &["10.0.0.0/29", "2020:2020::/32"]),
-        (12, 1, &["2020:2020:2020:2020::/60"]),
-    ];
+    let all: [(_, _, &[&str]); 2] =
+        [(11, 9, &["10.0.0.0/29", "2020:2020::/32"]), (12, 1, &["2020:2020:2020:2020::/60"])];
     all.map(|(id, host, routes)| SessionEntry {
         ipv6: true,
         routes: routes.iter().map(|net| net.parse().expect("a prefix")).collect(),
@@ -41,10 +39,7 @@ fn overlapping() -> [SessionEntry; 2] {
 fn exchange(bed: &mut XdpFixture, sessions: &[SessionEntry; 2]) -> [[u64; 2]; 2] {
     for is_v6 in [false, true] {
         bed.kernel.test_run("core", &ethernet(&reply(is_v6, 1, 100)));
-        bed.kernel.test_run(
-            "access",
-            &from_lac(&tunnel(4), 0, &message(&udp(is_v6, 1, 7, 50))),
-        );
+        bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message(&udp(is_v6, 1, 7, 50))));
     }
     let totals = sessions.each_ref().map(|session| session.shared.totals());
     totals.map(|totals| [totals.received_packets, totals.sent_packets])

@@ -17,16 +17,9 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     shell("ip route replace 192.0.2.1/32 via inet6 2001:db8:1::1 dev access");
     let (lac, isp) = (raw_socket("lac"), raw_socket("isp"));
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-    let succession = XdpRestartState {
-        linger: Duration::from_secs(600),
-        ..XdpRestartState::default()
-    };
-    let fast = FastPath::start(
-        config(&interfaces, &listen),
-        Arc::new(u64::MAX.into()),
-        Arc::default(),
-        succession,
-    );
+    let succession = XdpRestartState { linger: Duration::from_secs(600), ..XdpRestartState::default() };
+    let fast =
+        FastPath::start(config(&interfaces, &listen), Arc::new(u64::MAX.into()), Arc::default(), succession);
     let fast = fast.expect("the XDP program loads");
     add_session(&fast);
     let _hooks = fast.hooks();

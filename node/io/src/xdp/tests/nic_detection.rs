@@ -55,9 +55,7 @@ impl PeerNamespace {
         let (sender, receiver) = channel();
         std::thread::spawn(move || {
             unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-            sender
-                .send(nix::unistd::gettid().as_raw())
-                .expect("the receiver is open");
+            sender.send(nix::unistd::gettid().as_raw()).expect("the receiver is open");
             work.into_iter().for_each(|job| job());
         });
         let thread = receiver.recv().expect("the thread has started");
@@ -113,12 +111,8 @@ pub(super) fn build_and_start(taking: &'static [&'static str]) -> (PeerNamespace
 pub(super) fn start() -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
     let forward_until = Arc::new(AtomicU64::new(u64::MAX));
-    let fast = FastPath::start(
-        config(&[], &listen),
-        forward_until,
-        Arc::default(),
-        XdpRestartState::default(),
-    );
+    let fast =
+        FastPath::start(config(&[], &listen), forward_until, Arc::default(), XdpRestartState::default());
     fast.expect("the XDP program loads")
 }
 
@@ -167,9 +161,7 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 #[test]
 fn nics_are_detected_and_a_recreated_nic_is_used_again() {
     let (far, fast) = build_and_start(&["lac", "isp"]);
-    wait_for(&fast, "open towards the internet", |status| {
-        status.cards == ["core"]
-    });
+    wait_for(&fast, "open towards the internet", |status| status.cards == ["core"]);
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
     let (lac, isp) = far.run(|| (raw_socket("lac"), raw_socket("isp")));
@@ -178,10 +170,7 @@ fn nics_are_detected_and_a_recreated_nic_is_used_again() {
 
     shell("ip link del core");
     let text = wait_for(&fast, "off", is_off);
-    assert_eq!(
-        text,
-        "off: there is no route to the internet for subscribers' packets"
-    );
+    assert_eq!(text, "off: there is no route to the internet for subscribers' packets");
     add_veth_pair(&far, "core", "isp", "02:00:00:00:00:02");
     far.run(|| {
         enable_gro("isp");
@@ -222,9 +211,7 @@ fn attach_core() -> (u32, NicAttachments) {
     let mut ports = NicAttachments::take(&mut kernel, Vec::new()).expect("the maps exist");
     let core = if_nametoindex("core").expect("the interface exists");
     ports.attach(core).expect("veth supports XDP");
-    ports
-        .set_ingress(core, vec![core], Some(OWN))
-        .expect("the maps have room");
+    ports.set_ingress(core, vec![core], Some(OWN)).expect("the maps have room");
     (core, ports)
 }
 
@@ -325,10 +312,7 @@ fn nic_whose_peer_drops_redirected_frames_is_not_used() {
         is_closed && status.why.as_ref().is_some_and(|why| why.contains("core: "))
     });
     // Linux 6.3 and later report this. On older kernels, the ARP probe detects it.
-    let reasons = [
-        "core: the veth peer does not accept",
-        "core: 203.0.113.2 has not answered",
-    ];
+    let reasons = ["core: the veth peer does not accept", "core: 203.0.113.2 has not answered"];
     assert!(reasons.iter().any(|reason| text.contains(reason)), "{text}");
     far.run(|| enable_gro("isp"));
     wait_for(&fast, "on", is_fully_active);
@@ -345,12 +329,7 @@ fn non_root_assumes_iptables_rules_only_if_tables_may_exist() {
     let may_have =
         !modules.contains("ip_tables ") || modules.contains("iptable_") || modules.contains("ip6table_");
     let found = crate::xdp::bypass_checks::find("access").expect("the kernel answers");
-    assert!(
-        found
-            .as_ref()
-            .is_none_or(|why| may_have && why.contains("assumed")),
-        "{found:?}"
-    );
+    assert!(found.as_ref().is_none_or(|why| may_have && why.contains("assumed")), "{found:?}");
 }
 
 #[test]
@@ -359,13 +338,9 @@ fn firewall_rules_disable_the_fast_path() {
     let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
     let own = NotrackTable::make("access", &[1701]).expect("the kernel has nf_tables");
     add_session(&fast);
-    let text = wait_for(&fast, "off", |status| {
-        status.why.as_ref().is_some_and(|why| why.contains("nftables"))
-    });
-    assert!(
-        text.contains("chain \"in\" of table \"holdfast-elsewhere\""),
-        "{text}"
-    );
+    let text =
+        wait_for(&fast, "off", |status| status.why.as_ref().is_some_and(|why| why.contains("nftables")));
+    assert!(text.contains("chain \"in\" of table \"holdfast-elsewhere\""), "{text}");
     drop(rules);
     wait_for(&fast, "on", is_fully_active);
     drop(own);
@@ -381,9 +356,7 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
             is_off(status) && status.why.as_ref().is_some_and(|why| why.contains(&expected))
         })
     };
-    shell(&format!(
-        "tc qdisc add dev core root handle 1: mq; tc qdisc add dev core parent 1:1 {TBF}"
-    ));
+    shell(&format!("tc qdisc add dev core root handle 1: mq; tc qdisc add dev core parent 1:1 {TBF}"));
     add_session(&fast);
     wait_until_off("core");
     shell("tc qdisc del dev core parent 1:1");
@@ -397,11 +370,8 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
 #[test]
 fn uidrange_rule_matters_only_if_daemon_user_and_root_route_differently() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
-    let differs = |user| {
-        Netlink::open()
-            .and_then(|mut netlink| netlink.routes_by_user(user))
-            .expect("an answer")
-    };
+    let differs =
+        |user| Netlink::open().and_then(|mut netlink| netlink.routes_by_user(user)).expect("an answer");
     shell("ip rule add uidrange 0-2000 lookup 7; ip -6 rule add uidrange 1700-1800 lookup 8");
     assert_eq!([0, 1000, 1701, 3000].map(differs), [false, false, true, true]);
 }

@@ -14,9 +14,7 @@ use crate::samples::packets::udp;
 /// 40 bytes per second in each direction, with a burst of 160 packets of 1,000 bytes.
 fn policed(membership: AggregateMembership) -> (XdpFixture, Arc<SharedSessionState>) {
     let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (320, 159_500));
-    owner.limits = RateLimits::new(limit, limit)
-        .policing([limit.1; 2])
-        .within(membership, false);
+    owner.limits = RateLimits::new(limit, limit).policing([limit.1; 2]).within(membership, false);
     (owner.ipv6, owner.routes) = (true, vec!["2020:2020::/32".parse().expect("a prefix")]);
     let shared = owner.shared.clone();
     (XdpFixture::new(&[tunnel(4)], &[owner]), shared)
@@ -37,9 +35,7 @@ pub(super) fn send(
         }
     };
     let verdicts = (0..count).map(|sent| (sent, bed.kernel.test_run(interface, &frame).0));
-    { verdicts }
-        .find(|(_, verdict)| *verdict != REDIRECT)
-        .unwrap_or((count, REDIRECT))
+    { verdicts }.find(|(_, verdict)| *verdict != REDIRECT).unwrap_or((count, REDIRECT))
 }
 
 #[test]
@@ -57,22 +53,13 @@ fn policer_drops_bulk_flows_first_and_small_packets_last() {
     }
     let totals = shared.totals();
     assert_eq!([totals.sent_octets, totals.received_octets], [159_600; 2]);
-    assert_eq!(
-        [DropReason::RateUp, DropReason::RateDown].map(|reason| totals.dropped(reason)),
-        [4; 2]
-    );
-    assert_eq!(
-        ["rate_up", "rate_down", "rate"].map(|outcome| bed.count(outcome)),
-        [4, 4, 0]
-    );
+    assert_eq!([DropReason::RateUp, DropReason::RateDown].map(|reason| totals.dropped(reason)), [4; 2]);
+    assert_eq!(["rate_up", "rate_down", "rate"].map(|outcome| bed.count(outcome)), [4, 4, 0]);
 }
 
 #[test]
 fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
-    let (mut bed, _) = policed(AggregateMembership {
-        numbers: [1, 0, 0],
-        weight: 1,
-    });
+    let (mut bed, _) = policed(AggregateMembership { numbers: [1, 0, 0], weight: 1 });
     bed.kernel.aggregates.set(1, Direction::Down, 160, 0);
     bed.kernel.aggregates.set(1, Direction::Up, 640, 0);
     let sent = Direction::BOTH.map(|direction| send(&mut bed, direction, (false, 1, 1_000), 999));
@@ -92,11 +79,7 @@ fn shaped_session_keeps_small_packets_and_thin_flows_without_packet_threads() {
     let mut forwarded = |port, bytes, count| {
         Direction::BOTH.map(|direction| send(&mut bed, direction, (false, port, bytes), count).0)
     };
-    assert_eq!(
-        forwarded(1, 900, 99),
-        [2; 2],
-        "the second packet makes it a bulk flow"
-    );
+    assert_eq!(forwarded(1, 900, 99), [2; 2], "the second packet makes it a bulk flow");
     assert_eq!(forwarded(2, 900, 1), [1; 2], "a thin flow");
     assert_eq!(forwarded(3, 900, 1), [0; 2], "the reserve for thin flows is used");
     assert_eq!(forwarded(4, 300, 1), [1; 2], "a small packet");

@@ -22,11 +22,7 @@ fn member() -> XdpFixture {
 }
 
 fn replace_session(bed: &mut XdpFixture, limits: RateLimits) -> SessionEntry {
-    let mut entry = SessionEntry {
-        limits,
-        ipv6: true,
-        ..session(4, 11, [10, 0, 0, 1])
-    };
+    let mut entry = SessionEntry { limits, ipv6: true, ..session(4, 11, [10, 0, 0, 1]) };
     entry.routes = vec!["2020:2020::/32".parse().expect("a prefix")];
     bed.apply(TableUpdate::RemoveSession(entry.tunnel, entry.session));
     bed.apply(TableUpdate::Session(entry.clone()));
@@ -37,10 +33,7 @@ fn replace_session(bed: &mut XdpFixture, limits: RateLimits) -> SessionEntry {
 fn part_of_a_rate_applies_to_both_families_until_it_expires() {
     let (mut bed, shaped) = (member(), RateLimits::new(LIMIT, LIMIT));
     let map = bed.kernel.rate_samples.expect("a member has the map");
-    let membership = AggregateMembership {
-        numbers: [1, 0, 0],
-        weight: 1,
-    };
+    let membership = AggregateMembership { numbers: [1, 0, 0], weight: 1 };
     bed.kernel.aggregates.set(1, Down, LIMIT.0 / 2, 0);
     let later = crate::clock::since_boot() + Duration::from_secs(3_600);
     for (limits, expiry, packets, verdict) in [
@@ -55,10 +48,7 @@ fn part_of_a_rate_applies_to_both_families_until_it_expires() {
         assert_eq!(send(&mut bed, Down, (true, 1, 1_000), 4), (4, REDIRECT));
         // A changed session gets new slots, and keeps its part.
         bed.apply(TableUpdate::Session(SessionEntry { mtu: 1_300, ..entry }));
-        assert_eq!(
-            send(&mut bed, Down, (false, 1, 1_000), 999),
-            (packets - 4, verdict)
-        );
+        assert_eq!(send(&mut bed, Down, (false, 1, 1_000), 999), (packets - 4, verdict));
         assert_eq!(send(&mut bed, Up, (false, 1, 1_000), 80), (80, REDIRECT));
     }
 }
@@ -71,10 +61,7 @@ fn calls_of_a_bond_always_use_the_slow_path_and_are_still_sampled() {
     bed.apply(TableUpdate::Session(SessionEntry { bond, ..entry }));
     assert_eq!(send(&mut bed, Down, (false, 1, 200), 1), (0, PASS));
     let mut samples = Vec::new();
-    bed.kernel
-        .rate_samples
-        .expect("a member has the map")
-        .drain(&mut samples);
+    bed.kernel.rate_samples.expect("a member has the map").drain(&mut samples);
     assert_eq!(samples.len(), 1);
     assert_eq!(send(&mut bed, Down, (false, 1, 1_000), 1), (1, REDIRECT));
     assert_eq!(send(&mut bed, Up, (false, 1, 200), 1), (1, REDIRECT));
@@ -89,11 +76,7 @@ fn packets_are_sampled_by_their_cost_until_the_session_is_measured() {
         let mut samples = Vec::new();
         assert_eq!(send(&mut bed, direction, (false, 1, 1_000), packets).0, packets);
         map.drain(&mut samples);
-        assert!(
-            samples
-                .iter()
-                .all(|sample| sample.bucket == BucketId::new((4, 11), direction))
-        );
+        assert!(samples.iter().all(|sample| sample.bucket == BucketId::new((4, 11), direction)));
         samples.iter().map(|sample| sample.weight).sum::<u64>()
     };
     assert_eq!(sampled(Up, 1), 1_490, "25 s in units of 17 ms");

@@ -48,9 +48,7 @@ fn cpu_without_a_transmit_queue_uses_the_slow_path() {
     nix::unistd::write(&lac, &upstream_frame()).expect("the frame is sent");
     wait_for(&fast, "a warning", |_| {
         fast.wake();
-        fast.queue_warnings()
-            .concat()
-            .contains("no transmit queue for CPU 1 and above")
+        fast.queue_warnings().concat().contains("no transmit queue for CPU 1 and above")
     });
     assert_eq!((fast.counted().up, fast.counted().of("no_queue")), (1, 1));
 

@@ -10,9 +10,7 @@ use crate::xdp::program::PROGRAM;
 use crate::xdp::{FastPath, link_resets, nic_attachment};
 
 fn links() -> Vec<Link> {
-    Netlink::open()
-        .and_then(|mut netlink| netlink.links())
-        .expect("the kernel answers")
+    Netlink::open().and_then(|mut netlink| netlink.links()).expect("the kernel answers")
 }
 
 /// The names of the interfaces that have an XDP program.
@@ -23,15 +21,8 @@ fn attached() -> Vec<String> {
 
 fn start(expected: &ConfiguredAddresses, hooks: Vec<XdpAttachment>) -> FastPath {
     let listen = [tunnel(4).local.expect("an address")];
-    let config = FastPathConfig {
-        expected,
-        simulates_resets: true,
-        ..config(&[], &listen)
-    };
-    let succession = XdpRestartState {
-        hooks,
-        ..XdpRestartState::default()
-    };
+    let config = FastPathConfig { expected, simulates_resets: true, ..config(&[], &listen) };
+    let succession = XdpRestartState { hooks, ..XdpRestartState::default() };
     FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), succession).expect("XDP starts")
 }
 
@@ -65,13 +56,8 @@ fn late_xdp_attach_waits_until_a_nic_reset_is_allowed() {
     fast.attach();
     add_session(&fast);
     fast.explain_pending("it waits".to_owned());
-    let text = wait_for(&fast, "pending", |status| {
-        status.pending == ["access"] && !is_off(status)
-    });
-    assert!(
-        text.ends_with("not attached to access yet, because that resets the link; it waits"),
-        "{text}"
-    );
+    let text = wait_for(&fast, "pending", |status| status.pending == ["access"] && !is_off(status));
+    assert!(text.ends_with("not attached to access yet, because that resets the link; it waits"), "{text}");
     assert_eq!(attached(), ["core"]);
     fast.attach();
     wait_for(&fast, "on", is_fully_active);
@@ -117,22 +103,14 @@ fn a_refused_attach_is_retried_on_request() {
     shell("ip link add upper type bridge; ip link set core master upper");
     let mut other = XdpProgram::load(config(&[], &[])).expect("the XDP program loads");
     let program = nic_attachment::xdp_program(other.program.as_mut().expect("a loaded program"), PROGRAM);
-    program
-        .attach("upper", XdpMode::Skb)
-        .expect("every interface supports generic XDP");
+    program.attach("upper", XdpMode::Skb).expect("every interface supports generic XDP");
     let fast = start(&routers(), Vec::new());
     add_session(&fast);
     fast.attach();
     let text = fast.standing().to_string();
-    assert!(
-        text.starts_with("off: core: another XDP program") && text.contains("holdfast reload"),
-        "{text}"
-    );
+    assert!(text.starts_with("off: core: another XDP program") && text.contains("holdfast reload"), "{text}");
     shell("ip link del upper");
-    assert!(
-        fast.attach().is_none(),
-        "no link is reset for a NIC that has refused"
-    );
+    assert!(fast.attach().is_none(), "no link is reset for a NIC that has refused");
     fast.reconfigure(routers());
     assert!(fast.attach().is_none(), "an automatic reload does not retry");
     fast.retry(routers());
@@ -147,18 +125,11 @@ fn veth_is_attached_immediately_because_it_needs_no_reset() {
     let links = links();
     let resets = |name| {
         link_resets::on_attach(
-            links
-                .iter()
-                .find(|link| link.name == name)
-                .expect("the interface exists"),
+            links.iter().find(|link| link.name == name).expect("the interface exists"),
             &links,
         )
     };
-    assert_eq!(
-        ["core", "lo"].map(resets),
-        [false, true],
-        "an unknown driver is assumed to reset"
-    );
+    assert_eq!(["core", "lo"].map(resets), [false, true], "an unknown driver is assumed to reset");
     add_session(&fast);
     wait_for(&fast, "on", is_fully_active);
     assert!(!fast.may_reset_at_start() && !fast.needs_hooks_held());

@@ -33,11 +33,7 @@ fn read(ring: &mut RingBufferReader, now: Duration) -> Vec<Vec<u8>> {
 fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
     let (mut bed, mut ring) = at_limit(1_492);
     let frame = ethernet(&reply(false, 1, 1_400));
-    assert_eq!(
-        bed.kernel.test_run("core", &frame),
-        (PASS, frame.clone()),
-        "the ring has no reader yet"
-    );
+    assert_eq!(bed.kernel.test_run("core", &frame), (PASS, frame.clone()), "the ring has no reader yet");
     assert_eq!(read(&mut ring, Duration::ZERO).len(), 0);
 
     for (is_v6, bytes) in [(false, 28), (false, 1_400), (true, 1_280)] {
@@ -63,10 +59,7 @@ fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
 fn all_packets_of_a_session_with_jumbo_frames_go_through_the_tun() {
     let (mut bed, mut ring) = at_limit(2_000);
     read(&mut ring, Duration::ZERO);
-    assert_eq!(
-        bed.kernel.test_run("core", &ethernet(&reply(false, 1, 100))).0,
-        PASS
-    );
+    assert_eq!(bed.kernel.test_run("core", &ethernet(&reply(false, 1, 100))).0, PASS);
 }
 
 #[test]

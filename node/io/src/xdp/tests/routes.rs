@@ -27,10 +27,7 @@ fn cached_route_respects_the_mtu_and_expires() {
         bed.kernel.test_run("core", &frame).0
     };
     for _ in 0..20 {
-        assert_eq!(
-            [100, 500, 700, 100].map(&mut verdict),
-            [REDIRECT, REDIRECT, PASS, REDIRECT]
-        );
+        assert_eq!([100, 500, 700, 100].map(&mut verdict), [REDIRECT, REDIRECT, PASS, REDIRECT]);
     }
     shell("ip route replace blackhole 192.0.2.1/32");
     let is_forgotten = (0..1000).any(|_| {
@@ -61,11 +58,7 @@ fn route_to_a_lac_is_looked_up_as_for_a_local_socket() {
                 "{ip} route add default via {router} dev core table 100; {ip} rule add iif {interface} lookup 100"
             ));
             let (verdict, out) = bed.kernel.test_run("core", &frame);
-            assert_eq!(
-                (verdict, &out[..6]),
-                (REDIRECT, &next_hop[..]),
-                "{ip}, iif {interface}"
-            );
+            assert_eq!((verdict, &out[..6]), (REDIRECT, &next_hop[..]), "{ip}, iif {interface}");
         }
     }
 }
@@ -78,10 +71,7 @@ fn packets_from_a_non_forwarding_interface_go_to_the_kernel() {
         (true, "echo 0 >/proc/sys/net/ipv6/conf/access/forwarding"),
         (false, "ip rule add iif access prohibit"),
         (true, "ip -6 rule add iif access blackhole"),
-        (
-            false,
-            "ip route add unreachable default table 7; ip rule add iif access lookup 7",
-        ),
+        (false, "ip route add unreachable default table 7; ip rule add iif access lookup 7"),
     ];
     for (v6, block) in blocks {
         let mut bed = fixture_with_family(v6);
@@ -95,14 +85,11 @@ fn packets_from_a_non_forwarding_interface_go_to_the_kernel() {
 fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
     let mut around = session(4, 11, [10, 0, 1, 1]);
     around.ipv6 = true;
-    around.routes = ["10.0.0.0/8", "2020:2020::/32"]
-        .map(|net| net.parse().expect("a network"))
-        .into();
+    around.routes = ["10.0.0.0/8", "2020:2020::/32"].map(|net| net.parse().expect("a network")).into();
     let mut bed = XdpFixture::new(&[tunnel(4)], &[around]);
     let packets = [false, true].map(|v6| swap_addresses(&udp(v6, 4000, 7, 100)));
-    let addresses = packets
-        .each_ref()
-        .map(|packet| IpHeaderView::parse(packet).expect("a packet").destination.into());
+    let addresses =
+        packets.each_ref().map(|packet| IpHeaderView::parse(packet).expect("a packet").destination.into());
     for (ours, verdict) in [(&addresses[..], PASS), (&[], REDIRECT)] {
         let protected = ProtectedAddresses::new(ours.iter().copied(), [], Vec::new());
         bed.apply(TableUpdate::Protected(Arc::new(protected)));
@@ -117,18 +104,9 @@ fn xdp_forwarding_lease_never_outlasts_the_nodes_forwarding_deadline() {
     build_network();
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
     let (until_ms, linger) = (Arc::new(AtomicU64::new(u64::MAX)), Duration::from_secs(60));
-    let succession = XdpRestartState {
-        linger,
-        awaits_deposit: true,
-        ..XdpRestartState::default()
-    };
+    let succession = XdpRestartState { linger, awaits_deposit: true, ..XdpRestartState::default() };
     let before = clock::since_boot();
-    let fast = FastPath::start(
-        config(&interfaces, &listen),
-        until_ms.clone(),
-        Arc::default(),
-        succession,
-    );
+    let fast = FastPath::start(config(&interfaces, &listen), until_ms.clone(), Arc::default(), succession);
     let fast = fast.expect("XDP starts");
     let word = SharedMapping::of(fast.maps().expect("XDP is loaded").lease, 1).expect("a map");
     let lease = || Duration::from_nanos(word[0].0[0].load(Relaxed));
@@ -149,25 +127,14 @@ fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
         shell(&format!("ip link add gone type veth; ip rule add {rule} table 7"));
         let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
         let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
-        let config = FastPathConfig {
-            tun: "gone",
-            ..config(&interfaces, &listen)
-        };
-        let fast = FastPath::start(
-            config,
-            Arc::new(u64::MAX.into()),
-            Arc::default(),
-            XdpRestartState::default(),
-        );
+        let config = FastPathConfig { tun: "gone", ..config(&interfaces, &listen) };
+        let fast =
+            FastPath::start(config, Arc::new(u64::MAX.into()), Arc::default(), XdpRestartState::default());
         let fast = fast.expect("XDP starts");
         nic_detection::add_session(&fast);
         assert!(nic_detection::send_up(&lac, &isp, OWN).is_some());
         shell("ip link del gone");
-        assert_eq!(
-            nic_detection::send_up(&lac, &isp, OWN).iter().count(),
-            arrivals,
-            "{rule}"
-        );
+        assert_eq!(nic_detection::send_up(&lac, &isp, OWN).iter().count(), arrivals, "{rule}");
     }
 }
 

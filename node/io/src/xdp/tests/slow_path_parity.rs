@@ -98,13 +98,7 @@ fn syn_segment() -> impl Strategy<Value = Vec<u8>> {
     let flags = prop::sample::select(vec![SYN, SYN | ACK]);
     let inputs = (any::<bool>(), flags, prop::sample::select(options));
     inputs.prop_map(|(v6, flags, options)| {
-        let segment = TcpSegmentSpec {
-            v6,
-            flags,
-            options,
-            payload: 0,
-            ..TcpSegmentSpec::default()
-        };
+        let segment = TcpSegmentSpec { v6, flags, options, payload: 0, ..TcpSegmentSpec::default() };
         segment.packet()
     })
 }
@@ -150,10 +144,7 @@ impl XdpFixture {
             return Err(TestCaseError::fail(format!("the slow path returned {action:?}")));
         };
         let packet = &mut octets[packet];
-        prop_assert!(
-            ecn::propagate(packet, datagram.tos),
-            "the slow path drops this ECN-marked packet"
-        );
+        prop_assert!(ecn::propagate(packet, datagram.tos), "the slow path drops this ECN-marked packet");
         decrement_ttl(packet);
         let mut padded = packet.to_vec();
         padded.resize(packet.len().max(MIN_FRAME_LEN - ETHERNET), 0);
@@ -251,12 +242,7 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
     let mut taken = [[0_u32; 2]; 2];
     let mut runner = TestRunner::new(Config::with_cases(300));
     let bed_and_taken = RefCell::new((&mut bed, &mut taken));
-    let cases = (
-        prop::collection::vec(any_packet_spec(), 1..12),
-        syn_segment(),
-        datagram(),
-        0_u8..4,
-    );
+    let cases = (prop::collection::vec(any_packet_spec(), 1..12), syn_segment(), datagram(), 0_u8..4);
     let outcome = runner.run(&cases, |(steps, opening, datagram, tos)| {
         let (bed, taken) = &mut *bed_and_taken.borrow_mut();
         let packets = random::packets(&steps).into_iter().chain([opening]);
@@ -278,11 +264,7 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
         Err(other) => panic!("{other}"),
     }
     let [up, down] = taken;
-    assert!(
-        up[1] > up[0] / 2 && down[1] > down[0],
-        "{taken:?} {:?}",
-        bed.kernel.outcome_counts()
-    );
+    assert!(up[1] > up[0] / 2 && down[1] > down[0], "{taken:?} {:?}", bed.kernel.outcome_counts());
 }
 
 #[test]
@@ -329,20 +311,9 @@ fn offloaded_partial_checksum_is_completed() {
         assert_eq!(verdict, REDIRECT);
         out[out.len() - packet.len()..].to_vec()
     };
-    for (v6, payload) in (0..40)
-        .chain(1300..1308)
-        .flat_map(|payload| [(false, payload), (true, payload)])
-    {
-        let segment = TcpSegmentSpec {
-            v6,
-            payload,
-            ..TcpSegmentSpec::default()
-        };
-        let clamped = TcpSegmentSpec {
-            flags: SYN,
-            options: &[2, 4, 5, 0xb4],
-            ..segment
-        };
+    for (v6, payload) in (0..40).chain(1300..1308).flat_map(|payload| [(false, payload), (true, payload)]) {
+        let segment = TcpSegmentSpec { v6, payload, ..TcpSegmentSpec::default() };
+        let clamped = TcpSegmentSpec { flags: SYN, options: &[2, 4, 5, 0xb4], ..segment };
         for packet in [udp(v6, 4000, 7, payload), segment.packet(), clamped.packet()] {
             let whole = swap_addresses(&packet);
             assert_eq!(inside(&with_partial_checksum(&whole)), inside(&whole));

@@ -49,9 +49,6 @@ mod tests {
         let candidate = request(&sccrq(0x1001, Settings::default()));
         let error = |why| refuse(id(1), &candidate, why).result.error;
         assert_eq!(error(CapacityRefusal::Draining), Some(error_code::TRY_ANOTHER));
-        assert_eq!(
-            error(CapacityRefusal::Limit("full")),
-            Some(error_code::NO_RESOURCES)
-        );
+        assert_eq!(error(CapacityRefusal::Limit("full")), Some(error_code::NO_RESOURCES));
     }
 }

@@ -275,21 +275,12 @@ fn parse_offered_prefix(association: IdentityAssociation<'_>, value: &[u8]) -> O
         Some(u32::from_be_bytes(word.try_into().ok()?))
     };
     let (renew, rebind) = (word(value, 4)?, word(value, 8)?);
-    let prefixes = association
-        .options
-        .all()
-        .filter(|(code, _)| *code == code::IA_PREFIX);
+    let prefixes = association.options.all().filter(|(code, _)| *code == code::IA_PREFIX);
     let mut given = prefixes.filter_map(|(_, value)| {
         let (preferred, valid) = (word(value, 0)?, word(value, 4)?);
         let address = <[u8; 16]>::try_from(value.get(9..25)?).ok()?;
         let prefix = Ipv6Net::new(address.into(), *value.get(8)?).ok()?.trunc();
-        Some(OfferedPrefix {
-            prefix,
-            renew,
-            rebind,
-            preferred,
-            valid,
-        })
+        Some(OfferedPrefix { prefix, renew, rebind, preferred, valid })
     });
     given.find(|given| given.valid > 0 && given.prefix.prefix_len() > 0)
 }
@@ -312,12 +303,7 @@ mod tests {
     }
 
     fn server(delegated: Option<Ipv6Net>) -> Server<'static> {
-        Server {
-            duid: Duid::of_cluster("isp-1"),
-            delegated,
-            link: None,
-            dns: &[],
-        }
+        Server { duid: Duid::of_cluster("isp-1"), delegated, link: None, dns: &[] }
     }
 
     /// Sends the next message to Holdfast's own server, handles the reply, and returns the type of the sent
@@ -342,11 +328,7 @@ mod tests {
         // The server stops answering.
         let mut sent = Vec::new();
         while client.prefix().is_some() {
-            sent.extend(
-                client
-                    .handle_timeout(client.poll_timeout(), duid())
-                    .map(|octets| octets[0]),
-            );
+            sent.extend(client.handle_timeout(client.poll_timeout(), duid()).map(|octets| octets[0]));
         }
         sent.dedup();
         assert_eq!(sent, [message::RENEW, message::REBIND, message::SOLICIT]);
@@ -384,10 +366,7 @@ mod tests {
         assert_eq!(client.prefix(), Some(now));
         exchange(&mut client, None);
         assert_eq!(client.prefix(), None);
-        assert!(
-            client.poll_timeout() > START,
-            "no immediate retry after a refusal"
-        );
+        assert!(client.poll_timeout() > START, "no immediate retry after a refusal");
     }
 
     #[test]

@@ -61,9 +61,7 @@ impl<'a> Options<'a> {
 
     /// Returns the value of the first option with this code.
     pub(super) fn find(self, code: u16) -> Option<&'a [u8]> {
-        self.all()
-            .find(|(found, _)| *found == code)
-            .map(|(_, value)| value)
+        self.all().find(|(found, _)| *found == code).map(|(_, value)| value)
     }
 }
 

@@ -70,10 +70,7 @@ impl ParsedReply {
     fn of(server: &Server<'_>, request: &[u8]) -> Self {
         let octets = build_reply(server, request).expect("a reply");
         assert_eq!(octets[1..4], [0xa, 0xb, 0xc]);
-        let parsed = Self {
-            kind: octets[0],
-            options: parse_options(&octets[4..]),
-        };
+        let parsed = Self { kind: octets[0], options: parse_options(&octets[4..]) };
         assert_eq!(parsed.get(code::SERVER_ID), Some(&server.duid.0[..]));
         parsed
     }
@@ -92,11 +89,7 @@ impl ParsedReply {
             let prefixes = prefixes.map(|(_, value)| {
                 let word = |at: usize| u32::from_be_bytes(value[at..at + 4].try_into().expect("four"));
                 let address: [u8; 16] = value[9..25].try_into().expect("sixteen");
-                (
-                    format!("{}/{}", Ipv6Addr::from(address), value[8]),
-                    word(0),
-                    word(4),
-                )
+                (format!("{}/{}", Ipv6Addr::from(address), value[8]), word(0), word(4))
             });
             let status = inner.iter().find(|(code, _)| *code == code::STATUS);
             let status = status.map(|(_, value)| u16::from_be_bytes([value[0], value[1]]));
@@ -125,10 +118,7 @@ fn expected_prefix() -> (String, u32, u32) {
 fn solicit_and_request_return_the_prefix_and_dns_servers() {
     let dns = dns();
     let ia_pd = ia(code::IA_PD, 7, &[]);
-    let advertise = ParsedReply::of(
-        &server(&dns),
-        &request(message::SOLICIT, &[&client_id(), ORO, &ia_pd]),
-    );
+    let advertise = ParsedReply::of(&server(&dns), &request(message::SOLICIT, &[&client_id(), ORO, &ia_pd]));
     let reply = ParsedReply::of(
         &server(&dns),
         &request(message::REQUEST, &[&client_id(), &server_id(), ORO, &ia_pd]),
@@ -137,17 +127,11 @@ fn solicit_and_request_return_the_prefix_and_dns_servers() {
     for parsed in [&advertise, &reply] {
         assert_eq!(parsed.get(code::CLIENT_ID), Some(CLIENT));
         assert_eq!(parsed.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
-        assert_eq!(
-            parsed.associations(code::IA_PD),
-            [(7, vec![expected_prefix()], None)]
-        );
+        assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expected_prefix()], None)]);
     }
     // T1 and T2 are half and four fifths of the preferred lifetime.
     let value = reply.get(code::IA_PD).expect("it is there");
-    assert_eq!(
-        value[4..12],
-        [7200_u32.to_be_bytes(), 11_520_u32.to_be_bytes()].concat()
-    );
+    assert_eq!(value[4..12], [7200_u32.to_be_bytes(), 11_520_u32.to_be_bytes()].concat());
     assert_eq!(advertise.get(code::PREFERENCE), Some(&[255][..]));
 }
 
@@ -155,18 +139,9 @@ fn solicit_and_request_return_the_prefix_and_dns_servers() {
 fn rapid_commit_is_answered_by_a_reply() {
     let ia_pd = ia(code::IA_PD, 7, &[]);
     let rapid = option(code::RAPID_COMMIT, &[]);
-    let parsed = ParsedReply::of(
-        &server(&[]),
-        &request(message::SOLICIT, &[&client_id(), &rapid, &ia_pd]),
-    );
-    assert_eq!(
-        (parsed.kind, parsed.get(code::RAPID_COMMIT)),
-        (message::REPLY, Some(&[][..]))
-    );
-    assert_eq!(
-        parsed.associations(code::IA_PD),
-        [(7, vec![expected_prefix()], None)]
-    );
+    let parsed = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &[&client_id(), &rapid, &ia_pd]));
+    assert_eq!((parsed.kind, parsed.get(code::RAPID_COMMIT)), (message::REPLY, Some(&[][..])));
+    assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expected_prefix()], None)]);
 }
 
 #[test]
@@ -192,10 +167,7 @@ fn ia_pd_that_hints_the_delegated_prefix_gets_it() {
     for kind in [message::SOLICIT, message::REBIND] {
         let parsed = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &first, &second]));
         let got = parsed.associations(code::IA_PD);
-        assert_eq!(
-            (got[0].1.len(), &got[1]),
-            (0, &(2, vec![expected_prefix()], None))
-        );
+        assert_eq!((got[0].1.len(), &got[1]), (0, &(2, vec![expected_prefix()], None)));
     }
 }
 
@@ -207,10 +179,7 @@ fn renew_and_rebind_work_without_a_stored_lease() {
     for octets in [renew, rebind] {
         let parsed = ParsedReply::of(&server(&[]), &octets);
         assert_eq!(parsed.kind, message::REPLY);
-        assert_eq!(
-            parsed.associations(code::IA_PD),
-            [(7, vec![expected_prefix()], None)]
-        );
+        assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expected_prefix()], None)]);
     }
 }
 
@@ -219,50 +188,27 @@ fn prefix_of_an_earlier_session_is_revoked() {
     let held = ia(code::IA_PD, 7, &ia_prefix("2001:db8:dead::/56"));
     let parsed = ParsedReply::of(&server(&[]), &request(message::REBIND, &[&client_id(), &held]));
     let expired = ("2001:db8:dead::/56".to_owned(), 0, 0);
-    assert_eq!(
-        parsed.associations(code::IA_PD),
-        [(7, vec![expected_prefix(), expired.clone()], None)]
-    );
+    assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expected_prefix(), expired.clone()], None)]);
     // The prefix is also revoked if the session has no prefix to replace it.
-    let none = Server {
-        delegated: None,
-        ..server(&[])
-    };
+    let none = Server { delegated: None, ..server(&[]) };
     let parsed = ParsedReply::of(&none, &request(message::REBIND, &[&client_id(), &held]));
-    assert_eq!(
-        parsed.associations(code::IA_PD),
-        [(7, vec![expired], Some(status::NO_BINDING))]
-    );
+    assert_eq!(parsed.associations(code::IA_PD), [(7, vec![expired], Some(status::NO_BINDING))]);
 }
 
 #[test]
 fn session_without_a_prefix_replies_no_prefix_avail() {
-    let none = Server {
-        delegated: None,
-        ..server(&[])
-    };
-    let parsed = ParsedReply::of(
-        &none,
-        &request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 7, &[])]),
-    );
-    assert_eq!(
-        parsed.associations(code::IA_PD),
-        [(7, vec![], Some(status::NO_PREFIX))]
-    );
+    let none = Server { delegated: None, ..server(&[]) };
+    let parsed =
+        ParsedReply::of(&none, &request(message::SOLICIT, &[&client_id(), &ia(code::IA_PD, 7, &[])]));
+    assert_eq!(parsed.associations(code::IA_PD), [(7, vec![], Some(status::NO_PREFIX))]);
 }
 
 #[test]
 fn ia_na_and_ia_ta_get_no_addrs_avail() {
     let requested = [ia(code::IA_NA, 1, &[]), ia(code::IA_TA, 2, &[])].concat();
-    let parsed = ParsedReply::of(
-        &server(&[]),
-        &request(message::SOLICIT, &[&client_id(), &requested]),
-    );
+    let parsed = ParsedReply::of(&server(&[]), &request(message::SOLICIT, &[&client_id(), &requested]));
     for (code, id) in [(code::IA_NA, 1), (code::IA_TA, 2)] {
-        assert_eq!(
-            parsed.associations(code),
-            [(id, vec![], Some(status::NO_ADDRESSES))]
-        );
+        assert_eq!(parsed.associations(code), [(id, vec![], Some(status::NO_ADDRESSES))]);
     }
 }
 
@@ -274,11 +220,7 @@ fn information_request_returns_dns_servers() {
     assert_eq!(parsed.get(code::DNS_SERVERS), Some(&dns[0].octets()[..]));
     let other = option(code::OPTION_REQUEST, &[0, 24]);
     let parsed = ParsedReply::of(&server(&dns), &request(message::INFORMATION_REQUEST, &[&other]));
-    assert_eq!(
-        parsed.get(code::DNS_SERVERS),
-        None,
-        "DNS servers were not requested"
-    );
+    assert_eq!(parsed.get(code::DNS_SERVERS), None, "DNS servers were not requested");
 }
 
 #[test]
@@ -286,10 +228,7 @@ fn release_and_decline_are_acknowledged() {
     let held = ia(code::IA_PD, 7, &ia_prefix(&delegated().to_string()));
     for kind in [message::RELEASE, message::DECLINE] {
         let parsed = ParsedReply::of(&server(&[]), &request(kind, &[&client_id(), &server_id(), &held]));
-        assert_eq!(
-            (parsed.kind, parsed.get(code::STATUS)),
-            (message::REPLY, Some(&[0, 0][..]))
-        );
+        assert_eq!((parsed.kind, parsed.get(code::STATUS)), (message::REPLY, Some(&[0, 0][..])));
     }
 }
 
@@ -311,37 +250,21 @@ fn message_with_wrong_identifiers_or_type_is_discarded() {
     let (client, own) = (client_id(), server_id());
     let other = option(code::SERVER_ID, &[0, 4, 1]);
     for kind in [message::SOLICIT, message::CONFIRM, message::REBIND] {
-        assert_eq!(
-            build_reply(&server(&[]), &request(kind, &[])),
-            Err(DiscardReason::NotForUs)
-        );
+        assert_eq!(build_reply(&server(&[]), &request(kind, &[])), Err(DiscardReason::NotForUs));
         let named = request(kind, &[&client, &own]);
         assert_eq!(build_reply(&server(&[]), &named), Err(DiscardReason::NotForUs));
     }
-    for kind in [
-        message::REQUEST,
-        message::RENEW,
-        message::RELEASE,
-        message::DECLINE,
-    ] {
+    for kind in [message::REQUEST, message::RENEW, message::RELEASE, message::DECLINE] {
         for options in [&[&client[..]][..], &[&own], &[&client, &other]] {
             let octets = request(kind, options);
-            assert_eq!(
-                build_reply(&server(&[]), &octets),
-                Err(DiscardReason::NotForUs),
-                "{kind}"
-            );
+            assert_eq!(build_reply(&server(&[]), &octets), Err(DiscardReason::NotForUs), "{kind}");
         }
     }
     let with_ia = request(message::INFORMATION_REQUEST, &[&ia(code::IA_PD, 1, &[])]);
     assert_eq!(build_reply(&server(&[]), &with_ia), Err(DiscardReason::NotForUs));
     for kind in [0, message::ADVERTISE, message::REPLY, 10, 12, 13, 14] {
         let octets = request(kind, &[&client]);
-        assert_eq!(
-            build_reply(&server(&[]), &octets),
-            Err(DiscardReason::NotForUs),
-            "{kind}"
-        );
+        assert_eq!(build_reply(&server(&[]), &octets), Err(DiscardReason::NotForUs), "{kind}");
     }
 }
 
@@ -359,10 +282,7 @@ fn malformed_message_is_discarded() {
         assert_eq!(build_reply(&server(&[]), &octets), Err(DiscardReason::Malformed));
     }
     let short_duid = request(message::SOLICIT, &[&option(code::CLIENT_ID, &[0, 1])]);
-    assert_eq!(
-        build_reply(&server(&[]), &short_duid),
-        Err(DiscardReason::Malformed)
-    );
+    assert_eq!(build_reply(&server(&[]), &short_duid), Err(DiscardReason::Malformed));
 }
 
 #[test]

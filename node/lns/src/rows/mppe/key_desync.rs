@@ -18,10 +18,7 @@ const ERROR_RESET_TIMEOUT: Duration = Duration::from_secs(60);
 pub fn is_decryption_error(frame: &[u8]) -> bool {
     Frame::parse(frame).is_ok_and(|frame| {
         let kind = (frame.protocol, frame.information[0]);
-        matches!(
-            kind,
-            (protocol::CCP, code::RESET_REQUEST) | (protocol::LCP, code::PROTOCOL_REJECT)
-        )
+        matches!(kind, (protocol::CCP, code::RESET_REQUEST) | (protocol::LCP, code::PROTOCOL_REJECT))
     })
 }
 
@@ -39,12 +36,7 @@ pub struct KeyDesyncDetector {
 impl KeyDesyncDetector {
     /// Starts counting. `sent` is the number of packets that the session has sent so far.
     pub fn new(now: Duration, sent: u64) -> Self {
-        Self {
-            since: now,
-            last: now,
-            count: 0,
-            sent_before: sent,
-        }
+        Self { since: now, last: now, count: 0, sent_before: sent }
     }
 
     /// Counts an error report, and returns whether the peer has lost key synchronization.
@@ -71,12 +63,8 @@ mod tests {
     fn desync_is_detected_only_if_most_packets_cause_errors() {
         let is_lost = |interval_ms: u64, sent_per_ten: u64| {
             let mut desync = KeyDesyncDetector::new(Duration::ZERO, 500);
-            (0..1_000).any(|at| {
-                desync.note(
-                    Duration::from_millis(at * interval_ms),
-                    500 + at * sent_per_ten / 10,
-                )
-            })
+            (0..1_000)
+                .any(|at| desync.note(Duration::from_millis(at * interval_ms), 500 + at * sent_per_ten / 10))
         };
         assert!(is_lost(1_000, 10) && is_lost(20, 15));
         assert!(!is_lost(20, 200), "a line that reorders");

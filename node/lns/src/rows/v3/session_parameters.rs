@@ -58,10 +58,7 @@ impl DialSettings {
 /// because some peers support nothing else. A configured `cookie` length takes precedence.
 pub fn mirror(theirs: Format, cookie: Option<CookieLength>, random: u64) -> Format {
     let length = cookie.unwrap_or(CookieLength(theirs.cookie.as_bytes().len() as u8));
-    Format {
-        cookie: length.cookie(random),
-        ..theirs
-    }
+    Format { cookie: length.cookie(random), ..theirs }
 }
 
 /// The Remote End ID that is sent for a configured one. Cisco's circuit IDs are numbers of four bytes, and
@@ -79,9 +76,7 @@ pub fn remote_end_text(id: &[u8]) -> String {
     match (std::str::from_utf8(id), <[u8; 4]>::try_from(id)) {
         (Ok(text), _) if !text.contains(char::is_control) => text.to_owned(),
         (_, Ok(number)) => u32::from_be_bytes(number).to_string(),
-        _ => id
-            .iter()
-            .fold("0x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
+        _ => id.iter().fold("0x".to_owned(), |hex, byte| hex + &format!("{byte:02x}")),
     }
 }
 
@@ -91,15 +86,8 @@ mod tests {
 
     #[test]
     fn v_30_numeric_remote_end_id_is_sent_as_four_bytes_and_shown_as_text() {
-        for (text, sent) in [
-            ("1234", &[0, 0, 4, 0xd2][..]),
-            ("01234", b"01234"),
-            ("shop", b"shop"),
-        ] {
-            let offer = Offer {
-                digest: None,
-                fallback: false,
-            };
+        for (text, sent) in [("1234", &[0, 0, 4, 0xd2][..]), ("01234", b"01234"), ("shop", b"shop")] {
+            let offer = Offer { digest: None, fallback: false };
             let dialling = DialSettings {
                 offer,
                 transport: Transport::Udp,
@@ -118,23 +106,9 @@ mod tests {
     #[test]
     fn v_35_cookie_length_mirrors_the_peer_unless_configured() {
         let length = |theirs: u8, configured: Option<u8>| {
-            let theirs = Format {
-                cookie: CookieLength(theirs).cookie(1),
-                ..Format::default()
-            };
-            mirror(theirs, configured.map(CookieLength), 2)
-                .cookie
-                .as_bytes()
-                .len()
+            let theirs = Format { cookie: CookieLength(theirs).cookie(1), ..Format::default() };
+            mirror(theirs, configured.map(CookieLength), 2).cookie.as_bytes().len()
         };
-        assert_eq!(
-            [
-                length(0, None),
-                length(4, None),
-                length(0, Some(8)),
-                length(8, Some(0))
-            ],
-            [0, 4, 8, 0]
-        );
+        assert_eq!([length(0, None), length(4, None), length(0, Some(8)), length(8, Some(0))], [0, 4, 8, 0]);
     }
 }

@@ -19,16 +19,14 @@ pub fn describe_tunnel_close(closed: &CloseReason) -> Vec<u8> {
         CloseReason::Local(result) if result.text == NOT_IN_TIME.as_bytes() => {
             ("the LNS does not answer", Vec::new())
         }
-        CloseReason::Local(result) if result.result == stop_result::NOT_AUTHORIZED => (
-            "tunnel authentication failed: the secret is wrong or missing",
-            Vec::new(),
-        ),
+        CloseReason::Local(result) if result.result == stop_result::NOT_AUTHORIZED => {
+            ("tunnel authentication failed: the secret is wrong or missing", Vec::new())
+        }
         CloseReason::Local(result) => ("this node closed the tunnel", result.text.clone()),
         CloseReason::TieLost => ("the LNS opened a tunnel at the same time", Vec::new()),
         CloseReason::Peer(result) => {
-            let is_refusal = result
-                .as_ref()
-                .is_some_and(|result| result.result == stop_result::NOT_AUTHORIZED);
+            let is_refusal =
+                result.as_ref().is_some_and(|result| result.result == stop_result::NOT_AUTHORIZED);
             let what = match is_refusal {
                 true => "the LNS rejected the tunnel secret or host name",
                 false => "the LNS closed the tunnel",
@@ -43,15 +41,12 @@ pub fn describe_tunnel_close(closed: &CloseReason) -> Vec<u8> {
 /// Returns the terminate cause and reason for a session that the next LNS ended, or that no LNS accepted. The
 /// PPP Disconnect Cause (RFC 3145) in the CDN distinguishes the same causes as for a local session.
 pub fn session_end(reason: &Reason) -> SessionEndCause {
-    let told = cdn_from_next_lns(reason)
-        .map(|cdn| cdn.disconnect)
-        .unwrap_or_default();
+    let told = cdn_from_next_lns(reason).map(|cdn| cdn.disconnect).unwrap_or_default();
     let is_reported = |cause: &Cause| {
         // Implementations disagree on the direction field, except when it indicates which side hung up.
         let is_any_direction = !matches!(cause, Cause::Terminated(_));
         let direction = cause.direction() as u8;
-        told.iter()
-            .any(|told| told.code == cause.code() && (is_any_direction || told.direction == direction))
+        told.iter().any(|told| told.code == cause.code() && (is_any_direction || told.direction == direction))
     };
     let known = [
         Cause::Terminated(Direction::Peer),
@@ -84,10 +79,7 @@ fn cdn_from_next_lns(reason: &Reason) -> Option<Cdn> {
 /// Builds the CDN for the LAC. If the next LNS sent a CDN, its contents are relayed.
 pub fn cdn_for_lac(reason: &Reason) -> Cdn {
     if let Some(cdn) = cdn_from_next_lns(reason) {
-        return Cdn {
-            assigned_session_id: None,
-            ..cdn
-        };
+        return Cdn { assigned_session_id: None, ..cdn };
     }
     Cdn::new(match reason.why() {
         Why::OnwardSilent => ResultCode::with_error(
@@ -95,11 +87,7 @@ pub fn cdn_for_lac(reason: &Reason) -> Cdn {
             error_code::TRY_ANOTHER,
             "tunnel switching failed: no LNS available",
         ),
-        _ => ResultCode::with_error(
-            call_result::ADMINISTRATIVE,
-            error_code::NONE,
-            "ended by the next LNS",
-        ),
+        _ => ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, "ended by the next LNS"),
     })
 }
 
@@ -112,12 +100,7 @@ mod tests {
     #[test]
     fn the_disconnect_cause_of_the_next_lns_gives_the_terminate_cause() {
         let ended = |cdn: Cdn| {
-            let header = ControlHeader {
-                tunnel: None,
-                session: None,
-                ns: 0,
-                nr: 0,
-            };
+            let header = ControlHeader { tunnel: None, session: None, ns: 0, nr: 0 };
             let end = session_end(&Reason {
                 cdn: Message::Cdn(cdn).encode(header, None),
                 ..reason::of(Why::OnwardCleared, "")
@@ -125,19 +108,10 @@ mod tests {
             (end.terminate_cause, end.reason.why())
         };
         for (cause, expected) in [
-            (
-                Cause::Terminated(Direction::Peer),
-                (terminate_cause::USER_REQUEST, Why::HungUp),
-            ),
+            (Cause::Terminated(Direction::Peer), (terminate_cause::USER_REQUEST, Why::HungUp)),
             (Cause::EchoTimeout, (terminate_cause::LOST_CARRIER, Why::Silent)),
-            (
-                Cause::AuthFailed(None),
-                (terminate_cause::USER_ERROR, Why::OnwardCleared),
-            ),
-            (
-                Cause::Administrative,
-                (terminate_cause::ADMIN_RESET, Why::OnwardCleared),
-            ),
+            (Cause::AuthFailed(None), (terminate_cause::USER_ERROR, Why::OnwardCleared)),
+            (Cause::Administrative, (terminate_cause::ADMIN_RESET, Why::OnwardCleared)),
         ] {
             assert_eq!(ended(rows::cdn(cause).0), expected, "{cause:?}");
         }

@@ -13,19 +13,11 @@ use super::super::{CallRefusal, RestoreParams, TunnelCounter};
 use super::idle_and_stall_timeouts::{HALF_OPEN_STALL_TIMEOUT, STALL_TIMEOUT};
 use super::*;
 
-const NOW: Now = Now {
-    monotonic: Duration::from_secs(100),
-    table_ms: 50_000,
-    elapsed_ms: 0,
-};
+const NOW: Now = Now { monotonic: Duration::from_secs(100), table_ms: 50_000, elapsed_ms: 0 };
 const PASSWORD: &[u8] = b"open sesame";
 
 fn settings(secret: Option<&str>) -> Settings {
-    Settings {
-        secret: secret.map(Secret::new),
-        challenge: secret.map(|_| [7; 16]),
-        ..Settings::default()
-    }
+    Settings { secret: secret.map(Secret::new), challenge: secret.map(|_| [7; 16]), ..Settings::default() }
 }
 
 fn id(id: u16) -> SessionId {
@@ -33,11 +25,7 @@ fn id(id: u16) -> SessionId {
 }
 
 fn caller(session: u32) -> Caller {
-    Caller {
-        tunnel_id: 5,
-        session_id: session,
-        attempt: 1,
-    }
+    Caller { tunnel_id: 5, session_id: session, attempt: 1 }
 }
 
 fn outbound_call(session: u32) -> OutboundCall {
@@ -53,18 +41,8 @@ fn outbound_call(session: u32) -> OutboundCall {
     };
     let mut proxy = Proxy::default();
     proxy.authen_response = Some(PASSWORD.to_vec());
-    let dial = Dial {
-        icrq,
-        iccn: Iccn {
-            proxy,
-            ..Iccn::default()
-        },
-        random_vector: Some([9; 16]),
-    };
-    OutboundCall {
-        caller: caller(session),
-        dial,
-    }
+    let dial = Dial { icrq, iccn: Iccn { proxy, ..Iccn::default() }, random_vector: Some([9; 16]) };
+    OutboundCall { caller: caller(session), dial }
 }
 
 /// Both ends of a tunnel, and the changes that the table has accepted from our end.
@@ -116,11 +94,7 @@ impl TunnelPair {
                     Command::Propose(change) => {
                         let window = change.update.as_ref().and_then(|update| update.peer_window);
                         self.row.peer_window = window.unwrap_or(self.row.peer_window);
-                        for change in change
-                            .sessions
-                            .iter()
-                            .filter_map(|session| session.change.clone())
-                        {
+                        for change in change.sessions.iter().filter_map(|session| session.change.clone()) {
                             match change {
                                 Change::Put(put) => self.rows.extend(put.row),
                                 Change::Remove(remove) => self.removed.extend(remove.reason),
@@ -138,9 +112,9 @@ impl TunnelPair {
     fn deliver_to_remote(&mut self, datagram: &[u8], events: &mut Vec<Event>) {
         self.sent.extend_from_slice(datagram);
         match &mut self.theirs {
-            Some(theirs) => theirs
-                .handle_input(NOW.monotonic, datagram)
-                .expect("the peer accepts the datagram"),
+            Some(theirs) => {
+                theirs.handle_input(NOW.monotonic, datagram).expect("the peer accepts the datagram")
+            }
             None => {
                 let Ok(Packet::Control(packet)) = header::decode(datagram) else {
                     panic!("expected a control message");
@@ -161,9 +135,7 @@ impl TunnelPair {
         while let Some(event) = theirs.poll_event() {
             if let Event::CallRequested { peer, .. } = &event {
                 let next = id(40 + theirs.call_count() as u16);
-                theirs
-                    .accept_call(NOW.monotonic, *peer, next)
-                    .expect("it is there");
+                theirs.accept_call(NOW.monotonic, *peer, next).expect("it is there");
             }
             events.push(event);
         }
@@ -207,10 +179,7 @@ fn sccrp_source_port_becomes_the_peer_port() {
     assert_eq!(rows::peer(&pair.row), Some(lns_at(40_001)));
     pair.port = 40_002;
     pair.ours.bring(NOW, outbound_call(2));
-    assert!(
-        !pair.run_until_idle().iter().any(is_connected),
-        "the port changes only once"
-    );
+    assert!(!pair.run_until_idle().iter().any(is_connected), "the port changes only once");
     assert_eq!(pair.ours.dialled_peer(), Some(lns_at(40_001)));
 }
 
@@ -218,10 +187,7 @@ fn sccrp_source_port_becomes_the_peer_port() {
 fn stored_tunnel_keeps_the_dialled_endpoint() {
     let tunnel = TunnelId::new(7).expect("not zero");
     let mut row = first_row(NOW, settings(None), tunnel, "next", (None, lns_at(1701)), None);
-    assert_eq!(
-        dialled_endpoint(&row),
-        Some(LnsAddressOrHostname::Address(lns_at(1701)))
-    );
+    assert_eq!(dialled_endpoint(&row), Some(LnsAddressOrHostname::Address(lns_at(1701))));
     let name = "lns.example:1701".parse().expect("a name");
     store_dialled_endpoint(&mut row, &name);
     assert_eq!(dialled_endpoint(&row), Some(name));
@@ -230,10 +196,7 @@ fn stored_tunnel_keeps_the_dialled_endpoint() {
 #[test]
 fn a_tunnel_stalls_while_a_message_is_unacknowledged_and_keeps_its_sessions() {
     let mut pair = TunnelPair::new(None);
-    assert_eq!(
-        pair.ours.stalls_at(),
-        Some(NOW.monotonic + HALF_OPEN_STALL_TIMEOUT)
-    );
+    assert_eq!(pair.ours.stalls_at(), Some(NOW.monotonic + HALF_OPEN_STALL_TIMEOUT));
     pair.ours.bring(NOW, outbound_call(1));
     pair.run_until_idle();
     // From here on, the peer's acknowledgements are lost.
@@ -256,26 +219,12 @@ fn is_connected(event: &Event) -> bool {
 fn s_200_queued_call_is_placed_once_the_tunnel_is_established() {
     let mut pair = TunnelPair::new(Some("hunter2"));
     pair.ours.bring(NOW, outbound_call(1));
-    assert!(
-        pair.rows.is_empty(),
-        "no call is stored before the tunnel is open"
-    );
+    assert!(pair.rows.is_empty(), "no call is stored before the tunnel is open");
     let events = pair.run_until_idle();
     assert!(events.iter().any(is_connected), "{events:?}");
-    let states: Vec<_> = pair
-        .rows
-        .iter()
-        .map(|row| (row.state(), row.peer_session_id))
-        .collect();
-    assert_eq!(
-        states,
-        [(SessionState::WaitConnect, 0), (SessionState::Connected, 40)]
-    );
-    assert!(
-        pair.rows
-            .iter()
-            .all(|row| row.caller == Some(caller(1)) && row.calling_number == b"0301234567")
-    );
+    let states: Vec<_> = pair.rows.iter().map(|row| (row.state(), row.peer_session_id)).collect();
+    assert_eq!(states, [(SessionState::WaitConnect, 0), (SessionState::Connected, 40)]);
+    assert!(pair.rows.iter().all(|row| row.caller == Some(caller(1)) && row.calling_number == b"0301234567"));
 }
 
 #[test]
@@ -299,27 +248,21 @@ fn s_202_cdn_of_the_next_lns_is_relayed_to_the_lac() {
     pair.ours.bring(NOW, outbound_call(1));
     pair.run_until_idle();
     let cdn = Cdn::new(ResultCode::with_error(2, 4, "no address left"));
-    pair.remote()
-        .close_call(NOW.monotonic, id(40), cdn.clone())
-        .expect("it is there");
+    pair.remote().close_call(NOW.monotonic, id(40), cdn.clone()).expect("it is there");
     pair.send_remote_replies(&mut Vec::new());
     pair.run_until_idle();
     let [reason] = &pair.removed[..] else {
         panic!("{:?}", pair.removed);
     };
     assert_eq!(reason.why(), Why::OnwardCleared);
-    assert_eq!(
-        crate::switching::relayed_avps::cdn_for_lac(reason).result,
-        cdn.result
-    );
+    assert_eq!(crate::switching::relayed_avps::cdn_for_lac(reason).result, cdn.result);
 }
 
 #[test]
 fn s_203_queued_calls_fail_when_the_lns_never_answers() {
     let mut pair = TunnelPair::new(None);
     pair.ours.bring(NOW, outbound_call(1));
-    pair.ours
-        .close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
+    pair.ours.close(NOW, ResultCode::new(1), terminate_cause::LOST_CARRIER);
     while let Some(command) = pair.ours.poll_output() {
         match command {
             Command::Propose(change) => pair.ours.handle_verdict(NOW, change.revision, None),
@@ -341,10 +284,7 @@ fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
     let [waiting, connected] = &pair.rows[..] else {
         panic!("{:?}", pair.rows);
     };
-    let waiting = SessionRow {
-        session_id: connected.session_id ^ 1,
-        ..waiting.clone()
-    };
+    let waiting = SessionRow { session_id: connected.session_id ^ 1, ..waiting.clone() };
     let row = TunnelRow {
         tunnel_id: 7,
         peer_tunnel_id: 9,
@@ -357,12 +297,7 @@ fn s_204_restore_clears_unanswered_calls_and_keeps_connected_ones() {
     sessions.sort_by_key(|row| row.session_id);
     let mut ours = restore_tunnel(&row, &sessions.map(std::sync::Arc::new), None);
     let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
-    assert!(
-        !commands
-            .iter()
-            .any(|command| matches!(command, Command::StartSession { .. })),
-        "no PPP here"
-    );
+    assert!(!commands.iter().any(|command| matches!(command, Command::StartSession { .. })), "no PPP here");
     let removed = commands.iter().find_map(|command| match command {
         Command::Propose(change) => change.sessions.first().map(|session| session.id()),
         _ => None,
@@ -376,15 +311,10 @@ fn s_205_outbound_tunnel_refuses_calls_from_the_peer() {
     pair.ours.bring(NOW, outbound_call(1));
     pair.run_until_idle();
     let dial = outbound_call(2).dial;
-    pair.remote()
-        .place_call(NOW.monotonic, id(41), dial)
-        .expect("the tunnel is open");
+    pair.remote().place_call(NOW.monotonic, id(41), dial).expect("the tunnel is open");
     pair.send_remote_replies(&mut Vec::new());
     let refused = std::iter::from_fn(|| pair.ours.poll_output()).any(|command| {
-        matches!(
-            command,
-            Command::Count(TunnelCounter::CallRefused(CallRefusal::NotAllowed))
-        )
+        matches!(command, Command::Count(TunnelCounter::CallRefused(CallRefusal::NotAllowed)))
     });
     assert!(refused);
 }
@@ -406,12 +336,7 @@ fn s_206_call_cancelled_before_the_tunnel_opens_leaves_no_stored_session() {
     let ids = (TunnelId::new(5).expect("not zero"), id(1));
     pair.ours.give_up_brought(NOW, ids);
     let events = pair.run_until_idle();
-    assert!(
-        !events
-            .iter()
-            .any(|event| matches!(event, Event::CallRequested { .. })),
-        "{events:?}"
-    );
+    assert!(!events.iter().any(|event| matches!(event, Event::CallRequested { .. })), "{events:?}");
     assert!(pair.rows.is_empty() && pair.removed.is_empty());
 }
 
@@ -421,17 +346,14 @@ fn idle_outbound_tunnel_is_closed_after_a_timeout() {
     pair.ours.bring(NOW, outbound_call(1));
     pair.run_until_idle();
     assert_eq!(pair.ours.idle_until, None);
-    pair.remote()
-        .close_call(NOW.monotonic, id(40), Cdn::new(ResultCode::new(3)))
-        .expect("it is there");
+    pair.remote().close_call(NOW.monotonic, id(40), Cdn::new(ResultCode::new(3))).expect("it is there");
     pair.send_remote_replies(&mut Vec::new());
     pair.run_until_idle();
     let until = pair.ours.idle_until.expect("the tunnel is idle");
     assert!(pair.ours.poll_timeout() <= Some(until));
-    for (monotonic, state) in [
-        (until - Duration::from_millis(1), TunnelState::Established),
-        (until, TunnelState::Closing),
-    ] {
+    for (monotonic, state) in
+        [(until - Duration::from_millis(1), TunnelState::Established), (until, TunnelState::Closing)]
+    {
         pair.ours.handle_timeout(Now { monotonic, ..NOW });
         assert_eq!(pair.ours.state(), state);
     }
@@ -444,29 +366,20 @@ fn idle_outbound_tunnel_is_closed_after_a_timeout() {
 }
 
 fn site() -> Site {
-    Site {
-        name: "berlin".to_owned(),
-        ..Site::default()
-    }
+    Site { name: "berlin".to_owned(), ..Site::default() }
 }
 
 #[test]
 fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
     let tunnel = TunnelId::new(7).expect("not zero");
     let endpoint = SocketAddr::from(([192, 0, 2, 7], 1701));
-    let with = |tie_breaker| Settings {
-        tie_breaker: Some(tie_breaker),
-        ..settings(None)
-    };
+    let with = |tie_breaker| Settings { tie_breaker: Some(tie_breaker), ..settings(None) };
     let row = first_row(NOW, with(5), tunnel, "berlin", (None, endpoint), None);
     assert_eq!(tie_breaker(&row), Some(5), "the tie breaker survives a failover");
     for (theirs, survives) in [(4, false), (6, true)] {
         let params = RestoreParams {
             v3: None,
-            row: &TunnelRow {
-                revision: 1,
-                ..row.clone()
-            },
+            row: &TunnelRow { revision: 1, ..row.clone() },
             sessions: &[],
             life: Life::new(1),
             seed: 1.into(),
@@ -484,12 +397,7 @@ fn s_208_tunnel_that_loses_the_tie_break_closes_silently() {
         sccrq.tie_breaker = Some(theirs);
         ours.cross(NOW, &sccrq);
         let commands: Vec<Command> = std::iter::from_fn(|| ours.poll_output()).collect();
-        assert!(
-            !commands
-                .iter()
-                .any(|command| matches!(command, Command::Transmit(_))),
-            "{commands:?}"
-        );
+        assert!(!commands.iter().any(|command| matches!(command, Command::Transmit(_))), "{commands:?}");
         assert_eq!(ours.state() == TunnelState::HalfOpen, survives, "{theirs}");
     }
 }
@@ -500,10 +408,7 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     pair.ours.dial_out(NOW, site(), None);
     assert!(pair.run_until_idle().iter().any(is_connected));
     let row = pair.rows.last().expect("the row is stored").clone();
-    assert_eq!(
-        (row.state(), row.site.as_deref()),
-        (SessionState::Connected, Some(&site()))
-    );
+    assert_eq!((row.state(), row.site.as_deref()), (SessionState::Connected, Some(&site())));
     // A new owner resumes the call and does not place a second one.
     let tunnel = TunnelRow {
         state: TunnelState::Established.into(),
@@ -524,21 +429,14 @@ fn s_212_site_to_site_call_is_resumed_after_failover_without_redialling() {
     restored.dial_out(NOW, site(), None);
     let commands: Vec<Command> = std::iter::from_fn(|| restored.poll_output()).collect();
     let is_first = matches!(&commands[0], Command::StartSession { proxy: None, .. });
-    let changes = commands
-        .iter()
-        .any(|command| matches!(command, Command::Propose(_)));
+    let changes = commands.iter().any(|command| matches!(command, Command::Propose(_)));
     assert!(is_first && !changes, "{commands:?}");
     // The remote LNS clears the call, so the tunnel is closed.
     let call = id(40);
-    pair.remote()
-        .close_call(NOW.monotonic, call, Cdn::new(ResultCode::new(3)))
-        .expect("it is there");
+    pair.remote().close_call(NOW.monotonic, call, Cdn::new(ResultCode::new(3))).expect("it is there");
     pair.send_remote_replies(&mut Vec::new());
     pair.run_until_idle();
     let reason = pair.removed.first().expect("the session is gone");
     assert_eq!(reason.why(), Why::SiteCleared);
-    assert!(matches!(
-        pair.ours.state(),
-        TunnelState::Closing | TunnelState::Closed
-    ));
+    assert!(matches!(pair.ours.state(), TunnelState::Closing | TunnelState::Closed));
 }

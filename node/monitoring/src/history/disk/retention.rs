@@ -51,10 +51,8 @@ impl HistoryFiles {
                 .oldest(number)?
                 .is_some_and(|oldest| oldest.saturating_add(EXPIRY_DELAY_MS) < expired_before)
             {
-                outcome = outcome.and(
-                    self.rewrite(number, |record| record.over_ms >= expired_before)
-                        .map(drop),
-                );
+                outcome =
+                    outcome.and(self.rewrite(number, |record| record.over_ms >= expired_before).map(drop));
             }
         }
         outcome
@@ -84,11 +82,7 @@ impl HistoryFiles {
             }
             oldest_ms = Some(record.over_ms.min(oldest_ms.unwrap_or(u64::MAX)));
             // An unchanged record is copied as is, which preserves fields added by a later release.
-            new.extend(if record == original {
-                frame(octets)
-            } else {
-                framed(&record)
-            });
+            new.extend(if record == original { frame(octets) } else { framed(&record) });
         }
         if oldest_ms.is_none() {
             self.remove(number)?;
@@ -113,20 +107,11 @@ impl HistoryFiles {
         if let Some(known) = self.oldest_ms.get(&number) {
             return Ok(*known);
         }
-        let (mut start, longest) = (
-            Vec::new(),
-            FILE_MAGIC.len() + RECORD_HEADER_BYTES + usize::from(u16::MAX),
-        );
-        File::open(path(&self.dir, number))?
-            .take(longest as u64)
-            .read_to_end(&mut start)?;
+        let (mut start, longest) =
+            (Vec::new(), FILE_MAGIC.len() + RECORD_HEADER_BYTES + usize::from(u16::MAX));
+        File::open(path(&self.dir, number))?.take(longest as u64).read_to_end(&mut start)?;
         // A file without a readable first record is useless, and is treated as expired.
-        let first_ms = Some(
-            records(&start)
-                .0
-                .first()
-                .map_or(0, |record| decode_end_time_ms(record)),
-        );
+        let first_ms = Some(records(&start).0.first().map_or(0, |record| decode_end_time_ms(record)));
         self.oldest_ms.insert(number, first_ms);
         Ok(first_ms)
     }
@@ -140,10 +125,7 @@ mod tests {
     use crate::history::disk::DAY_MS;
     use crate::history::disk::tests::{record, users};
 
-    const WEEK: Retention = Retention {
-        keep: Duration::from_millis(7 * DAY_MS),
-        size: u64::MAX,
-    };
+    const WEEK: Retention = Retention { keep: Duration::from_millis(7 * DAY_MS), size: u64::MAX };
 
     /// Whether the bytes are in any file, readable as a record or not.
     fn is_on_disk(dir: &Path, name: &str) -> bool {
@@ -160,8 +142,7 @@ mod tests {
         let dir = dir.path();
         let calls = [(2, "ada"), (3, "ben"), (6, "cyd"), (7, "dan")];
         let mut disk = HistoryFiles::open(dir).expect("a new history");
-        disk.append(&calls.map(|(half_days, user)| record(half_days * DAY_MS / 2, user)))
-            .expect("room");
+        disk.append(&calls.map(|(half_days, user)| record(half_days * DAY_MS / 2, user))).expect("room");
         for (half_days, user) in calls {
             let expiry_ms = half_days * DAY_MS / 2 + 7 * DAY_MS;
             disk.prune(WEEK, expiry_ms).expect("nothing to do");
@@ -170,8 +151,7 @@ mod tests {
             disk.prune(WEEK, expiry_ms + EXPIRY_DELAY_MS + 1).expect("room");
             assert!(!is_on_disk(dir, user), "{user}");
         }
-        disk.append(&[record(11 * DAY_MS, "eve")])
-            .expect("append succeeds");
+        disk.append(&[record(11 * DAY_MS, "eve")]).expect("append succeeds");
         assert_eq!(users(dir), ["eve"]);
     }
 
@@ -180,11 +160,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut disk = HistoryFiles::open(dir.path()).expect("a new history");
         let calls = [(900, "ada"), (1, "ben"), (9, "cyd")];
-        disk.append(&calls.map(|(day, user)| record(day * DAY_MS, user)))
-            .expect("room");
-        HistoryFiles::open(dir.path())
-            .and_then(|mut disk| disk.prune(WEEK, 9 * DAY_MS))
-            .expect("room");
+        disk.append(&calls.map(|(day, user)| record(day * DAY_MS, user))).expect("room");
+        HistoryFiles::open(dir.path()).and_then(|mut disk| disk.prune(WEEK, 9 * DAY_MS)).expect("room");
         assert_eq!(users(dir.path()), ["cyd", "ada"]);
     }
 
@@ -194,19 +171,16 @@ mod tests {
         let dir = dir.path();
         let mut disk = HistoryFiles::open(dir).expect("a new history");
         for day in 0..5 {
-            disk.append(&["ben", "ada"].map(|user| record(day * (DAY_MS + 1), user)))
-                .expect("room");
+            disk.append(&["ben", "ada"].map(|user| record(day * (DAY_MS + 1), user))).expect("room");
         }
         let mut damaged = fs::read(path(dir, 1)).expect("there");
         damaged[FILE_MAGIC.len() + framed(&record(0, "ben")).len() + 2] ^= 1;
         fs::write(path(dir, 1), damaged).expect("room");
         assert_eq!(disk.retain(|record| record.user != b"ada").expect("room"), 4);
         assert!(!is_on_disk(dir, "ada"));
-        disk.append(&[record(5 * DAY_MS, "cyd")])
-            .expect("append succeeds");
+        disk.append(&[record(5 * DAY_MS, "cyd")]).expect("append succeeds");
         assert_eq!(users(dir).len(), 6);
-        disk.prune(Retention { size: 1, ..WEEK }, 0)
-            .expect("prune succeeds");
+        disk.prune(Retention { size: 1, ..WEEK }, 0).expect("prune succeeds");
         assert_eq!(users(dir), ["cyd", "ben"], "the last file is in use");
     }
 }

@@ -24,10 +24,7 @@ impl Suspects {
             Input::Failed(failure) => Some(failure.key),
             _ => None,
         };
-        Self {
-            outages: call.ended(0).into_iter().filter_map(key).collect(),
-            disconnect: call.disconnect(),
-        }
+        Self { outages: call.ended(0).into_iter().filter_map(key).collect(), disconnect: call.disconnect() }
     }
 
     /// Whether the event fits the call, apart from the time.
@@ -40,9 +37,7 @@ impl Suspects {
         let during = |skew_s: u64| {
             events.iter().rev().filter(move |it| {
                 it.at_unix_s <= over_s + skew_s
-                    && it
-                        .until_unix_s
-                        .is_none_or(|end_s| over_s.saturating_sub(skew_s) <= end_s)
+                    && it.until_unix_s.is_none_or(|end_s| over_s.saturating_sub(skew_s) <= end_s)
             })
         };
         let mut current = during(0).chain(during(CLOCK_SKEW_S));
@@ -53,17 +48,12 @@ impl Suspects {
                 || mass.is_some()
                 || over_s.saturating_sub(start_s) <= key.kind.window_s()
         };
-        current
-            .find(|it| self.outage(it).is_some_and(|key| is_part(key, it.at_unix_s)))
-            .or(mass)
+        current.find(|it| self.outage(it).is_some_and(|key| is_part(key, it.at_unix_s))).or(mass)
     }
 
     fn outage(&self, event: &TimelineEvent) -> Option<&Key> {
         let is_same = |key: &&Key| key.kind.code().name() == event.code && key.subject == event.subject;
-        self.outages
-            .iter()
-            .find(is_same)
-            .filter(|_| event.is(ProblemRaised))
+        self.outages.iter().find(is_same).filter(|_| event.is(ProblemRaised))
     }
 
     fn is_mass_disconnect(&self, event: &TimelineEvent) -> bool {
@@ -97,19 +87,9 @@ mod tests {
                 profile: "any".into(),
                 why: Why::LineLost,
             });
-            Suspects {
-                outages: vec![Kind::LacOutage.of(lac)],
-                disconnect,
-            }
-            .find(over_s, &events)
-            .is_some()
+            Suspects { outages: vec![Kind::LacOutage.of(lac)], disconnect }.find(over_s, &events).is_some()
         };
-        let calls = [
-            ("a@::1", 1_010),
-            ("b@::1", 1_010),
-            ("a@::1", 900),
-            ("a@::1", 5_000),
-        ];
+        let calls = [("a@::1", 1_010), ("b@::1", 1_010), ("a@::1", 900), ("a@::1", 5_000)];
         assert_eq!(calls.map(is_linked), [true, false, false, false]);
     }
 }

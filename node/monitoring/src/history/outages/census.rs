@@ -29,39 +29,21 @@ pub fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
     };
     let counts = BTreeMap::from_iter(shared.directory.census().counts());
     let (mut tunnels, mut stalled) = (Vec::new(), BTreeMap::new());
-    shared
-        .directory
-        .for_each_tunnel(|id, tunnel| tunnels.push((id, tunnel.clone())));
-    for (id, tunnel) in tunnels
-        .into_iter()
-        .filter(|(_, it)| it.initiator == Initiator::Peer)
-    {
+    shared.directory.for_each_tunnel(|id, tunnel| tunnels.push((id, tunnel.clone())));
+    for (id, tunnel) in tunnels.into_iter().filter(|(_, it)| it.initiator == Initiator::Peer) {
         if tunnel.state == TunnelState::Established {
-            let lac = census
-                .lacs
-                .entry(lac_name(&tunnel.host_name, tunnel.peer.ip()))
-                .or_default();
+            let lac = census.lacs.entry(lac_name(&tunnel.host_name, tunnel.peer.ip())).or_default();
             lac.profile = tunnel.profile.to_string();
-            lac.is_listed = config
-                .lac_named(&lac.profile)
-                .is_some_and(|it| is_listed(it, tunnel.peer.ip()));
-            lac.online += ["open", "forwarded"]
-                .iter()
-                .filter_map(|state| counts.get(&(id, *state)))
-                .sum::<u64>();
+            lac.is_listed = config.lac_named(&lac.profile).is_some_and(|it| is_listed(it, tunnel.peer.ip()));
+            lac.online +=
+                ["open", "forwarded"].iter().filter_map(|state| counts.get(&(id, *state))).sum::<u64>();
             lac.newest_tunnel_ms = lac.newest_tunnel_ms.max(tunnel.created_ms);
         } else if tunnel.state == TunnelState::HalfOpen
             && census.table_ms >= tunnel.created_ms + STALLED_SETUP_MS
         {
             let reason = reason::of_refused_tunnel(Why::LacSilent, "the LAC does not answer the SCCRP");
-            let record = CallRecord {
-                over_ms: clock::unix().as_millis() as u64,
-                ..CallRecord::default()
-            };
-            stalled.insert(
-                id,
-                record.by(tunnel.peer, &tunnel.host_name).because(Some(&reason)),
-            );
+            let record = CallRecord { over_ms: clock::unix().as_millis() as u64, ..CallRecord::default() };
+            stalled.insert(id, record.by(tunnel.peer, &tunnel.host_name).because(Some(&reason)));
         }
     }
     (census, stalled)
@@ -70,15 +52,11 @@ pub fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
 fn exhausted(shared: &NodeHandles) -> BTreeSet<Key> {
     let (config, directory) = (shared.config.load(), &shared.directory);
     let pools = shared.engine.subscribers.pool_status(clock::since_boot());
-    let has_full_pool = pools
-        .iter()
-        .any(|pool| !pool.draining && pool.size > 0 && pool.in_use >= pool.size);
+    let has_full_pool = pools.iter().any(|pool| !pool.draining && pool.size > 0 && pool.in_use >= pool.size);
     let mut keys = BTreeSet::new();
     for lac in &config.lacs {
         let is_at_limit = directory.sessions() >= config.max_sessions()
-            || lac
-                .max_sessions
-                .is_some_and(|most| directory.sessions_of_profile(&lac.name) >= most);
+            || lac.max_sessions.is_some_and(|most| directory.sessions_of_profile(&lac.name) >= most);
         keys.extend(is_at_limit.then(|| Kind::CallsRefused.of(&lac.name)));
         keys.extend(has_full_pool.then(|| Kind::PoolExhausted.of(&lac.name)));
     }

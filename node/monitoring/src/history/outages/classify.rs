@@ -56,14 +56,7 @@ impl<'a> Call<'a> {
         let (lac, profile) = (lac_name(&record.lac, address), config.lac(&record.lac, address));
         let is_known = known.contains(&lac) || profile.is_some_and(|profile| is_listed(profile, address));
         let is_subscriber = !record.is_line && !record.user.starts_with(ethernet::PREFIX.as_bytes());
-        is_subscriber.then_some(Self {
-            config,
-            record,
-            address,
-            lac,
-            profile,
-            is_known,
-        })
+        is_subscriber.then_some(Self { config, record, address, lac, profile, is_known })
     }
 
     /// Classifies an ended or refused call. `serial` must differ for each.
@@ -109,47 +102,27 @@ impl<'a> Call<'a> {
         let specific: &[Kind] = match by {
             AcceptedBy::LocalUsers => &[Kind::LoginsRejected, Kind::PoolExhausted],
             AcceptedBy::Radius => &[Kind::LoginsRejected, Kind::LoginsUnanswered, Kind::PoolExhausted],
-            AcceptedBy::RadiusAndNextLns => &[
-                Kind::LoginsRejected,
-                Kind::LoginsUnanswered,
-                Kind::SwitchingFailing,
-            ],
+            AcceptedBy::RadiusAndNextLns => {
+                &[Kind::LoginsRejected, Kind::LoginsUnanswered, Kind::SwitchingFailing]
+            }
             AcceptedBy::NextLns => &[Kind::SwitchingFailing],
         };
         let success = |kind: &Kind| {
             let key = kind.of(&self.subject(*kind, by == AcceptedBy::LocalUsers));
             Input::Succeeded(key, self.caller(*kind).unwrap_or(Caller::Attempt(u64::MAX)))
         };
-        let always = [
-            Kind::LacOutage,
-            Kind::ProfileOutage,
-            Kind::CallsRefused,
-            Kind::CallsFailing,
-        ];
+        let always = [Kind::LacOutage, Kind::ProfileOutage, Kind::CallsRefused, Kind::CallsFailing];
         always.iter().chain(specific).map(success).collect()
     }
 
     fn of_refused_tunnel(&self) -> (&'static [Kind], bool) {
         let is_configured = match self.profile {
             Some(_) => self.is_known,
-            None => self
-                .config
-                .lacs
-                .iter()
-                .any(|lac| lac.allowed && lists_address(lac, self.address)),
+            None => self.config.lacs.iter().any(|lac| lac.allowed && lists_address(lac, self.address)),
         };
         let may_be_lac = self.record.why() == Why::LacSecret
-            && self
-                .profile
-                .is_some_and(|lac| lac.secret.is_some() && lac.ipsec != LacIpsec::Required);
-        (
-            if is_configured || may_be_lac {
-                &[Kind::LacCannotConnect]
-            } else {
-                &[]
-            },
-            is_configured,
-        )
+            && self.profile.is_some_and(|lac| lac.secret.is_some() && lac.ipsec != LacIpsec::Required);
+        (if is_configured || may_be_lac { &[Kind::LacCannotConnect] } else { &[] }, is_configured)
     }
 
     fn subject(&self, kind: Kind, is_local: bool) -> String {
@@ -171,10 +144,8 @@ impl<'a> Call<'a> {
     /// Identifies the subscriber, so that one who keeps redialling counts once.
     fn caller(&self, kind: Kind) -> Option<Caller> {
         let record = self.record;
-        let user = names::folded(names::without_realm(
-            &record.user,
-            self.config.login.default_realm.as_deref(),
-        ));
+        let user =
+            names::folded(names::without_realm(&record.user, self.config.login.default_realm.as_deref()));
         let line = [&record.circuit_id, &record.remote_id, &record.calling_number]
             .into_iter()
             .find(|id| !id.is_empty());

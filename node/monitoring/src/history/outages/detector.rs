@@ -93,10 +93,7 @@ struct Usage {
 
 impl OutageDetector {
     pub fn new(now_s: u64) -> Self {
-        Self {
-            started_s: now_s,
-            ..Self::default()
-        }
+        Self { started_s: now_s, ..Self::default() }
     }
 
     pub fn handle_input(&mut self, now_s: u64, input: Input) {
@@ -120,9 +117,7 @@ impl OutageDetector {
             if key.kind == Kind::ProfileOutage {
                 // The outage of their LAC counts these subscribers already.
                 evidence.retain(|caller| {
-                    self.last_lac
-                        .get(&caller)
-                        .is_none_or(|lac| !self.open.contains_key(lac))
+                    self.last_lac.get(&caller).is_none_or(|lac| !self.open.contains_key(lac))
                 });
             }
             if evidence.has_new_failure {
@@ -131,16 +126,9 @@ impl OutageDetector {
             if let Some(outage) = self.open.get_mut(&key) {
                 evidence.peak = evidence.peak.max(evidence.count());
                 outage.update(now_s, &evidence, census);
-                if outage
-                    .recovering_since_s
-                    .is_some_and(|since_s| now_s.abs_diff(since_s) >= SETTLE_S)
-                {
+                if outage.recovering_since_s.is_some_and(|since_s| now_s.abs_diff(since_s) >= SETTLE_S) {
                     let (code, subject) = identity(&key);
-                    over.push(Ended {
-                        code,
-                        subject,
-                        at_s: now_s.max(outage.since_s),
-                    });
+                    over.push(Ended { code, subject, at_s: now_s.max(outage.since_s) });
                 }
             } else if evidence.entries() == 0 {
                 continue;
@@ -152,13 +140,9 @@ impl OutageDetector {
             self.evidence.insert(key, evidence);
         }
         over.into_iter().for_each(|ended| self.on_end(ended));
-        self.last_lac.retain(|caller, lac| {
-            self.evidence
-                .get(lac)
-                .is_some_and(|it| it.sessions_of(*caller) > 0)
-        });
-        self.ended
-            .retain(|_, at_s| now_s.abs_diff(*at_s) < ENDED_LIFETIME_S);
+        self.last_lac
+            .retain(|caller, lac| self.evidence.get(lac).is_some_and(|it| it.sessions_of(*caller) > 0));
+        self.ended.retain(|_, at_s| now_s.abs_diff(*at_s) < ENDED_LIFETIME_S);
     }
 
     pub fn open(&self) -> &BTreeMap<Key, Outage> {
@@ -166,10 +150,7 @@ impl OutageDetector {
     }
 
     pub fn ended(&self) -> impl Iterator<Item = Ended> {
-        self.ended
-            .clone()
-            .into_iter()
-            .map(|((code, subject), at_s)| Ended { code, subject, at_s })
+        self.ended.clone().into_iter().map(|((code, subject), at_s)| Ended { code, subject, at_s })
     }
 
     /// Returns how many failures and outages have exceeded a limit since the last call.
@@ -182,16 +163,9 @@ impl OutageDetector {
         if now_s > failure.at_s + LIVE_S && failure.at_s <= self.ended_s(key) {
             return;
         }
-        let (usage, is_new) = (
-            self.usage.entry(key.kind).or_default(),
-            !self.evidence.contains_key(key),
-        );
+        let (usage, is_new) = (self.usage.entry(key.kind).or_default(), !self.evidence.contains_key(key));
         // Half of the subjects are reserved for the failures that a stranger cannot cause.
-        let subjects_max = if failure.is_conclusive {
-            SUBJECTS_MAX
-        } else {
-            SUBJECTS_MAX / 2
-        };
+        let subjects_max = if failure.is_conclusive { SUBJECTS_MAX } else { SUBJECTS_MAX / 2 };
         if usage.failures >= FAILURES_MAX || (is_new && usage.subjects >= subjects_max) {
             self.dropped += 1;
             return;
@@ -217,10 +191,7 @@ impl OutageDetector {
         if key.kind == Kind::LacOutage
             && !has_returned
             && let Some(lac) = self.last_lac.get(&caller)
-            && let Some(evidence) = self
-                .evidence
-                .get_mut(lac)
-                .filter(|it| it.sessions_of(caller) == 1)
+            && let Some(evidence) = self.evidence.get_mut(lac).filter(|it| it.sessions_of(caller) == 1)
         {
             if let Some(outage) = self.open.get_mut(lac).filter(|_| evidence.is_confirmed(caller)) {
                 outage.expected_online = outage.expected_online.saturating_sub(1);
@@ -235,11 +206,7 @@ impl OutageDetector {
         }
         let Some(ours) = self.open.get_mut(&theirs.key) else {
             self.evidence.entry(theirs.key.clone()).or_default().has_success = false;
-            return self.insert(Outage {
-                is_first_hand: false,
-                recovering_since_s: None,
-                ..theirs
-            });
+            return self.insert(Outage { is_first_hand: false, recovering_since_s: None, ..theirs });
         };
         if theirs.peak > ours.peak || (theirs.is_first_hand && !ours.is_first_hand) {
             (ours.subscribers, ours.expected_online) = (theirs.subscribers, theirs.expected_online);
@@ -257,20 +224,13 @@ impl OutageDetector {
 
     fn on_end(&mut self, Ended { code, subject, at_s }: Ended) {
         let is_meant = |key: &Key| key.subject == subject && key.kind.code().name() == code;
-        for (key, _) in self
-            .open
-            .extract_if(.., |key, outage| is_meant(key) && outage.since_s <= at_s)
-        {
+        for (key, _) in self.open.extract_if(.., |key, outage| is_meant(key) && outage.since_s <= at_s) {
             self.evidence.entry(key).or_default().retain(|_| false);
         }
         let known_s = self.ended.entry((code, subject)).or_default();
         *known_s = at_s.max(*known_s);
         if self.ended.len() > OUTAGES_MAX {
-            let oldest = self
-                .ended
-                .iter()
-                .min_by_key(|(_, at_s)| **at_s)
-                .map(|(key, _)| key.clone());
+            let oldest = self.ended.iter().min_by_key(|(_, at_s)| **at_s).map(|(key, _)| key.clone());
             self.ended.retain(|key, _| Some(key) != oldest.as_ref());
             self.dropped += 1;
         }
@@ -283,10 +243,7 @@ impl OutageDetector {
         if !is_outage(tally) {
             return;
         }
-        evidence.confirm(is_outage(Tally {
-            conclusive: 0,
-            ..tally
-        }));
+        evidence.confirm(is_outage(Tally { conclusive: 0, ..tally }));
         if !self.open.contains_key(key) {
             self.insert(Outage {
                 key: key.clone(),
@@ -308,11 +265,7 @@ impl OutageDetector {
 
     fn insert(&mut self, outage: Outage) {
         let is_alike = |it: &&Outage| (it.key.kind, it.is_unlisted) == (outage.key.kind, outage.is_unlisted);
-        let most = if outage.is_unlisted {
-            UNLISTED_MAX
-        } else {
-            OUTAGES_MAX
-        };
+        let most = if outage.is_unlisted { UNLISTED_MAX } else { OUTAGES_MAX };
         if self.open.values().filter(is_alike).count() < most {
             self.open.insert(outage.key.clone(), outage);
         } else {
@@ -342,11 +295,7 @@ impl Outage {
                 (self.why, self.detail) = (why.into(), detail);
             }
         }
-        let left = if self.is_first_hand {
-            evidence.count()
-        } else {
-            self.peak
-        };
+        let left = if self.is_first_hand { evidence.count() } else { self.peak };
         if !kind.is_disconnect() {
             self.subscribers = self.peak;
         } else if census.is_current || self.is_first_hand {

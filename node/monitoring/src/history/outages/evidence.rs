@@ -58,33 +58,15 @@ pub struct Evidence {
 
 impl Evidence {
     pub fn add(&mut self, failure: Failure) {
-        let Failure {
-            at_s,
-            why,
-            is_conclusive,
-            ..
-        } = failure;
+        let Failure { at_s, why, is_conclusive, .. } = failure;
         if let Some(last_s) = self.individual.get_mut(&failure.caller) {
             *last_s = at_s;
             return;
         }
         let before = self.sessions_of(failure.caller);
-        let sessions = if failure.key.kind.is_disconnect() {
-            before + 1
-        } else {
-            1
-        };
+        let sessions = if failure.key.kind.is_disconnect() { before + 1 } else { 1 };
         let is_confirmed = !failure.key.kind.is_disconnect() || self.is_confirmed(failure.caller);
-        self.failed.insert(
-            failure.caller,
-            Entry {
-                at_s,
-                why,
-                is_conclusive,
-                is_confirmed,
-                sessions,
-            },
-        );
+        self.failed.insert(failure.caller, Entry { at_s, why, is_conclusive, is_confirmed, sessions });
         self.details.insert(why, failure.detail);
         (self.has_new_failure, self.has_success) = (true, false);
     }
@@ -124,8 +106,7 @@ impl Evidence {
     pub fn attribute_to_individuals(&mut self) {
         let failed = std::mem::take(&mut self.failed).into_iter();
         let known = failed.filter(|(caller, _)| matches!(caller, Caller::Known(_)));
-        self.individual
-            .extend(known.map(|(caller, entry)| (caller, entry.at_s)));
+        self.individual.extend(known.map(|(caller, entry)| (caller, entry.at_s)));
     }
 
     /// Keeps only the failures of the callers that `keep` accepts.
@@ -139,8 +120,7 @@ impl Evidence {
             now_s.abs_diff(entry.at_s) <= window_s
                 || (is_open && entry.is_confirmed && matches!(caller, Caller::Known(_)))
         });
-        self.individual
-            .retain(|_, at_s| now_s.abs_diff(*at_s) <= INDIVIDUAL_LIFETIME_S);
+        self.individual.retain(|_, at_s| now_s.abs_diff(*at_s) <= INDIVIDUAL_LIFETIME_S);
         if !is_open {
             self.peak = 0;
         }
@@ -160,10 +140,7 @@ impl Evidence {
         let times = || recent().map(|entry| entry.at_s);
         Tally {
             failed: recent().map(|entry| entry.sessions).sum(),
-            conclusive: recent()
-                .filter(|entry| entry.is_conclusive)
-                .map(|entry| entry.sessions)
-                .sum(),
+            conclusive: recent().filter(|entry| entry.is_conclusive).map(|entry| entry.sessions).sum(),
             span_s: times().max().unwrap_or(0) - times().min().unwrap_or(0),
         }
     }

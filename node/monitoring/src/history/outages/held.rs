@@ -39,8 +39,7 @@ impl HeldProblems {
             *held = Held::observed(found.remove(at), held.problem.since_unix_s);
             true
         });
-        self.0
-            .extend(found.into_iter().map(|problem| Held::observed(problem, now_s)));
+        self.0.extend(found.into_iter().map(|problem| Held::observed(problem, now_s)));
         self.0.drain(self.0.len().min(HELD_MAX)..).count() as u64
     }
 
@@ -65,13 +64,7 @@ impl HeldProblems {
 
 impl Held {
     fn observed(problem: Condition, since_unix_s: u64) -> Self {
-        Self {
-            problem: Condition {
-                since_unix_s,
-                ..problem
-            },
-            is_observed: true,
-        }
+        Self { problem: Condition { since_unix_s, ..problem }, is_observed: true }
     }
 }
 
@@ -89,15 +82,9 @@ mod tests {
         held.update(20, LacLoss, found(), |_, _| true);
         held.update(30, RadiusDown, vec![], |_, _| true);
         held.update(30, LacLoss, vec![], |subject, _| subject == "a");
-        let ended = |at_s| Ended {
-            code: "lac_loss".into(),
-            subject: "b".into(),
-            at_s,
-        };
+        let ended = |at_s| Ended { code: "lac_loss".into(), subject: "b".into(), at_s };
         held.end(&ended(9));
-        let [left] = &Vec::from_iter(held.problems())[..] else {
-            panic!("{held:?}")
-        };
+        let [left] = &Vec::from_iter(held.problems())[..] else { panic!("{held:?}") };
         assert!(left.subject == "b" && left.since_unix_s == 10 && left.text.contains("last known"));
         held.end(&ended(10));
         assert_eq!(held, HeldProblems::default());

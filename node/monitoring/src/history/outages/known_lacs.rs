@@ -31,10 +31,7 @@ impl KnownLacs {
         with_outage: impl Iterator<Item = &'a String>,
     ) -> u64 {
         // Any other peer may be a VPN client, whose name and address are personal data.
-        let serving = census
-            .lacs
-            .iter()
-            .filter(|(_, lac)| lac.online > u64::from(!lac.is_listed));
+        let serving = census.lacs.iter().filter(|(_, lac)| lac.online > u64::from(!lac.is_listed));
         let mut dropped = 0;
         for name in with_outage.chain(serving.map(|(name, _)| name)) {
             match self.contains(name) {

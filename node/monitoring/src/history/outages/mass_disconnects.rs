@@ -74,24 +74,14 @@ impl MassDisconnects {
     pub fn note(&mut self, now_ms: u64, at_ms: u64, disconnect: Disconnect) -> bool {
         let has_room = self.new.len() + self.bursts.len() < TRACKED_MAX && self.last_ms.len() < CALLERS_MAX;
         if has_room && now_ms.abs_diff(at_ms) < WINDOW_MS {
-            let Disconnect {
-                lac,
-                profile,
-                why,
-                caller,
-                online_ms,
-            } = disconnect;
+            let Disconnect { lac, profile, why, caller, online_ms } = disconnect;
             // A flapping line counts once. Sessions that share a name, but were online together, all count.
             let previous_ms = self.last_ms.insert((caller, why), at_ms);
             let is_redial = previous_ms.is_some_and(|ms| ms <= at_ms.saturating_sub(online_ms));
             add(
                 &mut self.new,
                 (lac, profile, why),
-                Batch {
-                    first_ms: at_ms,
-                    last_ms: at_ms,
-                    count: u64::from(!is_redial),
-                },
+                Batch { first_ms: at_ms, last_ms: at_ms, count: u64::from(!is_redial) },
             );
         }
         has_room
@@ -106,17 +96,12 @@ impl MassDisconnects {
         id_at: impl Fn(u64) -> EventId,
     ) -> Vec<(EventId, TimelineEvent)> {
         self.bursts.retain(|_, burst| burst.expire(now_ms));
-        self.last_ms
-            .retain(|_, at_ms| now_ms.abs_diff(*at_ms) < WINDOW_MS);
+        self.last_ms.retain(|_, at_ms| now_ms.abs_diff(*at_ms) < WINDOW_MS);
         let mut batches = BTreeMap::new();
         for ((lac, profile, why), batch) in std::mem::take(&mut self.new) {
             // Any other peer may be a VPN client, whose name and address are personal data.
             let is_lac = known.contains(&lac) || batch.count > 1;
-            let scope = if is_lac {
-                Kind::LacOutage.of(&lac)
-            } else {
-                Kind::ProfileOutage.of(&profile)
-            };
+            let scope = if is_lac { Kind::LacOutage.of(&lac) } else { Kind::ProfileOutage.of(&profile) };
             add(&mut batches, (scope, why), batch);
         }
         let mut events = Vec::new();
@@ -134,12 +119,7 @@ impl MassDisconnects {
                     threshold,
                 });
             }
-            events.extend(
-                burst
-                    .event
-                    .as_ref()
-                    .map(|open| (open.id, event(scope, why, open.total))),
-            );
+            events.extend(burst.event.as_ref().map(|open| (open.id, event(scope, why, open.total))));
         }
         events
     }
@@ -148,8 +128,7 @@ impl MassDisconnects {
 impl Burst {
     /// Returns whether the burst goes on.
     fn expire(&mut self, now_ms: u64) -> bool {
-        self.recent
-            .retain(|batch| now_ms.abs_diff(batch.last_ms) < WINDOW_MS);
+        self.recent.retain(|batch| now_ms.abs_diff(batch.last_ms) < WINDOW_MS);
         let count: u64 = self.recent.iter().map(|batch| batch.count).sum();
         count >= self.event.as_ref().map_or(1, |open| open.threshold.div_ceil(2))
     }
@@ -171,10 +150,7 @@ pub fn code(why: Why) -> String {
 }
 
 fn add<K: Ord>(batches: &mut BTreeMap<K, Batch>, key: K, batch: Batch) {
-    batches
-        .entry(key)
-        .and_modify(|it| *it = it.and(batch))
-        .or_insert(batch);
+    batches.entry(key).and_modify(|it| *it = it.and(batch)).or_insert(batch);
 }
 
 fn threshold(scope: Kind, why: Why, sessions: u64) -> u64 {
@@ -186,15 +162,8 @@ fn threshold(scope: Kind, why: Why, sessions: u64) -> u64 {
 }
 
 fn event(scope: Scope, why: Why, total: Batch) -> TimelineEvent {
-    let (sessions, cause) = (
-        human::count(total.count, "session"),
-        disconnect_reasons::cause(why, &[]),
-    );
-    let of = if scope.kind == Kind::LacOutage {
-        "LAC"
-    } else {
-        "the LAC profile"
-    };
+    let (sessions, cause) = (human::count(total.count, "session"), disconnect_reasons::cause(why, &[]));
+    let of = if scope.kind == Kind::LacOutage { "LAC" } else { "the LAC profile" };
     TimelineEvent {
         until_unix_s: Some(total.last_ms / 1_000),
         subscribers: Some(total.count),
@@ -221,26 +190,14 @@ mod tests {
         online_ms: u64,
     ) -> Vec<(String, u64)> {
         let (mut census, mut known) = (Census::default(), KnownLacs::default());
-        census.lacs.insert(
-            "a@::1".into(),
-            ConnectedLac {
-                online: 1_000,
-                ..ConnectedLac::default()
-            },
-        );
+        census.lacs.insert("a@::1".into(), ConnectedLac { online: 1_000, ..ConnectedLac::default() });
         known.update(0, &census, [].iter());
         let (mut detector, mut events) = (MassDisconnects::default(), BTreeMap::new());
         for ms in seconds.map(|second| WINDOW_MS + second * 1_000) {
             detector.note(
                 ms,
                 ms,
-                Disconnect {
-                    lac: lac(ms),
-                    profile: "vpn".into(),
-                    why,
-                    caller: Caller::Known(1),
-                    online_ms,
-                },
+                Disconnect { lac: lac(ms), profile: "vpn".into(), why, caller: Caller::Known(1), online_ms },
             );
             events.extend(detector.evaluate(ms, &census, &known, |at_ms| EventId {
                 at_ms,
@@ -248,10 +205,7 @@ mod tests {
                 serial: 1,
             }));
         }
-        events
-            .into_values()
-            .map(|it| (it.subject, it.subscribers.unwrap()))
-            .collect()
+        events.into_values().map(|it| (it.subject, it.subscribers.unwrap())).collect()
     }
 
     #[test]
@@ -262,25 +216,16 @@ mod tests {
             [(lac(0), 300), (lac(0), 7)]
         );
         assert_eq!(events(Why::HungUp, lac, 0..300), []);
-        assert_eq!(
-            events(Why::HungUp, lac, (0..300).map(|it| it / 10)),
-            [(lac(0), 300)]
-        );
+        assert_eq!(events(Why::HungUp, lac, (0..300).map(|it| it / 10)), [(lac(0), 300)]);
     }
 
     #[test]
     fn flapping_line_is_no_mass_disconnect() {
-        assert_eq!(
-            events_of_one_name(Why::Internal, |_| "a@::1".to_owned(), 0..300, 500),
-            []
-        );
+        assert_eq!(events_of_one_name(Why::Internal, |_| "a@::1".to_owned(), 0..300, 500), []);
     }
 
     #[test]
     fn vpn_clients_are_counted_under_their_profile() {
-        assert_eq!(
-            events(Why::Shutdown, |ms| format!("{ms}@::2"), 0..8),
-            [("vpn".to_owned(), 8)]
-        );
+        assert_eq!(events(Why::Shutdown, |ms| format!("{ms}@::2"), 0..8), [("vpn".to_owned(), 8)]);
     }
 }

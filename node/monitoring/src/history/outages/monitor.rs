@@ -89,18 +89,9 @@ impl OutageMonitor {
             tracing::warn!(target: LOG_TARGET, file = %path.display(), %error, "cannot read the stored problems; check \"holdfast lacs\" for outages from before this start");
             StoredProblems::default()
         });
-        let StoredProblems {
-            outages,
-            ended,
-            held,
-            lacs,
-        } = stored.clone();
+        let StoredProblems { outages, ended, held, lacs } = stored.clone();
         let mut detector = OutageDetector::new(now_s());
-        for input in ended
-            .into_iter()
-            .map(Input::Ended)
-            .chain(outages.into_iter().map(Input::Reported))
-        {
+        for input in ended.into_iter().map(Input::Ended).chain(outages.into_iter().map(Input::Reported)) {
             detector.handle_input(now_s(), input);
         }
         let (sender, inbox) = mpsc::channel(INBOX_MAX);
@@ -158,10 +149,7 @@ impl OutageMonitor {
 
     /// Returns the problems that [`Self::hold`] has kept.
     pub fn held(&self, code: ConditionCode) -> Vec<Condition> {
-        lock(&self.held)
-            .problems()
-            .filter(|it| it.code == code.name())
-            .collect()
+        lock(&self.held).problems().filter(|it| it.code == code.name()).collect()
     }
 
     /// Returns `HOST@ADDRESS` of the matching LAC that was connected last.
@@ -181,11 +169,7 @@ impl OutageMonitor {
         for problem in problems {
             self.timeline.record(timeline::dismissal(problem));
             let at_s = now_s().max(problem.since_unix_s);
-            let ended = Ended {
-                code: problem.code.clone(),
-                subject: problem.subject.clone(),
-                at_s,
-            };
+            let ended = Ended { code: problem.code.clone(), subject: problem.subject.clone(), at_s };
             self.send(&Message::Ended(ended.clone()));
             self.end(&mut lock(&self.state), ended);
             lock(&self.outages).retain(|it| it.identity() != problem.identity());
@@ -200,11 +184,9 @@ impl OutageMonitor {
             disconnect = call.disconnect();
             call.ended(serial)
         });
-        if disconnect.is_some_and(|it| {
-            !lock(&self.state)
-                .mass_disconnects
-                .note(now_s() * 1_000, record.over_ms, it)
-        }) {
+        if disconnect
+            .is_some_and(|it| !lock(&self.state).mass_disconnects.note(now_s() * 1_000, record.over_ms, it))
+        {
             self.common.metrics.count(Counter::ProblemsDropped);
         }
     }
@@ -212,22 +194,11 @@ impl OutageMonitor {
     /// Finds the outages and mass disconnects that these calls were part of. Blocks.
     pub fn outages_of(&self, records: &[CallRecord]) -> Vec<CallOutage> {
         let config = self.common.config.load();
-        let suspects = |record| {
-            Some(Suspects::of(&Call::new(
-                &config,
-                &lock(&self.state).lacs,
-                record,
-            )?))
-        };
+        let suspects = |record| Some(Suspects::of(&Call::new(&config, &lock(&self.state).lacs, record)?));
         let suspects = Vec::from_iter(records.iter().map(suspects));
-        let events = self
-            .timeline
-            .select(|event| suspects.iter().flatten().any(|it| it.include(event)));
+        let events = self.timeline.select(|event| suspects.iter().flatten().any(|it| it.include(event)));
         let link = |call: usize| {
-            let event = suspects[call]
-                .as_ref()?
-                .find(records[call].over_ms / 1_000, &events)?
-                .clone();
+            let event = suspects[call].as_ref()?.find(records[call].over_ms / 1_000, &events)?.clone();
             Some(CallOutage { call, event })
         };
         (0..records.len()).filter_map(link).collect()
@@ -326,33 +297,21 @@ impl OutageMonitor {
         detector.handle_timeout(now_s, &census);
         let with_outage = detector.open().keys().filter(|key| key.kind == Kind::LacOutage);
         let dropped = lacs.update(now_s, &census, with_outage.map(|key| &key.subject));
-        self.common
-            .metrics
-            .add(Counter::ProblemsDropped, dropped + detector.take_dropped());
+        self.common.metrics.add(Counter::ProblemsDropped, dropped + detector.take_dropped());
         let is_due = |it: &Ended| {
             round.is_multiple_of(ENDED_REPEAT)
                 || now_s.abs_diff(it.at_s) < ENDED_REPEAT
                 || reported.contains(&it.subject)
         };
         let open = detector.open().values().cloned().map(Message::Open);
-        detector
-            .ended()
-            .filter(is_due)
-            .map(Message::Ended)
-            .chain(open)
-            .for_each(|it| self.send(&it));
+        detector.ended().filter(is_due).map(Message::Ended).chain(open).for_each(|it| self.send(&it));
         self.publish(text::problems(detector, &census));
         state.census = census;
         self.record_mass_disconnects(state);
     }
 
     fn record_mass_disconnects(&self, state: &mut State) {
-        let State {
-            mass_disconnects,
-            census,
-            lacs,
-            ..
-        } = state;
+        let State { mass_disconnects, census, lacs, .. } = state;
         for (id, event) in
             mass_disconnects.evaluate(now_s() * 1_000, census, lacs, |ms| self.timeline.id_at(ms))
         {
@@ -361,10 +320,8 @@ impl OutageMonitor {
     }
 
     fn note_stalled_setups(&self, stalled: &BTreeMap<TunnelId, CallRecord>) {
-        let counted = std::mem::replace(
-            &mut lock(&self.state).stalled_setups,
-            stalled.keys().copied().collect(),
-        );
+        let counted =
+            std::mem::replace(&mut lock(&self.state).stalled_setups, stalled.keys().copied().collect());
         for (_, record) in stalled.iter().filter(|(id, _)| !counted.contains(id)) {
             self.note_ended(record);
         }
@@ -403,10 +360,9 @@ impl TopicListener for OutageMonitor {
                 let event = HistoryEvent::LoginOverdueElsewhere(record);
                 table.published().calls_over.note(metrics, event);
             }
-            Ok(message) => metrics.add(
-                Counter::ProblemsDropped,
-                self.inbox.try_send(message).is_err().into(),
-            ),
+            Ok(message) => {
+                metrics.add(Counter::ProblemsDropped, self.inbox.try_send(message).is_err().into())
+            }
             Err(_) => metrics.count(Counter::ProblemsDropped),
         }
     }

@@ -80,10 +80,7 @@ pub struct ConnectedLac {
 
 impl Kind {
     pub fn of(self, subject: &str) -> Key {
-        Key {
-            kind: self,
-            subject: subject.to_owned(),
-        }
+        Key { kind: self, subject: subject.to_owned() }
     }
 
     pub const fn code(self) -> ConditionCode {
@@ -113,21 +110,13 @@ impl Kind {
     /// For how long a failure counts towards raising an outage.
     pub const fn window_s(self) -> u64 {
         // A LAC may wait for minutes between its attempts.
-        if matches!(self, Self::LacCannotConnect) {
-            900
-        } else {
-            120
-        }
+        if matches!(self, Self::LacCannotConnect) { 900 } else { 120 }
     }
 
     /// Whether the failures are an outage. `online` counts the unaffected subscribers. `is_learning` means that the
     /// subscribers who always fail, such as suspended ones, are not known yet.
     pub fn is_outage(self, tally: Tally, online: impl Fn() -> u64, is_learning: bool) -> bool {
-        let Tally {
-            failed,
-            conclusive,
-            span_s,
-        } = tally;
+        let Tally { failed, conclusive, span_s } = tally;
         let is_share =
             |least: u64, percent: u64| failed >= least && failed * 100 >= (failed + online()) * percent;
         match self {

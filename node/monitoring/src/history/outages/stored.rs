@@ -62,10 +62,7 @@ mod tests {
         let read = |text: &str| fs::write(&path, text).and_then(|()| StoredProblems::read(&path));
         let stored = read(VERSION_1).unwrap();
         assert_eq!((stored.outages[0].subscribers, stored.ended[0].at_s), (20, 4));
-        assert_eq!(
-            (stored.held.problems().count(), stored.lacs.gone().count()),
-            (1, 1)
-        );
+        assert_eq!((stored.held.problems().count(), stored.lacs.gone().count()), (1, 1));
         stored.write(&path).unwrap();
         assert_eq!(StoredProblems::read(&path).unwrap(), stored);
         assert!(read(&VERSION_1.replace("\"1\"", "\"2\"")).is_err() && read(&VERSION_1[..90]).is_err());

@@ -34,20 +34,16 @@ impl HistoryReader {
         };
         let is_near = |block: &IndexedRecordBlock| block.oldest_ms <= until_ms && block.newest_ms >= from_ms;
         let mut count = 0;
-        self.index
-            .read(is_near, RecordPrefilter::of(&with.lac), |record| {
-                count += u64::from((from_ms..=until_ms).contains(&record.over_ms) && is_same(record));
-                Continue(())
-            })?;
+        self.index.read(is_near, RecordPrefilter::of(&with.lac), |record| {
+            count += u64::from((from_ms..=until_ms).contains(&record.over_ms) && is_same(record));
+            Continue(())
+        })?;
         Ok(count)
     }
 
     /// Returns one record for each LAC whose tunnel was rejected recently, newest first.
     pub fn turned_away(&mut self) -> io::Result<Vec<CallRecord>> {
-        let from_ms = self
-            .now_ms
-            .saturating_sub(REJECTED_LAC_WINDOW_MS)
-            .max(self.kept_from_ms);
+        let from_ms = self.now_ms.saturating_sub(REJECTED_LAC_WINDOW_MS).max(self.kept_from_ms);
         let is_wanted = |block: &IndexedRecordBlock| block.has_turned_away && block.newest_ms >= from_ms;
         let mut lacs = Vec::new();
         self.index.read(is_wanted, RecordPrefilter::default(), |record| {
@@ -56,11 +52,7 @@ impl HistoryReader {
             if record.is_lac_turned_away() && record.over_ms >= from_ms && !lacs.iter().any(is_known) {
                 lacs.push(record.clone());
             }
-            if lacs.len() < LACS_MAX {
-                Continue(())
-            } else {
-                Break(())
-            }
+            if lacs.len() < LACS_MAX { Continue(()) } else { Break(()) }
         })?;
         Ok(lacs)
     }

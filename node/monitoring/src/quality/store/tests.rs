@@ -3,10 +3,7 @@ use super::super::replication::{FileReceiver, FileSender};
 use super::*;
 
 const HOUR: u64 = 1_800_000_000;
-const RETENTION: Retention = Retention {
-    fine_s: 25 * 3_600,
-    hourly_s: 720 * 3_600,
-};
+const RETENTION: Retention = Retention { fine_s: 25 * 3_600, hourly_s: 720 * 3_600 };
 
 fn open(dir: &tempfile::TempDir, id: u64) -> MeasurementStore {
     let store = MeasurementStore::new(dir.path().join(id.to_string()), NodeId::new(id), Arc::default());
@@ -41,15 +38,11 @@ fn merge_all(store: &MeasurementStore) {
 
 fn read(store: &MeasurementStore, user: u64, width: BinWidth) -> Vec<(u64, MeasurementBin)> {
     let held = store.read(&SeriesKeyRange::one(key(user)), width, 0);
-    held.into_values()
-        .flat_map(BTreeMap::into_values)
-        .flat_map(|series| series.0)
-        .collect()
+    held.into_values().flat_map(BTreeMap::into_values).flat_map(|series| series.0).collect()
 }
 
 fn fine(user: u64, bins: std::ops::Range<u64>) -> Vec<(u64, MeasurementBin)> {
-    bins.map(|number| (HOUR + number * 100, bin(number, user)))
-        .collect()
+    bins.map(|number| (HOUR + number * 100, bin(number, user))).collect()
 }
 
 #[test]
@@ -59,20 +52,13 @@ fn a_series_is_the_same_before_and_after_a_merge_and_a_restart() {
     record(&store, 60, 30..40);
     let hourly = read(&store, 7, BinWidth::Hour);
     assert_eq!(
-        Vec::from_iter(
-            hourly
-                .iter()
-                .map(|(start, bin)| (start - HOUR, bin.seconds, bin.lost))
-        ),
+        Vec::from_iter(hourly.iter().map(|(start, bin)| (start - HOUR, bin.seconds, bin.lost))),
         [(0, 600, 195), (3_600, 400, 150)]
     );
     merge_all(&store);
     let store = open(&dir, 1);
     assert_eq!(store.catalog().0.len(), 4);
-    assert_eq!(
-        (read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)),
-        (fine(7, 30..40), hourly)
-    );
+    assert_eq!((read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)), (fine(7, 30..40), hourly));
     // Record an earlier bin, as happens when the clock is set back.
     record(&store, 60, 29..30);
     merge_all(&store);
@@ -85,16 +71,10 @@ fn range_read_returns_the_lowest_keys_up_to_its_limit() {
     let store = open(&dir, 1);
     record(&store, 3, 0..1);
     record(&store, 20, 1..2);
-    let range = SeriesKeyRange {
-        keys: SeriesKey(0)..=SeriesKey(u128::MAX),
-        most: 5,
-    };
+    let range = SeriesKeyRange { keys: SeriesKey(0)..=SeriesKey(u128::MAX), most: 5 };
     let mut keys: Vec<SeriesKey> = (1..=20).map(key).collect();
     keys.sort();
-    assert_eq!(
-        Vec::from_iter(store.read(&range, BinWidth::Fine, 0).into_keys()),
-        keys[..5]
-    );
+    assert_eq!(Vec::from_iter(store.read(&range, BinWidth::Fine, 0).into_keys()), keys[..5]);
 }
 
 #[test]
@@ -106,10 +86,7 @@ fn erasing_a_user_leaves_the_others() {
     record(&store, 9, 3..4);
     store.memory().open.add_line(key(7), bin(0, 1));
     store.erase(&SeriesKey::of_user(b"USER7")).unwrap();
-    assert_eq!(
-        (read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)),
-        (vec![], vec![])
-    );
+    assert_eq!((read(&store, 7, BinWidth::Fine), read(&store, 7, BinWidth::Hour)), (vec![], vec![]));
     assert_eq!(read(&store, 8, BinWidth::Fine), fine(8, 0..4));
 }
 
@@ -118,12 +95,7 @@ fn damaged_file_leaves_a_gap_in_the_series() {
     let dir = tempfile::tempdir().unwrap();
     let store = open(&dir, 1);
     record(&store, 9, 0..3);
-    let (name, entry) = store
-        .catalog()
-        .0
-        .first_key_value()
-        .map(|(name, entry)| (*name, *entry))
-        .unwrap();
+    let (name, entry) = store.catalog().0.first_key_value().map(|(name, entry)| (*name, *entry)).unwrap();
     fs::write(store.path(name, entry), "damaged file").unwrap();
     assert_eq!(read(&store, 7, BinWidth::Fine), fine(7, 1..3));
     merge_all(&store);
@@ -151,10 +123,7 @@ fn replication_survives_lost_chunks_and_omits_erased_users() {
     }
     assert_eq!(sender.take_failures(), 1);
     assert!(own.catalog().0.values().all(|entry| !entry.is_local));
-    assert_eq!(
-        (read(&other, 7, BinWidth::Fine), read(&other, 9, BinWidth::Fine)),
-        (fine(7, 0..2), vec![])
-    );
+    assert_eq!((read(&other, 7, BinWidth::Fine), read(&other, 9, BinWidth::Fine)), (fine(7, 0..2), vec![]));
 }
 
 /// Verifies the sizes stated in `docs/line-quality.md`.
@@ -170,10 +139,7 @@ fn an_hour_of_a_busy_line_takes_631_bytes_in_100_second_bins_and_38_in_hourly_bi
         store.write(&block, 0).unwrap();
     }
     merge_all(&store);
-    assert_eq!(
-        Vec::from_iter(store.catalog().0.values().map(|entry| entry.bytes / 500)),
-        [631, 38]
-    );
+    assert_eq!(Vec::from_iter(store.catalog().0.values().map(|entry| entry.bytes / 500)), [631, 38]);
 }
 
 /// Format 1, as the first release with series wrote it.
@@ -187,10 +153,7 @@ fn files_of_format_1_are_still_readable() {
     }
     store.load().unwrap();
     assert_eq!(read(&store, 2, BinWidth::Fine), fine(2, 0..3));
-    assert_eq!(
-        read(&store, 2, BinWidth::Hour),
-        [(HOUR, bin(0, 2).then(bin(1, 2)).then(bin(2, 2)))]
-    );
+    assert_eq!(read(&store, 2, BinWidth::Hour), [(HOUR, bin(0, 2).then(bin(1, 2)).then(bin(2, 2)))]);
 }
 
 #[test]
@@ -210,9 +173,6 @@ fn a_window_of_several_keys_is_read_from_files_and_memory() {
         };
         let series = |user| TimeSeries(fine(user, bins.clone()).into_iter().collect());
         let expected = users.map(|user| (key(user), [(NodeId::new(1), series(user))].into()));
-        assert_eq!(
-            store.read_keys(&users.map(key).into(), &window),
-            StoredSeries::from(expected)
-        );
+        assert_eq!(store.read_keys(&users.map(key).into(), &window), StoredSeries::from(expected));
     }
 }

@@ -57,17 +57,12 @@ pub(super) struct Comparison {
 impl Comparison {
     pub(super) fn new(evidence: &Evidence, episode: &Episode) -> Self {
         let tally = |lines: &[LineRecord]| {
-            let each = lines
-                .iter()
-                .filter_map(|other| resemblance(&evidence.line, other, episode));
+            let each = lines.iter().filter_map(|other| resemblance(&evidence.line, other, episode));
             Tally::sum(each.map(Tally::of_line))
         };
         let lines = tally(&evidence.neighbours);
-        let lacs: Vec<_> = evidence
-            .other_lacs
-            .iter()
-            .map(|lac| (lac.is_same_profile, tally(&lac.lines)))
-            .collect();
+        let lacs: Vec<_> =
+            evidence.other_lacs.iter().map(|lac| (lac.is_same_profile, tally(&lac.lines))).collect();
         let party = match (is_shared(evidence, episode, lines), carrier_or_provider(&lacs)) {
             (Some(false), _) => FaultParty::Line,
             (Some(true), party) | (None, party @ FaultParty::Provider) => party,
@@ -102,10 +97,8 @@ fn is_shared(evidence: &Evidence, episode: &Episode, lines: Tally) -> Option<boo
         && lac::is_lossy(100.0 * lac.loss().unwrap_or(0.0), lac.lossy_lines, lac.lines);
     let is_suspicious = lines.affected >= SUSPICIOUS_LINES;
     let is_large = evidence.neighbours.len() >= sample::NEIGHBOURS_MAX;
-    let lossy = evidence
-        .neighbours
-        .iter()
-        .filter(|other| other.fine.sum(episode.compared.clone()).is_lossy());
+    let lossy =
+        evidence.neighbours.iter().filter(|other| other.fine.sum(episode.compared.clone()).is_lossy());
     let may_be_loss = episode.symptom == LineSymptom::Silence
         && episode.sum.probes < SURELY_SILENT_PROBES
         && 3 * lossy.count() >= evidence.neighbours.len();
@@ -122,16 +115,11 @@ fn is_shared(evidence: &Evidence, episode: &Episode, lines: Tally) -> Option<boo
 fn carrier_or_provider(lacs: &[(bool, Tally)]) -> FaultParty {
     // LACs of the same profile may fail with the same carrier, so they count only if there are no others.
     let has_other_profile = lacs.iter().any(|(is_same, _)| !is_same);
-    let others = lacs
-        .iter()
-        .filter(|(is_same, _)| *is_same != has_other_profile)
-        .map(|(_, lac)| *lac);
+    let others = lacs.iter().filter(|(is_same, _)| *is_same != has_other_profile).map(|(_, lac)| *lac);
     let all = Tally::sum(others.clone());
     let clear = others.clone().filter(|lac| lac.is_clear()).count();
     let affected = others.clone().filter(|lac| lac.seems_affected()).count();
-    let is_any_spared = others
-        .clone()
-        .any(|lac| lac.odds_half < 1.0 && lac.odds_all < HALF);
+    let is_any_spared = others.clone().any(|lac| lac.odds_half < 1.0 && lac.odds_all < HALF);
     match () {
         () if lacs.is_empty() || all.is_clear() || (clear > 0 && 2 * clear >= affected) => {
             FaultParty::Carrier
@@ -154,13 +142,7 @@ impl Tally {
     }
 
     fn sum(parts: impl Iterator<Item = Self>) -> Self {
-        let none = Self {
-            compared: 0,
-            alike: 0,
-            affected: 0,
-            odds_all: 1.0,
-            odds_half: 1.0,
-        };
+        let none = Self { compared: 0, alike: 0, affected: 0, odds_all: 1.0, odds_half: 1.0 };
         parts.fold(none, |sum, part| Self {
             compared: sum.compared + part.compared,
             alike: sum.alike + part.alike,

@@ -17,19 +17,15 @@ pub(super) fn is_lossy(loss_percent: f64, lossy_lines: u64, lines: u64) -> bool 
 
 /// Whether the measurements can tell if a LAC is lossy.
 pub fn is_measured(lac: &LacInfo) -> bool {
-    lac.loss_percent
-        .is_some_and(|loss| loss < LOSS_PERCENT || lac.sessions >= LOSSY_LINES_MIN)
+    lac.loss_percent.is_some_and(|loss| loss < LOSS_PERCENT || lac.sessions >= LOSSY_LINES_MIN)
 }
 
 /// The party for the loss of `all[at]`, from the sums of the LACs. `None` if that LAC has no notable loss.
 pub fn loss_party(all: &[LacInfo], at: usize) -> Option<FaultParty> {
     let (lac, loss) = (&all[at], all[at].loss_percent?);
     is_lossy(loss, lac.lossy_lines?, lac.sessions).then(|| {
-        let mut others = all[..at]
-            .iter()
-            .chain(&all[at + 1..])
-            .filter(|it| it.loss_percent.is_some())
-            .peekable();
+        let mut others =
+            all[..at].iter().chain(&all[at + 1..]).filter(|it| it.loss_percent.is_some()).peekable();
         let spread = |it: &LacInfo| it.lossy_lines.unwrap_or(0) as f64 / it.sessions.max(1) as f64;
         let shares_it = |other: &LacInfo| {
             other.loss_percent >= Some(SIMILAR * loss)
@@ -52,13 +48,8 @@ pub fn may_be_few_lines(lac: &LacInfo) -> bool {
 /// Whether a LAC is well without its two worst lines. Stray losses make further lines count as lossy.
 pub fn is_few_lines(mut lines: Vec<MeasurementBin>) -> bool {
     lines.sort_unstable_by_key(|line| line.lost);
-    let rest = lines
-        .into_iter()
-        .rev()
-        .skip(LOSSY_LINES_MIN as usize - 1)
-        .reduce(MeasurementBin::then);
-    rest.and_then(|rest| rest.loss())
-        .is_some_and(|loss| 100.0 * loss < SIMILAR * LOSS_PERCENT)
+    let rest = lines.into_iter().rev().skip(LOSSY_LINES_MIN as usize - 1).reduce(MeasurementBin::then);
+    rest.and_then(|rest| rest.loss()).is_some_and(|loss| 100.0 * loss < SIMILAR * LOSS_PERCENT)
 }
 
 #[cfg(test)]
@@ -67,12 +58,7 @@ mod tests {
     use crate::quality::bin::tests::bin;
 
     fn lac(sessions: u64, lossy: u64, loss: f64) -> LacInfo {
-        LacInfo {
-            sessions,
-            lossy_lines: Some(lossy),
-            loss_percent: Some(loss),
-            ..LacInfo::default()
-        }
+        LacInfo { sessions, lossy_lines: Some(lossy), loss_percent: Some(loss), ..LacInfo::default() }
     }
 
     #[test]
@@ -86,16 +72,8 @@ mod tests {
 
     #[test]
     fn loss_of_a_few_subscribers_is_not_the_lacs() {
-        let all = [
-            lac(2, 2, 50.0),
-            lac(100, 9, 3.0),
-            lac(100, 50, 0.9),
-            lac(100, 10, 1.0),
-        ];
-        assert_eq!(
-            all.map(|lac| loss_party(&[lac], 0).is_some()),
-            [false, false, false, true]
-        );
+        let all = [lac(2, 2, 50.0), lac(100, 9, 3.0), lac(100, 50, 0.9), lac(100, 10, 1.0)];
+        assert_eq!(all.map(|lac| loss_party(&[lac], 0).is_some()), [false, false, false, true]);
         let lines = |lost: [u64; 3]| lost.into_iter().chain([0; 9]).map(|lost| bin(lost, 10)).collect();
         assert!(is_few_lines(lines([100, 1, 1])) && !is_few_lines(lines([30, 30, 30])));
     }

@@ -33,14 +33,8 @@ pub(super) struct Baseline {
 impl Baseline {
     /// Both series count, because the first hour of a line can have both its usual latency and a fault.
     pub(super) fn of(line: &LineRecord) -> Option<Self> {
-        let both = [&line.fine, &line.hourly]
-            .map(Self::of_series)
-            .into_iter()
-            .flatten();
-        Some(Self {
-            seconds: both.clone().map(|it| it.seconds).max()?,
-            ..both.min_by_key(|it| it.usual_us)?
-        })
+        let both = [&line.fine, &line.hourly].map(Self::of_series).into_iter().flatten();
+        Some(Self { seconds: both.clone().map(|it| it.seconds).max()?, ..both.min_by_key(|it| it.usual_us)? })
     }
 
     fn of_series(series: &TimeSeries) -> Option<Self> {
@@ -56,11 +50,7 @@ impl Baseline {
         }
         groups.sort_unstable();
         let (usual_us, min_us) = *groups.get(groups.len() * BASELINE_PERCENTILE / 100)?;
-        Some(Self {
-            usual_us,
-            jitter_us: usual_us.saturating_sub(min_us),
-            seconds: all.seconds,
-        })
+        Some(Self { usual_us, jitter_us: usual_us.saturating_sub(min_us), seconds: all.seconds })
     }
 
     pub(super) fn is_high(self, bin: &MeasurementBin) -> bool {
@@ -76,17 +66,12 @@ impl Baseline {
     }
 
     fn rise_min_us(self) -> u64 {
-        self.usual_us
-            .clamp(RISE_MIN_US, RISE_AMPLE_US + self.usual_us / 4)
+        self.usual_us.clamp(RISE_MIN_US, RISE_AMPLE_US + self.usual_us / 4)
     }
 
     fn is_notable(self, Episode { sum, until_s, .. }: &Episode) -> bool {
         let is_all_slow = sum.round_trip_min_us.saturating_sub(self.usual_us) >= self.rise_min_us();
-        let needed = if is_all_slow && until_s.is_none() {
-            REPLIES_MIN
-        } else {
-            REPLIES_AMPLE
-        };
+        let needed = if is_all_slow && until_s.is_none() { REPLIES_MIN } else { REPLIES_AMPLE };
         sum.replies >= needed
             && self.is_high(sum)
             && self.rise_us(sum) / JITTER_FACTOR >= self.jitter_us / sum.replies.isqrt()
@@ -115,16 +100,10 @@ pub(super) fn episode(line: &LineRecord, baseline: Baseline, now_s: u64) -> Opti
             reference: None,
         }
     };
-    let all = high
-        .chunk_by(|one, next| !has_recovered(*one, *next))
-        .map(episode);
-    let mut episode = all.filter(|it| baseline.is_notable(it)).max_by_key(|it| {
-        (
-            it.until_s.is_none(),
-            load::reached_speed(line, it).is_none(),
-            it.sum.seconds,
-        )
-    })?;
+    let all = high.chunk_by(|one, next| !has_recovered(*one, *next)).map(episode);
+    let mut episode = all
+        .filter(|it| baseline.is_notable(it))
+        .max_by_key(|it| (it.until_s.is_none(), load::reached_speed(line, it).is_none(), it.sum.seconds))?;
     if line.fine.sum(..episode.from_s).replies < REPLIES_MIN {
         let hour = BinWidth::Hour.start(episode.from_s);
         let earlier = timed(&line.hourly).rev().filter(|(start, _)| *start < hour);
@@ -138,19 +117,10 @@ pub(super) fn episode(line: &LineRecord, baseline: Baseline, now_s: u64) -> Opti
 
 /// A queue or a detour that lines share adds about the same delay to each of them.
 pub(super) fn resemblance(line: &LineRecord, other: &LineRecord, episode: &Episode) -> Option<Resemblance> {
-    let during = BinWindow {
-        width: BinWidth::Fine,
-        starts: episode.compared.clone(),
-    };
+    let during = BinWindow { width: BinWidth::Fine, starts: episode.compared.clone() };
     let rise_us = |line| {
-        let (now, before) = (
-            sorted_us(line, &during),
-            sorted_us(line, episode.reference.as_ref()?),
-        );
-        Some(
-            now.get(now.len() / 2)?
-                .saturating_sub(*before.get(before.len() / 4)?),
-        )
+        let (now, before) = (sorted_us(line, &during), sorted_us(line, episode.reference.as_ref()?));
+        Some(now.get(now.len() / 2)?.saturating_sub(*before.get(before.len() / 4)?))
     };
     let own = rise_us(line).filter(|own| *own >= RISE_MIN_US / 2)?;
     let Some(rise) = rise_us(other) else {
@@ -167,21 +137,10 @@ pub(super) fn resemblance(line: &LineRecord, other: &LineRecord, episode: &Episo
 
 /// The last bins with the usual latency before an episode, or else the last ones at all.
 fn reference(line: &LineRecord, baseline: Baseline, from_s: u64) -> Option<BinWindow> {
-    let places = [
-        (BinWidth::Fine, from_s),
-        (BinWidth::Hour, from_s),
-        (BinWidth::Fine, u64::MAX),
-    ];
+    let places = [(BinWidth::Fine, from_s), (BinWidth::Hour, from_s), (BinWidth::Fine, u64::MAX)];
     places.into_iter().find_map(|(width, before)| {
-        let (last, _) = line
-            .series(width)
-            .0
-            .range(..before)
-            .rfind(|(_, bin)| baseline.is_usual(bin))?;
-        Some(BinWindow {
-            width,
-            starts: last.saturating_sub((COMPARED_BINS - 1) * width.seconds())..=*last,
-        })
+        let (last, _) = line.series(width).0.range(..before).rfind(|(_, bin)| baseline.is_usual(bin))?;
+        Some(BinWindow { width, starts: last.saturating_sub((COMPARED_BINS - 1) * width.seconds())..=*last })
     })
 }
 
@@ -201,9 +160,5 @@ fn typical_us(bin: &MeasurementBin) -> Option<u64> {
 }
 
 fn timed(series: &TimeSeries) -> impl DoubleEndedIterator<Item = (u64, &MeasurementBin)> {
-    series
-        .0
-        .iter()
-        .filter(|(_, bin)| bin.replies > 0)
-        .map(|(start, bin)| (*start, bin))
+    series.0.iter().filter(|(_, bin)| bin.replies > 0).map(|(start, bin)| (*start, bin))
 }

@@ -19,9 +19,7 @@ const ABOVE_HARMLESS: f64 = 1.6;
 /// The current period in which the traffic is near the line's speed.
 pub(super) fn episode(line: &LineRecord, now_s: u64) -> Option<Episode> {
     let bins = line.fine.0.iter().rev();
-    let mut full = bins
-        .take_while(|(_, bin)| filled_speed(line, bin).is_some())
-        .map(|(start, _)| *start);
+    let mut full = bins.take_while(|(_, bin)| filled_speed(line, bin).is_some()).map(|(start, _)| *start);
     let last = full.next().filter(|last| last + 2 * BIN_S > now_s)?;
     let from_s = full.last().unwrap_or(last);
     let sum = line.fine.sum(from_s..);
@@ -55,29 +53,19 @@ pub(super) fn follows_traffic(line: &LineRecord, episode: &Episode, baseline: Ba
             limits = [0, 1].map(|at| limits[at].max(ABOVE_HARMLESS * rates(bin)[at]));
         }
     }
-    let is_heavy = |bin: &MeasurementBin| {
-        rates(bin)
-            .into_iter()
-            .zip(limits)
-            .any(|(rate, limit)| rate >= limit)
-    };
+    let is_heavy =
+        |bin: &MeasurementBin| rates(bin).into_iter().zip(limits).any(|(rate, limit)| rate >= limit);
     // The traffic is not the cause if the line was slow without it. The first and last bins are mixed.
-    let inner = line
-        .fine
-        .0
-        .range(episode.from_s + BIN_S..)
-        .take_while(|(start, _)| *start < episode.compared.end());
-    let (heavy, light): (Vec<_>, Vec<_>) = inner
-        .filter(|(_, bin)| baseline.is_high(bin))
-        .partition(|(_, bin)| is_heavy(bin));
+    let inner =
+        line.fine.0.range(episode.from_s + BIN_S..).take_while(|(start, _)| *start < episode.compared.end());
+    let (heavy, light): (Vec<_>, Vec<_>) =
+        inner.filter(|(_, bin)| baseline.is_high(bin)).partition(|(_, bin)| is_heavy(bin));
     // A speed that the line has reached before is the real one.
     let has_real_speed = line.fine.0.values().any(|bin| filled_speed(line, bin).is_some());
     has_reference
         && !has_real_speed
         && 4 * light.len() <= heavy.len()
-        && explains(line, episode, |bin| {
-            is_heavy(bin) && (bin.replies == 0 || baseline.is_high(bin))
-        })
+        && explains(line, episode, |bin| is_heavy(bin) && (bin.replies == 0 || baseline.is_high(bin)))
 }
 
 /// Lets the loss of a full line begin and end with the load, which shows far sooner than slight loss does.
@@ -116,6 +104,5 @@ fn filled_speed(line: &LineRecord, bin: &MeasurementBin) -> Option<u64> {
 }
 
 fn rates(bin: &MeasurementBin) -> [f64; 2] {
-    bin.bytes
-        .map(|bytes| 8.0 * bytes as f64 / bin.seconds.max(1) as f64)
+    bin.bytes.map(|bytes| 8.0 * bytes as f64 / bin.seconds.max(1) as f64)
 }

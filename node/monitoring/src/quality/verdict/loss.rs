@@ -71,9 +71,7 @@ pub(super) fn resemblance(line: &LineRecord, other: &LineRecord, episode: &Episo
     }
     let weight = (EXPECTED_LOSSES_MAX / (other.probes * own.loss().max(other.loss()))).min(1.0);
     let likelihood = |losses: &[f64]| {
-        let each = losses
-            .iter()
-            .map(|loss| (weight * other.log_likelihood(*loss)).exp());
+        let each = losses.iter().map(|loss| (weight * other.log_likelihood(*loss)).exp());
         each.sum::<f64>() / losses.len() as f64
     };
     // The episode is the line's worst period, so a fault that it shares probably has a lower loss.
@@ -104,14 +102,11 @@ fn best_extent(bins: &[Bin], order: impl Iterator<Item = usize>) -> Option<usize
         *sum = sum.and(bins[at].1);
         Some((at, sum.surprise()))
     });
-    sums.max_by(|one, other| one.1.total_cmp(&other.1))
-        .map(|(at, _)| at)
+    sums.max_by(|one, other| one.1.total_cmp(&other.1)).map(|(at, _)| at)
 }
 
 fn is_over(line: &LineRecord, during: &[Bin], after: &[Bin], now_s: u64) -> bool {
-    let elapsed_s = during
-        .last()
-        .map_or(0, |(start, _)| now_s.saturating_sub(**start));
+    let elapsed_s = during.last().map_or(0, |(start, _)| now_s.saturating_sub(**start));
     let mut clean_s: u64 = after.iter().map(|(_, bin)| bin.seconds).sum();
     if elapsed_s.saturating_sub(BIN_S * after.len() as u64) > STALE_S.max(elapsed_s * 9 / 10) {
         // The line was hardly measured since, so the loss belongs to an earlier time online.
@@ -119,17 +114,12 @@ fn is_over(line: &LineRecord, during: &[Bin], after: &[Bin], now_s: u64) -> bool
     }
     let (mut episode, mut since) = (Outcomes::of(during), Outcomes::of(after));
     // The streak also has the probes that were answered at the end of the episode's last bin.
-    if let Some(streak) = line
-        .streak
-        .filter(|it| !it.is_lost && it.probes as f64 > since.probes)
-    {
+    if let Some(streak) = line.streak.filter(|it| !it.is_lost && it.probes as f64 > since.probes) {
         episode.probes = (episode.probes + since.probes - streak.probes as f64).max(episode.lost);
         (since.probes, clean_s) = (streak.probes as f64, streak.seconds);
     }
     // Loss that comes in bursts has pauses, which must not pass for its end.
-    let pauses = during
-        .split(|(_, bin)| bin.lost > 0)
-        .map(|pause| pause.len() as u64);
+    let pauses = during.split(|(_, bin)| bin.lost > 0).map(|pause| pause.len() as u64);
     let pause_s = BIN_S * (2 * pauses.max().unwrap_or(0) + u64::from(during.len() > 2));
     let missing = since.log_likelihood(NOISE) - since.log_likelihood(episode.cautious_loss());
     missing >= MISSING_LOSSES && clean_s >= pause_s.max(CLEAN_MIN_S) && since.probes >= CLEAN_PROBES_MIN
@@ -141,10 +131,7 @@ impl Outcomes {
     }
 
     fn and(self, bin: &MeasurementBin) -> Self {
-        Self {
-            probes: self.probes + bin.probes as f64,
-            lost: self.lost + bin.lost as f64,
-        }
+        Self { probes: self.probes + bin.probes as f64, lost: self.lost + bin.lost as f64 }
     }
 
     fn loss(self) -> f64 {

@@ -20,18 +20,12 @@ pub struct LineSample {
 
 impl LineSample {
     pub fn of_own_lac() -> Self {
-        Self {
-            size: NEIGHBOURS_MAX,
-            lowest: BinaryHeap::new(),
-        }
+        Self { size: NEIGHBOURS_MAX, lowest: BinaryHeap::new() }
     }
 
     /// The sample of one out of `lacs` other LACs.
     pub fn of_other_lac(lacs: usize) -> Self {
-        Self {
-            size: OTHER_LINES_MAX / lacs.max(1),
-            lowest: BinaryHeap::new(),
-        }
+        Self { size: OTHER_LINES_MAX / lacs.max(1), lowest: BinaryHeap::new() }
     }
 
     /// Offers a line. `is_eligible` is called for few lines, so it may cost cache misses.
@@ -56,18 +50,11 @@ pub fn other_lacs<L, P: Ord>(lacs: impl Iterator<Item = (L, P, u64)>) -> Vec<L> 
     let mut lacs: Vec<_> = lacs.filter(|(_, _, sessions)| *sessions > 0).collect();
     lacs.sort_by_key(|(_, _, sessions)| Reverse(*sessions));
     let mut turns = BTreeMap::new();
-    let with_turn = |(lac, profile, _)| {
-        (
-            *turns.entry(profile).and_modify(|turn| *turn += 1).or_insert(0),
-            lac,
-        )
-    };
+    let with_turn =
+        |(lac, profile, _)| (*turns.entry(profile).and_modify(|turn| *turn += 1).or_insert(0), lac);
     let mut lacs: Vec<(u32, L)> = lacs.into_iter().map(with_turn).collect();
     lacs.sort_by_key(|(turn, _)| *turn);
-    lacs.into_iter()
-        .take(OTHER_LACS_MAX)
-        .map(|(_, lac)| lac)
-        .collect()
+    lacs.into_iter().take(OTHER_LACS_MAX).map(|(_, lac)| lac).collect()
 }
 
 #[cfg(test)]
@@ -88,9 +75,6 @@ mod tests {
     #[test]
     fn a_small_carrier_is_sampled_beside_a_large_one() {
         let large = (0..50).map(|lac| (lac, "large", 2_000));
-        assert_eq!(
-            other_lacs(large.chain([(50, "small", 5), (51, "idle", 0)])),
-            [0, 50, 1, 2, 3, 4]
-        );
+        assert_eq!(other_lacs(large.chain([(50, "small", 5), (51, "idle", 0)])), [0, 50, 1, 2, 3, 4]);
     }
 }

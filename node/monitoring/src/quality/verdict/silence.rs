@@ -20,12 +20,8 @@ pub(super) fn episode(evidence: &Evidence) -> Option<Episode> {
     let (line, now_s) = (&evidence.line, evidence.now_s);
     let streak = streak(line, now_s).filter(|it| it.is_lost && it.seconds >= SILENT_S)?;
     // Some CPEs never answer. After a failover, only the stored bins show that this one did.
-    let has_answered = streak.has_answered
-        || line
-            .fine
-            .sum(BinWidth::Fine.start(evidence.online_since_s)..)
-            .replies
-            > 0;
+    let has_answered =
+        streak.has_answered || line.fine.sum(BinWidth::Fine.start(evidence.online_since_s)..).replies > 0;
     let chance = earlier_loss(line, streak).powf(streak.probes as f64);
     let from_s = now_s.saturating_sub(streak.seconds);
     let whole_bins = line.fine.sum(from_s..);
@@ -73,20 +69,11 @@ fn earlier_loss(line: &LineRecord, streak: ProbeStreak) -> f64 {
 /// The reported streak. A member of an older release reports none, and whole bins then give an estimate.
 fn streak(line: &LineRecord, now_s: u64) -> Option<ProbeStreak> {
     line.streak.or_else(|| {
-        let recent = line
-            .fine
-            .0
-            .range(now_s.saturating_sub(RECENT_S)..)
-            .map(|(_, bin)| *bin);
+        let recent = line.fine.0.range(now_s.saturating_sub(RECENT_S)..).map(|(_, bin)| *bin);
         let mut bins = recent.rev().filter(|bin| bin.probes > 0).peekable();
         let is_lost = bins.peek()?.replies == 0;
         let has_same_outcome = |bin: &MeasurementBin| if is_lost { bin.replies == 0 } else { bin.lost == 0 };
         let sum = bins.take_while(has_same_outcome).reduce(MeasurementBin::then)?;
-        Some(ProbeStreak {
-            is_lost,
-            probes: sum.probes,
-            seconds: sum.seconds,
-            has_answered: false,
-        })
+        Some(ProbeStreak { is_lost, probes: sum.probes, seconds: sum.seconds, has_answered: false })
     })
 }

@@ -27,9 +27,7 @@ pub(super) fn free_space_for(quality: &LineQualityHandle, bytes: u64) -> io::Res
     let excess = (used + if fits { bytes } else { 0 }).saturating_sub(allowed);
     if excess > 0 {
         common.metrics.hit(Limit::QualityDisk);
-        let victims = store
-            .catalog()
-            .victims(excess, quality.retention(), clock::unix().as_secs());
+        let victims = store.catalog().victims(excess, quality.retention(), clock::unix().as_secs());
         store.delete(&victims)?;
     }
     Ok(fits)

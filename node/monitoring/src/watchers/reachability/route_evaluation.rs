@@ -58,10 +58,7 @@ impl RouteSnapshot {
         let down = self.down();
         let classify =
             |route: &Option<netlink::MatchedRoute>| classify_route(*route, &sides.lacs, &down, tun);
-        self.lacs
-            .iter()
-            .map(|(lac, route)| (*lac, classify(route)))
-            .collect()
+        self.lacs.iter().map(|(lac, route)| (*lac, classify(route))).collect()
     }
 
     /// Classifies the routes to the core, by looking up sample internet addresses. Any route is sufficient,
@@ -76,11 +73,8 @@ impl RouteSnapshot {
                 Found::Nothing => Found::Nothing,
                 Found::Default | Found::Specific => Found::Specific,
             };
-        let routes: BTreeMap<IpAddr, Found> = self
-            .core
-            .iter()
-            .map(|(target, route)| (*target, classify(route)))
-            .collect();
+        let routes: BTreeMap<IpAddr, Found> =
+            self.core.iter().map(|(target, route)| (*target, classify(route))).collect();
         if seen || self.shows_internet() {
             return routes;
         }
@@ -103,12 +97,8 @@ impl RouteSnapshot {
         if !sides.core.is_empty() {
             return sides.core.clone();
         }
-        let gateways: BTreeSet<IpAddr> = self
-            .lacs
-            .values()
-            .flatten()
-            .filter_map(|route| route.gateway)
-            .collect();
+        let gateways: BTreeSet<IpAddr> =
+            self.lacs.values().flatten().filter_map(|route| route.gateway).collect();
         let others = self.neighbours.keys().copied();
         match gateways.is_empty() {
             true => BTreeSet::new(),
@@ -153,11 +143,7 @@ mod tests {
     }
 
     fn route(prefix: u8, interface: u32, gateway: &str) -> Option<netlink::MatchedRoute> {
-        Some(netlink::MatchedRoute {
-            prefix,
-            interface: Some(interface),
-            gateway: gateway.parse().ok(),
-        })
+        Some(netlink::MatchedRoute { prefix, interface: Some(interface), gateway: gateway.parse().ok() })
     }
 
     /// Builds a snapshot with router r1 towards the LACs and r2 towards the core. `up` has their states
@@ -171,11 +157,7 @@ mod tests {
         RouteSnapshot {
             lacs: [(ip("10.10.1.1"), lac)].into(),
             core: [(ip("198.41.0.4"), core)].into(),
-            neighbours: [
-                (ip("10.1.1.1"), route(24, 1, "")),
-                (ip("10.2.1.1"), route(24, 2, "")),
-            ]
-            .into(),
+            neighbours: [(ip("10.1.1.1"), route(24, 1, "")), (ip("10.2.1.1"), route(24, 2, ""))].into(),
             routers: Some([(ip("10.1.1.1"), router(up[0])), (ip("10.2.1.1"), router(up[1]))].into()),
         }
     }
@@ -207,17 +189,10 @@ mod tests {
 
     #[test]
     fn configured_lac_and_core_routers_take_precedence_over_routes() {
-        let sides = LacAndCoreRouters {
-            lacs: [ip("10.1.1.1")].into(),
-            core: [ip("10.2.1.1")].into(),
-        };
+        let sides = LacAndCoreRouters { lacs: [ip("10.1.1.1")].into(), core: [ip("10.2.1.1")].into() };
         let by_default = route(0, 2, "10.2.1.1");
         let up = snapshot(by_default, by_default, [true, true]);
-        assert_eq!(
-            first_result(&up.lacs(&sides, TUN)),
-            Some(Found::Specific),
-            "r1 is up: any route will do"
-        );
+        assert_eq!(first_result(&up.lacs(&sides, TUN)), Some(Found::Specific), "r1 is up: any route will do");
         let down = snapshot(route(16, 2, "10.2.1.1"), by_default, [false, true]);
         assert_eq!(first_result(&down.lacs(&sides, TUN)), Some(Found::Nothing));
         assert_eq!(first_result(&down.core(&sides, TUN, true)), Some(Found::Specific));

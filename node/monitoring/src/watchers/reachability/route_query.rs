@@ -60,10 +60,7 @@ impl RouteQuerier {
         // Query BIRD last. BIRD marks a router as down before it removes the routes, so the states are never
         // older than the routes.
         let (routers, silent) = self.routers();
-        (
-            routes.map(|snapshot| RouteSnapshot { routers, ..snapshot }),
-            silent,
-        )
+        (routes.map(|snapshot| RouteSnapshot { routers, ..snapshot }), silent)
     }
 
     /// Returns the routers' states, or BIRD's error. A busy BIRD can block this thread, so it is queried less
@@ -100,10 +97,7 @@ impl RouteQuerier {
         let rules = self.ipsec.view().rules.clone();
         // A LAC that requires routed IPsec is unreachable if its route would send clear text.
         let is_usable = |lac, own| match rules.mode(Some(own), lac) {
-            Some(Mode::Routed) => self
-                .ipsec
-                .interface_to(Some(own), lac)
-                .map(|found| found.is_some()),
+            Some(Mode::Routed) => self.ipsec.interface_to(Some(own), lac).map(|found| found.is_some()),
             Some(Mode::Transport) | None => Ok(true),
         };
         let lacs = lacs
@@ -125,12 +119,7 @@ impl RouteQuerier {
             .iter()
             .map(|router| Ok((*router, netlink.find_route(None, *router)?)))
             .collect::<io::Result<RoutesByDestination>>()?;
-        Ok(RouteSnapshot {
-            lacs,
-            core,
-            neighbours,
-            routers: None,
-        })
+        Ok(RouteSnapshot { lacs, core, neighbours, routers: None })
     }
 }
 
@@ -181,10 +170,8 @@ mod tests {
     fn route_query_succeeds_when_bird_does_not_answer() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let no_socket = dir.path().join("bird.ctl");
-        let anycast = format!(
-            "[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n",
-            no_socket.display()
-        );
+        let anycast =
+            format!("[anycast]\naddresses = [\"192.0.2.1\"]\nbird_socket = \"{}\"\n", no_socket.display());
         let mut kernel = RouteQuerier::new(&config(&anycast), None, Arc::default());
         let (snapshot, silent) = kernel.query(&Sample::default());
         assert!(snapshot.is_ok_and(|snapshot| snapshot.routers.is_none()));

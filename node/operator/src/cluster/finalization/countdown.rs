@@ -56,22 +56,13 @@ pub fn evaluate(
 ) -> FinalizationPollResult {
     let each = answers.into_iter().map(|(node, answer)| match answer? {
         report if report.version < COMMAND_VERSION => Err(FinalizationBlocker::OlderRelease(node)),
-        FinalizationReadiness {
-            obstacle: Some(blocker),
-            ..
-        } => Err(blocker),
-        report => Ok(report
-            .remaining
-            .map_or(AutoFinalizeTime::Never(node), AutoFinalizeTime::In)),
+        FinalizationReadiness { obstacle: Some(blocker), .. } => Err(blocker),
+        report => Ok(report.remaining.map_or(AutoFinalizeTime::Never(node), AutoFinalizeTime::In)),
     });
     let each: Vec<FinalizationPollResult> = each.collect();
     match each.iter().filter_map(|one| one.err()).min() {
         Some(blocker) => Err(blocker),
-        None => Ok(each
-            .into_iter()
-            .flatten()
-            .max()
-            .expect("a node always asks itself")),
+        None => Ok(each.into_iter().flatten().max().expect("a node always asks itself")),
     }
 }
 
@@ -91,16 +82,11 @@ impl FinalizationCountdown {
     /// `auto_finalize`.
     pub fn handle_input(&mut self, now: Duration, delay: Option<Duration>, survey: FinalizationPollResult) {
         if delay != self.delay || matches!(survey, Err(FinalizationBlocker::OlderRelease(_))) {
-            *self = Self {
-                delay,
-                ..Self::default()
-            };
+            *self = Self { delay, ..Self::default() };
         }
         let runs = matches!(survey, Ok(AutoFinalizeTime::In(_)));
         if let Some(since) = self.running_since.filter(|_| runs) {
-            self.counted = self
-                .counted
-                .saturating_add(now.saturating_sub(since).min(STEP_MAX));
+            self.counted = self.counted.saturating_add(now.saturating_sub(since).min(STEP_MAX));
         }
         self.running_since = runs.then_some(now);
     }
@@ -108,11 +94,7 @@ impl FinalizationCountdown {
     /// Returns the remaining time. A changed `delay` restarts the countdown. Otherwise removing the
     /// `auto_finalize` setting, which a rollback requires, could shorten the delay and finalize immediately.
     pub fn remaining(&self, delay: Option<Duration>) -> Option<Duration> {
-        let counted = if delay == self.delay {
-            self.counted
-        } else {
-            Duration::ZERO
-        };
+        let counted = if delay == self.delay { self.counted } else { Duration::ZERO };
         Some(delay?.saturating_sub(counted))
     }
 
@@ -120,10 +102,7 @@ impl FinalizationCountdown {
     /// lengthen it by more than a few seconds.
     pub fn needs_saving(&self, stored: &Self) -> bool {
         self.delay != stored.delay
-            || self
-                .counted
-                .checked_sub(stored.counted)
-                .is_none_or(|ahead| ahead >= STEP_MAX)
+            || self.counted.checked_sub(stored.counted).is_none_or(|ahead| ahead >= STEP_MAX)
     }
 }
 
@@ -131,18 +110,15 @@ impl fmt::Display for FinalizationBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::OlderRelease(node) => write!(f, "node {node} runs an older release; upgrade it"),
-            Self::NoAnswer(node) => write!(
-                f,
-                "node {node} does not answer; start it, or remove it from the cluster"
-            ),
-            Self::BinaryReplaced(node) => write!(
-                f,
-                "the binary of node {node} was replaced after its start; restart that node"
-            ),
-            Self::NotInSync(node) => write!(
-                f,
-                "node {node} is not in sync with a leader; see \"holdfast cluster status\""
-            ),
+            Self::NoAnswer(node) => {
+                write!(f, "node {node} does not answer; start it, or remove it from the cluster")
+            }
+            Self::BinaryReplaced(node) => {
+                write!(f, "the binary of node {node} was replaced after its start; restart that node")
+            }
+            Self::NotInSync(node) => {
+                write!(f, "node {node} is not in sync with a leader; see \"holdfast cluster status\"")
+            }
             Self::MemberStopping => f.write_str("a node is stopping; wait until it is back"),
         }
     }
@@ -159,16 +135,9 @@ mod tests {
     fn remaining(surveys: &[(u64, u64, FinalizationPollResult)]) -> u64 {
         let mut countdown = FinalizationCountdown::default();
         for (now, delay, survey) in surveys {
-            countdown.handle_input(
-                Duration::from_secs(*now),
-                Some(Duration::from_secs(*delay)),
-                *survey,
-            );
+            countdown.handle_input(Duration::from_secs(*now), Some(Duration::from_secs(*delay)), *survey);
         }
-        countdown
-            .remaining(countdown.delay)
-            .expect("the countdown is enabled")
-            .as_secs()
+        countdown.remaining(countdown.delay).expect("the countdown is enabled").as_secs()
     }
 
     #[test]
@@ -185,44 +154,26 @@ mod tests {
         assert_eq!(with(NO_OBSTACLE), 53);
         assert_eq!(with(Err(FinalizationBlocker::NoAnswer(NODE))), 57);
         assert_eq!(with(Ok(AutoFinalizeTime::Never(NODE))), 57);
-        assert_eq!(
-            with(Err(FinalizationBlocker::OlderRelease(NODE))),
-            59,
-            "a rollback restarts the count"
-        );
+        assert_eq!(with(Err(FinalizationBlocker::OlderRelease(NODE))), 59, "a rollback restarts the count");
     }
 
     #[test]
     fn clock_jump_does_not_advance_the_countdown() {
-        assert_eq!(
-            remaining(&[(0, 60, NO_OBSTACLE), (1_000_000, 60, NO_OBSTACLE)]),
-            55
-        );
+        assert_eq!(remaining(&[(0, 60, NO_OBSTACLE), (1_000_000, 60, NO_OBSTACLE)]), 55);
     }
 
     #[test]
     fn shorter_delay_restarts_the_countdown() {
-        assert_eq!(
-            remaining(&[(0, 60, NO_OBSTACLE), (5, 60, NO_OBSTACLE), (6, 3, NO_OBSTACLE)]),
-            3
-        );
+        assert_eq!(remaining(&[(0, 60, NO_OBSTACLE), (5, 60, NO_OBSTACLE), (6, 3, NO_OBSTACLE)]), 3);
         let (long, short) = (Duration::from_secs(60), Some(Duration::from_secs(3)));
-        let countdown = FinalizationCountdown {
-            delay: Some(long),
-            counted: long / 2,
-            running_since: None,
-        };
+        let countdown = FinalizationCountdown { delay: Some(long), counted: long / 2, running_since: None };
         assert_eq!(countdown.remaining(short), short, "also before the next survey");
     }
 
     #[test]
     fn finalization_waits_for_the_least_ready_member() {
         let report = |version, seconds: Option<u64>| {
-            Ok(FinalizationReadiness {
-                version,
-                remaining: seconds.map(Duration::from_secs),
-                obstacle: None,
-            })
+            Ok(FinalizationReadiness { version, remaining: seconds.map(Duration::from_secs), obstacle: None })
         };
         let of = |first, second| evaluate([(NodeId::new(1), first), (NODE, second)]);
         let due = report(COMMAND_VERSION, Some(0));
@@ -230,10 +181,7 @@ mod tests {
             of(due, report(COMMAND_VERSION + 1, Some(9))),
             Ok(AutoFinalizeTime::In(Duration::from_secs(9)))
         );
-        assert_eq!(
-            of(due, report(COMMAND_VERSION, None)),
-            Ok(AutoFinalizeTime::Never(NODE))
-        );
+        assert_eq!(of(due, report(COMMAND_VERSION, None)), Ok(AutoFinalizeTime::Never(NODE)));
         assert_eq!(
             of(due, Err(FinalizationBlocker::NoAnswer(NODE))),
             Err(FinalizationBlocker::NoAnswer(NODE))

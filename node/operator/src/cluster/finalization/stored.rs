@@ -74,18 +74,11 @@ mod tests {
     fn saved_countdown_is_ignored_if_damaged_or_another_release_has_run() {
         let directory = tempfile::tempdir().expect("a directory");
         let read = |incarnation| StoredCountdown::read(directory.path(), incarnation);
-        let stored = StoredCountdown {
-            is_founder: true,
-            ..read(4)
-        };
+        let stored = StoredCountdown { is_founder: true, ..read(4) };
         stored.write(directory.path());
         assert_eq!(read(4), stored);
         assert!(!read(5).is_founder);
-        StoredCountdown {
-            target_version: COMMAND_VERSION - 1,
-            ..stored
-        }
-        .write(directory.path());
+        StoredCountdown { target_version: COMMAND_VERSION - 1, ..stored }.write(directory.path());
         assert!(!read(4).is_founder);
         fs::write(directory.path().join(FILE), b"{\xff").expect("written");
         assert!(!read(4).is_founder);

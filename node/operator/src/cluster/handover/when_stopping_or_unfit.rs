@@ -30,11 +30,7 @@ pub async fn hand_over_all_groups(shared: &NodeHandles, members: &Members) {
     // Repeat, because other stopping nodes may hand their groups to this one, and an unresponsive successor
     // may recover.
     while published.own_groups().next().is_some() && members.could_take_over() && Instant::now() < until {
-        hand_over(
-            shared,
-            shares(shared).drain(published.me(), &successors(shared, members)),
-        )
-        .await;
+        hand_over(shared, shares(shared).drain(published.me(), &successors(shared, members))).await;
         sleep(POLL_INTERVAL).await;
     }
     sleep(RELAY_FLUSH_DELAY).await;
@@ -48,9 +44,7 @@ pub async fn hand_over_while_unfit(shared: Arc<NodeHandles>) {
     loop {
         sleep(RETRY_INTERVAL).await;
         if members.is_unfit(published.me())
-            && members
-                .agreements()
-                .is_before_fitness(published.status().leader_id)
+            && members.agreements().is_before_fitness(published.status().leader_id)
         {
             hand_over_all_groups(&shared, members).await;
         }

@@ -17,15 +17,12 @@ use crate::queries::status_warnings;
 fn own_revocation_warning(members: &Members, node: NodeId) -> Option<String> {
     let own = members.peers().own_certificate();
     let revoked = members.peers().revoked();
-    revoked
-        .iter()
-        .any(|revocation| revocation.certificate == own)
-        .then(|| {
-            format!(
-                "the certificate of node {node} was revoked, so the other members reject it: {}",
-                credentials::how_to_replace(node)
-            )
-        })
+    revoked.iter().any(|revocation| revocation.certificate == own).then(|| {
+        format!(
+            "the certificate of node {node} was revoked, so the other members reject it: {}",
+            credentials::how_to_replace(node)
+        )
+    })
 }
 
 /// Returns the warnings about the members and their membership.
@@ -39,27 +36,17 @@ pub(super) fn member_conditions(
     if members.is_removed(config.node.id) {
         return Vec::new();
     }
-    let is_frozen = nodes
-        .iter()
-        .any(|node| node.id == config.node.id && node.table_failure.is_some());
+    let is_frozen = nodes.iter().any(|node| node.id == config.node.id && node.table_failure.is_some());
     let each = |code: Code, text: &dyn Fn(&NodeStatus) -> Option<String>| {
-        Vec::from_iter(
-            nodes
-                .iter()
-                .filter_map(|node| Some(code.about(node.id, text(node)?))),
-        )
+        Vec::from_iter(nodes.iter().filter_map(|node| Some(code.about(node.id, text(node)?))))
     };
     membership_mismatches(config, group)
         .chain(table_version_warning(table_version, nodes).map(|text| Code::TableVersionHeld.with(text)))
         .chain(each(Code::MemberNoRoute, &no_route_warning))
-        .chain(unresponsive_warnings(
-            nodes,
-            members.is_lonely() || is_frozen,
-            |node| members.has_announced_stop(node),
-        ))
-        .chain(each(Code::MemberDiskFull, &|node| {
-            members.is_full(node.id).then(|| disk_full_warning(node))
+        .chain(unresponsive_warnings(nodes, members.is_lonely() || is_frozen, |node| {
+            members.has_announced_stop(node)
         }))
+        .chain(each(Code::MemberDiskFull, &|node| members.is_full(node.id).then(|| disk_full_warning(node))))
         .chain(each(Code::MemberUnhealthy, &|node| {
             health_warnings::stall_warning(node, members.health(node.id))
         }))
@@ -80,32 +67,26 @@ pub(crate) fn certificate_conditions(
     let ending = cluster.and_then(|cluster| credentials::expiry_warning(cluster, node));
     let revoked = own_revocation_warning(members, node).filter(|_| !members.is_removed(node));
     let ending = ending.map(|text| Code::CertificateExpires.with(text));
-    ending
-        .into_iter()
-        .chain(revoked.map(|text| Code::CertificateRevoked.with(text)))
+    ending.into_iter().chain(revoked.map(|text| Code::CertificateRevoked.with(text)))
 }
 
 /// Returns the warnings about differences between the Raft membership and the configuration.
 fn membership_mismatches(config: &Config, group: &replica::Members) -> impl Iterator<Item = Condition> {
     let is_automatic = config.is_automatic();
-    let missing = config
-        .members
-        .iter()
-        .filter(|member| !group.contains(member.id))
-        .map(move |member| {
-            let id = member.id;
-            let text = match is_automatic {
-                true => format!(
-                    "node {id} is configured but is not a member yet: it is added automatically once it is \
+    let missing = config.members.iter().filter(|member| !group.contains(member.id)).map(move |member| {
+        let id = member.id;
+        let text = match is_automatic {
+            true => format!(
+                "node {id} is configured but is not a member yet: it is added automatically once it is \
                      running and the configuration files of all members list it"
-                ),
-                false => format!(
-                    "node {id} is configured but is not a member: start it with [cluster] join = true and \
+            ),
+            false => format!(
+                "node {id} is configured but is not a member: start it with [cluster] join = true and \
                      run \"holdfast cluster add {id}\", or remove it from the configuration"
-                ),
-            };
-            Code::MemberNotAdded.about(id, text)
-        });
+            ),
+        };
+        Code::MemberNotAdded.about(id, text)
+    });
     let learning = group.learners.iter().map(|id| {
         let text = format!(
             "node {id} is not a voter yet: run \"holdfast cluster add {id}\" to finish adding it, or \
@@ -166,23 +147,15 @@ pub(super) fn local_conditions(
                 | ServiceProblem::Unfit(_)
         )
     });
-    let removed = members
-        .is_removed(node)
-        .then(|| Code::Removed.with(removed_text(node)));
+    let removed = members.is_removed(node).then(|| Code::Removed.with(removed_text(node)));
     let all = removed
         .into_iter()
-        .chain(holdfast_monitoring::watchers::ride_through_status::condition(
-            shared,
-        ))
+        .chain(holdfast_monitoring::watchers::ride_through_status::condition(shared))
         .chain(certificate_conditions(&config, members))
         .chain(process.space.warning().map(|text| Code::DiskLow.with(text)))
         .chain(others.map(|one| one.condition()))
         .chain(status_warnings::supervision_conditions(process));
-    all.map(|cond| Condition {
-        node: node.get(),
-        ..cond
-    })
-    .collect()
+    all.map(|cond| Condition { node: node.get(), ..cond }).collect()
 }
 
 /// Returns the warning for a node that has no route to the LACs or to the core.
@@ -190,16 +163,8 @@ fn no_route_warning(node: &NodeStatus) -> Option<String> {
     let (id, groups) = (node.id, node.groups);
     let (lost, cost, hint) = match (node.no_way_to_lacs, node.no_way_to_core) {
         (false, false) => return None,
-        (true, false) => (
-            "the LACs",
-            "it cannot reply to them",
-            "ip route get LAC from ADDRESS",
-        ),
-        (false, true) => (
-            "the core",
-            "it drops the upstream packets that reach it",
-            "ip route",
-        ),
+        (true, false) => ("the LACs", "it cannot reply to them", "ip route get LAC from ADDRESS"),
+        (false, true) => ("the core", "it drops the upstream packets that reach it", "ip route"),
         (true, true) => ("the LACs and the core", "it cannot serve subscribers", "ip route"),
     };
     let groups = match groups {
@@ -227,17 +192,13 @@ fn unresponsive_warnings(
         0 => "the cluster cannot tolerate another failure".to_owned(),
         _ => format!("the cluster can tolerate the failure of {spare} more of its members"),
     };
-    let silent = nodes
-        .iter()
-        .filter(|node| node.membership != "none" && node.state == "silent" && !is_isolated);
+    let silent =
+        nodes.iter().filter(|node| node.membership != "none" && node.state == "silent" && !is_isolated);
     silent
         .map(|node| {
             let id = node.id;
             let (cause, remedy) = match was_stopped(id) {
-                true => (
-                    " after an orderly stop",
-                    "Start it again, unless it is restarting",
-                ),
+                true => (" after an orderly stop", "Start it again, unless it is restarting"),
                 false => (
                     "",
                     "Check that its host and process are running and not frozen, and that TCP and UDP \
@@ -286,11 +247,7 @@ mod tests {
         let stopped = unresponsive_warnings(&nodes, false, |node| node == NodeId::new(2));
         assert!(stopped[0].text.contains("orderly stop") && !texts[0].text.contains("orderly stop"));
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
-        assert!(
-            unresponsive_warnings(&nodes, false, |_| false)[0]
-                .text
-                .contains("1 more of its members")
-        );
+        assert!(unresponsive_warnings(&nodes, false, |_| false)[0].text.contains("1 more of its members"));
     }
 
     #[test]
@@ -305,16 +262,8 @@ mod tests {
         assert_eq!(no_route_warning(&node(false, false, 9)), None);
         let cases = [
             (node(true, false, 0), "no route to the LACs", "other nodes own"),
-            (
-                node(false, true, 9),
-                "no route to the core",
-                "better connectivity",
-            ),
-            (
-                node(true, true, 0),
-                "no route to the LACs and the core",
-                "other nodes own",
-            ),
+            (node(false, true, 9), "no route to the core", "better connectivity"),
+            (node(true, true, 0), "no route to the LACs and the core", "other nodes own"),
         ];
         for (node, what, groups) in cases {
             let text = no_route_warning(&node).expect("said");

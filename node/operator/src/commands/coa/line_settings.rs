@@ -20,12 +20,9 @@ pub(super) fn check(
     let Some(line) = shared.directory.customer_lines().multi_line(ids).cloned() else {
         return Ok(());
     };
-    let mut groups = repeated
-        .iter()
-        .filter(|item| item.action == Action::Network(AddressingAttribute::LineGroup));
-    if wanted
-        .metric
-        .is_none_or(|metric| (metric, wanted.bond) == (line.metric, configured_bond(&line)))
+    let mut groups =
+        repeated.iter().filter(|item| item.action == Action::Network(AddressingAttribute::LineGroup));
+    if wanted.metric.is_none_or(|metric| (metric, wanted.bond) == (line.metric, configured_bond(&line)))
         && groups.all(|item| line.is_named && item.value.value == line.group)
     {
         return Ok(());

@@ -73,9 +73,7 @@ pub(super) async fn send_to_owners_and_wait(
         if now >= next {
             next = now + RESEND_INTERVAL;
             request.mark_sent_to_owner();
-            waiting
-                .iter()
-                .for_each(|(_, _, order)| session_commands::send(&shared.engine, order));
+            waiting.iter().for_each(|(_, _, order)| session_commands::send(&shared.engine, order));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -83,15 +81,10 @@ pub(super) async fn send_to_owners_and_wait(
 
 /// Whether the change sets a Session-Timeout or expiry date that has passed, and so ends the session at once.
 fn has_expired(shared: &NodeHandles, row: &SessionRow, change: &SessionSettingsChange) -> bool {
-    let lasted = row
-        .ppp
-        .as_ref()
-        .map(|ppp| ppp.lasted(shared.engine.now().elapsed_ms));
+    let lasted = row.ppp.as_ref().map(|ppp| ppp.lasted(shared.engine.now().elapsed_ms));
     let timeout = change.session_timeout_s.filter(|seconds| *seconds > 0);
     timeout.is_some_and(|seconds| lasted >= Some(Duration::from_secs(seconds.into())))
-        || change
-            .expires_unix_s
-            .is_some_and(|date| date <= clock::unix().as_secs())
+        || change.expires_unix_s.is_some_and(|date| date <= clock::unix().as_secs())
 }
 
 /// Whether the change sets a quota that the session has already used up.

@@ -17,24 +17,11 @@ pub(super) async fn check(
     repeated: &[ClassifiedAttribute<'_>],
 ) -> Result<(), NakReason> {
     let config = shared.config.load_full();
-    let has_community = |tag| {
-        config
-            .anycast
-            .iter()
-            .any(|anycast| anycast.metric_offset(tag).is_some())
-    };
-    let wanted = Vec::from_iter(
-        repeated
-            .iter()
-            .filter_map(tagged_route)
-            .filter(|(_, tag)| has_community(*tag)),
-    );
+    let has_community = |tag| config.anycast.iter().any(|anycast| anycast.metric_offset(tag).is_some());
+    let wanted =
+        Vec::from_iter(repeated.iter().filter_map(tagged_route).filter(|(_, tag)| has_community(*tag)));
     if wanted.is_empty()
-        || shared
-            .table
-            .ask(move |table: &Table| has_all(table, ids, &wanted))
-            .await
-            == Some(Some(true))
+        || shared.table.ask(move |table: &Table| has_all(table, ids, &wanted)).await == Some(Some(true))
     {
         return Ok(());
     }
@@ -54,16 +41,6 @@ fn tagged_route(item: &ClassifiedAttribute<'_>) -> Option<(Prefix, u32)> {
 fn has_all(table: &Table, (tunnel, session): SessionIds, wanted: &[(Prefix, u32)]) -> Option<bool> {
     let tunnel = table.tunnel(tunnel)?;
     let stored: RouteTags = tunnel.session_extensions(session)?.get()?;
-    let own = tunnel
-        .session(session)?
-        .ppp
-        .as_ref()?
-        .routes
-        .iter()
-        .zip(&stored.tags);
-    Some(
-        wanted
-            .iter()
-            .all(|(net, tag)| own.clone().any(|route| route == (net, tag))),
-    )
+    let own = tunnel.session(session)?.ppp.as_ref()?.routes.iter().zip(&stored.tags);
+    Some(wanted.iter().all(|(net, tag)| own.clone().any(|route| route == (net, tag))))
 }

@@ -95,9 +95,7 @@ fn check_unchangeable_attributes(
 ) -> Result<(), NakReason> {
     let (packet, config) = (request.packet(), shared.config.load());
     let check = |(ids, row): &MatchedSession| {
-        let space = config
-            .space(shared.directory.vrfs().id(*ids))
-            .unwrap_or(config.default_space());
+        let space = config.space(shared.directory.vrfs().id(*ids)).unwrap_or(config.default_space());
         immutable_attributes::check(&packet, repeated, has_effect, row, space)
     };
     let Some(finding) = found.iter().find_map(check) else {

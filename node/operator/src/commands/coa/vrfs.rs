@@ -29,14 +29,9 @@ impl RequestedVrfs {
         policies: &Policies,
     ) -> Self {
         let mut names = VrfSettings::default();
-        attributes
-            .iter()
-            .for_each(|item| _ = vrf_names::read(item, policies, &mut names));
+        attributes.iter().for_each(|item| _ = vrf_names::read(item, policies, &mut names));
         let of_policies = policies.named_in(change).filter_map(|policy| policy.vrf.clone());
-        Self {
-            identifying: names.named,
-            implied: of_policies.chain(names.of_routes).collect(),
-        }
+        Self { identifying: names.named, implied: of_policies.chain(names.of_routes).collect() }
     }
 
     /// Whether the request can be for a session in this VRF.
@@ -54,15 +49,9 @@ impl RequestedVrfs {
         let vrfs = BTreeSet::from_iter(found.iter().map(|(ids, _)| index.name(*ids)));
         if has_network && vrfs.len() > 1 {
             let why = "the address is in use in several VRFs; add the VRF or Acct-Session-Id to the request";
-            return Err(NakReason::new(
-                ErrorCause::MultipleSessionSelectionUnsupported,
-                why,
-            ));
+            return Err(NakReason::new(ErrorCause::MultipleSessionSelectionUnsupported, why));
         }
-        if vrfs
-            .iter()
-            .any(|vrf| self.implied.iter().any(|name| stored_vrf_name(name) != vrf))
-        {
+        if vrfs.iter().any(|vrf| self.implied.iter().any(|name| stored_vrf_name(name) != vrf)) {
             let why = "the VRF of an active session cannot change; disconnect the session instead";
             return Err(NakReason::new(ErrorCause::UnsupportedAttribute, why));
         }

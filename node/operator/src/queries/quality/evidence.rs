@@ -34,9 +34,8 @@ pub async fn line_quality(
     online_s: u64,
 ) -> Option<LineQuality> {
     let row = shared.directory.session(ids.0, ids.1)?.row;
-    let lac = shared.directory.read_tunnel(ids.0, |facts| {
-        SeriesKey::of_lac(facts.peer.ip(), &facts.host_name)
-    })?;
+    let lac =
+        shared.directory.read_tunnel(ids.0, |facts| SeriesKey::of_lac(facts.peer.ip(), &facts.host_name))?;
     let (user, key) = (row.user().unwrap_or_default(), SeriesKey::of_session(&row));
     let ((fine, _), (hourly, _), mut streaks) = tokio::join!(
         query_joined_series(shared, quality, (user, key), BinWidth::Fine, EXAMINED_S),
@@ -47,12 +46,7 @@ pub async fn line_quality(
     let mut evidence = Evidence {
         now_s,
         online_since_s: now_s.saturating_sub(online_s),
-        line: LineRecord {
-            fine,
-            hourly,
-            streak: streaks.remove(&ids),
-            speeds: speeds(&row),
-        },
+        line: LineRecord { fine, hourly, streak: streaks.remove(&ids), speeds: speeds(&row) },
         ..Evidence::default()
     };
     let windows = evidence.windows();
@@ -80,10 +74,8 @@ async fn add_other_lines(
     // Sessions with the same user and line ID share a series, which must count only once.
     keys.remove(&own_line);
     keys.insert(own_lac);
-    let (mut records, streaks) = tokio::join!(
-        read(quality, keys, windows),
-        streaks::of_cluster(shared, sessions)
-    );
+    let (mut records, streaks) =
+        tokio::join!(read(quality, keys, windows), streaks::of_cluster(shared, sessions));
     evidence.lac = records.remove(&own_lac).unwrap_or_default().fine;
     let mut record = |(ids, row): &(SessionIds, Arc<SessionRow>)| LineRecord {
         streak: streaks.get(ids).copied(),
@@ -119,9 +111,8 @@ async fn read(
 /// Samples the session's own LAC, which comes first, and other LACs. A site-to-site tunnel has no LAC. Blocks
 /// for one scan of the session index.
 fn sample_lacs(shared: &NodeHandles, own: SessionIds) -> Vec<SampledLac> {
-    let (own_lac, mut others): (Vec<_>, Vec<_>) = connected(shared)
-        .into_values()
-        .partition(|lac| lac.tunnels.contains(&own.0));
+    let (own_lac, mut others): (Vec<_>, Vec<_>) =
+        connected(shared).into_values().partition(|lac| lac.tunnels.contains(&own.0));
     let Some(own_lac) = own_lac.first() else {
         return Vec::new();
     };
@@ -130,11 +121,7 @@ fn sample_lacs(shared: &NodeHandles, own: SessionIds) -> Vec<SampledLac> {
     let size = |lac: &ConnectedLac| lac.tunnels.iter().filter_map(|id| sessions.get(id)).sum();
     let others = sample::other_lacs(others.iter().map(|lac| (lac, &lac.profile, size(lac))));
     let mut samples = vec![(own_lac, LineSample::of_own_lac())];
-    samples.extend(
-        others
-            .iter()
-            .map(|lac| (*lac, LineSample::of_other_lac(others.len()))),
-    );
+    samples.extend(others.iter().map(|lac| (*lac, LineSample::of_other_lac(others.len()))));
     let mut by_tunnel = BTreeMap::new();
     for (at, (lac, _)) in samples.iter().enumerate() {
         by_tunnel.extend(lac.tunnels.iter().map(|id| (*id, at)));
@@ -142,19 +129,13 @@ fn sample_lacs(shared: &NodeHandles, own: SessionIds) -> Vec<SampledLac> {
     shared.directory.for_each_session(|ids, facts| {
         if let Some(at) = by_tunnel.get(&ids.0) {
             let is_measured = || facts.is_probed && !facts.is_connecting && facts.shared.onward().is_none();
-            samples[*at]
-                .1
-                .offer(pack_session_ids(ids), || ids != own && is_measured());
+            samples[*at].1.offer(pack_session_ids(ids), || ids != own && is_measured());
         }
     });
     let with_row = |ids: SessionIds| Some((ids, shared.directory.session(ids.0, ids.1)?.row));
     let sampled = |(lac, sample): (&ConnectedLac, LineSample)| SampledLac {
         is_same_profile: lac.profile == own_lac.profile,
-        lines: sample
-            .into_ids()
-            .filter_map(unpack_ids)
-            .filter_map(with_row)
-            .collect(),
+        lines: sample.into_ids().filter_map(unpack_ids).filter_map(with_row).collect(),
     };
     samples.into_iter().map(sampled).collect()
 }

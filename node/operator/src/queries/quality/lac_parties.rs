@@ -37,9 +37,7 @@ pub async fn add(
     let keys = spawn_blocking(move || {
         let mut keys = BTreeMap::<usize, BTreeSet<SeriesKey>>::new();
         for (ids, row) in directory.select(READ_LINES_MAX as usize, |ids, _| doubtful.contains_key(&ids.0)) {
-            keys.entry(doubtful[&ids.0])
-                .or_default()
-                .insert(SeriesKey::of_session(&row));
+            keys.entry(doubtful[&ids.0]).or_default().insert(SeriesKey::of_session(&row));
         }
         keys
     });

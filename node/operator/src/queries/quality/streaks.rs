@@ -25,21 +25,8 @@ pub async fn of_cluster(
     // While probing moves to another node, both report. The one that gets replies comes last, and is kept.
     reports.sort_by_key(|report| report.streak.map(|streak| !streak.is_lost));
     let entry = |report: SessionDiagnostics| {
-        let ProbeStreakReport {
-            is_lost,
-            probes,
-            seconds,
-            has_answered,
-        } = report.streak?;
-        Some((
-            unpack_ids(report.session)?,
-            ProbeStreak {
-                is_lost,
-                probes,
-                seconds,
-                has_answered,
-            },
-        ))
+        let ProbeStreakReport { is_lost, probes, seconds, has_answered } = report.streak?;
+        Some((unpack_ids(report.session)?, ProbeStreak { is_lost, probes, seconds, has_answered }))
     };
     reports.into_iter().filter_map(entry).collect()
 }
@@ -48,28 +35,16 @@ pub async fn of_cluster(
 pub fn local(shared: &NodeHandles, sessions: &[u32]) -> Vec<SessionDiagnostics> {
     let report = |packed: &u32| {
         let (tunnel, session) = unpack_ids(*packed)?;
-        let plan = shared
-            .directory
-            .read_tunnel(tunnel, |facts| facts.shared.plan())?;
+        let plan = shared.directory.read_tunnel(tunnel, |facts| facts.shared.plan())?;
         let facts = shared.directory.session(tunnel, session)?;
         let is_prober = match facts.row.sequencing_required {
             true => facts.shared.sequence.is_here(),
             false => plan.is_prober,
         };
-        let ProbeStreak {
-            is_lost,
-            probes,
-            seconds,
-            has_answered,
-        } = facts.shared.meter.streak();
+        let ProbeStreak { is_lost, probes, seconds, has_answered } = facts.shared.meter.streak();
         (is_prober && plan.interval_s > 0 && probes > 0).then(|| SessionDiagnostics {
             session: *packed,
-            streak: Some(ProbeStreakReport {
-                is_lost,
-                probes,
-                seconds,
-                has_answered,
-            }),
+            streak: Some(ProbeStreakReport { is_lost, probes, seconds, has_answered }),
             ..SessionDiagnostics::default()
         })
     };

@@ -10,9 +10,7 @@ use crate::ProcessState;
 pub(crate) fn check_lac_loss(process: &ProcessState, lacs: &[LacInfo]) {
     let measured = Vec::from_iter(lacs.iter().filter(|lac| is_measured(lac)).map(subject));
     let found = lacs.iter().filter_map(lac_loss_condition).collect();
-    process.history.outages().hold(Code::LacLoss, found, |name, _| {
-        measured.iter().any(|it| it == name)
-    });
+    process.history.outages().hold(Code::LacLoss, found, |name, _| measured.iter().any(|it| it == name));
 }
 
 fn subject(lac: &LacInfo) -> String {
@@ -37,10 +35,7 @@ fn lac_loss_condition(lac: &LacInfo) -> Option<Condition> {
             human::percent(loss),
             lac.sessions
         );
-        Condition {
-            subscribers: Some(lossy),
-            ..Code::LacLoss.about(subject(lac), text)
-        }
+        Condition { subscribers: Some(lossy), ..Code::LacLoss.about(subject(lac), text) }
     })
 }
 

@@ -13,20 +13,14 @@ pub(super) fn pool_conditions(shared: &NodeHandles) -> impl Iterator<Item = Cond
     let addresses = addresses.into_iter().filter(|pool| !pool.draining);
     let addresses = addresses.map(|pool| (pool.name, "addresses", pool.in_use, pool.size));
     let prefixes = prefixes.into_iter().map(|pool| {
-        let what = if pool.delegated {
-            "delegated prefixes"
-        } else {
-            "link prefixes"
-        };
+        let what = if pool.delegated { "delegated prefixes" } else { "link prefixes" };
         (pool.pool, what, pool.in_use, pool.size)
     });
-    addresses
-        .chain(prefixes)
-        .filter_map(|(name, what, in_use, size)| {
-            let text = format!(
-                "pool {name} has {in_use} of its {size} {what} in use; add a prefix to the pool and reload"
-            );
-            (size > 0 && in_use * 100 >= size.saturating_mul(POOL_FULL_PERCENT))
-                .then(|| Code::PoolNearlyFull.about(format_args!("{name} {what}"), text))
-        })
+    addresses.chain(prefixes).filter_map(|(name, what, in_use, size)| {
+        let text = format!(
+            "pool {name} has {in_use} of its {size} {what} in use; add a prefix to the pool and reload"
+        );
+        (size > 0 && in_use * 100 >= size.saturating_mul(POOL_FULL_PERCENT))
+            .then(|| Code::PoolNearlyFull.about(format_args!("{name} {what}"), text))
+    })
 }

@@ -8,29 +8,19 @@ pub(crate) fn conditions(
     is_wanted: impl Fn(&VrfStatus) -> bool,
 ) -> impl Iterator<Item = Condition> {
     let vrfs = shared.vrfs.status(shared.directory.vrfs().in_use()).into_iter();
-    vrfs.filter(move |vrf| !vrf.faults.is_empty() && is_wanted(vrf))
-        .map(
-            |VrfStatus {
-                 name,
-                 sessions,
-                 faults,
-                 relay,
-                 ..
-             }| {
-                let effect = match relay {
-                    Some(node) => format!("node {node} forwards its uploads"),
-                    None => format!(
-                        "no other node can forward for its {}",
-                        holdfast_service::human::count(sessions, "session")
-                    ),
-                };
-                Code::VrfDown.about(
-                    &name,
-                    format!(
-                        "the VRF \"{name}\" is down on this node, and {effect}: {}",
-                        faults.join(". Also, ")
-                    ),
-                )
-            },
-        )
+    vrfs.filter(move |vrf| !vrf.faults.is_empty() && is_wanted(vrf)).map(
+        |VrfStatus { name, sessions, faults, relay, .. }| {
+            let effect = match relay {
+                Some(node) => format!("node {node} forwards its uploads"),
+                None => format!(
+                    "no other node can forward for its {}",
+                    holdfast_service::human::count(sessions, "session")
+                ),
+            };
+            Code::VrfDown.about(
+                &name,
+                format!("the VRF \"{name}\" is down on this node, and {effect}: {}", faults.join(". Also, ")),
+            )
+        },
+    )
 }

@@ -31,10 +31,7 @@ pub async fn export(
         let past = history.of_user(name).map_err(unreadable)?;
         Ok(WhyReport {
             now_unix_s: clock::unix().as_secs(),
-            sessions: found
-                .iter()
-                .map(session_info_builder(&shared, &process))
-                .collect(),
+            sessions: found.iter().map(session_info_builder(&shared, &process)).collect(),
             sessions_total: found.len() as u64,
             past: past.iter().map(past_call).collect(),
             events: process.history.timeline().of_user(name),
@@ -56,31 +53,22 @@ pub async fn forget(shared: &Arc<NodeHandles>, user: &str) -> Result<Reply, ApiE
     let order = HistoryEvent::Forget(name.to_vec(), Some(report));
     shared.table.published().calls_over.note(&shared.metrics, order);
     let missing = shared.members.as_ref().map_or_else(Vec::new, |members| {
-        members
-            .peers()
-            .order_all(&call_history_messages::encode_forget(name));
+        members.peers().order_all(&call_history_messages::encode_forget(name));
         let (me, connected) = (shared.config.load().node.id, members.peers().connected());
         let all = members.group().all().into_iter();
-        all.filter(|node| *node != me && !connected.contains(node))
-            .collect()
+        all.filter(|node| *node != me && !connected.contains(node)).collect()
     });
     let calls = forgotten.await.map_err(|_| {
         let text = "the call history is busy recording calls; run the command again";
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
     let calls = calls.map_err(|text| ApiError::new(ErrorCode::Internal, text))?;
-    Ok(Reply::Forgotten {
-        calls,
-        sessions: of_user(shared, name, COUNTED).len() as u64,
-        missing,
-    })
+    Ok(Reply::Forgotten { calls, sessions: of_user(shared, name, COUNTED).len() as u64, missing })
 }
 
 /// Returns up to `most` sessions of one user.
 pub(super) fn of_user(shared: &NodeHandles, name: &[u8], most: usize) -> Vec<FoundSession> {
     let is_match = |row: &SessionRow| row.user().is_some_and(|user| is_same_user(name, user));
     let term = [SearchTermHash::name(name)];
-    shared.directory.select(most, |_, facts| {
-        facts.terms.may_contain(&term) && is_match(&facts.row)
-    })
+    shared.directory.select(most, |_, facts| facts.terms.may_contain(&term) && is_match(&facts.row))
 }

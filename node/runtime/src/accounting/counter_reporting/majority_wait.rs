@@ -33,11 +33,7 @@ impl CounterCheckpoint {
     pub(crate) async fn gather(&self, ids: &[&str]) -> bool {
         let deadline = clock::since_boot() + GATHER_TIMEOUT;
         while !self.query(ids).await && clock::since_boot() < deadline {
-            let has_lease = self
-                .common
-                .members
-                .as_ref()
-                .is_some_and(|members| members.has_lease());
+            let has_lease = self.common.members.as_ref().is_some_and(|members| members.has_lease());
             sleep(GATHER_PAUSE).await;
             if !has_lease {
                 return false;
@@ -51,9 +47,7 @@ impl CounterCheckpoint {
             return true;
         };
         let has_majority = members.query_counters(ids).await;
-        self.common
-            .metrics
-            .add(Counter::CounterQueriesFailed, u64::from(!has_majority));
+        self.common.metrics.add(Counter::CounterQueriesFailed, u64::from(!has_majority));
         has_majority
     }
 }

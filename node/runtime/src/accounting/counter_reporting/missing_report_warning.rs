@@ -21,9 +21,6 @@ impl CounterCheckpoint {
             );
             ConditionCode::CountersMissing.about(node, text)
         };
-        members
-            .flat_map(|members| members.exchange().freshness.silent_since(since))
-            .map(problem)
-            .collect()
+        members.flat_map(|members| members.exchange().freshness.silent_since(since)).map(problem).collect()
     }
 }

@@ -30,10 +30,7 @@ impl CounterCheckpoint {
             let bits = last.saturating_sub(first).saturating_mul(8_000);
             bits / (time.as_millis() as u64).max(1)
         };
-        Some([
-            rate(last.rx_octets, first.rx_octets),
-            rate(last.tx_octets, first.tx_octets),
-        ])
+        Some([rate(last.rx_octets, first.rx_octets), rate(last.tx_octets, first.tx_octets)])
     }
 
     pub(super) fn publish(&self, sums: Arc<TotalsBySession>) {

@@ -31,11 +31,7 @@ impl ConfigDigests {
     pub fn of(config: &Config) -> Self {
         let mut pools: Vec<_> = config.pools.iter().map(pool_text).collect();
         pools.sort_unstable();
-        let mut members: Vec<_> = config
-            .members
-            .iter()
-            .map(|member| format!("{member:?}"))
-            .collect();
+        let mut members: Vec<_> = config.members.iter().map(|member| format!("{member:?}")).collect();
         members.sort_unstable();
         let limit = config.cluster.as_ref().map(|cluster| cluster.isolation_limit);
         // Omit the default value, so that the digest matches that of a release without this key.
@@ -62,18 +58,10 @@ impl ConfigDigests {
             let text = format!("{login:?}").replace(", netmask_routes: None", "");
             subscribers.add(&text.replace(", fixed_blocks: [] }", " }"));
         }
-        for lac in config
-            .lacs
-            .iter()
-            .filter(|lac| lac.pools != DefaultPools::default())
-        {
+        for lac in config.lacs.iter().filter(|lac| lac.pools != DefaultPools::default()) {
             subscribers.add(&format!("{:?}", (&lac.name, &lac.pools)));
         }
-        for pool in config
-            .pools
-            .iter()
-            .filter(|pool| !pool.default || pool.next.is_some())
-        {
+        for pool in config.pools.iter().filter(|pool| !pool.default || pool.next.is_some()) {
             subscribers.add(&format!("{:?}", (&pool.name, pool.default, &pool.next)));
         }
         for policy in &config.policies {
@@ -107,28 +95,15 @@ impl ConfigDigests {
         let ([pools, members, subscribers], []) = digests.as_chunks::<DIGEST_LEN>() else {
             return None;
         };
-        (*version == VERSION).then_some(Self {
-            pools: *pools,
-            members: *members,
-            subscribers: *subscribers,
-        })
+        (*version == VERSION).then_some(Self { pools: *pools, members: *members, subscribers: *subscribers })
     }
 }
 
 /// Returns the text that is hashed for a pool. It omits `drain`, which may be set on one node at a time. A
 /// pool without IPv6 has the same text as in releases without IPv6 support.
 fn pool_text(pool: &PoolConfig) -> String {
-    let PoolConfig {
-        name,
-        prefixes,
-        gateway,
-        default: _,
-        next: _,
-        drain: _,
-        skip_0_and_255: _,
-        vrf,
-        ipv6,
-    } = pool;
+    let PoolConfig { name, prefixes, gateway, default: _, next: _, drain: _, skip_0_and_255: _, vrf, ipv6 } =
+        pool;
     let ipv4 = format!("PoolConfig {{ name: {name:?}, prefixes: {prefixes:?}, gateway: {gateway} }}");
     let ipv4 = vrf.iter().fold(ipv4, |text, vrf| format!("{text} vrf {vrf:?}"));
     match ipv6.is_empty() {
@@ -187,9 +162,7 @@ pub(super) fn lac_text(lac: &LacConfig) -> String {
         true => String::new(),
         false => format!(" outgoing {outgoing_calls} {called_numbers:?}"),
     };
-    let ipsec = ipsec
-        .mode()
-        .map_or_else(String::new, |mode| format!(" ipsec {mode:?}"));
+    let ipsec = ipsec.mode().map_or_else(String::new, |mode| format!(" ipsec {mode:?}"));
     let versions = match versions[..] {
         [Version::V2] => String::new(),
         _ => format!(" versions {versions:?} require_digest {require_digest}"),

@@ -40,11 +40,7 @@ impl MemberMismatch {
     /// Describes the difference and its remedy.
     pub fn text(&self, node: NodeId) -> String {
         match self {
-            Self::Versions {
-                program,
-                theirs,
-                ours,
-            } => format!(
+            Self::Versions { program, theirs, ours } => format!(
                 "node {node} (version {program}) supports session table versions {} to {}, but this node \
                  (version {}) supports {} to {}: the two nodes are incompatible; upgrade the older one",
                 theirs.0,

@@ -30,10 +30,7 @@ fn hello(node: NodeId, versions: (u32, u32), reported: Vec<u8>) -> Hello {
 fn with_reports(reported: &[(u64, ConfigDigests)]) -> ConfigConsistencyChecker {
     let agreements = ConfigConsistencyChecker::new(digests_of(1, 1), (1, 2));
     for (node, theirs) in reported {
-        agreements.hello(
-            NodeId::new(*node),
-            &hello(NodeId::new(*node), (1, 2), theirs.encode()),
-        );
+        agreements.hello(NodeId::new(*node), &hello(NodeId::new(*node), (1, 2), theirs.encode()));
     }
     agreements
 }
@@ -53,42 +50,23 @@ fn digests_round_trip_and_unknown_formats_are_rejected() {
 fn node_whose_pools_differ_from_the_majority_must_not_start() {
     let (same, other) = (digests_of(1, 1), digests_of(2, 1));
     assert_eq!(with_reports(&[]).refusal(NodeId::new(2)), None);
-    assert_eq!(
-        with_reports(&[(2, same), (3, other)]).refusal(NodeId::new(3)),
-        None,
-        "the majority decides"
-    );
-    assert!(
-        with_reports(&[(2, other), (3, other)])
-            .refusal(NodeId::new(1))
-            .is_some()
-    );
-    assert!(
-        with_reports(&[(2, other)]).refusal(NodeId::new(2)).is_some(),
-        "the leader decides"
-    );
+    assert_eq!(with_reports(&[(2, same), (3, other)]).refusal(NodeId::new(3)), None, "the majority decides");
+    assert!(with_reports(&[(2, other), (3, other)]).refusal(NodeId::new(1)).is_some());
+    assert!(with_reports(&[(2, other)]).refusal(NodeId::new(2)).is_some(), "the leader decides");
     assert_eq!(with_reports(&[(2, other)]).refusal(NodeId::new(1)), None);
-    let text = with_reports(&[(2, other), (3, other)])
-        .refusal(NodeId::new(3))
-        .expect("refused");
+    let text = with_reports(&[(2, other), (3, other)]).refusal(NodeId::new(3)).expect("refused");
     assert!(text.contains("node 3 has different pools"), "{text}");
 }
 
 #[test]
 fn different_secrets_are_reported_but_tolerated() {
     let agreements = with_reports(&[(2, digests_of(1, 9)), (3, digests_of(1, 9))]);
-    assert_eq!(
-        agreements.differences(NodeId::new(2)),
-        [MemberMismatch::Subscribers]
-    );
+    assert_eq!(agreements.differences(NodeId::new(2)), [MemberMismatch::Subscribers]);
     assert_eq!(agreements.refusal(NodeId::new(2)), None);
     agreements.changed(NodeId::new(2), digests_of(1, 1));
     assert_eq!(agreements.differences(NodeId::new(2)), []);
     agreements.reconfigure(digests_of(1, 9));
-    assert_eq!(
-        agreements.differences(NodeId::new(2)),
-        [MemberMismatch::Subscribers]
-    );
+    assert_eq!(agreements.differences(NodeId::new(2)), [MemberMismatch::Subscribers]);
     assert_eq!(agreements.differences(NodeId::new(3)), []);
 }
 
@@ -104,16 +82,8 @@ fn clock_skew_is_reported_until_it_is_corrected() {
     assert_eq!(reported(noon + Duration::from_secs(59)), []);
     let hour_ahead = reported(noon + hour);
     assert_eq!(hour_ahead, [MemberMismatch::Clock(3_600)]);
-    assert!(
-        hour_ahead[0]
-            .text(NodeId::new(2))
-            .contains("the clock of node 2 is 60 minutes ahead of")
-    );
-    assert_eq!(
-        reported(noon + hour + Duration::from_secs(1)),
-        hour_ahead,
-        "logged only once"
-    );
+    assert!(hour_ahead[0].text(NodeId::new(2)).contains("the clock of node 2 is 60 minutes ahead of"));
+    assert_eq!(reported(noon + hour + Duration::from_secs(1)), hour_ahead, "logged only once");
     assert_eq!(reported(noon - hour), [MemberMismatch::Clock(-3_600)]);
     assert_eq!(agreements.refusal(NodeId::new(2)), None);
     assert_eq!(reported(noon), []);
@@ -126,10 +96,7 @@ fn table_version_ranges_must_overlap() {
     assert_eq!(agreements.differences(NodeId::new(2)), []);
     agreements.hello(NodeId::new(2), &hello(NodeId::new(2), (4, 5), Vec::new()));
     let text = agreements.refusal(NodeId::new(2)).expect("refused");
-    assert!(
-        text.contains("node 2 (version 9.9) supports session table versions 4 to 5"),
-        "{text}"
-    );
+    assert!(text.contains("node 2 (version 9.9) supports session table versions 4 to 5"), "{text}");
 }
 
 #[test]

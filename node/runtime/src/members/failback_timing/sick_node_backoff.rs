@@ -43,10 +43,8 @@ impl FailbackState {
                 self.back_off = Some((now, (2 * wait).clamp(BACK_OFF.0, BACK_OFF.1)));
             }
         }
-        let has_lost = health.is_sick()
-            && self
-                .owned_at
-                .is_some_and(|owned| now < owned + LOSS_ATTRIBUTION_WINDOW);
+        let has_lost =
+            health.is_sick() && self.owned_at.is_some_and(|owned| now < owned + LOSS_ATTRIBUTION_WINDOW);
         if has_lost || (self.unhealthy_at.is_some() && health != Health::Well) {
             self.unhealthy_at = Some(now);
         }
@@ -57,9 +55,7 @@ impl FailbackState {
     /// Returns the backoff delay. Without it, a node that stalls only under load would lose and retake its
     /// groups every minute.
     fn backoff_delay(&self, unhealthy_at: Duration) -> Duration {
-        let relapse = self
-            .back_off
-            .filter(|(back, _)| unhealthy_at < *back + RELAPSE_WINDOW);
+        let relapse = self.back_off.filter(|(back, _)| unhealthy_at < *back + RELAPSE_WINDOW);
         relapse.map_or(Duration::ZERO, |(_, wait)| wait)
     }
 }
@@ -85,25 +81,9 @@ mod tests {
     #[test]
     fn failback_happens_only_for_groups_lost_while_the_node_was_unhealthy() {
         let due = |checks: &[_]| due(FailbackState::default(), checks);
-        assert_eq!(
-            due(&[
-                HEALTHY,
-                (Stalling, false),
-                (Unsteady, false),
-                EMPTY,
-                HEALTHY,
-                EMPTY
-            ]),
-            [3]
-        );
-        assert_eq!(
-            due(&[HEALTHY, (Hung, true), (Unsteady, true), (Unsteady, false), EMPTY]),
-            [4]
-        );
-        assert!(
-            due(&[HEALTHY, (Stalling, true), HEALTHY, EMPTY]).is_empty(),
-            "no group had moved"
-        );
+        assert_eq!(due(&[HEALTHY, (Stalling, false), (Unsteady, false), EMPTY, HEALTHY, EMPTY]), [3]);
+        assert_eq!(due(&[HEALTHY, (Hung, true), (Unsteady, true), (Unsteady, false), EMPTY]), [4]);
+        assert!(due(&[HEALTHY, (Stalling, true), HEALTHY, EMPTY]).is_empty(), "no group had moved");
         assert!(
             due(&[HEALTHY, EMPTY, EMPTY, (Stalling, false), EMPTY]).is_empty(),
             "the node owned no groups before"
@@ -112,20 +92,13 @@ mod tests {
 
     #[test]
     fn node_drained_while_it_hung_gets_no_failback() {
-        let drained = FailbackState {
-            is_drained: true,
-            ..FailbackState::default()
-        };
+        let drained = FailbackState { is_drained: true, ..FailbackState::default() };
         assert!(due(drained, &[(Hung, true), (Unsteady, false), EMPTY]).is_empty());
     }
 
     #[test]
     fn each_repeated_failure_doubles_the_failback_delay() {
-        let relapse = |checks| {
-            [HEALTHY, (Stalling, false)]
-                .into_iter()
-                .chain(vec![EMPTY; checks])
-        };
+        let relapse = |checks| [HEALTHY, (Stalling, false)].into_iter().chain(vec![EMPTY; checks]);
         let checks: Vec<_> = [1, 2, 4].into_iter().flat_map(relapse).collect();
         assert_eq!(due(FailbackState::default(), &checks), [2, 6, 12]);
     }

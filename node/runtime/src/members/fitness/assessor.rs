@@ -124,17 +124,12 @@ impl FitnessAssessor {
     /// Assesses this node and returns its fitness report.
     pub fn assess(&mut self, now: Duration, view: FitnessInputs) -> FitnessReport {
         self.started.get_or_insert(now);
-        self.reports
-            .retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
+        self.reports.retain(|node, _| view.peers.get(node).is_some_and(|peer| !peer.is_older));
         (self.now, self.inputs) = (now, view);
         self.update_outages();
         self.update_configuration();
         self.update_routes();
-        self.own.lacks = if self.inputs.is_witness {
-            BTreeSet::new()
-        } else {
-            self.deficiencies()
-        };
+        self.own.lacks = if self.inputs.is_witness { BTreeSet::new() } else { self.deficiencies() };
         self.decide_fitness();
         self.update_radius_report();
         self.own.clone()
@@ -152,20 +147,13 @@ impl FitnessAssessor {
     /// Returns the members that should own no groups, possibly including this node.
     pub fn unfit(&self) -> BTreeSet<NodeId> {
         let all = self.reports.keys().copied().chain([self.inputs.me]);
-        all.filter(|node| self.report_of(*node).is_some_and(|note| note.is_unfit))
-            .collect()
+        all.filter(|node| self.report_of(*node).is_some_and(|note| note.is_unfit)).collect()
     }
 
     /// Returns the services that this node or another member suspects of an outage.
     pub fn wanted_checks(&self) -> BTreeSet<ServerGroupService> {
-        let notes = self
-            .serving_member_reports()
-            .map(|(_, note)| note)
-            .chain([&self.own]);
-        notes
-            .filter(|_| !self.inputs.is_witness)
-            .flat_map(|note| note.doubts.iter().cloned())
-            .collect()
+        let notes = self.serving_member_reports().map(|(_, note)| note).chain([&self.own]);
+        notes.filter(|_| !self.inputs.is_witness).flat_map(|note| note.doubts.iter().cloned()).collect()
     }
 
     /// Whether traffic should reach this node only as a last resort, because it lacks a filter and drops
@@ -209,26 +197,13 @@ impl FitnessAssessor {
                         .is_some_and(|(first, last)| is_recent(last) && first >= last + RECOVERY_TIME)
             })
         };
-        let over: Vec<_> = self
-            .outages
-            .extract_if(.., is_over)
-            .map(|(service, _)| service.group)
-            .collect();
+        let over: Vec<_> = self.outages.extract_if(.., is_over).map(|(service, _)| service.group).collect();
         // A node without tunnel groups has no accounting records to test the server with, so accounting is
         // assumed to recover together with authentication.
-        self.outages
-            .retain(|service, outage| outage.next_trial.is_none() || !over.contains(&service.group));
-        let proven = reach
-            .iter()
-            .filter(|(service, own)| self.answers_only_others(service, own));
+        self.outages.retain(|service, outage| outage.next_trial.is_none() || !over.contains(&service.group));
+        let proven = reach.iter().filter(|(service, own)| self.answers_only_others(service, own));
         for service in Vec::from_iter(proven.map(|(service, _)| service.clone())) {
-            self.outages.insert(
-                service,
-                LocalServiceOutage {
-                    since: now,
-                    next_trial: None,
-                },
-            );
+            self.outages.insert(service, LocalServiceOutage { since: now, next_trial: None });
         }
     }
 
@@ -236,31 +211,21 @@ impl FitnessAssessor {
         let overlap = |(at, note): &(Duration, FitnessReport)| {
             let (first, last) = note.reachability_of(service)?.checks_answered?;
             let age = |then: Duration| then.saturating_add(self.now.saturating_sub(*at));
-            age(first)
-                .min(own.silent_since?)
-                .checked_sub(age(last).max(REPLY_TIMEOUT))
+            age(first).min(own.silent_since?).checked_sub(age(last).max(REPLY_TIMEOUT))
         };
-        self.reports
-            .values()
-            .filter_map(overlap)
-            .any(|overlap| overlap >= OUTAGE_PROOF_TIME)
+        self.reports.values().filter_map(overlap).any(|overlap| overlap >= OUTAGE_PROOF_TIME)
     }
 
     fn update_configuration(&mut self) {
         let (now, view) = (self.now, &self.inputs);
-        self.filters
-            .retain(|_, used| !view.is_reloaded && now < *used + RECOVERY_TIME);
-        self.filters
-            .extend(view.missing_filters.iter().map(|name| (name.clone(), now)));
+        self.filters.retain(|_, used| !view.is_reloaded && now < *used + RECOVERY_TIME);
+        self.filters.extend(view.missing_filters.iter().map(|name| (name.clone(), now)));
         self.had_radius |= view.has_radius;
         let without = Vec::from_iter(
-            self.serving_member_reports()
-                .filter(|(_, note)| !note.has_radius)
-                .map(|(node, _)| node),
+            self.serving_member_reports().filter(|(_, note)| !note.has_radius).map(|(node, _)| node),
         );
         self.were_without_radius.extend(without);
-        self.were_without_radius
-            .retain(|node| !view.has_radius && view.peers.contains_key(node));
+        self.were_without_radius.retain(|node| !view.has_radius && view.peers.contains_key(node));
     }
 
     /// Returns whether this node is missing the RADIUS servers that other members have. A rolling change from
@@ -269,31 +234,18 @@ impl FitnessAssessor {
         let is_unexpected = |node| !self.were_without_radius.contains(&node);
         let can_authenticate = self.inputs.has_radius || (self.had_radius && self.inputs.has_local_users);
         !can_authenticate
-            && self
-                .serving_member_reports()
-                .any(|(node, note)| note.has_radius && is_unexpected(node))
+            && self.serving_member_reports().any(|(node, note)| note.has_radius && is_unexpected(node))
     }
 
     fn deficiencies(&self) -> BTreeSet<MissingCapability> {
-        let filters = self
-            .filters
-            .keys()
-            .cloned()
-            .map(|name| MissingCapability::Filter { name });
+        let filters = self.filters.keys().cloned().map(|name| MissingCapability::Filter { name });
         let replies =
-            self.outages
-                .keys()
-                .cloned()
-                .map(|ServerGroupService { group, purpose }| match purpose {
-                    AuthOrAccounting::Access => MissingCapability::AccessReplies { group },
-                    AuthOrAccounting::Accounting => MissingCapability::AccountingReplies { group },
-                });
-        let servers = self
-            .routes
-            .held
-            .iter()
-            .cloned()
-            .map(|group| MissingCapability::AccountingServers { group });
+            self.outages.keys().cloned().map(|ServerGroupService { group, purpose }| match purpose {
+                AuthOrAccounting::Access => MissingCapability::AccessReplies { group },
+                AuthOrAccounting::Accounting => MissingCapability::AccountingReplies { group },
+            });
+        let servers =
+            self.routes.held.iter().cloned().map(|group| MissingCapability::AccountingServers { group });
         filters
             .chain(replies)
             .chain(servers)
@@ -306,9 +258,7 @@ impl FitnessAssessor {
         self.outranked_since = self
             .is_outranked(MissingCapability::affects_tunnels)
             .then(|| self.outranked_since.unwrap_or(now));
-        self.own.is_unfit = self
-            .outranked_since
-            .is_some_and(|since| now >= since + SETTLE_TIME);
+        self.own.is_unfit = self.outranked_since.is_some_and(|since| now >= since + SETTLE_TIME);
         if self.own.is_unfit {
             self.last_unfit = Some(now);
         }
@@ -351,18 +301,13 @@ impl FitnessAssessor {
         self.own.doubts = suspect.map(|(service, _)| service.clone()).collect();
         let checked = self.wanted_checks();
         let results = all().filter(|(service, reach)| reach.is_suspect || checked.contains(service));
-        self.own.reach = results
-            .map(|(service, reach)| (service.clone(), *reach))
-            .collect();
+        self.own.reach = results.map(|(service, reach)| (service.clone(), *reach)).collect();
     }
 }
 
 impl FitnessReport {
     fn reachability_of(&self, service: &ServerGroupService) -> Option<&ServiceReachability> {
-        self.reach
-            .iter()
-            .find(|(of, _)| of == service)
-            .map(|(_, reach)| reach)
+        self.reach.iter().find(|(of, _)| of == service).map(|(_, reach)| reach)
     }
 
     /// Returns whether the sender has what another node is missing. Not reporting the deficiency is not

@@ -101,10 +101,7 @@ impl FreezeState {
             |other: &OtherMemberStatus| matches!(other, OtherMemberStatus::Running(rank) if *rank >= needed);
         let is_replaced = view.others.values().any(replaces);
         self.replaced_since = is_replaced.then(|| self.replaced_since.unwrap_or(now));
-        let frozen = view
-            .others
-            .iter()
-            .filter(|(_, other)| matches!(other, OtherMemberStatus::Frozen(..)));
+        let frozen = view.others.iter().filter(|(_, other)| matches!(other, OtherMemberStatus::Frozen(..)));
         self.seen_frozen.extend(frozen.map(|(node, _)| (*node, now)));
         if now >= self.last_request + REQUEST_LIFETIME {
             self.restart = RestartRequestState::NotWanted;
@@ -136,10 +133,7 @@ impl FreezeState {
             RestartRequestState::Wanted => {}
         }
         if !self.is_replaced_for(RESTART_AFTER, now) {
-            let view = self
-                .inputs
-                .as_ref()
-                .filter(|_| now >= self.first_request + ANNOUNCE_TIME);
+            let view = self.inputs.as_ref().filter(|_| now >= self.first_request + ANNOUNCE_TIME);
             let view = view.ok_or(
                 "this node is frozen, and is agreeing on the order of restarts with the other members",
             )?;
@@ -162,22 +156,17 @@ impl FreezeState {
             OtherMemberStatus::Frozen(rank, RestartRequestState::Wanted) => {
                 (rank, node) < (view.rank, view.me)
             }
-            OtherMemberStatus::Absent => self
-                .seen_frozen
-                .get(&node)
-                .is_some_and(|at| now < *at + RESTART_TIMEOUT),
+            OtherMemberStatus::Absent => {
+                self.seen_frozen.get(&node).is_some_and(|at| now < *at + RESTART_TIMEOUT)
+            }
             OtherMemberStatus::Frozen(_, RestartRequestState::NotWanted) | OtherMemberStatus::Running(_) => {
                 false
             }
         };
-        match view
-            .others
-            .iter()
-            .find(|(node, other)| goes_first(**node, **other))
-        {
-            Some((node, _)) => Err(format!(
-                "node {node} is being restarted first; if it does not come back, check its log"
-            )),
+        match view.others.iter().find(|(node, other)| goes_first(**node, **other)) {
+            Some((node, _)) => {
+                Err(format!("node {node} is being restarted first; if it does not come back, check its log"))
+            }
             None => Ok(()),
         }
     }
@@ -245,9 +234,7 @@ mod tests {
         let mut freeze = FreezeState::default();
         (0..600).find(|second| {
             let [two, three] = others(*second);
-            freeze
-                .handle_view(at(*second), view(0, &[FROZEN, two, three]))
-                .is_some()
+            freeze.handle_view(at(*second), view(0, &[FROZEN, two, three])).is_some()
         })
     }
 
@@ -280,22 +267,13 @@ mod tests {
 
     #[test]
     fn repeatedly_failing_member_cannot_replace_a_frozen_one() {
-        assert_eq!(
-            exit_time(|second| [if second % 10 < 9 { SERVING } else { FROZEN }; 2]),
-            None
-        );
+        assert_eq!(exit_time(|second| [if second % 10 < 9 { SERVING } else { FROZEN }; 2]), None);
     }
 
     #[test]
     fn frozen_member_exits_at_the_isolation_limit() {
-        let isolated = FrozenRestartInputs {
-            is_isolated: true,
-            ..view(0, &[FROZEN; 3])
-        };
-        assert_eq!(
-            FreezeState::default().handle_view(at(0), isolated),
-            Some(ExitReason::Isolated)
-        );
+        let isolated = FrozenRestartInputs { is_isolated: true, ..view(0, &[FROZEN; 3]) };
+        assert_eq!(FreezeState::default().handle_view(at(0), isolated), Some(ExitReason::Isolated));
     }
 
     #[test]
@@ -312,10 +290,7 @@ mod tests {
     #[test]
     fn member_that_does_not_return_delays_the_next_restart() {
         assert_eq!(restart_time(&[FROZEN, STARTING, FROZEN]), Some(3));
-        assert_eq!(
-            restart_time(&[FROZEN, OtherMemberStatus::Absent, FROZEN]),
-            Some(60)
-        );
+        assert_eq!(restart_time(&[FROZEN, OtherMemberStatus::Absent, FROZEN]), Some(60));
     }
 
     #[test]
@@ -342,11 +317,8 @@ mod tests {
             let mut freezes: [FreezeState; 3] = Default::default();
             for second in 0..60 {
                 let reported = all;
-                let has_quorum = reported
-                    .iter()
-                    .filter(|one| matches!(one, OtherMemberStatus::Running(_)))
-                    .count()
-                    >= 2;
+                let has_quorum =
+                    reported.iter().filter(|one| matches!(one, OtherMemberStatus::Running(_))).count() >= 2;
                 for (me, freeze) in freezes.iter_mut().enumerate() {
                     all[me] = match reported[me] {
                         OtherMemberStatus::Frozen(rank, _) => {
@@ -365,17 +337,10 @@ mod tests {
                     };
                 }
                 assert!(
-                    all.iter()
-                        .any(|one| matches!(*one, OtherMemberStatus::Frozen(..) | SERVING)),
+                    all.iter().any(|one| matches!(*one, OtherMemberStatus::Frozen(..) | SERVING)),
                     "{case}"
                 );
-                assert!(
-                    all.iter()
-                        .filter(|one| **one == OtherMemberStatus::Absent)
-                        .count()
-                        <= 1,
-                    "{case}"
-                );
+                assert!(all.iter().filter(|one| **one == OtherMemberStatus::Absent).count() <= 1, "{case}");
             }
             assert_eq!(all, [SERVING; 3], "{case}");
         }

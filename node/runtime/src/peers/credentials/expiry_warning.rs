@@ -19,15 +19,11 @@ pub fn expiry_warning(cluster: &ClusterConfig, node: NodeId) -> Option<String> {
     let after =
         |days: u32| UnixTime::since_unix_epoch(std::time::Duration::from_secs(now().as_secs()) + day * days);
     let ended = |days: &u32| {
-        let verified = credentials
-            .trust
-            .verify(own, between, after(*days), TlsRole::Dialler);
+        let verified = credentials.trust.verify(own, between, after(*days), TlsRole::Dialler);
         verified.is_err()
     };
     // The certificate is valid now. If it is still valid in a month, the days in between need no check.
-    let days = Some(EXPIRY_WARNING_DAYS)
-        .filter(ended)
-        .and_then(|last| (1..=last).find(ended))?;
+    let days = Some(EXPIRY_WARNING_DAYS).filter(ended).and_then(|last| (1..=last).find(ended))?;
     let date = (OffsetDateTime::now_utc() + day * (days - 1)).date();
     Some(format!(
         "the certificate {} expires within a day of {date}, after which this node cannot connect to the \

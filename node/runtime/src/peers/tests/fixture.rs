@@ -156,10 +156,7 @@ impl TestCluster {
 
     /// Writes new credentials for a node, and returns its `[cluster]` section.
     pub fn cluster(&self, node: u64) -> ClusterConfig {
-        let issued = self
-            .authority
-            .issue(NodeId::new(node), valid())
-            .expect("a certificate");
+        let issued = self.authority.issue(NodeId::new(node), valid()).expect("a certificate");
         self.cluster_with(node, &self.authority.issued(), &issued)
     }
 
@@ -201,20 +198,12 @@ impl TestCluster {
         };
         let events = EventLog::default();
         let handle = PeerTransport::start(config, events.clone()).expect("started");
-        RunningMember {
-            handle,
-            events,
-            metrics,
-        }
+        RunningMember { handle, events, metrics }
     }
 
     /// Starts all members with boot ID 1, and waits until they are fully connected.
     pub fn start_all(&self) -> Vec<RunningMember> {
-        let running: Vec<_> = self
-            .members
-            .iter()
-            .map(|member| self.start(member.id.get(), 1))
-            .collect();
+        let running: Vec<_> = self.members.iter().map(|member| self.start(member.id.get(), 1)).collect();
         wait_until("all connected", || {
             running.iter().all(|node| {
                 let status = node.handle.status();
@@ -247,10 +236,7 @@ impl TestCluster {
             dialled: Some(NodeId::new(1)),
             revoked: self.none_revoked(),
         };
-        let config = self
-            .credentials_with(issued)
-            .client_config(expected)
-            .expect("a configuration");
+        let config = self.credentials_with(issued).client_config(expected).expect("a configuration");
         let socket = TcpSocket::new_v4()?;
         socket.bind((self.address(from).ip(), 0).into())?;
         let tcp = socket.connect(self.address(1)).await?;
@@ -266,18 +252,12 @@ impl TestCluster {
             dialled: None,
             revoked: self.none_revoked(),
         };
-        self.credentials_with(issued)
-            .server_config(expected)
-            .expect("a configuration")
-            .into()
+        self.credentials_with(issued).server_config(expected).expect("a configuration").into()
     }
 }
 
 pub fn identity(node: u64) -> CertificateIdentity {
-    CertificateIdentity {
-        cluster_id: CLUSTER.to_owned(),
-        node: NodeId::new(node),
-    }
+    CertificateIdentity { cluster_id: CLUSTER.to_owned(), node: NodeId::new(node) }
 }
 
 pub fn hello(node: u64, boot: u64) -> Hello {
@@ -295,8 +275,5 @@ pub fn hello(node: u64, boot: u64) -> Hello {
 }
 
 pub fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .expect("a runtime")
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }

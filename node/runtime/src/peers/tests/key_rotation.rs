@@ -14,10 +14,7 @@ use crate::peers::tls::ExpectedPeer;
 #[test]
 fn keys_rotate_unless_a_member_runs_an_older_release() {
     let world = TestCluster::new(2);
-    let issued = world
-        .authority
-        .issue(NodeId::new(1), valid())
-        .expect("a certificate");
+    let issued = world.authority.issue(NodeId::new(1), valid()).expect("a certificate");
     let credentials = world.credentials_with(&issued);
     let expected = || ExpectedPeer {
         own: identity(2),
@@ -28,21 +25,14 @@ fn keys_rotate_unless_a_member_runs_an_older_release() {
     for (is_client_new, is_server_new) in [(true, true), (true, false), (false, true)] {
         let mut client = credentials.client_config(expected()).expect("valid");
         let mut server = credentials.server_config(expected()).expect("valid");
-        Arc::make_mut(&mut client)
-            .alpn_protocols
-            .retain(|_| is_client_new);
-        Arc::make_mut(&mut server)
-            .alpn_protocols
-            .retain(|_| is_server_new);
+        Arc::make_mut(&mut client).alpn_protocols.retain(|_| is_client_new);
+        Arc::make_mut(&mut server).alpn_protocols.retain(|_| is_server_new);
         let (near, far) = tokio::io::duplex(1 << 16);
         let name = ServerName::IpAddress(world.address(1).ip().into());
-        let (client, server) = (
-            TlsConnector::from(client).connect(name, near),
-            TlsAcceptor::from(server).accept(far),
-        );
-        let (client, server) = runtime()
-            .block_on(async { tokio::try_join!(client, server) })
-            .expect("a handshake");
+        let (client, server) =
+            (TlsConnector::from(client).connect(name, near), TlsAcceptor::from(server).accept(far));
+        let (client, server) =
+            runtime().block_on(async { tokio::try_join!(client, server) }).expect("a handshake");
         let (sent, received) = (tags(client.get_ref().1), tags(server.get_ref().1));
         assert_eq!(sent, received);
         assert_eq!(sent[0] != sent[1], is_client_new && is_server_new);

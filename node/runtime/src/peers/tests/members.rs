@@ -14,10 +14,7 @@ use crate::peers::stream::{read_hello, write_hello};
 use crate::peers::{Frame, RelayedControlMessage, TcpForwardedPacket};
 
 fn anchored_packet(octets: usize) -> Frame {
-    Frame::Passed(TcpForwardedPacket {
-        tunnel: 0x0102,
-        packet: vec![0x45; octets],
-    })
+    Frame::Passed(TcpForwardedPacket { tunnel: 0x0102, packet: vec![0x45; octets] })
 }
 
 fn relay() -> Frame {
@@ -37,39 +34,25 @@ fn frames_arrive_in_order_and_datagrams_arrive_in_both_directions() {
     let nodes = world.start_all();
     for (here, remote) in [(0, 1), (1, 0)] {
         let (me, you) = (here as u64 + 1, remote as u64 + 1);
-        let mut expected = vec![
-            relay(),
-            Frame::Order(vec![1]),
-            Frame::Counters(Vec::new()),
-            anchored_packet(1),
-        ];
+        let mut expected =
+            vec![relay(), Frame::Order(vec![1]), Frame::Counters(Vec::new()), anchored_packet(1)];
         expected.extend((0..500_u32).map(|n| Frame::Raft(n.to_be_bytes().repeat(n as usize))));
         expected.push(Frame::Raft(vec![9; LONG_OCTETS_MIN]));
         for frame in &expected {
             assert!(nodes[here].handle.send(NodeId::new(you), frame.clone()));
         }
-        assert!(
-            nodes[here]
-                .handle
-                .send_datagram(NodeId::new(you), vec![5; DATAGRAM_OCTETS_MAX])
-        );
+        assert!(nodes[here].handle.send_datagram(NodeId::new(you), vec![5; DATAGRAM_OCTETS_MAX]));
         let datagram = RecordedPeerEvent::Datagram(me, vec![5; DATAGRAM_OCTETS_MAX]);
         wait_until("the last", || {
             nodes[remote].events.has(&datagram)
                 && nodes[remote].count(Counter::PeersFramesReceived) == expected.len() as u64
         });
-        let frames = nodes[remote]
-            .events
-            .events()
-            .into_iter()
-            .filter_map(|event| match event {
-                RecordedPeerEvent::Frame(from, frame) => Some((from, frame)),
-                _ => None,
-            });
-        assert!(frames.eq(expected.into_iter().map(|frame| (me, frame))));
-        wait_until("the queue is empty", || {
-            nodes[here].handle.status()[0].queued_octets == 0
+        let frames = nodes[remote].events.events().into_iter().filter_map(|event| match event {
+            RecordedPeerEvent::Frame(from, frame) => Some((from, frame)),
+            _ => None,
         });
+        assert!(frames.eq(expected.into_iter().map(|frame| (me, frame))));
+        wait_until("the queue is empty", || nodes[here].handle.status()[0].queued_octets == 0);
     }
 }
 
@@ -83,21 +66,9 @@ fn oversized_frames_and_frames_for_unconnected_nodes_are_dropped() {
     assert_eq!(node.count(Counter::PeersFramesUnreachable), 2);
     let _other = world.start(2, 1);
     wait_until("connected", || node.connected() == [2]);
-    assert!(
-        !node
-            .handle
-            .send(NodeId::new(2), Frame::Order(vec![0; FRAME_OCTETS_MAX]))
-    );
-    assert!(
-        !node
-            .handle
-            .send(NodeId::new(2), Frame::Raft(vec![0; RAFT_OCTETS_MAX + 1]))
-    );
-    assert!(
-        !node
-            .handle
-            .send_datagram(NodeId::new(2), vec![0; DATAGRAM_OCTETS_MAX + 1])
-    );
+    assert!(!node.handle.send(NodeId::new(2), Frame::Order(vec![0; FRAME_OCTETS_MAX])));
+    assert!(!node.handle.send(NodeId::new(2), Frame::Raft(vec![0; RAFT_OCTETS_MAX + 1])));
+    assert!(!node.handle.send_datagram(NodeId::new(2), vec![0; DATAGRAM_OCTETS_MAX + 1]));
     assert_eq!(node.count(Counter::PeersFramesDropped), 2);
     assert_eq!(node.count(Counter::PeersDatagramsDropped), 2);
 }
@@ -148,17 +119,12 @@ fn member_is_reported_down_and_reconnects_after_a_restart() {
     assert!(nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![3])));
     assert!(nodes[0].handle.send_datagram(NodeId::new(3), vec![3]));
     wait_until("frame and datagram", || {
-        third
-            .events
-            .has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![3])))
+        third.events.has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![3])))
             && third.events.has(&RecordedPeerEvent::Datagram(1, vec![3]))
     });
     let downs = |node: u64| {
         let events = nodes[0].events.events();
-        events
-            .iter()
-            .filter(|event| matches!(event, RecordedPeerEvent::Down(n, _) if *n == node))
-            .count()
+        events.iter().filter(|event| matches!(event, RecordedPeerEvent::Down(n, _) if *n == node)).count()
     };
     assert_eq!((downs(2), downs(3)), (0, 2));
 }
@@ -167,14 +133,9 @@ fn member_is_reported_down_and_reconnects_after_a_restart() {
 #[test]
 fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     let world = TestCluster::new(3);
-    let issued = world
-        .authority
-        .issue(NodeId::new(3), valid())
-        .expect("a certificate");
+    let issued = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
     let runtime = runtime();
-    let listener = runtime
-        .block_on(TcpListener::bind(world.address(3)))
-        .expect("bound");
+    let listener = runtime.block_on(TcpListener::bind(world.address(3))).expect("bound");
     let (first, second) = (world.start(1, 1), world.start(2, 1));
     let stalled = runtime.block_on(async {
         let acceptor = world.acceptor(&issued);
@@ -207,15 +168,10 @@ fn stalled_peer_has_a_bounded_queue_and_is_disconnected() {
     assert!(first.count(Counter::PeersFramesDropped) > 0 && first.metrics.hits(Limit::PeerQueue) > 0);
     assert!(first.handle.send(NodeId::new(2), Frame::Order(vec![1])));
     wait_until("node 2 receives the frame", || {
-        second
-            .events
-            .has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![1])))
+        second.events.has(&RecordedPeerEvent::Frame(1, Frame::Order(vec![1])))
     });
     wait_until("dropped", || first.events.has(&RecordedPeerEvent::Down(3, false)));
-    assert!(
-        !first.events.has(&RecordedPeerEvent::Down(3, true)),
-        "it still listens"
-    );
+    assert!(!first.events.has(&RecordedPeerEvent::Down(3, true)), "it still listens");
     drop(stalled);
 }
 
@@ -233,10 +189,7 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
     told(&world.members);
     wait_until("the third has come", || {
         let status = nodes.iter().flat_map(|node| node.handle.status());
-        third.connected() == [1, 2]
-            && status
-                .into_iter()
-                .all(|peer| peer.heard && peer.connected.is_some())
+        third.connected() == [1, 2] && status.into_iter().all(|peer| peer.heard && peer.connected.is_some())
     });
     let boot = |node: &super::fixture::RunningMember| node.handle.status()[0].connected;
     let before = boot(&nodes[0]);
@@ -246,9 +199,7 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
     nodes[0].handle.set_members(&moved);
     assert_eq!(nodes[0].handle.status()[0].member, moved[1]);
     assert!(nodes[0].handle.send_datagram(NodeId::new(2), vec![7]));
-    wait_until("the datagram", || {
-        nodes[1].events.has(&RecordedPeerEvent::Datagram(1, vec![7]))
-    });
+    wait_until("the datagram", || nodes[1].events.has(&RecordedPeerEvent::Datagram(1, vec![7])));
     assert!(boot(&nodes[0]) >= before && before.is_some());
     told(&world.members[..2]);
     wait_until("node 3 is disconnected", || {
@@ -258,9 +209,7 @@ fn members_can_be_added_removed_and_readdressed_at_run_time() {
     });
     assert_eq!((nodes[0].connected(), nodes[1].connected()), (vec![2], vec![1]));
     assert!(!nodes[0].handle.send(NodeId::new(3), Frame::Order(vec![1])));
-    wait_until("node 3 is rejected as unknown", || {
-        nodes[0].count(Counter::PeersRefusedNode) > 0
-    });
+    wait_until("node 3 is rejected as unknown", || nodes[0].count(Counter::PeersRefusedNode) > 0);
     // A removed member can be added again.
     told(&world.members);
     wait_until("the third is back", || third.connected() == [1, 2]);
@@ -273,10 +222,7 @@ fn member_with_a_dns_name_is_resolved_and_connected() {
     let address = free.expect("a free port");
     world.members[1].address = MemberAddress::At(address);
     let second = world.start(2, 1);
-    world.members[1].address = MemberAddress::Named {
-        host: "localhost".to_owned(),
-        port: address.port(),
-    };
+    world.members[1].address = MemberAddress::Named { host: "localhost".to_owned(), port: address.port() };
     let first = world.start(1, 1);
     wait_until("both know each other", || {
         first.connected() == [2] && second.connected() == [1] && first.handle.status()[0].heard

@@ -24,9 +24,7 @@ use crate::peers::{Frame, credentials};
 #[track_caller]
 fn start_first_two(world: &TestCluster) -> [RunningMember; 2] {
     let nodes = [world.start(1, 1), world.start(2, 1)];
-    wait_until("connected", || {
-        nodes[0].connected() == [2] && nodes[1].connected() == [1]
-    });
+    wait_until("connected", || nodes[0].connected() == [2] && nodes[1].connected() == [1]);
     nodes
 }
 
@@ -38,17 +36,11 @@ fn assert_still_connected(nodes: &[RunningMember], mark: u8) {
     }
     for (remote, from) in [(1, 1), (0, 2)] {
         wait_until("the other member", || {
-            nodes[remote]
-                .events
-                .has(&RecordedPeerEvent::Frame(from, Frame::Order(vec![mark])))
+            nodes[remote].events.has(&RecordedPeerEvent::Frame(from, Frame::Order(vec![mark])))
         });
     }
     assert!(nodes.iter().all(|node| {
-        !node
-            .events
-            .events()
-            .iter()
-            .any(|e| matches!(e, RecordedPeerEvent::Down(1 | 2, false)))
+        !node.events.events().iter().any(|e| matches!(e, RecordedPeerEvent::Down(1 | 2, false)))
     }));
 }
 
@@ -85,33 +77,12 @@ fn untrusted_expired_and_mismatched_certificates_are_rejected() {
         |authority: &CertificateAuthority, node| authority.issue(node, valid()).expect("a certificate");
     // The right identity, signed by another CA.
     let impostor = CertificateAuthority::new(CLUSTER, valid()).expect("a CA");
-    assert_rejected(
-        &world,
-        first,
-        3,
-        &issue(&impostor, NodeId::new(3)),
-        Counter::PeersRefusedCertificate,
-    );
-    let old = world
-        .authority
-        .issue(NodeId::new(3), expired())
-        .expect("a certificate");
+    assert_rejected(&world, first, 3, &issue(&impostor, NodeId::new(3)), Counter::PeersRefusedCertificate);
+    let old = world.authority.issue(NodeId::new(3), expired()).expect("a certificate");
     assert_rejected(&world, first, 3, &old, Counter::PeersRefusedCertificate);
     // An unknown node, the acceptor's own ID, and a Hello that does not match the certificate.
-    assert_rejected(
-        &world,
-        first,
-        9,
-        &issue(&world.authority, NodeId::new(9)),
-        Counter::PeersRefusedNode,
-    );
-    assert_rejected(
-        &world,
-        first,
-        1,
-        &issue(&world.authority, NodeId::new(1)),
-        Counter::PeersRefusedNode,
-    );
+    assert_rejected(&world, first, 9, &issue(&world.authority, NodeId::new(9)), Counter::PeersRefusedNode);
+    assert_rejected(&world, first, 1, &issue(&world.authority, NodeId::new(1)), Counter::PeersRefusedNode);
     assert_rejected(
         &world,
         first,
@@ -127,14 +98,8 @@ fn untrusted_expired_and_mismatched_certificates_are_rejected() {
 fn certificate_of_another_cluster_with_the_same_ca_is_rejected() {
     let world = TestCluster::new(3);
     let nodes = start_first_two(&world);
-    let foreign = CertificateIdentity {
-        cluster_id: "c-2".to_owned(),
-        node: NodeId::new(3),
-    };
-    let issued = world
-        .authority
-        .issue_to(&foreign, valid())
-        .expect("a certificate");
+    let foreign = CertificateIdentity { cluster_id: "c-2".to_owned(), node: NodeId::new(3) };
+    let issued = world.authority.issue_to(&foreign, valid()).expect("a certificate");
     assert_rejected(&world, &nodes[0], 3, &issued, Counter::PeersRefusedCluster);
     assert_still_connected(&nodes, 1);
 }
@@ -151,13 +116,8 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
     // The connection closes, with or without a TLS alert.
     drop(tcp.read_to_end(&mut Vec::new()));
     wait_until("counted", || refusals() == 1);
-    let issued = world
-        .authority
-        .issue(NodeId::new(3), valid())
-        .expect("a certificate");
-    let too_long = u32::try_from(RAFT_FRAME_OCTETS_MAX + 1)
-        .expect("fits")
-        .to_be_bytes();
+    let issued = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
+    let too_long = u32::try_from(RAFT_FRAME_OCTETS_MAX + 1).expect("fits").to_be_bytes();
     let order_too_long = [&70_001_u32.to_be_bytes()[..], &[0x22]].concat();
     let twice = encode_hello(&hello(3, 1)).expect("short");
     let cases: [(&str, &[u8]); 4] = [
@@ -170,10 +130,7 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
         runtime().block_on(async {
             let mut tls = world.dial(3, &issued).await.expect("a handshake");
             write_hello(&mut tls, &hello(3, 1)).await.expect("written");
-            let certified = CertificateIdentity {
-                cluster_id: CLUSTER.to_owned(),
-                node: NodeId::new(1),
-            };
+            let certified = CertificateIdentity { cluster_id: CLUSTER.to_owned(), node: NodeId::new(1) };
             read_hello(&mut tls, &certified).await.expect("greeted");
             tls.write_all(octets).await.expect("written");
             tls.flush().await.expect("written");
@@ -198,14 +155,11 @@ fn malformed_input_before_and_inside_tls_is_rejected() {
 fn idle_connections_from_unknown_hosts_do_not_block_members() {
     let world = TestCluster::new(2);
     let first = world.start(1, 1);
-    let idle: Vec<_> = (0..HANDSHAKES_MAX + 5)
-        .map(|_| TcpStream::connect(world.address(1)).expect("connected"))
-        .collect();
+    let idle: Vec<_> =
+        (0..HANDSHAKES_MAX + 5).map(|_| TcpStream::connect(world.address(1)).expect("connected")).collect();
     wait_until("counted", || first.count(Counter::PeersRefusedBusy) > 0);
     let second = world.start(2, 1);
-    wait_until("connected", || {
-        second.connected() == [1] && first.connected() == [2]
-    });
+    wait_until("connected", || second.connected() == [1] && first.connected() == [2]);
     drop(idle);
 }
 
@@ -215,10 +169,7 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     let nodes = [world.start(1, 1), world.start(2, 1)];
     let first = &nodes[0];
     wait_until("connected", || first.connected() == [2]);
-    let issued = world
-        .authority
-        .issue(NodeId::new(3), valid())
-        .expect("a certificate");
+    let issued = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
     let socket = UdpSocket::bind(SocketAddr::new(world.address(3).ip(), 0)).expect("bound");
     let send = |octets: &[u8]| socket.send_to(octets, world.address(1)).expect("sent");
     let runtime = runtime();
@@ -238,11 +189,7 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     send(&forged);
     send(&good);
     send(&good);
-    wait_until("heard", || {
-        first
-            .events
-            .has(&RecordedPeerEvent::Datagram(3, b"probe".to_vec()))
-    });
+    wait_until("heard", || first.events.has(&RecordedPeerEvent::Datagram(3, b"probe".to_vec())));
     wait_until("counted", || {
         first.count(Counter::PeersDatagramsRefused) == 3 && first.count(Counter::PeersDatagramsReplayed) == 1
     });
@@ -250,15 +197,11 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
     // The key is removed when the connection closes.
     let late = sealer.encrypt(b"late").expect("short");
     runtime.block_on(async { drop(tls) });
-    wait_until("the inbound connection closes", || {
-        !first.handle.status()[1].heard
-    });
+    wait_until("the inbound connection closes", || !first.handle.status()[1].heard);
     send(&late);
     wait_until("counted", || first.count(Counter::PeersDatagramsRefused) == 4);
     // No datagram got a reply.
-    socket
-        .set_read_timeout(Some(Duration::from_millis(100)))
-        .expect("set");
+    socket.set_read_timeout(Some(Duration::from_millis(100))).expect("set");
     assert!(socket.recv(&mut [0; 10]).is_err());
     assert_still_connected(&nodes, 3);
 }
@@ -266,42 +209,22 @@ fn forged_replayed_and_late_datagrams_are_dropped() {
 #[test]
 fn invalid_credential_files_give_specific_errors() {
     let world = TestCluster::new(2);
-    let (ca, other) = (
-        world.authority.issued(),
-        CertificateAuthority::new(CLUSTER, valid()).expect("a CA"),
-    );
+    let (ca, other) = (world.authority.issued(), CertificateAuthority::new(CLUSTER, valid()).expect("a CA"));
     let issue = |node, validity| world.authority.issue(node, validity).expect("a certificate");
     let good = issue(NodeId::new(1), valid());
     let examine = |ca: &IssuedCertificate, issued: &IssuedCertificate| {
         let findings = credentials::validate(&world.cluster_with(1, ca, issued), NodeId::new(1));
-        let texts = findings
-            .into_iter()
-            .map(|finding| format!("{}: {}", finding.key, finding.text));
+        let texts = findings.into_iter().map(|finding| format!("{}: {}", finding.key, finding.text));
         texts.collect::<Vec<_>>().join("\n")
     };
     assert_eq!(examine(&ca, &good), "");
-    let foreign = IssuedCertificate {
-        certificate: good.certificate.clone(),
-        key: issue(NodeId::new(1), valid()).key,
-    };
-    let empty = IssuedCertificate {
-        certificate: "nothing".to_owned(),
-        key: String::new().into(),
-    };
+    let foreign =
+        IssuedCertificate { certificate: good.certificate.clone(), key: issue(NodeId::new(1), valid()).key };
+    let empty = IssuedCertificate { certificate: "nothing".to_owned(), key: String::new().into() };
     for (ca, issued, key, text) in [
-        (
-            &ca,
-            &issue(NodeId::new(2), valid()),
-            "certificate",
-            "is for node 2, not for node 1",
-        ),
+        (&ca, &issue(NodeId::new(2), valid()), "certificate", "is for node 2, not for node 1"),
         (&ca, &issue(NodeId::new(1), expired()), "certificate", "days ago"),
-        (
-            &other.issued(),
-            &good,
-            "certificate",
-            "not signed by this node's [cluster] ca",
-        ),
+        (&other.issued(), &good, "certificate", "not signed by this node's [cluster] ca"),
         (&ca, &foreign, "key", "does not belong to the certificate"),
         (&ca, &empty, "certificate", "contains no PEM certificate"),
         (&ca, &empty, "key", "contains no PEM private key"),
@@ -309,9 +232,7 @@ fn invalid_credential_files_give_specific_errors() {
     ] {
         let found = examine(ca, issued);
         assert!(
-            found
-                .lines()
-                .any(|line| line.starts_with(&format!("{key}: ")) && line.contains(text)),
+            found.lines().any(|line| line.starts_with(&format!("{key}: ")) && line.contains(text)),
             "{found:?} lacks {text:?}"
         );
     }
@@ -322,29 +243,18 @@ fn revoked_certificate_is_rejected_by_all_members_until_replaced() {
     let world = TestCluster::new(3);
     let nodes = world.start_all();
     let stolen = nodes[2].handle.own_certificate();
-    let revocation = Revocation {
-        certificate: stolen,
-        node: NodeId::new(3),
-        since: 7,
-    };
+    let revocation = Revocation { certificate: stolen, node: NodeId::new(3), since: 7 };
     nodes[0].handle.revoke(revocation).expect("written");
     for node in &nodes[..2] {
-        wait_until("cut", || {
-            node.connected().len() == 1 && !node.handle.status()[1].heard
-        });
+        wait_until("cut", || node.connected().len() == 1 && !node.handle.status()[1].heard);
     }
     wait_until("all nodes have the revocation", || {
         nodes.iter().all(|node| node.handle.revoked() == [revocation])
     });
-    assert!(
-        nodes[0].connected() == [2] && nodes[1].connected() == [1],
-        "the other members stay connected"
-    );
+    assert!(nodes[0].connected() == [2] && nodes[1].connected() == [1], "the other members stay connected");
     // Write a new certificate to the same files.
     assert_eq!(nodes[2].handle.renew(&world.cluster(3)), Ok(true));
-    wait_until("taken again", || {
-        nodes.iter().all(|node| node.connected().len() == 2)
-    });
+    wait_until("taken again", || nodes.iter().all(|node| node.connected().len() == 2));
     // The revocation survives a restart.
     drop(nodes);
     let again = world.start(1, 2);
@@ -355,10 +265,7 @@ fn revoked_certificate_is_rejected_by_all_members_until_replaced() {
 fn valid_certificate_from_the_wrong_address_is_rejected() {
     let world = TestCluster::new(3);
     let nodes = start_first_two(&world);
-    let stolen = world
-        .authority
-        .issue(NodeId::new(3), valid())
-        .expect("a certificate");
+    let stolen = world.authority.issue(NodeId::new(3), valid()).expect("a certificate");
     // The compromised host of node 2 presents the certificate of node 3.
     let refused_before = nodes[0].count(Counter::PeersRefusedNode);
     runtime().block_on(async {
@@ -367,9 +274,7 @@ fn valid_certificate_from_the_wrong_address_is_rejected() {
         let received = read(&mut stream).await;
         assert!(received.is_err(), "{received:?}");
     });
-    wait_until("counted", || {
-        nodes[0].count(Counter::PeersRefusedNode) == refused_before + 1
-    });
+    wait_until("counted", || nodes[0].count(Counter::PeersRefusedNode) == refused_before + 1);
     let message = nodes[0].handle.status()[1].doubled.clone().unwrap_or_default();
     assert!(message.contains("its key was stolen"), "{message}");
     assert_still_connected(&nodes, 1);
@@ -383,11 +288,7 @@ fn new_ca_applies_to_established_connections() {
     let issued = other.issue(NodeId::new(1), valid()).expect("a certificate");
     let cluster = world.cluster_with(1, &other.issued(), &issued);
     assert_eq!(nodes[0].handle.renew(&cluster), Ok(true));
-    wait_until("cut", || {
-        nodes[0].connected().is_empty() && !nodes[0].handle.status()[0].heard
-    });
+    wait_until("cut", || nodes[0].connected().is_empty() && !nodes[0].handle.status()[0].heard);
     assert_eq!(nodes[0].handle.renew(&world.cluster(1)), Ok(true));
-    wait_until("together again", || {
-        nodes[0].connected() == [2] && nodes[1].connected() == [1]
-    });
+    wait_until("together again", || nodes[0].connected() == [2] && nodes[1].connected() == [1]);
 }

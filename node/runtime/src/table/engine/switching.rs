@@ -18,9 +18,7 @@ impl TableEngine {
     /// Must be called before the effect is applied to the state that is derived from the table.
     pub(super) fn notify_other_leg(&self, effect: &Effect) {
         match effect {
-            Effect::SessionChanged {
-                tunnel, session, row, ..
-            } => {
+            Effect::SessionChanged { tunnel, session, row, .. } => {
                 let Some((caller, attempt)) = SessionKind::of(row).caller() else {
                     return;
                 };
@@ -37,20 +35,14 @@ impl TableEngine {
                     self.notify_inbound_leg(caller, attempt, Ok(call));
                 }
             }
-            Effect::SessionRemoved {
-                tunnel,
-                session,
-                row,
-                reason,
-            } => match SessionKind::of(row).caller() {
+            Effect::SessionRemoved { tunnel, session, row, reason } => match SessionKind::of(row).caller() {
                 Some((caller, attempt)) => {
                     let reason = reason.clone().unwrap_or_default();
                     self.notify_inbound_leg(caller, attempt, Err(reason));
                 }
                 None => {
                     let call = self.forwarding.directory().onward((*tunnel, *session));
-                    call.into_iter()
-                        .for_each(|call| self.clear_call(call, reason.clone()));
+                    call.into_iter().for_each(|call| self.clear_call(call, reason.clone()));
                 }
             },
             _ => {}
@@ -60,11 +52,7 @@ impl TableEngine {
     fn notify_inbound_leg(&self, caller: SessionIds, attempt: u32, outcome: Result<SessionIds, Arc<Reason>>) {
         if self.published.owns(caller.0) {
             let order = SessionCommand::Onwards(Box::new(OutboundCallResult { attempt, outcome }));
-            self.shard_of(caller.0).send(ShardInput::Session {
-                tunnel: caller.0,
-                session: caller.1,
-                order,
-            });
+            self.shard_of(caller.0).send(ShardInput::Session { tunnel: caller.0, session: caller.1, order });
         }
     }
 

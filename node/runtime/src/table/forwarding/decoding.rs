@@ -26,12 +26,8 @@ impl ForwardingUpdater {
         (self.now, self.applied) = (now, table.applied());
         match effect {
             Effect::TunnelChanged { tunnel, row } => self.check_tunnel(*tunnel, row, table),
-            Effect::SessionChanged {
-                tunnel, session, row, ..
-            } => {
-                let list = table
-                    .tunnel(*tunnel)
-                    .and_then(|found| found.session_extensions(*session));
+            Effect::SessionChanged { tunnel, session, row, .. } => {
+                let list = table.tunnel(*tunnel).and_then(|found| found.session_extensions(*session));
                 // An empty list, which most sessions have, needs no second lookup.
                 if list.is_none_or(|list| !list.is_empty()) {
                     self.read_vrf((*tunnel, *session), table.session_vrf(*tunnel, *session));

@@ -20,10 +20,7 @@ pub struct DnsServerLists {
 
 impl Default for DnsServerLists {
     fn default() -> Self {
-        Self {
-            known: HashSet::new(),
-            prune_at: PRUNE_THRESHOLD_MIN,
-        }
+        Self { known: HashSet::new(), prune_at: PRUNE_THRESHOLD_MIN }
     }
 }
 
@@ -52,14 +49,9 @@ mod tests {
 
     fn row(server: u16) -> SessionRow {
         let server = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, server]);
-        let IpAddr::V6(server) = server else {
-            panic!("it is IPv6")
-        };
+        let IpAddr::V6(server) = server else { panic!("it is IPv6") };
         SessionRow {
-            ppp: Some(PppRow {
-                dns6: vec![server.octets().to_vec()],
-                ..PppRow::default()
-            }),
+            ppp: Some(PppRow { dns6: vec![server.octets().to_vec()], ..PppRow::default() }),
             ..SessionRow::default()
         }
     }
@@ -75,9 +67,6 @@ mod tests {
             servers.of(&row(number));
             assert!(servers.known.len() <= PRUNE_THRESHOLD_MIN);
         }
-        assert!(
-            Arc::ptr_eq(&first, &servers.of(&row(1))),
-            "the list is still in use"
-        );
+        assert!(Arc::ptr_eq(&first, &servers.of(&row(1))), "the list is still in use");
     }
 }

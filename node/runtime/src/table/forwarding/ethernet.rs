@@ -36,10 +36,7 @@ impl ForwardingUpdater {
     }
 
     pub(super) fn change_holders(&mut self, change: impl FnOnce(&mut TrunkOwnership, AppliedLogPosition)) {
-        let applied = AppliedLogPosition {
-            index: self.applied,
-            at: self.now,
-        };
+        let applied = AppliedLogPosition { index: self.applied, at: self.now };
         change(&mut self.trunk_owners, applied);
         for ids in self.trunk_owners.take_detached() {
             self.dataplane.update(TableUpdate::Attach(ids, false));

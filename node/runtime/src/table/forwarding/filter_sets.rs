@@ -34,10 +34,7 @@ impl FilterCombination {
     pub fn of(row: &SessionRow) -> Option<Self> {
         let service = row.ppp.as_ref()?.service.as_ref()?;
         let any = !service.filters.is_empty() || !service.rules.is_empty();
-        any.then(|| Self {
-            filters: service.filters.clone(),
-            rules: service.rules.clone(),
-        })
+        any.then(|| Self { filters: service.filters.clone(), rules: service.rules.clone() })
     }
 }
 
@@ -90,8 +87,7 @@ impl FilterCombinations {
         if let Some(before) = before {
             self.release(before);
         }
-        self.metrics
-            .set_current(Limit::FilterCombinations, self.known.len() as u64);
+        self.metrics.set_current(Limit::FilterCombinations, self.known.len() as u64);
         (self.number(now), update)
     }
 
@@ -104,9 +100,7 @@ impl FilterCombinations {
             self.count_missing(&combination, 1);
         }
         let known = self.known.iter();
-        known
-            .map(|(combination, known)| self.update(combination, known.number))
-            .collect()
+        known.map(|(combination, known)| self.update(combination, known.number)).collect()
     }
 
     /// The filters that sessions use and the configuration lacks, if they may have changed since the last call.
@@ -116,11 +110,7 @@ impl FilterCombinations {
     }
 
     fn count_missing(&mut self, combination: &FilterCombination, change: isize) {
-        for name in combination
-            .filters
-            .iter()
-            .filter(|name| self.filters.scoped(name).is_none())
-        {
+        for name in combination.filters.iter().filter(|name| self.filters.scoped(name).is_none()) {
             let count = self.missing.entry(name.clone()).or_default();
             *count = count.saturating_add_signed(change);
             if *count == 0 {
@@ -140,9 +130,7 @@ impl FilterCombinations {
             known.sessions += 1;
             return None;
         }
-        let fresh = u16::try_from(self.known.len() + 1)
-            .ok()
-            .filter(|number| *number <= COMBINATIONS_MAX);
+        let fresh = u16::try_from(self.known.len() + 1).ok().filter(|number| *number <= COMBINATIONS_MAX);
         let Some(number) = self.free.pop().or(fresh) else {
             *self.over_limit.entry(combination.clone()).or_default() += 1;
             self.metrics.hit(Limit::FilterCombinations);
@@ -158,8 +146,7 @@ impl FilterCombinations {
         };
         // Sessions that hit the limit earlier also release this entry when they end.
         let sessions = 1 + self.over_limit.remove(combination).unwrap_or(0);
-        self.known
-            .insert(combination.clone(), FilterCombinationUsage { number, sessions });
+        self.known.insert(combination.clone(), FilterCombinationUsage { number, sessions });
         self.count_missing(combination, 1);
         Some(self.update(combination, number))
     }
@@ -216,10 +203,7 @@ mod tests {
 
     fn combination(filters: &[&str], rules: &[&str]) -> FilterCombination {
         let owned = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        FilterCombination {
-            filters: owned(filters),
-            rules: owned(rules),
-        }
+        FilterCombination { filters: owned(filters), rules: owned(rules) }
     }
 
     fn is_closed(update: &TableUpdate) -> bool {
@@ -251,11 +235,7 @@ mod tests {
         assert!(again == number && update.is_none());
         let (other, update) = known.settle(Some(&both), Some(&swapped));
         assert!(other != number && update.is_some(), "the filter order matters");
-        assert_eq!(
-            known.settle(Some(&both), Some(&both)).0,
-            number,
-            "one session still uses the set"
-        );
+        assert_eq!(known.settle(Some(&both), Some(&both)).0, number, "one session still uses the set");
         assert_eq!(known.settle(Some(&both), None).0, NO_FILTERS);
         let (third, update) = known.settle(None, Some(&combination(&["a"], &["deny in ip from any to any"])));
         assert!(third == number && update.is_some_and(|update| !is_closed(&update)));
@@ -270,10 +250,7 @@ mod tests {
         assert!(updates.len() == 1 && !is_closed(&updates[0]));
         assert!(is_closed(&known.replace(filters(&[]))[0]));
         let (_, update) = known.settle(None, Some(&combination(&[], &["allow all"])));
-        assert!(
-            is_closed(&update.expect("it is new")),
-            "an unknown rule fails closed"
-        );
+        assert!(is_closed(&update.expect("it is new")), "an unknown rule fails closed");
     }
 
     #[test]

@@ -35,15 +35,7 @@ impl InterNodeTransport for TransportToGroupOwner {
 
     fn round_trip(&self, node: NodeId) -> Option<Duration> {
         let is_other = node != self.table.published().me() && self.members.is_alive(node);
-        is_other.then(|| {
-            self.members
-                .timing
-                .load()
-                .round_trips
-                .get(&node)
-                .copied()
-                .unwrap_or_default()
-        })
+        is_other.then(|| self.members.timing.load().round_trips.get(&node).copied().unwrap_or_default())
     }
 
     fn destination(&self, node: NodeId) -> Option<Arc<Destination>> {
@@ -51,10 +43,7 @@ impl InterNodeTransport for TransportToGroupOwner {
     }
 
     fn send_by_stream(&self, node: NodeId, tunnel: TunnelId, packet: &[u8]) -> bool {
-        let passed = TcpForwardedPacket {
-            tunnel: u32::from(tunnel.get()),
-            packet: packet.to_vec(),
-        };
+        let passed = TcpForwardedPacket { tunnel: u32::from(tunnel.get()), packet: packet.to_vec() };
         self.members.peers().send(node, Frame::Passed(passed))
     }
 

@@ -40,24 +40,11 @@ mod tests {
         for (count, size) in [(0, 256), (3, 37), (5, 3)] {
             let members: Vec<_> = (1..=count).map(NodeId::new).collect();
             let tiers = tiers(&groups, &members);
-            assert_eq!(
-                (tiers[0].len(), tiers.concat().len()),
-                (size, 256),
-                "{count} members"
-            );
+            assert_eq!((tiers[0].len(), tiers.concat().len()), (size, 256), "{count} members");
             for up in 0..1_u64 << count {
-                let up = || {
-                    members
-                        .iter()
-                        .copied()
-                        .filter(|node| up >> (node.get() - 1) & 1 == 1)
-                };
+                let up = || members.iter().copied().filter(|node| up >> (node.get() - 1) & 1 == 1);
                 let holder = preferred_owner(HOLDER_GROUP, up());
-                assert!(
-                    tiers[0]
-                        .iter()
-                        .all(|group| preferred_owner(*group, up()) == holder)
-                );
+                assert!(tiers[0].iter().all(|group| preferred_owner(*group, up()) == holder));
             }
         }
     }

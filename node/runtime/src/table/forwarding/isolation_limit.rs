@@ -26,11 +26,7 @@ pub(crate) struct IsolationMonitor {
 
 impl IsolationMonitor {
     pub(crate) fn new(members: Arc<Members>, metrics: Arc<Metrics>) -> Self {
-        Self {
-            members,
-            metrics,
-            logged: false,
-        }
+        Self { members, metrics, logged: false }
     }
 
     /// Publishes and returns the time until which this node may forward. `None` means no limit.
@@ -51,9 +47,7 @@ impl IsolationMonitor {
     /// Returns until when this node may report addresses as unassigned, given its forwarding deadline.
     pub(crate) fn unassigned_valid_until(&self, forward_until: Duration) -> Duration {
         let followed = forward_until.checked_sub(self.members.isolation_limit);
-        followed.map_or(Duration::ZERO, |followed| {
-            followed.saturating_add(UNASSIGNED_VALIDITY)
-        })
+        followed.map_or(Duration::ZERO, |followed| followed.saturating_add(UNASSIGNED_VALIDITY))
     }
 
     fn log_change(&self, cut_off: bool) {

@@ -44,11 +44,7 @@ impl ForwardingUpdater {
         }
         let config = self.config.load();
         // The index still has the state that belongs to `before`.
-        let known = self
-            .directory
-            .customer_lines()
-            .get(ids)
-            .map(|line| line.state.clone());
+        let known = self.directory.customer_lines().get(ids).map(|line| line.state.clone());
         let both = [(before, known.unwrap_or_default()), (after, self.line_state(ids))];
         let [before, after] = both.map(|(row, line)| subscriber(&config.login, row?, line));
         let found = self.directory.netmasks().replace(ids, before, after);
@@ -62,10 +58,7 @@ impl ForwardingUpdater {
 fn subscriber(login: &LoginConfig, row: &SessionRow, line: LineState) -> Option<SubscriberAddressing> {
     let (address, ppp) = (address(row)?, row.ppp.as_ref()?);
     // The sessions of a name in `shared_users` belong to different customers.
-    let is_shared = login
-        .shared_users
-        .iter()
-        .any(|name| name.as_bytes().eq_ignore_ascii_case(&ppp.user));
+    let is_shared = login.shared_users.iter().any(|name| name.as_bytes().eq_ignore_ascii_case(&ppp.user));
     let user = match line.multi_line.filter(|line| line.is_named) {
         Some(line) => (true, line.group, None),
         None => (false, names::folded(&ppp.user), is_shared.then_some(address)),

@@ -48,12 +48,7 @@ pub struct ThreadedDataplane {
 
 impl ThreadedDataplane {
     pub fn new(dataplane: Arc<Dataplane>, paths: PathMtuLookup, ipsec: Arc<Monitor>) -> Self {
-        Self {
-            dataplane,
-            paths,
-            ipsec,
-            loader: None,
-        }
+        Self { dataplane, paths, ipsec, loader: None }
     }
 }
 

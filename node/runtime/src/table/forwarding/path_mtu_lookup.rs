@@ -23,10 +23,7 @@ pub type PathKey = (Option<IpAddr>, IpAddr, Arc<str>);
 
 impl PathMtuLookup {
     pub fn new(config: Arc<ArcSwap<Config>>) -> Self {
-        Self {
-            config,
-            probe: PathMtuQuery::default(),
-        }
+        Self { config, probe: PathMtuQuery::default() }
     }
 
     /// The key of a tunnel's path.
@@ -43,10 +40,7 @@ impl PathMtuLookup {
         let routed = self.probe.mtu(local, tunnel.peer).ok();
         let config = self.config.load();
         let profile = config.lac_named(
-            tunnel
-                .profile
-                .strip_prefix(holdfast_lns::rows::ethernet::PREFIX)
-                .unwrap_or(&tunnel.profile),
+            tunnel.profile.strip_prefix(holdfast_lns::rows::ethernet::PREFIX).unwrap_or(&tunnel.profile),
         );
         let known = profile.and_then(|profile| profile.path_mtu);
         let outer = routed.into_iter().chain(known).min()?;

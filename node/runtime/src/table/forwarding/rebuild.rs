@@ -60,10 +60,8 @@ impl ForwardingUpdater {
             self.remove_session(tunnel, session);
         }
         for tunnel in tunnels {
-            if let Some(facts) = self
-                .directory
-                .tunnel(tunnel)
-                .filter(|facts| facts.initiator == Initiator::Peer)
+            if let Some(facts) =
+                self.directory.tunnel(tunnel).filter(|facts| facts.initiator == Initiator::Peer)
             {
                 self.count_half_open(Some(facts.state), TunnelState::Closed, facts.peer.ip());
             }
@@ -79,10 +77,7 @@ impl ForwardingUpdater {
     fn entries_missing_from(&self, table: &Table) -> (BTreeSet<TunnelId>, BTreeSet<SessionIds>) {
         let (mut tunnels, mut sessions) = (BTreeSet::new(), BTreeSet::new());
         self.directory.for_each_tunnel(|id, known| {
-            if table
-                .tunnel(id)
-                .is_none_or(|tunnel| tunnel.row().created_ms != known.created_ms)
-            {
+            if table.tunnel(id).is_none_or(|tunnel| tunnel.row().created_ms != known.created_ms) {
                 tunnels.insert(id);
             }
         });
@@ -100,11 +95,8 @@ impl ForwardingUpdater {
     fn put_sessions(&mut self, table: &Table) {
         let mut sessions = Vec::with_capacity(table.session_count());
         for (id, tunnel) in table.tunnels() {
-            sessions.extend(
-                tunnel
-                    .extended_sessions()
-                    .map(|(session, row, list)| ((id, session), row, list)),
-            );
+            sessions
+                .extend(tunnel.extended_sessions().map(|(session, row, list)| ((id, session), row, list)));
         }
         sessions.sort_by_cached_key(|(ids, row, _)| {
             panics::note_rebuild(Some(ids.0));

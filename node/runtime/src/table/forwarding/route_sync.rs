@@ -47,12 +47,7 @@ struct NetworksOfVrf {
 
 impl PoolNetworks {
     pub fn of(config: &Config) -> Self {
-        Self(
-            config
-                .spaces()
-                .map(|space| (space.id(), NetworksOfVrf::of(space)))
-                .collect(),
-        )
+        Self(config.spaces().map(|space| (space.id(), NetworksOfVrf::of(space))).collect())
     }
 }
 
@@ -112,15 +107,9 @@ impl RouteSync {
         let (sender, changes) = crossbeam_channel::bounded(1);
         let run = move || worker::run(&changes, kernel, presence.as_deref(), &directory, &vrfs);
         Ok(Self {
-            changes: PendingRouteChanges {
-                pools: Some(pools),
-                ..PendingRouteChanges::default()
-            },
+            changes: PendingRouteChanges { pools: Some(pools), ..PendingRouteChanges::default() },
             tagged: BTreeSet::new(),
-            thread: Some((
-                sender,
-                std::thread::Builder::new().name("routes".into()).spawn(run)?,
-            )),
+            thread: Some((sender, std::thread::Builder::new().name("routes".into()).spawn(run)?)),
         })
     }
 
@@ -145,9 +134,7 @@ impl RouteSync {
         row: Option<(&Arc<SessionRow>, LinePreference)>,
     ) {
         if self.thread.is_some() {
-            self.changes
-                .rows
-                .insert((vrf, ids), row.map(|(row, line)| (row.clone(), line)));
+            self.changes.rows.insert((vrf, ids), row.map(|(row, line)| (row.clone(), line)));
         }
     }
 
@@ -157,11 +144,7 @@ impl RouteSync {
         let changes = &mut self.changes;
         changes.owned = owned.or(changes.owned.take());
         let is_due = !changes.rows.is_empty() || changes.pools.is_some() || changes.owned.is_some();
-        if let Some((sender, _)) = self
-            .thread
-            .as_ref()
-            .filter(|(sender, _)| is_due && !sender.is_full())
-        {
+        if let Some((sender, _)) = self.thread.as_ref().filter(|(sender, _)| is_due && !sender.is_full()) {
             sender
                 .send(std::mem::take(changes))
                 .expect("the routes' thread runs as long as its sender exists");
@@ -191,21 +174,12 @@ pub(crate) fn routes(row: &SessionRow, line: LinePreference) -> Vec<SessionRoute
     let Some(ppp) = &row.ppp else {
         return Vec::new();
     };
-    let (ipv4, ipv6) = (
-        rows::is_ncp_open(row, Ncp::Ipcp),
-        rows::is_ncp_open(row, Ncp::Ipv6cp),
-    );
+    let (ipv4, ipv6) = (rows::is_ncp_open(row, Ncp::Ipcp), rows::is_ncp_open(row, Ncp::Ipv6cp));
     let framed = ppp.routes.iter().enumerate().filter_map(|(index, prefix)| {
         // Rows from older releases have no metrics.
-        Some((
-            net(prefix)?,
-            ppp.route_metrics.get(index).copied().unwrap_or_default(),
-        ))
+        Some((net(prefix)?, ppp.route_metrics.get(index).copied().unwrap_or_default()))
     });
-    let prefixes = prefixes_of_row(row)
-        .into_iter()
-        .flatten()
-        .map(|prefix| (IpNet::V6(prefix), 0));
+    let prefixes = prefixes_of_row(row).into_iter().flatten().map(|prefix| (IpNet::V6(prefix), 0));
     framed
         .chain(prefixes)
         .filter(|(net, _)| if net.addr().is_ipv4() { ipv4 } else { ipv6 })
@@ -223,10 +197,7 @@ pub(crate) fn forwarded_routes(row: &SessionRow, line: LinePreference) -> Vec<Se
         return routes(row, line);
     }
     let metric = line.effective_metric(0, false);
-    retained_prefixes(row)
-        .into_iter()
-        .map(|route| SessionRoute { metric, ..route })
-        .collect()
+    retained_prefixes(row).into_iter().map(|route| SessionRoute { metric, ..route }).collect()
 }
 
 /// Returns the IPv4 address that the forwarding tables have for a session, with its route. Like the

@@ -74,15 +74,8 @@ impl TrunkOwnership {
         attachment: TrunkAttachment,
         generation: u64,
     ) {
-        if self
-            .sessions
-            .insert(ids, (attachment.clone(), generation))
-            .is_none()
-        {
-            self.candidates
-                .entry(attachment.clone())
-                .or_default()
-                .insert((generation, ids));
+        if self.sessions.insert(ids, (attachment.clone(), generation)).is_none() {
+            self.candidates.entry(attachment.clone()).or_default().insert((generation, ids));
             self.update_holder_and_port(applied, attachment);
         }
     }
@@ -103,10 +96,7 @@ impl TrunkOwnership {
     pub fn set_owner(&mut self, applied: AppliedLogPosition, group: Group, owner: NodeId) {
         self.owners[group.index()] = owner;
         let of_group = self.sessions.range(super::sessions_of(group));
-        for attachment in of_group
-            .map(|(_, (attachment, _))| attachment.clone())
-            .collect::<Vec<_>>()
-        {
+        for attachment in of_group.map(|(_, (attachment, _))| attachment.clone()).collect::<Vec<_>>() {
             self.update_holder(applied, attachment);
         }
     }
@@ -142,8 +132,7 @@ impl TrunkOwnership {
         timeout: Duration,
         has_applied: impl Fn(NodeId, u64) -> bool,
     ) -> Vec<SessionIds> {
-        self.leaving
-            .retain(|(index, node), since| now < *since + timeout && !has_applied(*node, *index));
+        self.leaving.retain(|(index, node), since| now < *since + timeout && !has_applied(*node, *index));
         let blocked = self
             .leaving
             .keys()
@@ -160,10 +149,7 @@ impl TrunkOwnership {
     /// Updates the holders of an attachment and of its port. A pseudowire for the whole port waits until no
     /// VLAN of its trunk has a session. Both kinds coexist only during a configuration change.
     fn update_holder_and_port(&mut self, applied: AppliedLogPosition, attachment: TrunkAttachment) {
-        let port = TrunkAttachment {
-            vlan: None,
-            ..attachment.clone()
-        };
+        let port = TrunkAttachment { vlan: None, ..attachment.clone() };
         self.update_holder(applied, port);
         self.update_holder(applied, attachment);
     }
@@ -195,10 +181,7 @@ impl TrunkOwnership {
     }
 
     fn has_vlans(&self, port: &TrunkAttachment) -> bool {
-        let first = TrunkAttachment {
-            vlan: Vlan::new(1),
-            ..port.clone()
-        };
+        let first = TrunkAttachment { vlan: Vlan::new(1), ..port.clone() };
         let next = self.candidates.range(first..).next();
         next.is_some_and(|(attachment, _)| attachment.trunk == port.trunk)
     }

@@ -41,10 +41,7 @@ impl AggregateState {
             }
             let is_removed =
                 |known: &String| config.aggregates.iter().all(|aggregate| aggregate.name != *known);
-            let at = names
-                .iter()
-                .position(is_removed)
-                .expect("every configured aggregate gets a number");
+            let at = names.iter().position(is_removed).expect("every configured aggregate gets a number");
             name.clone_into(&mut names[at]);
             at
         });
@@ -73,20 +70,15 @@ impl AggregateState {
     /// Returns the status of the aggregates whose number `is_wanted` selects.
     pub fn status(&self, is_wanted: impl Fn(u8) -> bool) -> Vec<AggregateStatus> {
         let all = self.status.load();
-        all.iter()
-            .filter(|(number, _)| is_wanted(*number))
-            .map(|(_, status)| status.clone())
-            .collect()
+        all.iter().filter(|(number, _)| is_wanted(*number)).map(|(_, status)| status.clone()).collect()
     }
 }
 
 /// Whether the fast path drops what exceeds the session's own rate limit. This depends on the current
 /// configuration, so a reload can change it.
 pub fn is_policed(config: &Config, row: &SessionRow) -> bool {
-    matches!(
-        SessionKind::of(row),
-        SessionKind::Terminated | SessionKind::Site(_)
-    ) && config.polices(&match_criteria("", row))
+    matches!(SessionKind::of(row), SessionKind::Terminated | SessionKind::Site(_))
+        && config.polices(&match_criteria("", row))
 }
 
 fn match_criteria<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
@@ -94,9 +86,7 @@ fn match_criteria<'a>(lac: &'a str, row: &'a SessionRow) -> AggregateTerms<'a> {
     AggregateTerms {
         lac,
         user: row.user().unwrap_or_default(),
-        policy: ppp
-            .and_then(|ppp| ppp.service.as_ref())
-            .map_or("", |service| &service.policy),
+        policy: ppp.and_then(|ppp| ppp.service.as_ref()).map_or("", |service| &service.policy),
         classes: ppp.map_or(&[], |ppp| &ppp.classes),
     }
 }
@@ -112,10 +102,7 @@ mod tests {
             let section = |name| format!("[[aggregate]]\nname = '{name}'\nrealms = ['{name}']\n");
             let config = holdfast_config::test_config::with(&names.map(section).collect::<String>());
             Vec::from_iter(
-                config
-                    .aggregates
-                    .iter()
-                    .map(|aggregate| usize::from(state.number(&config, &aggregate.name))),
+                config.aggregates.iter().map(|aggregate| usize::from(state.number(&config, &aggregate.name))),
             )
         };
         assert_eq!(numbers(&mut (1..=2)), [1, 2]);

@@ -10,10 +10,7 @@ use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 /// The smallest IDs, as the lower bound of range queries.
-const LOWEST_IDS: SessionIds = (
-    TunnelId::new(1).expect("not zero"),
-    SessionId::new(1).expect("not zero"),
-);
+const LOWEST_IDS: SessionIds = (TunnelId::new(1).expect("not zero"), SessionId::new(1).expect("not zero"));
 
 /// Maps identifiers to sessions. Each identifier of a session is in one of the two collections, and takes 8
 /// bytes.
@@ -27,10 +24,7 @@ pub(crate) struct CoaIndex {
 
 impl Default for CoaIndex {
     fn default() -> Self {
-        Self {
-            first: DashMap::with_shard_amount(super::directory::LOCKS),
-            others: Mutex::default(),
-        }
+        Self { first: DashMap::with_shard_amount(super::directory::LOCKS), others: Mutex::default() }
     }
 }
 
@@ -98,10 +92,7 @@ mod tests {
     fn named(user: &str, id: &str) -> Vec<IdentifierHash> {
         identifier_hashes(&SessionRow {
             acct_session_id: id.to_owned(),
-            ppp: Some(PppRow {
-                user: user.into(),
-                ..PppRow::default()
-            }),
+            ppp: Some(PppRow { user: user.into(), ..PppRow::default() }),
             ..SessionRow::default()
         })
     }

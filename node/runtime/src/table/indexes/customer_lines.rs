@@ -64,11 +64,7 @@ impl Line {
     fn claims(&self, ids: SessionIds) -> Vec<(Network, Option<Rank>)> {
         let (row, preference) = (&self.row, self.state.preference());
         let rank = |route: SessionRoute| {
-            Some(Rank {
-                metric: route.metric,
-                opened_ms: Reverse(route.opened_ms),
-                ids,
-            })
+            Some(Rank { metric: route.metric, opened_ms: Reverse(route.opened_ms), ids })
         };
         let address = route_sync::address_route(row, preference).filter(|_| self.state.multi_line.is_some());
         let address = address.map(|(address, route)| (Network::Address(self.vrf, address), rank(route)));
@@ -81,11 +77,7 @@ impl Line {
 
     /// The fixed addresses and prefixes that the session holds in the table, and may share.
     fn held(&self) -> impl Iterator<Item = (VrfId, IpNet)> {
-        let shared = self
-            .state
-            .multi_line
-            .as_ref()
-            .map_or(&[][..], |line| &line.shared);
+        let shared = self.state.multi_line.as_ref().map_or(&[][..], |line| &line.shared);
         let held = self.row.ppp.iter().flat_map(|ppp| &ppp.addresses);
         held.filter(|prefix| shared.contains(prefix))
             .filter_map(|prefix| Some((self.vrf, route_sync::net(prefix)?)))
@@ -99,11 +91,7 @@ impl CustomerLines {
         if *state == LineState::default() && row.ppp.as_ref().is_none_or(|ppp| ppp.routes.is_empty()) {
             return;
         }
-        let line = Line {
-            row: row.clone(),
-            state: state.clone(),
-            vrf,
-        };
+        let line = Line { row: row.clone(), state: state.clone(), vrf };
         for claim in line.claims(ids) {
             self.claims.insert(claim);
             self.update_shared(claim.0);
@@ -121,8 +109,7 @@ impl CustomerLines {
             self.claims.remove(&claim);
             self.update_shared(claim.0);
         }
-        line.held()
-            .for_each(|net| _ = self.holders.remove(&(net, Some(ids))));
+        line.held().for_each(|net| _ = self.holders.remove(&(net, Some(ids))));
         self.revision += u64::from(self.silent.remove(&ids));
     }
 
@@ -156,19 +143,13 @@ impl CustomerLines {
         claims.retain(|(network, _)| self.shared.contains(network));
         claims.sort_unstable();
         claims.dedup_by_key(|(network, _)| *network);
-        claims
-            .into_iter()
-            .filter_map(|(network, rank)| Some((network, rank?)))
-            .collect()
+        claims.into_iter().filter_map(|(network, rank)| Some((network, rank?))).collect()
     }
 
     /// The sessions that have a shared network of this session with the same metric, including itself. They can repeat.
     pub fn equals_of(&self, ids: SessionIds) -> impl Iterator<Item = SessionIds> {
         self.shared_by(ids).into_iter().flat_map(|(network, own)| {
-            let equal = self
-                .ranking(network)
-                .into_iter()
-                .filter(move |rank| rank.metric == own.metric);
+            let equal = self.ranking(network).into_iter().filter(move |rank| rank.metric == own.metric);
             equal.map(|rank| rank.ids)
         })
     }

@@ -102,11 +102,7 @@ impl TunnelIndexEntry {
     /// Where our SCCRQ went. The peer may have answered from another port.
     pub fn dialled_address(&self) -> SocketAddr {
         let mut address = self.peer;
-        address.set_port(
-            self.endpoint
-                .as_ref()
-                .map_or(self.peer.port(), LnsAddressOrHostname::port),
-        );
+        address.set_port(self.endpoint.as_ref().map_or(self.peer.port(), LnsAddressOrHostname::port));
         address
     }
 
@@ -329,9 +325,7 @@ impl TunnelSessionIndex {
     }
 
     pub fn session(&self, tunnel: TunnelId, session: SessionId) -> Option<SessionIndexEntry> {
-        self.sessions
-            .get(&(tunnel, session))
-            .map(|facts| SessionIndexEntry::clone(&facts))
+        self.sessions.get(&(tunnel, session)).map(|facts| SessionIndexEntry::clone(&facts))
     }
 
     /// Returns the established tunnels of LACs that answer outgoing calls, by profile and sorted by ID. Scans
@@ -343,10 +337,7 @@ impl TunnelSessionIndex {
                 && facts.initiator == Initiator::Peer
                 && facts.state == TunnelState::Established
             {
-                callable
-                    .entry(facts.profile.clone())
-                    .or_default()
-                    .push(*facts.key());
+                callable.entry(facts.profile.clone()).or_default().push(*facts.key());
             }
         }
         callable.values_mut().for_each(|tunnels| tunnels.sort_unstable());
@@ -358,9 +349,7 @@ impl TunnelSessionIndex {
         let [first, last] = [1, u16::MAX].map(|id| (mode, TunnelId::new(id).expect("not zero")));
         let ids: Vec<_> = self.lock_ipsec().range(first..=last).map(|(_, id)| *id).collect();
         let tunnels = ids.into_iter().filter_map(|id| Some((id, self.tunnel(id)?)));
-        tunnels
-            .filter(|(_, facts)| facts.state != TunnelState::Closed)
-            .collect()
+        tunnels.filter(|(_, facts)| facts.state != TunnelState::Closed).collect()
     }
 
     fn lock_ipsec(&self) -> MutexGuard<'_, BTreeSet<(Mode, TunnelId)>> {
@@ -473,22 +462,14 @@ impl TunnelSessionIndex {
     /// The session that has this address, or the lines that share it.
     pub fn holders(&self, address: Ipv4Addr) -> BTreeSet<SessionIds> {
         let latest = self.addresses.get(&address).map(|holder| *holder);
-        self.customer_lines()
-            .holders(VrfId::DEFAULT, IpAddr::V4(address).into())
-            .chain(latest)
-            .collect()
+        self.customer_lines().holders(VrfId::DEFAULT, IpAddr::V4(address).into()).chain(latest).collect()
     }
 
     /// Like [`Self::holders`], which knows only the default VRF, for any VRF.
     pub fn holders_in(&self, vrf: VrfId, address: Ipv4Addr) -> BTreeSet<SessionIds> {
         match vrf.is_default() {
             true => self.holders(address),
-            false => self
-                .vrfs
-                .holders(address)
-                .into_iter()
-                .filter(|ids| self.vrfs.id(*ids) == vrf)
-                .collect(),
+            false => self.vrfs.holders(address).into_iter().filter(|ids| self.vrfs.id(*ids) == vrf).collect(),
         }
     }
 
@@ -511,19 +492,12 @@ impl TunnelSessionIndex {
     /// Returns the half-open and established tunnels.
     pub fn live_tunnels(&self) -> Vec<TunnelId> {
         let live = |state| matches!(state, TunnelState::HalfOpen | TunnelState::Established);
-        self.tunnels
-            .iter()
-            .filter(|facts| live(facts.state))
-            .map(|facts| *facts.key())
-            .collect()
+        self.tunnels.iter().filter(|facts| live(facts.state)).map(|facts| *facts.key()).collect()
     }
 
     /// Returns the LAC's address and the local address of each established tunnel.
     pub fn established_lacs(&self) -> impl Iterator<Item = (IpAddr, IpAddr)> + '_ {
-        let established = self
-            .tunnels
-            .iter()
-            .filter(|facts| facts.state == TunnelState::Established);
+        let established = self.tunnels.iter().filter(|facts| facts.state == TunnelState::Established);
         established.filter_map(|facts| Some((facts.peer.ip(), facts.local?.ip())))
     }
 
@@ -588,9 +562,7 @@ impl TunnelSessionIndex {
         if let Some(facts) = live {
             return Some(facts.shared.totals());
         }
-        self.unreported
-            .get(acct_session_id)
-            .map(|ended| ended.shared.totals())
+        self.unreported.get(acct_session_id).map(|ended| ended.shared.totals())
     }
 }
 

@@ -62,10 +62,7 @@ pub struct ClusterTrunkFaults {
 impl ClusterTrunkFaults {
     /// Whether no node can use this VLAN or port.
     pub fn is_down(&self, attachment: &TrunkAttachment) -> bool {
-        self.others
-            .values()
-            .chain([&self.own])
-            .all(|faults| faults.of(attachment).is_some())
+        self.others.values().chain([&self.own]).all(|faults| faults.of(attachment).is_some())
     }
 }
 
@@ -81,21 +78,14 @@ impl PseudowireIndex {
 
     /// Whether the pseudowire has a session, which may not be open yet.
     pub fn has_session(&self, name: &str) -> bool {
-        self.lock()
-            .by_name
-            .get(name)
-            .is_some_and(|status| !status.sessions.is_empty())
+        self.lock().by_name.get(name).is_some_and(|status| !status.sessions.is_empty())
     }
 
     /// All pseudowires that have a session.
     pub fn all(&self) -> Vec<(String, PseudowireState)> {
         let known = self.lock();
-        let used = known
-            .by_name
-            .iter()
-            .filter(|(_, status)| !status.sessions.is_empty());
-        used.map(|(name, status)| (name.clone(), status.clone()))
-            .collect()
+        let used = known.by_name.iter().filter(|(_, status)| !status.sessions.is_empty());
+        used.map(|(name, status)| (name.clone(), status.clone())).collect()
     }
 
     /// Returns a generation that gives a new session precedence over all known sessions.
@@ -106,14 +96,7 @@ impl PseudowireIndex {
     /// The half-open and established L2TPv3 tunnels with this peer, the newest first.
     pub fn tunnels(&self, peer: IpAddr) -> Vec<TunnelId> {
         let known = self.lock();
-        known
-            .tunnels
-            .get(&peer)
-            .into_iter()
-            .flatten()
-            .rev()
-            .map(|(_, id)| *id)
-            .collect()
+        known.tunnels.get(&peer).into_iter().flatten().rev().map(|(_, id)| *id).collect()
     }
 
     /// Whether the last request of this side in a tunnel has failed, and dialling the peer has not failed since.
@@ -153,9 +136,7 @@ impl PseudowireIndex {
     /// Removes the entries of pseudowires and peers that are no longer configured.
     pub fn retain(&self, is_name: impl Fn(&str) -> bool, is_peer: impl Fn(IpAddr) -> bool) {
         let mut known = self.lock();
-        known
-            .by_name
-            .retain(|name, status| !status.sessions.is_empty() || is_name(name));
+        known.by_name.retain(|name, status| !status.sessions.is_empty() || is_name(name));
         known.unreached.retain(|peer, _| is_peer(*peer));
     }
 
@@ -176,10 +157,7 @@ impl PseudowireIndex {
         status.unmatched = None;
         let size = row.max_addresses as usize;
         status.stations.take_if(|stations| !stations.is_sized_for(size));
-        status
-            .stations
-            .get_or_insert_with(|| Arc::new(MacTable::new(size)))
-            .clone()
+        status.stations.get_or_insert_with(|| Arc::new(MacTable::new(size))).clone()
     }
 
     pub(crate) fn remove(&self, ids: SessionIds, session: &SessionRow, reason: Option<Arc<Reason>>) {

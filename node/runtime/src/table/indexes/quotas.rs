@@ -46,9 +46,7 @@ impl QuotaIndex {
     /// The user's session with a quota that has ended, or begun to end, most recently.
     pub fn last_ended(&self, user: &[u8]) -> Option<SessionIds> {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
-        ended
-            .iter()
-            .find_map(|sessions| sessions.get(&hash(user)).copied())
+        ended.iter().find_map(|sessions| sessions.get(&hash(user)).copied())
     }
 
     pub(in crate::table) fn end(&self, session: SessionIds, user: Option<&[u8]>) {

@@ -31,17 +31,12 @@ impl SessionCounts {
 
     /// Whether a tunnel has a session that carries traffic.
     pub fn has_online(&self, tunnel: TunnelId) -> bool {
-        ["open", "forwarded"]
-            .iter()
-            .any(|state| self.0.contains_key(&(tunnel, *state)))
+        ["open", "forwarded"].iter().any(|state| self.0.contains_key(&(tunnel, *state)))
     }
 
     /// Returns the non-zero session counts by tunnel and [`state`].
     pub fn counts(&self) -> Vec<((TunnelId, &'static str), u64)> {
-        self.0
-            .iter()
-            .map(|entry| (*entry.key(), *entry.value()))
-            .collect()
+        self.0.iter().map(|entry| (*entry.key(), *entry.value())).collect()
     }
 }
 

@@ -58,24 +58,13 @@ impl NetmaskIndex {
 
     /// The wide networks that a netmask routes to a subscriber now.
     pub fn routed(&self) -> impl Iterator<Item = Ipv4Net> {
-        self.claims
-            .keys()
-            .copied()
-            .filter(|network| !self.is_withheld(*network))
+        self.claims.keys().copied().filter(|network| !self.is_withheld(*network))
     }
 
     /// Returns the withheld networks that are not in the table yet, up to the table's limit.
     pub fn unstored(&self) -> Vec<(Ipv4Addr, u8)> {
-        let free = self
-            .shared
-            .len()
-            .min(SHARED_NETWORKS_MAX)
-            .saturating_sub(self.stored.len());
-        self.withheld()
-            .map(key)
-            .filter(|key| !self.stored.contains(key))
-            .take(free)
-            .collect()
+        let free = self.shared.len().min(SHARED_NETWORKS_MAX).saturating_sub(self.stored.len());
+        self.withheld().map(key).filter(|key| !self.stored.contains(key)).take(free).collect()
     }
 
     /// Returns the row, with its netmask's route removed if that route is withheld.
@@ -137,9 +126,7 @@ impl NetmaskIndex {
             let before = std::mem::replace(&mut self.stored, stored.clone());
             let network = |&(address, length)| Ipv4Net::new_assert(address, length);
             before.difference(stored).for_each(|key| self.clear(network(key)));
-            stored
-                .difference(&before)
-                .for_each(|key| _ = self.mark_shared(network(key)));
+            stored.difference(&before).for_each(|key| _ = self.mark_shared(network(key)));
         }
         if std::mem::replace(&mut self.routes_all, routes_all) != routes_all {
             let claims = self.shared.iter().filter_map(|network| self.claims.get(network));
@@ -149,9 +136,7 @@ impl NetmaskIndex {
 
     /// Up to `most` of the sessions that need a new forwarding entry.
     pub(crate) fn take_changed(&mut self, most: usize) -> Vec<SessionIds> {
-        std::iter::from_fn(|| self.changed.pop_first())
-            .take(most)
-            .collect()
+        std::iter::from_fn(|| self.changed.pop_first()).take(most).collect()
     }
 
     fn insert(&mut self, ids: SessionIds, new: SubscriberAddressing) -> Vec<Ipv4Net> {
@@ -196,8 +181,7 @@ impl NetmaskIndex {
     }
 
     fn note_change(&mut self, network: Ipv4Net) {
-        self.changed
-            .extend(self.claims.get(&network).into_iter().flatten());
+        self.changed.extend(self.claims.get(&network).into_iter().flatten());
     }
 
     fn users(&self, network: Ipv4Net) -> impl Iterator<Item = u64> {
@@ -224,9 +208,7 @@ mod tests {
     type TestLogin = (u8, u64, bool);
 
     fn ids(host: u8) -> SessionIds {
-        TunnelId::new(1)
-            .zip(SessionId::new(host.into()))
-            .expect("not zero")
+        TunnelId::new(1).zip(SessionId::new(host.into())).expect("not zero")
     }
 
     fn subscriber((host, user, has_mask): TestLogin) -> Option<SubscriberAddressing> {
@@ -278,16 +260,11 @@ mod tests {
         assert_eq!(netmasks.unstored(), [key(NET)]);
 
         netmasks.replace(ids(2), subscriber((2, 2, false)), None);
-        for (stored, routes_all, is_withheld) in [
-            (&stored, true, false),
-            (&stored, false, true),
-            (&Arc::default(), false, false),
-        ] {
+        for (stored, routes_all, is_withheld) in
+            [(&stored, true, false), (&stored, false, true), (&Arc::default(), false, false)]
+        {
             netmasks.sync(stored, routes_all);
-            assert_eq!(
-                (netmasks.is_withheld(NET), netmasks.take_changed(9)),
-                (is_withheld, vec![ids(1)])
-            );
+            assert_eq!((netmasks.is_withheld(NET), netmasks.take_changed(9)), (is_withheld, vec![ids(1)]));
         }
     }
 

@@ -24,9 +24,7 @@ pub struct TunnelIdAllocator {
 impl Default for TunnelIdAllocator {
     fn default() -> Self {
         let ids = 0..=u16::MAX;
-        Self {
-            free_from: ids.map(|_| AtomicU64::new(0)).collect(),
-        }
+        Self { free_from: ids.map(|_| AtomicU64::new(0)).collect() }
     }
 }
 
@@ -54,10 +52,7 @@ impl TunnelIdAllocator {
 
     /// How many IDs are in use or in hold-down.
     pub fn used(&self, now_ms: u64) -> usize {
-        self.free_from
-            .iter()
-            .filter(|from| from.load(Relaxed) > now_ms)
-            .count()
+        self.free_from.iter().filter(|from| from.load(Relaxed) > now_ms).count()
     }
 
     /// Finds a free ID in these groups that satisfies `fits`, starting at a random position.
@@ -75,10 +70,7 @@ impl TunnelIdAllocator {
             TunnelId::new(group * IDS_PER_GROUP + at as u16 % IDS_PER_GROUP)
         };
         let is_free = |id: &TunnelId| self.of(*id).load(Relaxed) <= now_ms;
-        (start..count)
-            .chain(0..start)
-            .filter_map(id_at)
-            .find(|id| is_free(id) && fits(*id))
+        (start..count).chain(0..start).filter_map(id_at).find(|id| is_free(id) && fits(*id))
     }
 
     fn of(&self, id: TunnelId) -> &AtomicU64 {

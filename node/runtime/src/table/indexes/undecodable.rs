@@ -24,8 +24,7 @@ impl UndecodableRows {
 
     /// Why this node does not serve a session. The cause may be in its tunnel's row.
     pub fn of_session(&self, (tunnel, session): SessionIds) -> Option<Undecodable> {
-        self.blocking_error((tunnel, Some(session)))
-            .or_else(|| self.of_tunnel(tunnel))
+        self.blocking_error((tunnel, Some(session))).or_else(|| self.of_tunnel(tunnel))
     }
 
     /// Whether this node serves a session.
@@ -35,10 +34,7 @@ impl UndecodableRows {
 
     /// The number of tunnel and session rows that prevent service.
     pub fn unserved(&self) -> usize {
-        self.read()
-            .values()
-            .filter(|what| what.prevents_service())
-            .count()
+        self.read().values().filter(|what| what.prevents_service()).count()
     }
 
     /// Records why a row cannot be decoded, or with `None` that it can. Returns whether that is a change.
@@ -60,10 +56,7 @@ impl UndecodableRows {
     }
 
     fn blocking_error(&self, row: RowId) -> Option<Undecodable> {
-        self.read()
-            .get(&row)
-            .copied()
-            .filter(|what| what.prevents_service())
+        self.read().get(&row).copied().filter(|what| what.prevents_service())
     }
 
     fn read(&self) -> RwLockReadGuard<'_, BTreeMap<RowId, Undecodable>> {

@@ -118,26 +118,14 @@ mod tests {
     fn sessions_are_counted_by_case_insensitive_user_name() {
         let users = UserIndex::default();
         users.replace(ids(1), b"", b"ada@isp");
-        assert_eq!(
-            (users.count(b"ADA@isp"), users.recent_sessions(b"ada@isp")),
-            (1, vec![ids(1)])
-        );
+        assert_eq!((users.count(b"ADA@isp"), users.recent_sessions(b"ada@isp")), (1, vec![ids(1)]));
         users.replace(ids(2), b"", b"Ada@ISP");
         users.replace(ids(1), b"ada@isp", b"ada@isp");
-        assert_eq!(
-            (users.count(b"ADA@isp"), users.recent_sessions(b"ada@isp")),
-            (2, vec![ids(2), ids(1)])
-        );
+        assert_eq!((users.count(b"ADA@isp"), users.recent_sessions(b"ada@isp")), (2, vec![ids(2), ids(1)]));
         users.replace(ids(2), b"Ada@ISP", b"bob@isp");
         assert_eq!(users.recent_sessions(b"bob@isp"), [ids(2)]);
-        assert_eq!(
-            (users.count(b"ADA@isp"), users.recent_sessions(b"ada@isp")),
-            (1, vec![ids(1)])
-        );
+        assert_eq!((users.count(b"ADA@isp"), users.recent_sessions(b"ada@isp")), (1, vec![ids(1)]));
         users.replace(ids(1), b"ada@isp", b"");
-        assert_eq!(
-            (users.count(b"ada@isp"), users.recent_sessions(b"ada@isp")),
-            (0, vec![])
-        );
+        assert_eq!((users.count(b"ada@isp"), users.recent_sessions(b"ada@isp")), (0, vec![]));
     }
 }

@@ -34,9 +34,7 @@ impl VrfIndex {
     }
 
     pub fn id(&self, ids: SessionIds) -> VrfId {
-        self.sessions
-            .get(&ids)
-            .map_or(VrfId::DEFAULT, |stored| vrf::id(&stored))
+        self.sessions.get(&ids).map_or(VrfId::DEFAULT, |stored| vrf::id(&stored))
     }
 
     /// The name of a session's VRF, which is empty for the default VRF.
@@ -76,11 +74,7 @@ impl VrfIndex {
     /// A session's VRF never changes once it is set.
     pub(in crate::table) fn put(&self, ids: SessionIds, stored: Vrf) {
         if !self.sessions.contains_key(&ids) {
-            *self
-                .totals()
-                .sessions
-                .entry((vrf::id(&stored), stored.name.clone()))
-                .or_default() += 1;
+            *self.totals().sessions.entry((vrf::id(&stored), stored.name.clone())).or_default() += 1;
             self.sessions.insert(ids, Arc::new(stored));
         }
     }
@@ -89,10 +83,7 @@ impl VrfIndex {
         let Some((_, stored)) = self.sessions.remove(&ids) else {
             return;
         };
-        let (counts, key) = (
-            &mut self.totals().sessions,
-            (vrf::id(&stored), stored.name.clone()),
-        );
+        let (counts, key) = (&mut self.totals().sessions, (vrf::id(&stored), stored.name.clone()));
         if let Some(count @ 2..) = counts.remove(&key) {
             counts.insert(key, count - 1);
         }

@@ -39,10 +39,7 @@ pub(crate) struct ChangesPerEntryLimit {
 
 impl Default for ChangesPerEntryLimit {
     fn default() -> Self {
-        Self {
-            capacity: BATCH_COMMANDS_MAX,
-            sample: ApplyRoundStats::default(),
-        }
+        Self { capacity: BATCH_COMMANDS_MAX, sample: ApplyRoundStats::default() }
     }
 }
 
@@ -84,9 +81,7 @@ mod tests {
                 time: Duration::from_micros(micros_each) * changes as u32,
                 is_cut: false,
             };
-            let last = (0..1_000).fold(0, |_, _| {
-                capacity.update(round, Duration::from_millis(timeout_ms))
-            });
+            let last = (0..1_000).fold(0, |_, _| capacity.update(round, Duration::from_millis(timeout_ms)));
             assert_eq!(last, expected, "{round:?}");
         }
     }

@@ -166,12 +166,8 @@ impl FailureDetector {
                 ..FailureDetectorOutput::default()
             };
         }
-        let groups: Vec<Ownership> = Group::all()
-            .map(|group| replica.table().ownership(group))
-            .collect();
-        let due = self
-            .liveness
-            .reassign(now, &groups, &self.members.witnesses.load());
+        let groups: Vec<Ownership> = Group::all().map(|group| replica.table().ownership(group)).collect();
+        let due = self.liveness.reassign(now, &groups, &self.members.witnesses.load());
         let assign = |reassign| self.assign(reassign, leadership.term, replica.table());
         FailureDetectorOutput {
             assigns: due.into_iter().map(assign).collect(),
@@ -184,8 +180,7 @@ impl FailureDetector {
 
     fn update_liveness_inputs(&mut self, now: Duration, replica: &Replica, own: LocalStatus) {
         rules::update_view(&mut self.liveness, now, replica, own);
-        self.liveness
-            .set_shortest_timeout(**self.members.shortest_timeout.load());
+        self.liveness.set_shortest_timeout(**self.members.shortest_timeout.load());
         self.liveness.set_ways(**self.members.own_reach.load());
         self.liveness.set_full(replica.reserve_in_use());
         self.liveness.set_health(own.health);
@@ -246,19 +241,9 @@ impl FailureDetector {
                 to = %crate::table::format_node_ids(&reassign.alive),
                 "the groups of a node that {why} are reassigned to other nodes (failover)"
             );
-            let tunnels = table
-                .tunnels()
-                .filter(|(id, _)| table.ownership(id.group()).owner == from);
+            let tunnels = table.tunnels().filter(|(id, _)| table.ownership(id.group()).owner == from);
             let sessions = tunnels.map(|(_, tunnel)| tunnel.session_count() as u64).sum();
-            self.proposed.insert(
-                from,
-                Failover {
-                    from,
-                    cause: why,
-                    sessions,
-                    at: clock::unix(),
-                },
-            );
+            self.proposed.insert(from, Failover { from, cause: why, sessions, at: clock::unix() });
         }
         rules::assign_command(reassign, term)
     }

@@ -31,10 +31,7 @@ impl TableThread {
             Err(panic) => TableFailure::from(panic.clone()),
         };
         let is_superseded = matches!(outcome, Ok(Err(ReplicaError::Superseded { .. })));
-        let members = self
-            .membership
-            .as_ref()
-            .map(|membership| membership.members().clone());
+        let members = self.membership.as_ref().map(|membership| membership.members().clone());
         let members = members.filter(|members| members.group().all().len() > 1 && !is_superseded);
         let is_of_entry = failure.log_index.is_some();
         published.fail(failure, members.is_some());
@@ -53,9 +50,7 @@ impl TableThread {
     /// Keeps the frozen thread running, because it holds the routes and the lock on the data directory, and
     /// watchdogs monitor its progress.
     fn stay_frozen(&self, members: &Members) -> Result<(), ReplicaError> {
-        members
-            .lease_until_ms
-            .fetch_min(clock::since_boot().as_millis() as u64, Relaxed);
+        members.lease_until_ms.fetch_min(clock::since_boot().as_millis() as u64, Relaxed);
         loop {
             self.progress.beat(clock::since_boot());
             // Update the set of live members here, because the failure detector has stopped, and relaying and

@@ -44,13 +44,7 @@ impl PeerDispatcher {
         metrics: Arc<Metrics>,
     ) -> Self {
         let _ = peer_state.counters.metrics.set(metrics.clone());
-        Self {
-            table,
-            shards,
-            peer_state,
-            metrics,
-            seen: Mutex::default(),
-        }
+        Self { table, shards, peer_state, metrics, seen: Mutex::default() }
     }
 
     fn seen(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
@@ -103,10 +97,7 @@ impl PeerDispatcher {
         }
         let told = call_history_messages::decode(order).map(|record| HistoryEvent::Told(record.to_vec()));
         let told = told.or_else(|| {
-            Some(HistoryEvent::Forget(
-                call_history_messages::decode_forget(order)?.to_vec(),
-                None,
-            ))
+            Some(HistoryEvent::Forget(call_history_messages::decode_forget(order)?.to_vec(), None))
         });
         if let Some(event) = told {
             return self.table.published().calls_over.note(&self.metrics, event);
@@ -125,9 +116,7 @@ impl PeerDispatcher {
         };
         self.metrics.add(Counter::ReportsRefused, taken.refused);
         if !taken.clock.is_zero() {
-            self.peer_state
-                .consistency
-                .clock(from, taken.clock, clock::unix());
+            self.peer_state.consistency.clock(from, taken.clock, clock::unix());
         }
     }
 
@@ -158,9 +147,7 @@ impl PeerDispatcher {
     fn on_anchored_packet(&self, TcpForwardedPacket { tunnel, packet }: TcpForwardedPacket) {
         let tunnel = u16::try_from(tunnel).ok().and_then(TunnelId::new);
         let sink = self.peer_state.packet_sink.get();
-        let taken = tunnel
-            .zip(sink)
-            .is_some_and(|(tunnel, sink)| sink.take(tunnel, &packet));
+        let taken = tunnel.zip(sink).is_some_and(|(tunnel, sink)| sink.take(tunnel, &packet));
         if !taken {
             self.metrics.count(Counter::PassedDropped);
         }
@@ -226,11 +213,7 @@ impl PeerEventHandler for PeerDispatcher {
 
     fn on_down(&self, node: NodeId, refused: bool) {
         if refused {
-            self.peer_state
-                .counters
-                .exchange
-                .freshness
-                .note_exit(clock::since_boot(), node);
+            self.peer_state.counters.exchange.freshness.note_exit(clock::since_boot(), node);
             // Report an exit only for a member that was connected before.
             if self.seen().remove(&node) {
                 self.table.from_peer(PeerNotification::Gone(node));
@@ -265,12 +248,7 @@ mod tests {
             told(call_history_messages::encode_forget(user.as_bytes()));
             assert!(delivered.try_recv().is_err(), "{user}");
         }
-        let mut events = incoming
-            .table
-            .published()
-            .calls_over
-            .take()
-            .expect("not taken yet");
+        let mut events = incoming.table.published().calls_over.take().expect("not taken yet");
         let forgotten = std::iter::from_fn(|| events.try_recv().ok());
         let users = forgotten.filter_map(|event| match event {
             HistoryEvent::Forget(user, None) => String::from_utf8(user).ok(),

@@ -34,19 +34,10 @@ fn own_attachments(
     published: &PublishedTableState,
 ) -> BTreeMap<Group, Vec<TrunkAttachment>> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    let sessions = directory
-        .circuits()
-        .all()
-        .into_iter()
-        .flat_map(|(_, status)| status.sessions);
+    let sessions = directory.circuits().all().into_iter().flat_map(|(_, status)| status.sessions);
     for (_, (tunnel, session)) in sessions.filter(|(_, ids)| published.owns(ids.0)) {
-        let row = directory
-            .session(tunnel, session)
-            .and_then(|facts| facts.row.ethernet());
-        groups
-            .entry(tunnel.group())
-            .or_default()
-            .extend(row.as_ref().map(ethernet::attachment));
+        let row = directory.session(tunnel, session).and_then(|facts| facts.row.ethernet());
+        groups.entry(tunnel.group()).or_default().extend(row.as_ref().map(ethernet::attachment));
     }
     groups
 }
@@ -60,10 +51,7 @@ fn better_owner(
     fit: &[NodeId],
 ) -> Option<NodeId> {
     let usable = |faults: &TrunkFaults| {
-        needs
-            .iter()
-            .filter(|attachment| faults.of(attachment).is_none())
-            .collect::<BTreeSet<_>>()
+        needs.iter().filter(|attachment| faults.of(attachment).is_none()).collect::<BTreeSet<_>>()
     };
     let own = usable(&view.own);
     let is_better = |node: &NodeId| {
@@ -81,27 +69,17 @@ mod tests {
 
     fn lacking(trunks: &[&str]) -> TrunkFaults {
         let faults = |name: &str| {
-            trunks
-                .contains(&name)
-                .then(|| (TrunkFaults::ALL, "is down".to_owned()))
-                .into_iter()
-                .collect()
+            trunks.contains(&name).then(|| (TrunkFaults::ALL, "is down".to_owned())).into_iter().collect()
         };
         TrunkFaults(["a", "b"].map(|name| (name.into(), faults(name))).into())
     }
 
     #[test]
     fn tunnel_group_moves_only_if_no_pseudowire_would_lose_its_trunk() {
-        let needs = ["a", "b"].map(|trunk| TrunkAttachment {
-            trunk: trunk.into(),
-            vlan: None,
-        });
+        let needs = ["a", "b"].map(|trunk| TrunkAttachment { trunk: trunk.into(), vlan: None });
         let node = NodeId::new(2);
         let moves = |own: &[&str], theirs: &[&str], fit: &[NodeId]| {
-            let view = ClusterTrunkFaults {
-                own: lacking(own),
-                others: [(node, lacking(theirs))].into(),
-            };
+            let view = ClusterTrunkFaults { own: lacking(own), others: [(node, lacking(theirs))].into() };
             better_owner(Group::new(1), &needs, &view, fit) == Some(node)
         };
         assert!(moves(&["a"], &[], &[node]) && moves(&["a", "b"], &["a"], &[node]));

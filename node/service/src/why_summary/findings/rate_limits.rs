@@ -10,12 +10,8 @@ use crate::why_summary::drops::{AT_RATE_LIMIT, RATE_LIMIT};
 const AT_LIMIT_PERCENT: u64 = 90;
 
 pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
-    let has_drops = |reason: &str| {
-        diagnosis
-            .dropped
-            .iter()
-            .any(|count| count.reason == reason && is_current(count))
-    };
+    let has_drops =
+        |reason: &str| diagnosis.dropped.iter().any(|count| count.reason == reason && is_current(count));
     let down = (session.rate_down_bits_per_second, session.tx_rate_bits_per_second);
     let up = (session.rate_up_bits_per_second, session.rx_rate_bits_per_second);
     let directions = [
@@ -26,13 +22,7 @@ pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
             diagnosis.is_shaped || has_drops("rate_down"),
             &diagnosis.rate_down_nodes,
         ),
-        (
-            "upstream",
-            up,
-            &session.line_limit_up,
-            has_drops("rate_up"),
-            &diagnosis.rate_up_nodes,
-        ),
+        ("upstream", up, &session.line_limit_up, has_drops("rate_up"), &diagnosis.rate_up_nodes),
     ];
     let mut findings = Vec::new();
     for (direction, (limit, now), line, is_held, nodes) in directions {
@@ -40,10 +30,8 @@ pub(super) fn at_rate_limit(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec
             "upstream" => aggregate.share_up_bits_per_second,
             _ => aggregate.share_down_bits_per_second,
         };
-        let shares = session
-            .aggregates
-            .iter()
-            .filter_map(|aggregate| Some((share_of(aggregate)?, &aggregate.name)));
+        let shares =
+            session.aggregates.iter().filter_map(|aggregate| Some((share_of(aggregate)?, &aggregate.name)));
         let share = shares.min().filter(|(share, _)| limit == 0 || *share < limit);
         let lowest = share.map_or(limit, |(share, _)| share);
         let is_near =
@@ -74,27 +62,21 @@ fn divided(direction: &str, nodes: &[u64]) -> Option<DiagnosisFinding> {
 }
 
 fn aggregate_full(direction: &str, name: &str, share: u64, is_held: bool) -> DiagnosisFinding {
-    let (full, share) = (
-        format!("The aggregate {name} is full {direction}"),
-        bit_rate(share),
-    );
+    let (full, share) = (format!("The aggregate {name} is full {direction}"), bit_rate(share));
     match is_held {
         true => DiagnosisFinding::fault(
             format!("{full}, and limits the session to {share}."),
             "the aggregate rate",
             "Raise the rate of the [[aggregate]], or the weight of the session's policy.",
         ),
-        false => DiagnosisFinding::caveat(format!(
-            "{full}. The session is using less than its share of {share}."
-        )),
+        false => {
+            DiagnosisFinding::caveat(format!("{full}. The session is using less than its share of {share}."))
+        }
     }
 }
 
 fn limit_reached(direction: &str, limit: u64, line: Option<&LineLimit>) -> DiagnosisFinding {
-    let text = format!(
-        "The session has reached its {direction} rate limit of {}",
-        bit_rate(limit)
-    );
+    let text = format!("The session has reached its {direction} rate limit of {}", bit_rate(limit));
     match line.filter(|line| line.speed_bits_per_second > 0 && line.fixed_bits_per_second != limit) {
         Some(line) => DiagnosisFinding::fault(
             format!(

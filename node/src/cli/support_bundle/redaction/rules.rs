@@ -102,21 +102,15 @@ impl Rule {
     pub fn of_field(object: &str, field: &str, code: &str) -> Self {
         let is_problem = matches!(object, "problems" | "status.conditions" | "cluster.conditions");
         let is_event = object == "timeline.events";
-        let problem = || {
-            PROBLEMS
-                .iter()
-                .find(|row| lists(row.2, code))
-                .unwrap_or(&(Personal, Foreign, ""))
-        };
+        let problem = || PROBLEMS.iter().find(|row| lists(row.2, code)).unwrap_or(&(Personal, Foreign, ""));
         match field {
             "code" if is_problem => Public,
             "subject" if is_problem || is_event => problem().0,
             "text" if is_problem => problem().1,
             "detail" if is_event => problem().1,
-            _ => FIELDS
-                .iter()
-                .find(|row| row.0 == object && lists(row.2, field))
-                .map_or(Foreign, |row| row.1),
+            _ => {
+                FIELDS.iter().find(|row| row.0 == object && lists(row.2, field)).map_or(Foreign, |row| row.1)
+            }
         }
     }
 

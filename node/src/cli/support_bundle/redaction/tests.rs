@@ -53,14 +53,7 @@ fn personal_data_in_warnings_and_labels_is_shown_only_on_request() {
             ConditionCode::UnknownNames.with("filter-of-bob"),
         ],
     });
-    for value in [
-        "192.0.2.8",
-        "of-ada",
-        "192.0.2.1",
-        "laptop",
-        "192.0.2.2",
-        "of-bob",
-    ] {
+    for value in ["192.0.2.8", "of-ada", "192.0.2.1", "laptop", "192.0.2.2", "of-bob"] {
         assert!(status(&report, Included).contains(value), "{value}");
         assert!(!status(&report, Withheld).contains(value), "{value}");
     }

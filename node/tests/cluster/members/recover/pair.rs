@@ -34,10 +34,7 @@ fn promote(cluster: &TestCluster, node: u8) {
 
 fn assert_refused(cluster: &TestCluster, node: u8, flags: &[&str], reason: &str) {
     let refused = cluster.cluster(node, &[&["promote"], flags].concat());
-    assert!(
-        !refused.status.success() && text(&refused.stderr).contains(reason),
-        "{refused:?}"
-    );
+    assert!(!refused.status.success() && text(&refused.stderr).contains(reason), "{refused:?}");
     assert!(!cluster.path(&format!("{node}/promote")).exists());
 }
 
@@ -62,11 +59,7 @@ fn start_waiting(cluster: &TestCluster, node: u8) -> Process {
 
 fn assert_exits_as_obsolete(cluster: &TestCluster, node: u8, daemon: Process) {
     assert_eq!(daemon.end(), Some(1));
-    assert!(
-        cluster.log(node).contains("this node's data is obsolete"),
-        "{}",
-        cluster.logs()
-    );
+    assert!(cluster.log(node).contains("this node's data is obsolete"), "{}", cluster.logs());
 }
 
 #[test]
@@ -81,9 +74,7 @@ fn promotion_and_rejoin_keep_the_session_and_its_counters() {
     // The query makes the node write its counters.
     cluster.holdfast(&["sessions", "--config", "2.toml"]);
     second.signal(Signal::SIGSTOP).unwrap();
-    cluster.until("the survivor reports how to recover", || {
-        has_condition(&cluster, 1, "promotion_needed")
-    });
+    cluster.until("the survivor reports how to recover", || has_condition(&cluster, 1, "promotion_needed"));
     assert_refused(&cluster, 1, &["--force"], "power off all other members first");
     second.stop(Signal::SIGKILL);
     assert_refused(&cluster, 1, &[], "add --force");
@@ -96,12 +87,7 @@ fn promotion_and_rejoin_keep_the_session_and_its_counters() {
     SingleCallLac::dial(&cluster, 1, 2).until_up();
 
     assert_exits_as_obsolete(&cluster, 2, cluster.start(2));
-    cluster.configure(
-        2,
-        &PAIR,
-        POOL,
-        &format!("join = true\n{}", radius_section(&server)),
-    );
+    cluster.configure(2, &PAIR, POOL, &format!("join = true\n{}", radius_section(&server)));
     let _second = cluster.start(2);
     cluster.retry_on_leader(1, &["add", "2"]);
     cluster.retry_on_leader(1, &["undrain", "2"]);
@@ -109,10 +95,7 @@ fn promotion_and_rejoin_keep_the_session_and_its_counters() {
     let pings = line.ping_evenly(&cluster, &PAIR);
     line.hang_up();
     let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
-    assert_eq!(
-        (&stop.name, stop.number(INPUT_PACKETS)),
-        (&start.name, Some(pings))
-    );
+    assert_eq!((&stop.name, stop.number(INPUT_PACKETS)), (&start.name, Some(pings)));
 }
 
 #[test]
@@ -165,9 +148,7 @@ fn failed_members_rejoin_automatically_after_the_survivor_is_promoted() {
         cluster.start(node)
     });
     cluster.until_all_groups_owned(1, &[1, 2, 3]);
-    cluster.until("a new member keeps the hold-down too", || {
-        has_condition(&cluster, 1, "addresses_held")
-    });
+    cluster.until("a new member keeps the hold-down too", || has_condition(&cluster, 1, "addresses_held"));
     line.until_answered();
 }
 
@@ -178,19 +159,13 @@ fn node_of_a_pair_may_restart_only_when_the_other_is_back() {
     let mut line = SingleCallLac::dial(&cluster, 2, 1);
     line.until_up();
     let stopped = cluster.holdfast(&["shutdown", "--in-turn", "--config", "1.toml"]);
-    assert!(
-        text(&stopped.stderr).contains("no quorum while this node is down"),
-        "{stopped:?}"
-    );
+    assert!(text(&stopped.stderr).contains("no quorum while this node is down"), "{stopped:?}");
     assert_eq!(first.end(), Some(0));
     let waited = cluster.cluster(2, &["turn", "--patience", "1s"]);
     assert!(text(&waited.stderr).contains("timed out"), "{waited:?}");
     let _first = cluster.start(1);
     let granted = cluster.cluster(2, &["turn", "--patience", "2m"]);
-    assert!(
-        granted.status.success() && !text(&granted.stderr).contains("timed out"),
-        "{granted:?}"
-    );
+    assert!(granted.status.success() && !text(&granted.stderr).contains("timed out"), "{granted:?}");
     line.until_answered();
 }
 
@@ -221,9 +196,7 @@ mod long {
         let cluster = TestCluster::new();
         let server = MockRadius::start(&cluster.address(0));
         let [_first, second] = start_pair(&cluster, POOL, &radius_section(&server));
-        cluster.edit(1, |text| {
-            text.replace("[ppp]\n", "[ppp]\necho_interval = \"2s\"\n")
-        });
+        cluster.edit(1, |text| text.replace("[ppp]\n", "[ppp]\necho_interval = \"2s\"\n"));
         let dialled = Instant::now();
         let mut line = subscriber_traffic::PingingLac::dial(&cluster, 1, false);
         wait_for_records(&cluster, &mut line, &server, START, 1);
@@ -244,11 +217,7 @@ mod long {
         let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
         let billed = u64::from(stop.number(SESSION_TIME).expect("a session time"));
         let expected = PERIOD.as_secs() - ROUNDING_S..=longest.as_secs() + ROUNDING_S;
-        assert!(
-            expected.contains(&billed),
-            "{billed} s is not in {expected:?}\n{}",
-            cluster.logs()
-        );
+        assert!(expected.contains(&billed), "{billed} s is not in {expected:?}\n{}", cluster.logs());
     }
 
     /// The address that a call of a new tunnel gets, if any.
@@ -256,9 +225,7 @@ mod long {
         let mut caller = connect_lac(&cluster.address(node), 1);
         caller.until("the tunnel is up", |caller| caller.lac.established);
         caller.place_call(call);
-        caller.until("the login ends", |caller| {
-            caller.lac.first().over || caller.lac.first().client.is_up()
-        });
+        caller.until("the login ends", |caller| caller.lac.first().over || caller.lac.first().client.is_up());
         let client = &caller.lac.first().client;
         client.is_up().then(|| client.address())
     }

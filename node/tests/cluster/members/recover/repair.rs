@@ -27,18 +27,12 @@ fn faulty(cluster: &TestCluster, node: u8, fault: &str, arguments: &[&str]) -> C
 
 fn start(cluster: &TestCluster, node: u8, fault: &str) -> Process {
     let log = File::create(cluster.path(&format!("{node}.log"))).expect("a log");
-    Process::start(
-        faulty(cluster, node, fault, &["run"])
-            .stdout(Stdio::null())
-            .stderr(log),
-    )
+    Process::start(faulty(cluster, node, fault, &["run"]).stdout(Stdio::null()).stderr(log))
 }
 
 fn recover(cluster: &TestCluster, fault: &str, flags: &[&str]) -> Output {
     let arguments = [&["cluster", "recover"], flags].concat();
-    faulty(cluster, 1, fault, &arguments)
-        .output()
-        .expect("the program runs")
+    faulty(cluster, 1, fault, &arguments).output().expect("the program runs")
 }
 
 fn assert_recovers(cluster: &TestCluster, fault: &str, flags: &[&str]) {
@@ -67,11 +61,8 @@ fn trigger_panic(cluster: &TestCluster, nodes: &[u8]) {
     caller.place_call(1);
     caller.until("the subscriber is up", |caller| caller.lac.first().client.is_up());
     caller.place_call(2);
-    caller.until("the tables panic", |_| {
-        nodes
-            .iter()
-            .all(|node| cluster.log(*node).contains("--drop-tunnel"))
-    });
+    caller
+        .until("the tables panic", |_| nodes.iter().all(|node| cluster.log(*node).contains("--drop-tunnel")));
 }
 
 #[test]
@@ -81,10 +72,7 @@ fn raft_entry_can_be_discarded_only_after_the_other_members_have_panicked() {
     cluster.until_balanced(1, &[1, 2, 3]);
     first.stop(Signal::SIGKILL);
     let refused = recover(&cluster, IN_APPLY, &["--before", "2", "--force"]);
-    assert!(
-        text(&refused.stderr).contains("the quorum is not lost"),
-        "{refused:?}"
-    );
+    assert!(text(&refused.stderr).contains("the quorum is not lost"), "{refused:?}");
     let first = start(&cluster, 1, IN_APPLY);
     cluster.until_all_groups_owned(1, &[1, 2, 3]);
     let mut line = SingleCallLac::dial(&cluster, 2, 1);
@@ -94,16 +82,9 @@ fn raft_entry_can_be_discarded_only_after_the_other_members_have_panicked() {
 
     let reported = recover(&cluster, IN_APPLY, &["--force"]);
     let message = text(&reported.stderr);
-    assert!(
-        reported.status.code() == Some(1) && !message.contains("panicked at"),
-        "{reported:?}"
-    );
+    assert!(reported.status.code() == Some(1) && !message.contains("panicked at"), "{reported:?}");
     let [index, tunnel] = ["--before", "--drop-tunnel"].map(|flag| suggested(&message, flag));
-    assert_recovers(
-        &cluster,
-        IN_APPLY,
-        &["--before", &index, "--drop-tunnel", &tunnel],
-    );
+    assert_recovers(&cluster, IN_APPLY, &["--before", &index, "--drop-tunnel", &tunnel]);
     assert!(cluster.status(2).is_object(), "the frozen members still run");
     let _first = start(&cluster, 1, IN_APPLY);
     assert_eq!([second.end(), third.end()], [Some(1); 2]);
@@ -113,10 +94,9 @@ fn raft_entry_can_be_discarded_only_after_the_other_members_have_panicked() {
 
 #[test]
 fn repair_of_a_standalone_node_sends_acct_stop_for_dropped_sessions() {
-    for (fault, flags) in [
-        (IN_APPLY, &["--before", "--drop-tunnel"][..]),
-        (IN_DERIVED_STATE, &["--drop-tunnel"]),
-    ] {
+    for (fault, flags) in
+        [(IN_APPLY, &["--before", "--drop-tunnel"][..]), (IN_DERIVED_STATE, &["--drop-tunnel"])]
+    {
         let cluster = TestCluster::new();
         let server = MockRadius::start(&cluster.address(0));
         make_standalone(&cluster, &server);
@@ -126,16 +106,10 @@ fn repair_of_a_standalone_node_sends_acct_stop_for_dropped_sessions() {
         trigger_panic(&cluster, &[1]);
         drop(daemon);
 
-        let flags: Vec<_> = flags
-            .iter()
-            .map(|flag| format!("{flag}={}", suggested(&cluster.log(1), flag)))
-            .collect();
+        let flags: Vec<_> =
+            flags.iter().map(|flag| format!("{flag}={}", suggested(&cluster.log(1), flag))).collect();
         let flags: Vec<_> = flags.iter().map(String::as_str).collect();
-        assert_eq!(
-            recover(&cluster, fault, &flags).status.code(),
-            Some(1),
-            "it needs --force"
-        );
+        assert_eq!(recover(&cluster, fault, &flags).status.code(), Some(1), "it needs --force");
         assert_recovers(&cluster, fault, &flags);
         let _daemon = start(&cluster, 1, fault);
         for stop in wait_for_records(&cluster, &mut line, &server, STOP, 1) {
@@ -157,11 +131,7 @@ fn acct_stop_of_a_dropped_session_includes_its_traffic_counters() {
     let tunnels = cluster.holdfast(&["tunnels", "--json", "--config", "1.toml"]);
     let tunnels: serde_json::Value = serde_json::from_slice(&tunnels.stdout).expect("JSON");
     daemon.stop(Signal::SIGTERM);
-    assert_recovers(
-        &cluster,
-        "",
-        &["--drop-tunnel", &tunnels[0]["tunnel_id"].to_string()],
-    );
+    assert_recovers(&cluster, "", &["--drop-tunnel", &tunnels[0]["tunnel_id"].to_string()]);
     let _daemon = cluster.start(1);
     let stop = wait_for_records(&cluster, &mut line, &server, STOP, 1).remove(0);
     assert_eq!(stop.number(INPUT_PACKETS), Some(pings));

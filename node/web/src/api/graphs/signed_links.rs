@@ -60,12 +60,7 @@ pub(super) async fn create_link(
     let expires_unix_s = (now_unix_s() + valid_s).min(caller.account.limits.end_unix_s());
     let signed = web.keyring.sign(&caller.account, expires_unix_s, &request.graph);
     let [svg, csv, json] = ["svg", "csv", "json"].map(|format| format!("{PREFIX}/links/{signed}/{format}"));
-    Ok(Json(Link {
-        svg,
-        csv,
-        json,
-        expires_unix_s,
-    }))
+    Ok(Json(Link { svg, csv, json, expires_unix_s }))
 }
 
 /// Get a graph through a signed link
@@ -101,8 +96,5 @@ pub(super) async fn follow_link(
     choice.authorize(&web, &Realms::of(&web, account), &entry)?;
     let state = web.0.clone();
     let render = async move { choice.render(&state, format, &[]).await };
-    web.limits
-        .link_queries
-        .run(&account.name, &connection, render)
-        .await?
+    web.limits.link_queries.run(&account.name, &connection, render).await?
 }

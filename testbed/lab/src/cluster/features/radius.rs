@@ -32,10 +32,8 @@ pub fn sections() -> String {
 pub fn users() -> String {
     let mut text = database_users();
     for number in 0..FIXED {
-        let (name, address) = (
-            name_of(number * FIXED_EVERY),
-            Ipv4Addr::from(u32::from(FIRST_FIXED) + number),
-        );
+        let (name, address) =
+            (name_of(number * FIXED_EVERY), Ipv4Addr::from(u32::from(FIRST_FIXED) + number));
         writeln!(
             text,
             "{name} Cleartext-Password := \"{PASSWORD}\"\n    Framed-IP-Address = {address},\n{REPLY_ATTRIBUTES}"
@@ -52,9 +50,7 @@ pub fn name_of(subscriber: u32) -> String {
 /// Returns the SQL pool, with two addresses per subscriber. The scenario has more logins than that, so leaked
 /// leases exhaust the pool.
 pub fn leases() -> Vec<Ipv4Addr> {
-    (1..=2 * SUBSCRIBERS)
-        .map(|last| Ipv4Addr::new(198, 18, 9, last))
-        .collect()
+    (1..=2 * SUBSCRIBERS).map(|last| Ipv4Addr::new(198, 18, 9, last)).collect()
 }
 
 /// Returns the `users` file entry for names that begin with `q`, which get their addresses from the SQL pool.

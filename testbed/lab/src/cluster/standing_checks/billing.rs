@@ -25,11 +25,7 @@ pub struct SessionAccountingRecords<'a>(Vec<&'a AccountingRecord>);
 pub fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, SessionAccountingRecords<'_>> {
     let mut bills = BTreeMap::<_, SessionAccountingRecords<'_>>::new();
     for record in records.iter().filter(|record| record.contains_key("User-Name")) {
-        bills
-            .entry(record["Acct-Session-Id"].as_str())
-            .or_default()
-            .0
-            .push(record);
+        bills.entry(record["Acct-Session-Id"].as_str()).or_default().0.push(record);
     }
     bills
 }
@@ -47,10 +43,7 @@ impl SessionAccountingRecords<'_> {
     }
 
     pub fn record(&self, status: &str) -> Option<&AccountingRecord> {
-        self.0
-            .iter()
-            .copied()
-            .find(|record| record["Acct-Status-Type"] == status)
+        self.0.iter().copied().find(|record| record["Acct-Status-Type"] == status)
     }
 
     /// Lists a missing Start and decreasing counters.
@@ -79,15 +72,9 @@ impl SessionAccountingRecords<'_> {
 }
 
 fn counter(record: &AccountingRecord, name: &str) -> u64 {
-    let number = |name: &str| {
-        record
-            .get(&format!("Acct-{name}"))
-            .and_then(|value| value.parse().ok())
-            .unwrap_or(0u64)
-    };
-    let high = name
-        .strip_suffix("Octets")
-        .map_or(0, |direction| number(&format!("{direction}Gigawords")));
+    let number =
+        |name: &str| record.get(&format!("Acct-{name}")).and_then(|value| value.parse().ok()).unwrap_or(0u64);
+    let high = name.strip_suffix("Octets").map_or(0, |direction| number(&format!("{direction}Gigawords")));
     high << 32 | number(name)
 }
 
@@ -104,13 +91,7 @@ pub struct BillingComparison {
 
 impl BillingComparison {
     pub fn violation(self) -> Option<String> {
-        let Self {
-            direction,
-            billed,
-            forwarded,
-            exempt,
-            offered,
-        } = self;
+        let Self { direction, billed, forwarded, exempt, offered } = self;
         (!(forwarded - exempt..=offered).contains(&billed)).then(|| {
             format!(
                 "{billed} bytes billed {direction}, but the nodes received {offered} and forwarded {forwarded}; failures \
@@ -136,9 +117,7 @@ pub fn balances(
     };
     let mut by_node = BTreeMap::new();
     let mut is_exempt = |it: &&ForwardedBytes| {
-        let spans = by_node
-            .entry(it.node)
-            .or_insert_with(|| unbilled_periods(timeline, it.node, ended));
+        let spans = by_node.entry(it.node).or_insert_with(|| unbilled_periods(timeline, it.node, ended));
         spans.iter().any(|span| span.contains(&it.at))
     };
     [
@@ -149,12 +128,7 @@ pub fn balances(
         direction,
         billed: counter(stop, name),
         forwarded: flow.forwarded.iter().map(|it| it.bytes).sum(),
-        exempt: flow
-            .forwarded
-            .iter()
-            .filter(&mut is_exempt)
-            .map(|it| it.bytes)
-            .sum(),
+        exempt: flow.forwarded.iter().filter(&mut is_exempt).map(|it| it.bytes).sum(),
         offered: flow.offered + overhead(packets),
     })
 }
@@ -162,23 +136,16 @@ pub fn balances(
 /// The periods whose traffic through `node` may be missing from the bill of a session that ended at `ended`.
 fn unbilled_periods(timeline: &Timeline, node: u8, ended: Duration) -> Vec<TimeSpan> {
     let with_interval = |span: &TimeSpan| span.start.saturating_sub(INTERVAL)..span.end;
-    let (failures, faulty) = (
-        timeline.failures(node),
-        timeline.spans(REJOIN, |state| state.faulty.contains(&node)),
-    );
+    let (failures, faulty) =
+        (timeline.failures(node), timeline.spans(REJOIN, |state| state.faulty.contains(&node)));
     let is_faulty = |at: &Duration| faulty.iter().any(|span| with_interval(span).contains(at));
     // A node that can neither reach the cluster nor write to disk has its counters only in memory, so a crash
     // loses them.
     let is_forgotten = |span: &TimeSpan| failures.iter().any(|at| span.contains(at) && is_faulty(at));
     let absences = timeline.spans(REJOIN, |state| state.cannot_report(node));
-    let absences = absences
-        .iter()
-        .map(with_interval)
-        .filter(|span| span.contains(&ended) || is_forgotten(span));
+    let absences =
+        absences.iter().map(with_interval).filter(|span| span.contains(&ended) || is_forgotten(span));
     // A Stop does not wait for the last report of a node that the cluster considers dead.
     let unreported = failures.iter().copied().chain(is_faulty(&ended).then_some(ended));
-    unreported
-        .map(|at| with_interval(&(at..at + SLACK)))
-        .chain(absences)
-        .collect()
+    unreported.map(|at| with_interval(&(at..at + SLACK))).chain(absences).collect()
 }

@@ -67,10 +67,7 @@ impl CanarySubscribers {
         };
         let mut simulator =
             Simulator::spawn_by(bed.lac.command(current_executable()), &bed.with_version(plan))?;
-        simulator.request(&Command::Probe {
-            interval_ms: 0,
-            repeat_ms: RETRANSMIT_MS,
-        })?;
+        simulator.request(&Command::Probe { interval_ms: 0, repeat_ms: RETRANSMIT_MS })?;
         simulator.dial(2 * LINES, None)?;
         simulator.wait_until("the canaries' logins", LOGIN_LIMIT, |report| {
             report.sessions_open == u64::from(2 * LINES)
@@ -79,11 +76,7 @@ impl CanarySubscribers {
         let thread = std::thread::Builder::new()
             .name("canaries".into())
             .spawn(move || redial(&mut simulator, origin, &stopped, &report).map(|()| simulator))?;
-        Ok(Self {
-            prefix,
-            logins,
-            thread: Some((stop, thread)),
-        })
+        Ok(Self { prefix, logins, thread: Some((stop, thread)) })
     }
 
     /// The users that stay online.
@@ -105,17 +98,9 @@ fn redial(
     stop: &Receiver<()>,
     report: &mpsc::Sender<(u32, TimeSpan)>,
 ) -> Result<()> {
-    let (mut phases, mut deadline) = (
-        [CanaryState::Online {
-            since: origin.elapsed(),
-        }; LINES as usize],
-        None,
-    );
-    while deadline.is_none()
-        || phases
-            .iter()
-            .any(|phase| matches!(phase, CanaryState::Dialling { .. }))
-    {
+    let (mut phases, mut deadline) =
+        ([CanaryState::Online { since: origin.elapsed() }; LINES as usize], None);
+    while deadline.is_none() || phases.iter().any(|phase| matches!(phase, CanaryState::Dialling { .. })) {
         simulator.dial(2 * LINES, None)?;
         std::thread::sleep(POLL);
         let (sessions, now) = (simulator.sessions()?, origin.elapsed());
@@ -125,11 +110,7 @@ fn redial(
         for (phase, session) in phases.iter_mut().zip(&sessions[LINES as usize..]) {
             let duration = SHORTEST_SESSION + 2 * Duration::from_secs((session.subscriber - LINES).into());
             let is_over = session.state == SessionState::Open || deadline.is_some_and(|at| now > at);
-            let timeout = if session.lcp_requests == 0 {
-                CALL_TIMEOUT
-            } else {
-                PPP_TIMEOUT
-            };
+            let timeout = if session.lcp_requests == 0 { CALL_TIMEOUT } else { PPP_TIMEOUT };
             let since = match *phase {
                 CanaryState::Dialling { since, .. } if is_over => {
                     // There is no receiver after the scenario has been aborted.

@@ -53,9 +53,7 @@ impl TrafficMeter {
             }
             let bytes = u16::from_be_bytes([ping[2], ping[3]]).into();
             let header = packet[offset.saturating_sub(HEADER_BYTES_MAX)..offset].windows(4);
-            let mut words = header
-                .filter_map(|word| word.try_into().ok())
-                .map(u32::from_be_bytes);
+            let mut words = header.filter_map(|word| word.try_into().ok()).map(u32::from_be_bytes);
             self.by_lac_ids.insert(lac_ids, label);
             let CallTraffic { up, down } = self.calls.entry(label).or_default();
             match (ping[20] == ECHO_REQUEST, is_tunnelled) {

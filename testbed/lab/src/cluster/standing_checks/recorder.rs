@@ -62,9 +62,8 @@ impl FaultRegistry {
             ..LabSnapshot::default()
         };
         for (node, (pid, fault_dir)) in &registry.members {
-            let process = pid.map_or(ProcessStatus::Stopped, |pid| {
-                daemon_state(pid).unwrap_or(ProcessStatus::Crashed)
-            });
+            let process =
+                pid.map_or(ProcessStatus::Stopped, |pid| daemon_state(pid).unwrap_or(ProcessStatus::Crashed));
             state.members.insert(*node, process);
             state.faulty.extend(fault_dir.exists().then_some(node));
         }
@@ -95,10 +94,7 @@ impl LabRecording {
     fn read_ports(&mut self, now: Duration) {
         for (node, port) in &self.ports {
             while let Some(frame) = port.receive() {
-                if let Some(packet) = frame
-                    .get(ETHER_TYPE_AT..)
-                    .and_then(|rest| rest.strip_prefix(&IPV4))
-                {
+                if let Some(packet) = frame.get(ETHER_TYPE_AT..).and_then(|rest| rest.strip_prefix(&IPV4)) {
                     self.meter.count(now, *node, packet);
                 }
             }
@@ -120,20 +116,14 @@ impl LabRecorder {
         let (origin, recording) = (Instant::now(), Arc::<Mutex<LabRecording>>::default());
         let (cuts, is_held) = (mesh.watch_partitions(), relay.watch_logins_held());
         let (shared, (stop, stopped)) = (recording.clone(), mpsc::channel());
-        let thread = std::thread::Builder::new()
-            .name("recorder".into())
-            .spawn(move || {
-                while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                    let (mut recording, now) = (lock(&shared), origin.elapsed());
-                    recording.timeline.record(now, faults.sample(cuts(), is_held()));
-                    recording.read_ports(now);
-                }
-            })?;
-        Ok(Self {
-            origin,
-            recording,
-            thread: Some((stop, thread)),
-        })
+        let thread = std::thread::Builder::new().name("recorder".into()).spawn(move || {
+            while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                let (mut recording, now) = (lock(&shared), origin.elapsed());
+                recording.timeline.record(now, faults.sample(cuts(), is_held()));
+                recording.read_ports(now);
+            }
+        })?;
+        Ok(Self { origin, recording, thread: Some((stop, thread)) })
     }
 
     /// Captures on a router's link to a node.

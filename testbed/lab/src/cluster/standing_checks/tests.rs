@@ -19,20 +19,15 @@ type InjectFaultFn = fn(&mut LabSnapshot);
 const NONE: InjectFaultFn = |_| {};
 const CRASH: InjectFaultFn = |state| _ = state.members.insert(1, ProcessStatus::Crashed);
 const PARTITION: InjectFaultFn = |state| state.partitions.extend([(1, 2), (1, 3)]);
-const OTHERS_CRASH: InjectFaultFn = |state| {
-    state
-        .members
-        .extend([2, 3].map(|node| (node, ProcessStatus::Crashed)))
-};
+const OTHERS_CRASH: InjectFaultFn =
+    |state| state.members.extend([2, 3].map(|node| (node, ProcessStatus::Crashed)));
 
 /// Three nodes, with a fault from second 40 on.
 fn timeline(fault: InjectFaultFn, until: u32) -> Timeline {
     let mut timeline = Timeline::default();
     for (second, change) in [(0, NONE), (40, fault), (until, NONE)] {
         let mut state = LabSnapshot::default();
-        state
-            .members
-            .extend([1, 2, 3].map(|node| (node, ProcessStatus::Running(7))));
+        state.members.extend([1, 2, 3].map(|node| (node, ProcessStatus::Running(7))));
         change(&mut state);
         timeline.record(second * SECOND, state);
     }
@@ -47,36 +42,17 @@ fn record(status: &str, bytes: u64) -> AccountingRecord {
         ("Acct-Status-Type", status),
         ("Acct-Input-Octets", &bytes),
     ];
-    pairs
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into()
+    pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
 }
 
 /// Returns the lowest and highest acceptable bill for one byte per second through node 1, for 100 seconds.
 fn acceptable_range(timeline: &Timeline) -> (u64, u64) {
-    let forwarded = (0..100)
-        .map(|second| ForwardedBytes {
-            at: second * SECOND,
-            node: 1,
-            bytes: 1,
-        })
-        .collect();
-    let traffic = CallTraffic {
-        up: OneWayTraffic {
-            offered: 100,
-            forwarded,
-        },
-        ..CallTraffic::default()
-    };
-    let is_right = |bytes: &u64| {
-        billing::balances(&record("Stop", *bytes), &traffic, timeline)[0]
-            .violation()
-            .is_none()
-    };
-    (
-        (0..200).find(is_right).unwrap(),
-        (0..200).rfind(is_right).unwrap(),
-    )
+    let forwarded =
+        (0..100).map(|second| ForwardedBytes { at: second * SECOND, node: 1, bytes: 1 }).collect();
+    let traffic = CallTraffic { up: OneWayTraffic { offered: 100, forwarded }, ..CallTraffic::default() };
+    let is_right =
+        |bytes: &u64| billing::balances(&record("Stop", *bytes), &traffic, timeline)[0].violation().is_none();
+    ((0..200).find(is_right).unwrap(), (0..200).rfind(is_right).unwrap())
 }
 
 #[test]
@@ -91,10 +67,7 @@ fn billed_bytes_must_be_exact_unless_the_forwarding_node_fails() {
 #[test]
 fn billing_check_allows_a_bounded_loss_after_a_node_failure() {
     assert_eq!(acceptable_range(&timeline(CRASH, 60)), (91, 100));
-    assert_eq!(
-        acceptable_range(&timeline(|state| _ = state.faulty.insert(1), 150)),
-        (92, 100)
-    );
+    assert_eq!(acceptable_range(&timeline(|state| _ = state.faulty.insert(1), 150)), (92, 100));
     assert_eq!(acceptable_range(&timeline(PARTITION, 150)), (33, 100));
 }
 
@@ -122,13 +95,7 @@ fn late_copy_of_an_update_is_no_decrease_but_a_new_record_with_its_counters_is()
 
 #[test]
 fn meter_counts_pings_entering_and_leaving_the_lns_separately() {
-    let (label, mut meter) = (
-        CallAccountingKey {
-            nas_port: 5,
-            serial: 6,
-        },
-        TrafficMeter::default(),
-    );
+    let (label, mut meter) = (CallAccountingKey { nas_port: 5, serial: 6 }, TrafficMeter::default());
     let mut ping = echo_request(Ipv4Addr::new(100, 64, 0, 2), CORE, 1, 1, 32);
     label.write(0, &mut ping);
     let twice_tunnelled = |ping: &[u8]| [&[0; 38], ping, &[0; 10], ping].concat();
@@ -139,13 +106,7 @@ fn meter_counts_pings_entering_and_leaving_the_lns_separately() {
     let to_another_call = [&[7; 38], &ping[..]].concat();
     meter.count(SECOND, 3, &to_another_call);
     let CallTraffic { up, down } = &meter.calls[&label];
-    let forwarded = |node, bytes| {
-        vec![ForwardedBytes {
-            at: SECOND,
-            node,
-            bytes,
-        }]
-    };
+    let forwarded = |node, bytes| vec![ForwardedBytes { at: SECOND, node, bytes }];
     assert_eq!((up.offered, &up.forwarded), (120, &forwarded(1, 60)));
     assert_eq!((down.offered, &down.forwarded), (0, &forwarded(2, 120)));
 }
@@ -181,22 +142,12 @@ fn resources_of_disconnected_lacs_are_reported_as_leaks() {
         peer: "lac".into(),
         ..TunnelInfo::default()
     });
-    held.sessions.push(SessionInfo {
-        address: Some("100.64.0.2".into()),
-        ..SessionInfo::default()
-    });
-    held.status.pools.push(PoolStatus {
-        in_use: 1,
-        ..PoolStatus::default()
-    });
+    held.sessions.push(SessionInfo { address: Some("100.64.0.2".into()), ..SessionInfo::default() });
+    held.status.pools.push(PoolStatus { in_use: 1, ..PoolStatus::default() });
     assert!(service_checks::leftovers(&held, |_| false).is_empty());
     assert_eq!(
         service_checks::leftovers(&held, |_| true),
-        [
-            "1 sessions",
-            "1 addresses or prefixes",
-            "tunnel 0 of lac (established)"
-        ]
+        ["1 sessions", "1 addresses or prefixes", "tunnel 0 of lac (established)"]
     );
     held.sessions.clear();
     held.status.pools.clear();

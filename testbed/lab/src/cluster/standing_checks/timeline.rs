@@ -56,10 +56,7 @@ impl LabSnapshot {
     fn has_majority(&self, node: u8, counts: impl Fn(u8) -> bool) -> bool {
         let is_linked =
             |other| !self.partitions.contains(&(node, other)) && !self.partitions.contains(&(other, node));
-        let reached = self
-            .members
-            .keys()
-            .filter(|other| counts(**other) && is_linked(**other));
+        let reached = self.members.keys().filter(|other| counts(**other) && is_linked(**other));
         counts(node) && reached.count() > self.members.len() / 2
     }
 }
@@ -77,12 +74,7 @@ impl Timeline {
 
     /// The periods in which a condition held, each lengthened by `tail`. Periods that then touch are joined.
     pub fn spans(&self, tail: Duration, holds: impl Fn(&LabSnapshot) -> bool) -> Vec<TimeSpan> {
-        let ends = self
-            .0
-            .iter()
-            .skip(1)
-            .map(|(at, _)| *at + tail)
-            .chain([Duration::MAX]);
+        let ends = self.0.iter().skip(1).map(|(at, _)| *at + tail).chain([Duration::MAX]);
         let mut spans: Vec<TimeSpan> = Vec::new();
         for ((start, _), end) in self.0.iter().zip(ends).filter(|((_, state), _)| holds(state)) {
             match spans.last_mut() {
@@ -99,10 +91,6 @@ impl Timeline {
             let [before, after] = [0, 1].map(|at| pair[at].1.members.get(&node));
             pair[0].1.is_running(node) && after != before && after != Some(&ProcessStatus::Stopped)
         };
-        self.0
-            .windows(2)
-            .filter(has_failed)
-            .map(|pair| pair[1].0)
-            .collect()
+        self.0.windows(2).filter(has_failed).map(|pair| pair[1].0).collect()
     }
 }

@@ -47,10 +47,7 @@ impl ChaosLab {
             ..node_config::Settings::default()
         };
         let address = (Ipv4Addr::LOCALHOST, 1701).into();
-        node_config::write(
-            &config,
-            &node_config::config(&dir, &dir.join("data"), address, &settings),
-        )?;
+        node_config::write(&config, &node_config::config(&dir, &dir.join("data"), address, &settings))?;
         let log = File::create(dir.join("log"))?;
         let mut command = outside.namespace.command(&common.program);
         command
@@ -78,11 +75,7 @@ impl ChaosLab {
         if self.non_member.is_none() {
             let namespace = host("outside")?;
             self.mesh.connect(OUTSIDER_HOST, &namespace)?;
-            self.non_member = Some(NonMemberHost {
-                process: None,
-                serial: 0,
-                namespace,
-            });
+            self.non_member = Some(NonMemberHost { process: None, serial: 0, namespace });
         }
         Ok(self.non_member.as_mut().expect("just made"))
     }

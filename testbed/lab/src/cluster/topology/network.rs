@@ -15,10 +15,7 @@ impl ChaosLab {
             let far = format!("10.{number}.{id}.1/24");
             let near = format!("10.{number}.{id}.2/24");
             link(
-                [
-                    (&router.namespace, &format!("n{id}")),
-                    (&namespace, &format!("r{number}")),
-                ],
+                [(&router.namespace, &format!("n{id}")), (&namespace, &format!("r{number}"))],
                 [&far, &near],
             )?;
             if let Some(recorder) = &self.recorder {
@@ -46,10 +43,7 @@ impl ChaosLab {
                 let [near, far] =
                     [a, b].map(|id| format!("{} peer {}", mesh::address(*id), mesh::address(a + b - id)));
                 link(
-                    [
-                        (&left.namespace, &format!("m{b}")),
-                        (&right.namespace, &format!("m{a}")),
-                    ],
+                    [(&left.namespace, &format!("m{b}")), (&right.namespace, &format!("m{a}"))],
                     [&near, &far],
                 )?;
             }
@@ -65,18 +59,14 @@ impl ChaosLab {
         self.mesh.disconnect(id);
         self.faults.remove(id);
         let node = self.nodes.remove(&id);
-        node.map(drop)
-            .ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
+        node.map(drop).ok_or_else(|| Error::Unmet(format!("there is no node {id}")))
     }
 }
 
 /// Connects the LAC and core namespaces to their routers.
 pub(super) fn connect(lac: &Namespace, r1: &Namespace, r2: &Namespace, core: &Namespace) -> Result<()> {
     link([(lac, "r1"), (r1, "lac")], ["10.10.0.2/24", "10.10.0.1/24"])?;
-    link(
-        [(core, "r2"), (r2, "core")],
-        [&format!("{CORE}/24"), "10.20.0.1/24"],
-    )?;
+    link([(core, "r2"), (r2, "core")], [&format!("{CORE}/24"), "10.20.0.1/24"])?;
     lac.ip("route add local 10.10.1.0/24 dev lo")?;
     lac.ip("route add default via 10.10.0.1")?;
     r1.ip("route add 10.10.0.0/16 via 10.10.0.2")?;

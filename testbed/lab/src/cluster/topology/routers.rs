@@ -23,10 +23,7 @@ impl ChaosLab {
         let wanted = self.announcing();
         let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
         loop {
-            let seen = [
-                self.router(1).nodes_for(&ANYCAST.to_string())?,
-                self.router(2).nodes_for(POOL)?,
-            ];
+            let seen = [self.router(1).nodes_for(&ANYCAST.to_string())?, self.router(2).nodes_for(POOL)?];
             if seen.iter().all(|nodes| nodes.len() == wanted) {
                 return Ok(());
             }
@@ -56,9 +53,7 @@ impl ChaosLab {
     /// Simulates a router's power loss: its links to the nodes go down, and it loses its routing state.
     pub fn kill_router(&mut self, number: u8) -> Result<()> {
         let router = &mut self.routers[usize::from(number - 1)];
-        self.nodes
-            .keys()
-            .try_for_each(|node| router.set_link(*node, false))?;
+        self.nodes.keys().try_for_each(|node| router.set_link(*node, false))?;
         router.kill();
         Ok(())
     }
@@ -67,9 +62,7 @@ impl ChaosLab {
     pub fn resume_router(&mut self, number: u8) -> Result<()> {
         let router = &mut self.routers[usize::from(number - 1)];
         router.resume()?;
-        self.nodes
-            .keys()
-            .try_for_each(|node| router.set_link(*node, true))
+        self.nodes.keys().try_for_each(|node| router.set_link(*node, true))
     }
 
     /// Sets the link between the two routers up or down, if it exists.

@@ -24,11 +24,7 @@ impl LacFleet {
             TunnelEvent::Down { reason, stuck } => self.tunnel_down(now, index, &reason, stuck),
             TunnelEvent::Closed => self.reopen_if_wanted(now, index),
             TunnelEvent::Acknowledged(tag) => self.note_acknowledged(now, index, tag),
-            TunnelEvent::CallTaken {
-                subscriber,
-                session,
-                peer,
-            } => {
+            TunnelEvent::CallTaken { subscriber, session, peer } => {
                 self.call_accepted(now, subscriber, session, peer);
             }
             TunnelEvent::CallEnded { subscriber, reason } => self.call_ended(now, subscriber, Some(reason)),
@@ -47,10 +43,8 @@ impl LacFleet {
             call.sequenced = self.plan.sequencing || numbered;
         }
         let call = self.subscribers[index as usize].call.as_mut();
-        let is_data = matches!(
-            frame.protocol,
-            packet::PROTOCOL_IPV4 | packet::PROTOCOL_IPV6 | packet::PROTOCOL_MPPE
-        );
+        let is_data =
+            matches!(frame.protocol, packet::PROTOCOL_IPV4 | packet::PROTOCOL_IPV6 | packet::PROTOCOL_MPPE);
         if is_data && let Some(mppe) = call.and_then(|call| call.client.as_mut()?.mppe()) {
             match mppe.decrypt(frame) {
                 Ok(Some(packet)) => self.handle_ipv4(now, index, &packet),
@@ -170,16 +164,10 @@ impl LacFleet {
 
     fn call_accepted(&mut self, now: Duration, index: u32, session: SessionId, peer: SessionId) {
         let (eager, proxy, sequencing) = (self.plan.eager, self.plan.proxy, self.plan.sequencing);
-        self.count_milestone(
-            self.subscribers[index as usize].tunnel,
-            ProtocolMilestone::CallTaken,
-        );
+        self.count_milestone(self.subscribers[index as usize].tunnel, ProtocolMilestone::CallTaken);
         let subscriber = &mut self.subscribers[index as usize];
         let tunnel = subscriber.tunnel;
-        let Some(call) = subscriber
-            .call
-            .as_mut()
-            .filter(|call| call.local == session && call.peer.is_none())
+        let Some(call) = subscriber.call.as_mut().filter(|call| call.local == session && call.peer.is_none())
         else {
             return;
         };
@@ -241,11 +229,7 @@ impl LacFleet {
             call.ping.next = Some(now);
         }
         subscriber.address = Some(address);
-        if self
-            .addresses
-            .insert(address, index)
-            .is_some_and(|other| other != index)
-        {
+        if self.addresses.insert(address, index).is_some_and(|other| other != index) {
             self.counts.duplicated += 1;
         }
     }
@@ -260,10 +244,7 @@ impl LacFleet {
             self.counts.renegotiated += 1;
             self.counts.marked_renegotiated += u64::from(call.marked);
         }
-        self.events.push_back(Event::Renegotiated {
-            subscriber: index,
-            at_ms: millis(now),
-        });
+        self.events.push_back(Event::Renegotiated { subscriber: index, at_ms: millis(now) });
     }
 
     /// Ends the call with a CDN. `reason` comes from the PPP client; `None` means an intentional hang-up.
@@ -281,9 +262,10 @@ impl LacFleet {
     pub(super) fn call_ended(&mut self, now: Duration, index: u32, reason: Option<String>) {
         self.release_address(index);
         let subscriber = &mut self.subscribers[index as usize];
-        let (established, ending, marked) = subscriber.call.as_ref().map_or((false, false, false), |call| {
-            (call.established, call.ending, call.marked)
-        });
+        let (established, ending, marked) = subscriber
+            .call
+            .as_ref()
+            .map_or((false, false, false), |call| (call.established, call.ending, call.marked));
         if !established {
             self.counts.pending -= 1;
         }
@@ -296,11 +278,7 @@ impl LacFleet {
             (Some(reason), true) => {
                 self.counts.lost(reason);
                 self.counts.marked_lost += u64::from(marked);
-                let event = Event::Lost {
-                    subscriber: index,
-                    reason: reason.clone(),
-                    at_ms: millis(now),
-                };
+                let event = Event::Lost { subscriber: index, reason: reason.clone(), at_ms: millis(now) };
                 self.events.push_back(event);
                 SessionState::Lost
             }

@@ -46,23 +46,13 @@ impl LacFleet {
             .filter(|rate| *rate > 0.0)
             .map_or(Duration::ZERO, |rate| Duration::from_secs_f64(1.0 / rate));
         let concurrency = concurrency.map_or(u64::MAX, u64::from);
-        self.dialler = DialSchedule {
-            remaining: sessions,
-            gap,
-            next: now,
-            concurrency,
-            cursor: 0,
-        };
+        self.dialler = DialSchedule { remaining: sessions, gap, next: now, concurrency, cursor: 0 };
         self.continue_dialling(now);
     }
 
     pub(super) fn continue_dialling(&mut self, now: Duration) {
         for _ in 0..MAX_PER_PASS {
-            if self
-                .dialler
-                .poll_timeout(self.counts.pending)
-                .is_none_or(|due| due > now)
-            {
+            if self.dialler.poll_timeout(self.counts.pending).is_none_or(|due| due > now) {
                 return;
             }
             let Some(index) = self.next_idle() else {

@@ -117,10 +117,7 @@ impl LacFleet {
         let Some(call) = &mut self.subscribers[index as usize].call else {
             return;
         };
-        let ours = call
-            .client
-            .as_ref()
-            .is_some_and(|client| reply.destination == client.address());
+        let ours = call.client.as_ref().is_some_and(|client| reply.destination == client.address());
         if !ours || reply.id != index as u16 {
             self.counts.stray += 1;
             return;
@@ -146,9 +143,8 @@ impl LacFleet {
     /// Starts a liveness check: a HELLO on every tunnel, and an LCP echo and a ping in every open session.
     /// `Event::Checked` follows after `within` at the latest.
     pub fn start_check(&mut self, now: Duration, within: Duration) {
-        let tunnels: Vec<u32> = (0..self.tunnels.len() as u32)
-            .filter(|&index| self.is_tunnel_up(index))
-            .collect();
+        let tunnels: Vec<u32> =
+            (0..self.tunnels.len() as u32).filter(|&index| self.is_tunnel_up(index)).collect();
         let sessions: Vec<u32> = (0..self.subscribers.len() as u32)
             .filter(|&index| self.subscribers[index as usize].state == SessionState::Open)
             .collect();
@@ -157,10 +153,7 @@ impl LacFleet {
         }
         for &index in &sessions {
             if let Some(call) = &mut self.subscribers[index as usize].call {
-                call.check = PendingLivenessReplies {
-                    echo_pending: true,
-                    ping_pending: true,
-                };
+                call.check = PendingLivenessReplies { echo_pending: true, ping_pending: true };
             }
         }
         let result = LivenessResult {
@@ -168,13 +161,7 @@ impl LacFleet {
             sessions_asked: sessions.len() as u64,
             ..LivenessResult::default()
         };
-        self.check = Some(LivenessCheck {
-            deadline: now + within,
-            repeat: now,
-            tunnels,
-            sessions,
-            result,
-        });
+        self.check = Some(LivenessCheck { deadline: now + within, repeat: now, tunnels, sessions, result });
         self.hello(now);
         self.continue_check(now);
     }
@@ -233,10 +220,7 @@ impl LacFleet {
         let Some(call) = &self.subscribers[index as usize].call else {
             return;
         };
-        let PendingLivenessReplies {
-            echo_pending,
-            ping_pending,
-        } = call.check;
+        let PendingLivenessReplies { echo_pending, ping_pending } = call.check;
         if echo_pending {
             self.drive_client(now, index, |client, ctx| {
                 client.send_echo(ctx);

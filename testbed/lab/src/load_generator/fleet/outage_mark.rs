@@ -72,11 +72,7 @@ impl LacFleet {
             was_up: self.is_tunnel_up(index),
             ..TunnelRecoveryTimes::default()
         });
-        self.mark = Some(OutageMeasurement {
-            at: now,
-            sessions,
-            tunnels: tunnels.collect(),
-        });
+        self.mark = Some(OutageMeasurement { at: now, sessions, tunnels: tunnels.collect() });
     }
 
     pub(super) fn since_mark(&self, now: Duration) -> Option<OutageReport> {

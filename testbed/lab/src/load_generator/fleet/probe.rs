@@ -23,14 +23,8 @@ impl LacFleet {
     /// Sets the interval between HELLOs, and the retransmission interval (`repeat`) of all control messages.
     pub fn set_probe(&mut self, now: Duration, interval: Option<Duration>, repeat: Option<Duration>) {
         self.repeat = repeat;
-        self.tunnels
-            .iter_mut()
-            .for_each(|tunnel| tunnel.set_retransmit_interval(repeat));
-        self.prober = interval.map(|interval| HelloScheduler {
-            interval,
-            next: now,
-            cursor: 0,
-        });
+        self.tunnels.iter_mut().for_each(|tunnel| tunnel.set_retransmit_interval(repeat));
+        self.prober = interval.map(|interval| HelloScheduler { interval, next: now, cursor: 0 });
     }
 
     pub(super) fn continue_probing(&mut self, now: Duration) {

@@ -60,23 +60,11 @@ impl LacFleet {
     /// Returns the current counters and measurements.
     pub fn report(&self, now: Duration) -> SimulatorReport {
         let counts = &self.counts;
-        let longest = self
-            .subscribers
-            .iter()
-            .map(|subscriber| subscriber.pings(now).2)
-            .max();
+        let longest = self.subscribers.iter().map(|subscriber| subscriber.pings(now).2).max();
         let retransmitted: u64 = self.tunnels.iter().map(super::Tunnel::retransmitted).sum();
-        let unanswered = self
-            .tunnels
-            .iter()
-            .filter_map(super::Tunnel::unanswered_since)
-            .min();
+        let unanswered = self.tunnels.iter().filter_map(super::Tunnel::unanswered_since).min();
         let lost: u64 = counts.losses.values().sum();
-        let open = self
-            .subscribers
-            .iter()
-            .filter(|subscriber| subscriber.is_open())
-            .count() as u64;
+        let open = self.subscribers.iter().filter(|subscriber| subscriber.is_open()).count() as u64;
         SimulatorReport {
             at_ms: millis(now),
             sessions_asked: counts.requested,
@@ -130,16 +118,9 @@ impl LacFleet {
 
     /// Returns the time from the first SCCRQ or ICRQ to the last IPCP completion.
     fn bring_up(&self) -> Duration {
-        let RunningTotals {
-            first_sccrq,
-            first_icrq,
-            last_opened,
-            ..
-        } = self.counts;
+        let RunningTotals { first_sccrq, first_icrq, last_opened, .. } = self.counts;
         let first = first_sccrq.into_iter().chain(first_icrq).min();
-        first
-            .zip(last_opened)
-            .map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
+        first.zip(last_opened).map_or(Duration::ZERO, |(first, last)| last.saturating_sub(first))
     }
 
     /// Returns the status of each subscriber.
@@ -193,11 +174,5 @@ impl LacFleet {
 
 fn count_reason(reasons: &mut BTreeMap<String, u64>, reason: &str) {
     let known = reasons.contains_key(reason) || reasons.len() < MAX_REASONS;
-    *reasons
-        .entry(if known {
-            reason.to_owned()
-        } else {
-            "other".to_owned()
-        })
-        .or_default() += 1;
+    *reasons.entry(if known { reason.to_owned() } else { "other".to_owned() }).or_default() += 1;
 }

@@ -17,11 +17,7 @@ struct Fixture {
 
 impl Fixture {
     fn new(plan: LoadGeneratorConfig) -> Self {
-        Self {
-            fleet: LacFleet::new(plan),
-            lns: TinyLns::default(),
-            now: Duration::from_secs(1000),
-        }
+        Self { fleet: LacFleet::new(plan), lns: TinyLns::default(), now: Duration::from_secs(1000) }
     }
 
     /// Advances virtual time by `time`. Datagrams are delivered instantly.
@@ -41,8 +37,7 @@ impl Fixture {
                 }
                 for (to, octets) in std::mem::take(&mut self.lns.outbox) {
                     let target = self.fleet.plan().target;
-                    self.fleet
-                        .handle_datagram(self.now, to.port() - 10_000, target, &octets);
+                    self.fleet.handle_datagram(self.now, to.port() - 10_000, target, &octets);
                 }
             }
         }
@@ -74,31 +69,14 @@ fn subscribers_dial_and_ping() {
     let mut world = Fixture::with_open_sessions(plan());
     world.run(Duration::from_secs(2));
     let report = world.fleet.report(world.now);
-    assert_eq!(
-        (
-            report.tunnels_open,
-            report.sessions_pending,
-            report.setups_measured
-        ),
-        (7, 0, 100)
-    );
-    assert!(
-        report.pings_answered > 1000 && report.pings_answered == report.pings_sent,
-        "{report:?}"
-    );
+    assert_eq!((report.tunnels_open, report.sessions_pending, report.setups_measured), (7, 0, 100));
+    assert!(report.pings_answered > 1000 && report.pings_answered == report.pings_sent, "{report:?}");
     assert!(report.longest_gap_ms <= 105, "{report:?}");
     assert_eq!((report.datagrams_undecodable, report.datagrams_stray), (0, 0));
-    let addresses: std::collections::HashSet<_> = world
-        .fleet
-        .sessions(world.now)
-        .into_iter()
-        .map(|session| session.address)
-        .collect();
+    let addresses: std::collections::HashSet<_> =
+        world.fleet.sessions(world.now).into_iter().map(|session| session.address).collect();
     assert_eq!(addresses.len(), 100);
-    assert_ne!(
-        Some(tiny_lns::ADDRESS),
-        world.fleet.sessions(world.now)[0].address
-    );
+    assert_ne!(Some(tiny_lns::ADDRESS), world.fleet.sessions(world.now)[0].address);
 }
 
 #[test]
@@ -115,34 +93,16 @@ fn liveness_check_distinguishes_a_live_lns_from_a_dead_one() {
     let mut world = Fixture::with_open_sessions(plan());
     world.fleet.start_check(world.now, Duration::from_secs(3));
     world.run(Duration::from_secs(1));
-    let Some(Event::Checked(checked)) = world.fleet.poll_event() else {
-        panic!("no answer")
-    };
-    assert_eq!(
-        (
-            checked.tunnels_stuck(),
-            checked.sessions_silent(),
-            checked.sessions_asked
-        ),
-        (0, 0, 100)
-    );
+    let Some(Event::Checked(checked)) = world.fleet.poll_event() else { panic!("no answer") };
+    assert_eq!((checked.tunnels_stuck(), checked.sessions_silent(), checked.sessions_asked), (0, 0, 100));
     world.lns.dead = true;
     world.fleet.start_check(world.now, Duration::from_secs(3));
     world.run(Duration::from_secs(4));
-    let Some(Event::Checked(checked)) = world.fleet.poll_event() else {
-        panic!("no answer")
-    };
+    let Some(Event::Checked(checked)) = world.fleet.poll_event() else { panic!("no answer") };
     assert_eq!((checked.tunnels_stuck(), checked.sessions_silent()), (7, 100));
     world.run(Duration::from_secs(31));
     let report = world.fleet.report(world.now);
-    assert_eq!(
-        (
-            report.control_channels_stuck,
-            report.sessions_lost,
-            report.sessions_open
-        ),
-        (7, 100, 0)
-    );
+    assert_eq!((report.control_channels_stuck, report.sessions_lost, report.sessions_open), (7, 100, 0));
     assert!(report.longest_gap_ms > 30_000);
 }
 
@@ -150,19 +110,12 @@ fn liveness_check_distinguishes_a_live_lns_from_a_dead_one() {
 fn a_configure_request_on_an_open_session_is_a_renegotiation() {
     let mut world = Fixture::with_open_sessions(plan());
     // An exact copy of the request that opened LCP. An unimpaired network cannot have duplicated it.
-    world.lns.send_to_all(&[
-        0xff, 3, 0xc0, 0x21, 1, 1, 0, 14, 3, 4, 0xc0, 0x23, 5, 6, 0xde, 0xad, 0xbe, 0xef,
-    ]);
+    world
+        .lns
+        .send_to_all(&[0xff, 3, 0xc0, 0x21, 1, 1, 0, 14, 3, 4, 0xc0, 0x23, 5, 6, 0xde, 0xad, 0xbe, 0xef]);
     world.run(Duration::from_secs(5));
     let report = world.fleet.report(world.now);
-    assert_eq!(
-        (
-            report.sessions_renegotiated,
-            report.sessions_lost,
-            report.sessions_open
-        ),
-        (100, 0, 100)
-    );
+    assert_eq!((report.sessions_renegotiated, report.sessions_lost, report.sessions_open), (100, 0, 100));
 }
 
 #[test]
@@ -171,28 +124,15 @@ fn terminate_request_from_the_lns_counts_as_a_lost_session() {
     world.lns.send_to_all(&[0xff, 3, 0xc0, 0x21, 5, 9, 0, 4]);
     world.run(Duration::from_secs(1));
     let report = world.fleet.report(world.now);
-    assert_eq!(
-        (report.sessions_lost, report.losses["LCP Terminate-Request"]),
-        (100, 100)
-    );
-    assert!(
-        world
-            .fleet
-            .sessions(world.now)
-            .iter()
-            .all(|session| session.state == SessionState::Lost)
-    );
+    assert_eq!((report.sessions_lost, report.losses["LCP Terminate-Request"]), (100, 100));
+    assert!(world.fleet.sessions(world.now).iter().all(|session| session.state == SessionState::Lost));
 }
 
 #[test]
 fn intentional_hang_ups_are_not_counted_as_lost_sessions() {
     let mut world = Fixture::with_open_sessions(plan());
-    world
-        .fleet
-        .hang_up(world.now, 10, Some(30), HangUpMethod::Disconnect);
-    world
-        .fleet
-        .hang_up(world.now, 10, Some(30), HangUpMethod::Terminate);
+    world.fleet.hang_up(world.now, 10, Some(30), HangUpMethod::Disconnect);
+    world.fleet.hang_up(world.now, 10, Some(30), HangUpMethod::Terminate);
     world.run(Duration::from_secs(10));
     assert_eq!(world.fleet.report(world.now).sessions_open, 40);
     world.fleet.dial(world.now, 60, None, Some(10));
@@ -204,19 +144,8 @@ fn intentional_hang_ups_are_not_counted_as_lost_sessions() {
     world.fleet.dial(world.now, 100, None, None);
     world.run(Duration::from_secs(5));
     let report = world.fleet.report(world.now);
-    assert_eq!(
-        (report.sessions_open, report.tunnels_open),
-        (100, 7),
-        "{report:?}"
-    );
-    assert_eq!(
-        (
-            report.sessions_lost,
-            report.sessions_failed,
-            report.sessions_hung_up
-        ),
-        (0, 0, 160)
-    );
+    assert_eq!((report.sessions_open, report.tunnels_open), (100, 7), "{report:?}");
+    assert_eq!((report.sessions_lost, report.sessions_failed, report.sessions_hung_up), (0, 0, 160));
 }
 
 #[test]
@@ -239,23 +168,13 @@ fn a_dead_lns_fails_every_call() {
     world.fleet.dial(world.now, 100, None, None);
     world.run(Duration::from_secs(32));
     let report = world.fleet.report(world.now);
-    assert_eq!(
-        (
-            report.sessions_failed,
-            report.tunnels_failed,
-            report.sessions_pending
-        ),
-        (100, 7, 0)
-    );
+    assert_eq!((report.sessions_failed, report.tunnels_failed, report.sessions_pending), (100, 7, 0));
 }
 
 #[test]
 fn control_and_data_outages_are_timed_from_the_measurement_start() {
     let mut world = Fixture::with_open_sessions(plan());
-    let fast = FastPingSettings {
-        sessions: 7,
-        interval: Duration::from_millis(5),
-    };
+    let fast = FastPingSettings { sessions: 7, interval: Duration::from_millis(5) };
     world.fleet.set_ping(world.now, 100, None, fast);
     let (interval, repeat) = (Duration::from_millis(10), Duration::from_millis(50));
     world.fleet.set_probe(world.now, Some(interval), Some(repeat));
@@ -264,19 +183,13 @@ fn control_and_data_outages_are_timed_from_the_measurement_start() {
     world.lns.dead = true;
     world.run(Duration::from_millis(500));
     let silent = world.fleet.report(world.now).since_mark.unwrap();
-    assert_eq!(
-        (silent.sessions_before, &silent.control_gaps_ms[..]),
-        (100, &[None; 7][..])
-    );
+    assert_eq!((silent.sessions_before, &silent.control_gaps_ms[..]), (100, &[None; 7][..]));
     world.lns.dead = false;
     world.run(Duration::from_secs(1));
     let report = world.fleet.report(world.now);
     let since = report.since_mark.clone().unwrap();
     let answered = |gap: &Option<f64>| gap.is_some_and(|gap| (500.0..600.0).contains(&gap));
-    assert!(
-        since.control_gaps_ms.len() == 7 && since.control_gaps_ms.iter().all(answered),
-        "{since:?}"
-    );
+    assert!(since.control_gaps_ms.len() == 7 && since.control_gaps_ms.iter().all(answered), "{since:?}");
     assert!(
         since.fast_gaps_ms.len() == 7 && since.fast_gaps_ms.iter().all(|gap| (500.0..520.0).contains(gap)),
         "{since:?}"
@@ -285,11 +198,7 @@ fn control_and_data_outages_are_timed_from_the_measurement_start() {
         since.slow_gaps_ms.len() == 93 && since.slow_gaps_ms.iter().all(|gap| (500.0..720.0).contains(gap)),
         "{since:?}"
     );
-    assert_eq!(
-        (report.marked_lost, report.control_channels_stuck),
-        (0, 0),
-        "{report:?}"
-    );
+    assert_eq!((report.marked_lost, report.control_channels_stuck), (0, 0), "{report:?}");
 }
 
 #[test]
@@ -305,10 +214,7 @@ fn calls_dialled_after_the_measurement_start_are_reported_separately() {
     let since = report.since_mark.unwrap();
     assert!(
         since.new_calls_ms.len() == 7
-            && since
-                .new_calls_ms
-                .iter()
-                .all(|time| time.is_some_and(|time| time >= 1000.0)),
+            && since.new_calls_ms.iter().all(|time| time.is_some_and(|time| time >= 1000.0)),
         "{:?}",
         since.new_calls_ms
     );
@@ -321,26 +227,15 @@ fn calls_dialled_after_the_measurement_start_are_reported_separately() {
 #[test]
 fn protocol_events_are_counted_only_on_selected_tunnels() {
     let mut world = Fixture::with_open_sessions(plan());
-    let watched = world
-        .fleet
-        .tunnels
-        .iter()
-        .take(2)
-        .map(|tunnel| (tunnel.lac, tunnel.local.get()))
-        .collect::<Vec<_>>();
+    let watched =
+        world.fleet.tunnels.iter().take(2).map(|tunnel| (tunnel.lac, tunnel.local.get())).collect::<Vec<_>>();
     world.fleet.watch(Some(&watched));
     let before = world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged);
     world.fleet.hello(world.now);
     world.run(Duration::from_millis(100));
-    assert_eq!(
-        world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged),
-        before + 2
-    );
+    assert_eq!(world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged), before + 2);
     world.fleet.watch(None);
     world.fleet.hello(world.now);
     world.run(Duration::from_millis(100));
-    assert_eq!(
-        world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged),
-        before + 9
-    );
+    assert_eq!(world.fleet.milestone_count(ProtocolMilestone::HelloAcknowledged), before + 9);
 }

@@ -168,14 +168,8 @@ impl Client {
         Self {
             phase: Phase::Quiet,
             deadline: None,
-            lcp: NegotiationState {
-                id: 1,
-                ..NegotiationState::default()
-            },
-            ipcp: NegotiationState {
-                id: 1,
-                ..NegotiationState::default()
-            },
+            lcp: NegotiationState { id: 1, ..NegotiationState::default() },
+            ipcp: NegotiationState { id: 1, ..NegotiationState::default() },
             magic,
             refused_mru: false,
             refused_magic: false,
@@ -238,8 +232,7 @@ impl Client {
             packet::PROTOCOL_PAP => self.handle_pap(ctx, packet),
             packet::PROTOCOL_CHAP => self.handle_chap(ctx, packet),
             packet::PROTOCOL_CCP if matches!(self.phase, Phase::Network | Phase::Open) => {
-                ctx.frames
-                    .extend(self.mppe.as_mut()?.handle_ccp(frame.information));
+                ctx.frames.extend(self.mppe.as_mut()?.handle_ccp(frame.information));
                 None
             }
             packet::PROTOCOL_IPCP if self.mppe.as_ref().is_some_and(|mppe| mppe.is_negotiating()) => None,
@@ -272,8 +265,7 @@ impl Client {
             Phase::Authenticate => self.repeat_authentication(ctx),
             Phase::Network if self.ipcp.tries >= MAX_TRIES => self.fail("IPCP unanswered"),
             Phase::Network => {
-                ctx.frames
-                    .extend(self.mppe.as_ref().and_then(|mppe| mppe.request()));
+                ctx.frames.extend(self.mppe.as_ref().and_then(|mppe| mppe.request()));
                 self.send_ipcp_request(ctx);
                 None
             }
@@ -308,12 +300,7 @@ impl Client {
             return Some(Event::Finished);
         }
         self.lcp.tries += 1;
-        ctx.send(
-            packet::PROTOCOL_LCP,
-            packet::TERMINATE_REQUEST,
-            self.lcp.id,
-            b"hang-up",
-        );
+        ctx.send(packet::PROTOCOL_LCP, packet::TERMINATE_REQUEST, self.lcp.id, b"hang-up");
         self.deadline = Some(ctx.now + RESTART_INTERVAL);
         None
     }

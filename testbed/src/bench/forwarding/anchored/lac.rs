@@ -35,9 +35,7 @@ pub struct Lac {
 /// The `[[user]]` sections for the names that [`ScriptedLac`] gives its subscribers.
 pub fn users() -> String {
     let numbers = (1..=3u32).flat_map(|tunnel| (1..=SESSIONS).map(move |call| tunnel << 8 | u32::from(call)));
-    numbers
-        .map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n"))
-        .collect()
+    numbers.map(|name| format!("[[user]]\nname = \"{name}\"\npassword = \"pw\"\n")).collect()
 }
 
 impl Lac {
@@ -64,23 +62,10 @@ impl Lac {
             setup_timeout: DIAL_TIMEOUT,
             ..Settings::default()
         };
-        let mut lac = ScriptedLac::new(
-            Duration::ZERO,
-            socket.local_addr()?,
-            kind as u16 + 1,
-            sessions,
-            settings,
-        );
+        let mut lac =
+            ScriptedLac::new(Duration::ZERO, socket.local_addr()?, kind as u16 + 1, sessions, settings);
         lac.line.sequencing = kind == BenchSessionKind::Sequenced;
-        let (mut lac, start) = (
-            Self {
-                name,
-                lac,
-                socket,
-                ns: 0,
-            },
-            Instant::now(),
-        );
+        let (mut lac, start) = (Self { name, lac, socket, ns: 0 }, Instant::now());
         loop {
             let is_silent = !lac.step(start.elapsed())?;
             if let Some(first) = lac.lac.line.calls.values_mut().next()
@@ -124,8 +109,7 @@ impl Lac {
                         ns: line.sequencing.then_some(self.ns),
                         ..DataHeader::short(tunnel, session)
                     };
-                    self.socket
-                        .send_to(&header.message(&frame).ok_or("a frame is too long")?, LNS)?;
+                    self.socket.send_to(&header.message(&frame).ok_or("a frame is too long")?, LNS)?;
                 }
             }
         }
@@ -161,18 +145,11 @@ impl Lac {
     pub fn data_messages(&mut self, count: usize, packet: impl Fn(Ipv4Addr) -> Vec<u8>) -> Vec<Vec<u8>> {
         let line = &mut self.lac.line;
         let tunnel = line.connection.peer().tunnel.expect("the tunnel is up");
-        let mut calls: Vec<_> = line
-            .calls
-            .values_mut()
-            .map(|call| (packet(call.client.address()), call))
-            .collect();
+        let mut calls: Vec<_> =
+            line.calls.values_mut().map(|call| (packet(call.client.address()), call)).collect();
         let message = |number: usize| {
             let (packet, call) = &mut calls[number % usize::from(SESSIONS)];
-            data_message(
-                tunnel,
-                call.peer.expect("the call is up"),
-                &call.client.ipv4_frame(packet),
-            )
+            data_message(tunnel, call.peer.expect("the call is up"), &call.client.ipv4_frame(packet))
         };
         (0..count).map(message).collect()
     }

@@ -70,10 +70,7 @@ impl ClusterTopology {
 
     /// Starts `count` members. `users` contains the `[[user]]` sections and any further configuration.
     pub fn with_members(count: u8, program: &Path, cores: &CpuCoreAssignment, users: String) -> Result<Self> {
-        let options = ClusterOptions {
-            has_fast_path: count > 2,
-            ..ClusterOptions::default()
-        };
+        let options = ClusterOptions { has_fast_path: count > 2, ..ClusterOptions::default() };
         Self::with_options(count, program, cores, users, options)
     }
 
@@ -98,11 +95,7 @@ impl ClusterTopology {
         outside.ip(&format!("route add blackhole {}", SINK.ip()))?;
         let certificates = cleanup::temporary_dir("holdfast-testbed-")?;
         let address = |id| {
-            if has_mesh {
-                Ipv4Addr::new(10, 72, 9, id)
-            } else {
-                Ipv4Addr::new(10, 72, id, 1)
-            }
+            if has_mesh { Ipv4Addr::new(10, 72, 9, id) } else { Ipv4Addr::new(10, 72, id, 1) }
         };
         let addresses: BTreeMap<_, _> = (1..=count).map(|id| (id, address(id))).collect();
         let sections = membership::sections(program, &certificates.path().join("tls"), &addresses, &[])?;
@@ -140,21 +133,12 @@ impl ClusterTopology {
             let mut node = NodeUnderTest::with(program, &settings)?;
             node.daemon.spawn()?;
             let arrivals = InterfaceCounterReader::open(&outside, &format!("m{id}"))?;
-            members.push(Member {
-                id,
-                node,
-                arrivals,
-                namespace,
-            });
+            members.push(Member { id, node, arrivals, namespace });
         }
         for member in &mut members {
             member.node.daemon.wait_listening()?;
         }
-        let bed = Self {
-            members,
-            outside,
-            _certificates: certificates,
-        };
+        let bed = Self { members, outside, _certificates: certificates };
         bed.route_to(&bed.members[0])?;
         Ok(bed)
     }
@@ -168,8 +152,7 @@ impl ClusterTopology {
     /// cost on the members' CPU core. The LACs can still send.
     pub fn discard_arrivals(&self) -> Result<()> {
         self.outside.ip("rule add preference 2 lookup local")?;
-        self.outside
-            .ip(&format!("rule add preference 1 from {} blackhole", LNS.ip()))?;
+        self.outside.ip(&format!("rule add preference 1 from {} blackhole", LNS.ip()))?;
         self.outside.ip("rule del preference 0")?;
         Ok(())
     }
@@ -177,8 +160,7 @@ impl ClusterTopology {
     /// Sends both directions' traffic to this member.
     pub fn route_to(&self, member: &Member) -> Result<()> {
         for prefix in [&LNS.ip().to_string(), POOL] {
-            self.outside
-                .ip(&format!("route replace {prefix} via 10.72.{}.1", member.id))?;
+            self.outside.ip(&format!("route replace {prefix} via 10.72.{}.1", member.id))?;
         }
         Ok(())
     }
@@ -189,31 +171,20 @@ impl ClusterTopology {
         let text = first.node.ask(&["tunnels", "--json"])?;
         let tunnels: Vec<TunnelInfo> = serde_json::from_str(&text)?;
         let tunnel = tunnels.iter().find(|tunnel| tunnel.host_name == lac);
-        let owner = tunnel
-            .ok_or_else(|| format!("the tunnel of {lac} is gone"))?
-            .owner;
-        Ok(if owner.get() == u64::from(first.id) {
-            [first, second]
-        } else {
-            [second, first]
-        })
+        let owner = tunnel.ok_or_else(|| format!("the tunnel of {lac} is gone"))?.owner;
+        Ok(if owner.get() == u64::from(first.id) { [first, second] } else { [second, first] })
     }
 
     /// Bytes of UDP payload that both members have sent to the outside.
     pub fn arrived(&self) -> holdfast_host::Result<u64> {
-        self.members
-            .iter()
-            .map(|member| Ok(member.arrivals.read()?.payload()))
-            .sum()
+        self.members.iter().map(|member| Ok(member.arrivals.read()?.payload())).sum()
     }
 }
 
 impl Member {
     /// Returns the CPU time that the member's process has used.
     pub fn cpu_time(&self) -> Result<Duration> {
-        Ok(cpu::process_cpu_time(
-            self.node.daemon.pid().ok_or("a member has ended")?,
-        )?)
+        Ok(cpu::process_cpu_time(self.node.daemon.pid().ok_or("a member has ended")?)?)
     }
 }
 
@@ -230,9 +201,7 @@ fn connect_ipv6(id: u8, member: &Namespace, outside: &Namespace) -> Result<()> {
         namespace.sysctl(&format!("ipv6/conf/{interface}/accept_dad"), 0)?;
         namespace.sysctl("ipv6/conf/all/disable_ipv6", 0)?;
         namespace.sysctl("ipv6/conf/all/forwarding", 1)?;
-        namespace.ip(&format!(
-            "addr add 2001:db8:{id}::{host}/64 dev {interface} nodad"
-        ))?;
+        namespace.ip(&format!("addr add 2001:db8:{id}::{host}/64 dev {interface} nodad"))?;
     }
     member.ip(&format!("-6 route add default via 2001:db8:{id}::2"))?;
     Ok(())

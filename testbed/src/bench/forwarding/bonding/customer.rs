@@ -43,16 +43,10 @@ impl<'a> Customer<'a> {
         for host in 1..=3 {
             let address = address(number, host);
             namespace.ip(&format!("addr add {address} dev ppp"))?;
-            bed.outside
-                .ip(&format!("route add {address} via 10.72.{host}.1 src {CORE}"))?;
+            bed.outside.ip(&format!("route add {address} via 10.72.{host}.1 src {CORE}"))?;
         }
         namespace.ip("route add default dev ppp")?;
-        Ok(Self {
-            bed,
-            number,
-            lines: Lines::dial(bed, number, case, device)?,
-            namespace,
-        })
+        Ok(Self { bed, number, lines: Lines::dial(bed, number, case, device)?, namespace })
     }
 
     pub fn download(&self, hosts: &[u8], congestion_control: &str) -> Result<Downloads> {
@@ -61,10 +55,7 @@ impl<'a> Customer<'a> {
             let address = address(self.number, *host);
             let listener = self.namespace.enter(|| TcpListener::bind((address, 0)))??;
             let to = listener.local_addr()?;
-            let mut sender = self
-                .bed
-                .outside
-                .enter(|| TcpStream::connect_timeout(&to, TIMEOUT))??;
+            let mut sender = self.bed.outside.enter(|| TcpStream::connect_timeout(&to, TIMEOUT))??;
             SockRef::from(&sender).set_tcp_congestion(congestion_control.as_bytes())?;
             SockRef::from(&sender).set_linger(Some(Duration::ZERO))?;
             let (mut receiver, read) = (listener.accept()?.0, Arc::downgrade(&read));
@@ -87,10 +78,7 @@ impl<'a> Customer<'a> {
         receiver.set_nonblocking(true)?;
         let (start, mut arrived, mut buffer) = (Instant::now(), Vec::new(), [0; 4]);
         for number in (0_u32..).take_while(|_| start.elapsed() < duration) {
-            sender.send_to(
-                &number.to_be_bytes().repeat(VOICE_BYTES / 4),
-                receiver.local_addr()?,
-            )?;
+            sender.send_to(&number.to_be_bytes().repeat(VOICE_BYTES / 4), receiver.local_addr()?)?;
             thread::sleep(VOICE_INTERVAL);
             while receiver.recv(&mut buffer).is_ok() {
                 arrived.push(u32::from_be_bytes(buffer));
@@ -124,9 +112,6 @@ impl Downloads {
     pub fn goodput_during<T>(&self, wait: impl FnOnce() -> T) -> (f64, T) {
         let (start, before) = (Instant::now(), self.0.load(Relaxed));
         let result = wait();
-        (
-            (self.0.load(Relaxed) - before) as f64 * 8e-6 / start.elapsed().as_secs_f64(),
-            result,
-        )
+        ((self.0.load(Relaxed) - before) as f64 * 8e-6 / start.elapsed().as_secs_f64(), result)
     }
 }

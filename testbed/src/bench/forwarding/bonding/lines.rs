@@ -87,19 +87,13 @@ impl Lines {
 fn step(lines: &mut [Line], now: Duration, device: &SyncDevice, shared: &Lines) {
     lines.iter_mut().for_each(|line| line.receive(now, shared));
     // A late thread must not add to the reordering, so the frames of both lines arrive in the order of their times.
-    while let Some(line) = lines
-        .iter_mut()
-        .min_by_key(|line| line.down.front().map_or(Duration::MAX, |(due, _)| *due))
+    while let Some(line) =
+        lines.iter_mut().min_by_key(|line| line.down.front().map_or(Duration::MAX, |(due, _)| *due))
         && let Some((_, frame)) = line.down.pop_front_if(|(due, _)| *due <= now)
     {
         match ip_packet(&frame) {
             Some(packet) => _ = device.send(packet),
-            None => line
-                .lac
-                .line
-                .calls
-                .values_mut()
-                .for_each(|call| call.client.handle_input(now, &frame)),
+            None => line.lac.line.calls.values_mut().for_each(|call| call.client.handle_input(now, &frame)),
         }
     }
     let mut buffer = [0; 2_048];
@@ -107,10 +101,7 @@ fn step(lines: &mut [Line], now: Duration, device: &SyncDevice, shared: &Lines) 
         while line.at == shared.uplink.load(Relaxed)
             && let Ok(length) = device.recv(&mut buffer)
         {
-            line.up.push_back((
-                now + ROUND_TRIP,
-                [&PROTOCOL_IPV4.to_be_bytes(), &buffer[..length]].concat(),
-            ));
+            line.up.push_back((now + ROUND_TRIP, [&PROTOCOL_IPV4.to_be_bytes(), &buffer[..length]].concat()));
         }
         line.send(now, shared);
     }
@@ -118,9 +109,7 @@ fn step(lines: &mut [Line], now: Duration, device: &SyncDevice, shared: &Lines) 
 }
 
 fn ip_packet(frame: &[u8]) -> Option<&[u8]> {
-    split(frame)
-        .filter(|frame| frame.protocol == PROTOCOL_IPV4)
-        .map(|frame| frame.information)
+    split(frame).filter(|frame| frame.protocol == PROTOCOL_IPV4).map(|frame| frame.information)
 }
 
 fn is_voice(packet: &[u8]) -> bool {
@@ -187,8 +176,7 @@ impl Line {
         }
         for call in lac.calls.values_mut() {
             call.client.handle_timeout(now);
-            self.up
-                .extend(call.client.out.drain(..).map(|frame| (now + ROUND_TRIP, frame)));
+            self.up.extend(call.client.out.drain(..).map(|frame| (now + ROUND_TRIP, frame)));
             let ids = lac.connection.peer().tunnel.zip(call.peer);
             while let Some((_, frame)) = self.up.pop_front_if(|(due, _)| *due <= now) {
                 if let Some((tunnel, session)) = ids.filter(|_| !shared.is_cut[self.at].load(Relaxed)) {

@@ -94,22 +94,15 @@ impl PseudowireTopology {
             program: program.to_owned(),
             certificates: cleanup::temporary_dir("holdfast-testbed-")?,
         };
-        let listed = if bed.hosts.len() > 1 {
-            "['trunk', 'access1', 'access2']"
-        } else {
-            "['trunk', 'access1']"
-        };
-        bed.nodes
-            .push(bed.spawn(&bed.peer, (PEER, LNS), listed, Settings::default(), &cores.others)?);
+        let listed =
+            if bed.hosts.len() > 1 { "['trunk', 'access1', 'access2']" } else { "['trunk', 'access1']" };
+        bed.nodes.push(bed.spawn(&bed.peer, (PEER, LNS), listed, Settings::default(), &cores.others)?);
         match server {
             PseudowireImplementation::Qemu => bed.start_qemu(cores)?,
             PseudowireImplementation::Cluster => bed.start_cluster(cores)?,
             PseudowireImplementation::Fast | PseudowireImplementation::Slow => {
-                let listed = if server == PseudowireImplementation::Fast {
-                    "['trunk', 'access1']"
-                } else {
-                    "[]"
-                };
+                let listed =
+                    if server == PseudowireImplementation::Fast { "['trunk', 'access1']" } else { "[]" };
                 bed.nodes.push(bed.spawn(
                     &bed.hosts[0],
                     (LNS, PEER),
@@ -146,10 +139,7 @@ impl PseudowireTopology {
             false => (&self.peer, &self.hosts[0], PEER),
         };
         let via = 1 + u8::from(case.passed);
-        let route = format!(
-            "route replace {to} via 10.72.{via}.{}",
-            if case.to_trunk { 1 } else { 2 }
-        );
+        let route = format!("route replace {to} via 10.72.{via}.{}", if case.to_trunk { 1 } else { 2 });
         second.ip(&route)?;
         self.wait_for_output(1, "pseudowires", " up ")?;
         let arrivals = InterfaceCounterReader::open(second, "trunk")?;
@@ -162,17 +152,10 @@ impl PseudowireTopology {
             drop(port);
             sleep(SETTLE);
         }
-        let processes = || {
-            self.nodes[1..]
-                .iter()
-                .filter_map(|node| node.daemon.pid())
-                .chain(self.qemu.as_ref().map(pid))
-        };
-        let (before, used, start) = (
-            arrivals.read()?,
-            self.threads.cpu_times(processes())?[0],
-            Instant::now(),
-        );
+        let processes =
+            || self.nodes[1..].iter().filter_map(|node| node.daemon.pid()).chain(self.qemu.as_ref().map(pid));
+        let (before, used, start) =
+            (arrivals.read()?, self.threads.cpu_times(processes())?[0], Instant::now());
         sleep(TIME);
         let frames = arrivals.read()?.since(before).packets as f64;
         let (used, wall) = (self.threads.cpu_times(processes())?[0] - used, start.elapsed());
@@ -180,26 +163,16 @@ impl PseudowireTopology {
         sleep(SETTLE);
         second.ip(&route)?;
         expect_that(frames > 0.0, || format!("no frame circulates\n{}", self.drops()))?;
-        Ok(FrameRateMeasurement {
-            rate: frames / wall.as_secs_f64(),
-            per_core: frames / used.as_secs_f64(),
-        })
+        Ok(FrameRateMeasurement { rate: frames / wall.as_secs_f64(), per_core: frames / used.as_secs_f64() })
     }
 
     /// The nodes' drop counters that are not zero.
     fn drops(&self) -> String {
-        let counters: String = self
-            .nodes
-            .iter()
-            .filter_map(|node| node.ask(&["status", "--counters"]).ok())
-            .collect();
+        let counters: String =
+            self.nodes.iter().filter_map(|node| node.ask(&["status", "--counters"]).ok()).collect();
         let has_dropped =
             |line: &&str| line.contains("drops_total") && !line.split_whitespace().any(|word| word == "0");
-        counters
-            .lines()
-            .filter(has_dropped)
-            .collect::<Vec<_>>()
-            .join("\n")
+        counters.lines().filter(has_dropped).collect::<Vec<_>>().join("\n")
     }
 
     /// Waits until `command` prints `text` on the node with index `node`. Does nothing if QEMU takes that
@@ -241,17 +214,10 @@ impl PseudowireTopology {
 
     fn start_cluster(&mut self, cores: &CpuCoreAssignment) -> Result<()> {
         let addresses = BTreeMap::from([1, 2].map(|id| (id, Ipv4Addr::new(10, 72, 9, id))));
-        for (id, sections) in membership::sections(
-            &self.program,
-            &self.certificates.path().join("tls"),
-            &addresses,
-            &[],
-        )? {
-            let base = Settings {
-                id: id.into(),
-                sections,
-                ..Settings::default()
-            };
+        for (id, sections) in
+            membership::sections(&self.program, &self.certificates.path().join("tls"), &addresses, &[])?
+        {
+            let base = Settings { id: id.into(), sections, ..Settings::default() };
             self.nodes.push(self.spawn(
                 &self.hosts[usize::from(id) - 1],
                 (LNS, PEER),
@@ -265,10 +231,7 @@ impl PseudowireTopology {
 
     /// Starts QEMU and bridges its TAP interface to the trunk.
     fn start_qemu(&mut self, cores: &CpuCoreAssignment) -> Result<()> {
-        let (host, options) = (
-            &self.hosts[0],
-            "udp=on,srcport=1701,dstport=1701,txsession=1,rxsession=1",
-        );
+        let (host, options) = (&self.hosts[0], "udp=on,srcport=1701,dstport=1701,txsession=1,rxsession=1");
         let qemu = start_qemu(host, [LNS.into(), PEER.into()], 0, options)?;
         crate::bench::forwarding::cores::pin_thread(pid(&qemu), &cores.server)?;
         self.qemu = Some(qemu);

@@ -54,10 +54,7 @@ impl FrameLoopTraffic<'_> {
             Direction::Up => ("access", &bed.lac),
             Direction::Down => ("core", &bed.core),
         };
-        let ends = [
-            hardware_address(&bed.server, near)?,
-            hardware_address(far, "eth0")?,
-        ];
+        let ends = [hardware_address(&bed.server, near)?, hardware_address(far, "eth0")?];
         let octets = ends.iter().flat_map(|address| address.split(':'));
         let octets = octets.filter_map(|octet| u8::from_str_radix(octet, 16).ok());
         let ethernet: Vec<u8> = octets.collect();
@@ -67,9 +64,7 @@ impl FrameLoopTraffic<'_> {
     /// Like [`Self::sessions`], with the given destination and source MAC addresses.
     pub fn sessions_with_macs(&self, ethernet: &[u8]) -> Vec<[u8; SESSION_ENTRY_LEN]> {
         let members = self.members.iter().zip(0..);
-        members
-            .map(|(member, number)| self.session(ethernet, member, number))
-            .collect()
+        members.map(|(member, number)| self.session(ethernet, member, number)).collect()
     }
 
     fn session(&self, ethernet: &[u8], member: &LoopSubscriber, number: u32) -> [u8; SESSION_ENTRY_LEN] {
@@ -133,11 +128,7 @@ fn encapsulate(ids: &CallIds, packet: &[u8]) -> Vec<u8> {
 fn lac_side(ids: &CallIds) -> ([u8; 4], [u8; 4], [u8; 2]) {
     let [tunnel, session] = [ids.tunnel, ids.session].map(u16::to_be_bytes);
     let lac = lac_address(ids.lac);
-    (
-        lac.ip().octets(),
-        [tunnel[0], tunnel[1], session[0], session[1]],
-        lac.port().to_be_bytes(),
-    )
+    (lac.ip().octets(), [tunnel[0], tunnel[1], session[0], session[1]], lac.port().to_be_bytes())
 }
 
 #[cfg(test)]
@@ -160,11 +151,7 @@ pub mod tests {
     }
 
     fn session(direction: Direction) -> [u8; SESSION_ENTRY_LEN] {
-        let load = FrameLoopTraffic {
-            direction,
-            octets: 64,
-            members: &[member(7)],
-        };
+        let load = FrameLoopTraffic { direction, octets: 64, members: &[member(7)] };
         load.sessions_with_macs(&[2; 12])[0]
     }
 
@@ -175,10 +162,7 @@ pub mod tests {
         assert_eq!(session[26..34], [10, 72, 0, 3, 10, 72, 0, 1], "from LAC to LNS");
         let data = [0x00, 0x02, 0x03, 0x04, 0x05, 0x06, 0xff, 0x03, 0x00, 0x21, 0x45];
         assert_eq!(session[42..53], data);
-        assert_eq!(
-            session[TEMPLATE_LEN..],
-            [100, 64, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]
-        );
+        assert_eq!(session[TEMPLATE_LEN..], [100, 64, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     }
 
     #[test]

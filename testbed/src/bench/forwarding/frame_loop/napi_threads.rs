@@ -37,10 +37,7 @@ impl NapiThreads {
         cores: &CpuCoreAssignment,
     ) -> Result<Self> {
         let threads = |interfaces: &[(&Namespace, &str)], cores| -> Result<Vec<u32>> {
-            interfaces
-                .iter()
-                .map(|(namespace, name)| start_napi_thread(namespace, name, cores))
-                .collect()
+            interfaces.iter().map(|(namespace, name)| start_napi_thread(namespace, name, cores)).collect()
         };
         let (mut near, far) = (threads(near, &cores.server)?, threads(far, &cores.others)?);
         // Include softirq work that the kernel defers to ksoftirqd.
@@ -55,10 +52,9 @@ impl NapiThreads {
     pub fn preempt_processes(&self) -> Result<()> {
         let receiving = kernel_threads(|name| name.starts_with("napi/"));
         let all = self.near.iter().chain(&self.far);
-        all.filter(|thread| receiving.contains(thread))
-            .try_for_each(|thread| {
-                run(Command::new("chrt").args(["--fifo", "--pid", "1", &thread.to_string()])).map(drop)
-            })
+        all.filter(|thread| receiving.contains(thread)).try_for_each(|thread| {
+            run(Command::new("chrt").args(["--fifo", "--pid", "1", &thread.to_string()])).map(drop)
+        })
     }
 
     /// Returns the cumulative CPU time of the server side, including the processes in `server`, and of the
@@ -66,10 +62,7 @@ impl NapiThreads {
     pub fn cpu_times(&self, server: impl IntoIterator<Item = u32>) -> Result<[Duration; 2]> {
         let sum =
             |ids: &mut dyn Iterator<Item = u32>| ids.map(cpu::process_cpu_time).sum::<Result<Duration>>();
-        Ok([
-            sum(&mut self.near.iter().copied().chain(server))?,
-            sum(&mut self.far.iter().copied())?,
-        ])
+        Ok([sum(&mut self.near.iter().copied().chain(server))?, sum(&mut self.far.iter().copied())?])
     }
 }
 
@@ -83,10 +76,7 @@ fn start_napi_thread(namespace: &Namespace, interface: &str, cores: &[usize]) ->
     let new: Vec<u32> = all().difference(&before).copied().collect();
     // An interface in another namespace may have the same name.
     let [thread] = new[..] else {
-        return Err(Error::unmet(format!(
-            "{} new threads receive for an interface {interface}",
-            new.len()
-        )));
+        return Err(Error::unmet(format!("{} new threads receive for an interface {interface}", new.len())));
     };
     cores::pin_thread(thread, cores)?;
     // On a shared machine, running the benchmark under `nice` must affect all measured threads.

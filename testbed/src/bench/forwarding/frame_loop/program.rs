@@ -74,29 +74,20 @@ impl XdpLoopProgram {
         let out = self.program.map_mut("out").expect("the BPF object has this map");
         let mut out = DevMap::try_from(out).map_err(bpf_error)?;
         // An interface index is valid only in its namespace.
-        to.enter(|| out.set(0, if_nametoindex(INTERFACE).unwrap_or(0), None, 0))?
-            .map_err(bpf_error)?;
+        to.enter(|| out.set(0, if_nametoindex(INTERFACE).unwrap_or(0), None, 0))?.map_err(bpf_error)?;
         let wheel = self.xdp()?;
-        from.enter(|| wheel.attach(INTERFACE, XdpMode::Driver))?
-            .map_err(bpf_error)?;
+        from.enter(|| wheel.attach(INTERFACE, XdpMode::Driver))?.map_err(bpf_error)?;
         Ok(())
     }
 
     fn xdp(&mut self) -> Result<&mut Xdp> {
-        let program = self
-            .program
-            .program_mut(PROGRAM)
-            .expect("the BPF object has this map");
+        let program = self.program.program_mut(PROGRAM).expect("the BPF object has this map");
         program.try_into().map_err(bpf_error)
     }
 
     pub fn state(&self) -> Result<XdpLoopCounters> {
         let [_, passes, misrouted, left, _] = self.states.get(&0, 0).map_err(bpf_error)?;
-        Ok(XdpLoopCounters {
-            passes,
-            misrouted,
-            left,
-        })
+        Ok(XdpLoopCounters { passes, misrouted, left })
     }
 }
 
@@ -148,20 +139,14 @@ mod tests {
     #[test]
     #[ignore = "needs root"]
     fn frame_in_the_wrong_session_is_counted() {
-        let load = FrameLoopTraffic {
-            direction: Direction::Down,
-            octets: 64,
-            members: &[member(1), member(2)],
-        };
+        let load =
+            FrameLoopTraffic { direction: Direction::Down, octets: 64, members: &[member(1), member(2)] };
         let sessions = load.sessions_with_macs(&[2; 12]);
         let mut wheel =
             XdpLoopProgram::load(&load, &sessions, Duration::from_secs(60)).expect("the XDP program loads");
         for (session, named, misrouted) in [(1, 0, 0), (2, 1, 0), (2, 0, 1), (1, 9, 2)] {
             let frame = frame(session, named);
-            let options = TestRunOptions {
-                data_in: Some(&frame),
-                ..TestRunOptions::default()
-            };
+            let options = TestRunOptions { data_in: Some(&frame), ..TestRunOptions::default() };
             let run = wheel.xdp().expect("the program is of type XDP").test_run(options);
             run.expect("the BPF test run succeeds");
             let state = wheel.state().expect("a map");

@@ -123,17 +123,12 @@ impl Generator {
         let group_ns = (GROUP_FRAMES * 1e9 / (mixed_rate + download_rate)).min(GROUP_NS_MAX);
         self.schedule.set(0, [end_ns, group_ns as u64], 0)?;
         let mixed = if mixed_rate > 0.0 { self.mixed_frames } else { 0 };
-        let streams = [
-            (0, mixed, mixed_rate),
-            (self.mixed_frames, downloads.into(), download_rate),
-        ];
+        let streams = [(0, mixed, mixed_rate), (self.mixed_frames, downloads.into(), download_rate)];
         for (number, (first, count, rate)) in (0..).zip(streams) {
             let interval_ns = (1e9 / rate) as u64;
-            self.streams
-                .set(number, [first, count, interval_ns, 0, 0, 0, 0, 0], 0)?;
+            self.streams.set(number, [first, count, interval_ns, 0, 0, 0, 0, 0], 0)?;
         }
-        self.socket
-            .send_to(&vec![0; CIRCLING_FRAMES * CIRCLING_BYTES], LOOP_BROADCAST)?;
+        self.socket.send_to(&vec![0; CIRCLING_FRAMES * CIRCLING_BYTES], LOOP_BROADCAST)?;
         Ok(())
     }
 
@@ -163,8 +158,5 @@ impl std::ops::Sub for StreamCounters {
 #[test]
 fn bpf_object_is_up_to_date_with_its_source() {
     let source = include_str!("../../../../bpf/mix.bpf.c");
-    assert!(
-        super::super::frame_loop::is_compiled_from(OBJECT, source),
-        "run testbed/bpf/build.sh"
-    );
+    assert!(super::super::frame_loop::is_compiled_from(OBJECT, source), "run testbed/bpf/build.sh");
 }

@@ -16,11 +16,7 @@ fn comparisons(baseline: ServerVariant) -> [(&'static str, Workload, ServerVaria
         ("mix, against l2tpns", Mix, L2tpns),
         ("mix, against no rate limits", Mix, Unlimited),
         ("mix, against the baseline", Mix, baseline),
-        (
-            "downloads at their limit, against the baseline",
-            Downloads,
-            baseline,
-        ),
+        ("downloads at their limit, against the baseline", Downloads, baseline),
     ]
 }
 
@@ -83,15 +79,8 @@ impl fmt::Display for TrafficMixResult {
         write!(f, "isp-mix, as the median (minimum to maximum) of the rounds")?;
         let mut line = |mode: &str, name: &str, values: Vec<f64>| {
             MinMedianMax::of(&values).map_or(Ok(()), |range| {
-                let MinMedianMax {
-                    minimum,
-                    median,
-                    maximum,
-                } = range;
-                write!(
-                    f,
-                    "\n  {mode:<10} {name:<48} {median:>6.2} ({minimum:.2} to {maximum:.2})"
-                )
+                let MinMedianMax { minimum, median, maximum } = range;
+                write!(f, "\n  {mode:<10} {name:<48} {median:>6.2} ({minimum:.2} to {maximum:.2})")
             })
         };
         for (mode, subject, baseline) in [
@@ -101,23 +90,12 @@ impl fmt::Display for TrafficMixResult {
         ] {
             let own =
                 |metric: fn(&TrafficMixMeasurement) -> f64| self.rounds(Mix, subject).map(metric).collect();
-            line(
-                mode,
-                "mix, million packets/s per core",
-                own(|one| one.packets_per_cpu_second / 1e6),
-            )?;
-            line(
-                mode,
-                "mix, Gbit/s per core",
-                own(|one| one.bits_per_cpu_second / 1e9),
-            )?;
-            for (name, workload, other) in comparisons(baseline)
-                .iter()
-                .filter(|(.., other)| *other != subject)
+            line(mode, "mix, million packets/s per core", own(|one| one.packets_per_cpu_second / 1e6))?;
+            line(mode, "mix, Gbit/s per core", own(|one| one.bits_per_cpu_second / 1e9))?;
+            for (name, workload, other) in
+                comparisons(baseline).iter().filter(|(.., other)| *other != subject)
             {
-                let pairs = self
-                    .rounds(*workload, subject)
-                    .zip(self.rounds(*workload, *other));
+                let pairs = self.rounds(*workload, subject).zip(self.rounds(*workload, *other));
                 let ratios =
                     pairs.map(|(one, other)| one.packets_per_cpu_second / other.packets_per_cpu_second);
                 line(mode, name, ratios.collect())?;

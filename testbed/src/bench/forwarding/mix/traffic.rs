@@ -7,16 +7,8 @@ use super::super::topology::BenchTopology;
 use super::Result;
 
 /// Direction and size of the IP packets that each subscriber cycles through, in addition to the downloads.
-const MIXED: [(Direction, u16); 8] = [
-    (Down, 1_400),
-    (Up, 64),
-    (Down, 576),
-    (Down, 1_400),
-    (Up, 576),
-    (Down, 64),
-    (Down, 1_400),
-    (Up, 64),
-];
+const MIXED: [(Direction, u16); 8] =
+    [(Down, 1_400), (Up, 64), (Down, 576), (Down, 1_400), (Up, 576), (Down, 64), (Down, 1_400), (Up, 64)];
 /// The size of a download's IP packets.
 pub const DOWNLOAD_BYTES: u16 = 1_400;
 /// Mixed packets for each packet of a download, so that the downloads have a third of the bytes.
@@ -58,31 +50,22 @@ fn frames(
     direction: Direction,
     octets: u16,
 ) -> Result<Vec<Frame>> {
-    let load = FrameLoopTraffic {
-        direction,
-        octets,
-        members,
-    };
+    let load = FrameLoopTraffic { direction, octets, members };
     let (is_downstream, tunnel) = match direction {
         Up => (0_u16, (HEADERS + ENCAPSULATION) as u16),
         Down => (1, 0),
     };
-    let frames = load
-        .sessions(bed)?
-        .into_iter()
-        .zip(members)
-        .map(|(session, member)| {
-            let packet = ETHERNET_HEADER + tunnel;
-            let payload =
-                u32::from(packet) + HEADERS as u32 + u32::from(member.address.is_ipv6()) * IPV6_EXTRA;
-            let fields = [
-                &session[..TEMPLATE_LEN],
-                &(packet + octets).to_ne_bytes(),
-                &is_downstream.to_ne_bytes(),
-                &payload.to_ne_bytes(),
-            ];
-            fields.concat().try_into().expect("the fields fill a frame")
-        });
+    let frames = load.sessions(bed)?.into_iter().zip(members).map(|(session, member)| {
+        let packet = ETHERNET_HEADER + tunnel;
+        let payload = u32::from(packet) + HEADERS as u32 + u32::from(member.address.is_ipv6()) * IPV6_EXTRA;
+        let fields = [
+            &session[..TEMPLATE_LEN],
+            &(packet + octets).to_ne_bytes(),
+            &is_downstream.to_ne_bytes(),
+            &payload.to_ne_bytes(),
+        ];
+        fields.concat().try_into().expect("the fields fill a frame")
+    });
     Ok(frames.collect())
 }
 

@@ -31,10 +31,8 @@ pub const HOSTS: [Host; 3] = [1, 2, 3];
 /// The host of the second subscriber, which the core reaches through member 1.
 pub const NEIGHBOUR: Host = 9;
 /// The `[[user]]` keys that route the hosts to the two subscribers.
-pub const NETWORKS: [&str; 2] = [
-    "routes = ['198.18.0.0/29']\nlink_prefix = '2001:db8:100::/64'\n",
-    "routes = ['198.18.0.8/29']\n",
-];
+pub const NETWORKS: [&str; 2] =
+    ["routes = ['198.18.0.0/29']\nlink_prefix = '2001:db8:100::/64'\n", "routes = ['198.18.0.8/29']\n"];
 
 /// The time, destination and size of each IP packet.
 type Arrivals = Mutex<Vec<(Instant, Host, usize)>>;
@@ -58,11 +56,8 @@ impl Subscribers {
             let [v4, v6] = addresses(host);
             namespace.ip(&format!("addr add {v4} dev ppp"))?;
             namespace.ip(&format!("addr add {v6} dev ppp nodad"))?;
-            bed.outside
-                .ip(&format!("route add {v4} via 10.72.{member}.1 src {CORE}"))?;
-            bed.outside.ip(&format!(
-                "route add {v6} via 2001:db8:{member}::1 src 2001:db8:c::2"
-            ))?;
+            bed.outside.ip(&format!("route add {v4} via 10.72.{member}.1 src {CORE}"))?;
+            bed.outside.ip(&format!("route add {v6} via 2001:db8:{member}::1 src 2001:db8:c::2"))?;
         }
         namespace.ip("route add default dev ppp")?;
         namespace.ip("-6 route add default dev ppp")?;
@@ -85,9 +80,7 @@ impl Subscribers {
         let mut downloads = Vec::new();
         for (at, host) in hosts.iter().enumerate() {
             let to = SocketAddr::new(addresses(*host)[at % 2], self.listener.local_addr()?.port());
-            let sender = bed
-                .outside
-                .enter(|| TcpStream::connect_timeout(&to, CONNECT_TIMEOUT))?;
+            let sender = bed.outside.enter(|| TcpStream::connect_timeout(&to, CONNECT_TIMEOUT))?;
             let sender = sender.map_err(|error| format!("cannot connect to {to}: {error}"))?;
             SockRef::from(&sender).set_tcp_congestion(b"cubic")?;
             // Closing the socket then discards the unsent data.
@@ -108,9 +101,7 @@ impl Subscribers {
         let arrivals = self.arrivals.lock().expect("the lock is not poisoned");
         let [first, end] =
             [period.start, period.end].map(|time| arrivals.partition_point(|(at, ..)| *at < time));
-        let wanted = arrivals[first..end]
-            .iter()
-            .filter(|(_, host, _)| hosts.contains(host));
+        let wanted = arrivals[first..end].iter().filter(|(_, host, _)| hosts.contains(host));
         wanted.map(|(.., bytes)| bytes).sum::<usize>() as f64 * 8e-6
             / (period.end - period.start).as_secs_f64()
     }
@@ -135,10 +126,7 @@ fn relay(device: &SyncDevice, socket: &UdpSocket, headers: &[Vec<u8>], arrivals:
     while let Some(arrivals) = arrivals.upgrade() {
         while let Ok(length) = socket.recv(&mut buffer) {
             if let Some((packet, host)) = inner_packet(&buffer[..length]) {
-                arrivals
-                    .lock()
-                    .expect("the lock is not poisoned")
-                    .push((Instant::now(), host, packet.len()));
+                arrivals.lock().expect("the lock is not poisoned").push((Instant::now(), host, packet.len()));
                 _ = device.send(packet);
             }
         }

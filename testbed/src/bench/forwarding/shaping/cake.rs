@@ -17,20 +17,15 @@ use super::Result;
 pub fn start(bed: &BenchTopology, rate: u32, dir: &Path) -> Result<Guest> {
     for tap in 0..2 {
         bed.server.ip(&format!("tuntap add tap{tap} mode tap"))?;
-        bed.server
-            .ip(&format!("addr add 10.73.{tap}.1/24 dev tap{tap}"))?;
+        bed.server.ip(&format!("addr add 10.73.{tap}.1/24 dev tap{tap}"))?;
         bed.server.ip(&format!("link set tap{tap} up"))?;
-        bed.server
-            .ip(&format!("route add default via 10.73.{tap}.2 table 10{tap}"))?;
-        bed.server
-            .ip(&format!("rule add priority 10 iif tap{tap} lookup main"))?;
+        bed.server.ip(&format!("route add default via 10.73.{tap}.2 table 10{tap}"))?;
+        bed.server.ip(&format!("rule add priority 10 iif tap{tap} lookup main"))?;
     }
     // This image has tc.
     let image = Image::prepare_for_ipsec()?;
     let mut system = image.client();
-    system
-        .arguments
-        .push("vec1:transport=tap,ifname=tap1,depth=128,gro=1".into());
+    system.arguments.push("vec1:transport=tap,ifname=tap1,depth=128,gro=1".into());
     let guest = Guest::boot(&image, &system, &bed.server, "tap0", dir, [10, 73, 0, 2].into())?;
     // With "overhead 0", CAKE counts the bytes of IP packets, as Holdfast does.
     guest.check(&format!(
@@ -41,9 +36,7 @@ pub fn start(bed: &BenchTopology, rate: u32, dir: &Path) -> Result<Guest> {
          done
          ip route add {POOL} via 10.73.0.1; ip route add default via 10.73.1.1"
     ))?;
-    bed.server
-        .ip(&format!("rule add priority 20 from {POOL} lookup 100"))?;
-    bed.server
-        .ip(&format!("rule add priority 20 iif core to {POOL} lookup 101"))?;
+    bed.server.ip(&format!("rule add priority 20 from {POOL} lookup 100"))?;
+    bed.server.ip(&format!("rule add priority 20 iif core to {POOL} lookup 101"))?;
     Ok(guest)
 }

@@ -50,15 +50,8 @@ impl EmulatedSubscriberLine<'_> {
             while let Some((_, packet)) = down.pop_front_if(|(due, _)| *due <= now) {
                 _ = self.device.send(&packet);
             }
-            let next = up
-                .front()
-                .into_iter()
-                .chain(down.front())
-                .map(|(due, _)| *due)
-                .min();
-            let wait = next.map_or(STOP_POLL_INTERVAL, |due| {
-                due.saturating_duration_since(Instant::now())
-            });
+            let next = up.front().into_iter().chain(down.front()).map(|(due, _)| *due).min();
+            let wait = next.map_or(STOP_POLL_INTERVAL, |due| due.saturating_duration_since(Instant::now()));
             let mut both =
                 [self.device.as_fd(), self.socket.as_fd()].map(|fd| PollFd::new(fd, PollFlags::POLLIN));
             ppoll(&mut both, Some(wait.into()), None)?;

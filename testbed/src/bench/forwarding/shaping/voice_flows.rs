@@ -43,10 +43,7 @@ impl VoiceFlows {
             };
             (0..FLOWS).map(one).collect::<io::Result<Vec<_>>>()
         };
-        let (near, far) = (
-            bed.lac.enter(|| bind(subscriber))??,
-            bed.core.enter(|| bind(PROBE_TARGET))??,
-        );
+        let (near, far) = (bed.lac.enter(|| bind(subscriber))??, bed.core.enter(|| bind(PROBE_TARGET))??);
         for (near, far) in near.iter().zip(&far) {
             near.connect(far.local_addr()?)?;
             far.connect(near.local_addr()?)?;
@@ -71,20 +68,12 @@ impl VoiceFlows {
 
     /// Echoes packets in the core and times the replies, until `begun + until`.
     fn receive(&self, start: Instant, until: Duration, round_trips: &mut Vec<Duration>) -> io::Result<()> {
-        let mut ready = Vec::from_iter(
-            self.0
-                .iter()
-                .map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)),
-        );
+        let mut ready =
+            Vec::from_iter(self.0.iter().map(|socket| PollFd::new(socket.as_fd(), PollFlags::POLLIN)));
         let mut buffer = [0; 512];
         while let Some(wait) = until.checked_sub(start.elapsed()) {
             ppoll(&mut ready, Some(wait.into()), None)?;
-            for (at, socket) in self
-                .0
-                .iter()
-                .enumerate()
-                .filter(|(at, _)| ready[*at].any() == Some(true))
-            {
+            for (at, socket) in self.0.iter().enumerate().filter(|(at, _)| ready[*at].any() == Some(true)) {
                 let length = socket.recv(&mut buffer)?;
                 let sent = Duration::from_nanos(u64::from_be_bytes(
                     *buffer.first_chunk().expect("the buffer has 8 bytes"),

@@ -125,9 +125,7 @@ impl TrafficThread {
         retry(|| {
             let last = lock(&self.state).last;
             let has_arrived = |wire: &[Option<(u32, _)>; 4]| {
-                hosts
-                    .iter()
-                    .all(|host| wire[usize::from(*host)].is_some_and(|(number, _)| number > after))
+                hosts.iter().all(|host| wire[usize::from(*host)].is_some_and(|(number, _)| number > after))
             };
             expect_that(last.iter().all(has_arrived), || {
                 format!("frames after {after} do not arrive: {last:?}")
@@ -150,10 +148,7 @@ impl TrafficState {
                 (LAN_CALLER, host(FAR_SILENT)),
                 (FAR_SILENT, BROADCAST),
             ];
-            for (from, to) in senders
-                .into_iter()
-                .filter(|(from, _)| *from != FAR_SILENT || !self.is_silent)
-            {
+            for (from, to) in senders.into_iter().filter(|(from, _)| *from != FAR_SILENT || !self.is_silent) {
                 ends[side(from)].send(&frame(to, host(from), self.number, length));
             }
             for (at, end) in ends.iter_mut().enumerate() {

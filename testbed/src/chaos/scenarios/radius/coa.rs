@@ -29,12 +29,7 @@ const TRIES: u32 = 20;
 const NEW_CLASS: &str = "0x6c617465";
 /// How often the owner is killed right after a Disconnect-ACK.
 const KILLS_AFTER_DISCONNECT: usize = 2;
-const DROP_ALL: Impairment = Impairment {
-    loss: 100.0,
-    duplication: 0.0,
-    reordering: 0.0,
-    delay_ms: 0,
-};
+const DROP_ALL: Impairment = Impairment { loss: 100.0, duplication: 0.0, reordering: 0.0, delay_ms: 0 };
 
 /// The effect of a CoA request on its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +46,7 @@ pub fn coa_and_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.simulator.request(&Command::Mark)?;
     // Dial extra sessions, because the permanent ones must not be disconnected.
     fixture.simulator.dial(TARGET_SESSIONS, None)?;
-    fixture
-        .simulator
-        .wait_until("the calls", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
+    fixture.simulator.wait_until("the calls", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for node in nodes {
         check_requests_at(fixture, node)?;
@@ -77,17 +70,12 @@ fn check_requests_at(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
     let order = |kind: &str, more: &str| send_request(fixture, node, kind, &attributes(user, more));
     let change = "Class=0x73696c766572,WISPr-Bandwidth-Max-Down=2000000";
     expect(&order("coa", change)?, "Received CoA-ACK")?;
-    expect(
-        &order("coa", "Class=0x626164,Framed-Pool=x")?,
-        "Unsupported-Attribute",
-    )?;
+    expect(&order("coa", "Class=0x626164,Framed-Pool=x")?, "Unsupported-Attribute")?;
     expect(&order("disconnect", "")?, "Received Disconnect-ACK")?;
     // Check the state too, because the session stays in the table until the LAC has been notified.
     let is_online = |found: &SessionInfo| found.user == *user && found.state == "open";
     if fixture.bed.nodes[&node].sessions()?.iter().any(is_online) {
-        fixture.violation(format!(
-            "{user} was disconnected at node {node}, which still has the session"
-        ));
+        fixture.violation(format!("{user} was disconnected at node {node}, which still has the session"));
     }
     let stop = wait_for_stop(fixture, &session)?;
     expect_attribute(&stop, "Class", "0x73696c766572")?;
@@ -119,14 +107,10 @@ fn owner_dies_after_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
     let receiver = *fixture.bed.nodes.keys().next().expect("a cluster has nodes");
     let session = session_on_other_node(fixture, receiver)?;
     let victim = owner_of(fixture, &session.user)?;
-    fixture
-        .simulator
-        .request(&Command::Impair { impairment: DROP_ALL })?;
+    fixture.simulator.request(&Command::Impair { impairment: DROP_ALL })?;
     let reply = send_request(fixture, receiver, "disconnect", &attributes(&session.user, ""))?;
     fixture.bed.node(victim)?.kill()?;
-    fixture.simulator.request(&Command::Impair {
-        impairment: Impairment::default(),
-    })?;
+    fixture.simulator.request(&Command::Impair { impairment: Impairment::default() })?;
     expect(&reply, "Received Disconnect-ACK")?;
     fixture.restore()?;
     let when = format!("node {victim} killed while disconnecting {}", session.user);
@@ -145,18 +129,13 @@ fn kill_during_coa(
 ) -> Result<()> {
     let user = &session.user;
     let delay = MAX_KILL_DELAY.mul_f64(fixture.rng.random());
-    fixture.bed.mesh.impair_all(Impairment {
-        delay_ms: MESH_DELAY_MS,
-        ..Impairment::default()
-    });
+    fixture.bed.mesh.impair_all(Impairment { delay_ms: MESH_DELAY_MS, ..Impairment::default() });
     let (timeout, cause) = match change {
         CoaEffect::Ending => (1, "Session-Timeout"),
         CoaEffect::Lasting => (3600, "Admin-Reset"),
     };
     let wanted = attributes(user, &format!("Class={NEW_CLASS},Session-Timeout={timeout}"));
-    let ChaosLab {
-        nodes, core, mesh, ..
-    } = &mut fixture.bed;
+    let ChaosLab { nodes, core, mesh, .. } = &mut fixture.bed;
     let reply = std::thread::scope(|scope| {
         let asking = scope.spawn(|| {
             radclient::send_with_retries(core, coa_address(receiver), "coa", &wanted, SECRET, TRIES)
@@ -214,13 +193,7 @@ fn coa_address(node: u8) -> SocketAddr {
 
 fn send_request(fixture: &ChaosFixture, node: u8, kind: &str, attributes: &str) -> Result<String> {
     let core = Some(&fixture.bed.core);
-    Ok(radclient::send_request(
-        core,
-        coa_address(node),
-        kind,
-        attributes,
-        SECRET,
-    )?)
+    Ok(radclient::send_request(core, coa_address(node), kind, attributes, SECRET)?)
 }
 
 /// Waits for a session's Stop and returns it.
@@ -231,9 +204,11 @@ fn wait_for_stop(fixture: &mut ChaosFixture, session: &SessionInfo) -> Result<Ac
         records.retain(|record| record["Acct-Status-Type"] == "Stop" && record["Acct-Session-Id"] == *id);
         Ok(records.pop())
     };
-    wait_until(fixture, &format!("the Stop of {user}, session {id}"), |fixture| {
-        Ok(find(fixture)?.is_some())
-    })?;
+    wait_until(
+        fixture,
+        &format!("the Stop of {user}, session {id}"),
+        |fixture| Ok(find(fixture)?.is_some()),
+    )?;
     find(fixture)?.ok_or_else(|| Error::Unmet(format!("no Stop of {user}")))
 }
 
@@ -254,10 +229,7 @@ fn expect_attribute(record: &AccountingRecord, name: &str, value: &str) -> Resul
 /// The node that owns a user's session.
 fn owner_of(fixture: &ChaosFixture, user: &str) -> Result<u8> {
     for node in fixture.bed.nodes.values() {
-        if sessions_of(fixture, node.id)?
-            .iter()
-            .any(|found| found.user == user)
-        {
+        if sessions_of(fixture, node.id)?.iter().any(|found| found.user == user) {
             return Ok(node.id);
         }
     }

@@ -34,9 +34,7 @@ pub fn new_id(fixture: &mut ChaosFixture) -> Result<()> {
     let [victim, ..] = begin(fixture)?;
     wait_until(fixture, "Interim-Updates for half of the sessions", |fixture| {
         let records = open_session_records(fixture)?;
-        let interims = records
-            .iter()
-            .filter(|record| record["Acct-Status-Type"] == "Interim-Update");
+        let interims = records.iter().filter(|record| record["Acct-Status-Type"] == "Interim-Update");
         Ok(2 * interims.count() >= fixture.params.sessions as usize)
     })?;
     fixture.bed.node(victim)?.kill()?;
@@ -107,9 +105,7 @@ pub fn idle(fixture: &mut ChaosFixture) -> Result<()> {
         fast_interval_us: 0,
     })?;
     fixture.bed.node(victim)?.kill()?;
-    wait_until(fixture, "the idle timeouts", |fixture| {
-        Ok(open_session_records(fixture)?.is_empty())
-    })?;
+    wait_until(fixture, "the idle timeouts", |fixture| Ok(open_session_records(fixture)?.is_empty()))?;
     restore_and_undrain(fixture, victim)
 }
 
@@ -143,10 +139,7 @@ pub fn mixed(fixture: &mut ChaosFixture) -> Result<()> {
 fn begin(fixture: &mut ChaosFixture) -> Result<[u8; 3]> {
     // Each HELLO adds a Raft log entry. These would slow down the restarts, and use up the log's reserved
     // space on a full disk.
-    fixture.simulator.request(&Command::Probe {
-        interval_ms: 0,
-        repeat_ms: 0,
-    })?;
+    fixture.simulator.request(&Command::Probe { interval_ms: 0, repeat_ms: 0 })?;
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     expect_that(nodes.len() >= 3, || "this scenario needs three nodes".into())?;
     Ok([nodes[0], nodes[1], nodes[2]])
@@ -168,9 +161,7 @@ fn end_on(fixture: &mut ChaosFixture, owner: u8) -> Result<()> {
         }
     }
     end(fixture)?;
-    others
-        .into_iter()
-        .try_for_each(|id| restore_and_undrain(fixture, id))
+    others.into_iter().try_for_each(|id| restore_and_undrain(fixture, id))
 }
 
 fn killed_with(fixture: &mut ChaosFixture, fault: ProcessFault) -> Result<()> {
@@ -214,10 +205,7 @@ fn forward_only_through(
 fn restart_all_with(fixture: &mut ChaosFixture, old: &str, new: &str) -> Result<()> {
     for id in Vec::from_iter(fixture.bed.nodes.keys().copied()) {
         fixture.bed.node(id)?.terminate()?;
-        fixture
-            .bed
-            .node(id)?
-            .edit_configuration(|text| text.replace(old, new))?;
+        fixture.bed.node(id)?.edit_configuration(|text| text.replace(old, new))?;
         restore_and_undrain(fixture, id)?;
     }
     Ok(())
@@ -241,11 +229,7 @@ fn expect_all_online(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Ends the sessions from this number on, and waits for their Stops.
 fn hang_up_from(fixture: &mut ChaosFixture, from: u32) -> Result<()> {
-    fixture.simulator.request(&Command::HangUp {
-        from,
-        sessions: None,
-        by: HangUpMethod::Disconnect,
-    })?;
+    fixture.simulator.request(&Command::HangUp { from, sessions: None, by: HangUpMethod::Disconnect })?;
     wait_until(fixture, "the Stops", |fixture| {
         Ok(record_checks::open(&open_session_records(fixture)?).len() <= from as usize)
     })
@@ -256,9 +240,5 @@ fn open_session_records(fixture: &ChaosFixture) -> Result<Vec<AccountingRecord>>
     sleep(Duration::from_millis(200));
     let records = subscriber_records(fixture)?;
     let open = record_checks::open(&records);
-    Ok(records
-        .iter()
-        .filter(|record| open.contains(&record["Acct-Session-Id"].as_str()))
-        .cloned()
-        .collect())
+    Ok(records.iter().filter(|record| open.contains(&record["Acct-Session-Id"].as_str())).cloned().collect())
 }

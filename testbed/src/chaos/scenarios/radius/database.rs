@@ -36,19 +36,13 @@ pub fn failovers(fixture: &mut ChaosFixture) -> Result<()> {
     let second = dial(&mut twice)?;
     let reason = second[0].reason.clone().unwrap_or_default();
     if second[0].state == SessionState::Open || !reason.contains("already logged in") {
-        return Err(Error::Unmet(format!(
-            "a second session of q0 is refused: {second:?}"
-        )));
+        return Err(Error::Unmet(format!("a second session of q0 is refused: {second:?}")));
     }
     let nodes: Vec<u8> = fixture.bed.nodes.keys().copied().collect();
     for node in nodes {
         let stops = stops(fixture)?;
         fixture.measure_event(|bed| bed.node(node)?.kill())?;
-        lines.request(&Command::HangUp {
-            from: 0,
-            sessions: None,
-            by: HangUpMethod::Terminate,
-        })?;
+        lines.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::Terminate })?;
         let deadline = Instant::now() + TIMEOUT;
         while self::stops(fixture)? < stops + usize::from(SUBSCRIBERS) {
             if Instant::now() > deadline {
@@ -66,11 +60,7 @@ pub fn failovers(fixture: &mut ChaosFixture) -> Result<()> {
     }
     // Both the stale sessions, which still count for Simultaneous-Use, and the new calls are spread over all
     // nodes.
-    lines.request(&Command::HangUp {
-        from: 0,
-        sessions: None,
-        by: HangUpMethod::PowerLoss,
-    })?;
+    lines.request(&Command::HangUp { from: 0, sessions: None, by: HangUpMethod::PowerLoss })?;
     expect_all_log_in(fixture, &mut lines, "after a loss of power")?;
     Ok(())
 }
@@ -85,10 +75,7 @@ fn subscribers(fixture: &ChaosFixture, source: Ipv4Addr, sessions: u32, user: &s
         seed: fixture.params.seed,
         ..fixture.bed.plan()
     };
-    Ok(Simulator::spawn_by(
-        fixture.bed.lac.command(current_executable()),
-        &plan,
-    )?)
+    Ok(Simulator::spawn_by(fixture.bed.lac.command(current_executable()), &plan)?)
 }
 
 /// Dials all subscribers and returns their resulting states.
@@ -104,22 +91,15 @@ fn dial(lines: &mut Simulator) -> Result<Vec<SessionReport>> {
 /// Dials all subscribers and checks that each logs in and gets a distinct lease.
 fn expect_all_log_in(fixture: &mut ChaosFixture, lines: &mut Simulator, when: &str) -> Result<()> {
     let sessions = dial(lines)?;
-    let refused = sessions
-        .iter()
-        .filter(|session| session.state != SessionState::Open);
+    let refused = sessions.iter().filter(|session| session.state != SessionState::Open);
     let refused: Vec<_> = refused.collect();
     if let Some(first) = refused.first() {
-        fixture.violation(format!(
-            "{when}: {} of {SUBSCRIBERS} cannot log in: {first:?}",
-            refused.len()
-        ));
+        fixture.violation(format!("{when}: {} of {SUBSCRIBERS} cannot log in: {first:?}", refused.len()));
     }
     let has: BTreeSet<_> = sessions.iter().filter_map(|session| session.address).collect();
     let are_leases = has.iter().all(|address| leases().contains(address));
     if refused.is_empty() && !(are_leases && has.len() == sessions.len()) {
-        fixture.violation(format!(
-            "{when}: not every subscriber has a unique lease: {has:?}"
-        ));
+        fixture.violation(format!("{when}: not every subscriber has a unique lease: {has:?}"));
     }
     Ok(())
 }

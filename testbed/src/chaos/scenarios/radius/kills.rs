@@ -34,15 +34,11 @@ pub fn kills(fixture: &mut ChaosFixture) -> Result<()> {
     check_accounting(fixture, "after the end of most sessions")?;
     let records = subscriber_records(fixture)?;
     let counts = ["Start", "Interim-Update", "Stop"].map(|status| {
-        let history = records
-            .iter()
-            .filter(|record| record["Acct-Status-Type"] == status);
+        let history = records.iter().filter(|record| record["Acct-Status-Type"] == status);
         history.count()
     });
-    fixture.note(format!(
-        "{} Starts, {} interims, {} Stops, copies included",
-        counts[0], counts[1], counts[2]
-    ));
+    fixture
+        .note(format!("{} Starts, {} interims, {} Stops, copies included", counts[0], counts[1], counts[2]));
     Ok(())
 }
 
@@ -89,11 +85,9 @@ fn hold_replies(fixture: &mut ChaosFixture, held: ReplyKind, when: &str) -> Resu
     if held != ReplyKind::Interim {
         fixture.simulator.dial(CALLS_PER_ROUND, None)?;
     }
-    let waited = wait_until(
-        fixture,
-        &format!("{when}: requests of node {victim}"),
-        |fixture| Ok(!fixture.bed.relay()?.held_users(victim).is_empty()),
-    );
+    let waited = wait_until(fixture, &format!("{when}: requests of node {victim}"), |fixture| {
+        Ok(!fixture.bed.relay()?.held_users(victim).is_empty())
+    });
     if waited.is_err() {
         fixture.bed.relay()?.release();
         // Replies that stay held would fail all later logins, and the cluster would be blamed.
@@ -101,10 +95,7 @@ fn hold_replies(fixture: &mut ChaosFixture, held: ReplyKind, when: &str) -> Resu
     waited?;
     std::thread::sleep(COLLECT_TIME);
     let users = fixture.bed.relay()?.held_users(victim);
-    fixture.note(format!(
-        "{when}: node {victim}, with replies for {} users in flight",
-        users.len()
-    ));
+    fixture.note(format!("{when}: node {victim}, with replies for {} users in flight", users.len()));
     Ok(victim)
 }
 

@@ -6,20 +6,11 @@ use std::collections::BTreeMap;
 pub use holdfast_lab::freeradius::AccountingRecord;
 
 /// Attributes that may differ between retransmissions of a record: the time and the sender.
-const PER_COPY_ATTRIBUTES: [&str; 5] = [
-    "Acct-Delay-Time",
-    "Timestamp",
-    "Acct-Unique-Session-Id",
-    "NAS-IP-Address",
-    "Packet-Src-IP-Address",
-];
+const PER_COPY_ATTRIBUTES: [&str; 5] =
+    ["Acct-Delay-Time", "Timestamp", "Acct-Unique-Session-Id", "NAS-IP-Address", "Packet-Src-IP-Address"];
 /// Attributes that must be equal in all records of a session.
-const PER_SESSION_ATTRIBUTES: [&str; 4] = [
-    "User-Name",
-    "Framed-IP-Address",
-    "NAS-Port-Id",
-    "Calling-Station-Id",
-];
+const PER_SESSION_ATTRIBUTES: [&str; 4] =
+    ["User-Name", "Framed-IP-Address", "NAS-Port-Id", "Calling-Station-Id"];
 /// Counters that must never decrease, each with the attribute for its upper 32 bits.
 const COUNTERS: [(&str, &str); 5] = [
     ("Acct-Input-Octets", "Acct-Input-Gigawords"),
@@ -35,9 +26,8 @@ pub type OnlineUsers = BTreeMap<String, String>;
 /// Returns the IDs of the sessions that have no Stop.
 pub fn open(records: &[AccountingRecord]) -> Vec<&str> {
     let sessions = by_session(records);
-    let open = sessions
-        .into_iter()
-        .filter(|(_, history)| !history.iter().any(|record| has_status(record, "Stop")));
+    let open =
+        sessions.into_iter().filter(|(_, history)| !history.iter().any(|record| has_status(record, "Stop")));
     open.map(|(id, _)| id).collect()
 }
 
@@ -54,9 +44,7 @@ pub fn missing(records: &[AccountingRecord], online: &OnlineUsers) -> Vec<String
     let mut missing = Vec::new();
     for (user, address) in online {
         let known = users.get(user.as_str()).map_or(&[][..], Vec::as_slice);
-        let reported = known
-            .first()
-            .and_then(|id| sessions[id][0].get("Framed-IP-Address"));
+        let reported = known.first().and_then(|id| sessions[id][0].get("Framed-IP-Address"));
         if known.len() != 1 || reported != Some(address) {
             missing.push(format!(
                 "{user} is online with {address}, but the server has the open sessions {known:?} with \
@@ -76,22 +64,15 @@ pub fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
     let mut faults: Vec<String> = sessions
         .iter()
         .flat_map(|(id, history)| {
-            check_session(history)
-                .into_iter()
-                .map(move |fault| format!("session {id}: {fault}"))
+            check_session(history).into_iter().map(move |fault| format!("session {id}: {fault}"))
         })
         .collect();
-    let spans: Vec<_> = sessions
-        .iter()
-        .filter_map(|(id, history)| SessionSpan::of(id, history))
-        .collect();
+    let spans: Vec<_> = sessions.iter().filter_map(|(id, history)| SessionSpan::of(id, history)).collect();
     for (at, one) in spans.iter().enumerate() {
         for other in &spans[at + 1..] {
             let both = one.begin < other.end && other.begin < one.end;
-            for (what, same) in [
-                ("address", one.address == other.address),
-                ("user", one.user == other.user),
-            ] {
+            for (what, same) in [("address", one.address == other.address), ("user", one.user == other.user)]
+            {
                 if both && same {
                     faults.push(format!(
                         "sessions {} and {} had the same {what} at once: {one:?}, {other:?}",
@@ -106,9 +87,7 @@ pub fn inconsistencies(records: &[AccountingRecord]) -> Vec<String> {
 
 /// The time of a session's Start, plus the session time in its Stop.
 pub fn billed_end(records: &[AccountingRecord], id: &str) -> Option<u64> {
-    SessionSpan::of(id, by_session(records).get(id)?)?
-        .end
-        .checked_add(1)
+    SessionSpan::of(id, by_session(records).get(id)?)?.end.checked_add(1)
 }
 
 fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, Vec<&AccountingRecord>> {
@@ -121,9 +100,7 @@ fn by_session(records: &[AccountingRecord]) -> BTreeMap<&str, Vec<&AccountingRec
 }
 
 fn has_status(record: &AccountingRecord, status: &str) -> bool {
-    record
-        .get("Acct-Status-Type")
-        .is_some_and(|found| found == status)
+    record.get("Acct-Status-Type").is_some_and(|found| found == status)
 }
 
 fn number(record: &AccountingRecord, name: &str) -> u64 {
@@ -140,32 +117,21 @@ fn check_session(records: &[&AccountingRecord]) -> Vec<String> {
             .map(|record| normalized(record))
             .collect();
         if let Some(other) = copies.iter().find(|copy| **copy != copies[0]) {
-            faults.push(format!(
-                "two {status}s that differ: {:?} and {other:?}",
-                copies[0]
-            ));
+            faults.push(format!("two {status}s that differ: {:?} and {other:?}", copies[0]));
         }
     }
     if !has_status(records[0], "Start") {
         faults.push(format!("no Start before {:?}", records[0]));
     }
     let first_stop = records.iter().position(|record| has_status(record, "Stop"));
-    if let Some(late) = records
-        .iter()
-        .skip(first_stop.unwrap_or(records.len()))
-        .find(|record| !has_status(record, "Stop"))
+    if let Some(late) =
+        records.iter().skip(first_stop.unwrap_or(records.len())).find(|record| !has_status(record, "Stop"))
     {
         faults.push(format!("after its Stop: {late:?}"));
     }
     for name in PER_SESSION_ATTRIBUTES {
-        if let Some(other) = records
-            .iter()
-            .find(|record| record.get(name) != records[0].get(name))
-        {
-            faults.push(format!(
-                "{name} has changed from {:?}: {other:?}",
-                records[0].get(name)
-            ));
+        if let Some(other) = records.iter().find(|record| record.get(name) != records[0].get(name)) {
+            faults.push(format!("{name} has changed from {:?}: {other:?}", records[0].get(name)));
         }
     }
     for (low, high) in COUNTERS {
@@ -205,16 +171,8 @@ impl<'a> SessionSpan<'a> {
         let stop = records.iter().find(|record| has_status(record, "Stop"));
         let begin = number(start, "Timestamp") - number(start, "Acct-Delay-Time");
         // Subtract one second, so that rounding does not cause an overlap.
-        let end = stop.map_or(u64::MAX, |stop| {
-            begin + number(stop, "Acct-Session-Time").saturating_sub(1)
-        });
-        Some(Self {
-            id,
-            user: start.get("User-Name"),
-            address: start.get("Framed-IP-Address"),
-            begin,
-            end,
-        })
+        let end = stop.map_or(u64::MAX, |stop| begin + number(stop, "Acct-Session-Time").saturating_sub(1));
+        Some(Self { id, user: start.get("User-Name"), address: start.get("Framed-IP-Address"), begin, end })
     }
 }
 
@@ -233,8 +191,7 @@ mod tests {
             ("Acct-Session-Time", "50"),
         ];
         let all = base.iter().chain(more);
-        all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect()
+        all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
     #[test]
@@ -248,15 +205,7 @@ mod tests {
             record("a", "Interim-Update", &octets("5")),
             record("a", "Stop", &octets("9")),
             record("a", "Stop", &octets("9")),
-            record(
-                "c",
-                "Start",
-                &[
-                    ("Timestamp", "1050"),
-                    ("User-Name", "a"),
-                    ("Framed-IP-Address", "a"),
-                ],
-            ),
+            record("c", "Start", &[("Timestamp", "1050"), ("User-Name", "a"), ("Framed-IP-Address", "a")]),
         ];
         assert_eq!(inconsistencies(&records), Vec::<String>::new());
         assert_eq!(open(&records), ["b", "c"]);
@@ -268,11 +217,7 @@ mod tests {
             let all = all.iter();
             all.map(|name| ((*name).to_owned(), (*name).to_owned())).collect()
         };
-        let records = [
-            record("a", "Start", &[]),
-            record("b", "Start", &[]),
-            record("b", "Stop", &[]),
-        ];
+        let records = [record("a", "Start", &[]), record("b", "Start", &[]), record("b", "Stop", &[])];
         assert_eq!(missing(&records, &online(&["a"])), Vec::<String>::new());
         for (users, what) in [(&["a", "b"][..], "b is online with b"), (&[], "no Stop of a")] {
             let found = missing(&records, &online(users));
@@ -280,10 +225,7 @@ mod tests {
         }
         let wrong_address = OnlineUsers::from([("a".into(), "c".into())]);
         assert!(missing(&records, &wrong_address)[0].contains("a is online with c"));
-        let twice = [
-            record("a", "Start", &[]),
-            record("z", "Start", &[("User-Name", "a")]),
-        ];
+        let twice = [record("a", "Start", &[]), record("z", "Start", &[("User-Name", "a")])];
         assert!(missing(&twice, &online(&["a"]))[0].contains("[\"a\", \"z\"]"));
     }
 
@@ -291,10 +233,7 @@ mod tests {
     fn each_kind_of_inconsistency_is_detected() {
         let octets = |octets| [("Acct-Input-Octets", octets)];
         for (records, fault) in [
-            (
-                vec![record("a", "Start", &[]), record("a", "Start", &[("Class", "x")])],
-                "two Starts",
-            ),
+            (vec![record("a", "Start", &[]), record("a", "Start", &[("Class", "x")])], "two Starts"),
             (
                 vec![
                     record("a", "Start", &[]),
@@ -305,18 +244,11 @@ mod tests {
             ),
             (vec![record("a", "Interim-Update", &[])], "no Start"),
             (
-                vec![
-                    record("a", "Start", &[]),
-                    record("a", "Stop", &[]),
-                    record("a", "Interim-Update", &[]),
-                ],
+                vec![record("a", "Start", &[]), record("a", "Stop", &[]), record("a", "Interim-Update", &[])],
                 "after its Stop",
             ),
             (
-                vec![
-                    record("a", "Start", &[]),
-                    record("a", "Stop", &[("User-Name", "z")]),
-                ],
+                vec![record("a", "Start", &[]), record("a", "Stop", &[("User-Name", "z")])],
                 "User-Name has changed",
             ),
             (
@@ -336,19 +268,10 @@ mod tests {
                 "Acct-Session-Time decreases",
             ),
             (
-                vec![
-                    record("a", "Start", &[]),
-                    record("b", "Start", &[("Framed-IP-Address", "a")]),
-                ],
+                vec![record("a", "Start", &[]), record("b", "Start", &[("Framed-IP-Address", "a")])],
                 "same address",
             ),
-            (
-                vec![
-                    record("a", "Start", &[]),
-                    record("b", "Start", &[("User-Name", "a")]),
-                ],
-                "same user",
-            ),
+            (vec![record("a", "Start", &[]), record("b", "Start", &[("User-Name", "a")])], "same user"),
         ] {
             let found = inconsistencies(&records);
             assert!(found.len() == 1 && found[0].contains(fault), "{fault}: {found:?}");

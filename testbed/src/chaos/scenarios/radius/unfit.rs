@@ -18,10 +18,7 @@ use super::{check_accounting, wait_until};
 const OUTAGE: Duration = Duration::from_secs(15);
 
 /// Lowers the HELLO rate. The default rate would only waste CPU time here.
-const FEW_HELLOS: Command = Command::Probe {
-    interval_ms: 500,
-    repeat_ms: 0,
-};
+const FEW_HELLOS: Command = Command::Probe { interval_ms: 500, repeat_ms: 0 };
 
 /// A change of the configuration: the text before and after.
 type ConfigEdit<'a> = [&'a str; 2];
@@ -71,10 +68,7 @@ pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
             let relay = bed.relay()?;
             match is_proxy {
                 true => relay.hold(ReplyKind::Access),
-                false => bed
-                    .nodes
-                    .keys()
-                    .for_each(|node| relay.drop_replies(*node, BlockedPorts::Both)),
+                false => bed.nodes.keys().for_each(|node| relay.drop_replies(*node, BlockedPorts::Both)),
             }
             Ok(())
         })?;
@@ -107,20 +101,15 @@ pub fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
 /// Sessions begin to use a filter that one member lacks, and that member then starts without it.
 pub fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = busiest(fixture, |_| true)?;
-    lose_filter(fixture, victim, |fixture| {
-        until_all_report(fixture, "filter_missing", &[victim])
-    })
+    lose_filter(fixture, victim, |fixture| until_all_report(fixture, "filter_missing", &[victim]))
 }
 
 /// The first upgraded member lacks a filter, and then `[[radius]]`. The others, including the leader, run
 /// release 0.2.0.
 pub fn among_older_release(fixture: &mut ChaosFixture) -> Result<()> {
     let leader = fixture.leader()?;
-    let ([previous, new], victim, servers) = (
-        fixture.bed.programs()?,
-        busiest(fixture, |node| node != leader)?,
-        servers(),
-    );
+    let ([previous, new], victim, servers) =
+        (fixture.bed.programs()?, busiest(fixture, |node| node != leader)?, servers());
     fixture.bed.node(victim)?.set_program(&new);
     restart_with(fixture, victim, UNCHANGED)?;
     undrain(fixture, victim)?;
@@ -152,13 +141,9 @@ fn lose_filter(
     restart_with(fixture, victim, UNCHANGED)?;
     check(fixture)?;
     wait_until(fixture, "the node is the last resort", |fixture| {
-        let announced = fixture.bed.nodes[&victim]
-            .namespace
-            .ip(&format!("route show table 1701 {ANYCAST}"))?;
-        let used = [
-            fixture.bed.router(1).nodes_for(&ANYCAST.to_string())?,
-            fixture.bed.nodes_for(POOL)?,
-        ];
+        let announced =
+            fixture.bed.nodes[&victim].namespace.ip(&format!("route show table 1701 {ANYCAST}"))?;
+        let used = [fixture.bed.router(1).nodes_for(&ANYCAST.to_string())?, fixture.bed.nodes_for(POOL)?];
         Ok(announced.contains("metric 200") && !used.concat().contains(&victim))
     })?;
     wait_without_groups(fixture, victim)?;
@@ -177,14 +162,8 @@ fn busiest(fixture: &ChaosFixture, is_eligible: impl Fn(u8) -> bool) -> Result<u
     let lacs = FIRST_LAC.to_bits()..FIRST_LAC.to_bits() + u32::from(LACS);
     let mut most = (0, 0);
     for node in fixture.bed.nodes.values().filter(|node| is_eligible(node.id)) {
-        let peers = node
-            .tunnels()?
-            .into_iter()
-            .filter_map(|entry| entry.peer.parse::<SocketAddrV4>().ok());
-        most = most.max((
-            peers.filter(|peer| lacs.contains(&peer.ip().to_bits())).count(),
-            node.id,
-        ));
+        let peers = node.tunnels()?.into_iter().filter_map(|entry| entry.peer.parse::<SocketAddrV4>().ok());
+        most = most.max((peers.filter(|peer| lacs.contains(&peer.ip().to_bits())).count(), node.id));
     }
     Ok(most.1)
 }
@@ -203,16 +182,12 @@ fn place_calls(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.simulator.dial(fixture.params.tunnels, None)?;
     fixture
         .simulator
-        .wait_until("the calls are up", super::WAIT_TIMEOUT, |report| {
-            report.sessions_open >= all
-        })?;
+        .wait_until("the calls are up", super::WAIT_TIMEOUT, |report| report.sessions_open >= all)?;
     Ok(())
 }
 
 fn reload(fixture: &ChaosFixture, nodes: &[u8], [from, to]: ConfigEdit<'_>) -> Result<()> {
-    nodes
-        .iter()
-        .try_for_each(|node| fixture.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
+    nodes.iter().try_for_each(|node| fixture.bed.nodes[node].reconfigure(|text| text.replace(from, to)))
 }
 
 /// Restarts a node with an edited configuration. As in any rolling restart, the node then asks to own tunnel
@@ -226,13 +201,7 @@ fn restart_with(fixture: &mut ChaosFixture, node: u8, [from, to]: ConfigEdit<'_>
 }
 
 fn shares(fixture: &ChaosFixture) -> Result<Vec<(u8, u32)>> {
-    Ok(fixture
-        .bed
-        .cluster_view()?
-        .nodes
-        .iter()
-        .map(|node| (node.id, node.groups))
-        .collect())
+    Ok(fixture.bed.cluster_view()?.nodes.iter().map(|node| (node.id, node.groups)).collect())
 }
 
 fn expect_shares(fixture: &mut ChaosFixture, before: &[(u8, u32)]) -> Result<()> {
@@ -244,33 +213,25 @@ fn expect_shares(fixture: &mut ChaosFixture, before: &[(u8, u32)]) -> Result<()>
 }
 
 fn wait_without_groups(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
-    wait_until(fixture, "the node has no groups", |fixture| {
-        Ok(shares(fixture)?.contains(&(node, 0)))
-    })
+    wait_until(fixture, "the node has no groups", |fixture| Ok(shares(fixture)?.contains(&(node, 0))))
 }
 
 /// Gives a node tunnel groups again with `cluster undrain`. On a busy machine it may have lost them to a
 /// stall before its restart, and then does not ask for them back.
 fn undrain(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
     wait_until(fixture, "the node accepts its share", |fixture| {
-        Ok(fixture.bed.nodes[&node]
-            .run_cli(&["cluster", "undrain", &node.to_string()])
-            .is_ok())
+        Ok(fixture.bed.nodes[&node].run_cli(&["cluster", "undrain", &node.to_string()]).is_ok())
     })
 }
 
 fn wait_with_groups(fixture: &mut ChaosFixture, node: u8) -> Result<()> {
-    wait_until(fixture, "the node takes its share back", |fixture| {
-        Ok(!shares(fixture)?.contains(&(node, 0)))
-    })
+    wait_until(fixture, "the node takes its share back", |fixture| Ok(!shares(fixture)?.contains(&(node, 0))))
 }
 
 fn until_all_report(fixture: &mut ChaosFixture, code: &str, nodes: &[u8]) -> Result<()> {
-    wait_until(
-        fixture,
-        &format!("all members report {code} for {nodes:?}"),
-        |fixture| all_report(fixture, code, nodes),
-    )
+    wait_until(fixture, &format!("all members report {code} for {nodes:?}"), |fixture| {
+        all_report(fixture, code, nodes)
+    })
 }
 
 /// Whether `cluster status` on every member shows the warning `code` for exactly these nodes.
@@ -279,9 +240,7 @@ fn all_report(fixture: &ChaosFixture, code: &str, nodes: &[u8]) -> Result<bool> 
         let status = node.run_cli(&["cluster", "status"])?;
         let conditions = status["conditions"].as_array().into_iter().flatten();
         let mut named = Vec::from_iter(
-            conditions
-                .filter(|entry| entry["code"] == code)
-                .map(|entry| entry["node"].clone()),
+            conditions.filter(|entry| entry["code"] == code).map(|entry| entry["node"].clone()),
         );
         named.dedup();
         if named != nodes {

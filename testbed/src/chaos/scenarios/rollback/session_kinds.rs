@@ -40,31 +40,15 @@ const KINDS: [TestedSessionKind; 7] = [
         keys: "",
         adjust: |plan| (plan.proxy, plan.user) = (true, "shaped".into()),
     },
-    TestedSessionKind {
-        name: "sequenced",
-        keys: "",
-        adjust: |plan| plan.sequencing = true,
-    },
-    TestedSessionKind {
-        name: "mppe",
-        keys: "mppe = 'required'",
-        adjust: |_| {},
-    },
+    TestedSessionKind { name: "sequenced", keys: "", adjust: |plan| plan.sequencing = true },
+    TestedSessionKind { name: "mppe", keys: "mppe = 'required'", adjust: |_| {} },
     TestedSessionKind {
         name: "l2tpv3-udp",
         keys: "versions = [3]",
         adjust: |plan| plan.l2tpv3 = Some(Transport::Udp),
     },
-    TestedSessionKind {
-        name: "ipsec",
-        keys: "ipsec = 'routed'",
-        adjust: |_| {},
-    },
-    TestedSessionKind {
-        name: "switched",
-        keys: "",
-        adjust: |plan| plan.proxy = true,
-    },
+    TestedSessionKind { name: "ipsec", keys: "ipsec = 'routed'", adjust: |_| {} },
+    TestedSessionKind { name: "switched", keys: "", adjust: |plan| plan.proxy = true },
 ];
 
 /// As in the scenario `ipsec`, the link to the LAC router represents the IPsec interface.
@@ -82,9 +66,7 @@ pub struct LacsAndNextLns {
 impl LacsAndNextLns {
     /// Adds the profiles to every node's configuration, and starts the LACs.
     pub fn start(bed: &ChaosLab) -> Result<Self> {
-        bed.router(2)
-            .namespace
-            .ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
+        bed.router(2).namespace.ip(&format!("route add {ANYCAST} via 10.30.0.1"))?;
         let next_lns = next_lns::start(bed.program(), &bed.core)?;
         let addresses = (u32::from(FIRST_LAC) + u32::from(LACS)..).map(Ipv4Addr::from);
         let (mut profiles, mut lacs) = (String::new(), Vec::new());
@@ -109,11 +91,7 @@ impl LacsAndNextLns {
         for node in bed.nodes.values() {
             node.reconfigure(|text| format!("{profiles}{text}{SECTIONS}{forward}"))?;
         }
-        Ok(Self {
-            lacs,
-            placed: 0,
-            _next_lns: next_lns,
-        })
+        Ok(Self { lacs, placed: 0, _next_lns: next_lns })
     }
 
     /// Closes all tunnels, so that the background billing checks see the accounting Stops of these calls too.
@@ -153,18 +131,9 @@ impl LacsAndNextLns {
         }
         let sessions = bed.nodes[&1].sessions()?;
         let encrypted = sessions.iter().filter(|session| session.mppe).count();
-        let switched = sessions
-            .iter()
-            .filter(|session| session.state == "forwarded")
-            .count();
-        Ok(expect_that(
-            [encrypted, switched] == [self.placed as usize; 2],
-            || {
-                format!(
-                    "{encrypted} sessions have MPPE and {switched} are switched, not {} each",
-                    self.placed
-                )
-            },
-        )?)
+        let switched = sessions.iter().filter(|session| session.state == "forwarded").count();
+        Ok(expect_that([encrypted, switched] == [self.placed as usize; 2], || {
+            format!("{encrypted} sessions have MPPE and {switched} are switched, not {} each", self.placed)
+        })?)
     }
 }

@@ -76,28 +76,15 @@ pub fn episodes(seed: u64, members: usize) -> impl Iterator<Item = Vec<Scheduled
         let mut victims = Vec::from_iter(0..members);
         victims.shuffle(&mut rng);
         let mut pick = |faults: &[Fault]| *faults.choose(&mut rng).expect("the list is not empty");
-        let mut faults = vec![
-            (severe[number % severe.len()], victims[0]),
-            (pick(&MILD), victims[1]),
-        ];
+        let mut faults = vec![(severe[number % severe.len()], victims[0]), (pick(&MILD), victims[1])];
         if number % NO_QUORUM_EVERY == 0 {
             faults.extend(
-                victims[1..members.div_ceil(2)]
-                    .iter()
-                    .map(|victim| (pick(&QUORUM_BREAKING), *victim)),
+                victims[1..members.div_ceil(2)].iter().map(|victim| (pick(&QUORUM_BREAKING), *victim)),
             );
         }
         let step = |(at, &(fault, member))| {
-            let range = if at + 1 < faults.len() {
-                STAGGER_MS
-            } else {
-                OVERLAP_MS
-            };
-            ScheduledFault {
-                fault,
-                member,
-                pause: Duration::from_millis(rng.random_range(range)),
-            }
+            let range = if at + 1 < faults.len() { STAGGER_MS } else { OVERLAP_MS };
+            ScheduledFault { fault, member, pause: Duration::from_millis(rng.random_range(range)) }
         };
         faults.iter().enumerate().map(step).collect()
     })
@@ -113,10 +100,7 @@ mod tests {
         assert_eq!(hour(1), hour(1));
         assert_ne!(hour(1), hour(2));
         for fault in SEVERE.iter().chain(&MILD) {
-            assert!(
-                hour(1).concat().iter().any(|step| step.fault == *fault),
-                "{fault:?}"
-            );
+            assert!(hour(1).concat().iter().any(|step| step.fault == *fault), "{fault:?}");
         }
         for steps in hour(1) {
             assert!((0..3).any(|member| steps.iter().all(|step| step.member != member)));

@@ -70,14 +70,7 @@ impl Node {
         let mut forwarding = shared.forwarding(Box::new(packets.clone()), RouteSync::default(), filters);
         forwarding.rebuild(now(table), table);
         shared.table.published().accounting.rebuild(table);
-        (
-            Self {
-                shared,
-                requests,
-                packets,
-            },
-            forwarding,
-        )
+        (Self { shared, requests, packets }, forwarding)
     }
 
     pub(super) fn engine(&self, replica: Replica, forwarding: ForwardingUpdater) -> TableEngine {
@@ -90,27 +83,12 @@ impl Node {
         let plan = self.packets.0.lock().expect("not poisoned");
         let (directory, packets) = (&self.shared.directory, plan.table());
         let mut lines = BTreeSet::from([
-            format!(
-                "tunnels {:?}",
-                (directory.tunnels(), directory.tunnels_of_profile("any"))
-            ),
+            format!("tunnels {:?}", (directory.tunnels(), directory.tunnels_of_profile("any"))),
             format!(
                 "sessions {:?}",
-                (
-                    directory.sessions(),
-                    directory.entries(),
-                    directory.sessions_of_profile("any")
-                )
+                (directory.sessions(), directory.entries(), directory.sessions_of_profile("any"))
             ),
-            format!(
-                "half-open {}",
-                self.shared
-                    .gate
-                    .admission
-                    .lock()
-                    .expect("not poisoned")
-                    .half_open()
-            ),
+            format!("half-open {}", self.shared.gate.admission.lock().expect("not poisoned").half_open()),
             format!("shared {:?}", directory.customer_lines().shared()),
             format!("VRFs {:?}", directory.vrfs().in_use()),
             format!("forwarded {:?}", packets.sizes()),
@@ -119,9 +97,7 @@ impl Node {
         for (vrf, address) in
             (0..rows::ADDRESSES).flat_map(|number| [0, 1].map(|vrf| (VrfId(vrf), rows::address(number))))
         {
-            let routed = packets
-                .route_in(vrf, address.into())
-                .map(|index| packets.session(index).id);
+            let routed = packets.route_in(vrf, address.into()).map(|index| packets.session(index).id);
             let pools = self.shared.subscribers.pools.lock().expect("not poisoned");
             let (holders, is_used) = (
                 directory.holders_in(vrf, address),
@@ -130,16 +106,11 @@ impl Node {
             lines.insert(format!("{vrf} {address} {holders:?} {is_used} {routed:?}"));
         }
         for (id, tunnel) in table.tunnels() {
-            let facts = directory
-                .tunnel(id)
-                .map(|item| (item.peer, item.peer_tunnel, item.state, item.ipsec));
+            let facts =
+                directory.tunnel(id).map(|item| (item.peer, item.peer_tunnel, item.state, item.ipsec));
             let entry = packets.tunnel(id.get()).map(|item| item.peer);
             lines.insert(format!("{id} {facts:?} {entry:?}"));
-            lines.extend(
-                tunnel
-                    .sessions()
-                    .map(|(session, _)| forwarded(packets, tunnel, (id, session))),
-            );
+            lines.extend(tunnel.sessions().map(|(session, _)| forwarded(packets, tunnel, (id, session))));
         }
         lines
     }
@@ -147,36 +118,17 @@ impl Node {
 
 /// Describes a session's entry in the packet path, and checks that an undecodable session has none.
 fn forwarded(packets: &ForwardingTable, tunnel: &Tunnel, ids: SessionIds) -> String {
-    let entry = packets
-        .find_session(ids.0.get(), ids.1.get())
-        .map(|index| packets.session(index));
+    let entry = packets.find_session(ids.0.get(), ids.1.get()).map(|index| packets.session(index));
     let checks = [
         tunnel.row().check_encoding(),
         tunnel.extensions().check(),
-        tunnel
-            .session(ids.1)
-            .expect("the session exists")
-            .check_encoding(),
-        tunnel
-            .session_extensions(ids.1)
-            .expect("the session exists")
-            .check(),
+        tunnel.session(ids.1).expect("the session exists").check_encoding(),
+        tunnel.session_extensions(ids.1).expect("the session exists").check(),
     ];
-    let blocker = checks
-        .into_iter()
-        .filter_map(Result::err)
-        .find(|what| what.prevents_service());
-    assert!(
-        blocker.is_none() || entry.is_none(),
-        "{ids:?} is forwarded despite {blocker:?}"
-    );
+    let blocker = checks.into_iter().filter_map(Result::err).find(|what| what.prevents_service());
+    assert!(blocker.is_none() || entry.is_none(), "{ids:?} is forwarded despite {blocker:?}");
     let entry = entry.map(|item| {
-        (
-            packets.encapsulation(item),
-            packets.is_ethernet(item),
-            item.is_anchored(),
-            item.down_limit(),
-        )
+        (packets.encapsulation(item), packets.is_ethernet(item), item.is_anchored(), item.down_limit())
     });
     format!("{ids:?} {entry:?}")
 }

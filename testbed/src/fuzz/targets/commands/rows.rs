@@ -28,10 +28,7 @@ pub(super) fn address(number: u8) -> Ipv4Addr {
 /// Maps a fuzz byte to the IDs of one of four tunnels and one of eight sessions. The tunnels are in two
 /// tunnel groups (the ID's high byte).
 pub(super) fn ids(target: u8) -> (u16, u16) {
-    (
-        [0x101, 0x102, 0x201, 0x202][usize::from(target >> 4 & 3)],
-        u16::from(target & 7) + 1,
-    )
+    ([0x101, 0x102, 0x201, 0x202][usize::from(target >> 4 & 3)], u16::from(target & 7) + 1)
 }
 
 pub(super) fn peer(number: u8) -> SocketAddr {
@@ -74,11 +71,8 @@ pub(super) fn call(tunnel: &TunnelRow, id: u16, serial: u32, [kind, other]: [u8;
         SEQUENCED => row.sequencing_required = true,
         OUTBOUND_LEG => {
             let (tunnel, session) = ids(other);
-            row.caller = Some(Caller {
-                tunnel_id: tunnel.into(),
-                session_id: session.into(),
-                attempt: serial,
-            });
+            row.caller =
+                Some(Caller { tunnel_id: tunnel.into(), session_id: session.into(), attempt: serial });
         }
         SITE => row.site = Some(Box::default()),
         ETHERNET if tunnel.is_v3() => {
@@ -101,15 +95,8 @@ pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
     if phase < 2 || row.caller.is_some() {
         return;
     }
-    let at = Opened {
-        table_ms: now_ms,
-        elapsed_ms: now_ms,
-    };
-    let mut ppp = PppRow {
-        user: vec![b'a' + (terms >> 4 & 1)],
-        interim_interval: 60,
-        ..PppRow::default()
-    };
+    let at = Opened { table_ms: now_ms, elapsed_ms: now_ms };
+    let mut ppp = PppRow { user: vec![b'a' + (terms >> 4 & 1)], interim_interval: 60, ..PppRow::default() };
     match row.call_serial {
         ETHERNET if row.is_ethernet() => ppp.open_as_ethernet(at),
         INBOUND_LEG => {
@@ -119,10 +106,7 @@ pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
         _ => negotiate(&mut ppp, terms, at),
     }
     if row.call_serial == MPPE {
-        ppp.set_mppe_keys(&MppeKeys {
-            send: [terms; 40],
-            receive: [terms >> 4; 40],
-        });
+        ppp.set_mppe_keys(&MppeKeys { send: [terms; 40], receive: [terms >> 4; 40] });
     }
     if phase == 3 {
         ppp.close_protocols();
@@ -130,13 +114,7 @@ pub(super) fn advance(row: &mut SessionRow, phase: u8, terms: u8, now_ms: u64) {
     }
     row.ppp = Some(ppp);
     row.sequence_reserved = row.sequence_reserved.saturating_add(1024);
-    LineRatePolicy::store(
-        row,
-        [LineRatePolicy {
-            percent: terms & 0x40,
-            ..LineRatePolicy::default()
-        }; 2],
-    );
+    LineRatePolicy::store(row, [LineRatePolicy { percent: terms & 0x40, ..LineRatePolicy::default() }; 2]);
 }
 
 fn negotiate(ppp: &mut PppRow, terms: u8, at: Opened) {
@@ -152,22 +130,12 @@ fn negotiate(ppp: &mut PppRow, terms: u8, at: Opened) {
     ppp.addresses.push(Prefix::host(address(terms).into()));
     if terms & 0x20 != 0 {
         let link = Ipv6Addr::new(0x2001, 0xdb8, 0, (terms % ADDRESSES).into(), 0, 0, 0, 0);
-        ppp.link_prefix = Some(Prefix {
-            address: link.octets().to_vec(),
-            length: 64,
-        });
+        ppp.link_prefix = Some(Prefix { address: link.octets().to_vec(), length: 64 });
         ppp.addresses.extend(ppp.link_prefix.clone());
-        ppp.routes.push(Prefix {
-            address: vec![203, 0, 113, 0],
-            length: 28,
-        });
+        ppp.routes.push(Prefix { address: vec![203, 0, 113, 0], length: 28 });
     }
     ppp.service = (terms & 0x40 != 0).then(|| Service {
-        policy: if terms & 0x80 != 0 {
-            "policed".into()
-        } else {
-            String::new()
-        },
+        policy: if terms & 0x80 != 0 { "policed".into() } else { String::new() },
         rate_down: 10_000_000,
         filters: vec!["no-mail".into()],
         rules: vec!["deny in udp from any to any 53".into()],
@@ -187,16 +155,8 @@ pub(super) fn damaged<M: Message + Default>(message: M, [at, value]: [u8; 2]) ->
 
 /// Sets the numeric field with this tag, if there is one, to a value at which arithmetic tends to overflow.
 pub(super) fn set_extreme<M: Message + Clone>(message: &mut M, [tag, value]: [u8; 2]) {
-    let value = [
-        u64::MAX,
-        0,
-        1,
-        1 << 16,
-        u32::MAX.into(),
-        1 << 63,
-        u64::MAX - 1,
-        0xffff,
-    ][usize::from(value & 7)];
+    let value =
+        [u64::MAX, 0, 1, 1 << 16, u32::MAX.into(), 1 << 63, u64::MAX - 1, 0xffff][usize::from(value & 7)];
     let (mut field, mut changed) = (Vec::new(), message.clone());
     prost::encoding::uint64::encode(u32::from(tag & 31).max(1), &value, &mut field);
     if changed.merge(field.as_slice()).is_ok() {
@@ -213,9 +173,6 @@ pub(super) fn set_extreme_in_session(row: &mut SessionRow, arguments: [u8; 2]) {
             set_extreme(&mut circuit, arguments);
             row.set_ethernet(&circuit);
         }
-        _ => set_extreme(
-            row.ppp.get_or_insert_default().service.get_or_insert_default(),
-            arguments,
-        ),
+        _ => set_extreme(row.ppp.get_or_insert_default().service.get_or_insert_default(), arguments),
     }
 }

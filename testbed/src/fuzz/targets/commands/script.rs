@@ -28,15 +28,9 @@ pub(super) struct CommandSequenceBuilder {
 impl CommandSequenceBuilder {
     pub(super) fn new() -> Self {
         let mut script = Self::default();
-        script.push(Raise {
-            version: COMMAND_VERSION,
-        });
+        script.push(Raise { version: COMMAND_VERSION });
         for node in [OTHER_NODE, ME.get()] {
-            script.push(Take {
-                groups: vec![1, 2],
-                node,
-                incarnation: 1,
-            });
+            script.push(Take { groups: vec![1, 2], node, incarnation: 1 });
         }
         script
     }
@@ -59,18 +53,13 @@ impl CommandSequenceBuilder {
         let new = rows::tunnel(tunnel_id, self.table.now_ms(), arguments);
         let stored = TunnelId::new(tunnel_id).and_then(|id| self.table.tunnel(id));
         let id = SessionId::new(session_id).expect("not zero");
-        let session = stored
-            .and_then(|tunnel| tunnel.session(id))
-            .map(|row| SessionRow::clone(row));
+        let session = stored.and_then(|tunnel| tunnel.session(id)).map(|row| SessionRow::clone(row));
         let tunnel = stored.map_or_else(|| new.clone(), |tunnel| TunnelRow::clone(tunnel.row()));
         let change = self.next_change(&tunnel);
         let ChangeTunnel { tunnel_id, life, .. } = change;
         match operation {
             0 => self.push(CreateTunnel { life, row: Some(new) }),
-            1 => self.push(ChangeTunnel {
-                update: Some(update(&tunnel, arguments)),
-                ..change
-            }),
+            1 => self.push(ChangeTunnel { update: Some(update(&tunnel, arguments)), ..change }),
             2..=5 | 16 => {
                 self.calls += 1;
                 // Operation 16 changes the kind of an existing session.
@@ -78,35 +67,21 @@ impl CommandSequenceBuilder {
                 let mut row =
                     session.unwrap_or_else(|| rows::call(&tunnel, session_id, self.calls, arguments));
                 rows::advance(&mut row, a >> 4 & 3, b, self.table.now_ms());
-                let holder = self
-                    .table
-                    .holder(rows::address(b).into())
-                    .filter(|_| operation == 5);
-                let key = |(tunnel, session)| SessionKey {
-                    any_user: true,
-                    ..SessionKey::new(tunnel, session)
-                };
+                let holder = self.table.holder(rows::address(b).into()).filter(|_| operation == 5);
+                let key =
+                    |(tunnel, session)| SessionKey { any_user: true, ..SessionKey::new(tunnel, session) };
                 match operation {
                     4 => self.put_line(change, id, row, a),
                     _ => self.put(change, Some(row), holder.map(key)),
                 }
             }
             6 => {
-                let remove = RemoveSession {
-                    session_id: session_id.into(),
-                    ..RemoveSession::default()
-                };
-                self.push(ChangeTunnel {
-                    sessions: vec![remove.into()],
-                    ..change
-                });
+                let remove = RemoveSession { session_id: session_id.into(), ..RemoveSession::default() };
+                self.push(ChangeTunnel { sessions: vec![remove.into()], ..change });
             }
             7 | 8 => self.push(ExtendedCommand::from(change).with_extensions(vec![extension(id, arguments)])),
             9 => self.push(RemoveTunnel { tunnel_id, life }),
-            10 => self.push(Reclaim {
-                tunnel_id,
-                life: life.saturating_add(1),
-            }),
+            10 => self.push(Reclaim { tunnel_id, life: life.saturating_add(1) }),
             11..=15 => self.cluster_step(operation, tunnel_id >> 8, a),
             _ => self.step_with_damage(operation, change, new, session, arguments),
         }
@@ -126,20 +101,10 @@ impl CommandSequenceBuilder {
                 };
                 self.push(ExtendedCommand::change_shared_networks(network(1), network(2)));
             }
-            13 => self.push(Assign {
-                from: OTHER_NODE,
-                incarnation: 1,
-                alive: vec![ME.get()],
-                term: 0,
-            }),
-            14 if argument & 8 == 0 => self.push(Acknowledge {
-                sequences: vec![sequence],
-            }),
+            13 => self.push(Assign { from: OTHER_NODE, incarnation: 1, alive: vec![ME.get()], term: 0 }),
+            14 if argument & 8 == 0 => self.push(Acknowledge { sequences: vec![sequence] }),
             14 => {
-                let records = vec![FinalTraffic {
-                    sequence,
-                    traffic: Some(Default::default()),
-                }];
+                let records = vec![FinalTraffic { sequence, traffic: Some(Default::default()) }];
                 let elapsed_ms = [0, 1, self.table.elapsed_ms() / 2, u64::MAX][usize::from(argument >> 6)];
                 let times = (argument & 16 != 0).then_some(StopTime { sequence, elapsed_ms });
                 self.push(Finalize { records }.with_stop_times(Vec::from_iter(times)));
@@ -160,21 +125,13 @@ impl CommandSequenceBuilder {
         match operation {
             17 => self.put(change, session.map(|row| rows::damaged(row, arguments)), None),
             18 | 19 => {
-                session
-                    .iter_mut()
-                    .for_each(|row| rows::set_extreme_in_session(row, arguments));
+                session.iter_mut().for_each(|row| rows::set_extreme_in_session(row, arguments));
                 self.put(change, session, None);
             }
-            20 => self.push(CreateTunnel {
-                life: generation,
-                row: Some(rows::damaged(new, arguments)),
-            }),
+            20 => self.push(CreateTunnel { life: generation, row: Some(rows::damaged(new, arguments)) }),
             21 => {
                 rows::set_extreme(&mut new, arguments);
-                self.push(CreateTunnel {
-                    life: generation,
-                    row: Some(new),
-                });
+                self.push(CreateTunnel { life: generation, row: Some(new) });
             }
             22 => {
                 let mut tick = self.tick();
@@ -183,15 +140,9 @@ impl CommandSequenceBuilder {
             }
             _ => {
                 let peer = Some(rows::peer(arguments[1]).into()).filter(|_| arguments[0] & 0x80 != 0);
-                let mut update = TunnelUpdate {
-                    peer,
-                    ..TunnelUpdate::default()
-                };
+                let mut update = TunnelUpdate { peer, ..TunnelUpdate::default() };
                 rows::set_extreme(&mut update, arguments);
-                self.push(ChangeTunnel {
-                    update: Some(update),
-                    ..change
-                });
+                self.push(ChangeTunnel { update: Some(update), ..change });
             }
         }
     }
@@ -214,10 +165,7 @@ impl CommandSequenceBuilder {
     }
 
     fn put(&mut self, change: ChangeTunnel, row: Option<SessionRow>, replaces: Option<SessionKey>) {
-        self.push(ChangeTunnel {
-            sessions: vec![PutSession { row, replaces }.into()],
-            ..change
-        });
+        self.push(ChangeTunnel { sessions: vec![PutSession { row, replaces }.into()], ..change });
     }
 
     /// Puts a session that may share all its addresses with the other lines of one of two customers, in
@@ -226,18 +174,9 @@ impl CommandSequenceBuilder {
         let mut line = MultiLine::default();
         (line.is_named, line.metric) = (bits >> 6 == 3, (bits >> 6).into());
         line.shared = row.ppp.iter().flat_map(|ppp| ppp.addresses.clone()).collect();
-        change.sessions = vec![
-            PutSession {
-                row: Some(row),
-                replaces: None,
-            }
-            .into(),
-        ];
+        change.sessions = vec![PutSession { row: Some(row), replaces: None }.into()];
         let vrf = (bits & 0x20 != 0).then(|| ExtensionChange::set(&Vrf::new(1, "red".to_owned())));
-        let entries = vrf
-            .into_iter()
-            .chain([ExtensionChange::set(&line)])
-            .map(|entry| entry.of_session(id));
+        let entries = vrf.into_iter().chain([ExtensionChange::set(&line)]).map(|entry| entry.of_session(id));
         self.push(ExtendedCommand::from(change).with_extensions(entries.collect()));
     }
 
@@ -245,8 +184,7 @@ impl CommandSequenceBuilder {
         self.last = command.into();
         let mut batch = ExtendedBatch::default();
         (batch.origin, batch.commands) = (ME.get(), vec![self.last.clone()]);
-        self.table
-            .apply_extended(self.table.applied() + 1, batch, &mut Vec::new());
+        self.table.apply_extended(self.table.applied() + 1, batch, &mut Vec::new());
         self.commands.push(self.last.clone());
     }
 }
@@ -254,10 +192,7 @@ impl CommandSequenceBuilder {
 /// Builds a tunnel state change. An outbound tunnel that leaves the half-open state also stores its peer's
 /// SCCRP values.
 fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
-    let mut update = TunnelUpdate {
-        state: Some(i32::from(state & 3).max(1)),
-        ..TunnelUpdate::default()
-    };
+    let mut update = TunnelUpdate { state: Some(i32::from(state & 3).max(1)), ..TunnelUpdate::default() };
     if row.dialled && row.state() == TunnelState::HalfOpen {
         update.peer_tunnel_id = Some(9);
         update.set_window_and_port(4, Some(port.into()));
@@ -272,18 +207,10 @@ fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
 /// Builds a change to a row's extension list. The bits of `flags` select the tunnel's list instead of the
 /// session's (1), removal (2), the mandatory flag (4) and a known tag (8), which the higher bits choose.
 fn extension(session: SessionId, [flags, value]: [u8; 2]) -> ExtensionChange {
-    let tag = if flags & 8 != 0 {
-        1 + u32::from(flags >> 4) % 5
-    } else {
-        9_000
-    };
+    let tag = if flags & 8 != 0 { 1 + u32::from(flags >> 4) % 5 } else { 9_000 };
     let change = match flags & 2 {
         0 => ExtensionChange::set_encoded(tag, flags & 4 != 0, vec![8, value]),
         _ => ExtensionChange::clear(tag),
     };
-    if flags & 1 != 0 {
-        change
-    } else {
-        change.of_session(session)
-    }
+    if flags & 1 != 0 { change } else { change.of_session(session) }
 }

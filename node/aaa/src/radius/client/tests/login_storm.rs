@@ -38,9 +38,7 @@ impl LoginStorm {
             (Some(timer), event) if event.is_none_or(|event| timer <= event) => {
                 self.bench.now = self.bench.now.max(timer);
                 let (now, drawn) = (self.bench.now, &mut self.bench.drawn);
-                self.bench
-                    .client
-                    .handle_timeout(now, &mut || pseudo_random(drawn));
+                self.bench.client.handle_timeout(now, &mut || pseudo_random(drawn));
                 self.bench.drain();
             }
             _ => {
@@ -68,16 +66,8 @@ impl LoginStorm {
 
     fn handle_output(&mut self, output: Output) {
         match output {
-            Output::Send {
-                endpoint,
-                socket,
-                octets,
-            } => {
-                let sent = SentPacket {
-                    endpoint,
-                    socket,
-                    octets,
-                };
+            Output::Send { endpoint, socket, octets } => {
+                let sent = SentPacket { endpoint, socket, octets };
                 // The server ignores retransmissions of a queued request.
                 if self.queue.len() < SERVER_QUEUE && !self.queue.contains(&sent) {
                     self.queue.push_back(sent);
@@ -88,8 +78,7 @@ impl LoginStorm {
                 self.redials += 1;
                 // The CPE reconnects after 1 to 10 seconds.
                 let after = Duration::from_millis(1_000 + token * 7_919 % 9_000);
-                self.events
-                    .push(Reverse((self.bench.now + after, Event::Dials(token))));
+                self.events.push(Reverse((self.bench.now + after, Event::Dials(token))));
             }
             Output::Changed { to, .. } => self.deaths += u64::from(to != Health::Alive),
             _ => {}
@@ -123,11 +112,7 @@ fn storm_of_40000_logins_completes_in_200_s_without_wasted_requests() {
     };
     while storm.online.len() < usize::try_from(LINES).expect("small") {
         storm.next();
-        assert!(
-            storm.bench.now - began < Duration::from_secs(200),
-            "{} are online",
-            storm.online.len()
-        );
+        assert!(storm.bench.now - began < Duration::from_secs(200), "{} are online", storm.online.len());
     }
     assert_eq!(storm.answered, LINES, "no request was wasted");
     assert_eq!(storm.deaths, 0, "the server has always answered");

@@ -22,10 +22,7 @@ fn unresponsive_tls_connection_is_reopened() {
     let mut bench = ClientFixture::new(vec![tls(1, 1)]);
     bench.submit(login_request(1, "bob")).expect("taken");
     let request = bench.sent().remove(0);
-    let redial = Output::Redial {
-        endpoint: request.endpoint,
-        socket: request.socket,
-    };
+    let redial = Output::Redial { endpoint: request.endpoint, socket: request.socket };
     let all = bench.run_for_seconds(7);
     assert!(all.contains(&redial), "{all:?}");
     let again = sent(&all).remove(0);
@@ -41,12 +38,7 @@ fn unresponsive_tls_connection_is_reopened() {
         bench.reply(&pings[0], Code::ACCESS_ACCEPT, |_| {});
     }
     let all = bench.run_for_seconds(100);
-    assert_eq!(
-        all.iter()
-            .filter(|output| matches!(output, Output::Redial { .. }))
-            .count(),
-        1
-    );
+    assert_eq!(all.iter().filter(|output| matches!(output, Output::Redial { .. })).count(), 1);
     assert_eq!(bench.client.poll_timeout(), None, "no timer is needed");
     assert_eq!(bench.health(), ["alive"]);
 }
@@ -58,9 +50,7 @@ fn broken_tls_connection_fails_over_immediately() {
     let first = bench.sent().remove(0);
     let all = bench.run_for_seconds(5);
     assert_eq!(sent(&all), [], "no retransmission on the same connection");
-    bench
-        .client
-        .handle_disconnected(bench.now, first.endpoint, first.socket);
+    bench.client.handle_disconnected(bench.now, first.endpoint, first.socket);
     bench.advance_until_output(Duration::from_secs(1));
     assert_eq!(to_host(&bench.sent()[0]), 2);
     assert_eq!(bench.health(), ["dead", "alive"]);
@@ -79,9 +69,7 @@ fn refused_connection_is_retried_once_a_second() {
         let packets = bench.sent();
         calls += packets.len();
         if let Some(first) = packets.first() {
-            bench
-                .client
-                .handle_disconnected(bench.now, first.endpoint, first.socket);
+            bench.client.handle_disconnected(bench.now, first.endpoint, first.socket);
             bench.drain();
         }
         bench.advance_until_output(Duration::from_millis(10));

@@ -42,14 +42,9 @@ fn mpd_rates_for_all_traffic_apply_and_other_rules_reject() {
     ] {
         assert_eq!(login("", &[down, mpd(other)]).rates(), rates, "{other}");
     }
-    for rule in [
-        "in#1=all deny",
-        "in#1=all shape 64000 deny",
-        "in#1=flt1 pass",
-        "in#1=all shape",
-        "up#1=all",
-        "all",
-    ] {
+    for rule in
+        ["in#1=all deny", "in#1=all shape 64000 deny", "in#1=flt1 pass", "in#1=all shape", "up#1=all", "all"]
+    {
         login("", &[down, mpd(rule)]).assert_rejected_for("mpd-limit");
     }
 }
@@ -61,20 +56,12 @@ fn unsupported_attribute_rejects_the_login_only_if_its_value_restricts() {
         (13644, 3, &[0; 4], &[1, 0, 0, 0]),
         (12341, 154, &[0; 4], &[0, 0, 0, 1]),
         (9, 253, b"I0;1234", b"QV1000000"),
-        (
-            25506,
-            210,
-            b"shell:roles=operator",
-            b"url-redirect=http://192.0.2.80",
-        ),
+        (25506, 210, b"shell:roles=operator", b"url-redirect=http://192.0.2.80"),
         (9, 1, b"subscriber:accounting-list=a", b"prepaid-config=a"),
     ];
     for (vendor, kind, harmless, restricting) in cases {
         assert!(login("", &[(vendor, kind, harmless)]).profile.is_ok(), "{vendor}");
-        assert!(
-            login("", &[(vendor, kind, restricting)]).profile.is_err(),
-            "{vendor}"
-        );
+        assert!(login("", &[(vendor, kind, restricting)]).profile.is_err(), "{vendor}");
     }
 }
 
@@ -89,10 +76,7 @@ fn a_volume_of_4_gib_is_not_reported_as_unlimited() {
 fn named_pool_overrides_an_all_zero_framed_ip_address() {
     for pool in [(0, 88, &b"p"[..]), cisco_av_pair("ip:addr-pool=p")] {
         let login = login("", &[(0, 8, &[0; 4]), (0, 9, &[255, 255, 255, 0]), pool]);
-        assert_eq!(
-            login.accepted().ipv4,
-            Some(AddressAssignment::Pool(Some("p".to_owned())))
-        );
+        assert_eq!(login.accepted().ipv4, Some(AddressAssignment::Pool(Some("p".to_owned()))));
         assert_eq!(login.accepted().network, None);
     }
 }
@@ -106,11 +90,7 @@ fn route_tags_are_read_from_every_kind_of_route() {
         (9, 1, "ip:route=203.0.113.8 255.255.255.248 0.0.0.0 tag 8", &[8]),
     ] {
         let login = login("", &[(vendor, kind, route.as_bytes())]);
-        assert_eq!(
-            Vec::from_iter(login.accepted().route_tags.iter().map(|(_, tag)| *tag)),
-            tags,
-            "{route}"
-        );
+        assert_eq!(Vec::from_iter(login.accepted().route_tags.iter().map(|(_, tag)| *tag)), tags, "{route}");
     }
 }
 
@@ -126,37 +106,19 @@ fn route_distance_becomes_the_metric_and_unused_options_are_reported() {
         (99, "2001:db8:5::/48 :: pref 100", 100, 0),
     ] {
         let login = login("", &[(0, kind, route.as_bytes())]);
-        assert_eq!(
-            (login.accepted().routes[0].metric, login.reported.len()),
-            (metric, reported),
-            "{route}"
-        );
+        assert_eq!((login.accepted().routes[0].metric, login.reported.len()), (metric, reported), "{route}");
     }
-    login(
-        "",
-        &[cisco_av_pair("ip:route=vrf red 203.0.113.8 255.255.255.248")],
-    )
-    .assert_rejected_for("Cisco-AVPair ip:route");
+    login("", &[cisco_av_pair("ip:route=vrf red 203.0.113.8 255.255.255.248")])
+        .assert_rejected_for("Cisco-AVPair ip:route");
 }
 
 #[test]
 fn the_earliest_expiry_date_applies_and_a_past_one_rejects() {
     let date = |text: &'static str| (14122, 9, text.as_bytes());
-    let two = login(
-        "",
-        &[date("2026-12-25T01:00:08+07:00"), date("2027-01-01T00:00:00Z")],
-    );
+    let two = login("", &[date("2026-12-25T01:00:08+07:00"), date("2027-01-01T00:00:00Z")]);
     assert_eq!(two.accepted().expires_unix_s, Some(NOW_UNIX_S + 8));
-    for past in [
-        "2026-12-24T18:00:00Z",
-        "1970-01-01T00:00:00Z",
-        "1969-12-31T00:00:00Z",
-    ] {
-        assert_eq!(
-            login("", &[date(past)]).profile,
-            Err(EXPIRED.to_owned()),
-            "{past}"
-        );
+    for past in ["2026-12-24T18:00:00Z", "1970-01-01T00:00:00Z", "1969-12-31T00:00:00Z"] {
+        assert_eq!(login("", &[date(past)]).profile, Err(EXPIRED.to_owned()), "{past}");
     }
     login("", &[date("tomorrow")]).assert_rejected_for("WISPr-Session-Terminate-Time");
 }

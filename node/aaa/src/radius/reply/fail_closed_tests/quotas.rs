@@ -19,10 +19,7 @@ fn limits(more: &str, sent: &[RawAttribute<'_>]) -> Option<[u64; 3]> {
 
 #[test]
 fn each_volume_is_joined_with_its_own_gigawords() {
-    for (vendor, kinds) in [
-        (14988, [(1, 14), (2, 15), (17, 18)]),
-        (14559, [(1, 21), (2, 22), (3, 23)]),
-    ] {
+    for (vendor, kinds) in [(14988, [(1, 14), (2, 15), (17, 18)]), (14559, [(1, 21), (2, 22), (3, 23)])] {
         for (direction, (low, high)) in kinds.into_iter().enumerate() {
             let only = |bytes| Some(std::array::from_fn(|at| if at == direction { bytes } else { 0 }));
             let both = |octets, gigawords| limits("", &[(vendor, high, gigawords), (vendor, low, octets)]);
@@ -41,10 +38,7 @@ fn each_volume_is_joined_with_its_own_gigawords() {
 #[test]
 fn octets_direction_selects_what_only_session_octets_limit_counts() {
     for (direction, expected) in (0..).zip([[0, 0, 9], [9, 0, 0], [0, 9, 0], [9, 9, 0], [9, 9, 0]]) {
-        assert_eq!(
-            limits("", &[(0, 227, NINE), (0, 228, &[0, 0, 0, direction])]),
-            Some(expected)
-        );
+        assert_eq!(limits("", &[(0, 227, NINE), (0, 228, &[0, 0, 0, direction])]), Some(expected));
     }
     assert_eq!(limits("", &[(0, 228, ONE), (14988, 17, NINE)]), Some([0, 0, 9]));
     assert_eq!(login("", &[(0, 228, NINE)]).reported, ["Octets-Direction"]);
@@ -65,12 +59,7 @@ fn an_ignored_quota_stays_ignored() {
 #[test]
 fn a_quota_rejects_the_login_until_the_table_can_store_it() {
     login_with(false, "", &[(14988, 17, NINE)]).assert_rejected_for("Mikrotik-Total-Limit");
-    assert_eq!(
-        login_with(false, "", &[(0, 227, ZERO), (0, 228, ONE)])
-            .accepted()
-            .quota,
-        None
-    );
+    assert_eq!(login_with(false, "", &[(0, 227, ZERO), (0, 228, ONE)]).accepted().quota, None);
 }
 
 #[test]
@@ -89,17 +78,11 @@ fn coa_sets_a_quota_only_if_the_table_can_store_it() {
         let mut builder = Builder::new(Code::COA_REQUEST, 1);
         builder.vendor(14988, 17, value);
         let bytes = builder.finish_request(b"s").expect("packet fits");
-        let context = AttributeContext {
-            stores_quotas,
-            ..AttributeContext::default()
-        };
+        let context = AttributeContext { stores_quotas, ..AttributeContext::default() };
         let change = parse_coa(&Packet::parse(&bytes).expect("well-formed"), context).change;
         change.map(|change| change.quota).map_err(|nak| nak.cause)
     };
-    let total = |bytes| QuotaLimits {
-        total: Some(bytes),
-        ..QuotaLimits::default()
-    };
+    let total = |bytes| QuotaLimits { total: Some(bytes), ..QuotaLimits::default() };
     assert_eq!(coa(true, NINE), Ok(Some(total(9))));
     assert_eq!(coa(true, ZERO), Ok(Some(total(0))));
     assert_eq!(coa(false, NINE), Err(ErrorCause::UnsupportedAttribute));
@@ -108,13 +91,8 @@ fn coa_sets_a_quota_only_if_the_table_can_store_it() {
 
 #[test]
 fn the_quota_policy_must_exist() {
-    let parse = |name| {
-        Config::parse(
-            Path::new("h.toml"),
-            &format!("{BASE}[aaa]\nquota_policy = '{name}'"),
-            [],
-        )
-    };
+    let parse =
+        |name| Config::parse(Path::new("h.toml"), &format!("{BASE}[aaa]\nquota_policy = '{name}'"), []);
     assert!(parse("100M").is_ok());
     assert!(parse("gone").is_err_and(|error| error.to_string().contains("quota_policy")));
 }

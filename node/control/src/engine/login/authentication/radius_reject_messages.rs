@@ -23,24 +23,13 @@ pub(super) fn denial_for_reject(
 ) -> LoginDenial {
     shared.metrics.count(Counter::AuthRejected);
     let texts = [refusal.why.unwrap_or_default().as_bytes(), &refusal.message];
-    let cause = reply
-        .first(attribute::ERROR_CAUSE)
-        .and_then(|cause| cause.u32().ok());
-    let codes = [
-        refusal.ms_chap_error.map(ms_chap_error),
-        cause.map(|cause| format!("Error-Cause {cause}")),
-    ];
+    let cause = reply.first(attribute::ERROR_CAUSE).and_then(|cause| cause.u32().ok());
+    let codes = [refusal.ms_chap_error.map(ms_chap_error), cause.map(|cause| format!("Error-Cause {cause}"))];
     let reason = reason::of(Why::RadiusRefused, reason::join_non_empty(texts, ": "));
-    let reason = codes
-        .iter()
-        .flatten()
-        .fold(reason, |reason, code| reason::with_text(reason, code.as_bytes()));
+    let reason =
+        codes.iter().flatten().fold(reason, |reason, code| reason::with_text(reason, code.as_bytes()));
     LoginDenial {
-        message: if refusal.message.is_empty() {
-            FAILED.to_vec()
-        } else {
-            refusal.message
-        },
+        message: if refusal.message.is_empty() { FAILED.to_vec() } else { refusal.message },
         ms_chap_error: refusal.ms_chap_error,
         is_temporary: false,
         reason,
@@ -62,11 +51,7 @@ fn ms_chap_error(code: u16) -> String {
 
 pub(super) fn denial_for_request_error(shared: &ControlPlaneState, why: AccessRequestError) -> LoginDenial {
     shared.metrics.count(Counter::AuthRejected);
-    LoginDenial::new(
-        FAILED,
-        Why::Misconfigured,
-        format!("cannot build the Access-Request: {why}"),
-    )
+    LoginDenial::new(FAILED, Why::Misconfigured, format!("cannot build the Access-Request: {why}"))
 }
 
 pub(super) fn unavailable(shared: &ControlPlaneState, why: RadiusFailure) -> LoginDenial {

@@ -35,13 +35,7 @@ pub(super) fn assign(
         .directory
         .address_of(key)
         .filter(|address| pools.is_held_by(*address, user))
-        .filter(|address| {
-            shared
-                .directory
-                .holders_in(vrf, *address)
-                .iter()
-                .all(|holder| *holder == key)
-        });
+        .filter(|address| shared.directory.holders_in(vrf, *address).iter().all(|holder| *holder == key));
     let (address, displaced) = match (assignment, own) {
         (AddressAssignment::Fixed(address), _) if joins(*address) => (*address, None),
         (AddressAssignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
@@ -58,11 +52,7 @@ pub(super) fn assign(
         // one.
         shared.directory.unreserve(displaced.session);
     }
-    if let Some(earlier) = shared
-        .directory
-        .reserve(key, address)
-        .filter(|earlier| *earlier != address)
-    {
+    if let Some(earlier) = shared.directory.reserve(key, address).filter(|earlier| *earlier != address) {
         pools.cancel(earlier);
     }
     Ok((address, displaced))
@@ -79,11 +69,7 @@ pub fn allocation_request<'a>(
         true => (Group::new(0), &|_| true),
         false => (key.0.group(), is_own),
     };
-    AllocationRequest {
-        group,
-        is_own,
-        horizon: horizon(shared),
-    }
+    AllocationRequest { group, is_own, horizon: horizon(shared) }
 }
 
 /// The index of the last Raft log entry that every forwarding node has applied. See
@@ -107,10 +93,7 @@ pub(super) fn reused_networks(
         let mut all = shared.subscribers.lock_pools();
         let pools = all.of(vrf);
         let from = pools.inherited_from(now, address, user)?;
-        Some(ReusedPrefix {
-            network: Prefix::host(address.into()),
-            from: names::bytes(from),
-        })
+        Some(ReusedPrefix { network: Prefix::host(address.into()), from: names::bytes(from) })
     };
     let address = address.and_then(from);
     let prefixes = ipv6_prefixes::reused_prefixes(shared, vrf, user, pair);
@@ -125,11 +108,7 @@ pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: Se
     let now = shared.now().monotonic;
     let index = shared.table.published().applied();
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
-        shared
-            .subscribers
-            .lock_pools()
-            .of(vrf)
-            .refused(now, index, address);
+        shared.subscribers.lock_pools().of(vrf).refused(now, index, address);
     }
 }
 
@@ -138,18 +117,12 @@ pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId)
     let vrf = shared.directory.vrfs().granted((tunnel, session));
     ipv6_prefixes::release(shared, tunnel, session);
     shared.directory.vrfs().forget_grant((tunnel, session));
-    shared
-        .directory
-        .customer_lines()
-        .set_granted((tunnel, session), None);
+    shared.directory.customer_lines().set_granted((tunnel, session), None);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {
         let mut all = shared.subscribers.lock_pools();
         let pools = all.of(vrf);
         // The reservation of a shared address may belong to another line.
-        if pools
-            .claimant(address)
-            .is_none_or(|claimant| claimant == (tunnel, session))
-        {
+        if pools.claimant(address).is_none_or(|claimant| claimant == (tunnel, session)) {
             pools.cancel(address);
         }
     }

@@ -44,9 +44,7 @@ fn lines(mode: BondMode) -> [SessionEntry; 2] {
 fn udp(to: [u8; 4], port: u16, bytes: usize) -> Vec<u8> {
     let mut packet = Vec::new();
     let builder = PacketBuilder::ipv4(SERVER, to, 64).udp(port, 9);
-    builder
-        .write(&mut packet, &vec![0; bytes - 28])
-        .expect("write to a Vec");
+    builder.write(&mut packet, &vec![0; bytes - 28]).expect("write to a Vec");
     packet
 }
 
@@ -64,20 +62,14 @@ impl Bed {
         worker.now = Duration::from_secs(100);
         let lacs = lines.each_ref().map(|line| {
             let lac = UdpSocket::bind("127.0.0.1:0").expect("a loopback socket");
-            lac.set_read_timeout(Some(Duration::from_secs(10)))
-                .expect("a timeout");
+            lac.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
             let mut tunnel = tunnel(line.tunnel.get());
             (tunnel.peer, tunnel.local) = (lac.local_addr().expect("a bound socket"), None);
             worker.table.apply(TableUpdate::Tunnel(tunnel));
             worker.table.apply(TableUpdate::Session(line.clone()));
             lac
         });
-        Self {
-            worker,
-            core,
-            lines,
-            lacs,
-        }
+        Self { worker, core, lines, lacs }
     }
 
     /// Offers each packet so many times per tick. Returns the packets that each line was billed for, as its LAC got
@@ -85,17 +77,11 @@ impl Bed {
     fn run(&mut self, ticks: usize, offered: &[(&Vec<u8>, usize)]) -> [Vec<Vec<u8>>; 2] {
         let (mut received, mut buffer) = ([Vec::new(), Vec::new()], [0; 1_500]);
         for _ in 0..ticks {
-            let before = self
-                .lines
-                .each_ref()
-                .map(|line| line.shared.totals().sent_packets);
+            let before = self.lines.each_ref().map(|line| line.shared.totals().sent_packets);
             self.worker.now += TICK;
             for packet in offered.iter().flat_map(|(packet, times)| vec![packet; *times]) {
-                nix::unistd::write(
-                    &self.core,
-                    &[&VnetHeader::default().encode()[..], packet].concat(),
-                )
-                .expect("not full");
+                nix::unistd::write(&self.core, &[&VnetHeader::default().encode()[..], packet].concat())
+                    .expect("not full");
                 self.worker.read_tun();
             }
             self.worker.send_shaped();
@@ -141,16 +127,9 @@ fn line_that_must_not_carry_a_packet_is_skipped() {
     let packet = udp([10, 7, 0, 1], 1, 1_000);
     for mode in [BondMode::Packets, BondMode::Flows] {
         for (at, change) in changes.iter().enumerate() {
-            assert_eq!(
-                Bed::new(mode, change).saturate(&packet),
-                [100, 0],
-                "{mode:?} {at}"
-            );
+            assert_eq!(Bed::new(mode, change).saturate(&packet), [100, 0], "{mode:?} {at}");
         }
-        assert_eq!(
-            Bed::new(mode, |lines| lines[0].filters = 9).saturate(&packet),
-            [0, 0]
-        );
+        assert_eq!(Bed::new(mode, |lines| lines[0].filters = 9).saturate(&packet), [0, 0]);
     }
 }
 
@@ -182,9 +161,7 @@ fn remaining_line_takes_over_while_packets_are_queued() {
     for (gone, expected) in [(0, [0, 200]), (1, [100, 0])] {
         let mut bed = Bed::new(BondMode::Packets, |_| {});
         bed.saturate(&tcp6());
-        bed.worker
-            .table
-            .apply(TableUpdate::RemoveTunnel(bed.lines[gone].tunnel));
+        bed.worker.table.apply(TableUpdate::RemoveTunnel(bed.lines[gone].tunnel));
         assert_eq!(bed.saturate(&tcp6()), expected);
         bed.run(200, &[]);
         assert_eq!(bed.worker.shapers.next_due(), None);
@@ -202,10 +179,7 @@ fn whole_flows_use_the_fastest_line_first_and_then_stay_apart() {
     assert!((slow.len(), fast.len()) == (1, 2) && slow.is_disjoint(&fast));
     let alone = [(slow.first().expect("a flow"), 3)];
     bed.run(600, &alone);
-    assert!(
-        bed.run(10, &alone)[0].is_empty(),
-        "the last flow returns to the faster line"
-    );
+    assert!(bed.run(10, &alone)[0].is_empty(), "the last flow returns to the faster line");
 }
 
 #[test]
@@ -221,14 +195,8 @@ fn fast_path_follows_the_smallest_mtu_and_leaves_out_bonds_by_flow() {
     written_mtus(TableUpdate::Tunnel(tunnel(8)));
     written_mtus(TableUpdate::Tunnel(tunnel(12)));
     assert_eq!(written_mtus(TableUpdate::Session(first.clone())), [1_400]);
-    assert_eq!(
-        written_mtus(TableUpdate::Session(SessionEntry { mtu: 1_300, ..second })),
-        [1_300; 2]
-    );
-    assert_eq!(
-        written_mtus(TableUpdate::RemoveTunnel(tunnel(12).tunnel)),
-        [1_400]
-    );
+    assert_eq!(written_mtus(TableUpdate::Session(SessionEntry { mtu: 1_300, ..second })), [1_300; 2]);
+    assert_eq!(written_mtus(TableUpdate::RemoveTunnel(tunnel(12).tunnel)), [1_400]);
     let bond = Some(BondMode::Flows.into());
     written_mtus(TableUpdate::Session(SessionEntry { bond, ..first }));
     assert_eq!(xdp.taken(), 0);

@@ -44,30 +44,14 @@ fn subscriber(id: u16, vrf: u16, last: u8, routes: &[&str]) -> SessionEntry {
 }
 
 fn vrf(id: u16, relay: Option<u64>) -> TableUpdate {
-    let [device, macvlan, vlan, nic] = [
-        &format!("vrf{id}"),
-        &format!("own{id}"),
-        &format!("vlan{id}"),
-        "core",
-    ]
-    .map(|name| index_of(name).expect("exists"));
+    let [device, macvlan, vlan, nic] =
+        [&format!("vrf{id}"), &format!("own{id}"), &format!("vlan{id}"), "core"]
+            .map(|name| index_of(name).expect("exists"));
     let protected = PROTECTED.map(|host| host.parse::<IpAddr>().expect("an address").into());
     let entry = VrfEntry {
         relay,
         protected: ProtectedAddresses::new(protected, [], Vec::new()),
-        links: VrfLinks {
-            device,
-            macvlan,
-            vlans: [(
-                VrfVlan {
-                    nic,
-                    mac: VLAN_MAC,
-                    id,
-                },
-                vlan,
-            )]
-            .into(),
-        },
+        links: VrfLinks { device, macvlan, vlans: [(VrfVlan { nic, mac: VLAN_MAC, id }, vlan)].into() },
         ..VrfEntry::default()
     };
     TableUpdate::Vrf(VrfId(id), Some(Arc::new(entry)))
@@ -81,10 +65,7 @@ fn packets(from: [&str; 2], to: [&str; 2]) -> [Vec<u8>; 2] {
             _ => panic!("mixed families"),
         };
         let mut packet = Vec::new();
-        header
-            .udp(1701, 1701)
-            .write(&mut packet, &[0; 200])
-            .expect("write to a Vec");
+        header.udp(1701, 1701).write(&mut packet, &[0; 200]).expect("write to a Vec");
         packet
     })
 }
@@ -92,10 +73,7 @@ fn packets(from: [&str; 2], to: [&str; 2]) -> [Vec<u8>; 2] {
 /// For each family, the VLAN on which the program sends the packet. 0 is untagged.
 fn upload(bed: &mut XdpFixture, session: u16, from: [&str; 2], to: [&str; 2]) -> [Option<u16>; 2] {
     packets(from, to).map(|packet| {
-        let ([high, low], protocol) = (
-            session.to_be_bytes(),
-            if packet[0] >> 4 == 4 { 0x21 } else { 0x57 },
-        );
+        let ([high, low], protocol) = (session.to_be_bytes(), if packet[0] >> 4 == 4 { 0x21 } else { 0x57 });
         let message = [&[0, 2, 0, 4, high, low, 0xff, 3, 0, protocol], &packet[..]].concat();
         let (action, sent) = bed.kernel.test_run("access", &from_lac(&tunnel(4), 0, &message));
         (action == REDIRECT).then(|| u16::from(sent[12] == 0x81) * u16::from_be_bytes([sent[14], sent[15]]))
@@ -104,11 +82,7 @@ fn upload(bed: &mut XdpFixture, session: u16, from: [&str; 2], to: [&str; 2]) ->
 
 /// For each family, the session to which the program sends the packet.
 fn download(bed: &mut XdpFixture, vlan: Option<u16>, to: [&str; 2]) -> [Option<u16>; 2] {
-    let tag = Vec::from_iter(
-        vlan.into_iter()
-            .flat_map(|id| [0x8100, id])
-            .flat_map(u16::to_be_bytes),
-    );
+    let tag = Vec::from_iter(vlan.into_iter().flat_map(|id| [0x8100, id]).flat_map(u16::to_be_bytes));
     packets(SERVER, to).map(|packet| {
         let frame = [&VLAN_MAC[..], &ROUTER, &tag, &ethernet(&packet)[12..]].concat();
         let (action, sent) = bed.kernel.test_run("core", &frame);
@@ -125,14 +99,9 @@ fn packets_stay_in_their_vrf() {
     shell(VRFS);
     let bed = &mut XdpFixture::on(&interfaces());
     let sites = [0, 1, 1023].map(|vrf| subscriber(10 + vrf, vrf, 1, &["fd00::/64"]));
-    let sessions = sites
-        .into_iter()
-        .chain([subscriber(HUB, 1, 2, &["0.0.0.0/0", "::/0"])]);
+    let sessions = sites.into_iter().chain([subscriber(HUB, 1, 2, &["0.0.0.0/0", "::/0"])]);
     let updates = [TableUpdate::Tunnel(tunnel(4)), vrf(1, None), vrf(1023, None)];
-    updates
-        .into_iter()
-        .chain(sessions.map(TableUpdate::Session))
-        .for_each(|update| bed.apply(update));
+    updates.into_iter().chain(sessions.map(TableUpdate::Session)).for_each(|update| bed.apply(update));
     check_uploads(bed);
     check_downloads(bed);
     check_ring(bed);
@@ -147,11 +116,7 @@ fn packets_stay_in_their_vrf() {
     shell("ip link set vlan1 master vrf1023");
     assert_eq!(both(bed), [[None; 2]; 2], "the VLAN moves while no daemon runs");
     shell("ip link del vrf1");
-    assert_eq!(
-        both(bed),
-        [[None; 2]; 2],
-        "the device is deleted while no daemon runs"
-    );
+    assert_eq!(both(bed), [[None; 2]; 2], "the device is deleted while no daemon runs");
 }
 
 fn check_uploads(bed: &mut XdpFixture) {
@@ -168,11 +133,7 @@ fn check_uploads(bed: &mut XdpFixture) {
         (HUB, SITE, SERVER, None),
         (HUB, PROTECTED, SERVER, None),
     ] {
-        assert_eq!(
-            upload(bed, session, from, to),
-            [vlan; 2],
-            "{session}: {from:?} to {to:?}"
-        );
+        assert_eq!(upload(bed, session, from, to), [vlan; 2], "{session}: {from:?} to {to:?}");
     }
 }
 
@@ -194,10 +155,7 @@ fn check_downloads(bed: &mut XdpFixture) {
 
 fn check_ring(bed: &mut XdpFixture) {
     let limits = RateLimits::new((0, 0), (40, 100));
-    bed.apply(TableUpdate::Session(SessionEntry {
-        limits,
-        ..subscriber(1033, 1023, 1, &["fd00::/64"])
-    }));
+    bed.apply(TableUpdate::Session(SessionEntry { limits, ..subscriber(1033, 1023, 1, &["fd00::/64"]) }));
     let rings = bed.kernel.rings.take().expect("the maps").open(1);
     let (mut ring, mut vrfs) = (rings.expect("the kernel has ring buffers").remove(0), Vec::new());
     // The first round exhausts the rate limit, and gives the ring its reader.

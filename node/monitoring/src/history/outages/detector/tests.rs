@@ -37,10 +37,7 @@ impl Node {
         let mut node = Self {
             config: Config::parse(Path::new("h.toml"), CONFIG, []).unwrap(),
             detector: OutageDetector::new(1_000),
-            census: Census {
-                is_current: true,
-                ..Census::default()
-            },
+            census: Census { is_current: true, ..Census::default() },
             lacs: KnownLacs::default(),
             now_s: 1_000,
             serial: 0,
@@ -78,15 +75,7 @@ impl Node {
     fn lose(&mut self, lac: &str, users: Range<u32>, why: Why) -> &mut Self {
         self.census.lacs.get_mut(lac).unwrap().online -= users.len() as u64;
         self.census.lacs.retain(|_, lac| lac.online > 0);
-        self.play(
-            lac,
-            users,
-            CallRecord {
-                online_ms: 1,
-                ..ended(why, "")
-            },
-            None,
-        )
+        self.play(lac, users, CallRecord { online_ms: 1, ..ended(why, "") }, None)
     }
 
     fn fail(&mut self, lac: &str, users: Range<u32>, why: Why) -> &mut Self {
@@ -116,9 +105,7 @@ impl Node {
     fn shows(&mut self, expected: &[(&str, u64)]) -> &mut Self {
         self.wait(5);
         let problems = text::problems(&self.detector, &self.census);
-        let found = problems
-            .iter()
-            .map(|it| (it.code.as_str(), it.subscribers.unwrap_or(0)));
+        let found = problems.iter().map(|it| (it.code.as_str(), it.subscribers.unwrap_or(0)));
         assert_eq!(Vec::from_iter(found), expected, "{problems:?}");
         self
     }
@@ -142,9 +129,7 @@ fn lost_subscribers_are_an_outage_until_they_are_back() {
         (Why::Internal, "internal error"),
     ] {
         let mut node = Node::with_online(30);
-        node.lose(LAC, 0..3, Why::LineLost)
-            .lose(LAC, 3..30, why)
-            .shows(&[("lac_outage", 30)]);
+        node.lose(LAC, 0..3, Why::LineLost).lose(LAC, 3..30, why).shows(&[("lac_outage", 30)]);
         assert!(node.text().contains(cause), "{}", node.text());
         node.wait(HOUR_S).shows(&[("lac_outage", 30)]);
         assert_eq!(node.lacs.gone().count(), 1);
@@ -155,26 +140,16 @@ fn lost_subscribers_are_an_outage_until_they_are_back() {
 
 #[test]
 fn planned_disconnects_idle_lacs_and_moves_between_lacs_raise_nothing() {
-    for why in [
-        Why::Operator,
-        Why::Shutdown,
-        Why::RadiusOrder,
-        Why::SessionTimeout,
-        Why::IdleTimeout,
-        Why::HungUp,
-    ] {
+    for why in
+        [Why::Operator, Why::Shutdown, Why::RadiusOrder, Why::SessionTimeout, Why::IdleTimeout, Why::HungUp]
+    {
         Node::with_online(30).lose(LAC, 0..30, why).shows(&[]);
     }
     Node::with_online(0).lose(LAC, 0..0, Why::LacSilent).shows(&[]);
     let (mut node, old) = (Node::with_online(30), "old@192.0.2.9");
-    node.lose(LAC, 0..30, Why::LacCleared)
-        .log_in(old, 0..30)
-        .shows(&[]);
-    node.lose(old, 0..30, Why::LacClosedTunnel)
-        .fail(old, 0..30, Why::LacUnknown)
-        .shows(&[]);
-    node.play(LAC, 0..30, ended(Why::CallRefused, "shutting down"), None)
-        .shows(&[]);
+    node.lose(LAC, 0..30, Why::LacCleared).log_in(old, 0..30).shows(&[]);
+    node.lose(old, 0..30, Why::LacClosedTunnel).fail(old, 0..30, Why::LacUnknown).shows(&[]);
+    node.play(LAC, 0..30, ended(Why::CallRefused, "shutting down"), None).shows(&[]);
 }
 
 #[test]
@@ -197,20 +172,14 @@ fn lines_that_share_a_user_name_are_counted_separately() {
 fn one_vpn_user_raises_nothing_but_all_of_them_do() {
     let mut node = Node::with_online(0);
     for _ in 0..20 {
-        node.log_in("pc@10.0.0.1", 0..1)
-            .wait(1)
-            .lose("pc@10.0.0.1", 0..1, Why::LacSilent)
-            .shows(&[]);
+        node.log_in("pc@10.0.0.1", 0..1).wait(1).lose("pc@10.0.0.1", 0..1, Why::LacSilent).shows(&[]);
     }
     assert_eq!(node.lacs, KnownLacs::default());
     for user in 1..12 {
         let client = format!("pc@10.0.1.{user}");
-        node.log_in(&client, user..user + 1)
-            .lose(&client, user..user + 1, Why::LacSilent);
+        node.log_in(&client, user..user + 1).lose(&client, user..user + 1, Why::LacSilent);
     }
-    node.shows(&[("profile_outage", 12)])
-        .log_in("pc@10.0.0.2", 0..12)
-        .shows(&[]);
+    node.shows(&[("profile_outage", 12)]).log_in("pc@10.0.0.2", 0..12).shows(&[]);
 }
 
 #[test]
@@ -219,9 +188,7 @@ fn scans_raise_nothing() {
     node.fail("x@2001:db8::1", 0..50, Why::LacSecret);
     for _ in 0..5 {
         node.fail("bng-1@203.0.113.1", 0..50, Why::LacUnknown);
-        node.fail("x@10.0.0.1", 0..50, Why::RadiusRefused)
-            .fail("x@10.0.0.1", 0..50, Why::NoPpp)
-            .shows(&[]);
+        node.fail("x@10.0.0.1", 0..50, Why::RadiusRefused).fail("x@10.0.0.1", 0..50, Why::NoPpp).shows(&[]);
     }
 }
 
@@ -229,10 +196,7 @@ fn scans_raise_nothing() {
 fn configured_lac_that_keeps_trying_is_a_problem_until_it_opens_a_new_tunnel() {
     for (lac, why) in [(LAC, Why::LacSecret), ("typo@192.0.2.1", Why::LacUnknown)] {
         let mut node = Node::with_online(1);
-        node.fail(lac, 0..2, why)
-            .shows(&[])
-            .wait(200)
-            .fail(lac, 0..1, why);
+        node.fail(lac, 0..2, why).shows(&[]).wait(200).fail(lac, 0..1, why);
         node.wait(HOUR_S).shows(&[("lac_cannot_connect", 0)]);
         node.census.lacs.get_mut(LAC).unwrap().newest_tunnel_ms = node.census.table_ms;
         node.shows(&[]);
@@ -246,13 +210,8 @@ fn problems_of_unlisted_peers_are_limited_and_expire() {
         (0..20).for_each(|host| _ = node.fail(&format!("{host}@2001:db8::1"), 0..1, Why::LacSecret));
         node.wait(2);
     }
-    node.shows(&[("lac_cannot_connect", 0); UNLISTED_MAX])
-        .wait(HOUR_S)
-        .shows(&[]);
-    assert_eq!(
-        (node.detector.take_dropped(), node.detector.evidence.len()),
-        (12, 0)
-    );
+    node.shows(&[("lac_cannot_connect", 0); UNLISTED_MAX]).wait(HOUR_S).shows(&[]);
+    assert_eq!((node.detector.take_dropped(), node.detector.evidence.len()), (12, 0));
 }
 
 #[test]
@@ -270,10 +229,8 @@ fn failing_logins_are_a_problem_until_one_of_their_kind_succeeds() {
         let mut node = Node::with_online(0);
         (0..20).for_each(|_| _ = node.fail(LAC, 0..2, why));
         node.shows(&[]).fail(LAC, 0..12, why).wait(HOUR_S);
-        node.play(unrelated.0, 50..51, CallRecord::default(), Some(unrelated.1))
-            .shows(&[(code, 12)]);
-        node.play(LAC, 0..1, CallRecord::default(), Some(proof))
-            .shows(&[]);
+        node.play(unrelated.0, 50..51, CallRecord::default(), Some(unrelated.1)).shows(&[(code, 12)]);
+        node.play(LAC, 0..1, CallRecord::default(), Some(proof)).shows(&[]);
     }
 }
 
@@ -281,10 +238,7 @@ fn failing_logins_are_a_problem_until_one_of_their_kind_succeeds() {
 fn one_freed_address_does_not_end_an_exhausted_pool() {
     let mut node = Node::with_online(0);
     node.census.exhausted.insert(Kind::PoolExhausted.of("carrier"));
-    node.fail(LAC, 0..12, Why::NoFreeAddress)
-        .wait(1)
-        .log_in(LAC, 0..1)
-        .shows(&[("pool_exhausted", 12)]);
+    node.fail(LAC, 0..12, Why::NoFreeAddress).wait(1).log_in(LAC, 0..1).shows(&[("pool_exhausted", 12)]);
     node.census.exhausted.clear();
     node.shows(&[]);
 }
@@ -292,13 +246,9 @@ fn one_freed_address_does_not_end_an_exhausted_pool() {
 #[test]
 fn suspended_accounts_raise_nothing_and_no_reply_message_is_kept() {
     let mut node = Node::with_online(2_000);
-    node.fail(LAC, 3_000..3_030, Why::RadiusRefused)
-        .shows(&[])
-        .log_in(LAC, 2_000..2_001)
-        .wait(HOUR_S);
+    node.fail(LAC, 3_000..3_030, Why::RadiusRefused).shows(&[]).log_in(LAC, 2_000..2_001).wait(HOUR_S);
     node.fail(LAC, 3_000..3_030, Why::RadiusRefused).shows(&[]);
-    node.play(LAC, 0..10, ended(Why::RadiusRefused, "Ada"), None)
-        .shows(&[("logins_rejected", 10)]);
+    node.play(LAC, 0..10, ended(Why::RadiusRefused, "Ada"), None).shows(&[("logins_rejected", 10)]);
     assert!(!format!("{:?}", node.detector).contains("Ada"));
 }
 
@@ -310,11 +260,7 @@ fn node_that_has_missed_an_outage_adopts_it_and_needs_a_current_table_to_end_it(
     second.learn_from(&first).shows(&[("lac_outage", 30)]);
     second.census.lacs.clear();
     second.census.is_current = true;
-    second
-        .log_in(LAC, 0..10)
-        .shows(&[("lac_outage", 20)])
-        .log_in(LAC, 10..30)
-        .shows(&[]);
+    second.log_in(LAC, 0..10).shows(&[("lac_outage", 20)]).log_in(LAC, 10..30).shows(&[]);
     first.learn_from(&second).shows(&[]);
 }
 
@@ -323,11 +269,8 @@ fn dismissed_outage_returns_only_after_new_failures_whatever_the_clocks_say() {
     let [mut node, mut stale] = [30, 30].map(Node::with_online);
     stale.lose(LAC, 0..30, Why::LacSilent).wait(1);
     node.lose(LAC, 0..30, Why::LacSilent).wait(1);
-    let dismissal = Input::Ended(Ended {
-        code: "lac_outage".into(),
-        subject: LAC.into(),
-        at_s: node.now_s + HOUR_S,
-    });
+    let dismissal =
+        Input::Ended(Ended { code: "lac_outage".into(), subject: LAC.into(), at_s: node.now_s + HOUR_S });
     node.detector.handle_input(node.now_s, dismissal.clone());
     node.learn_from(&stale).shows(&[]);
     node.log_in(LAC, 0..9).lose(LAC, 0..9, Why::LacSilent).wait(1);

@@ -127,11 +127,10 @@ impl Network {
         };
         evidence.other_lacs = others.iter().map(other).collect();
         evidence.neighbours = read(0, LineSample::of_own_lac());
-        evidence.lac.0.extend(
-            windows
-                .first()
-                .map(|window| self.lac_bin(BinWidth::Fine.start(*window.starts.end()))),
-        );
+        evidence
+            .lac
+            .0
+            .extend(windows.first().map(|window| self.lac_bin(BinWidth::Fine.start(*window.starts.end()))));
         evidence
     }
 
@@ -139,11 +138,7 @@ impl Network {
     fn lac_bin(&self, start: u64) -> (u64, MeasurementBin) {
         let (mut block, lac) = (BinsOfPeriod::default(), SeriesKey(u128::MAX));
         for id in 0..self.lacs[0].1 {
-            let bin = self
-                .line(0, id)
-                .record(start..self.now_s.min(start + BIN_S))
-                .fine
-                .sum(..);
+            let bin = self.line(0, id).record(start..self.now_s.min(start + BIN_S)).fine.sum(..);
             let lines = block.add_line(SeriesKey(id.into()), bin);
             block.add_group(lac, bin, lines);
         }
@@ -159,10 +154,7 @@ impl Network {
             Scope::Carrier => self.lacs[lac].0 == 0,
             Scope::All => true,
         };
-        let (oddity, down) = (
-            if is_subject { 1.0 } else { dice.unit() },
-            dice.between(8e6, 300e6),
-        );
+        let (oddity, down) = (if is_subject { 1.0 } else { dice.unit() }, dice.between(8e6, 300e6));
         Line {
             network: self,
             seed: dice.unit().to_bits(),
@@ -172,11 +164,7 @@ impl Network {
             base_ms: dice.between(4.0, 40.0),
             jitter_ms: dice.between(0.3, 10.0),
             queue_ms: dice.between(60.0, 1_200.0),
-            loss: if oddity < 0.03 {
-                dice.between(0.01, 0.3)
-            } else {
-                dice.between(0.000_02, 0.001)
-            },
+            loss: if oddity < 0.03 { dice.between(0.01, 0.3) } else { dice.between(0.000_02, 0.001) },
             off_since_s: match oddity {
                 0.03..0.04 => self.now_s - dice.between(10.0, 180.0) as u64,
                 // This CPE ignores echoes.
@@ -191,8 +179,7 @@ impl Network {
 
 impl Line<'_> {
     fn planted(&self, symptom: LineSymptom, second: u64) -> Option<f64> {
-        self.exposure
-            .filter(|_| self.network.symptom == symptom && self.network.period.contains(&second))
+        self.exposure.filter(|_| self.network.symptom == symptom && self.network.period.contains(&second))
     }
 
     /// The load in both directions: idle, streaming, or a transfer that fills the line.
@@ -201,11 +188,7 @@ impl Line<'_> {
         let mut dice = Dice(self.seed ^ spell << 32);
         // A transfer now would be a second cause.
         let may_fill = !self.is_subject || (spell + 4) * 430 < self.network.now_s;
-        let full = if self.seed & 8 == 0 {
-            [0.92, 0.1]
-        } else {
-            [0.02, 0.92]
-        };
+        let full = if self.seed & 8 == 0 { [0.92, 0.1] } else { [0.02, 0.92] };
         match dice.unit() {
             _ if self.planted(LineSymptom::Load, second).is_some() => full,
             ..0.05 if may_fill => full,
@@ -224,11 +207,7 @@ impl Line<'_> {
             || planted(LineSymptom::Silence) > 0.0
             || dice.chance(self.loss + 0.01 * full + self.network.loss * planted(LineSymptom::Loss));
         let queues = full * self.queue_ms + self.network.delay_ms * planted(LineSymptom::Latency);
-        let busy_cpe = if dice.chance(0.002) {
-            dice.between(50.0, 2_000.0)
-        } else {
-            0.0
-        };
+        let busy_cpe = if dice.chance(0.002) { dice.between(50.0, 2_000.0) } else { 0.0 };
         let ms = self.base_ms - self.jitter_ms * (1.0 - dice.unit()).ln()
             + queues * (0.7 + 0.6 * dice.unit())
             + busy_cpe;
@@ -237,10 +216,7 @@ impl Line<'_> {
 
     /// A prober that has passed the start of a session.
     fn prober(&self, meter: &LineQualityMeter) -> LineProber {
-        let ids = (
-            TunnelId::new(1).unwrap(),
-            SessionId::new((self.seed >> 8) as u16 | 1).unwrap(),
-        );
+        let ids = (TunnelId::new(1).unwrap(), SessionId::new((self.seed >> 8) as u16 | 1).unwrap());
         let mut schedule = ProbeSchedule::new(Duration::ZERO);
         schedule.add(ids);
         let mut prober = *schedule.get_mut(ids).unwrap();
@@ -260,11 +236,8 @@ impl Line<'_> {
     }
 
     fn probe(&self, period: Range<u64>, plan: ProbeSettings) -> LineRecord {
-        let (meter, mut totals, mut fine) = (
-            LineQualityMeter::default(),
-            SessionTotals::default(),
-            TimeSeries::default(),
-        );
+        let (meter, mut totals, mut fine) =
+            (LineQualityMeter::default(), SessionTotals::default(), TimeSeries::default());
         let mut prober = self.prober(&meter);
         for start in period.clone().step_by(20) {
             let seconds = (period.end - start).min(20);
@@ -287,32 +260,21 @@ impl Line<'_> {
             fine: stored(&fine, BinWidth::Fine),
             hourly: TimeSeries::default(),
             streak: Some(meter.streak()),
-            speeds: self
-                .speeds
-                .map(|speed| if self.reports_speeds { speed as u64 } else { 0 }),
+            speeds: self.speeds.map(|speed| if self.reports_speeds { speed as u64 } else { 0 }),
         }
     }
 
     /// The hourly bins before the 100-second ones. To save time, every third hour has a minute of probes.
     fn history(&self, period: Range<u64>) -> TimeSeries {
         let end = period.end.min(BinWidth::Hour.start(self.network.fine_since_s));
-        let hours = (period.start.next_multiple_of(10_800)..end)
-            .step_by(10_800)
-            .filter(|_| self.network.has_history);
-        TimeSeries(
-            hours
-                .flat_map(|hour| self.probe(hour..hour + 60, plan(1)).fine.0)
-                .collect(),
-        )
+        let hours =
+            (period.start.next_multiple_of(10_800)..end).step_by(10_800).filter(|_| self.network.has_history);
+        TimeSeries(hours.flat_map(|hour| self.probe(hour..hour + 60, plan(1)).fine.0).collect())
     }
 }
 
 fn plan(interval_s: u64) -> ProbeSettings {
-    ProbeSettings {
-        interval_s: interval_s as u16,
-        is_prober: true,
-        ..ProbeSettings::default()
-    }
+    ProbeSettings { interval_s: interval_s as u16, is_prober: true, ..ProbeSettings::default() }
 }
 
 fn stored(series: &TimeSeries, width: BinWidth) -> TimeSeries {

@@ -70,16 +70,9 @@ fn situation(seed: u64) -> (Network, LineVerdict) {
         (LineVerdict::Slower, Scope::Line, Latency),
         (LineVerdict::CarrierFault, Scope::Carrier, any),
         (LineVerdict::SharedFault, Scope::All, any),
-        (
-            LineVerdict::Over,
-            dice.pick(&[Scope::Line, Scope::Carrier, Scope::All]),
-            any,
-        ),
+        (LineVerdict::Over, dice.pick(&[Scope::Line, Scope::Carrier, Scope::All]), any),
     ][seed as usize % 8];
-    let (interval_s, loss) = (
-        dice.pick(&[1, 1, 1, 2, 5, 10, 20, 30, 60]),
-        dice.between(0.02, 0.4),
-    );
+    let (interval_s, loss) = (dice.pick(&[1, 1, 1, 2, 5, 10, 20, 30, 60]), dice.between(0.02, 0.4));
     let is_over = expected == LineVerdict::Over;
     // A cause lasts long enough to leave a trace at this interval, such as eight lost probes on average.
     let (probes, seconds) = match symptom {
@@ -89,29 +82,17 @@ fn situation(seed: u64) -> (Network, LineVerdict) {
     };
     let lasts_s = (f64::max(probes * interval_s as f64, seconds) * dice.between(1.0, 3.0)) as u64;
     let now_s = 1_800_000_000 + (dice.unit() * 86_400.0) as u64;
-    let end_s = now_s
-        - if is_over {
-            lasts_s + 200 + 20 * interval_s
-        } else {
-            0
-        };
+    let end_s = now_s - if is_over { lasts_s + 200 + 20 * interval_s } else { 0 };
     let has_history = dice.chance(0.7);
     let is_old = has_history && symptom == Latency && dice.chance(0.4);
     let earlier_s = if is_old { dice.between(1e5, 2e6) as u64 } else { 0 };
-    let carriers = [0, 1, 0, 2, 1, 0, 2, 3, 0]
-        .into_iter()
-        .take(dice.pick(&[2, 3, 4, 9]));
-    let lacs: Vec<_> = carriers
-        .map(|carrier| (carrier, dice.between(2.0, 2_500.0).min(2_000.0) as u32))
-        .collect();
+    let carriers = [0, 1, 0, 2, 1, 0, 2, 3, 0].into_iter().take(dice.pick(&[2, 3, 4, 9]));
+    let lacs: Vec<_> =
+        carriers.map(|carrier| (carrier, dice.between(2.0, 2_500.0).min(2_000.0) as u32)).collect();
     let network = Network {
         seed,
         interval_s,
-        share: if scope == Scope::Carrier && lacs[0].1 >= 30 {
-            dice.pick(&[1.0, 1.0, 0.5])
-        } else {
-            1.0
-        },
+        share: if scope == Scope::Carrier && lacs[0].1 >= 30 { dice.pick(&[1.0, 1.0, 0.5]) } else { 1.0 },
         lacs,
         has_profiles: dice.chance(0.5),
         scope,

@@ -52,10 +52,7 @@ pub(super) struct AccountingRoutingState {
 }
 
 fn accounting_service(group: &str) -> ServerGroupService {
-    ServerGroupService {
-        group: group.to_owned(),
-        purpose: AuthOrAccounting::Accounting,
-    }
+    ServerGroupService { group: group.to_owned(), purpose: AuthOrAccounting::Accounting }
 }
 
 impl FitnessAssessor {
@@ -74,15 +71,11 @@ impl FitnessAssessor {
     pub fn route(&mut self, group: &str) -> AccountingRoute {
         match self.outages.get_mut(&accounting_service(group)) {
             None => AccountingRoute::Local,
-            Some(LocalServiceOutage {
-                next_trial: Some(at), ..
-            }) if *at <= self.now => {
+            Some(LocalServiceOutage { next_trial: Some(at), .. }) if *at <= self.now => {
                 *at = self.now + TRIAL_INTERVAL;
                 AccountingRoute::Local
             }
-            Some(_) => self
-                .choose_relay(group)
-                .map_or(AccountingRoute::Local, AccountingRoute::Through),
+            Some(_) => self.choose_relay(group).map_or(AccountingRoute::Local, AccountingRoute::Through),
         }
     }
 
@@ -118,10 +111,7 @@ impl FitnessAssessor {
     /// two relayed successes proves an outage, even if the server ignores Status-Server.
     pub fn handle_fallback_delivered(&mut self, now: Duration, group: &str, tried: Duration) {
         if self.is_failing(group) && *self.routes.relayed.entry(group.to_owned()).or_insert(now) <= tried {
-            let outage = LocalServiceOutage {
-                since: now,
-                next_trial: Some(now + TRIAL_INTERVAL),
-            };
+            let outage = LocalServiceOutage { since: now, next_trial: Some(now + TRIAL_INTERVAL) };
             self.outages.entry(accounting_service(group)).or_insert(outage);
         }
     }
@@ -134,9 +124,7 @@ impl FitnessAssessor {
     pub(super) fn update_routes(&mut self) {
         let mut routes = std::mem::take(&mut self.routes);
         let notes = self.reports.values().map(|(_, note)| note).chain([&self.own]);
-        routes
-            .accounted
-            .extend(notes.flat_map(|note| note.accounts.iter().cloned()));
+        routes.accounted.extend(notes.flat_map(|note| note.accounts.iter().cloned()));
         routes.relayed.retain(|group, _| self.is_failing(group));
         routes.held.retain(|group| {
             !self.inputs.reach.keys().any(|service| service.group == *group)
@@ -147,10 +135,7 @@ impl FitnessAssessor {
     }
 
     fn is_failing(&self, group: &str) -> bool {
-        self.inputs
-            .reach
-            .get(&accounting_service(group))
-            .is_some_and(|reach| reach.is_failing)
+        self.inputs.reach.get(&accounting_service(group)).is_some_and(|reach| reach.is_failing)
     }
 
     /// Returns whether any other member has an accounting server in `group`. For a member that is down, its
@@ -158,32 +143,20 @@ impl FitnessAssessor {
     /// release.
     fn is_accounted_by_any(&self, group: &str, assume: impl Fn(bool) -> bool) -> bool {
         self.started.is_none()
-            || self
-                .inputs
-                .peers
-                .iter()
-                .any(|(node, peer)| match self.reports.get(node) {
-                    Some((_, note)) => note.accounts.contains(group),
-                    None => assume(peer.is_older),
-                })
+            || self.inputs.peers.iter().any(|(node, peer)| match self.reports.get(node) {
+                Some((_, note)) => note.accounts.contains(group),
+                None => assume(peer.is_older),
+            })
     }
 
     fn choose_relay(&self, group: &str) -> Option<NodeId> {
-        let (service, missing) = (
-            accounting_service(group),
-            MissingCapability::AccountingReplies {
-                group: group.to_owned(),
-            },
-        );
-        let is_failing = |note: &FitnessReport| {
-            note.reachability_of(&service)
-                .is_some_and(|reach| reach.is_failing)
-        };
+        let (service, missing) =
+            (accounting_service(group), MissingCapability::AccountingReplies { group: group.to_owned() });
+        let is_failing =
+            |note: &FitnessReport| note.reachability_of(&service).is_some_and(|reach| reach.is_failing);
         let has_own_server = self.inputs.reach.contains_key(&service);
         let candidates = self.inputs.peers.iter().filter_map(|(node, peer)| {
-            let note = self
-                .report_of(*node)
-                .filter(|note| note.accounts.contains(group))?;
+            let note = self.report_of(*node).filter(|note| note.accounts.contains(group))?;
             let is_poor = is_failing(note) || note.lacks.contains(&missing) || peer.is_witness;
             (!is_poor || !has_own_server).then_some((is_poor, *node <= self.routes.failed, *node))
         });

@@ -69,10 +69,7 @@ impl TestCluster {
 
     /// Sends a RADIUS request. The NAS-Identifier carries the realm.
     fn request(&mut self, index: usize, purpose: AuthOrAccounting, realm: &str) {
-        let nas = NasIdentity {
-            identifier: realm.into(),
-            ..NasIdentity::default()
-        };
+        let nas = NasIdentity { identifier: realm.into(), ..NasIdentity::default() };
         self.tokens += 1;
         let request = RadiusRequest {
             token: self.tokens,
@@ -83,10 +80,7 @@ impl TestCluster {
             wanted: None,
             lac: None,
         };
-        self.nodes[index]
-            .client
-            .ask(self.now, &mut || [127; 16], request)
-            .expect("a server");
+        self.nodes[index].client.ask(self.now, &mut || [127; 16], request).expect("a server");
     }
 
     fn advance(&mut self, seconds: u32) {
@@ -98,41 +92,24 @@ impl TestCluster {
 
     fn tick(&mut self, index: usize) {
         let others = (0..3).filter(|other| *other != index);
-        let peers = others
-            .clone()
-            .map(|other| (id(other), self.nodes[other].peer))
-            .collect();
+        let peers = others.clone().map(|other| (id(other), self.nodes[other].peer)).collect();
         let (now, node) = (self.now, &mut self.nodes[index]);
         if node.is_down || node.peer.is_older {
             return;
         }
-        let view = FitnessInputs {
-            peers,
-            reach: node.client.reachability(now),
-            ..node.view.clone()
-        };
+        let view = FitnessInputs { peers, reach: node.client.reachability(now), ..node.view.clone() };
         let note = node.assessor.assess(now, view);
-        node.client
-            .check(now, &mut || [127; 16], &node.assessor.wanted_checks());
+        node.client.check(now, &mut || [127; 16], &node.assessor.wanted_checks());
         node.client.handle_timeout(now, &mut || [127; 16]);
         self.answer(index);
         self.ever_unfit |= !note.lacks.is_empty();
-        others.for_each(|other| {
-            self.nodes[other]
-                .assessor
-                .handle_report(now, id(index), note.clone())
-        });
+        others.for_each(|other| self.nodes[other].assessor.handle_report(now, id(index), note.clone()));
     }
 
     fn answer(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         while let Some(output) = node.client.poll_output() {
-            let Output::Send {
-                endpoint,
-                socket,
-                octets,
-            } = output
-            else {
+            let Output::Send { endpoint, socket, octets } = output else {
                 continue;
             };
             self.packets += 1;
@@ -150,17 +127,13 @@ impl TestCluster {
             if purpose == AuthOrAccounting::Access {
                 reply.message_authenticator();
             }
-            let reply = reply
-                .finish_reply(b"s", &request.authenticator())
-                .expect("it fits");
+            let reply = reply.finish_reply(b"s", &request.authenticator()).expect("it fits");
             node.client.handle_reply(self.now, endpoint, socket, &reply);
         }
     }
 
     fn cut_off(&mut self, nodes: &[usize], purposes: &[AuthOrAccounting]) {
-        nodes
-            .iter()
-            .for_each(|index| self.nodes[*index].cut_off = purposes.to_vec());
+        nodes.iter().for_each(|index| self.nodes[*index].cut_off = purposes.to_vec());
     }
 
     fn set_missing_filters(&mut self, names: [&str; 3]) {
@@ -176,9 +149,7 @@ impl TestCluster {
     }
 
     fn unfit(&self) -> Vec<usize> {
-        (0..3)
-            .filter(|index| self.nodes[0].assessor.unfit().contains(&id(*index)))
-            .collect()
+        (0..3).filter(|index| self.nodes[0].assessor.unfit().contains(&id(*index))).collect()
     }
 }
 
@@ -202,11 +173,7 @@ fn one_unanswered_login_makes_an_idle_node_unfit_until_it_recovers() {
         world.advance(100);
         assert_eq!(world.packets, packets, "a healthy cluster sends no checks");
         let servers = world.nodes[1].client.servers();
-        assert!(
-            servers
-                .iter()
-                .all(|it| it.outstanding == 0 && it.health.name() == "alive")
-        );
+        assert!(servers.iter().all(|it| it.outstanding == 0 && it.health.name() == "alive"));
     }
 }
 
@@ -293,51 +260,30 @@ fn accounting_outage_and_recovery_are_detected_without_status_server() {
 
 #[test]
 fn accounting_record_is_discarded_only_if_no_member_has_its_servers() {
-    assert_eq!(
-        FitnessAssessor::default().route_without_server(GROUP, false),
-        AccountingRoute::Hold
-    );
+    assert_eq!(FitnessAssessor::default().route_without_server(GROUP, false), AccountingRoute::Hold);
     let mut world = TestCluster::without_radius(&[0, 1]);
     assert_eq!(world.unfit(), [0, 1]);
-    assert_eq!(
-        world.first().route_without_server(GROUP, false),
-        AccountingRoute::Through(id(2))
-    );
-    assert_eq!(
-        world.first().route_without_server("other", false),
-        AccountingRoute::Discard
-    );
+    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Through(id(2)));
+    assert_eq!(world.first().route_without_server("other", false), AccountingRoute::Discard);
     world.nodes[2].is_down = true;
     world.advance(600);
-    assert_eq!(
-        world.first().route_without_server(GROUP, false),
-        AccountingRoute::Hold
-    );
+    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Hold);
     world.advance(5);
     assert_eq!(world.unfit(), NO_NODES, "the other node has no server either");
     world.nodes[2].is_down = false;
     world.set_radius(2, false);
     world.advance(1);
-    assert_eq!(
-        world.first().route_without_server(GROUP, false),
-        AccountingRoute::Discard
-    );
+    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Discard);
     assert!(world.first().own.lacks.is_empty());
 }
 
 #[test]
 fn server_group_without_accounting_does_not_count_as_losing_records() {
     let mut world = TestCluster::new(true);
-    assert_eq!(
-        world.first().route_without_server("logins", true),
-        AccountingRoute::Unaccounted
-    );
+    assert_eq!(world.first().route_without_server("logins", true), AccountingRoute::Unaccounted);
     (0..3).for_each(|index| world.set_radius(index, false));
     world.advance(1);
-    assert_eq!(
-        world.first().route_without_server(GROUP, true),
-        AccountingRoute::Discard
-    );
+    assert_eq!(world.first().route_without_server(GROUP, true), AccountingRoute::Discard);
 }
 
 #[test]
@@ -373,9 +319,7 @@ fn node_is_unfit_only_if_it_lacks_more_filters_than_another_member() {
 fn node_missing_a_filter_keeps_serving_if_no_other_node_is_healthy() {
     let mut world = TestCluster::new(true);
     world.set_missing_filters(["a", "", ""]);
-    world.nodes[1..]
-        .iter_mut()
-        .for_each(|node| node.peer.is_healthy = false);
+    world.nodes[1..].iter_mut().for_each(|node| node.peer.is_healthy = false);
     world.advance(1);
     assert_eq!(world.unfit(), NO_NODES);
     assert!(!world.first().is_last_resort() && world.first().is_held_down());
@@ -397,38 +341,26 @@ fn node_missing_a_filter_is_last_resort_not_unfit_if_others_lack_radius() {
     let mut world = TestCluster::without_radius(&[1, 2]);
     world.set_missing_filters(["a", "", ""]);
     assert_eq!(world.unfit(), NO_NODES);
-    assert_eq!(
-        world.nodes.map(|node| node.assessor.is_last_resort()),
-        [true, false, false]
-    );
+    assert_eq!(world.nodes.map(|node| node.assessor.is_last_resort()), [true, false, false]);
 }
 
 #[test]
 fn node_lacking_filter_or_radius_is_unfit_if_older_members_may_have_it() {
     let mixed = || {
         let mut world = TestCluster::without_radius(&[0]);
-        world.nodes[1..]
-            .iter_mut()
-            .for_each(|node| node.peer.is_older = true);
+        world.nodes[1..].iter_mut().for_each(|node| node.peer.is_older = true);
         world.advance(2);
         assert_eq!(world.unfit(), NO_NODES);
         world
     };
     let mut world = mixed();
     world.set_missing_filters(["a", "", ""]);
-    assert_eq!(
-        world.unfit(),
-        NO_NODES,
-        "equal digests mean that they lack it too"
-    );
+    assert_eq!(world.unfit(), NO_NODES, "equal digests mean that they lack it too");
     world.nodes[1].peer.may_have_other_filters = true;
     world.advance(2);
     assert_eq!(world.unfit(), [0]);
     let mut world = mixed();
-    assert_eq!(
-        world.first().route_without_server(GROUP, false),
-        AccountingRoute::Hold
-    );
+    assert_eq!(world.first().route_without_server(GROUP, false), AccountingRoute::Hold);
     world.advance(2);
     assert_eq!(world.unfit(), [0]);
 }

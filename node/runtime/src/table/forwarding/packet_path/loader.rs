@@ -23,11 +23,7 @@ impl<T: Send + 'static> BulkLoader<T> {
         let (batches, waiting) = sync_channel(WAITING_MAX);
         let run = move || waiting.into_iter().flatten().for_each(apply);
         let thread = std::thread::Builder::new().name("loader".into()).spawn(run)?;
-        Ok(Self {
-            batch: RefCell::default(),
-            batches,
-            thread,
-        })
+        Ok(Self { batch: RefCell::default(), batches, thread })
     }
 
     pub(super) fn push(&self, update: T) {
@@ -41,9 +37,7 @@ impl<T: Send + 'static> BulkLoader<T> {
     pub(super) fn finish(self) {
         self.flush();
         drop(self.batches);
-        self.thread
-            .join()
-            .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        self.thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     }
 
     fn flush(&self) {

@@ -16,9 +16,7 @@ pub(super) type SessionOffsets = BTreeMap<SessionIds, MetricOffsets>;
 /// The offsets of one session's routes.
 pub(crate) fn metric_offsets(anycast: &AnycastConfig, row: &SessionRow, tags: &RouteTags) -> MetricOffsets {
     let routes = row.ppp.iter().flat_map(|ppp| &ppp.routes).zip(&tags.tags);
-    routes
-        .filter_map(|(prefix, tag)| Some((super::net(prefix)?, anycast.metric_offset(*tag)?)))
-        .collect()
+    routes.filter_map(|(prefix, tag)| Some((super::net(prefix)?, anycast.metric_offset(*tag)?))).collect()
 }
 
 /// The offsets that the announcer of one VRF has.
@@ -35,9 +33,7 @@ impl AnnouncedOffsets {
     ) -> MetricOffsets {
         let has_tags = !sessions.is_empty() || !self.0.is_empty();
         let change = |net: &IpNet| {
-            let offset = routes
-                .session_of(*net)
-                .and_then(|ids| sessions.get(&ids)?.get(net).copied());
+            let offset = routes.session_of(*net).and_then(|ids| sessions.get(&ids)?.get(net).copied());
             let before = match offset {
                 Some(offset) => self.0.insert(*net, offset),
                 None => self.0.remove(net),
@@ -62,20 +58,12 @@ mod tests {
         let ids = |number| TunnelId::new(1).zip(SessionId::new(number)).expect("not zero");
         let sessions = SessionOffsets::from([(ids(2), [(net, 7)].into())]);
         let (mut routes, mut announced) = (SubscriberRoutes::default(), AnnouncedOffsets::default());
-        let changes = [
-            (3, true),
-            (2, true),
-            (1, true),
-            (1, false),
-            (3, false),
-            (2, false),
-        ]
-        .map(|(metric, is_gained)| {
-            routes.set(net, Some((u32::from(metric), Reverse(0), ids(metric))), is_gained);
-            announced
-                .update(&routes.take_changed(), &routes, &sessions)
-                .remove(&net)
-        });
+        let changes = [(3, true), (2, true), (1, true), (1, false), (3, false), (2, false)].map(
+            |(metric, is_gained)| {
+                routes.set(net, Some((u32::from(metric), Reverse(0), ids(metric))), is_gained);
+                announced.update(&routes.take_changed(), &routes, &sessions).remove(&net)
+            },
+        );
         assert_eq!(changes, [None, Some(7), Some(0), Some(7), None, Some(0)]);
     }
 }

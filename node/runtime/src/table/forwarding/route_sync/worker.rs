@@ -52,9 +52,7 @@ pub(super) fn run(
         let new_offsets = routes.offsets.update(&changed, outside, &offsets);
         // Update the kernel first, so that the traffic that an announcement attracts finds its route.
         if let Some(kernel) = &mut kernel {
-            kernel.update(changed, |net| {
-                outside.wholes().contains(net) || outside.group_of(*net).is_some()
-            });
+            kernel.update(changed, |net| outside.wholes().contains(net) || outside.group_of(*net).is_some());
         }
         if let Some((presence, networks)) = presence.zip(networks) {
             presence.set_tagged_networks(networks, new_offsets);
@@ -83,8 +81,7 @@ fn apply(all: &mut PerVrf<RouteSyncWorker>, offsets: &mut SessionOffsets, change
     }
     if let Some(mut pools) = changes.pools.map(|pools| pools.0) {
         pools.keys().for_each(|vrf| _ = all.of(*vrf));
-        all.iter_mut()
-            .for_each(|(vrf, routes)| routes.configure(pools.remove(&vrf).unwrap_or_default()));
+        all.iter_mut().for_each(|(vrf, routes)| routes.configure(pools.remove(&vrf).unwrap_or_default()));
     }
     for ((vrf, ids), row) in changes.rows {
         all.of(vrf).set_row(ids, row);
@@ -105,11 +102,7 @@ fn pass_on_vrf_changes(
     for (vrf, routes) in all.iter_mut().filter(|(vrf, _)| !vrf.is_default()) {
         let changed = routes.outside.take_changed();
         if let Some((kernel, networks)) = kernel.as_mut().zip(routes.announcement(&changed)) {
-            kernel.set_networks(
-                vrf,
-                networks,
-                routes.offsets.update(&changed, &routes.outside, offsets),
-            );
+            kernel.set_networks(vrf, networks, routes.offsets.update(&changed, &routes.outside, offsets));
         }
     }
 }
@@ -135,8 +128,7 @@ impl RouteSyncWorker {
             self.lines.remove(&ids);
         }
         if let Some((row, line)) = row.filter(|(row, _)| row.ppp.is_some()) {
-            self.lines
-                .extend((line != LinePreference::default()).then_some((ids, line)));
+            self.lines.extend((line != LinePreference::default()).then_some((ids, line)));
             self.update_networks(ids, &row, true);
             self.rows.insert(ids, row);
         }
@@ -150,28 +142,21 @@ impl RouteSyncWorker {
         self.slices = PoolSliceUsage::new(pools.all.into_iter().chain(former).collect(), pools.units);
         (self.ipsec, self.are_slices_changed) = (pools.ipsec, true);
         let rows = std::mem::take(&mut self.rows);
-        rows.iter()
-            .for_each(|(ids, row)| self.update_networks(*ids, row, true));
+        rows.iter().for_each(|(ids, row)| self.update_networks(*ids, row, true));
         self.rows = rows;
     }
 
     /// Adds or removes the networks of a row.
     fn update_networks(&mut self, ids: SessionIds, row: &SessionRow, is_gained: bool) {
         let address = address(row).map(|address| IpNet::from(IpAddr::V4(address)));
-        for net in address
-            .into_iter()
-            .chain(super::retained_prefixes(row).into_iter().map(|route| route.net))
+        for net in address.into_iter().chain(super::retained_prefixes(row).into_iter().map(|route| route.net))
         {
             self.outside.set(net, None, is_gained);
             self.are_slices_changed |= self.slices.set(net, ids.0.group(), is_gained);
         }
         let line = self.lines.get(&ids).copied().unwrap_or_default();
         let address = super::address_route(row, line).filter(|_| row.is_open());
-        for route in address
-            .map(|(_, route)| route)
-            .into_iter()
-            .chain(super::routes(row, line))
-        {
+        for route in address.map(|(_, route)| route).into_iter().chain(super::routes(row, line)) {
             let rank = (route.metric, Reverse(route.opened_ms), ids);
             self.outside.set(route.net, Some(rank), is_gained);
         }
@@ -188,10 +173,7 @@ impl RouteSyncWorker {
             wholes: self.outside.wholes().clone(),
             slices,
             owned: BTreeSet::clone(&self.owned),
-            outside: changed
-                .iter()
-                .map(|net| (*net, self.outside.group_of(*net)))
-                .collect(),
+            outside: changed.iter().map(|net| (*net, self.outside.group_of(*net))).collect(),
         })
     }
 }

@@ -8,23 +8,15 @@ const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A session in this group.
 fn ids(group: u16) -> SessionIds {
-    TunnelId::new(group << 8 | 1)
-        .zip(SessionId::new(1))
-        .expect("not zero")
+    TunnelId::new(group << 8 | 1).zip(SessionId::new(1)).expect("not zero")
 }
 
 fn at(index: u64) -> AppliedLogPosition {
-    AppliedLogPosition {
-        index,
-        at: Duration::from_secs(index),
-    }
+    AppliedLogPosition { index, at: Duration::from_secs(index) }
 }
 
 fn vlan(id: u16) -> TrunkAttachment {
-    TrunkAttachment {
-        trunk: "trunk".into(),
-        vlan: Vlan::new(id),
-    }
+    TrunkAttachment { trunk: "trunk".into(), vlan: Vlan::new(id) }
 }
 
 /// This node owns the groups 1 and 3, and the other node group 2.
@@ -69,10 +61,7 @@ fn a_newer_session_takes_the_vlan() {
     holders.put(at(2), ids(1), vlan(7), 1);
     assert_eq!(attached(&mut holders, 2, 0), [ids(1)]);
     holders.put(at(3), ids(2), vlan(7), 2);
-    assert_eq!(
-        (holders.take_detached(), attached(&mut holders, 3, 3)),
-        (vec![ids(1)], vec![])
-    );
+    assert_eq!((holders.take_detached(), attached(&mut holders, 3, 3)), (vec![ids(1)], vec![]));
     holders.put(at(4), ids(3), vlan(7), 3);
     assert_eq!(attached(&mut holders, 4, 3), []);
     assert_eq!(attached(&mut holders, 4, 4), [ids(3)]);
@@ -94,15 +83,9 @@ fn vlan_pseudowire_takes_precedence_over_a_whole_port() {
     holders.put(at(2), ids(1), vlan(0), 2);
     assert_eq!(attached(&mut holders, 2, 0), [ids(1)]);
     holders.put(at(3), ids(3), vlan(7), 1);
-    assert_eq!(
-        (holders.take_detached(), attached(&mut holders, 3, 0)),
-        (vec![ids(1)], vec![ids(3)])
-    );
+    assert_eq!((holders.take_detached(), attached(&mut holders, 3, 0)), (vec![ids(1)], vec![ids(3)]));
     holders.remove(at(4), ids(3));
-    assert_eq!(
-        (holders.take_detached(), attached(&mut holders, 4, 0)),
-        (vec![ids(3)], vec![ids(1)])
-    );
+    assert_eq!((holders.take_detached(), attached(&mut holders, 4, 0)), (vec![ids(3)], vec![ids(1)]));
 }
 
 #[test]

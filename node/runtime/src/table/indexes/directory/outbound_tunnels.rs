@@ -22,9 +22,7 @@ impl TunnelSessionIndex {
     ) -> Option<TunnelId> {
         let known = self.lock_outbound();
         let tunnels = known.get(&(name.into(), endpoint))?;
-        let mut free = tunnels
-            .iter()
-            .filter(|(tunnel, calls)| **calls < most && is_ours(**tunnel));
+        let mut free = tunnels.iter().filter(|(tunnel, calls)| **calls < most && is_ours(**tunnel));
         free.next().map(|(tunnel, _)| *tunnel)
     }
 
@@ -33,9 +31,7 @@ impl TunnelSessionIndex {
     pub fn dialled_for(&self, name: &str) -> Vec<(TunnelId, SocketAddr)> {
         let known = self.lock_outbound();
         let first = (Arc::from(name), SocketAddr::from(([0, 0, 0, 0], 0)));
-        let of_name = known
-            .range(first..)
-            .take_while(|((known, _), _)| **known == *name);
+        let of_name = known.range(first..).take_while(|((known, _), _)| **known == *name);
         let tunnels = of_name.flat_map(|((_, endpoint), tunnels)| tunnels.keys().map(|id| (*id, *endpoint)));
         tunnels.collect()
     }

@@ -23,10 +23,7 @@ impl TunnelSessionIndex {
     /// holds the key.
     pub fn claim(&self, key: PeerAddressAndTunnelId, new: ExistingPeerTunnel) -> bool {
         let mut claimed = true;
-        self.peers
-            .entry(key)
-            .and_modify(|known| claimed = known.give_way(new))
-            .or_insert(new);
+        self.peers.entry(key).and_modify(|known| claimed = known.give_way(new)).or_insert(new);
         claimed
     }
 

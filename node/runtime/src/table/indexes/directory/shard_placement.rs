@@ -55,12 +55,7 @@ impl TunnelSessionIndex {
         let mut load = self.loads();
         let shard = (0..load.len()).min_by_key(|shard| load[*shard]).unwrap_or(0);
         load[shard] += 1;
-        TunnelReservation {
-            directory: self,
-            shard,
-            drawn: None,
-            kept: false,
-        }
+        TunnelReservation { directory: self, shard, drawn: None, kept: false }
     }
 
     pub(super) fn loads(&self) -> MutexGuard<'_, Vec<usize>> {

@@ -70,10 +70,7 @@ impl TunnelSessionIndex {
         let before = known.as_ref().map(|facts| facts.state);
         let key = (peer, peer_tunnel);
         // Most changes concern only sequence numbers and messages, and need no new entry.
-        if known
-            .as_ref()
-            .is_some_and(|facts| facts.matches(key, local, row.state()))
-        {
+        if known.as_ref().is_some_and(|facts| facts.matches(key, local, row.state())) {
             self.update_sequence_numbers(tunnel, row);
             self.update_peer_key(key, tunnel, row);
             return before;
@@ -104,9 +101,7 @@ impl TunnelSessionIndex {
             local,
             peer_tunnel,
             is_v3: row.is_v3(),
-            control: v3::control(row)
-                .filter(|_| !holdfast_lns::rows::ethernet::is_static(row))
-                .map(Arc::new),
+            control: v3::control(row).filter(|_| !holdfast_lns::rows::ethernet::is_static(row)).map(Arc::new),
             progress: responder::progress(row),
             profile,
             host_name: row.host_name.as_slice().into(),
@@ -123,9 +118,7 @@ impl TunnelSessionIndex {
         if initiator == Initiator::Local {
             let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
             self.update_outbound_tunnel(tunnel, &facts, is_up);
-            facts
-                .shared
-                .set_awaits_answer(facts.state == TunnelState::HalfOpen);
+            facts.shared.set_awaits_answer(facts.state == TunnelState::HalfOpen);
         }
         if let Some(mode) = facts.ipsec {
             self.lock_ipsec().insert((mode, tunnel));
@@ -203,21 +196,15 @@ impl TunnelSessionIndex {
                 true => _ = self.addresses.insert(address, session),
                 false => self.vrfs.set_address(session, address, true),
             }
-            self.reserved
-                .remove_if(&session, |_, reserved| *reserved == address);
+            self.reserved.remove_if(&session, |_, reserved| *reserved == address);
         }
         let (names, row) = (session_match::identifier_hashes(&facts.row), facts.row.clone());
         let before = self.sessions.insert(session, Box::new(facts));
-        self.counts
-            .replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
-        let names_before = before
-            .as_ref()
-            .map(|before| session_match::identifier_hashes(&before.row));
-        self.coa
-            .replace(session, &names_before.unwrap_or_default(), &names);
+        self.counts.replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
+        let names_before = before.as_ref().map(|before| session_match::identifier_hashes(&before.row));
+        self.coa.replace(session, &names_before.unwrap_or_default(), &names);
         let user_before = before.as_ref().map(|before| before.user());
-        self.users
-            .replace(session, user_before.unwrap_or_default(), online_user(&row));
+        self.users.replace(session, user_before.unwrap_or_default(), online_user(&row));
         if before.is_none() {
             self.session_count_changed(session.0, &row, true);
         }
@@ -260,14 +247,12 @@ impl TunnelSessionIndex {
     pub(in crate::table) fn remove_session(&self, session: SessionIds) -> Option<SessionIndexEntry> {
         let removed = self.sessions.remove(&session);
         self.undecodable.set((session.0, Some(session.1)), None);
-        self.quotas
-            .end(session, removed.as_ref().and_then(|(_, entry)| entry.row.user()));
+        self.quotas.end(session, removed.as_ref().and_then(|(_, entry)| entry.row.user()));
         self.set_expiry(session, None);
         let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);
         self.counts.replace(session.0, Some(&before.row), None);
-        self.coa
-            .replace(session, &session_match::identifier_hashes(&before.row), &[]);
+        self.coa.replace(session, &session_match::identifier_hashes(&before.row), &[]);
         self.users.replace(session, before.user(), &[]);
         self.forget_address(session, before.address);
         Some(*before)
@@ -280,16 +265,14 @@ impl TunnelSessionIndex {
         if totals.received_packets > 0 || totals.sent_packets > 0 {
             let shared = facts.shared.clone();
             let name = facts.row.acct_session_id.clone();
-            self.unreported
-                .insert(name, EndedSessionCounters { shared, index });
+            self.unreported.insert(name, EndedSessionCounters { shared, index });
         }
     }
 
     /// Drops the counters of sessions that were removed up to the log entry `index`, unless `is_wanted`
     /// selects them.
     pub fn forget_departed(&self, index: u64, is_wanted: impl Fn(&str) -> bool) {
-        self.unreported
-            .retain(|name, ended| ended.index > index || is_wanted(name));
+        self.unreported.retain(|name, ended| ended.index > index || is_wanted(name));
     }
 
     /// Removes an address from the index if this session holds it.

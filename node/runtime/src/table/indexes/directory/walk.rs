@@ -42,10 +42,7 @@ impl TunnelSessionIndex {
     ) -> Vec<(SessionIds, Arc<SessionRow>)> {
         let sessions = self.scan();
         let matching = sessions.filter(|entry| matches(*entry.key(), entry.value()));
-        matching
-            .take(most)
-            .map(|entry| (*entry.key(), entry.row.clone()))
-            .collect()
+        matching.take(most).map(|entry| (*entry.key(), entry.row.clone())).collect()
     }
 
     /// Calls `visit` for every session. The callback runs under a lock, and can block the table thread.
@@ -58,8 +55,7 @@ impl TunnelSessionIndex {
     /// The accounting IDs and the counters of the ended sessions that have not been forgotten yet.
     pub fn ended_session_counters(&self) -> Vec<(String, Arc<SharedSessionState>)> {
         let all = self.unreported.iter();
-        all.map(|ended| (ended.key().clone(), ended.shared.clone()))
-            .collect()
+        all.map(|ended| (ended.key().clone(), ended.shared.clone())).collect()
     }
 
     fn scan(&self) -> impl Iterator<Item = RefMulti<'_, SessionIds, Box<SessionIndexEntry>>> {

@@ -21,11 +21,7 @@ pub struct WitnessAsLeaderTicks(u32);
 impl WitnessAsLeaderTicks {
     /// Returns whether to transfer the leadership at this tick.
     pub fn tick(&mut self, leads_as_witness: bool) -> bool {
-        self.0 = if leads_as_witness {
-            (self.0 + 1) % WITNESS_LEAD_TICKS
-        } else {
-            0
-        };
+        self.0 = if leads_as_witness { (self.0 + 1) % WITNESS_LEAD_TICKS } else { 0 };
         leads_as_witness && self.0 == 0
     }
 }
@@ -47,11 +43,7 @@ pub fn update_view(liveness: &mut Liveness, now: Duration, replica: &Replica, ow
 /// Adapts Raft's timers to the failure timeout that the members need. Returns the timers that the leader must propose.
 pub fn adapt_timers(liveness: &mut Liveness, now: Duration, replica: &mut Replica) -> Option<Timers> {
     let is_stored = replica.table().version() >= TIMERS_FROM;
-    let most = if is_stored {
-        Timers::TIMEOUT_MAX
-    } else {
-        MIXED_VERSION_TIMEOUT_MAX
-    };
+    let most = if is_stored { Timers::TIMEOUT_MAX } else { MIXED_VERSION_TIMEOUT_MAX };
     replica.set_needed_timeout(liveness.needed_timeout(now).min(most));
     is_stored.then(|| liveness.next_timers(now)).flatten()
 }

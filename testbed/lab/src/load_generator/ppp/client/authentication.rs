@@ -147,12 +147,7 @@ impl Client {
         self.lcp.tries += 1;
         self.deadline = Some(ctx.now + RESTART_INTERVAL);
         let (user, password) = (ctx.login.user.as_bytes(), ctx.login.password.as_bytes());
-        ctx.send(
-            packet::PROTOCOL_PAP,
-            PAP_REQUEST,
-            self.pap_id,
-            &pap_data(user, password),
-        );
+        ctx.send(packet::PROTOCOL_PAP, PAP_REQUEST, self.pap_id, &pap_data(user, password));
     }
 
     fn answer_challenge(&mut self, ctx: &mut Context<'_>, packet: Packet<'_>) -> Option<Event> {
@@ -164,19 +159,12 @@ impl Client {
             NegotiatedAuthMethod::Pap => return None,
             NegotiatedAuthMethod::ChapMd5 => {
                 data.push(16);
-                data.extend_from_slice(&chap_response(
-                    packet.id,
-                    ctx.login.password.as_bytes(),
-                    challenge,
-                ));
+                data.extend_from_slice(&chap_response(packet.id, ctx.login.password.as_bytes(), challenge));
             }
             NegotiatedAuthMethod::MsChapV2 => {
                 let peer: [u8; 16] = ctx.rng.random();
                 let answer = mschap::answer(challenge.try_into().ok()?, &peer, user, &ctx.login.password);
-                self.mppe = Some(Box::new(MppeClientState::new(
-                    &ctx.login.password,
-                    &answer.response,
-                )));
+                self.mppe = Some(Box::new(MppeClientState::new(&ctx.login.password, &answer.response)));
                 self.expected_proof = Some(answer.proof.into());
                 data.push(49);
                 data.extend_from_slice(&answer.response);
@@ -203,12 +191,7 @@ pub(super) fn pap_data(user: &[u8], password: &[u8]) -> Vec<u8> {
 
 /// MD5 over identifier, secret and challenge (RFC 1994 §4.1).
 pub(super) fn chap_response(id: u8, secret: &[u8], challenge: &[u8]) -> [u8; 16] {
-    Md5::new()
-        .chain_update([id])
-        .chain_update(secret)
-        .chain_update(challenge)
-        .finalize()
-        .into()
+    Md5::new().chain_update([id]).chain_update(secret).chain_update(challenge).finalize().into()
 }
 
 /// Formats the failure reason from the server's rejection message (RFC 1334 §2.2.2, RFC 1994 §4.2).
@@ -223,9 +206,8 @@ mod tests {
     #[test]
     fn chap_response_matches_the_test_vector() {
         let challenge: Vec<u8> = (0..=0xff).step_by(0x11).map(|octet| octet as u8).collect();
-        let expected = [
-            0x15, 0xc1, 0x68, 0x2e, 0xb7, 0xac, 0x3d, 0xac, 0xa8, 0x5d, 0x72, 0x78, 0x84, 0xaf, 0x20, 0xa0,
-        ];
+        let expected =
+            [0x15, 0xc1, 0x68, 0x2e, 0xb7, 0xac, 0x3d, 0xac, 0xa8, 0x5d, 0x72, 0x78, 0x84, 0xaf, 0x20, 0xa0];
         assert_eq!(chap_response(7, b"secret", &challenge), expected);
     }
 
@@ -235,17 +217,8 @@ mod tests {
             AllowedAuthMethods::Any.negotiate_method(MS_CHAP_VALUE),
             Ok(NegotiatedAuthMethod::MsChapV2)
         );
-        assert_eq!(
-            AllowedAuthMethods::Any.negotiate_method(&[0xc2, 0x27]),
-            Err(CHAP_VALUE)
-        );
-        assert_eq!(
-            AllowedAuthMethods::Pap.negotiate_method(CHAP_VALUE),
-            Err(PAP_VALUE)
-        );
-        assert_eq!(
-            AllowedAuthMethods::Chap.negotiate_method(CHAP_VALUE),
-            Ok(NegotiatedAuthMethod::ChapMd5)
-        );
+        assert_eq!(AllowedAuthMethods::Any.negotiate_method(&[0xc2, 0x27]), Err(CHAP_VALUE));
+        assert_eq!(AllowedAuthMethods::Pap.negotiate_method(CHAP_VALUE), Err(PAP_VALUE));
+        assert_eq!(AllowedAuthMethods::Chap.negotiate_method(CHAP_VALUE), Ok(NegotiatedAuthMethod::ChapMd5));
     }
 }

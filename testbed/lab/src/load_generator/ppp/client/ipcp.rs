@@ -21,12 +21,7 @@ impl Client {
     pub(super) fn send_ipcp_request(&mut self, ctx: &mut Context<'_>) {
         self.ipcp.tries += 1;
         self.deadline = Some(ctx.now + RESTART_INTERVAL);
-        ctx.send(
-            packet::PROTOCOL_IPCP,
-            packet::CONFIGURE_REQUEST,
-            self.ipcp.id,
-            &self.ipcp_options(),
-        );
+        ctx.send(packet::PROTOCOL_IPCP, packet::CONFIGURE_REQUEST, self.ipcp.id, &self.ipcp_options());
     }
 
     pub(super) fn handle_ipcp(&mut self, ctx: &mut Context<'_>, packet: Packet<'_>) -> Option<Event> {
@@ -57,12 +52,7 @@ impl Client {
         if self.phase == Phase::Open {
             let seen = Some((packet.id, fingerprint(packet.data)));
             if ctx.network_repeats && self.ipcp.last_request == seen {
-                ctx.send(
-                    packet::PROTOCOL_IPCP,
-                    packet::CONFIGURE_ACK,
-                    packet.id,
-                    packet.data,
-                );
+                ctx.send(packet::PROTOCOL_IPCP, packet::CONFIGURE_ACK, packet.id, packet.data);
                 return None;
             }
             event = Some(Event::Renegotiated);
@@ -78,12 +68,7 @@ impl Client {
             }
         }
         if !rejects.is_empty() {
-            ctx.send(
-                packet::PROTOCOL_IPCP,
-                packet::CONFIGURE_REJECT,
-                packet.id,
-                &rejects,
-            );
+            ctx.send(packet::PROTOCOL_IPCP, packet::CONFIGURE_REJECT, packet.id, &rejects);
             return event;
         }
         if ctx.hold_acknowledgement {
@@ -139,8 +124,6 @@ impl Client {
         self.phase = Phase::Open;
         self.deadline = None;
         self.ipcp.tries = 0;
-        Some(Event::Opened {
-            address: self.address,
-        })
+        Some(Event::Opened { address: self.address })
     }
 }

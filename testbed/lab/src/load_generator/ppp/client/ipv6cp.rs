@@ -16,12 +16,7 @@ impl Client {
         }
         match packet.code {
             packet::CONFIGURE_REQUEST => {
-                ctx.send(
-                    packet::PROTOCOL_IPV6CP,
-                    packet::CONFIGURE_ACK,
-                    packet.id,
-                    packet.data,
-                );
+                ctx.send(packet::PROTOCOL_IPV6CP, packet::CONFIGURE_ACK, packet.id, packet.data);
                 self.send_ipv6cp_request(ctx, packet.id);
             }
             packet::CONFIGURE_NAK => {
@@ -57,11 +52,7 @@ mod tests {
     fn ipv6_client_adopts_the_suggested_interface_identifier() {
         let given = [1, 10, 0, 0, 0, 0, 0, 0, 0, 9];
         for (ipv6, expected) in [(true, 3), (false, 0)] {
-            let login = LoadGeneratorConfig {
-                ipv6,
-                ..LoadGeneratorConfig::default()
-            }
-            .login(0);
+            let login = LoadGeneratorConfig { ipv6, ..LoadGeneratorConfig::default() }.login(0);
             let (mut rng, mut frames) = (StdRng::seed_from_u64(1), Vec::new());
             let mut ctx = Context {
                 now: Default::default(),
@@ -78,11 +69,7 @@ mod tests {
                 let frame = Packet { code, id: 7, data }.to_frame(PROTOCOL_IPV6CP);
                 client.handle_frame(&mut ctx, split(&frame).expect("a frame"));
             }
-            assert_eq!(
-                frames.len(),
-                expected,
-                "expected an Ack, a request and its retransmission"
-            );
+            assert_eq!(frames.len(), expected, "expected an Ack, a request and its retransmission");
             assert!(frames.last().is_none_or(|last| last.ends_with(&given)));
         }
     }

@@ -27,12 +27,7 @@ impl Client {
             packet::CONFIGURE_ACK => self.handle_lcp_acknowledged(ctx, packet),
             packet::CONFIGURE_NAK | packet::CONFIGURE_REJECT => self.handle_lcp_refused(ctx, packet),
             packet::TERMINATE_REQUEST => {
-                ctx.send(
-                    packet::PROTOCOL_LCP,
-                    packet::TERMINATE_ACK,
-                    packet.id,
-                    packet.data,
-                );
+                ctx.send(packet::PROTOCOL_LCP, packet::TERMINATE_ACK, packet.id, packet.data);
                 self.phase = Phase::Ended;
                 self.deadline = None;
                 Some(Event::Terminated)
@@ -83,12 +78,7 @@ impl Client {
     fn handle_lcp_request(&mut self, ctx: &mut Context<'_>, packet: Packet<'_>) -> Option<Event> {
         let seen = Some((packet.id, fingerprint(packet.data)));
         if self.is_lcp_open() && ctx.network_repeats && self.lcp.last_request == seen {
-            ctx.send(
-                packet::PROTOCOL_LCP,
-                packet::CONFIGURE_ACK,
-                packet.id,
-                packet.data,
-            );
+            ctx.send(packet::PROTOCOL_LCP, packet::CONFIGURE_ACK, packet.id, packet.data);
             return None;
         }
         let event = self.leave_open_for_lcp();
@@ -104,12 +94,7 @@ impl Client {
                 self.method = method;
                 self.lcp.theirs_acknowledged = true;
                 self.lcp.last_request = seen;
-                ctx.send(
-                    packet::PROTOCOL_LCP,
-                    packet::CONFIGURE_ACK,
-                    packet.id,
-                    packet.data,
-                );
+                ctx.send(packet::PROTOCOL_LCP, packet::CONFIGURE_ACK, packet.id, packet.data);
             }
             (code, _, data) => {
                 self.lcp.theirs_acknowledged = false;
