@@ -27,6 +27,8 @@ const EXTENSIBLE: &[&str] = &[
     "records.LineRateRow",
     "records.LineRatesRow",
     "records.MultiLine",
+    "records.NasAttributes",
+    "records.NasSource",
     "records.Vrf",
     "records.RouteTags",
     "records.PseudowireRow",

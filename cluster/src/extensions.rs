@@ -17,7 +17,7 @@ use prost::Message;
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
 use crate::records::{
-    AuditDue, Expiry, ExtensionEntry, MultiLine, Quota, RouteTags, Silence, UnequalDelays, Vrf,
+    AuditDue, Expiry, ExtensionEntry, MultiLine, NasAttributes, Quota, RouteTags, Silence, UnequalDelays, Vrf,
 };
 use crate::table::Refusal;
 
@@ -77,6 +77,7 @@ known! {
     6 => UnequalDelays, mandatory: false;
     7 => Vrf, mandatory: true;
     8 => RouteTags, mandatory: false;
+    9 => NasAttributes, mandatory: false;
 }
 
 impl AuditDue {
@@ -142,8 +143,17 @@ impl Extensions {
     /// Decodes the entry of type `E`. Returns `None` if it is absent or invalid; [`Self::check`] reports
     /// invalid entries.
     pub fn get<E: Extension>(&self) -> Option<E> {
-        let entry = self.entries().iter().find(|entry| entry.tag == E::TAG)?;
-        E::decode(entry.value.as_slice()).ok()
+        E::decode(self.entry::<E>()?.value.as_slice()).ok()
+    }
+
+    /// Returns a list with only the entry of type `E`, or `None` if that is absent.
+    pub(crate) fn only<E: Extension>(&self) -> Option<Self> {
+        let entry = self.entry::<E>()?;
+        Some(if self.entries().len() == 1 { self.clone() } else { Self(Some(Arc::new(vec![entry.clone()]))) })
+    }
+
+    fn entry<E: Extension>(&self) -> Option<&ExtensionEntry> {
+        self.entries().iter().find(|entry| entry.tag == E::TAG)
     }
 
     /// All entries, including unknown ones.

@@ -324,6 +324,12 @@ impl Table {
         self.outbox.records().get(&sequence)
     }
 
+    /// Returns the [`NasAttributes`](crate::records::NasAttributes) and the [`Vrf`] of a pending accounting record, or
+    /// `None` if it has neither.
+    pub fn owed_extensions(&self, sequence: u64) -> Option<&Extensions> {
+        self.outbox.extensions().get(&sequence)
+    }
+
     /// Returns the total number of accounting records that were dropped because the outbox was full.
     pub fn accounting_dropped(&self) -> u64 {
         self.outbox.dropped

@@ -119,6 +119,10 @@ pub const VRFS_FROM: u32 = 15;
 /// First table version in which a session may have [`RouteTags`](crate::records::RouteTags).
 pub const ROUTE_TAGS_FROM: u32 = 16;
 
+/// First table version that stores [`NasAttributes`](crate::records::NasAttributes), and the
+/// [extensions of pending accounting records](crate::Table::owed_extensions).
+pub const NAS_ATTRIBUTES_FROM: u32 = 17;
+
 /// The oldest table version that this binary can apply. Nodes without a common version cannot form a cluster.
 pub const OLDEST_COMMAND_VERSION: u32 = 1;
 

@@ -13,6 +13,7 @@ use holdfast_protocol::TunnelId;
 
 use super::outbox_eviction::EvictionIndex;
 use crate::commands::{FinalTraffic, StopTime};
+use crate::extensions::Extensions;
 use crate::limits::{MOST_OWED_FROM, outbox_max};
 use crate::records::{AccountingKind, AccountingOwed, SessionRow, SocketAddress, Traffic, TunnelRow};
 
@@ -69,6 +70,8 @@ pub(crate) struct EventTime {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     records: BTreeMap<u64, Arc<Owed>>,
+    /// The lists that are not empty. They are kept apart because [`Owed`] cannot gain a field.
+    extensions: BTreeMap<u64, Extensions>,
     eviction: EvictionIndex,
     pub(crate) next: u64,
     pub(crate) dropped: u64,
@@ -112,7 +115,18 @@ impl Outbox {
         self.records.insert(record.sequence, Arc::new(record));
     }
 
+    pub(crate) fn set_extensions(&mut self, sequence: u64, list: Extensions) {
+        if !list.is_empty() && self.records.contains_key(&sequence) {
+            self.extensions.insert(sequence, list);
+        }
+    }
+
+    pub(crate) const fn extensions(&self) -> &BTreeMap<u64, Extensions> {
+        &self.extensions
+    }
+
     pub(crate) fn remove(&mut self, sequence: u64) {
+        self.extensions.remove(&sequence);
         if let Some(record) = self.records.remove(&sequence) {
             self.eviction.remove(&record);
         }

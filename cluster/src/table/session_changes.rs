@@ -4,6 +4,7 @@
 //! Session rows are changed in an overlay, which is merged into the table on success. Addresses are changed
 //! in place, with an undo log for rollback.
 
+mod record_extensions;
 mod shared_addresses;
 mod vrfs;
 
@@ -378,6 +379,10 @@ impl Table {
         self.vrfs_of_removed.extend(staged.vrfs_of_removed);
         let changed = self.tunnel_mut(id);
         (changed.row, changed.extensions) = (row, extensions);
+        let list_of = |(tunnel, event): &(TunnelId, AccountingEvent)| {
+            self.record_extensions(*tunnel, event, &staged.overlay)
+        };
+        let lists = Vec::from_iter(staged.events.iter().map(list_of));
         for ((tunnel, session), after) in staged.overlay {
             let entry = self.tunnel_mut(tunnel);
             let count_before = entry.sessions.len();
@@ -394,7 +399,7 @@ impl Table {
             self.session_count = self.session_count + count_after - count_before;
         }
         effects.extend(staged.effects);
-        for (tunnel, event) in staged.events {
+        for ((tunnel, event), list) in staged.events.into_iter().zip(lists) {
             let row = Arc::clone(&self.tunnels[&tunnel].row);
             let local = row.local.clone().filter(|_| self.version >= TRAFFIC_FINAL_FROM);
             let now = EventTime {
@@ -403,6 +408,7 @@ impl Table {
                 unix_s: self.unix_s,
             };
             let sequence = self.outbox.push(event, tunnel, &row, local, now);
+            self.outbox.set_extensions(sequence, list);
             effects.push(Effect::AccountingOwed { sequence });
             while let Some(sequence) = self.outbox.evict_if_full(self.version) {
                 effects.push(Effect::AccountingLost { sequence });

@@ -14,6 +14,7 @@ use prost::Message;
 use super::accounting_outbox::Owed;
 use super::address_index::ReleasedRange;
 use super::{Ownership, Session, Table, Tunnel};
+use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::limits::SNAPSHOT_VERSION;
 use crate::records::{SessionRow, TunnelRow};
@@ -32,6 +33,7 @@ pub struct TableImage {
     tunnels: BTreeMap<TunnelId, Arc<Tunnel>>,
     releases: Vec<Arc<ReleasedRange>>,
     outbox: Vec<Arc<Owed>>,
+    outbox_extensions: BTreeMap<u64, Extensions>,
 }
 
 impl Table {
@@ -70,6 +72,7 @@ impl Table {
             tunnels: self.tunnels.clone(),
             releases: clone_all(&self.addresses.releases_by_address()),
             outbox: clone_all(&Vec::from_iter(self.outbox())),
+            outbox_extensions: self.outbox.extensions().clone(),
         }
     }
 }
@@ -119,7 +122,13 @@ impl TableImage {
                 part.add(release.encoded_len(), |snapshot| snapshot.releases.push(release));
             } else {
                 let record = self.outbox[at - self.releases.len()].to_record();
-                part.add(record.encoded_len(), |snapshot| snapshot.outbox.push(record));
+                let (sequence, list) = (record.sequence, self.outbox_extensions.get(&record.sequence));
+                let list = list
+                    .map(|list| snapshot::RecordExtensions { sequence, entries: list.entries().to_vec() });
+                part.add(record.encoded_len() + list.as_ref().map_or(0, Message::encoded_len), |snapshot| {
+                    snapshot.outbox.push(record);
+                    snapshot.outbox_extensions.extend(list);
+                });
             }
         }
         part.close();

@@ -79,6 +79,9 @@ impl Restore {
                 Owed::from_record(record).ok_or(RestoreError::Inconsistent("invalid accounting record"))?;
             self.table.outbox.insert(pending);
         }
+        for list in part.outbox_extensions {
+            self.table.outbox.set_extensions(list.sequence, extensions(list.entries)?);
+        }
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{
-    Expiry, MultiLine, PppRow, Prefix, Quota, RouteTags, SessionRow, Silence, TunnelRow, Vrf,
+    Expiry, MultiLine, NasAttributes, PppRow, Prefix, Quota, RouteTags, SessionRow, Silence, TunnelRow, Vrf,
 };
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
@@ -40,6 +40,7 @@ pub fn table(table: &Table) -> String {
     for (id, found) in table.tunnels() {
         text += &format!("\ntunnel {id} {}\n", found.row().profile);
         tunnel(&mut text, found.row());
+        show!(text, "NAS": found.extensions().get::<NasAttributes>());
         for (session_id, row) in found.sessions() {
             text += &format!(
                 "session {session_id} {:?}\n",
@@ -49,7 +50,7 @@ pub fn table(table: &Table) -> String {
             if let Some(list) = found.session_extensions(session_id) {
                 show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>(), "vrf": list.get::<Vrf>());
                 show!(text, "multi-line": list.get::<MultiLine>(), "silence": list.get::<Silence>());
-                show!(text, "route tags": list.get::<RouteTags>());
+                show!(text, "route tags": list.get::<RouteTags>(), "NAS": list.get::<NasAttributes>());
             }
             row.ppp.iter().for_each(|row| ppp(&mut text, row));
         }
@@ -57,6 +58,9 @@ pub fn table(table: &Table) -> String {
     text += "\naccounting\n";
     for record in table.outbox() {
         show!(text, "record": (record.kind, record.tunnel, &record.session.acct_session_id));
+        if let Some(list) = table.owed_extensions(record.sequence) {
+            show!(text, "NAS": list.get::<NasAttributes>(), "vrf": list.get::<Vrf>());
+        }
     }
     text
 }

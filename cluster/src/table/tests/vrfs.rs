@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise};
-use crate::limits::{VRF_ID_MAX, VRFS_FROM};
-use crate::records::Vrf;
+use crate::limits::{NAS_ATTRIBUTES_FROM, VRF_ID_MAX, VRFS_FROM};
+use crate::records::{NasAttributes, Vrf};
 use crate::testing::{address, open};
 
 const TUNNEL: u16 = 0x0301;
@@ -50,4 +50,31 @@ fn a_session_keeps_its_first_vrf() {
         assert!(!log_in(&mut bench, sessions), "{sessions:?}");
     }
     assert!(!log_in(&mut fixture(VRFS_FROM - 1), &[(1, 1)]));
+}
+
+#[test]
+fn pending_records_keep_the_vrf_and_the_nas_of_their_session() {
+    let records = |version| {
+        let mut bench = fixture(version);
+        let nas = |name: &str| {
+            ExtensionChange::set(&NasAttributes { identifier: name.into(), ..Default::default() })
+        };
+        assert!(log_in(&mut bench, &[(1, 5), (2, 0)]));
+        let both = vec![nas("tunnel"), nas("own").of_session(session(2))];
+        assert!(
+            bench.run(ExtendedCommand::from(bench.next_change(TUNNEL)).with_extensions(both)).is_accepted()
+        );
+        assert!(bench.remove(TUNNEL, 1).is_accepted() && bench.remove(TUNNEL, 2).is_accepted());
+        let table = through_snapshot(&bench.table);
+        Vec::from_iter(table.outbox().map(|record| {
+            let list = table.owed_extensions(record.sequence)?;
+            Some((
+                list.get::<Vrf>().unwrap_or_default().id,
+                list.get::<NasAttributes>().unwrap_or_default().identifier,
+            ))
+        }))
+    };
+    let with = |vrf, nas: &str| Some((vrf, nas.to_owned()));
+    assert_eq!(records(NAS_ATTRIBUTES_FROM), [with(5, ""), None, with(5, "tunnel"), with(0, "own")]);
+    assert_eq!(records(NAS_ATTRIBUTES_FROM - 1), [None, None, None, None], "older members store none");
 }
