@@ -140,8 +140,22 @@ impl SessionSettingsChange {
         set(&mut ppp.session_timeout, self.session_timeout_s.as_ref());
         set(&mut ppp.idle_timeout, self.idle_timeout_s.as_ref());
         set(&mut ppp.interim_interval, self.interim_interval_s.as_ref());
-        set(&mut ppp.classes, self.classes.as_ref());
+        if let Some(classes) = &self.classes {
+            let key = ppp.classes.first().filter(|class| is_session_key(class));
+            ppp.classes = key
+                .into_iter()
+                .chain(classes.iter().filter(|class| !is_session_key(class)))
+                .cloned()
+                .collect();
+        }
     }
+}
+
+/// Whether FreeRADIUS's policy `insert_acct_class` has made this Class. If it is the first one, the server derives
+/// Acct-Unique-Session-Id from it, so it must not change within a session.
+fn is_session_key(class: &[u8]) -> bool {
+    let digest = class.strip_prefix(b"ai:").and_then(|rest| rest.first_chunk::<32>());
+    digest.is_some_and(|digest| digest.iter().all(u8::is_ascii_hexdigit))
 }
 
 #[cfg(test)]
@@ -177,6 +191,22 @@ mod tests {
 
     fn rate_up(rate: u64) -> SessionSettingsChange {
         SessionSettingsChange { rate_up: Some(rate), ..SessionSettingsChange::default() }
+    }
+
+    #[test]
+    fn class_from_which_the_server_derives_the_session_key_never_changes() {
+        let [key, other_key] = ["a", "b"].map(|digit| format!("ai:{}", digit.repeat(32)).into_bytes());
+        let change = SessionSettingsChange {
+            classes: Some(vec![other_key, vec![2]]),
+            ..SessionSettingsChange::default()
+        };
+        for (classes, expected) in [(vec![key.clone(), vec![1]], vec![key, vec![2]]), (vec![], vec![vec![2]])]
+        {
+            let row =
+                change.applied(open(PppRow { classes, ..PppRow::default() })).expect("the session is open");
+            assert!(change.is_in(&row));
+            assert_eq!(row.ppp.expect("the session is open").classes, expected);
+        }
     }
 
     #[test]
