@@ -11,10 +11,12 @@
 //! because sessions survive them. **Accounting-Off** is sent when the whole cluster ends its sessions
 //! deliberately and no record is pending (`holdfast_runtime::accounting::shutdown`).
 
+pub mod failed_login;
 pub mod interim_schedule;
 pub mod record;
 pub mod sender;
 pub mod stop_delay;
+pub mod stored_nas;
 
 pub use interim_schedule::InterimScheduler;
 pub use record::NasAccountingSettings;

@@ -40,6 +40,7 @@ impl Config {
         let mut warnings: Vec<_> = useless.map(|(key, text)| format!("{key}: {text}")).collect();
         warnings.extend(self.even_members());
         warnings.extend(self.no_common_nas());
+        warnings.extend(self.no_common_nas_ipv6());
         warnings.extend(self.unused_users_or_servers());
         warnings.extend(self.unrestricted_lac_profile());
         warnings.extend(self.short_keepalive_intervals());
@@ -181,7 +182,7 @@ impl Config {
     }
 
     /// Whether any login is authenticated by a RADIUS server.
-    fn uses_radius_authentication(&self) -> bool {
+    pub(crate) fn uses_radius_authentication(&self) -> bool {
         let auth = self.radius.iter().filter(|server| server.auth_port != 0);
         let auth: HashSet<&String> = auth.map(|server| &server.group).collect();
         self.aaa.local != LocalUse::Only
@@ -292,6 +293,17 @@ impl Config {
              servers treat each node as a separate NAS and keep stale sessions after a failover; set it to \
              the same address on all members"
                 .to_owned()
+        })
+    }
+
+    fn no_common_nas_ipv6(&self) -> Option<String> {
+        let server = self.radius.iter().find(|server| server.acct_port != 0 && server.address.is_ipv6())?;
+        (self.cluster.is_some() && self.aaa.nas_ipv6_address.is_none()).then(|| {
+            format!(
+                "[aaa] nas_ipv6_address is not set: the RADIUS server {} may identify sessions by each node's IPv6 \
+                 source address, and keep stale sessions after a failover; set it to the same address on all members",
+                server.address
+            )
         })
     }
 }

@@ -489,6 +489,11 @@ impl Session {
         }));
     }
 
+    /// Returns the PPP state of [`Self::latest_row`], without a copy.
+    pub fn latest_ppp(&self) -> Option<&PppRow> {
+        self.proposed.back().map_or(&self.row, |(_, row, _)| row).ppp.as_ref()
+    }
+
     /// Returns the row that the next change builds on: the newest proposed row, or else the accepted one.
     pub fn latest_row(&self) -> SessionRow {
         SessionRow::clone(self.proposed.back().map_or(&self.row, |(_, row, _)| row))

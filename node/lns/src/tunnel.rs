@@ -39,6 +39,7 @@ mod ethernet_pseudowires;
 mod extensions;
 mod incoming_calls;
 mod l2tpv3;
+mod nas_attributes;
 mod outbound;
 mod outgoing_calls;
 mod restore;
@@ -117,6 +118,7 @@ pub struct Tunnel {
     extensions: ExtensionLists,
     /// Extension changes that are not proposed yet.
     extension_changes: Vec<ExtensionChange>,
+    nas: nas_attributes::NasState,
     held: Vec<Command>,
     /// Session start commands that are held until the OCCN is sent, keyed by its Ns.
     after_occn: BTreeMap<u16, Command>,
@@ -362,6 +364,7 @@ impl Tunnel {
         self.handle_events(now);
         self.close_if_site_call_ended(now);
         self.handle_events(now);
+        self.store_nas_of_tunnel();
         self.propose(now);
         self.update_idle_timer(now);
         if self.abandoned {

@@ -18,6 +18,7 @@ mod direct_delivery;
 mod interims;
 pub mod outbox;
 mod relay;
+mod request_content;
 mod routing;
 pub mod shutdown;
 mod stop_counter_collection;

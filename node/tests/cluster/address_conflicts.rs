@@ -18,7 +18,7 @@ struct TwoLacFixture {
     lacs: [ConnectedLac; 2],
     calls: u16,
     daemons: [Option<Process>; 3],
-    _radius: MockRadius,
+    radius: MockRadius,
     cluster: TestCluster,
 }
 
@@ -56,7 +56,7 @@ impl TwoLacFixture {
             caller.until("the tunnel is up", |caller| caller.lac.established);
             caller
         });
-        Self { lacs, calls: 0, daemons: daemons.map(Some), _radius: radius, cluster }
+        Self { lacs, calls: 0, daemons: daemons.map(Some), radius, cluster }
     }
 
     fn place_call(&mut self, lac: usize, user: &str) -> CallRef {

@@ -4,6 +4,7 @@
 //! takes.
 
 mod accounting;
+mod accounting_identity;
 mod address_conflicts;
 mod addresses;
 mod aggregate;

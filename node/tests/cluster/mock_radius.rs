@@ -58,6 +58,8 @@ struct ServerState {
     received: Mutex<Vec<ReceivedAccountingRequest>>,
     /// The user names of Access-Requests.
     users: Mutex<Vec<Vec<u8>>>,
+    /// If set, each login gets the reply for this user name.
+    reply_as: Mutex<Option<String>>,
     /// If set, accounting requests are recorded but not answered.
     unresponsive: AtomicBool,
     stop: AtomicBool,
@@ -88,6 +90,11 @@ impl MockRadius {
 
     pub fn set_silent(&self, silent: bool) {
         self.shared.unresponsive.store(silent, SeqCst);
+    }
+
+    /// Gives all further logins the reply for `user`, as after a change in the server's database.
+    pub fn reply_as(&self, user: &str) {
+        *self.shared.reply_as.lock().expect("the lock is not poisoned") = Some(user.to_owned());
     }
 
     /// Returns the user names of the Access-Requests, without consecutive duplicates.
@@ -132,7 +139,8 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
             Code::ACCESS_REQUEST => {
                 let name = packet.first(attribute::USER_NAME).expect("the attribute exists").value;
                 shared.users.lock().expect("the lock is not poisoned").push(name.to_vec());
-                access_reply(&packet)
+                let other = shared.reply_as.lock().expect("the lock is not poisoned");
+                access_reply(&packet, other.as_ref().map_or(name, String::as_bytes))
             }
             Code::ACCOUNTING_REQUEST => {
                 let mut received = shared.received.lock().expect("the lock is not poisoned");
@@ -150,8 +158,7 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
     }
 }
 
-fn access_reply(request: &Packet) -> Builder {
-    let user = request.first(attribute::USER_NAME).expect("the attribute exists").value;
+fn access_reply(request: &Packet, user: &[u8]) -> Builder {
     if user.starts_with(b"suspended") {
         let mut reply = Builder::new(Code::ACCESS_REJECT, request.id());
         reply
@@ -186,6 +193,10 @@ fn access_reply(request: &Packet) -> Builder {
             reply.text(attribute::FRAMED_ROUTE, route);
         } else if let Some(policy) = part.strip_prefix("policy=") {
             reply.text(attribute::FILTER_ID, policy);
+        } else if let Some(class) = part.strip_prefix("class=") {
+            reply.text(attribute::CLASS, class);
+        } else if let Some(name) = part.strip_prefix("name=") {
+            reply.text(attribute::USER_NAME, name);
         } else if ["holdfast:", "ip:", "lcp:"].iter().any(|protocol| part.starts_with(protocol)) {
             reply.vendor(9, 1, part.as_bytes());
         } else if let Ok(prefix) = part.parse::<ipnet::Ipv6Net>() {

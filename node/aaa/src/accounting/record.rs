@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdfast_cluster::records::{AccountingKind, Onward, PppRow, Prefix, SessionRow, SocketAddress, Traffic};
-use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute};
+use holdfast_config::radius_attributes::dictionary::{Code, TUNNEL_TYPE_L2TP, attribute, vendor};
 use holdfast_lns::rows::session_kind::SessionKind;
 use ipnet::Ipv6Net;
 
@@ -19,21 +19,21 @@ use crate::radius::request::{
 use crate::radius::{AttributeTooLong, Builder};
 
 /// Acct-Status-Type.
-mod status {
-    pub(super) const START: u32 = 1;
-    pub(super) const STOP: u32 = 2;
-    pub(super) const INTERIM_UPDATE: u32 = 3;
-    pub(super) const ACCOUNTING_ON: u32 = 7;
-    pub(super) const ACCOUNTING_OFF: u32 = 8;
-    pub(super) const TUNNEL_LINK_START: u32 = 12;
-    pub(super) const TUNNEL_LINK_STOP: u32 = 13;
+pub(super) mod status {
+    pub const START: u32 = 1;
+    pub const STOP: u32 = 2;
+    pub const INTERIM_UPDATE: u32 = 3;
+    pub const ACCOUNTING_ON: u32 = 7;
+    pub const ACCOUNTING_OFF: u32 = 8;
+    pub const TUNNEL_LINK_START: u32 = 12;
+    pub const TUNNEL_LINK_STOP: u32 = 13;
 }
 
 /// Acct-Authentic.
-mod authentic {
-    pub(super) const RADIUS: u32 = 1;
-    pub(super) const LOCAL: u32 = 2;
-    pub(super) const REMOTE: u32 = 3;
+pub(super) mod authentic {
+    pub const RADIUS: u32 = 1;
+    pub const LOCAL: u32 = 2;
+    pub const REMOTE: u32 = 3;
 }
 
 /// The NAS settings for accounting records. They are identical on all nodes of a cluster.
@@ -52,8 +52,20 @@ pub fn build_accounting_request(
     nas: &NasAccountingSettings,
     request: &Request,
 ) -> Result<RequestContent, AttributeTooLong> {
+    build_in_vrf(nas, request, None)
+}
+
+/// Like [`build_accounting_request`], with the name of the session's VRF unless that is the default one.
+pub fn build_in_vrf(
+    nas: &NasAccountingSettings,
+    request: &Request,
+    vrf: Option<&str>,
+) -> Result<RequestContent, AttributeTooLong> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
     write(&mut packet, nas, request);
+    if let Some(name) = vrf {
+        packet.vendor(vendor::CISCO, vendor::cisco::AV_PAIR, format!("ip:vrf-id={name}").as_bytes());
+    }
     packet.fits()?;
     Ok(RequestContent::accounting(packet))
 }
@@ -195,7 +207,7 @@ fn write_subscriber(packet: &mut Builder, ppp: &PppRow, next_lns: Option<&Onward
     }
 }
 
-fn write_usage(packet: &mut Builder, traffic: Option<&Traffic>, lasted: Duration) {
+pub(super) fn write_usage(packet: &mut Builder, traffic: Option<&Traffic>, lasted: Duration) {
     packet.u32(attribute::ACCT_SESSION_TIME, seconds(lasted.as_secs()));
     let Some(traffic) = traffic else { return };
     // S-161: the low 32 bits go into the Octets attributes, and the high bits into Gigawords.
@@ -219,7 +231,7 @@ fn ipv6_net(prefix: &Prefix) -> Option<Ipv6Net> {
     }
 }
 
-fn seconds(seconds: u64) -> u32 {
+pub(super) fn seconds(seconds: u64) -> u32 {
     u32::try_from(seconds).unwrap_or(u32::MAX)
 }
 

@@ -13,6 +13,7 @@ use holdfast_lns::timer_table::TimerTable;
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
+use super::login::failed_logins::AcceptedLogins;
 use super::pseudowires::PseudowireDialState;
 use super::restore_pacing::RestoreQueue;
 use super::ride_through::QuorumLossState;
@@ -80,6 +81,9 @@ pub struct ShardContext {
     /// The dialling state of Ethernet pseudowires.
     pub(super) pseudowires: RefCell<PseudowireDialState>,
     pub(super) ride_through: RefCell<QuorumLossState>,
+    pub(super) accepted_logins: RefCell<AcceptedLogins>,
+    /// The table version at the last tick.
+    pub(super) table_version: Cell<u32>,
     outputs: RefCell<VecDeque<Output>>,
 }
 
@@ -87,6 +91,7 @@ impl ShardContext {
     /// A shard without tunnels. Challenges and IDs are derived from `seed`, so it must be unpredictable.
     pub fn new(shared: Arc<ControlPlaneState>, index: usize, seed: Seed) -> Self {
         Self {
+            table_version: Cell::new(shared.table.published().version()),
             shared,
             index,
             timers: RefCell::default(),
@@ -107,6 +112,7 @@ impl ShardContext {
             sites: RefCell::default(),
             pseudowires: RefCell::default(),
             ride_through: RefCell::default(),
+            accepted_logins: RefCell::default(),
             outputs: RefCell::default(),
         }
     }

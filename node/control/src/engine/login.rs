@@ -3,10 +3,12 @@
 pub(super) mod authentication;
 pub mod authorization;
 pub(super) mod duplicate_logins;
+pub(super) mod failed_logins;
 pub mod ignored_attribute_log;
 pub mod ipv6_prefixes;
 pub(super) mod mppe;
 pub mod profile_and_network_checks;
+pub(super) mod renegotiation;
 mod route_tags;
 pub mod sessions_per_user;
 pub(super) mod shared_addresses;

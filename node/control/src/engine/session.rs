@@ -179,6 +179,7 @@ pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId, session: SessionId) {
     shard.remove_session((tunnel, session));
     shard.starts.borrow_mut().take((tunnel, session));
     shard.starts.borrow_mut().finish((tunnel, session));
+    shard.accepted_logins.borrow_mut().forget((tunnel, session));
     shard.emit(Output::StopSession((tunnel, session)));
     authorization::release(&shard.shared, tunnel, session);
 }
@@ -392,6 +393,7 @@ impl SessionEngine {
     }
 
     fn on_online(&mut self) {
+        self.shard.accepted_logins.borrow_mut().forget(self.ids());
         self.shard.starts.borrow_mut().finish(self.ids());
         self.shard.set_setup_check(self.ids(), StuckSetupCheck::Ncp, None);
         if std::mem::take(&mut self.is_stuck_in_ncp) {
@@ -469,6 +471,7 @@ impl SessionEngine {
 
     fn request(&self, request: SessionRequest) {
         if let SessionRequest::Put { serial, row, .. } = &request {
+            self.shard.accepted_logins.borrow_mut().follow(self.ids(), row);
             if is_planted(Bug::LeavingOpenNotCommitted) && !row.is_open() {
                 return self.shard.send_to_session(self.ids(), SessionCommand::Accepted(*serial));
             }

@@ -94,6 +94,7 @@ impl ShardEngine {
         accept::serve_waiting(context);
         sites::poll(context);
         pseudowires::poll(context);
+        tunnel::wake_after_finalization(context);
         while let Some((ids, check)) = context.setup_checks.borrow_mut().pop_due(now) {
             match check {
                 StuckSetupCheck::Radius(login) => {

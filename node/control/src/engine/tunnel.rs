@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
-use holdfast_cluster::records::{Caller, Reason, TunnelState, Why};
+use holdfast_cluster::limits::NAS_ATTRIBUTES_FROM;
+use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
 use holdfast_lns::reason::{self, SessionEndCause};
@@ -35,6 +36,7 @@ use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
 
 use super::lcp_terminate::{self, TunnelTeardown};
+use super::login::failed_logins;
 use super::panic_recovery::{PanicHistory, catch_panic};
 use super::shard::reclaim_tunnel;
 use super::{
@@ -136,6 +138,15 @@ pub(super) fn start_due(shard: &ShardContext) {
     let due = shard.restores.borrow_mut().take_due();
     for (id, image) in due {
         shard.send_to_tunnel(id, TunnelInput::Restore(image));
+    }
+}
+
+/// Wakes all tunnels when the table version has risen, so that quiet ones store their new state too.
+pub(super) fn wake_after_finalization(shard: &ShardContext) {
+    let version = shard.shared.table.published().version();
+    if shard.table_version.replace(version) < version {
+        let now = Some(shard.now().monotonic);
+        shard.tunnels.borrow().iter().for_each(|id| shard.set_timer(TimerKey::Tunnel(*id), now));
     }
 }
 
@@ -271,6 +282,7 @@ impl TunnelEngine {
                 core.set_v3(settings);
             }
             core.hold_calls(holds_calls);
+            core.set_nas_attributes(self.nas_attributes());
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.commit_time.get());
             if let Some(last_rx) = shared.and_then(|shared| shared.last_received()) {
@@ -302,6 +314,14 @@ impl TunnelEngine {
     fn set_timer(&self, deadline: Option<Duration>) {
         let audit = self.audit.as_ref().map(|audit| audit.poll_timeout());
         self.shard.set_timer(TimerKey::Tunnel(self.id), deadline.into_iter().chain(audit).min());
+    }
+
+    /// The attributes to store for new calls; `None` without RADIUS, or if the table cannot store them yet.
+    fn nas_attributes(&self) -> Option<Arc<NasAttributes>> {
+        let (shared, config) = (&self.shard.shared, self.shard.shared.config.load());
+        let is_stored =
+            !config.radius.is_empty() && shared.table.published().version() >= NAS_ATTRIBUTES_FROM;
+        is_stored.then(|| shared.directory.nas().configured(&config))
     }
 
     fn v3_settings(&self) -> Option<holdfast_lns::tunnel::V3Settings> {
@@ -338,7 +358,10 @@ impl TunnelEngine {
                     false => session::stop(&self.shard, self.id, session),
                 }
             }
-            Command::StopSession(session) => session::stop(&self.shard, self.id, session),
+            Command::StopSession(session) => {
+                failed_logins::on_call_ended(&self.shard, (self.id, session));
+                session::stop(&self.shard, self.id, session);
+            }
             Command::ClearedByPeer(session) => self.note_cleared_by_peer(session),
             Command::Skipped(messages) => self.on_skipped(messages),
             Command::Audit => self.start_audit(),

@@ -188,7 +188,7 @@ impl Tunnel {
         );
         row.state = SessionState::Connected.into();
         circuit.write(&mut row);
-        self.sessions.insert(session);
+        self.add_call(session);
         self.open_from(now, session, row, circuit.first_number);
         Some(session)
     }

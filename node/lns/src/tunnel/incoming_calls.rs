@@ -50,7 +50,7 @@ impl Tunnel {
             self.circuit_names.insert(circuit.ethernet.name, session);
         }
         self.complete_row(session, &mut row);
-        self.sessions.insert(session);
+        self.add_call(session);
         self.waiting.insert(session, row.clone());
         self.changes.push_back(put(row, None));
     }

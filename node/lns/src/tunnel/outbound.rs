@@ -227,7 +227,7 @@ impl Tunnel {
             ..rows::session_from_icrq(self.id, id, &icrq, self.accounting_id(), now.table_ms)
         };
         mark(&mut row);
-        self.sessions.insert(id);
+        self.add_call(id);
         match self.state {
             TunnelState::Established => self.changes.push_back(put(row.clone(), None)),
             _ => _ = self.queued_calls.insert(id),

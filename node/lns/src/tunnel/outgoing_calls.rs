@@ -53,7 +53,7 @@ impl Tunnel {
         self.connection.connect_outgoing_call(session, occn.clone()).ok()?;
         let row =
             rows::session_from_icrq(self.id, session, &as_icrq(ocrq), self.accounting_id(), now.table_ms);
-        self.sessions.insert(session);
+        self.add_call(session);
         self.waiting.insert(session, row);
         // Store no speed, because the OCRQ's Maximum BPS is not the speed of a line.
         let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }))?;

@@ -72,6 +72,7 @@ impl Tunnel {
             changes: VecDeque::new(),
             extensions: ExtensionLists::new(),
             extension_changes: Vec::new(),
+            nas: Default::default(),
             held: Vec::new(),
             after_occn: BTreeMap::new(),
             waiting: BTreeMap::new(),

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::Raise;
 use holdfast_cluster::limits::{
-    AUTOMATIC_VERSION_MAX, COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, QUOTAS_FROM, RIDE_THROUGH_FROM,
-    ROUTE_TAGS_FROM, SHARED_NETWORKS_FROM, VRFS_FROM,
+    AUTOMATIC_VERSION_MAX, COMMAND_VERSION, EXPIRY_FROM, MULTI_LINE_FROM, NAS_ATTRIBUTES_FROM, QUOTAS_FROM,
+    RIDE_THROUGH_FROM, ROUTE_TAGS_FROM, SHARED_NETWORKS_FROM, VRFS_FROM,
 };
 use holdfast_cluster::replica::{Replica, VersionCeiling};
 use holdfast_cluster::{NodeId, Verdict};
@@ -36,7 +36,7 @@ use crate::NodeBackend;
 const LOG_TARGET: &str = "holdfast::operator::finalization";
 
 /// The features that become available with a finalization, each with the table version that it needs.
-const FEATURES: [(&str, u32); 8] = [
+const FEATURES: [(&str, u32); 9] = [
     ("ride-through", RIDE_THROUGH_FROM),
     ("backup-lines", MULTI_LINE_FROM),
     ("bonding", MULTI_LINE_FROM),
@@ -45,6 +45,7 @@ const FEATURES: [(&str, u32); 8] = [
     ("route-tags", ROUTE_TAGS_FROM),
     ("stored-shared-networks", SHARED_NETWORKS_FROM),
     ("stored-expiry-dates", EXPIRY_FROM),
+    ("stored-nas-attributes", NAS_ATTRIBUTES_FROM),
 ];
 
 /// How often each member asks the others while a finalization is pending.

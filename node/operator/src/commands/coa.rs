@@ -309,8 +309,11 @@ async fn execute_request(
 ) -> Result<(), RequestError> {
     let until = Instant::now() + REQUEST_TIMEOUT;
     let (change, line, vrfs) = parse_requested_change(shared, request)?;
-    let nas = NasIdentity::of(&shared.config.load());
-    let wanted = session_match::parse_selector(&request.packet(), &nas, addressed)?;
+    let parse = |nas: &NasIdentity| session_match::parse_selector(&request.packet(), nas, addressed);
+    // A client takes the NAS attributes from accounting, where a session keeps those of an earlier configuration.
+    let wanted = parse(&NasIdentity::of(&shared.config.load())).or_else(|error| {
+        shared.directory.nas().in_use().iter().find_map(|nas| parse(nas).ok()).ok_or(error)
+    })?;
     // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
     wait_until(until, || has_quorum(shared)).await?;
     let (is_exact, has_network) = (wanted.is_exact(), wanted.has_network());

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_aaa::accounting::Request;
-use holdfast_aaa::accounting::record::{self, NasAccountingSettings};
 use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, SubmitError};
-use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
+use holdfast_aaa::radius::request::RequestContent;
 use holdfast_config::Config;
 use tokio::sync::oneshot;
 
 use super::client::{AccountingClient, AccountingFuture, AccountingOutcome};
+use super::request_content;
 use crate::radius_sockets::{RadiusFailure, RadiusHandle, RadiusOutcome};
+use crate::table::indexes::directory::TunnelSessionIndex;
 
 /// How long a Start or Stop is retried across the servers before the group is considered unresponsive.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,36 +42,30 @@ const FIRST_SHUTDOWN_TOKEN: u64 = FIRST_TOKEN | 1 << 62;
 pub struct DirectAccountingClient {
     config: Arc<ArcSwap<Config>>,
     radius: Arc<RadiusHandle>,
+    directory: Option<Arc<TunnelSessionIndex>>,
     next_token: AtomicU64,
 }
 
 impl DirectAccountingClient {
     /// Creates the client for normal operation.
     pub fn new(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
-        Self { config, radius, next_token: AtomicU64::new(FIRST_TOKEN) }
+        Self { config, radius, directory: None, next_token: AtomicU64::new(FIRST_TOKEN) }
     }
 
     /// Creates a second client, with its own token range, for the requests at shutdown.
     pub fn for_the_end(config: Arc<ArcSwap<Config>>, radius: Arc<RadiusHandle>) -> Self {
-        Self { config, radius, next_token: AtomicU64::new(FIRST_SHUTDOWN_TOKEN) }
+        Self { config, radius, directory: None, next_token: AtomicU64::new(FIRST_SHUTDOWN_TOKEN) }
     }
 
     /// The attributes of a request, or the outcome of one that cannot be sent.
     pub(super) fn content(&self, request: &Request) -> Result<RequestContent, AccountingOutcome> {
-        let config = self.config.load();
-        // RFC 2867 defines no interim record for tunnel links, and many servers open a new session for an
-        // Interim-Update without a Start.
-        if config.aaa.tunnel_links
-            && matches!(request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
-        {
-            return Err(AccountingOutcome::Cancelled);
-        }
-        let nas = NasAccountingSettings {
-            identity: NasIdentity::of(&config),
-            host_name: config.node.host_name.clone(),
-            tunnel_links: config.aaa.tunnel_links,
-        };
-        record::build_accounting_request(&nas, request).map_err(AccountingOutcome::Impossible)
+        request_content::build(&self.config.load(), self.directory.as_deref(), request)
+    }
+
+    /// Makes each session's records carry the NAS attributes and the VRF that `directory` has for it.
+    pub(super) fn with_directory(self, directory: Arc<TunnelSessionIndex>) -> Self {
+        directory.nas().set_source_lookup(request_content::source_address);
+        Self { directory: Some(directory), ..self }
     }
 
     /// Sends a request until it is answered, times out, or `wanted` is gone. `done` must not block.

@@ -42,7 +42,7 @@ pub struct DirectOrRelayedClient {
 impl DirectOrRelayedClient {
     /// Creates the client, and starts relaying the records of other members.
     pub fn new(common: RuntimeHandles, servers: DirectAccountingClient) -> Self {
-        let servers = Arc::new(servers);
+        let servers = Arc::new(servers.with_directory(common.directory.clone()));
         let relay = common.members.as_ref().map(|members| AccountingRelay::start(members, servers.clone()));
         Self { started_ms: common.table.published().table_ms(), common, servers, relay }
     }

@@ -245,6 +245,7 @@ impl ForwardingUpdater {
 
     fn remove_tunnel(&mut self, tunnel: TunnelId, free_from_ms: u64) {
         self.directory.remove_tunnel(tunnel, free_from_ms);
+        self.directory.nas().remove((tunnel, None));
         self.dataplane.update(TableUpdate::RemoveTunnel(tunnel));
     }
 
@@ -273,6 +274,7 @@ impl ForwardingUpdater {
         self.routes.set_offsets(ids, None);
         self.routes.set_row(vrf, ids, None);
         self.directory.vrfs().remove(ids);
+        self.directory.nas().remove((tunnel, Some(session)));
         self.line_states.remove(&ids);
         self.directory.customer_lines().remove(ids);
         self.dataplane.update(TableUpdate::RemoveSession(tunnel, session));
@@ -411,7 +413,7 @@ impl ForwardingUpdater {
         }
         self.directory.customer_lines().put(ids, vrf, row, &line);
         let old = before.as_ref().map(|before| prefixes_of_row(&before.row)).unwrap_or_default();
-        // A subscriber may authenticate again under another name, and the table releases addresses under the last one.
+        // Up to release 0.3.0, a call may log in again under another name. The table releases addresses under the last one.
         let is_renamed = before.as_ref().is_some_and(|before| before.row.user() != row.user());
         if is_renamed || old != prefixes_of_row(row) {
             self.update_prefixes(ids, old, prefixes_of_row(row), row.user().unwrap_or_default());

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
+use holdfast_config::sections::accounting::unset_key_warnings;
 use holdfast_config::{
     Config, LoadError, Location, PoolConfig, Transport, ValidationError, environment, is_host,
     stray_variables,
@@ -49,6 +50,7 @@ pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> 
         mtu_check::small_mtu_warning(&config).iter().for_each(print_warning);
     }
     config.no_dns().iter().for_each(print_warning);
+    unset_key_warnings(&config).iter().for_each(print_warning);
     if json {
         return Ok(());
     }

@@ -145,6 +145,13 @@ counters! {
         "Accounting records skipped because they do not fit in a RADIUS packet.";
     AccountingDropped => "accounting_dropped_total",
         "Accounting records lost because the queue of pending records was full, as seen by this node.";
+    FailedLoginStops => "accounting_failed_logins_total",
+        "Stops of calls that failed after their Access-Accept, which a RADIUS server acknowledged.";
+    FailedLoginStopsLost => "accounting_failed_logins_lost_total",
+        "Stops of calls that failed after their Access-Accept, dropped because no server acknowledged them in time \
+         or too many were waiting.";
+    RenegotiationsRefused => "renegotiations_refused_total",
+        "Calls ended because a new login within the call could not continue its accounting session.";
     WebRequests => "web_requests_total", "Requests to the HTTP API and the console.";
     WebLoginsFailed => "web_logins_failed_total", "Web requests with a wrong password, token, link signature or proxy secret.";
     WebForbidden => "web_forbidden_total",

@@ -61,9 +61,8 @@ fn each_vrf_assigns_its_own_addresses() {
 
     for (call, user) in [(calls[0], "a+10.9.0.1"), (calls[3], "d+10.9.0.2+ip:vrf-id=red")] {
         let now = bed.lacs[0].now();
-        let client = &mut bed.lacs[0].lac.call(call.1).client;
-        client.name = user.into();
-        client.renegotiate(now);
+        bed.radius.reply_as(user);
+        bed.lacs[0].lac.call(call.1).client.renegotiate(now);
         bed.until("a login to another VRF ends the call", |bed| bed.call(call).over);
     }
 }

@@ -41,7 +41,7 @@ pub fn raise_table_to(cluster: &TestCluster, version: u32) -> u32 {
     replica.table().version()
 }
 
-fn standalone() -> TestCluster {
+pub fn standalone() -> TestCluster {
     let cluster = TestCluster::new();
     let mut config = fs::read_to_string(cluster.path("1.toml")).unwrap();
     config.replace_range(config.find("\n[cluster]").unwrap()..config.find("\n[[pool]]").unwrap(), "");
@@ -198,12 +198,15 @@ fn check_command_lists_the_settings_to_remove_before_a_rollback() {
     let cluster = standalone();
     let check = || cluster.command(&["check", "--config", "1.toml"]);
     let printed = |command: &mut Command| text(&command.output().unwrap().stdout);
-    assert!(!printed(&mut check()).contains("rollback"));
-    let report = printed(check().arg("--json").env("HOLDFAST_NODE__AUTO_FINALIZE", "never"));
+    assert!(!printed(check().env("HOLDFAST_NODE__AUTO_FINALIZE", "never")).contains("rollback"));
+    let report = printed(check().arg("--json").env("HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS", "true"));
     let report: Value = serde_json::from_str(&report).unwrap();
-    assert_eq!(report["remove_before_rollback"][0]["variable"], "HOLDFAST_NODE__AUTO_FINALIZE");
+    assert_eq!(report["remove_before_rollback"][0]["variable"], "HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS");
     let config = fs::read_to_string(cluster.path("1.toml")).unwrap();
-    fs::write(cluster.path("1.toml"), config.replacen('\n', "\nauto_finalize = '7d'\n", 1)).unwrap();
+    fs::write(cluster.path("1.toml"), format!("[accounting]\nstop_failed_logins = true\n{config}")).unwrap();
     let report = printed(&mut check());
-    assert!(report.contains("1.toml:2: node.auto_finalize: remove this key before a rollback"), "{report}");
+    assert!(
+        report.contains("1.toml:2: accounting.stop_failed_logins: remove this key before a rollback"),
+        "{report}"
+    );
 }

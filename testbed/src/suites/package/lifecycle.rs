@@ -54,11 +54,11 @@ pub fn rollback(packages: &[PathBuf]) -> Result<()> {
     has_restarted("the upgrade")?;
 
     let downgrade = format!("dpkg --install /share/holdfast_{PREVIOUS}_*.deb");
-    host.check(r#"sed -i '/^.node.$/a auto_finalize = "30d"' /etc/holdfast/holdfast.toml"#)?;
-    host.check("holdfast check | grep 'auto_finalize: remove' && cp /usr/bin/holdfast /root/new")?;
+    host.check("sed -i '/^.accounting.$/a stop_failed_logins = true' /etc/holdfast/holdfast.toml")?;
+    host.check("holdfast check | grep 'stop_failed_logins: remove' && cp /usr/bin/holdfast /root/new")?;
     host.check(&format!("{downgrade} 2>&1 | grep 'rejects the configuration'"))?;
     host.check("/root/new cluster finalize 2>&1 | grep 'was replaced'")?;
-    host.check(&format!("sed -i /^auto_finalize/d /etc/holdfast/holdfast.toml && {downgrade}"))?;
+    host.check(&format!("sed -i /^stop_failed_logins/d /etc/holdfast/holdfast.toml && {downgrade}"))?;
     has_restarted("the rollback")?;
 
     install(&host, FIRST)?;

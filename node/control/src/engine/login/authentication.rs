@@ -9,9 +9,10 @@ use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest};
 use holdfast_aaa::radius::packet::Packet;
 use holdfast_aaa::radius::rates_and_filters::AttributeContext;
 use holdfast_aaa::radius::reply::{self, AccessRequestInfo, LoginDecision};
-use holdfast_aaa::radius::request::{NasIdentity, ReportedSessionInfo, RequestContent};
+use holdfast_aaa::radius::request::{ReportedSessionInfo, RequestContent};
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_config::LocalUse;
+use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::{AddressAssignment, SubscriberProfile};
 use holdfast_planted_bugs::{Bug, first_value, is_planted};
@@ -58,7 +59,9 @@ pub fn begin(
     };
     let renamed =
         AuthRequest { name: config.login.radius_name(&request.name), credential: request.credential.clone() };
-    let content = match RequestContent::access(&renamed, &NasIdentity::of(&config), &facts) {
+    let index = shared.directory.nas();
+    let nas = index.identity(index.of_session(ids).as_deref(), &config, &groups[0]);
+    let content = match RequestContent::access(&renamed, &nas, &facts) {
         Ok(content) => content,
         Err(error) => return Some(Err(denial_for_request_error(shared, error))),
     };
@@ -134,7 +137,14 @@ fn on_reply(
             stores_quotas: crate::engine::quotas::are_storable(shared),
         },
     };
-    let reading = reply::read(&packet, &info);
+    let mut reading = reply::read(&packet, &info);
+    if let LoginDecision::Accept(profile) = &mut reading.decision
+        && config.accounting.authenticated_name == Some(true)
+        && packet.first(attribute::USER_NAME).is_none()
+    {
+        let name = Some(config.login.radius_name(&request.name)).filter(|name| *name != request.name);
+        profile.identity.accounted_user = name.unwrap_or_default();
+    }
     if reading.findings.iter().any(|finding| finding.outcome != Outcome::Applied) {
         let _span = span();
         ignored_attribute_log::report(shared, &reading.findings, &request.name, server);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::radius::client::DiscardedReply;
-use holdfast_cluster::records::{Reason, Why};
+use holdfast_cluster::records::{PppRow, Reason, Why};
 use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial, Session};
@@ -26,8 +26,8 @@ use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
 use crate::engine::context::StuckSetupCheck;
-use crate::engine::login::authentication;
 use crate::engine::login::stale_session_and_stop_wait::{self, StaleSessionAction, StaleSessionCheck};
+use crate::engine::login::{authentication, failed_logins, renegotiation};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
 
@@ -90,6 +90,12 @@ impl SessionEngine {
                 return self.apply_decision(serial, granted);
             }
             Some(SessionKind::Terminated | SessionKind::Ethernet | SessionKind::Switched(_)) | None => {}
+        }
+        if let Some(before) = self.earlier_login()
+            && let Err(denial) = renegotiation::check_user(&self.shard.shared, before, &request.name)
+        {
+            self.login = None;
+            return self.apply_decision(serial, Err(denial));
         }
         if self.switch_by_user_name(&request) {
             return;
@@ -165,7 +171,12 @@ impl SessionEngine {
             Ok(grant) if !grant.profile.next.is_empty() => {
                 self.switch_by_radius(&answered.request, grant.profile)
             }
-            decision => self.apply_decision(login.serial, decision),
+            decision => {
+                if let Some(core) = self.core().filter(|core| core.latest_ppp().is_none()) {
+                    failed_logins::note_answer(&self.shard, self.ids(), core.row(), answered);
+                }
+                self.apply_decision(login.serial, decision)
+            }
         }
     }
 
@@ -311,7 +322,16 @@ impl SessionEngine {
         }
     }
 
-    fn apply_decision(&mut self, serial: u32, decision: Result<AuthorizedLogin, LoginDenial>) {
+    /// The state of the call's last login, if the call has been online.
+    fn earlier_login(&self) -> Option<&PppRow> {
+        self.core()?.latest_ppp()
+    }
+
+    fn apply_decision(&mut self, serial: u32, mut decision: Result<AuthorizedLogin, LoginDenial>) {
+        if let (Ok(grant), Some(before)) = (&mut decision, self.earlier_login()) {
+            decision = renegotiation::keep_identity(&self.shard.shared, before, &mut grant.profile.identity)
+                .and(decision);
+        }
         if decision.is_ok()
             && !self.shard.shared.gate.carries
             && self.kind().is_none_or(SessionKind::has_subscriber)

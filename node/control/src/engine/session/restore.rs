@@ -67,6 +67,7 @@ impl SessionEngine {
     pub(super) fn restore(&mut self, row: Arc<SessionRow>, proxy: Option<&Proxy>, is_new: bool) {
         self.has_expired = false;
         self.login = None;
+        self.shard.accepted_logins.borrow_mut().follow(self.ids(), &row);
         if self.refusals >= REFUSALS_MAX {
             let user = self.core.take().map(|core| core.name().to_vec());
             return self.ask_tunnel(TunnelCommand::ClearRefused(self.id, user.unwrap_or_default()));

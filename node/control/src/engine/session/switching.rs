@@ -230,6 +230,13 @@ impl SessionEngine {
         let shared = self.shard.shared.clone();
         self.core = None;
         self.login = None;
+        if row.ppp.is_some() && matches!(SessionKind::of(row), SessionKind::Terminated) {
+            let denial = crate::engine::login::renegotiation::denial(
+                &shared,
+                "and is now to be switched to another LNS",
+            );
+            return self.clear_switched(&denial.reason, &subscriber.user);
+        }
         let least = match row.sequencing_required {
             true => NUMBERED_ONWARD_FROM,
             false => ONWARD_FROM,

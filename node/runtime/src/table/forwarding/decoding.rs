@@ -34,6 +34,7 @@ impl ForwardingUpdater {
                 }
                 self.check_session((*tunnel, *session), row, list);
             }
+            Effect::AccountingOwed { sequence } => self.directory.nas().put_record(table, *sequence),
             _ => {}
         }
         self.apply(now, effect, table.applied());
@@ -46,6 +47,9 @@ impl ForwardingUpdater {
 
     pub(super) fn check_tunnel(&mut self, id: TunnelId, row: &TunnelRow, table: &Table) {
         let tunnel = table.tunnel(id);
+        if let Some(tunnel) = tunnel {
+            self.directory.nas().put((id, None), tunnel.extensions());
+        }
         if self.record((id, None), row.check_encoding(), tunnel.map(Tunnel::extensions)) {
             let sessions = tunnel.into_iter().flat_map(Tunnel::sessions);
             self.regroup(&Vec::from_iter(sessions.map(|(session, _)| (id, session))));
@@ -62,6 +66,7 @@ impl ForwardingUpdater {
     ) -> bool {
         if let Some(list) = list {
             self.directory.quotas().set(ids, list.get());
+            self.directory.nas().put((ids.0, Some(ids.1)), list);
             let offsets = |tags| Some(metric_offsets(self.config.load().anycast.as_ref()?, row, &tags));
             self.routes.set_offsets(ids, list.get().and_then(offsets));
         }

@@ -33,6 +33,7 @@ impl ForwardingUpdater {
             self.check_tunnel(id, tunnel.row(), table);
             self.put_tunnel(id, tunnel.row());
         }
+        table.outbox().for_each(|record| self.directory.nas().put_record(table, record.sequence));
         // Do this before loading the sessions, so that a network known to hold several users is not routed to
         // one of them even for a moment.
         while self.update_netmask_routes(table) {}

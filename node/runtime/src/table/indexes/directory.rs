@@ -26,6 +26,7 @@ use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
 use self::outbound_tunnels::OutboundTunnels;
 pub use self::shard_placement::TunnelReservation;
 pub use self::walk::PrefetchedSession;
+use super::nas_attributes::NasIndex;
 use super::vrfs::VrfIndex;
 use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_dataplane::inner_mtu::UNLIMITED;
@@ -183,6 +184,7 @@ pub struct TunnelSessionIndex {
     undecodable: UndecodableRows,
     quotas: QuotaIndex,
     vrfs: VrfIndex,
+    nas: NasIndex,
     /// The expiry dates of the sessions that have one, in seconds since 1970.
     expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
@@ -236,6 +238,7 @@ impl TunnelSessionIndex {
             undecodable: UndecodableRows::default(),
             quotas: QuotaIndex::default(),
             vrfs: VrfIndex::default(),
+            nas: NasIndex::default(),
             expiries: DashMap::default(),
             missing_filters: Default::default(),
             unreported: DashMap::new(),
@@ -538,6 +541,11 @@ impl TunnelSessionIndex {
     /// The quotas of the sessions that have one.
     pub fn quotas(&self) -> &QuotaIndex {
         &self.quotas
+    }
+
+    /// The NAS attributes of the sessions.
+    pub fn nas(&self) -> &NasIndex {
+        &self.nas
     }
 
     /// The VRFs of the sessions.

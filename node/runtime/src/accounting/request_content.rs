@@ -1,0 +1,61 @@
+//! Builds an Accounting-Request with the NAS attributes and the VRF that are stored for its session.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::sync::Arc;
+
+use holdfast_aaa::accounting::{NasAccountingSettings, Request, record, server_group};
+use holdfast_aaa::radius::request::{NasIdentity, RequestContent};
+use holdfast_config::Config;
+
+use super::AccountingOutcome;
+use crate::table::indexes::directory::TunnelSessionIndex;
+
+/// Returns the attributes of a request, or the outcome of one that cannot be sent. Without `directory`, the
+/// configured NAS attributes apply.
+pub(super) fn build(
+    config: &Config,
+    directory: Option<&TunnelSessionIndex>,
+    request: &Request,
+) -> Result<RequestContent, AccountingOutcome> {
+    let (row, stored, vrf) = match (request, directory) {
+        (Request::Owed(record, _), Some(directory)) => {
+            let list = directory.nas().of_record(record.sequence);
+            (Some(&record.session), list.get().map(Arc::new), list.get().map(Arc::new))
+        }
+        (Request::Interim(interim), Some(directory)) => {
+            let ids = interim.tunnel.id().zip(interim.session.id()).ok_or(AccountingOutcome::Cancelled)?;
+            let found = (Some(&interim.session), directory.nas().of_session(ids), directory.vrfs().of(ids));
+            // The indexes have forgotten a session that has ended meanwhile. Its Stop replaces the update.
+            directory.session(ids.0, ids.1).ok_or(AccountingOutcome::Cancelled)?;
+            found
+        }
+        _ => (None, None, None),
+    };
+    let nas = NasAccountingSettings {
+        identity: match directory.zip(row.and_then(|row| server_group(row))) {
+            Some((directory, group)) => directory.nas().identity(stored.as_deref(), config, group),
+            None => NasIdentity::of(config),
+        },
+        host_name: config.node.host_name.clone(),
+        tunnel_links: stored.map_or(config.aaa.tunnel_links, |stored| stored.tunnel_links),
+    };
+    // RFC 2867 defines no interim record for tunnel links, and many servers open a new session for an
+    // Interim-Update without a Start.
+    if nas.tunnel_links
+        && matches!(request, Request::Interim(interim) if record::is_tunnel_link(&interim.session))
+    {
+        return Err(AccountingOutcome::Cancelled);
+    }
+    record::build_in_vrf(&nas, request, vrf.as_ref().map(|vrf| vrf.name.as_str()))
+        .map_err(AccountingOutcome::Impossible)
+}
+
+/// Asks the kernel for the source address of packets to a server. Connecting a UDP socket sends nothing.
+pub(super) fn source_address(server: IpAddr) -> Option<IpAddr> {
+    const ACCOUNTING_PORT: u16 = 1813;
+    let any: IpAddr =
+        if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((server, ACCOUNTING_PORT)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
