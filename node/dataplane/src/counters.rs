@@ -10,7 +10,7 @@ mod xdp;
 
 use std::hint::black_box;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU32, AtomicU64};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -40,6 +40,13 @@ fn add(counter: &AtomicU64, amount: u64) {
 
 /// Timestamp value (milliseconds since boot) that means "nothing received yet".
 const NEVER: u64 = 0;
+
+/// Advances a timestamp that several threads write. One that has read the clock earlier cannot set it back.
+fn advance(stored_ms: &AtomicU64, now_ms: u64) {
+    if stored_ms.load(Relaxed) < now_ms {
+        stored_ms.fetch_max(now_ms, Relaxed);
+    }
+}
 
 fn since_boot(stored_ms: u64) -> Option<Duration> {
     (stored_ms != NEVER).then(|| Duration::from_millis(stored_ms))
@@ -117,7 +124,6 @@ static NO_DNS_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
 #[repr(C)]
 pub struct SharedSessionState {
     shards: PerShardCounters,
-    /// Written only by the shard that handles the session's tunnel.
     last_received_ms: AtomicU64,
     /// The tunnel switching target, as packed tunnel and session IDs, or 0 for none. See
     /// [`crate::TableUpdate::Onward`].
@@ -346,9 +352,7 @@ impl SharedSessionState {
     /// Records the time of the last received packet. Writes at most once per millisecond, because other
     /// shards read the same cache line for every packet.
     pub fn note_received(&self, now_ms: u64) {
-        if self.last_received_ms.load(Relaxed) != now_ms {
-            self.last_received_ms.store(now_ms, Relaxed);
-        }
+        advance(&self.last_received_ms, now_ms);
     }
 
     /// Returns when the last data message, including PPP control, arrived from the LAC. The result is time
@@ -393,6 +397,7 @@ impl SharedSessionState {
 pub struct SharedTunnelState {
     last_received_ms: AtomicU64,
     path_mtu: AtomicU16,
+    has_path_changed: AtomicBool,
     awaits_answer: AtomicBool,
     channel: AtomicU32,
     plan: AtomicU64,
@@ -404,6 +409,7 @@ impl Default for SharedTunnelState {
         Self {
             last_received_ms: AtomicU64::new(NEVER),
             path_mtu: AtomicU16::new(UNLIMITED),
+            has_path_changed: AtomicBool::new(false),
             awaits_answer: AtomicBool::new(false),
             channel: AtomicU32::new(0),
             plan: AtomicU64::new(0),
@@ -423,6 +429,11 @@ impl SharedTunnelState {
     /// Sets [`Self::channel`].
     pub fn set_channel(&self, channel: u32) {
         self.channel.store(channel, Relaxed);
+    }
+
+    /// Clears [`Self::channel`], unless a packet thread has replaced `outdated` in the meantime.
+    pub fn clear_channel(&self, outdated: u32) {
+        let _ = self.channel.compare_exchange(outdated, 0, Relaxed, Relaxed);
     }
 
     /// Returns how this node probes the subscriber lines in the tunnel.
@@ -458,7 +469,7 @@ impl SharedTunnelState {
     }
 
     pub fn note_received(&self, now_ms: u64) {
-        self.last_received_ms.store(now_ms, Relaxed);
+        advance(&self.last_received_ms, now_ms);
     }
 
     /// Returns the path MTU from this node to the LAC in bytes, or [`UNLIMITED`] if it is unknown.
@@ -469,7 +480,15 @@ impl SharedTunnelState {
     /// Sets the path MTU and returns the previous value. The packet threads apply it when they receive
     /// [`crate::TableUpdate::Path`].
     pub fn set_path_mtu(&self, octets: u16) -> u16 {
-        self.path_mtu.swap(octets, Relaxed)
+        let before = self.path_mtu.swap(octets, Relaxed);
+        self.has_path_changed.fetch_or(before != octets, Release);
+        before
+    }
+
+    /// Returns whether any thread has changed the path MTU since the last call. The caller must then send an update
+    /// for the tunnel to all forwarding tables, including that of the fast path.
+    pub fn take_path_change(&self) -> bool {
+        self.has_path_changed.swap(false, Acquire)
     }
 
     /// Returns when the last datagram arrived from the tunnel's peer. The result is time since boot, with
@@ -498,6 +517,19 @@ mod tests {
         assert_eq!((totals.dropped(DropReason::SourceAddress), totals.dropped(DropReason::Spoof)), (1, 0));
         assert_eq!(shared.last_received(), Some(Duration::from_millis(77)));
         assert_eq!(SharedTunnelState::default().last_received(), None);
+    }
+
+    #[test]
+    fn late_writer_neither_undoes_nor_hides_a_change_of_a_tunnel() {
+        let tunnel = SharedTunnelState::default();
+        tunnel.note_received(9);
+        tunnel.note_received(5);
+        tunnel.set_channel(2);
+        tunnel.clear_channel(1);
+        assert_eq!((tunnel.last_received(), tunnel.channel()), (Some(Duration::from_millis(9)), 2));
+        // A packet thread finds a lower path MTU first, and the periodic poll then finds the same value.
+        assert_eq!([tunnel.set_path_mtu(1300), tunnel.set_path_mtu(1300)], [UNLIMITED, 1300]);
+        assert_eq!([tunnel.take_path_change(), tunnel.take_path_change()], [true, false]);
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub mod rate;
 mod recursion_check;
 pub mod routes;
 pub mod sequence;
+pub mod shared_settings;
 pub mod slab;
 pub mod split_map;
 pub mod table;

@@ -198,8 +198,14 @@ impl XdpUpdateTranslator {
         self.lists.free(list);
     }
 
-    /// Applies a forwarding table update and returns the resulting map updates.
+    /// Like [`ForwardingTable::apply`], and returns the resulting map updates.
     pub fn apply(&mut self, update: TableUpdate) -> Vec<MapUpdate> {
+        self.table.write_shared_settings(&update);
+        self.follow(update)
+    }
+
+    /// Like [`ForwardingTable::follow`], and returns the resulting map updates.
+    pub fn follow(&mut self, update: TableUpdate) -> Vec<MapUpdate> {
         let mut names = self.keys_of(self.affected_sessions(&update));
         match &update {
             TableUpdate::Session(entry) => self.record_current_slots(
@@ -213,7 +219,7 @@ impl XdpUpdateTranslator {
             TableUpdate::Vrf(vrf, entry) => self.changes.push(MapUpdate::Vrf(*vrf, entry.clone())),
             _ => {}
         }
-        self.table.apply(update);
+        self.table.follow(update);
         // The keys that the update has moved are recorded already, and the others still have their old slots.
         for ids in self.table.changed_bond_lines() {
             if let Some(line) = self.find(ids)

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crossbeam_channel::TrySendError;
 use holdfast_dataplane::rate::division::RateSamples;
+use holdfast_dataplane::shared_settings::SharedSettingsWriter;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{ShardCounters, ShardTotals, SharedSessionState, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -79,6 +80,7 @@ struct ShardHandle {
 
 struct SharedDataplaneState {
     links: Vec<ShardHandle>,
+    settings: Mutex<SharedSettingsWriter>,
     stop: Arc<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     synced_until_ms: Arc<AtomicU64>,
@@ -194,6 +196,7 @@ impl Dataplane {
         }
         let inner = SharedDataplaneState {
             links,
+            settings: Mutex::default(),
             stop,
             forward_until_ms,
             synced_until_ms,
@@ -292,7 +295,8 @@ impl Dataplane {
 
     /// Sends a table update to all shards. Blocks while a shard has [`mailbox::UPDATE_CAPACITY`] updates
     /// queued, which is brief because packet threads never wait for other threads. The update may not be
-    /// applied on return, but any datagram that arrives later sees it.
+    /// applied on return, but any datagram that arrives later sees it. Only one thread at a time may update
+    /// sessions.
     ///
     /// # Errors
     /// [`SendError::Ended`].
@@ -306,6 +310,7 @@ impl Dataplane {
         if let TableUpdate::Attach(_, false) = update {
             self.inner.trunks.note_detach();
         }
+        self.inner.settings.lock().unwrap_or_else(PoisonError::into_inner).apply(&update);
         if let Some(fast) = self.fast() {
             fast.update(update.clone());
         }

@@ -75,6 +75,8 @@ mod socket_pause;
 pub(crate) mod stall_recovery;
 mod trace_capture;
 mod tunnel_switching;
+#[cfg(test)]
+mod update_order_tests;
 mod vrfs;
 
 const LOG_TARGET: &str = "holdfast::io::shard";
@@ -364,7 +366,7 @@ impl Worker {
                 self.on_attachment_change(ids, is_attached);
             }
             self.update_probe_schedule(&update);
-            self.table.apply(update);
+            self.table.follow(update);
         }
     }
 }

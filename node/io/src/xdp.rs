@@ -538,7 +538,7 @@ impl FastPathInner {
             _ => None,
         };
         if let Some(mut state) = self.state() {
-            let changes = state.plan.apply(update);
+            let changes = state.plan.follow(update);
             state.apply_map_updates(changes);
             if awaited.is_some_and(|awaited| awaited.swap(false, Ordering::Relaxed)) {
                 self.wake();

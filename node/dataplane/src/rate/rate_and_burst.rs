@@ -248,7 +248,7 @@ impl TokenBucket {
     pub(super) fn set(&self, limit: Option<RateLimit>) {
         let (rate, burst) = limit.map_or((0, 0), |limit| (limit.packed(), limit.burst));
         let before = (self.rate.swap(rate, Relaxed), self.burst.swap(burst, Relaxed));
-        // Every shard sets the same limit, so reset the clocks only on a real change.
+        // Every update of a session repeats its limit, so reset the clocks only on a real change.
         if before != (rate, burst) {
             self.virtual_clock().store(0, Relaxed);
             self.priority_until.store(0, Relaxed);

@@ -13,7 +13,7 @@ use crate::ipsec::{IpsecRequirements, Protection};
 use crate::routes::Routes;
 use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
-use crate::{inner_mtu, mppe};
+use crate::{inner_mtu, mppe, shared_settings};
 
 /// Returns the largest packet that reaches the subscriber unfragmented, given the tunnel's path MTU.
 pub(super) fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &Encapsulation) -> u16 {
@@ -25,8 +25,20 @@ pub(super) fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &
 }
 
 impl ForwardingTable {
-    /// Applies one change.
+    /// Applies one change to a table that shares its sessions with no other thread.
     pub fn apply(&mut self, update: TableUpdate) {
+        self.write_shared_settings(&update);
+        self.follow(update);
+    }
+
+    pub(crate) fn write_shared_settings(&self, update: &TableUpdate) {
+        shared_settings::write(update, |(tunnel, session)| {
+            Some(&self.session(self.find_session(tunnel.get(), session.get())?).shared)
+        });
+    }
+
+    /// Applies a change that the [`shared_settings::SharedSettingsWriter`] has already seen. Writes no shared state.
+    pub fn follow(&mut self, update: TableUpdate) {
         self.last = None;
         self.changed_bonds.clear();
         match update {
@@ -46,11 +58,7 @@ impl ForwardingTable {
             TableUpdate::Circuit(ids, entry) => self.circuits.put(ids, *entry),
             TableUpdate::Attach(ids, is_attached) => self.circuits.attach(ids, is_attached),
             TableUpdate::RemoveSession(tunnel, session) => self.remove_session(tunnel, session),
-            TableUpdate::Onward((tunnel, session), target) => {
-                if let Some(index) = self.find_session(tunnel.get(), session.get()) {
-                    self.session(index).shared.set_onward(target);
-                }
-            }
+            TableUpdate::Onward(..) => {}
         }
         self.equalize_bond_mtus();
     }
@@ -132,10 +140,6 @@ impl ForwardingTable {
         };
         let key = key(entry.tunnel.get(), entry.session.get());
         self.ciphers.put((entry.tunnel, entry.session), entry.mppe.as_deref());
-        entry.shared.buckets.set(&entry.limits);
-        entry.shared.set_takes(entry.mtu);
-        entry.shared.set_interface_id(entry.interface_id);
-        entry.shared.set_name_servers(entry.name_servers);
         let peer = match entry.encapsulation {
             Encapsulation::V2(tunnel, session) => Some((tunnel, session)),
             Encapsulation::V3(pseudowire) => {
@@ -171,8 +175,6 @@ impl ForwardingTable {
                 let known = self.sessions.get_mut(index).expect("the index names sessions that exist");
                 if Arc::ptr_eq(&known.shared, &session.shared) {
                     session.receive = known.receive;
-                } else {
-                    session.shared.set_onward(known.shared.onward());
                 }
                 let old = std::mem::replace(known, session);
                 unroute(self.routes.of(old.vrf), &old, index);

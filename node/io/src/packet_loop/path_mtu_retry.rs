@@ -65,9 +65,9 @@ impl Worker {
         };
         tunnel.shared.set_path_mtu(mtu);
         let id = tunnel.id;
-        self.table.apply(TableUpdate::Path(id));
+        self.table.follow(TableUpdate::Path(id));
         for shard in &self.shard.shards {
-            // A shard with a full mailbox detects the change when one of its own datagrams is rejected.
+            // The next poll of the path MTUs updates the fast path, and a shard whose mailbox is full.
             let _ = shard.updates.try_send(TableUpdate::Path(id).into());
         }
     }

@@ -38,8 +38,8 @@ pub(super) struct Shapers {
 impl Shapers {
     /// Reserves the memory that this session may need.
     pub(super) fn prepare(&mut self, entry: &SessionEntry) {
-        // Prepare both directions: the limits are shared, so another shard can add a limit for the other
-        // direction before this shard receives that update.
+        // Prepare both directions: the limits are shared, so the other direction can get a limit
+        // before this shard receives that update.
         let is_limited = !entry.limits.is_unlimited();
         if is_limited || entry.mppe.is_some() {
             self.down.prepare();

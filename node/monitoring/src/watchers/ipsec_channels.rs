@@ -63,7 +63,7 @@ fn confirm_associations(
         }
         // Clear the tunnel's channel, which holds the SA's packet mark, because another client's SA may get
         // the same mark later.
-        tunnel.shared.set_channel(0);
+        tunnel.shared.clear_channel(channel);
         if channels.newest(tunnel.peer).is_some() && shared.table.published().owns(id) {
             shared.engine.order_tunnel(id, TunnelCommand::Probe);
         }

@@ -39,13 +39,14 @@ fn poll_path_mtus(common: &RuntimeHandles, paths: &mut PathMtuLookup, logged: &m
             continue;
         };
         let path = known.entry(PathMtuLookup::way(&tunnel));
-        let Some(mtu) = *path.or_insert_with(|| paths.mtu(&tunnel)) else {
-            continue;
-        };
-        if tunnel.shared.set_path_mtu(mtu) != mtu && common.dataplane.update(TableUpdate::Path(id)).is_err() {
+        if let Some(mtu) = *path.or_insert_with(|| paths.mtu(&tunnel)) {
+            tunnel.shared.set_path_mtu(mtu);
+            log_small_mtu(&tunnel, mtu, common.config.load().ppp.mtu, logged);
+        }
+        // The change may be that of a packet thread, which cannot update the fast path.
+        if tunnel.shared.take_path_change() && common.dataplane.update(TableUpdate::Path(id)).is_err() {
             return;
         }
-        log_small_mtu(&tunnel, mtu, common.config.load().ppp.mtu, logged);
     }
 }
 

@@ -305,6 +305,8 @@ impl ForwardingUpdater {
             // Set the path MTU before the first packet is forwarded.
             if let Some(mtu) = self.dataplane.path_mtu(&facts) {
                 facts.shared.set_path_mtu(mtu);
+                // The update below applies it, so the periodic poll need not.
+                facts.shared.take_path_change();
             }
             if facts.ipsec == Some(Mode::Routed) {
                 let interface = self.dataplane.ipsec_interface(&facts);

@@ -88,7 +88,7 @@ fn packets_are_forwarded_and_counted_until_the_session_ends() {
 
     // A changed session keeps its counters, and a removed session is no longer forwarded.
     let mut changed = entry.clone();
-    changed.mtu = 1300;
+    changed.mss_clamp = false;
     fast.update(TableUpdate::Session(changed));
     assert_eq!((send(), received()), (PACKETS, (2 * PACKETS, 2 * octets)));
     fast.update(TableUpdate::RemoveSession(entry.tunnel, entry.session));
