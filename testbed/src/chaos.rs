@@ -208,6 +208,7 @@ impl Options {
                 LabKind::WithL2tpv3 | LabKind::RolledBack(_) => self.l2tpv3.or(Some(Transport::Ip)),
                 _ => self.l2tpv3.filter(|_| matches!(kind, LabKind::Standard | LabKind::WithRadius)),
             },
+            rate_limits: kind == LabKind::Standard,
             sites: kind != LabKind::OlderRelease(node_program::FIRST_RELEASE),
             seed,
             ..ChaosLabSettings::default()
@@ -298,6 +299,10 @@ pub fn run_scenarios(fixture: &mut ChaosFixture, chosen: &[Scenario]) -> Result<
         fixture.begin()?;
         let outcome = (scenario.play)(fixture);
         let broken = outcome.is_err();
+        if !broken {
+            let summary = fixture.check_forwarding();
+            fixture.note(summary);
+        }
         let mut verdict = fixture.finish(scenario.name, outcome)?;
         // After an error, try to restore the lab for the next scenario.
         let restore_error = broken.then(|| fixture.restore().err()).flatten();

@@ -301,6 +301,10 @@ impl SharedSessionState {
         }
     }
 
+    pub(crate) fn name_servers(&self) -> Arc<Vec<IpAddr>> {
+        self.name_servers.load_full()
+    }
+
     /// Returns whether `address` is one of the DNS servers assigned to the session.
     pub fn has_name_server(&self, address: IpAddr) -> bool {
         self.name_servers.load().contains(&address)

@@ -77,6 +77,10 @@ impl Filter {
         &self.rules
     }
 
+    pub(crate) fn answer(&self) -> &DenyReply {
+        &self.answer
+    }
+
     /// Returns whether the filter redirects the HTTP requests that it denies.
     pub fn has_portal(&self) -> bool {
         matches!(self.answer, DenyReply::Portal(_))

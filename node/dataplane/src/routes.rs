@@ -138,6 +138,12 @@ impl PrefixTable {
         }
     }
 
+    fn active(&self, address: fn(u128) -> IpAddr) -> impl Iterator<Item = (IpNet, u32)> {
+        self.by_length.iter().flat_map(move |(length, networks)| {
+            networks.iter().map(move |(net, held)| (IpNet::new_assert(address(net.0), *length), held.session))
+        })
+    }
+
     /// The active route and the backup routes of exactly this prefix.
     fn targets(&self, length: u8, network: u128) -> Option<(RouteTarget, &[RouteTarget])> {
         let (_, networks) = self.by_length.iter().find(|(other, _)| *other == length)?;
@@ -223,6 +229,17 @@ impl Routes {
             }
             IpNet::V6(net) => self.prefixes_v6.remove(net.prefix_len(), net.network().to_bits(), session),
         }
+    }
+
+    /// All subscribers' own addresses, each with its session.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = (Ipv4Addr, u32)> {
+        self.hosts.iter().map(|(address, session)| (Ipv4Addr::from(*address), *session))
+    }
+
+    /// All prefixes, each with the session that it is routed to.
+    pub(crate) fn prefixes(&self) -> impl Iterator<Item = (IpNet, u32)> {
+        let v4 = self.prefixes_v4.active(|bits| IpAddr::V4((bits as u32).into()));
+        v4.chain(self.prefixes_v6.active(|bits| IpAddr::V6(bits.into())))
     }
 
     /// The session whose own address this is.

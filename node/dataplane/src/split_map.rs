@@ -44,6 +44,10 @@ impl<K: Hash + Eq, V> PartitionedHashMap<K, V> {
         self.0[part(key)].remove(key)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.0.iter().flatten()
+    }
+
     pub fn len(&self) -> usize {
         self.0.iter().map(TrustedKeyMap::len).sum()
     }

@@ -5,6 +5,7 @@
 //! session takes about 200 bytes per shard, including its counters and its share of the tunnel.
 
 mod bonds;
+pub mod snapshot;
 mod updates;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -362,6 +363,10 @@ impl ForwardingTable {
     /// Returns the routes of a VRF that has had a session.
     pub fn routes_in(&self, vrf: VrfId) -> Option<&Routes> {
         self.routes.get(vrf)
+    }
+
+    pub(crate) fn routes_by_vrf(&self) -> impl Iterator<Item = (VrfId, &Routes)> {
+        self.routes.with_ids()
     }
 
     /// Returns the routes to the sessions of the default VRF.

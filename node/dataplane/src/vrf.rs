@@ -119,6 +119,10 @@ impl<T: Default> PerVrf<T> {
         std::iter::once(&self.default).chain(self.others.values())
     }
 
+    pub(crate) fn with_ids(&self) -> impl Iterator<Item = (VrfId, &T)> {
+        std::iter::once(VrfId::DEFAULT).chain(self.others.keys().copied()).zip(self.values())
+    }
+
     /// Begins with the default VRF.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (VrfId, &mut T)> {
         let others = self.others.iter_mut().map(|(vrf, value)| (*vrf, value));

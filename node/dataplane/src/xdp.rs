@@ -36,6 +36,7 @@ use pseudowires::XdpPseudowireIndex;
 pub use pseudowires::XdpPseudowireKey;
 
 mod address_index;
+pub mod audit;
 mod filter_lists;
 mod flow_entry;
 mod pseudowires;
@@ -341,15 +342,18 @@ impl XdpUpdateTranslator {
         }
     }
 
+    /// The flow entries that a session should have, or `None` if it must use the slow path.
+    fn wanted_flows(&self, ids: SessionIds) -> Option<(FlowEntryPair, Arc<SharedSessionState>)> {
+        let session = self.find(ids).filter(|_| self.left_out.binary_search(&ids).is_err())?;
+        let flows = FlowEntryPair::for_session(&self.table, session, self.port)?;
+        Some((self.circuits.complete(&self.table, session, flows)?, session.shared.clone()))
+    }
+
     /// Installs, replaces or removes the session's flow entries as needed. Returns the previous slots if they
     /// must be retired.
     fn reconcile_session(&mut self, ids: SessionIds) -> Option<InstalledSession> {
         let key = key(ids);
-        let is_left_out = self.left_out.binary_search(&ids).is_ok();
-        let wanted = self.find(ids).filter(|_| !is_left_out).and_then(|session| {
-            let flows = FlowEntryPair::for_session(&self.table, session, self.port)?;
-            Some((self.circuits.complete(&self.table, session, flows)?, session.shared.clone()))
-        });
+        let wanted = self.wanted_flows(ids);
         let known = self.taken.get(&key);
         if let (Some((flows, shared)), Some(known)) = (&wanted, known)
             && flows.digest() == known.digest

@@ -28,6 +28,8 @@ use super::tun::Tun;
 use super::vrf::TapQueue;
 use super::xdp::{FastPath, FastPathConfig, FastPathError, RingBufferReader, UsableTrunk, XdpRestartState};
 
+pub mod audit;
+
 const LOG_TARGET: &str = "holdfast::io::handle";
 
 /// The addressing for the outgoing PPP frames of one session. It is independent of the forwarding table, so

@@ -11,6 +11,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::ipsec::IpsecPath;
+use holdfast_dataplane::table::snapshot::TableSnapshot;
 use holdfast_protocol::TunnelId;
 
 use super::batch::Segments;
@@ -64,6 +65,8 @@ pub(crate) struct Mailbox {
     pub(crate) outgoing: Receiver<Box<OutgoingMessage>>,
     pub(crate) handed_over: Receiver<CrossShardDatagrams>,
     pub(crate) passed: Receiver<PacketBundle>,
+    /// Requests for a copy of the thread's forwarding table.
+    pub(crate) audits: Receiver<Sender<TableSnapshot>>,
     pub(crate) wake: Arc<WakeSignal>,
 }
 
@@ -74,6 +77,7 @@ pub(crate) struct MailboxSender {
     pub(crate) outgoing: Sender<Box<OutgoingMessage>>,
     pub(crate) handed_over: Sender<CrossShardDatagrams>,
     pub(crate) passed: Sender<PacketBundle>,
+    pub(crate) audits: Sender<Sender<TableSnapshot>>,
     pub(crate) wake: Arc<WakeSignal>,
 }
 
@@ -83,13 +87,15 @@ pub(crate) fn open() -> io::Result<(Mailbox, MailboxSender)> {
     let (outgoing_sender, outgoing) = bounded(OUTGOING_CAPACITY);
     let (handed_over_sender, handed_over) = bounded(HAND_OVER_CAPACITY);
     let (passed_sender, passed) = bounded(PASSED_CAPACITY);
+    let (audits_sender, audits) = bounded(1);
     let wake = Arc::new(WakeSignal::new()?);
     let remote = MailboxSender {
         updates: updates_sender,
         outgoing: outgoing_sender,
         handed_over: handed_over_sender,
         passed: passed_sender,
+        audits: audits_sender,
         wake: Arc::clone(&wake),
     };
-    Ok((Mailbox { updates, outgoing, handed_over, passed, wake }, remote))
+    Ok((Mailbox { updates, outgoing, handed_over, passed, audits, wake }, remote))
 }

@@ -23,6 +23,7 @@ use std::time::Duration;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::offload::Coalescer;
 use holdfast_dataplane::rate::division::RateSamples;
+use holdfast_dataplane::table::snapshot::TableSnapshot;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
 use tokio::sync::mpsc;
@@ -342,10 +343,18 @@ impl Worker {
         ready.poller.wait(timeout).expect("poll(2) accepts all open descriptors");
         if ready.poller.is_ready(ready.wake) {
             self.shard.mailbox.wake.clear();
+            self.answer_audit();
         }
         self.now = self.check_for_stall(receive);
         self.slept = self.now.saturating_sub(now) > SLEEP_THRESHOLD;
         self.shard.progress.beat(self.now);
+    }
+
+    fn answer_audit(&self) {
+        if let Ok(reply) = self.shard.mailbox.audits.try_recv() {
+            // The audit may have stopped waiting.
+            let _ = reply.try_send(TableSnapshot::of(&self.table));
+        }
     }
 
     /// Applies the table updates that are queued now. Later updates wake the thread again.

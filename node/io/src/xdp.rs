@@ -36,7 +36,8 @@ use update_queue::UpdateQueue;
 
 use holdfast_dataplane::ledger::CacheLine;
 use holdfast_dataplane::rate::division::RateSamples;
-use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator};
+use holdfast_dataplane::table::snapshot::TableSnapshot;
+use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator, audit};
 use holdfast_dataplane::{SharedSessionState, TableUpdate};
 
 use super::clock;
@@ -298,6 +299,12 @@ impl FastPath {
         if let Some(update) = self.shared.backlog.enqueue(update) {
             self.shared.update(update);
         }
+    }
+
+    /// Returns the fast path's forwarding table, and how the maps differ from it. Updates wait meanwhile.
+    pub(super) fn audit(&self) -> Option<(TableSnapshot, Vec<String>)> {
+        let state = self.shared.state()?;
+        Some((TableSnapshot::of(state.plan.table()), audit::differences(&state.plan, &state.kernel)))
     }
 
     /// Whether a starting node must call [`Self::attach`] and wait for its links before it serves.

@@ -1,5 +1,6 @@
 //! Handles the requests that arrive on the control socket.
 
+mod forwarding_audit;
 mod listing;
 mod status;
 
@@ -515,16 +516,19 @@ impl ApiBackend for NodeBackend {
         self.shared.directory.session(tunnel, session)?.row.user().map(names::text)
     }
 
+    async fn audit_forwarding(&self) -> Result<Reply, ApiError> {
+        require_fault_injection(&self.process)?;
+        forwarding_audit::run(self.shared.clone(), self.process.filters.load_full()).await
+    }
+
     async fn inject(&self, fault: InjectedFault) -> Result<(), ApiError> {
         let shared = &self.shared;
-        if !self.process.fault_injection {
-            return Err(ApiError::new(
-                ErrorCode::NotAllowed,
-                "fault injection is disabled: start the node with HOLDFAST_FAULT_INJECTION set",
-            ));
-        }
+        require_fault_injection(&self.process)?;
         let missing = || ApiError::new(ErrorCode::NotFound, "no such actor");
         match fault {
+            InjectedFault::LoseRateLimit(id) => {
+                forwarding_audit::lose_rate_limit(shared, id).ok_or_else(missing)?
+            }
             InjectedFault::ForgetAddress(address) => {
                 shared.engine.subscribers.lock_pools().default.forget(address)
             }
@@ -545,4 +549,9 @@ impl ApiBackend for NodeBackend {
         }
         Ok(())
     }
+}
+
+fn require_fault_injection(process: &ProcessState) -> Result<(), ApiError> {
+    let text = "fault injection is disabled: start the node with HOLDFAST_FAULT_INJECTION set";
+    process.fault_injection.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::NotAllowed, text))
 }

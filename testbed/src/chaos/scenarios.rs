@@ -8,6 +8,7 @@ mod ipv6;
 mod kill;
 pub mod l2tpv3;
 mod links;
+mod lost_limit;
 mod members;
 pub mod mppe;
 mod network;
@@ -135,6 +136,12 @@ pub const ALL: &[Scenario] = &[
         about: "request a restart of all nodes at once while calls arrive; they must restart one at a time",
         needs: LabRequirement::Cluster,
         play: restart::together,
+    },
+    Scenario {
+        name: "lost-limit",
+        about: "a session's XDP entry loses its rate limit, which the check of the forwarding state must find",
+        needs: LabRequirement::Anything,
+        play: lost_limit::play,
     },
     Scenario {
         name: "table-panic",

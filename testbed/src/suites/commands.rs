@@ -84,6 +84,7 @@ pub fn chaos(context: &TestRunContext) -> SuiteOutcome {
         "chaos",
         "kill-owner",
         "burst-kill",
+        "lost-limit",
         "power",
         "partition-owner",
         "core-link",

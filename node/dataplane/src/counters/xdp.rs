@@ -28,6 +28,19 @@ impl XdpFlowSlot {
         }
     }
 
+    /// Whether the slot has what [`Self::fill`] writes, apart from what traffic changes.
+    pub fn has_settings_of(&self, bytes: [u8; 64]) -> bool {
+        let expected = Self::default();
+        expected.fill(bytes);
+        let settings = |slot: &Self| {
+            (
+                slot.way.each_ref().map(|byte| byte.load(Relaxed)),
+                slot.limit.load(Relaxed) & !u64::from(RatePart::WHOLE.0),
+            )
+        };
+        settings(self) == settings(&expected)
+    }
+
     /// Overwrites an unused slot with the bytes of a [`crate::xdp::FlowEntry`].
     pub fn fill(&self, bytes: [u8; 64]) {
         let (flow, rest) = bytes.split_at(self.way.len());

@@ -5,7 +5,7 @@
 //! ensures this without a copy of the prefixes: a cell belongs to the longest prefix that has ever touched
 //! it. Nodes are never freed, so each change is a single store, and readers need no lock.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::{Relaxed, Release};
@@ -87,6 +87,25 @@ impl<'a> AddressIndex<'a> {
         self.overflows
     }
 
+    /// The first address and the slot of each cell that has an answer.
+    pub fn answers(&self) -> Vec<(IpAddr, u32)> {
+        let (mut answers, mut pending) =
+            (Vec::new(), vec![(IPV4, IPV4, [0; 16], 0), (IPV6, IPV6, [0; 16], 0)]);
+        while let Some((root, node, mut bytes, depth)) = pending.pop() {
+            for (byte, cell) in (0..=u8::MAX).zip(&self.nodes[node]) {
+                bytes[depth] = byte;
+                let ([a, b, c, d, ..], cell) = (bytes, cell.load(Relaxed));
+                match cell & VALUE {
+                    0 => {}
+                    child if cell & IS_NODE != 0 => pending.push((root, child as usize, bytes, depth + 1)),
+                    slot if root == IPV4 => answers.push(([a, b, c, d].into(), slot)),
+                    slot => answers.push((bytes.into(), slot)),
+                }
+            }
+        }
+        answers
+    }
+
     /// Returns the node at the end of `path`, and adds the missing nodes if possible.
     fn descend(&mut self, root: usize, path: &[u8]) -> Option<&'a RadixNode> {
         let nodes = self.nodes;
@@ -119,7 +138,6 @@ fn claim(cell: &AtomicU32, rank: u32, slot: Option<u32>) {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::net::IpAddr;
 
     use proptest::prelude::*;
 

@@ -76,14 +76,7 @@ impl RuleListAllocator {
         if number >= FILTERS_MAX {
             return;
         }
-        for (at, (direction, v6)) in (0..).zip([
-            (Direction::Out, false),
-            (Direction::Out, true),
-            (Direction::In, false),
-            (Direction::In, true),
-        ]) {
-            let key = u32::from(number) * 4 + at;
-            let list = compile(set, direction, v6);
+        for (key, list) in compile_all(number, set) {
             let drawn = list.and_then(|list| Some((self.allocate()?, list)));
             let slot = drawn.as_ref().map_or(0, |(slot, _)| *slot);
             changes.extend(drawn.map(|(slot, list)| MapUpdate::List(slot, list)));
@@ -105,6 +98,16 @@ impl RuleListAllocator {
     pub fn free(&mut self, slot: u32) {
         self.unused.push(slot);
     }
+}
+
+/// Compiles the four lists of filter set `number`, each with its key in [`MapUpdate::Filters`].
+pub(super) fn compile_all(
+    number: u16,
+    set: &FilterSet,
+) -> impl Iterator<Item = (u32, Option<Box<RuleList>>)> {
+    let kinds =
+        [(Direction::Out, false), (Direction::Out, true), (Direction::In, false), (Direction::In, true)];
+    (u32::from(number) * 4..).zip(kinds.map(|(direction, v6)| compile(set, direction, v6)))
 }
 
 /// Compiles a filter set for one direction and address family. Returns `None` if all packets must use the

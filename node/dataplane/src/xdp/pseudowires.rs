@@ -78,12 +78,9 @@ impl XdpPseudowireIndex {
         flows: &FlowEntryPair,
         changes: &mut Vec<MapUpdate>,
     ) {
-        let (down, pair) = (&flows.both[1], flows.pair());
-        let vlan = XdpPseudowireKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
-        let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
-        for (key, slot) in peer.into_iter().chain([(vlan, pair * 2 + 1)]) {
+        for (key, slot) in keys(circuit, flows) {
             self.named.insert(key, slot);
-            self.keys.entry(pair).or_default().push(key);
+            self.keys.entry(flows.pair()).or_default().push(key);
             changes.push(MapUpdate::Circuit(key, Some(slot)));
         }
     }
@@ -97,6 +94,17 @@ impl XdpPseudowireIndex {
             }
         }
     }
+}
+
+/// The map keys of a pseudowire, each with its slot.
+pub(super) fn keys(
+    circuit: &EthernetPseudowire,
+    flows: &FlowEntryPair,
+) -> impl Iterator<Item = (XdpPseudowireKey, u32)> {
+    let (down, pair) = (&flows.both[1], flows.pair());
+    let vlan = XdpPseudowireKey::Vlan(u32::from_ne_bytes(down.inner) << 16 | u32::from(down.filters));
+    let peer = circuit.entry.fixed.map(|key| (peer_key(key), pair * 2));
+    peer.into_iter().chain([(vlan, pair * 2 + 1)])
 }
 
 fn peer_key(key: StaticPseudowireKey) -> XdpPseudowireKey {

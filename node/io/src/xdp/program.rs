@@ -31,6 +31,8 @@ use super::rings::RingBufferMaps;
 use super::vrf_maps::VrfMaps;
 use crate::shared_memory::SharedMapping;
 
+mod map_reader;
+
 const LOG_TARGET: &str = "holdfast::io::fast";
 
 /// The BPF object file, compiled by `node/bpf/build.sh`.
@@ -401,8 +403,7 @@ impl XdpProgram {
         }
         // No map key points to these slots yet, and adding a key orders these stores before its own.
         for (slot, flow) in self.slots(flows.pair()).directions.iter().zip(flows.both) {
-            // SAFETY: the entry consists of integers without padding.
-            slot.fill(unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(flow) });
+            slot.fill(bytes_of(flow));
         }
         Ok(())
     }
@@ -433,6 +434,11 @@ pub(super) fn run_on_packet(program: &mut Ebpf, interface: u32, packet: &[u8]) -
     let result = result.expect("the test run succeeds");
     out.truncate(result.data_size_out as usize);
     (result.return_value, out)
+}
+
+fn bytes_of(flow: FlowEntry) -> [u8; 64] {
+    // SAFETY: the entry consists of integers without padding.
+    unsafe { std::mem::transmute::<FlowEntry, [u8; 64]>(flow) }
 }
 
 /// Starts to count failed redirects, and returns whether the kernel allows it. Forwarding works either way.

@@ -20,6 +20,7 @@ use super::program::{OBJECT, XdpProgram, wait_for_packets};
 use super::{ConfiguredAddresses, FastPathConfig, XdpAttachment, XdpRestartState};
 use crate::samples::entries::tunnel;
 
+mod audit;
 mod concurrent_updates;
 mod debian_kernel;
 mod end_to_end;

@@ -36,6 +36,19 @@ impl VrfMaps {
         })
     }
 
+    /// Reads back what [`Self::set_prefix`] has written.
+    pub fn prefixes(&self) -> impl Iterator<Item = (VrfId, IpNet, u32)> {
+        self.prefixes.iter().map_while(Result::ok).filter_map(|(key, slot)| {
+            let [id0, id1, family0, family1, bytes @ ..] = key.data();
+            let address = match [family0, family1] {
+                [0, 0] => IpAddr::from(*bytes.first_chunk::<4>()?),
+                _ => IpAddr::from(bytes),
+            };
+            let net = IpNet::new(address, key.prefix_len().checked_sub(u32::BITS)? as u8).ok()?;
+            Some((VrfId(u16::from_ne_bytes([id0, id1])), net, slot))
+        })
+    }
+
     pub fn set_prefix(&mut self, vrf: VrfId, net: IpNet, slot: Option<u32>) -> Result<(), MapError> {
         set_prefix_key(&mut self.prefixes, &prefix_key(vrf, net), slot)
     }

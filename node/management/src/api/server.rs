@@ -203,6 +203,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         None
     }
 
+    /// Returns [`Reply::ForwardingAudit`], if the process was started with fault injection enabled.
+    fn audit_forwarding(&self) -> impl Future<Output = Result<Reply, ApiError>> + Send {
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, "this node is still starting")))
+    }
+
     /// Injects a fault, if the process was started with fault injection enabled.
     fn inject(&self, fault: InjectedFault) -> impl Future<Output = Result<(), ApiError>> + Send;
 }
@@ -421,6 +426,7 @@ async fn handle_request<B: ApiBackend>(
         Request::SupportFacts { node, personal_data } => {
             backend.support_facts(node, personal_data).await.map(|facts| Reply::SupportFacts(Box::new(facts)))
         }
+        Request::AuditForwarding => backend.audit_forwarding().await,
         Request::Inject { fault } => backend.inject(fault).await.map(|()| Reply::Injected),
     };
     match reply {

@@ -168,6 +168,9 @@ pub enum Request {
         /// Whether the configuration and the routes may have personal data.
         personal_data: PersonalData,
     },
+    /// Compares the forwarding tables and the XDP maps with the session table, for tests. Answered by
+    /// [`Reply::ForwardingAudit`]. It pauses forwarding, so it is refused in the same way as [`Self::Inject`].
+    AuditForwarding,
     /// Injects a fault, for tests. Answered by [`Reply::Injected`]. Refused unless the process was started with fault
     /// injection enabled.
     Inject {
@@ -184,6 +187,8 @@ pub enum InjectedFault {
     ShardPanic(u32),
     /// The actor of a tunnel or of a session panics.
     ActorPanic(TunnelOrSessionId),
+    /// The XDP entry of this session is built without its rate limits.
+    LoseRateLimit(TunnelOrSessionId),
     /// The pools treat this address as free and assign it again, although it is in use in the session table.
     ForgetAddress(Ipv4Addr),
 }
@@ -245,6 +250,15 @@ pub enum Reply {
     Cluster(Box<ClusterStatus>),
     /// The response to [`Request::SupportFacts`].
     SupportFacts(Box<super::SupportFacts>),
+    /// The response to [`Request::AuditForwarding`].
+    ForwardingAudit {
+        /// Number of sessions in the session table.
+        sessions: u64,
+        /// Number of sessions in the XDP maps.
+        fast_sessions: u64,
+        /// One sentence each. A session that has changed during the audit may be listed, but not in the next one.
+        differences: Vec<String>,
+    },
     /// The response to [`Request::Inject`].
     Injected,
     /// Ends a successful response.

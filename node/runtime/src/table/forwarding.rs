@@ -5,6 +5,7 @@ mod decoding;
 pub(super) mod dns_servers;
 mod ethernet;
 pub mod filter_sets;
+pub mod implied_table;
 pub mod inter_node;
 pub mod ipsec_transport_node;
 pub(super) mod isolation_limit;

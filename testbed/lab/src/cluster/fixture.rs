@@ -19,7 +19,7 @@ use super::node::{ParsedClusterStatus, TunnelInfo};
 use super::real_client::RealClient;
 use super::scenario_result::{ClientDisturbance, ScenarioResult, ScenarioTimings};
 use super::site_tunnels::RemoteLns;
-use super::standing_checks::InvariantChecks;
+use super::standing_checks::{InvariantChecks, forwarding};
 use super::topology::{CORE, ChaosLab, FIRST_LAC};
 use crate::image::Image;
 use crate::load_generator::{
@@ -379,6 +379,13 @@ impl ChaosFixture {
     /// Records a violation, which fails the scenario.
     pub fn violation(&mut self, what: String) {
         self.violations.push(what);
+    }
+
+    /// Every running node must forward what its rows imply. Returns a summary of what has been compared.
+    pub fn check_forwarding(&mut self) -> String {
+        let checked = forwarding::check(&self.bed);
+        self.violations.extend(checked.violations);
+        checked.summary
     }
 
     /// Every call placed so far must have come up.

@@ -46,6 +46,10 @@ routes = ["198.51.100.0/28 5"]
 
 "#;
 
+/// Continues the `[[user]]` of the simulated subscribers. No scenario's traffic reaches these rates.
+const RATE_LIMITS: &str =
+    "policy = 'limited'\n\n[[policy]]\nname = 'limited'\nrate_up = '1G'\nrate_down = '2G'\n\n";
+
 /// Enables the health endpoints on the default port.
 const HTTP: &str = "[http]\n";
 
@@ -72,6 +76,8 @@ pub struct NodeTemplate {
     pub mppe: bool,
     /// See [`l2tpv3`].
     pub l2tpv3: Option<crate::caller::v3::Transport>,
+    /// See [`super::ChaosLabSettings::rate_limits`].
+    pub rate_limits: bool,
     /// See [`super::ChaosLabSettings::sessions`].
     pub sessions: u32,
     /// Further sections of every node's configuration.
@@ -216,6 +222,7 @@ impl Node {
         let config = dir.join("holdfast.toml");
         let mut daemon = Daemon::with_config(namespace.launcher(), &common.program, &config, address);
         let fault_dir = dir.join("ailments");
+        daemon.set_environment("HOLDFAST_FAULT_INJECTION", "1");
         daemon.set_environment("LD_PRELOAD", &common.fault_library.display().to_string());
         daemon.set_environment(process_faults::VARIABLE, &fault_dir.display().to_string());
         let node = Self {
@@ -261,6 +268,7 @@ impl Node {
     /// Writes the configuration with these cluster sections. It takes effect at the next start.
     pub fn configure(&self, sections: &str) -> Result<()> {
         let anycast = if self.witness { String::new() } else { self.template.anycast_section(self.id) };
+        let limits = if self.template.rate_limits { RATE_LIMITS } else { "" };
         let settings = Settings {
             id: u64::from(self.id),
             shards: 1,
@@ -278,7 +286,7 @@ impl Node {
                 }
                 false => String::new(),
             },
-            sections: anycast + HTTP + SITE_USER + &self.template.sections + sections,
+            sections: [limits, &anycast, HTTP, SITE_USER, &self.template.sections, sections].concat(),
             ..Settings::default()
         };
         let dir = self.template.dir.join(format!("node{}", self.id));

@@ -8,10 +8,11 @@
 //! 4. After the last session has ended, no tunnel, address or pending accounting record is left.
 //!
 //! [`recorder`], [`canaries`] (background subscribers that no scenario touches) and this file collect the
-//! data. The other modules do no I/O.
+//! data. [`forwarding`] is a separate check, which needs no RADIUS. The other modules do no I/O.
 
 pub mod billing;
 mod canaries;
+pub mod forwarding;
 pub mod meter;
 mod recorder;
 mod service_checks;

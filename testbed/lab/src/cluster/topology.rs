@@ -83,6 +83,8 @@ pub struct ChaosLabSettings {
     pub seed: u64,
     /// Enables IPv6 even without `radius`.
     pub ipv6: bool,
+    /// Whether the local user of the simulated subscribers has rate limits.
+    pub rate_limits: bool,
     /// The nodes' `max_sessions`, if it is above the default.
     pub sessions: u32,
     /// Further sections of every node's configuration.
@@ -207,6 +209,7 @@ impl ChaosLab {
                 ipsec: settings.ipsec,
                 mppe: settings.mppe,
                 l2tpv3: settings.l2tpv3,
+                rate_limits: settings.rate_limits,
                 sessions: settings.sessions,
                 sections: [
                     (settings.radius, radius::sections as fn() -> String),

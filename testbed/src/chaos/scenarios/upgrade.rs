@@ -83,7 +83,10 @@ pub(super) fn replace_binary(fixture: &mut ChaosFixture, id: u8, program: &Path,
         Ok(())
     })?;
     expect_old_version(fixture, version, &seen);
-    fixture.restore()
+    fixture.restore()?;
+    // The releases are no longer mixed at the end of the scenario.
+    fixture.check_forwarding();
+    Ok(())
 }
 
 /// Finalizes the upgrade on a follower while calls arrive.

@@ -48,6 +48,12 @@ impl AggregateState {
         at as u8 + 1
     }
 
+    /// Gives each aggregate the number that it has in `other`.
+    pub(crate) fn copy_numbers(&self, other: &Self) {
+        let names = other.names.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        *self.names.lock().unwrap_or_else(PoisonError::into_inner) = names;
+    }
+
     /// Returns the aggregates of a session in a tunnel of this `[[lac]]`. A switched session is counted once,
     /// on its inbound leg.
     pub fn membership(&self, config: &Config, lac: &str, row: &SessionRow) -> AggregateMembership {

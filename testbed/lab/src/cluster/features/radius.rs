@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
+use crate::cluster::standing_checks::CANARY;
 use crate::cluster::topology::CORE;
 use crate::freeradius::SECRET;
 
@@ -40,6 +41,11 @@ pub fn users() -> String {
         )
         .expect("writing to a string cannot fail");
     }
+    // The canaries log in during every fault, so they are the most likely to lose a rate limit.
+    text += &format!(
+        "DEFAULT User-Name =~ \"^{CANARY}\", Cleartext-Password := \"{PASSWORD}\"\n    \
+         WISPr-Bandwidth-Max-Down = 1000000000,\n{REPLY_ATTRIBUTES}\n"
+    );
     text + &format!("DEFAULT Cleartext-Password := \"{PASSWORD}\"\n{REPLY_ATTRIBUTES}")
 }
 
