@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use holdfast_management::api::{HolderReport, Reply, Request, Tenure};
-use holdfast_telemetry::dates::{local_offset, parse_clock, parse_date, parse_offset};
+use holdfast_telemetry::dates::{local_offset, parse_date, parse_offset, parse_time_of_day};
 use holdfast_telemetry::names;
-use time::{Duration, OffsetDateTime, PrimitiveDateTime, UtcOffset};
+use time::{Duration, OffsetDateTime, Time, UtcOffset};
 
 use super::output::{self, BufferedStdout};
 use super::{CliError, NodeArgs, request};
@@ -122,10 +122,16 @@ fn parse(
     };
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
     let offset = (!offset.is_empty()).then(|| parse_offset(offset).ok_or_else(invalid)).transpose()?;
-    let (time, local) =
-        (parse_clock(time.trim()).ok_or_else(invalid)?, now.to_offset(offset.unwrap_or_else(|| zone(now))));
-    let date = date.or(if time > local.time() { local.date().previous_day() } else { Some(local.date()) });
-    let wall = PrimitiveDateTime::new(date.ok_or_else(invalid)?, time);
+    let (time, local) = (
+        parse_time_of_day(time.trim()).ok_or_else(invalid)?,
+        now.to_offset(offset.unwrap_or_else(|| zone(now))),
+    );
+    let date = date.or(if time > local.time() - Time::MIDNIGHT {
+        local.date().previous_day()
+    } else {
+        Some(local.date())
+    });
+    let wall = date.ok_or_else(invalid)?.midnight().saturating_add(time);
     if let Some(offset) = offset {
         return Ok(wall.assume_offset(offset));
     }
@@ -177,6 +183,10 @@ mod tests {
             "@1798135205",
         ];
         same.iter().for_each(|text| assert_eq!(parsed(text), Ok(SAMPLE_TIME), "{text}"));
+        assert_eq!(
+            ["2026-12-24 24:00", "24:00"].map(|text| parsed(text).ok()),
+            [Some(SAMPLE_TIME + 5 * 3_600 - 5); 2]
+        );
         assert_eq!(parsed("2026-10-24 03:00"), Ok(END_OF_DST - 86_400), "summer time");
         assert!(parsed("2026-10-25 02:30").unwrap_err().contains("clocks were changed"));
         for text in [

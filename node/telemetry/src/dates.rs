@@ -41,7 +41,7 @@ pub fn parse_unix_s(text: &str, zone: TimeZoneFn) -> Option<i64> {
     let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text.split_once(['T', ' ']).unwrap_or((&text, "00:00"));
     let (time, offset) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
-    let wall = parse_date(date)?.with_time(parse_clock(time.trim())?).assume_utc();
+    let wall = parse_date(date)?.midnight().saturating_add(parse_time_of_day(time.trim())?).assume_utc();
     let offset = match offset {
         // Look up the offset twice, because the first result can be wrong near a daylight saving change.
         "" => zone(wall.saturating_sub(Duration::seconds(zone(wall).whole_seconds().into()))),
@@ -67,6 +67,16 @@ pub fn parse_clock(text: &str) -> Option<Time> {
         [hour, minute] => Time::from_hms(hour, minute, 0).ok(),
         [hour, minute, second] => Time::from_hms(hour, minute, second).ok(),
         _ => None,
+    }
+}
+
+/// Like [`parse_clock`], but returns the time since midnight, and accepts the end of the day: `24:00[:00]`, or the leap
+/// second `23:59:60`.
+pub fn parse_time_of_day(text: &str) -> Option<Duration> {
+    let whole = text.trim_end_matches('0').strip_suffix('.').unwrap_or(text);
+    match whole {
+        "24:00" | "24:00:00" | "23:59:60" => Some(Duration::DAY),
+        _ => Some(parse_clock(text)? - Time::MIDNIGHT),
     }
 }
 
@@ -98,10 +108,20 @@ mod tests {
             "2026-12-24 14:30 -0330",
             "2026-12-25T00:00:00",
             "2026-12-25",
+            "2026-12-24T24:00:00",
+            "2026-12-24 24:00",
+            "2026-12-24T24:00:00.000+06:00",
+            "2026-12-24T23:59:60",
         ] {
             assert_eq!(parse(text), Some(1_798_135_200), "{text}");
         }
         assert_eq!(parse("9999-12-31T23:59:59-01"), Some(253_402_304_399));
+        assert_eq!(parse("2026-12-31T24:00:00Z"), parse("2027-01-01T00:00:00Z"));
+        assert_eq!(parse("9999-12-31T24:00:00Z"), parse("9999-12-31T23:59:59Z"));
+        for wrong in ["2026-12-24T24:00:01", "2026-12-24T24:01", "2026-12-24T24:00:00.5", "2026-02-30T24:00"]
+        {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
         for wrong in ["", "0", "26-12-24", "2026-02-30T00:00", "2026-12-24T25:00", "2026-12-24T18:00+"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
