@@ -69,6 +69,8 @@ impl ProblemTracker {
                 // A limit has deleted the event.
                 _ if recorded_ms > last_ms.max(now_ms.checked_sub(RAISE_AGAIN_MS)) => recorded_ms,
                 Some((end, _)) if since_ms <= end.at_ms && !is_settled(&key) => None,
+                // The member may be well, and this node the one that is cut off.
+                _ if is_cut_off && problem.is_any(&[ConditionCode::MemberUnresponsive]) => None,
                 // A member that is starting has not reported its routes yet.
                 _ if problem.is_any(&[ConditionCode::MemberNoRoute]) && !is_settled(&key) => None,
                 _ => {
@@ -85,7 +87,7 @@ impl ProblemTracker {
         for (key, (id, open)) in last.into_iter().filter(|(_, (_, it))| it.is(ProblemRaised)) {
             let (key, is_ours) =
                 (owned(key), id.recorder == self.me || acts_for(id.recorder, open.node == 0));
-            // A node without a quorum no longer reports the other members' problems, although they go on.
+            // A node without a quorum may not see a problem of the cluster that goes on.
             let is_observable = !is_cut_off || open.node != 0;
             if is_ours && is_observable && (seen.contains_key(&key) || is_settled(&key)) {
                 let missing_since_ms = doubts.get(&key).copied().unwrap_or(now_ms);

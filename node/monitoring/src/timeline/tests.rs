@@ -154,6 +154,8 @@ fn dead_member_is_not_reported_as_recovered_when_the_quorum_is_lost() {
     let alone = [Condition { node: 1, since_unix_s: 10, ..ConditionCode::NoQuorum.with("") }];
     step(1, &[ConditionCode::MemberUnresponsive.about(3, "")]);
     assert_eq!(step(11, &alone), ["problem_raised no_quorum 10"]);
+    let unreachable = [2, 3].map(|node| ConditionCode::MemberUnresponsive.about(node, ""));
+    assert!(step(50, &[&alone[..], &unreachable].concat()).is_empty(), "node 2 may be well");
     assert!(step(99, &alone).is_empty());
     assert_eq!(step(100, &[]), ["problem_cleared no_quorum 100"]);
     assert_eq!(step(120, &[]), ["problem_cleared member_unresponsive 100"]);

@@ -153,6 +153,11 @@ fn every_route_enforces_its_role_and_matches_the_openapi_description() {
         && event["problem_raised"]["subject"] == "3"));
     assert_eq!(reader.get("/api/v1/status?node=3").status, 503);
     second.stop(Signal::SIGKILL);
+    cluster.until("both dead members are listed beside the lost quorum", || {
+        let problems = reader.get("/api/v1/problems").json();
+        let count = |code: &str| problems.as_array().unwrap().iter().filter(|it| it["code"] == code).count();
+        count("no_quorum") > 0 && count("member_unresponsive") == 2
+    });
     for body in [json!({ "node": 1 }), json!({ "node": 2, "force": true })] {
         let refused = HttpClient::with_token(&cluster, 1, "operate").send(
             "POST",

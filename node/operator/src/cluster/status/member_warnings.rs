@@ -179,7 +179,7 @@ fn no_route_warning(node: &NodeStatus) -> Option<String> {
 }
 
 /// Returns a warning for each unresponsive member, with the number of further failures that the cluster
-/// tolerates. A node without a quorum (`is_isolated`) reports that problem instead.
+/// tolerates. A node without a quorum (`is_isolated`) cannot know that number, nor who owns the tunnels.
 fn unresponsive_warnings(
     nodes: &[NodeStatus],
     is_isolated: bool,
@@ -192,8 +192,11 @@ fn unresponsive_warnings(
         0 => "the cluster cannot tolerate another failure".to_owned(),
         _ => format!("the cluster can tolerate the failure of {spare} more of its members"),
     };
-    let silent =
-        nodes.iter().filter(|node| node.membership != "none" && node.state == "silent" && !is_isolated);
+    let effect = match is_isolated {
+        true => "as seen from this node, which is not part of a quorum".to_owned(),
+        false => format!("so other nodes own its tunnels; until it returns, {more}"),
+    };
+    let silent = nodes.iter().filter(|node| node.membership != "none" && node.state == "silent");
     silent
         .map(|node| {
             let id = node.id;
@@ -205,11 +208,8 @@ fn unresponsive_warnings(
                      traffic passes between the members",
                 ),
             };
-            let text = format!(
-                "node {id} is unresponsive{cause}, so other nodes own its tunnels; until it returns, {more}. \
-                 {remedy}"
-            );
-            Code::MemberUnresponsive.about(id, text)
+            Code::MemberUnresponsive
+                .about(id, format!("node {id} is unresponsive{cause}, {effect}. {remedy}"))
         })
         .collect()
 }
@@ -243,7 +243,9 @@ mod tests {
             texts[0].text.starts_with("node 2 is unresponsive")
                 && texts[0].text.contains("cannot tolerate another failure")
         );
-        assert!(unresponsive_warnings(&nodes, true, |_| false).is_empty());
+        let without_quorum = unresponsive_warnings(&nodes, true, |_| false);
+        assert_eq!(without_quorum[0].identity(), texts[0].identity());
+        assert!(!without_quorum[0].text.contains("other nodes own"));
         let stopped = unresponsive_warnings(&nodes, false, |node| node == NodeId::new(2));
         assert!(stopped[0].text.contains("orderly stop") && !texts[0].text.contains("orderly stop"));
         nodes.extend((4..=5).map(|id| node(id, ALIVE)));
