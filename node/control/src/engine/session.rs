@@ -7,6 +7,7 @@
 mod expiry_date_timer;
 mod login;
 mod next_lns_search;
+mod other_lines;
 mod quota_enforcement;
 mod restore;
 mod switching;
@@ -35,6 +36,7 @@ use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
 
 use self::login::PendingLogin;
+use self::other_lines::OtherLines;
 use self::switching::SwitchedSession;
 use super::context::StuckSetupCheck;
 use super::login::{authorization, ipv6_prefixes, stale_session_and_stop_wait};
@@ -107,6 +109,7 @@ pub struct SessionEngine {
     /// The data packet counts last passed to the core: those received here from the subscriber, and all
     /// others.
     data_packets_seen: (u64, u64),
+    other_lines: OtherLines,
     /// When the last frame from the subscriber arrived, as time since boot.
     last_received: Option<Duration>,
     panics: PanicHistory,
@@ -217,6 +220,7 @@ impl SessionEngine {
             shared: None,
             path: None,
             data_packets_seen: (0, 0),
+            other_lines: OtherLines::default(),
             last_received: None,
             panics: PanicHistory::default(),
             refusals: 0,
@@ -307,7 +311,8 @@ impl SessionEngine {
         max_mtu.min(self.shard.shared.config.load().ppp.mtu)
     }
 
-    /// Whether the subscriber has sent data since the last call, and whether there was traffic in either direction.
+    /// Whether the subscriber has sent data since the last call, and whether there was traffic in either direction
+    /// on any of the customer's lines.
     fn poll_traffic(&mut self, row: &SessionRow) -> (bool, bool) {
         let Some(shared) = self.shared.as_ref().filter(|_| row.ppp.is_some()) else {
             return (false, false);
@@ -316,7 +321,9 @@ impl SessionEngine {
         let other_packets = totals.sent_packets + self.packets_elsewhere(row);
         let packets = (totals.received_packets, other_packets);
         let seen = std::mem::replace(&mut self.data_packets_seen, packets);
-        (seen.0 != packets.0, seen != packets)
+        let is_busy_elsewhere = row.ppp.as_ref().is_some_and(|ppp| ppp.idle_timeout > 0)
+            && self.other_lines.poll_traffic(&self.shard.shared, (self.tunnel, self.id));
+        (seen.0 != packets.0, seen != packets || is_busy_elsewhere)
     }
 
     /// The data packets that other nodes have reported for this session. Zero unless the session has an idle timeout.

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use etherparse::PacketBuilder;
 use holdfast_aaa::radius::Packet;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_management::api::{LineRole, SessionInfo};
@@ -24,6 +25,7 @@ fn start() -> TwoLacFixture {
         "[login]\nduplicate = 'refuse'\n[[policy]]\nname = 'plain'\n\
          [[policy]]\nname = 'primary'\nmulti_line = 'backup'\n\
          [[policy]]\nname = 'backup'\nmulti_line = 'backup'\nmetric = 10\n\
+         [[policy]]\nname = 'idle'\nidle_timeout = '10s'\n\
          [coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
         cluster.address(0)
     );
@@ -142,4 +144,28 @@ fn silent_line_loses_its_traffic_until_it_is_stable_under_a_new_owner() {
     until_all(&mut bed, [LineRole::Active, LineRole::Standby]);
     bed.poll_until("the timeline has the return", has_event("line_recovered"));
     assert!(calls.as_flattened().iter().all(|call| bed.is_up(*call)));
+}
+
+#[test]
+fn standby_line_is_idle_only_if_the_line_at_another_node_is_idle_too() {
+    let mut bed = start();
+    let fibre = bed.dial(0, &line("fibre", "primary", "acme"));
+    let standby = bed.dial(1, &(line("dsl", "backup", "acme") + "+policy=idle"));
+    let mut ping = Vec::new();
+    let packet = PacketBuilder::ipv4([100, 64, 0, 9], [100, 64, 0, 1], 64).icmpv4_echo_request(1, 1);
+    packet.write(&mut ping, b"ping").expect("writing to a Vec");
+    // Two single lines time out one after the other, so the standby line's own timeout has long passed.
+    for user in ["first+policy=idle", "second+policy=idle"] {
+        let (single, lacs) = (bed.dial(1, user), &mut bed.lacs);
+        bed.cluster.until("the single line ends", || {
+            let client = &mut lacs[0].lac.call(fibre.1).client;
+            let frame = client.ipv4_frame(&ping);
+            client.out.push(frame);
+            (0..4).for_each(|_| lacs.iter_mut().for_each(ConnectedLac::step));
+            lacs[1].lac.call(single.1).over
+        });
+    }
+    assert!(bed.is_up(standby));
+    bed.until_cleared(standby);
+    assert_eq!(bed.counter_sum("sessions_idle_total"), 3);
 }
