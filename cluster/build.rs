@@ -33,6 +33,8 @@ const EXTENSIBLE: &[&str] = &[
     "records.RouteTags",
     "records.PseudowireRow",
     "records.Quota",
+    "records.ServiceSource",
+    "records.ServiceSources",
     "records.Silence",
     "records.TimersRow",
     "records.UnequalDelays",

@@ -17,7 +17,8 @@ use prost::Message;
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
 use crate::records::{
-    AuditDue, Expiry, ExtensionEntry, MultiLine, NasAttributes, Quota, RouteTags, Silence, UnequalDelays, Vrf,
+    AuditDue, Expiry, ExtensionEntry, MultiLine, NasAttributes, Quota, RouteTags, ServiceSource,
+    ServiceSources, Silence, UnequalDelays, Vrf,
 };
 use crate::table::Refusal;
 
@@ -78,6 +79,7 @@ known! {
     7 => Vrf, mandatory: true;
     8 => RouteTags, mandatory: false;
     9 => NasAttributes, mandatory: false;
+    10 => ServiceSources, mandatory: false;
 }
 
 impl AuditDue {
@@ -108,6 +110,20 @@ impl MultiLine {
     /// Whether both lines may hold this address or prefix at the same time.
     pub fn may_share(&self, other: &Self, network: &crate::records::Prefix) -> bool {
         self.is_same_customer(other) && self.shared.contains(network) && other.shared.contains(network)
+    }
+}
+
+impl ServiceSources {
+    /// Creates the entry with these sources.
+    pub fn new(sources: Vec<ServiceSource>) -> Self {
+        Self { sources }
+    }
+}
+
+impl ServiceSource {
+    /// Creates the source of one setting.
+    pub fn new(setting: u32, filter: String, origin: u32, policy: String) -> Self {
+        Self { setting, filter, origin, policy }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Applies the configured policies, which are named sets of rate limits, timeouts and filters, to logins and CoA
 //! requests.
 
+pub mod sources;
+
 use std::collections::{HashMap, HashSet};
 
 use holdfast_config::radius_attributes::Direction;

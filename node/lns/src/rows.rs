@@ -9,6 +9,7 @@ pub mod mppe;
 pub mod multi_line;
 pub mod netmask;
 pub mod quota;
+pub mod service_sources;
 pub mod session_kind;
 pub mod terminating;
 pub mod v3;

@@ -354,7 +354,7 @@ impl Session {
     /// the session table.
     pub fn change(&mut self, now: Now, change: &SessionSettingsChange) {
         if let Some(row) = change.applied(self.latest_row()) {
-            self.propose_change(row, ExtensionChanges::of_coa(change.expires_unix_s, EntryChange::Keep));
+            self.propose_change(row, ExtensionChanges::of_change(change, EntryChange::Keep));
         }
         self.drain_link_output(now);
     }

@@ -8,6 +8,7 @@ use super::applied_coa_requests::{self, CoaRequestId, ReplayCheck};
 use super::line_percent_and_overhead::LineRatePolicy;
 use super::rows::grant_row;
 use super::rows::quota::QuotaLimits;
+use super::rows::service_sources::Source;
 
 /// New values for an open session. Fields that are `None` are left unchanged. The change is written as one
 /// row, so it is atomic.
@@ -45,6 +46,10 @@ pub struct SessionSettingsChange {
     /// The complete list of per-subscriber filter rules.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules: Option<Vec<String>>,
+    /// Where the new rates and filters come from. Empty while the session table cannot store that, because a member
+    /// with an earlier release would reject the change.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<Source>,
     /// Session timeout in seconds since the session opened, or 0 for none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub session_timeout_s: Option<u32>,

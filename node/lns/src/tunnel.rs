@@ -243,7 +243,7 @@ impl Tunnel {
                 self.restarting.remove(&session);
             }
             SessionRequest::Put { serial, mut row, replaces, inherits, extensions } => {
-                self.change_session_extensions(session, extensions);
+                self.change_session_extensions(session, &row, extensions);
                 self.complete_row(session, &mut row);
                 self.call_setups.put(session, &row);
                 let steps = inherits.into_iter().flat_map(|inherited| inherited.steps(&row));

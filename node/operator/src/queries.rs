@@ -13,6 +13,7 @@ pub(super) mod pseudowires;
 pub(super) mod quality;
 pub mod realm_view;
 pub(super) mod search;
+mod service_sources;
 pub(super) mod session_info;
 pub(super) mod sites;
 pub mod status_warnings;

@@ -22,6 +22,7 @@ mod pseudowire;
 pub mod quality;
 pub mod quota;
 mod site;
+mod sources;
 
 /// A CPE that has not redialled within this time probably will not.
 const REDIAL_S: u64 = 180;

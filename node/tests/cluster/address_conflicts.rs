@@ -2,6 +2,7 @@
 //! addresses that the user name lists.
 
 mod backup_lines;
+mod service_sources;
 mod vrfs;
 
 use holdfast_host::process::Process;

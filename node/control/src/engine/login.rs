@@ -10,6 +10,7 @@ pub(super) mod mppe;
 pub mod profile_and_network_checks;
 pub(super) mod renegotiation;
 mod route_tags;
+pub(super) mod service_sources;
 pub mod sessions_per_user;
 pub(super) mod shared_addresses;
 pub mod stale_session_and_stop_wait;

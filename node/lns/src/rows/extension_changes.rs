@@ -2,6 +2,8 @@
 
 use holdfast_cluster::records::{Expiry, MultiLine, Quota, RouteTags, Vrf};
 
+use super::service_sources::SourcesChange;
+use crate::session_change::SessionSettingsChange;
 use crate::subscriber_profile::SubscriberProfile;
 
 /// What a new row does to one entry of the session's extension list.
@@ -25,6 +27,7 @@ impl<E> EntryChange<E> {
 pub struct ExtensionChanges {
     pub expiry: EntryChange<Expiry>,
     pub quota: EntryChange<Quota>,
+    pub sources: SourcesChange,
     pub multi_line: EntryChange<MultiLine>,
     pub vrf: EntryChange<Vrf>,
     pub route_tags: EntryChange<RouteTags>,
@@ -36,6 +39,10 @@ impl ExtensionChanges {
         Self {
             expiry: EntryChange::new(expiry(profile.expires_unix_s), had_login),
             quota: EntryChange::new(profile.quota.clone(), had_login),
+            sources: match had_login || !profile.sources.is_empty() {
+                true => SourcesChange::Replace(profile.sources.clone()),
+                false => SourcesChange::Keep,
+            },
             multi_line: EntryChange::new(profile.line.granted.clone(), had_login),
             vrf: EntryChange::new(profile.vrf.granted.clone(), had_login),
             route_tags: EntryChange::new(route_tags(profile), had_login),
@@ -48,6 +55,14 @@ impl ExtensionChanges {
             expiry: EntryChange::Replace(expiry(expires_unix_s)),
             quota: EntryChange::Replace(quota),
             ..Self::default()
+        }
+    }
+
+    /// Like [`Self::of_coa`], with the sources of the new rates and filters.
+    pub fn of_change(change: &SessionSettingsChange, quota: EntryChange<Quota>) -> Self {
+        Self {
+            sources: SourcesChange::Merge(change.sources.clone()),
+            ..Self::of_coa(change.expires_unix_s, quota)
         }
     }
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange};
 use holdfast_cluster::extensions::{Extension, Extensions, Undecodable};
-use holdfast_cluster::records::{TunnelState, Why};
+use holdfast_cluster::records::{SessionRow, TunnelState, Why};
 use holdfast_protocol::SessionId;
 
 use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::proposals::InFlightProposal;
 use crate::reason::{self, SessionEndCause};
 use crate::rows::extension_changes::{EntryChange, ExtensionChanges};
+use crate::rows::service_sources::{self, SourcesChange};
 use crate::{Now, terminate_cause};
 
 /// The extension lists of a tunnel (under `None`) and of its sessions. Empty lists may be absent.
@@ -57,12 +58,32 @@ impl Tunnel {
         self.process_pending(now);
     }
 
-    pub(super) fn change_session_extensions(&mut self, session: SessionId, changes: ExtensionChanges) {
+    pub(super) fn change_session_extensions(
+        &mut self,
+        session: SessionId,
+        row: &SessionRow,
+        changes: ExtensionChanges,
+    ) {
         self.change_entry(session, changes.expiry);
         self.change_entry(session, changes.quota);
+        self.change_sources(session, row, changes.sources);
         self.change_entry(session, changes.multi_line);
         self.change_entry(session, changes.vrf);
         self.change_entry(session, changes.route_tags);
+    }
+
+    fn change_sources(&mut self, session: SessionId, row: &SessionRow, change: SourcesChange) {
+        let sources = match change {
+            SourcesChange::Keep => return,
+            SourcesChange::Replace(all) => all,
+            SourcesChange::Merge(new) => {
+                [new, service_sources::of_entry(self.extension(Some(session)).unwrap_or_default())].concat()
+            }
+        };
+        self.change_entry(
+            session,
+            EntryChange::Replace(service_sources::to_entry(sources, row).map(Box::new)),
+        );
     }
 
     fn change_entry<E: Extension>(&mut self, session: SessionId, change: EntryChange<E>) {

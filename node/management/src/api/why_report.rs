@@ -121,6 +121,8 @@ pub struct Diagnosis {
     pub denying_by_default: Vec<String>,
     /// Name of a session filter that is missing from the configuration, which blocks all traffic; empty if none.
     pub unknown_filter: String,
+    /// Where the session's rate limits and named filters come from.
+    pub sources: super::SessionSources,
     /// The nodes that do not serve the session because they cannot decode its stored state. Absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unserved: Vec<Unserved>,

@@ -22,8 +22,8 @@ use ipnet::IpNet;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::local_diagnosis;
 use super::quality::evidence;
+use super::{local_diagnosis, service_sources};
 use crate::backend::ProcessState;
 
 /// How long the other members may take to answer.
@@ -83,8 +83,11 @@ pub(crate) async fn add_to_sessions(
     let ids = |info: &SessionInfo| local_diagnosis::pack_ids(info.tunnel_id, info.session_id);
     let question =
         DiagnosticQuery { sessions: sessions.iter().map(ids).collect(), ..DiagnosticQuery::default() };
-    let (answers, mut lines) =
-        tokio::join!(query_all_nodes(shared, &question), measure(shared, process, sessions));
+    let (answers, mut lines, mut sources) = tokio::join!(
+        query_all_nodes(shared, &question),
+        measure(shared, process, sessions),
+        service_sources::read(shared, &question.sessions)
+    );
     for (info, ids) in sessions.iter_mut().zip(question.sessions) {
         let observed: Vec<_> = answers.observations.iter().filter(|one| one.session == ids).collect();
         if let Some(named) = observed.iter().find(|one| !one.user.is_empty()) {
@@ -101,6 +104,10 @@ pub(crate) async fn add_to_sessions(
         let facts = own.and_then(|(tunnel, session)| shared.directory.session(tunnel, session));
         diagnosis.is_ipcp_down =
             info.address.is_some() && facts.is_some_and(|facts| !rows::is_ncp_open(&facts.row, Ncp::Ipcp));
+        if let Some(own) = own {
+            diagnosis.sources =
+                service_sources::report(shared, own, info, sources.remove(&own).unwrap_or_default());
+        }
         info.drops = diagnosis.dropped.iter().map(|count| count.packets).sum();
         info.diagnosis = Some(diagnosis);
     }

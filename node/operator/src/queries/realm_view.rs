@@ -179,6 +179,7 @@ fn redacted_diagnosis(mut full: Diagnosis) -> Diagnosis {
         portals: full.portals,
         denying_by_default: full.denying_by_default,
         unknown_filter: full.unknown_filter,
+        sources: full.sources,
         unserved: full.unserved,
         missing_nodes: full.missing_nodes,
         ..Diagnosis::default()

@@ -157,13 +157,10 @@ pub fn missing_nodes(diagnosis: &Diagnosis) -> impl Iterator<Item = DiagnosisFin
 }
 
 fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisFinding> {
-    let policy = match session.policy.as_str() {
-        "" => String::new(),
-        policy => format!(" because of the policy {policy}"),
-    };
+    let source = |filter: &str| super::sources::of_filter(&diagnosis.sources, filter);
     if !diagnosis.unknown_filter.is_empty() {
-        let text =
-            format!("All traffic is blocked: the configuration has no filter {}.", diagnosis.unknown_filter);
+        let name = &diagnosis.unknown_filter;
+        let text = format!("All traffic is blocked{}: the configuration has no filter {name}.", source(name));
         return vec![DiagnosisFinding::fault(
             text,
             PROVIDER,
@@ -171,11 +168,12 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisF
         )];
     }
     let garden = |filter: &str, does: &str| {
+        let source = source(filter);
         let filter = match filter {
             RADIUS_RULES => "the filter that RADIUS sent".to_owned(),
             name => format!("the filter {name}"),
         };
-        let text = format!("The session is in a walled garden{policy}: {filter} {does}.");
+        let text = format!("The session is in a walled garden{source}: {filter} {does}.");
         DiagnosisFinding::fault(
             text,
             ACCOUNT,
@@ -192,7 +190,8 @@ fn check_filters(session: &SessionInfo, diagnosis: &Diagnosis) -> Vec<DiagnosisF
     let rules = rules.map(|rules| format!("{} from RADIUS", human::count(rules, "rule")));
     let all: Vec<String> = session.filters.iter().cloned().chain(rules).collect();
     if all.len() > findings.len() {
-        findings.push(DiagnosisFinding::caveat(format!("Filters apply{policy}: {}.", all.join(", "))));
+        let text = |group: &[String]| format!("Filters apply{}: {}.", source(&group[0]), group.join(", "));
+        findings.extend(all.chunk_by(|a, b| source(a) == source(b)).map(text).map(DiagnosisFinding::caveat));
     }
     findings
 }

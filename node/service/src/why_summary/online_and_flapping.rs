@@ -50,6 +50,7 @@ pub(super) fn summarize_online(
     if let Some(ipsec) = ipsec.filter(|ipsec| !ipsec.is_missing && report.sessions_total <= 1) {
         summary.notes.push(format!("IPsec protects the tunnel: {}.", ipsec.text));
     }
+    summary.notes.extend(super::sources::rate_notes(&report.sessions));
     summary.notes.extend(super::quota::notes(&report.sessions));
     let line = line_quality(session).filter(|_| report.sessions_total <= 1);
     let recent = line.and_then(|line| quality::recent(&line.recent));

@@ -34,9 +34,11 @@ pub fn summarize(wire: &EthernetInfo, report: &WhyReport, clock: LocalTimeFormat
         ));
     }
     let since = clock.since(report.now_unix_s.saturating_sub(wire.age_seconds));
-    Story::new(
+    let mut summary = Story::new(
         format!("Pseudowire {name} has been up since {since}."),
         findings,
         "nothing is wrong with the pseudowire",
-    )
+    );
+    summary.notes.extend(super::sources::rate_notes(&report.sessions));
+    summary
 }

@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 use holdfast_aaa::address_conflict::DisplacedSession;
 use holdfast_aaa::{AllocationError, FixedAddressClaim};
 use holdfast_cluster::records::Why;
+use holdfast_lns::rows::service_sources::Origin;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::SubscriberProfile;
 use holdfast_ppp::AuthRequest;
@@ -127,6 +128,7 @@ fn apply_policies(
     span: &impl Fn() -> EnteredSpan,
 ) -> Result<(), LoginDenial> {
     let count = |unknown: &str| super::ignored_attribute_log::count_unknown_name(shared, unknown);
+    super::service_sources::record(shared, granted, Origin::User);
     let completed = shared.subscribers.policies.load().complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);

@@ -52,7 +52,7 @@ impl SessionEngine {
             true => EntryChange::Keep,
             false => EntryChange::Replace(after.map(Box::new)),
         };
-        let extensions = ExtensionChanges::of_coa(change.expires_unix_s, quota);
+        let extensions = ExtensionChanges::of_change(change, quota);
         match self.switched {
             Some(_) => self.change_switched(row, extensions),
             None => self.run(|core, _| core.propose_change(row, extensions)),

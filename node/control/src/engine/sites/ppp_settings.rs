@@ -2,6 +2,7 @@
 
 use holdfast_cluster::records::Why;
 use holdfast_config::Config;
+use holdfast_lns::rows::service_sources::Origin;
 use holdfast_lns::session::{AuthorizedLogin, LoginDenial};
 use holdfast_lns::subscriber_profile::{
     AddressAssignment, PrefixAssignment, ServiceSettings, SubscriberProfile,
@@ -56,6 +57,7 @@ pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, 
         },
         ..SubscriberProfile::default()
     };
+    crate::engine::login::service_sources::record(shared, &mut profile, Origin::Site);
     let completed = shared.subscribers.policies.load().complete(&mut profile);
     let unknown = |error: holdfast_aaa::policy::UnknownPolicy| {
         LoginDenial::new("", Why::Misconfigured, error.to_string())

@@ -1,0 +1,144 @@
+//! Works out which policy or attribute supplies each rate and filter of a login or a CoA-Request.
+//!
+//! Call these functions before [`Policies`] replaces the names with their values. They follow the same precedence.
+
+use holdfast_config::radius_attributes::Direction;
+use holdfast_lns::rows::service_sources::{Origin, Setting, Source};
+use holdfast_lns::session_change::SessionSettingsChange;
+use holdfast_lns::subscriber_profile::ServiceSettings;
+
+use super::Policies;
+
+/// The sources for a service that `origin` has requested.
+pub fn of_service(policies: &Policies, service: &ServiceSettings, origin: Origin) -> Vec<Source> {
+    let mut found = SourceList { policies, sources: Vec::new(), has_policy: [false; 2] };
+    found.add_if(service.rate_up > 0, Setting::RateUp, origin, "");
+    found.add_if(service.rate_down > 0, Setting::RateDown, origin, "");
+    let (up, down) = (&service.policy, &service.policy_down);
+    let is_split = !up.is_empty() && !down.is_empty() && up != down;
+    for (name, direction) in [(up, Direction::Up), (down, Direction::Down)] {
+        if !name.is_empty() {
+            found.add_name(name, is_split.then_some(direction), origin);
+        }
+    }
+    service.filters.iter().for_each(|name| found.add_name(name, None, origin));
+    let default = policies.default.as_ref().filter(|_| matches!(origin, Origin::AccessAccept | Origin::User));
+    for direction in [Direction::Up, Direction::Down] {
+        if let Some(name) = default.filter(|_| !found.has_policy[direction as usize]) {
+            found.add_name(name, Some(direction), Origin::DefaultPolicy);
+        }
+    }
+    found.sources
+}
+
+/// The sources for what a CoA-Request changes.
+pub fn of_change(policies: &Policies, change: &SessionSettingsChange) -> Vec<Source> {
+    let service = ServiceSettings {
+        policy: change.policy.clone().unwrap_or_default(),
+        policy_down: change.policy_down.clone().unwrap_or_default(),
+        filters: change.filters.clone().unwrap_or_default(),
+        rate_up: change.rate_up.unwrap_or(0),
+        rate_down: change.rate_down.unwrap_or(0),
+        ..ServiceSettings::default()
+    };
+    of_service(policies, &service, Origin::Coa)
+}
+
+/// Keeps the first source of each setting.
+struct SourceList<'a> {
+    policies: &'a Policies,
+    sources: Vec<Source>,
+    /// By direction.
+    has_policy: [bool; 2],
+}
+
+impl SourceList<'_> {
+    fn add_if(&mut self, is_set: bool, setting: Setting, origin: Origin, policy: &str) {
+        if is_set && self.sources.iter().all(|known| known.setting != setting) {
+            self.sources.push(Source { setting, origin, policy: policy.to_owned() });
+        }
+    }
+
+    /// Adds what a policy or filter of this name supplies, in `only` one direction or in both.
+    fn add_name(&mut self, name: &str, only: Option<Direction>, origin: Origin) {
+        let policies = self.policies;
+        let (name, only, origin) = match (policies.resolve(name), &policies.fallback) {
+            (Some((name, scope)), _) => (name, only.or(scope.direction), origin),
+            (None, Some(fallback)) => (fallback.as_str(), only, Origin::UnknownPolicy),
+            (None, None) => return,
+        };
+        let Some(policy) = policies.by_name.get(name) else {
+            return self.add_if(true, Setting::Filter(name.to_owned()), origin, "");
+        };
+        if only != Some(Direction::Down) {
+            self.has_policy[Direction::Up as usize] = true;
+            self.add_if(policy.rate_up > 0, Setting::RateUp, origin, name);
+            self.add_if(policy.line_percent_up > 0, Setting::LinePercentUp, origin, name);
+        }
+        if only != Some(Direction::Up) {
+            self.has_policy[Direction::Down as usize] = true;
+            self.add_if(policy.rate_down > 0, Setting::RateDown, origin, name);
+            self.add_if(policy.line_percent_down > 0, Setting::LinePercentDown, origin, name);
+        }
+        for filter in &policy.filters {
+            self.add_if(true, Setting::Filter(filter.clone()), origin, name);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_lns::subscriber_profile::SubscriberProfile;
+
+    use super::*;
+
+    /// Each policy has its own rates and its own filter, so the values of a login reveal their sources.
+    #[test]
+    fn sources_agree_with_the_values_for_every_combination_of_names() {
+        let names = ["", "a", "b", "default", "fallback"];
+        let section = |at: usize| {
+            let name = names[at];
+            format!(
+                "[[filter]]\nname = 'of-{name}'\nrules = ['deny in tcp from any to any 25']\n\
+                 [[policy]]\nname = '{name}'\nrate_up = '{at}M'\nrate_down = '{at}M'\nfilters = ['of-{name}']\n"
+            )
+        };
+        let aaa = "[aaa]\ndefault_policy = 'default'\nunknown_policy = 'fallback'\n";
+        let policies = Policies::of(&holdfast_config::test_config::with(
+            &(String::from_iter((1..5).map(section)) + aaa),
+        ));
+        let source = |setting, policy: &str| {
+            let origin = match policy {
+                "default" => Origin::DefaultPolicy,
+                "fallback" => Origin::UnknownPolicy,
+                _ => Origin::AccessAccept,
+            };
+            Source { setting, origin, policy: policy.to_owned() }
+        };
+        let named = ["", "a", "b", "a.in", "b.out", "unknown"];
+        for case in 0..6 * 6 * 6 * 2 {
+            let [policy, policy_down, filter] = [1, 6, 36].map(|step| named[case / step % 6].to_owned());
+            let filters = Vec::from_iter(Some(filter).filter(|name| !name.is_empty()));
+            let service = ServiceSettings {
+                policy,
+                policy_down,
+                filters,
+                rate_up: case as u64 / 216,
+                ..Default::default()
+            };
+            let found = of_service(&policies, &service, Origin::AccessAccept);
+            let mut profile = SubscriberProfile { service: service.clone(), ..SubscriberProfile::default() };
+            policies.complete_login(&mut profile).expect("there is a fallback");
+            let rates =
+                [(Setting::RateUp, profile.service.rate_up), (Setting::RateDown, profile.service.rate_down)];
+            let mut expected =
+                rates.map(|(setting, rate)| source(setting, names[rate as usize / 1_000_000])).to_vec();
+            for (filter, _) in profile.service.filters.iter().filter_map(|name| policies.resolve(name)) {
+                expected.push(source(Setting::Filter(filter.to_owned()), &filter[3..]));
+            }
+            let is_same =
+                found.iter().all(|it| expected.contains(it)) && expected.iter().all(|it| found.contains(it));
+            assert!(is_same, "{service:?}: {found:?}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Where a session's rates and named filters come from, for `holdfast why`.
+//!
+//! The row has only the resulting values and the name of the first policy. The sources cannot be derived from it once
+//! a second policy, a CoA-Request or a reload is involved, so they are stored beside it.
+
+use holdfast_cluster::records::{ServiceSource, ServiceSources, SessionRow};
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of stored sources: the four rates, and as many filters as a policy may have. With the longest names,
+/// they still leave room for a session's other extensions. `why` shows further filters without their source.
+const SOURCES_MAX: usize = 20;
+
+/// A value that restricts a session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Setting {
+    RateUp,
+    RateDown,
+    LinePercentUp,
+    LinePercentDown,
+    /// The configured name, without a suffix for its direction.
+    Filter(String),
+}
+
+/// What has set a value, or named its policy. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Origin {
+    AccessAccept = 1,
+    Coa = 2,
+    User = 3,
+    Site = 4,
+    DefaultPolicy = 5,
+    UnknownPolicy = 6,
+}
+
+/// The source of one setting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Source {
+    pub setting: Setting,
+    pub origin: Origin,
+    /// The policy that has the value. Empty if the origin has set it directly.
+    pub policy: String,
+}
+
+/// What a new row does to the stored sources.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum SourcesChange {
+    #[default]
+    Keep,
+    /// A login sets everything.
+    Replace(Vec<Source>),
+    /// A CoA-Request leaves the other settings as they are.
+    Merge(Vec<Source>),
+}
+
+/// Returns the entry for `row`, with the first of the `sources` of each setting.
+pub fn to_entry(mut sources: Vec<Source>, row: &SessionRow) -> Option<ServiceSources> {
+    let filters = &row.ppp.as_ref()?.service.as_ref()?.filters;
+    sources.retain(|source| match &source.setting {
+        Setting::Filter(name) => filters.iter().any(|with_suffix| with_suffix.starts_with(name)),
+        _ => true,
+    });
+    sources.sort_by(|a, b| a.setting.cmp(&b.setting));
+    sources.dedup_by(|a, b| a.setting == b.setting);
+    (!sources.is_empty())
+        .then(|| ServiceSources::new(sources.into_iter().take(SOURCES_MAX).map(encode).collect()))
+}
+
+/// Returns the sources in a stored entry.
+pub fn of_entry(entry: ServiceSources) -> Vec<Source> {
+    entry.sources.into_iter().filter_map(decode).collect()
+}
+
+fn encode(Source { setting, origin, policy }: Source) -> ServiceSource {
+    let (setting, filter) = match setting {
+        Setting::RateUp => (1, String::new()),
+        Setting::RateDown => (2, String::new()),
+        Setting::LinePercentUp => (3, String::new()),
+        Setting::LinePercentDown => (4, String::new()),
+        Setting::Filter(name) => (5, name),
+    };
+    ServiceSource::new(setting, filter, origin as u32, policy)
+}
+
+fn decode(stored: ServiceSource) -> Option<Source> {
+    use Origin::{AccessAccept, Coa, DefaultPolicy, Site, UnknownPolicy, User};
+    let setting = match stored.setting {
+        1 => Setting::RateUp,
+        2 => Setting::RateDown,
+        3 => Setting::LinePercentUp,
+        4 => Setting::LinePercentDown,
+        5 => Setting::Filter(stored.filter),
+        _ => return None,
+    };
+    let origins = [AccessAccept, Coa, User, Site, DefaultPolicy, UnknownPolicy];
+    let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin)?;
+    Some(Source { setting, origin, policy: stored.policy })
+}
