@@ -19,6 +19,10 @@ pub(super) async fn run(shared: Arc<NodeHandles>, filters: Arc<Filters>) -> Resu
     let rows =
         rows.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the session table does not answer"))?;
     blocking(move || {
+        // The maps of a node that has just started would otherwise be left out.
+        if let Some(fast) = shared.dataplane.fast() {
+            fast.wait_until_loaded();
+        }
         let implied = implied_table::derive(&shared.common, filters, &rows);
         Ok(Reply::ForwardingAudit {
             sessions: rows.session_count() as u64,

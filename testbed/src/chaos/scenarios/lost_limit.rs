@@ -8,6 +8,8 @@ use holdfast_management::api::{InjectedFault, TunnelOrSessionId};
 
 /// Damages one XDP entry, and repairs it with a restart.
 pub fn play(fixture: &mut ChaosFixture) -> Result<()> {
+    // This also waits until the XDP program is loaded.
+    fixture.check_forwarding();
     let (id, node) = fixture.bed.nodes.first_key_value().expect("a lab has a node");
     let limited = node.sessions()?.into_iter().find(|it| it.rate_down_bits_per_second > 0);
     if fixture.params.sequencing || limited.as_ref().is_some_and(|it| it.mppe) {
