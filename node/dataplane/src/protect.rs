@@ -15,14 +15,14 @@
 //! Most packets have other destinations, and one bitmap lookup rules them out. The bitmap is indexed by
 //! *region*: the upper 16 bits of an IPv4 address, or a hash of the upper 32 bits of an IPv6 address.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
 use super::filter::packet_fields::{TransportFields, TransportLocation};
 use super::filter::rule::{ACK, RST};
-use super::filter::{Direction, PacketFields, Rule};
+use super::filter::{Direction, FilterSet, PacketFields, Rule};
 use super::icmp::ICMP_HEADER;
 use super::ip::{ICMP, ICMPV6, IpHeaderView, TCP, UDP};
 use super::routes::{Routes, TrustedKeyMap};
@@ -51,7 +51,11 @@ pub struct ProtectedAddresses {
     /// All protected prefixes except the LAC addresses.
     nets: BTreeSet<IpNet>,
     open: Vec<Rule>,
+    portals: PortalRules,
 }
+
+/// The exceptions that only the sessions with a certain filter get, by the name of that filter.
+pub type PortalRules = BTreeMap<String, Vec<Rule>>;
 
 /// A prefix in the form used for matching.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +85,7 @@ impl ProtectedAddresses {
             networks: Default::default(),
             nets: BTreeSet::new(),
             open,
+            portals: PortalRules::new(),
         };
         for lac in lacs {
             all.mark_regions(&lac.into());
@@ -99,6 +104,22 @@ impl ProtectedAddresses {
             networks.sort_by_key(|net| std::cmp::Reverse(net.length));
         }
         all
+    }
+
+    /// Adds the exceptions for [`Self::is_own_portal`].
+    pub fn with_portals(self, portals: PortalRules) -> Self {
+        Self { portals, ..self }
+    }
+
+    /// Whether a packet goes to the portal of one of its session's `filters`. In a VRF, no other session gets this
+    /// exception, because the address of another VRF's portal may belong to any host there.
+    pub fn is_own_portal(&self, filters: Option<&FilterSet>, view: &IpHeaderView, packet: &[u8]) -> bool {
+        let (Some(FilterSet::Filters(filters)), Some(flow)) = (filters, PacketFields::of(view, packet))
+        else {
+            return false;
+        };
+        let mut rules = filters.iter().filter_map(|filter| self.portals.get(filter.name())).flatten();
+        rules.any(|rule| rule.fits(Direction::In, &flow))
     }
 
     fn mark_regions(&mut self, net: &IpNet) {

@@ -76,7 +76,7 @@ impl FilterConfig {
 
     /// Returns the rules that let redirected subscribers reach the portal even if `[protect]` blocks its
     /// address: the filter's permits for a specific address and port, and one for the portal itself.
-    pub(crate) fn portal_access_rules(&self) -> Vec<Rule> {
+    pub fn portal_access_rules(&self) -> Vec<Rule> {
         let Some(portal) = &self.portal else {
             return Vec::new();
         };

@@ -30,7 +30,9 @@ pub(super) fn classify(
         let echo = UplinkAction::Echo { session: index, packet };
         return icmp::is_echo_request(octets, view, gateway).then_some(echo).ok_or(DropReason::Protected);
     }
-    if vrf.protected.stops(table.routes_of(session), session, view, octets) {
+    if vrf.protected.stops(table.routes_of(session), session, view, octets)
+        && !vrf.protected.is_own_portal(table.filters(index), view, octets)
+    {
         return Err(unless_broadcast(view, DropReason::Protected));
     }
     if session.mss_clamp {

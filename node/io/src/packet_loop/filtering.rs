@@ -47,8 +47,9 @@ mod tests {
     use std::net::UdpSocket;
     use std::sync::Arc;
 
-    use holdfast_dataplane::TableUpdate;
     use holdfast_dataplane::filter::{DenyReply, FilterSet};
+    use holdfast_dataplane::vrf::{VrfEntry, VrfId};
+    use holdfast_dataplane::{ProtectedAddresses, TableUpdate};
 
     use super::*;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
@@ -133,6 +134,33 @@ mod tests {
             nix::unistd::write(&core, &[&header.encode()[..], &packet].concat()).expect("not full");
             worker.read_tun();
             assert_eq!(worker.shard.counters.totals().downlink, passed, "{filters}");
+        }
+    }
+
+    #[test]
+    fn in_a_vrf_only_sessions_with_the_filter_reach_its_protected_portal() {
+        for (garden, port, is_reached) in [("garden", 53, true), ("garden", 22, false), ("other", 53, false)]
+        {
+            let (mut worker, lac, _core) = worker_with_filter();
+            let rules = vec!["permit in udp from any to 192.0.2.53 53".parse().expect("a rule")];
+            let protected =
+                ProtectedAddresses::new(["192.0.2.0/24".parse().expect("a prefix")], [], Vec::new())
+                    .with_portals([(garden.to_owned(), rules)].into());
+            let vrf = VrfEntry { is_local: true, protected, ..VrfEntry::default() };
+            worker.table.apply(TableUpdate::Vrf(VrfId(1), Some(Arc::new(vrf))));
+            let mut entry = session(4, 11, SUBSCRIBER);
+            (entry.filters, entry.vrf) = (7, VrfId(1));
+            worker.table.apply(TableUpdate::Session(entry));
+            let packet = udp(SUBSCRIBER, [192, 0, 2, 53], port);
+            send(&mut worker, &lac, &packet);
+            let totals = worker.shard.counters.totals();
+            // This worker has no TAP queue, so a forwarded packet counts as refused.
+            assert_eq!(
+                [DropReason::TunRefused, DropReason::Protected].map(|reason| totals.dropped(reason)),
+                [is_reached, !is_reached].map(u64::from)
+            );
+            let relayed = worker.handle_relayed_upload(&[&[0, 0, 0, 4, 0, 11], &packet[..]].concat());
+            assert_eq!(relayed.is_ok(), is_reached, "{garden} {port}");
         }
     }
 }

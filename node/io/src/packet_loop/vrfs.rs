@@ -98,7 +98,9 @@ impl Worker {
         let (index, packet) = self.split_ids(record)?;
         let (session, view) = (self.table.session(index), IpHeaderView::parse(packet)?);
         let vrf = self.table.vrf(session.vrf).filter(|vrf| vrf.is_local).ok_or(DropReason::NoVrf)?;
-        if vrf.protected.stops(self.table.routes_of(session), session, &view, packet) {
+        if vrf.protected.stops(self.table.routes_of(session), session, &view, packet)
+            && !vrf.protected.is_own_portal(self.table.filters(index), &view, packet)
+        {
             return Err(DropReason::Protected);
         }
         self.upload_here(session.vrf, packet);

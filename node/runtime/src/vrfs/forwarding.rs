@@ -11,6 +11,7 @@ use holdfast_config::values::reserved_networks::reserved_ranges;
 use holdfast_config::{Config, VrfConfig};
 use holdfast_dataplane::ProtectedAddresses;
 use holdfast_dataplane::filter::Rule;
+use holdfast_dataplane::protect::PortalRules;
 use holdfast_dataplane::vrf::{VrfEntry, VrfId, VrfLinks};
 use holdfast_io::vrf::{HostVrf, HostVrfs};
 use ipnet::IpNet;
@@ -38,6 +39,7 @@ pub(crate) struct VrfForwarding {
     gateways: Vec<Ipv4Addr>,
     protected: BTreeSet<IpNet>,
     open: Vec<Rule>,
+    portals: PortalRules,
 }
 
 impl VrfForwarding {
@@ -52,7 +54,8 @@ impl VrfForwarding {
                 self.protected.iter().copied().chain(reserved_ranges()),
                 [],
                 self.open.clone(),
-            ),
+            )
+            .with_portals(self.portals.clone()),
         })
     }
 }
@@ -82,6 +85,9 @@ impl Observations {
 
 pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, VrfForwarding> {
     let mut all = BTreeMap::new();
+    let gardens = config.filters.iter().filter(|filter| filter.portal.is_some());
+    let portals =
+        PortalRules::from_iter(gardens.map(|filter| (filter.name.clone(), filter.portal_access_rules())));
     for (space, vrf) in config.spaces().filter_map(|space| Some((space, space.vrf?))) {
         let host = seen.on_host(vrf);
         let hosts = host.into_iter().flat_map(|host| &host.addresses).chain(&vrf.neighbours);
@@ -97,14 +103,17 @@ pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, Vr
                 .chain(vrf.protected_networks.clone())
                 .collect(),
             open: vrf.open.clone(),
+            portals: portals.clone(),
         };
         all.insert(vrf.vrf_id(), forwarding);
     }
     for ((id, node), report) in &seen.members {
         // During a change of the configuration, another member can have a VRF before this node.
-        let vrf = all
-            .entry(*id)
-            .or_insert_with(|| VrfForwarding { name: report.name.clone(), ..VrfForwarding::default() });
+        let vrf = all.entry(*id).or_insert_with(|| VrfForwarding {
+            name: report.name.clone(),
+            portals: portals.clone(),
+            ..VrfForwarding::default()
+        });
         if vrf.name == report.name {
             vrf.protected.extend(report.addresses().map(IpNet::from));
             if report.is_up && !(vrf.is_configured && vrf.faults.is_empty()) {
@@ -117,6 +126,9 @@ pub(crate) fn decide(config: &Config, seen: &Observations) -> BTreeMap<VrfId, Vr
 
 #[cfg(test)]
 mod tests {
+    use holdfast_aaa::Filters;
+    use holdfast_dataplane::ip::IpHeaderView;
+
     use super::*;
     use crate::vrfs::reports::VrfReport;
 
@@ -139,5 +151,25 @@ mod tests {
         assert_eq!(relay(red, &[("red", false), ("blue", true)]), None);
         assert_eq!(relay(red, &[("red", false), ("blue", true), ("red", true)]), Some(Some(4)));
         assert_eq!(relay("", &[("red", true)]), Some(Some(2)));
+    }
+
+    #[test]
+    fn a_vrf_gets_the_portals_of_the_configured_filters() {
+        let config = holdfast_config::test_config::with(
+            "[[vrf]]\nname = 'red'\nid = 1\n\
+             [[filter]]\nname = 'garden'\nportal = 'http://10.0.9.80/'\nrules = ['permit both ip from any to 10.0.9.80']\n",
+        );
+        let red = decide(&config, &Observations::default()).remove(&VrfId(1)).expect("configured");
+        let entry = VrfForwarding { relay: Some(NodeId::new(2)), ..red }.entry().expect("relayed");
+        let garden = Filters::new(&config.filters, &Filters::default()).set(&["garden".to_owned()], &[]).ok();
+        let is_portal = |filters, port| {
+            let ip = [0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6, 0, 0, 10, 0, 0, 7, 10, 0, 9, 80];
+            let syn = [&ip[..], &[9, 9, 0, port], &[0; 8], &[0x50, 2], &[0; 6]].concat();
+            entry.protected.is_own_portal(filters, &IpHeaderView::parse(&syn).expect("well formed"), &syn)
+        };
+        assert_eq!(
+            [is_portal(garden.as_ref(), 80), is_portal(garden.as_ref(), 22), is_portal(None, 80)],
+            [true, false, false]
+        );
     }
 }
