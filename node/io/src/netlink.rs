@@ -17,6 +17,7 @@ mod port_unreachable;
 mod route_lookup;
 mod route_tables;
 mod routing_rules;
+mod vrf_icmp_filter;
 mod vrfs;
 
 use std::io::{self, Read, Write};
@@ -36,7 +37,8 @@ pub use port_guard::guard_ports;
 pub use port_unreachable::suppress_port_unreachable;
 pub(crate) use route_lookup::attribute;
 pub use route_lookup::{Hop, INTERNET, INTERNET6, MatchedRoute};
-pub(crate) use routing_rules::{ISOLATION_PRIORITY, RoutingRule};
+pub(crate) use routing_rules::{DropRule, Dropped, ISOLATION_PRIORITY, RoutingRule};
+pub(crate) use vrf_icmp_filter::VrfIcmpFilter;
 
 /// The `rtm_protocol` value of Holdfast's routes, by which BIRD recognizes them. Neither the kernel nor
 /// iproute2 assigns this value.

@@ -12,6 +12,7 @@ use holdfast_io::anycast::bird_client::BirdClient;
 use holdfast_io::clock;
 use holdfast_io::vrf::{HostVrf, VrfHost};
 
+use crate::members::Members;
 use crate::members::topics::Topic;
 use crate::table::RuntimeHandles;
 use crate::vrfs::forwarding::Observations;
@@ -84,6 +85,14 @@ impl Poller {
         }
         let has_bgp = self.config.vrfs.iter().any(|vrf| !vrf.neighbours.is_empty());
         let members = self.common.members.as_deref();
+        let reports_of = |members: &Members| {
+            let group = members.group();
+            // A node that is joining does not know the members yet.
+            self.inbox.current(
+                |node| group.voters.is_empty() || group.contains(node),
+                |node| members.is_alive(node),
+            )
+        };
         let seen = Observations {
             host: self.common.vrfs.host.load_full().unwrap_or_default(),
             connected: self
@@ -92,7 +101,7 @@ impl Poller {
                 .filter(|_| has_bgp)
                 .and_then(|bird| bird.connected_vrfs().ok())
                 .unwrap_or_default(),
-            members: self.inbox.current(|node| members.is_some_and(|members| members.is_alive(node))),
+            members: members.map(reports_of).unwrap_or_default(),
         };
         self.report(&seen);
         self.common.vrfs.observe(seen, &self.common.dataplane);
@@ -115,10 +124,16 @@ impl Poller {
         if !VrfHost::is_needed(config) {
             return *host = None;
         }
-        let mut sync = || match host {
-            _ if !self.has_tun => Err(io::Error::other("this node has no TUN interface")),
-            Some(host) => host.sync(config, &self.common.dataplane),
-            None => host.insert(VrfHost::open(config, POLL_INTERVAL)?).sync(config, &self.common.dataplane),
+        let mut sync = || {
+            let host = match host {
+                Some(host) => host,
+                None => host.insert(VrfHost::open(config, POLL_INTERVAL)?),
+            };
+            if self.has_tun {
+                return host.sync(config, &self.common.dataplane);
+            }
+            host.isolate(config)?;
+            Err(io::Error::other("this node has no TUN interface"))
         };
         // An operator's concurrent change can make one attempt fail, which must not interrupt all VRFs.
         let state = sync().or_else(|_| sync()).unwrap_or_else(|error| {

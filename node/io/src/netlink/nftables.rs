@@ -14,16 +14,19 @@ pub(super) const NEW_TABLE: u16 = NFTABLES << 8;
 pub(super) const DELETE_TABLE: u16 = NFTABLES << 8 | 2;
 pub(super) const NEW_CHAIN: u16 = NFTABLES << 8 | 3;
 const NEW_RULE: u16 = NFTABLES << 8 | 6;
+const GET_RULES: u16 = NFTABLES << 8 | 7;
 pub(crate) const NESTED: u16 = 1 << 15;
 /// Chain priority `raw`, which runs before connection tracking.
 const RAW: i32 = -300;
 pub(super) const PREROUTING: u32 = 0;
+pub(super) const INPUT: u32 = 1;
 pub(super) const OUTPUT: u32 = 3;
 const REGISTER: u32 = 1;
 /// Keys of the nftables `meta` expression.
 pub(super) const INPUT_INTERFACE: u32 = 6;
 pub(super) const OUTPUT_INTERFACE: u32 = 7;
 pub(super) const PROTOCOL: u32 = 16;
+pub(super) const INPUT_KIND: u32 = 26;
 /// Interface names are padded to the size of a register, in bytes.
 const INTERFACE_NAME_LEN: usize = 16;
 
@@ -115,6 +118,11 @@ pub(super) fn rule(table: &str, chain: &str, expressions: &[Vec<u8>], action: Ve
     request
 }
 
+/// Asks for the rules of a table.
+pub(super) fn rules_request(table: &str) -> NetlinkRequest {
+    table_message(GET_RULES, libc::NLM_F_DUMP, table, None)
+}
+
 pub(super) fn meta(key: u32) -> Vec<u8> {
     expression("meta", &[(1, REGISTER), (2, key)])
 }
@@ -138,7 +146,16 @@ pub(super) fn differs_from(value: &[u8]) -> Vec<u8> {
 }
 
 pub(super) fn drop_packet() -> Vec<u8> {
-    let code = attributes(&[(1, libc::NF_DROP.to_be_bytes().to_vec())]);
+    verdict(libc::NF_DROP)
+}
+
+/// Ends this chain. The chains of other tables still apply.
+pub(super) fn accept_packet() -> Vec<u8> {
+    verdict(libc::NF_ACCEPT)
+}
+
+fn verdict(code: libc::c_int) -> Vec<u8> {
+    let code = attributes(&[(1, code.to_be_bytes().to_vec())]);
     let parts =
         [(1, libc::NFT_REG_VERDICT.to_be_bytes().to_vec()), (2 | NESTED, attributes(&[(2 | NESTED, code)]))];
     attributes(&[(1, nul_terminated("immediate")), (2 | NESTED, attributes(&parts))])

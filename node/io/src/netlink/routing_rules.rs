@@ -1,6 +1,8 @@
-//! Checks whether the policy routing rules (ip-rule(8)) depend on the input interface, the user ID or the packet mark.
+//! Checks whether the policy routing rules (ip-rule(8)) depend on the input interface, the user ID or the packet mark,
+//! and writes the rules that isolate VRFs.
 
 use std::io;
+use std::net::Ipv4Addr;
 
 use super::ROUTE_PROTOCOL;
 use super::links::parse_c_string;
@@ -11,6 +13,7 @@ use super::{Netlink, NetlinkRequest};
 /// Size of `struct fib_rule_hdr` in bytes.
 const RULE_HEADER: usize = 12;
 /// Constants from fib_rules.h that libc lacks.
+const DESTINATION: u16 = 1;
 const INPUT_INTERFACE: u16 = 3;
 const MARK: u16 = 10;
 const MARK_MASK: u16 = 16;
@@ -18,6 +21,7 @@ const VRF: u16 = 19;
 const UID_RANGE: u16 = 20;
 const PRIORITY: u16 = 6;
 const PROTOCOL: u16 = 21;
+const IP_PROTOCOL: u16 = 22;
 /// FR_ACT_BLACKHOLE.
 const BLACKHOLE: u8 = 6;
 /// FIB_RULE_INVERT.
@@ -40,6 +44,46 @@ pub(crate) struct RoutingRule {
     /// The rule looks up the host's own addresses.
     pub is_local: bool,
     pub is_ours: bool,
+    pub is_blackhole: bool,
+    pub destination: Option<Ipv4Addr>,
+}
+
+/// One of Holdfast's rules, which drop packets from an interface of a VRF. An ICMP error would go to the host that has
+/// the sender's address in the default VRF, so they send none.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct DropRule {
+    pub dropped: Dropped,
+    pub is_ipv6: bool,
+    pub input: String,
+}
+
+/// The packets that a [`DropRule`] drops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Dropped {
+    All,
+    IcmpTo(Ipv4Addr),
+    /// Those for which the VRF has no route.
+    Unrouted,
+}
+
+impl Dropped {
+    /// Each has its own, because the request that deletes a rule also matches rules with further selectors.
+    fn priority(self) -> u32 {
+        match self {
+            Self::All => 0,
+            Self::IcmpTo(_) => 1,
+            Self::Unrouted => ISOLATION_PRIORITY,
+        }
+    }
+}
+
+impl DropRule {
+    pub fn of(rule: &RoutingRule) -> Option<Self> {
+        let mut kinds =
+            [Dropped::All, Dropped::Unrouted].into_iter().chain(rule.destination.map(Dropped::IcmpTo));
+        let dropped = kinds.find(|kind| rule.is_ours && kind.priority() == rule.priority)?;
+        Some(Self { dropped, is_ipv6: rule.is_ipv6, input: rule.input.clone()? })
+    }
 }
 
 impl Netlink {
@@ -50,22 +94,21 @@ impl Netlink {
         Ok(rules)
     }
 
-    /// Adds or removes the rule that drops the packets from an interface unless its VRF has routed them. An ICMP error
-    /// would go to the host that has the sender's address in the default VRF, so the rule sends none.
-    pub(crate) fn set_isolation_rule(
-        &mut self,
-        is_ipv6: bool,
-        interface: &str,
-        is_wanted: bool,
-    ) -> io::Result<()> {
+    /// Adds or removes a rule.
+    pub(crate) fn set_drop_rule(&mut self, rule: &DropRule, is_wanted: bool) -> io::Result<()> {
         let mut request = match is_wanted {
             true => NetlinkRequest::new(libc::RTM_NEWRULE, libc::NLM_F_CREATE),
             false => NetlinkRequest::new(libc::RTM_DELRULE, 0),
         };
-        let family = if is_ipv6 { libc::AF_INET6 } else { libc::AF_INET };
-        request.push_bytes(&[family as u8, 0, 0, 0, 0, 0, 0, BLACKHOLE, 0, 0, 0, 0]);
-        request.attribute(PRIORITY, &ISOLATION_PRIORITY.to_ne_bytes());
-        request.attribute(INPUT_INTERFACE, &nul_terminated(interface));
+        let family = if rule.is_ipv6 { libc::AF_INET6 } else { libc::AF_INET };
+        let destination_bits = if matches!(rule.dropped, Dropped::IcmpTo(_)) { Ipv4Addr::BITS } else { 0 };
+        request.push_bytes(&[family as u8, destination_bits as u8, 0, 0, 0, 0, 0, BLACKHOLE, 0, 0, 0, 0]);
+        if let Dropped::IcmpTo(address) = rule.dropped {
+            request.address(DESTINATION, address.into());
+            request.attribute(IP_PROTOCOL, &[libc::IPPROTO_ICMP as u8]);
+        }
+        request.attribute(PRIORITY, &rule.dropped.priority().to_ne_bytes());
+        request.attribute(INPUT_INTERFACE, &nul_terminated(&rule.input));
         request.attribute(PROTOCOL, &[ROUTE_PROTOCOL]);
         self.execute(request)
     }
@@ -142,5 +185,8 @@ fn parse_rule(message: &[u8]) -> Option<RoutingRule> {
         is_vrf: attribute(attributes, VRF).is_some(),
         is_local: head[4] == libc::RT_TABLE_LOCAL,
         is_ours: attribute(attributes, PROTOCOL) == Some(&[ROUTE_PROTOCOL]),
+        is_blackhole: head[7] == BLACKHOLE,
+        destination: attribute(attributes, DESTINATION)
+            .and_then(|bytes| Some(<[u8; 4]>::try_from(bytes).ok()?.into())),
     })
 }

@@ -13,10 +13,12 @@ use holdfast_dataplane::vrf::{VrfId, VrfLinks, VrfVlan};
 use nix::net::if_::if_nametoindex;
 
 use super::host_check::HostState;
-use super::{TapQueue, tap_name};
-use crate::netlink::{Link, Netlink};
+use super::{TapQueue, drop_rules, interface_name, tap_name};
+use crate::netlink::{Link, Netlink, VrfIcmpFilter};
 use crate::xdp::driver_features::strips_tags;
 use crate::{Dataplane, tun};
+
+const LOG_TARGET: &str = "holdfast::vrf";
 
 /// The state of each configured VRF on this host.
 pub type HostVrfs = BTreeMap<VrfId, HostVrf>;
@@ -61,6 +63,8 @@ pub struct VrfHost {
     /// The index of the TAP interface whose queues the packet threads have.
     attached: Option<u32>,
     resets: BTreeMap<VrfId, u64>,
+    icmp_filter: VrfIcmpFilter,
+    has_icmp_filter_failed: bool,
 }
 
 impl VrfHost {
@@ -81,6 +85,8 @@ impl VrfHost {
             tap: tap_name(&config.tun.name),
             attached: None,
             resets: BTreeMap::new(),
+            icmp_filter: VrfIcmpFilter::new(&config.tun.name),
+            has_icmp_filter_failed: false,
         })
     }
 
@@ -94,39 +100,44 @@ impl VrfHost {
     /// # Errors
     /// No VRF can be used, because a step that all of them need has failed.
     pub fn sync(&mut self, config: &Config, dataplane: &Dataplane) -> io::Result<HostVrfs> {
-        if !config.vrfs.is_empty() {
-            self.attach(config, dataplane)?;
-        }
+        let attached = if config.vrfs.is_empty() { Ok(()) } else { self.attach(config, dataplane) };
         let mut host = HostState::read(&mut self.netlink, config)?;
-        self.remove_unused_interfaces(config, &mut host)?;
-        self.sync_rules(config, &host)?;
-        let (shared_faults, addresses) = (host.shared_faults(), self.netlink.all_addresses()?);
+        let removed = self.remove_unused_interfaces(config, &mut host);
+        // The routers keep sending, whatever has failed.
+        self.sync_isolation(config, &host).and(attached).and(removed)?;
+        let shared_faults = host.shared_faults();
         let mut shows_tags = BTreeMap::new();
         let state = |vrf: &VrfConfig| {
             let faults = [host.faults_of(config, vrf), shared_faults.clone()].concat();
             let failure = |error| vec![format!("cannot set up a macvlan interface in the VRF: {error}")];
             let uplinks = Vec::from_iter(host.uplinks(vrf));
-            let is_inside = |index| {
-                uplinks.iter().copied().chain(host.links.get(&vrf.device)).any(|link| link.index == index)
-            };
             let state = HostVrf {
                 name: vrf.name.clone(),
                 interface: if faults.is_empty() {
-                    self.connect(vrf, &host).map_err(failure)
+                    self.connect(config, vrf, &host).map_err(failure)
                 } else {
                     Err(faults)
                 },
                 lacks_carrier: !uplinks.is_empty() && uplinks.iter().all(|link| !link.has_carrier),
                 vlans: fast_path_vlans(&host, &uplinks, &mut shows_tags),
-                addresses: addresses
-                    .iter()
-                    .filter(|(index, _)| is_inside(*index))
-                    .map(|(_, net)| net.addr())
-                    .collect(),
+                addresses: host.addresses_in(vrf),
             };
             (vrf.vrf_id(), state)
         };
         Ok(config.vrfs.iter().map(state).collect())
+    }
+
+    /// Only keeps the packets of the VRFs out of the default VRF, for a node that cannot forward them.
+    ///
+    /// # Errors
+    /// The kernel has rejected a request.
+    pub fn isolate(&mut self, config: &Config) -> io::Result<()> {
+        // Any existing rules belong to another daemon on this host.
+        if config.vrfs.is_empty() {
+            return Ok(());
+        }
+        let host = HostState::read(&mut self.netlink, config)?;
+        self.sync_isolation(config, &host)
     }
 
     /// Creates the TAP interface or takes it over, and gives each packet thread a queue.
@@ -149,7 +160,7 @@ impl VrfHost {
             return self.netlink.remove_link(tap.index);
         }
         let place =
-            |vrf: &VrfConfig| Some((self.interface_name(vrf), Some(host.links.get(&vrf.device)?.index)));
+            |vrf: &VrfConfig| Some((interface_name(config, vrf), Some(host.links.get(&vrf.device)?.index)));
         let wanted = BTreeSet::from_iter(config.vrfs.iter().filter_map(place));
         let mut unused = host.links.extract_if(|name, link| {
             link.below == Some(tap.index)
@@ -158,31 +169,39 @@ impl VrfHost {
         unused.try_for_each(|(_, link)| self.netlink.remove_link(link.index))
     }
 
-    /// Deleting a VRF device moves its interfaces to the default VRF. An interface therefore keeps its rule for as long
-    /// as it exists.
-    fn sync_rules(&mut self, config: &Config, host: &HostState) -> io::Result<()> {
-        let ours = host.rules.iter().filter(|rule| rule.is_ours);
-        let present = BTreeSet::from_iter(ours.filter_map(|rule| Some((rule.is_ipv6, rule.input.clone()?))));
-        let (mut wanted, families) = (present.clone(), host.families());
-        wanted.retain(|(_, name)| !config.vrfs.is_empty() && host.links.contains_key(name));
-        // Before the rule that selects the tables of the VRFs, these rules would drop all packets.
-        let has_valid_rules = host.shared_faults().is_empty();
-        for vrf in config.vrfs.iter().filter(|_| has_valid_rules) {
-            for name in host.uplinks(vrf).map(|link| link.name.clone()).chain([self.interface_name(vrf)]) {
-                wanted.extend(families.iter().map(|is_ipv6| (*is_ipv6, name.clone())));
+    /// Isolates each VRF whose device exists, also one that is down.
+    fn sync_isolation(&mut self, config: &Config, host: &HostState) -> io::Result<()> {
+        let tables = Vec::from_iter(config.vrfs.iter().filter_map(|vrf| host.table_of(vrf)));
+        if config.vrfs.is_empty() {
+            // This fails on a kernel without nftables, which has no filter either.
+            let _ = self.icmp_filter.remove();
+        }
+        let has_icmp_filter = !tables.is_empty() && self.ensure_icmp_filter();
+        let (present, wanted) =
+            (drop_rules::present(host), drop_rules::wanted(config, host, has_icmp_filter));
+        wanted.difference(&present).try_for_each(|rule| self.netlink.set_drop_rule(rule, true))?;
+        for is_ipv6 in host.families() {
+            for table in &tables {
+                self.netlink.add_unreachable_default(is_ipv6, *table).or_else(unless_ipv6_is_off(is_ipv6))?;
             }
         }
-        let mut changes = wanted.symmetric_difference(&present);
-        changes.try_for_each(|rule| self.netlink.set_isolation_rule(rule.0, &rule.1, wanted.contains(rule)))
+        present.difference(&wanted).try_for_each(|rule| self.netlink.set_drop_rule(rule, false))
+    }
+
+    fn ensure_icmp_filter(&mut self) -> bool {
+        let result = self.icmp_filter.ensure();
+        if let (Err(error), false) = (&result, self.has_icmp_filter_failed) {
+            tracing::warn!(target: LOG_TARGET, "cannot filter the ICMP errors from VRFs with nftables: {error}; this \
+                host drops all IPv4 ICMP to its addresses in VRFs, including pings; use a kernel with CONFIG_NF_TABLES_INET");
+        }
+        self.has_icmp_filter_failed = result.is_err();
+        result.is_ok()
     }
 
     /// Completes the interface of a VRF without faults.
-    fn connect(&mut self, vrf: &VrfConfig, host: &HostState) -> io::Result<VrfInterface> {
-        let name = self.interface_name(vrf);
+    fn connect(&mut self, config: &Config, vrf: &VrfConfig, host: &HostState) -> io::Result<VrfInterface> {
+        let name = interface_name(config, vrf);
         let tap = host.links.get(&self.tap).ok_or(io::ErrorKind::NotFound)?;
-        for is_ipv6 in host.families() {
-            self.netlink.add_unreachable_default(is_ipv6, vrf.table).or_else(unless_ipv6_is_off(is_ipv6))?;
-        }
         if host.links.get(&name).is_none_or(|link| link.below != Some(tap.index)) {
             self.netlink.add_macvlan(&name, vrf.vrf_id(), tap, &host.links[&vrf.device])?;
             // The packet threads drop the kernel's redirects if this fails.
@@ -197,10 +216,6 @@ impl VrfHost {
             );
         }
         Ok(VrfInterface { index, table: vrf.table, device: host.links[&vrf.device].index, resets: *resets })
-    }
-
-    fn interface_name(&self, vrf: &VrfConfig) -> String {
-        format!("{}{}", self.tap, vrf.id)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Checks that the host has a VRF and isolates it, and words the commands that are missing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
 use std::{fs, io};
 
 use holdfast_config::{Config, VrfConfig};
@@ -12,6 +13,8 @@ use crate::netlink::{ISOLATION_PRIORITY, Link, Netlink, RoutingRule};
 pub(super) struct HostState {
     pub links: HashMap<String, Link>,
     pub rules: Vec<RoutingRule>,
+    /// Each with the index of its interface.
+    addresses: Vec<(u32, IpAddr)>,
     /// The names of the interfaces in each VRF device or bond, by its index.
     members: HashMap<u32, Vec<String>>,
     /// The interfaces on which the fast path could run, by their MAC address.
@@ -43,6 +46,7 @@ impl HostState {
         };
         Ok(Self {
             shared_protocols: protocols.filter(is_shared).collect(),
+            addresses: netlink.all_addresses()?.into_iter().map(|(index, net)| (index, net.addr())).collect(),
             ..Self::new(netlink.links()?, netlink.routing_rules()?)
         })
     }
@@ -75,6 +79,22 @@ impl HostState {
         names.filter_map(|name| self.links.get(name)).filter(|link| link.address != Some(vrf.vrf_id().mac()))
     }
 
+    /// The table of a VRF's device, which may not be the configured one.
+    pub fn table_of(&self, vrf: &VrfConfig) -> Option<u32> {
+        self.links.get(&vrf.device)?.vrf_table
+    }
+
+    /// The host's addresses in a VRF.
+    pub fn addresses_in(&self, vrf: &VrfConfig) -> BTreeSet<IpAddr> {
+        let inside =
+            Vec::from_iter(self.uplinks(vrf).chain(self.links.get(&vrf.device)).map(|link| link.index));
+        self.addresses
+            .iter()
+            .filter(|(index, _)| inside.contains(index))
+            .map(|(_, address)| *address)
+            .collect()
+    }
+
     /// The index of a NIC, and for a bond also those of its members.
     pub fn with_members(&self, nic: u32) -> Vec<u32> {
         let members = self.members.get(&nic).into_iter().flatten();
@@ -99,6 +119,7 @@ impl HostState {
             .then(|| format!("no rule selects the tables of the VRFs; run: {ip} rule add pref 1000 l3mdev"));
         let leaks = early
             .filter(|rule| !rule.is_vrf && !rule.is_ours && !rule.needs_mark)
+            .filter(|rule| !(rule.is_blackhole && rule.priority == ISOLATION_PRIORITY))
             .filter(|rule| rule.input.as_deref().is_none_or(|name| self.carries_vrf_packets(name)));
         let leaks = leaks.map(|&RoutingRule { priority, is_local, .. }| match is_local {
             true => format!("this host's own addresses are reachable from every VRF; run: {ip} rule add pref {later} lookup local \
@@ -125,7 +146,7 @@ impl HostState {
             )),
             Some((None, _)) => Some(format!("{device} is not a VRF device; correct [[vrf]] device")),
             Some((Some(other), _)) if other != *table => Some(format!(
-                "the VRF device {device} has table {other}, not {table}; set [[vrf]] table = {other}"
+                "the VRF device {device} has table {other}, not {table}; create it again, or restart with [[vrf]] table = {other}"
             )),
             Some((_, false)) => {
                 Some(format!("the VRF device {device} is down; run: ip link set dev {device} up"))
@@ -162,9 +183,11 @@ impl HostState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::netlink::Dropped;
+    use crate::vrf::drop_rules;
 
     /// A host with a NIC, a VLAN on it in the VRF red, and correct rules.
-    fn faults_after(change: impl FnOnce(&mut [Link; 3], &mut Vec<RoutingRule>)) -> String {
+    fn host_after(change: impl FnOnce(&mut [Link; 3], &mut Vec<RoutingRule>)) -> (Config, HostState) {
         let link = |index: u8, name: &str| Link {
             index: index.into(),
             name: name.to_owned(),
@@ -180,7 +203,11 @@ mod tests {
         (rules[0].is_vrf, rules[1].is_local) = (true, true);
         change(&mut links, &mut rules);
         let config = holdfast_config::test_config::with("[[vrf]]\nname = 'red'\nid = 1\n");
-        let host = HostState::new(links.into(), rules);
+        (config, HostState::new(links.into(), rules))
+    }
+
+    fn faults_after(change: impl FnOnce(&mut [Link; 3], &mut Vec<RoutingRule>)) -> String {
+        let (config, host) = host_after(change);
         [host.faults_of(&config, &config.vrfs[0]), host.shared_faults()].concat().concat()
     }
 
@@ -197,6 +224,7 @@ mod tests {
     fn each_fault_has_its_remedy() {
         assert_eq!(faults_after(|_, _| {}), "");
         assert_eq!(faults_after(|_, rules| (rules[2].priority, rules[2].needs_mark) = (9, true)), "");
+        assert_eq!(faults_after(|_, rules| (rules[2].priority, rules[2].is_blackhole) = (1001, true)), "");
         for (faults, remedy) in [
             (faults_after(|links, _| links[1].name.clear()), "type vrf table 10001"),
             (faults_after(|links, _| links[1].vrf_table = None), "correct [[vrf]] device"),
@@ -213,5 +241,38 @@ mod tests {
         ] {
             assert!(faults.ends_with(remedy), "{faults}");
         }
+    }
+
+    fn dropped_on_vlan((config, host): (Config, HostState), has_icmp_filter: bool) -> Vec<Dropped> {
+        let rules = drop_rules::wanted(&config, &host, has_icmp_filter).into_iter();
+        rules.filter(|rule| rule.input == "eth0.11").map(|rule| rule.dropped).collect()
+    }
+
+    #[test]
+    fn a_vrf_that_is_down_has_its_drop_rules() {
+        for host in [
+            host_after(|_, _| {}),
+            host_after(|links, _| links[1].vrf_table = Some(7)),
+            host_after(|links, _| links[1].is_up = false),
+        ] {
+            assert_eq!(dropped_on_vlan(host, true), [Dropped::Unrouted]);
+        }
+        for host in [
+            host_after(|_, rules| _ = rules.remove(0)),
+            host_after(|_, rules| rules[1].priority = 0),
+            host_after(|_, rules| rules[2].priority = 220),
+        ] {
+            assert_eq!(dropped_on_vlan(host, true), [Dropped::All, Dropped::Unrouted]);
+        }
+    }
+
+    #[test]
+    fn without_nftables_rules_drop_icmp_to_the_hosts_addresses_in_the_vrf() {
+        let ((config, mut host), inside) = (host_after(|_, _| {}), [10, 255, 0, 2]);
+        host.addresses = vec![(1, [192, 0, 2, 1].into()), (3, inside.into())];
+        assert_eq!(
+            dropped_on_vlan((config, host), false),
+            [Dropped::IcmpTo(inside.into()), Dropped::Unrouted]
+        );
     }
 }

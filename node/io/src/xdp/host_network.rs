@@ -34,6 +34,8 @@ pub struct HostNetwork {
     pub routes_by_interface: bool,
     /// The VLAN interfaces in VRFs, each with its parent.
     vrf_vlans: BTreeMap<u32, u32>,
+    /// The names of the interfaces in VRFs, by their MAC addresses.
+    vrf_macs: BTreeMap<[u8; 6], String>,
     addresses: Vec<InterfaceAddress>,
 }
 
@@ -72,7 +74,10 @@ impl HostNetwork {
         }
         let RouteResolver { mut netlink, mut next_hops } = routes;
         let links = netlink.links()?;
-        let vrf_vlans = vrf_vlans(&links, &expected.vrf_devices);
+        let in_vrfs = links_in_vrfs(&links, &expected.vrf_devices);
+        let vlans = in_vrfs.iter().filter(|link| link.vlan.is_some());
+        let vrf_vlans = BTreeMap::from_iter(vlans.filter_map(|link| Some((link.index, link.below?))));
+        let vrf_macs = in_vrfs.iter().filter_map(|link| Some((link.address?, link.name.clone()))).collect();
         let one_per_nic = BTreeMap::from_iter(vrf_vlans.iter().map(|(vlan, nic)| (*nic, *vlan)));
         let mut seen = BTreeSet::new();
         next_hops.retain(|next_hop| seen.insert(*next_hop));
@@ -81,6 +86,7 @@ impl HostNetwork {
             links,
             neighbours: netlink.neighbours()?,
             vrf_vlans,
+            vrf_macs,
             sides: [
                 side("a LAC", lacs, !callers.lacs.is_empty()),
                 side("the internet for subscribers' packets", core, !callers.subscribers.is_empty()),
@@ -101,6 +107,17 @@ impl HostNetwork {
     pub fn missing_route(&self) -> Option<String> {
         let side = self.sides.iter().find(|side| side.is_in_use && side.hops.is_empty());
         side.map(|side| format!("there is no route to {}", side.name))
+    }
+
+    /// The MAC address whose frames the XDP program may forward in the default VRF.
+    pub(super) fn default_vrf_mac(&self, nic: &Link) -> Result<[u8; 6], String> {
+        let mac = nic.address.ok_or("not an Ethernet interface")?;
+        match self.vrf_macs.get(&mac) {
+            Some(name) => {
+                Err(format!("{name} uses its MAC address in a VRF; \"holdfast check\" prints the remedy"))
+            }
+            None => Ok(mac),
+        }
     }
 
     /// Describes a NIC that hides the VLANs of VRFs from the XDP program.
@@ -181,16 +198,12 @@ impl RouteResolver {
     }
 }
 
-fn vrf_vlans(links: &[Link], devices: &[String]) -> BTreeMap<u32, u32> {
+fn links_in_vrfs<'a>(links: &'a [Link], devices: &[String]) -> Vec<&'a Link> {
     let names = BTreeSet::from_iter(devices);
     let masters = BTreeSet::from_iter(
         links.iter().filter(|link| names.contains(&link.name)).map(|link| Some(link.index)),
     );
-    links
-        .iter()
-        .filter(|link| link.vlan.is_some() && masters.contains(&link.master))
-        .filter_map(|link| Some((link.index, link.below?)))
-        .collect()
+    links.iter().filter(|link| masters.contains(&link.master)).collect()
 }
 
 fn internet(subscriber: IpAddr) -> &'static [IpAddr] {

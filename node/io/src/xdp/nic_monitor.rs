@@ -428,13 +428,13 @@ impl NicMonitor {
         link: &Link,
         around: &HostNetwork,
     ) -> Result<Vec<EgressInterface>, String> {
-        let address = link.address.ok_or("not an Ethernet interface")?;
+        let address = around.default_vrf_mac(link);
         self.ports.set_ingress(
             link.index,
             nic_selection::ingress_interfaces(link, &around.links),
-            Some(address),
+            address.as_ref().ok().copied(),
         )?;
-        if let Some(why) = self.unusable_reason(link, &around.links) {
+        if let Some(why) = address.err().or_else(|| self.unusable_reason(link, &around.links)) {
             return Err(why);
         }
         let mut exits = nic_selection::egress_interfaces(link.index, &around.links);

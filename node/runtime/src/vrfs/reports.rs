@@ -59,13 +59,18 @@ pub(crate) fn encode(reports: &[VrfReport]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 impl Inbox {
-    /// The reports of a dead member stay, because its host may still have the addresses.
-    pub fn current(&self, is_alive: impl Fn(NodeId) -> bool) -> MemberReports {
+    /// The reports of a dead member stay, because its host may still have the addresses. They go when the member is
+    /// removed from the cluster.
+    pub fn current(
+        &self,
+        is_member: impl Fn(NodeId) -> bool,
+        is_alive: impl Fn(NodeId) -> bool,
+    ) -> MemberReports {
         let (mut reports, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), clock::since_boot());
         for (_, (at, report)) in reports.iter_mut().filter(|((_, node), _)| !is_alive(*node)) {
             (*at, report.is_up) = (now, false);
         }
-        reports.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
+        reports.retain(|(_, node), (at, _)| is_member(*node) && now < *at + REPORT_LIFETIME);
         reports.iter().map(|(key, (_, report))| (*key, report.clone())).collect()
     }
 }
@@ -76,5 +81,22 @@ impl TopicListener for Inbox {
         let valid = vrfs.filter(|report| (1..=VRF_ID_MAX.into()).contains(&report.id));
         let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         reports.extend(valid.map(|report| ((VrfId(report.id as u16), from), (clock::since_boot(), report))));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_member_keeps_its_report_until_it_is_removed() {
+        let inbox = Inbox::default();
+        let report = VrfReport { id: 1, is_up: true, ..VrfReport::default() };
+        inbox.on_message(NodeId::new(2), &Reports { vrfs: vec![report] }.encode_to_vec());
+        let while_dead = |is_member| {
+            Vec::from_iter(inbox.current(|_| is_member, |_| false).values().map(|report| report.is_up))
+        };
+        assert_eq!(while_dead(true), [false]);
+        assert!(while_dead(false).is_empty());
     }
 }
