@@ -110,7 +110,8 @@ impl Policies {
         };
         if let Some(default) = self.default.as_ref().and_then(|name| self.by_name.get(name)) {
             apply_policy(profile, default, scope.direction);
-            profile.vrf.of_default_policy.clone_from(&default.vrf);
+            profile.vrf.of_default_policy =
+                profile.vrf.of_default_policy.take().or_else(|| default.vrf.clone());
             for filter in &default.filters {
                 self.add_filter(&mut profile.service.filters, scope.name(filter));
             }
@@ -142,7 +143,8 @@ impl Policies {
         let (mut filters, mut unknown) = (Vec::new(), Vec::new());
         let mut has_policy = [false; 2];
         for (name, direction) in named {
-            let (name, scope) = match (self.resolve(&name), &self.fallback) {
+            let resolved = self.resolve(&name);
+            let (name, scope) = match (resolved, &self.fallback) {
                 (Some(known), _) => known,
                 (None, Some(fallback)) => {
                     unknown.push(name.clone());
@@ -154,7 +156,13 @@ impl Policies {
                 Some(policy) => {
                     let direction = direction.or(scope.direction);
                     apply_policy(profile, policy, direction);
-                    profile.vrf.named.extend(policy.vrf.clone());
+                    if resolved.is_some() {
+                        profile.vrf.named.extend(policy.vrf.clone());
+                    } else {
+                        // A misspelled name must not take a subscriber out of the realm's VRF.
+                        profile.vrf.of_default_policy.clone_from(&policy.vrf);
+                        profile.vrf.of_routes.extend(policy.vrf.clone());
+                    }
                     has_policy[Direction::Up as usize] |= direction != Some(Direction::Down);
                     has_policy[Direction::Down as usize] |= direction != Some(Direction::Up);
                     policy.filters.iter().map(|filter| scope.name(filter)).collect()

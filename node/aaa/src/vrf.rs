@@ -1,9 +1,10 @@
 //! Selects the VRF of a login, and gives each VRF its own pools.
 
 use holdfast_cluster::records::Vrf;
-use holdfast_config::{AddressSpace, Config, DEFAULT_VRF};
+use holdfast_config::{AddressSpace, Config, DEFAULT_VRF, NotEntitled, ServerGroup};
 use holdfast_dataplane::vrf::PerVrf;
 use holdfast_lns::rows::vrf::VrfSettings;
+use holdfast_lns::subscriber_profile::SubscriberProfile;
 
 use crate::address_conflict::UserNameMatcher;
 use crate::{Pools, PrefixAllocator};
@@ -14,7 +15,7 @@ pub enum VrfError {
     #[error("the configuration has no [[vrf]] {0:?}; add it and reload")]
     Unknown(String),
     #[error(
-        "the subscriber's attributes, policies or routes name the two VRFs {0:?} and {1:?}; correct one of them"
+        "the subscriber's attributes, realm, policies or routes name the two VRFs {0:?} and {1:?}; correct one of them"
     )]
     Conflict(String, String),
     #[error("the realm {realm:?} may not use the VRF {vrf:?}; correct the reply or [[realm]] allowed_vrfs")]
@@ -25,7 +26,27 @@ pub enum VrfError {
     Changed,
 }
 
+/// Why [`authorize`] rejects a login.
+#[derive(Debug, thiserror::Error)]
+pub enum VrfRefusal {
+    #[error(transparent)]
+    Selection(#[from] VrfError),
+    #[error(transparent)]
+    Entitlement(#[from] NotEntitled),
+}
+
 /// Grants a VRF to the login of `user`, whose policies must have been applied.
+pub fn authorize<'c>(
+    config: &'c Config,
+    user: &[u8],
+    profile: &mut SubscriberProfile,
+) -> Result<AddressSpace<'c>, VrfRefusal> {
+    let space = select(config, user, &mut profile.vrf)?;
+    ServerGroup::new(config, &profile.identity.server_group).check_vrf(user, &profile.vrf)?;
+    Ok(space)
+}
+
+/// The part of [`authorize`] that does not depend on the server group that has accepted the login.
 pub fn select<'c>(
     config: &'c Config,
     user: &[u8],

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use holdfast_dataplane::vrf::VrfId;
+use holdfast_telemetry::names::folded;
 use ipnet::{IpNet, Ipv6Net};
 
 use crate::{Config, DEFAULT_VRF, PoolConfig, UserConfig, VrfConfig};
@@ -47,11 +48,10 @@ impl Config {
         let realms = self
             .realms
             .iter()
-            .filter_map(|realm| Some((realm.name.as_bytes().to_ascii_lowercase(), realm.vrf.as_deref()?)));
+            .filter_map(|realm| Some((folded(realm.name.as_bytes()), realm.vrf.as_deref()?)));
         let realms: HashMap<_, _> = realms.collect();
         for (index, user) in self.users.iter().enumerate() {
-            let of_realm =
-                || realms.get(&self.login.realm_of(user.name.as_bytes())?.to_ascii_lowercase()).copied();
+            let of_realm = || realms.get(&folded(self.login.realm_of(user.name.as_bytes())?)).copied();
             let of_default = || of_policy(&self.aaa.default_policy).filter(|_| user.policy.is_none());
             let vrf = user.vrf.as_deref().or(of_policy(&user.policy)).or_else(of_realm).or_else(of_default);
             users.entry(vrf.unwrap_or(DEFAULT_VRF)).or_default().push((index, user));

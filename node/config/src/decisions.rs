@@ -5,3 +5,4 @@ mod forward_selection;
 mod ipsec_requirements;
 mod lac_selection;
 mod user_names_and_realms;
+pub(crate) mod vrf_entitlement;

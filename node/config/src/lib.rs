@@ -34,6 +34,7 @@ mod warnings;
 pub use crate::radius_attributes::AttributeName;
 pub use address_space::AddressSpace;
 pub use check::{CertificateCheck, CertificateFileError, ends_in_0_or_255, is_host};
+pub use decisions::vrf_entitlement::{NotEntitled, ServerGroup};
 pub use dev::{DevOptions, DevSetup, DialInInstructions};
 pub use error::{LoadError, Location, ValidationError};
 pub use init_template::starter;

@@ -42,6 +42,7 @@ impl Config {
         warnings.extend(self.no_common_nas());
         warnings.extend(self.no_common_nas_ipv6());
         warnings.extend(self.unused_users_or_servers());
+        warnings.extend(super::decisions::vrf_entitlement::warnings(self));
         warnings.extend(self.unrestricted_lac_profile());
         warnings.extend(self.short_keepalive_intervals());
         warnings.extend(self.coa_without_listener());

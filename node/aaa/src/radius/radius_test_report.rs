@@ -181,7 +181,7 @@ fn granted(
     if is_local {
         request.context.policies.complete_login(&mut profile).map_err(|unknown| unknown.to_string())?;
         space =
-            crate::vrf::select(config, request.name, &mut profile.vrf).map_err(|error| error.to_string())?;
+            crate::vrf::authorize(config, request.name, &mut profile).map_err(|error| error.to_string())?;
         crate::bonding::check(config, &profile, false).map_err(|obstacle| obstacle.to_string())?;
         default_pools_and_families::apply_defaults(space, lac, &mut profile)
             .map_err(|error| error.to_string())?;

@@ -1,6 +1,6 @@
 //! Strips or appends a user name's realm, and selects the user's RADIUS servers and rule for duplicate logins.
 
-use holdfast_telemetry::names::without_realm;
+use holdfast_telemetry::names::{eq_folded, without_realm};
 
 use crate::{Config, Duplicate, LocalUse, LoginConfig};
 
@@ -44,7 +44,11 @@ impl Config {
     /// The `[[realm]]` of a user name.
     pub fn realm_of(&self, name: &[u8]) -> Option<&crate::RealmConfig> {
         let realm = self.login.realm_of(name)?;
-        self.realms.iter().find(|known| realm.eq_ignore_ascii_case(known.name.as_bytes()))
+        let find = |is_same: fn(&[u8], &[u8]) -> bool| {
+            self.realms.iter().find(|known| is_same(realm, known.name.as_bytes()))
+        };
+        // Every spelling that finds a local user must also find the user's realm, or it would leave the realm's VRF.
+        find(<[u8]>::eq_ignore_ascii_case).or_else(|| find(eq_folded))
     }
 
     /// Returns the RADIUS server groups that authenticate the user `name` from a LAC with this profile. An

@@ -32,6 +32,8 @@ section! {
         /// other groups.
         radius: Vec<String> = list().example("default").example("").unset("all groups", Vec::new())
             .formatted_with(|groups: &Vec<String>| groups.join(", ")),
+        /// Whether `radius` is the operator's choice instead of the default.
+        is_radius_set: bool = no_key(),
         /// When local users (`[[user]]`) are used. `only`: local users only. `first`: local users, then
         /// RADIUS for unknown names. `fallback`: RADIUS, and local users while no RADIUS server answers.
         /// `never`: RADIUS only.
@@ -187,7 +189,8 @@ impl RealmConfig {
 }
 
 pub(crate) fn aaa_rules(aaa: &mut AaaConfig, s: &Section<'_>, servers: &[RadiusConfig]) {
-    if !s.is_set("radius") {
+    aaa.is_radius_set = s.is_set("radius");
+    if !aaa.is_radius_set {
         let mut seen = HashSet::new();
         let groups = servers.iter().map(|server| &server.group);
         aaa.radius = groups.filter(|group| seen.insert(*group)).cloned().collect();

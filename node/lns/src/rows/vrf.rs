@@ -8,9 +8,9 @@ use holdfast_dataplane::vrf::VrfId;
 pub struct VrfSettings {
     /// The names from RADIUS, the local user and the subscriber's policies. They must agree.
     pub named: Vec<String>,
-    /// The name from `[aaa] default_policy`, which every other setting overrides.
+    /// The name from `[aaa] unknown_policy` or `default_policy`, which every other setting overrides.
     pub of_default_policy: Option<String>,
-    /// The names inside the subscriber's routes. They select nothing, but must be the session's VRF.
+    /// The names inside the subscriber's routes, and that from `[aaa] unknown_policy`. They must be the session's VRF.
     pub of_routes: Vec<String>,
     /// What the session table stores. It is derived from the other fields, and is `None` for the default VRF.
     pub granted: Option<Box<Vrf>>,

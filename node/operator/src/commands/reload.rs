@@ -131,14 +131,24 @@ fn configure_pools(shared: &NodeHandles, config: &Config) {
     );
 }
 
-/// Returns an error if the reload would take its name or its ID from a VRF that has sessions.
+/// Returns an error if the reload would change the name, ID, device or table of a VRF that has sessions.
 fn vrf_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
     let running = shared.config.load();
     shared.directory.vrfs().in_use().into_keys().find_map(|(id, name)| {
-let [before, after] = [&running, config].map(|config| config.space(id).map(|space| space.name()));
-(before != after && after != Some(&name) && (before == Some(&name) || after.is_some())).then(|| format!(
-"vrf: sessions still use the VRF \"{name}\" with id = {id}: keep its name and its id, or disconnect them first"))
-})
+        let [before, after] = [&running, config].map(|config| config.space(id)?.vrf);
+        let kept = match (before, after) {
+            (Some(old), Some(new)) if old.name == new.name => {
+                let has_moved = old.name == name && (&old.device, old.table) != (&new.device, new.table);
+                has_moved.then(|| format!("device = \"{}\" and table = {}", old.device, old.table))?
+            }
+            (_, Some(new)) if new.name == name => return None,
+            (old, None) if old.is_none_or(|old| old.name != name) => return None,
+            _ => "its name and its id".to_owned(),
+        };
+        Some(format!(
+            "vrf: sessions still use the VRF \"{name}\" with id = {id}: keep {kept}, or disconnect them first"
+        ))
+    })
 }
 
 /// Serves the sessions whose VRF's ID had another name in the previous configuration. Returns `false` if the session

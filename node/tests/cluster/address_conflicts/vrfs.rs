@@ -8,7 +8,7 @@ use crate::fixture::text;
 
 const ADDRESS: &str = "100.64.0.9";
 
-fn start() -> TwoLacFixture {
+fn start(more: &str) -> TwoLacFixture {
     let cluster = TestCluster::new();
     let vrf = |(id, name)| {
         format!(
@@ -17,7 +17,7 @@ fn start() -> TwoLacFixture {
         )
     };
     let sections = format!(
-        "{}[coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
+        "{more}{}[coa]\nlisten = ['NODE:3799']\n[[coa_client]]\naddress = '{}'\nsecret = '{SECRET}'\n",
         String::from_iter((1..).zip(["red", "blue"]).map(vrf)),
         cluster.address(0)
     );
@@ -34,7 +34,7 @@ fn found(bed: &TwoLacFixture, who: &str) -> [Vec<String>; 2] {
 
 #[test]
 fn each_vrf_assigns_its_own_addresses() {
-    let mut bed = start();
+    let mut bed = start("");
     // Each pool has one address.
     let logins = [
         ("a+ip:vrf-id=red", true),
@@ -55,9 +55,12 @@ fn each_vrf_assigns_its_own_addresses() {
 
     let file = bed.cluster.path("3.toml");
     let config = std::fs::read_to_string(&file).expect("readable");
-    std::fs::write(file, config.replace("'blue'\nid = 2", "'blue'\nid = 3")).expect("written");
-    let refusal = text(&bed.cluster.holdfast(&["reload", "--config", "3.toml"]).stderr);
-    assert!(refusal.contains("sessions still use the VRF \"blue\""), "{refusal}");
+    for change in ["id = 3", "id = 2\ndevice = 'other'", "id = 2\ntable = 7"] {
+        std::fs::write(&file, config.replace("'blue'\nid = 2", &format!("'blue'\n{change}")))
+            .expect("written");
+        let refusal = text(&bed.cluster.holdfast(&["reload", "--config", "3.toml"]).stderr);
+        assert!(refusal.contains("sessions still use the VRF \"blue\""), "{change}: {refusal}");
+    }
 
     for (call, user) in [(calls[0], "a+10.9.0.1"), (calls[3], "d+10.9.0.2+ip:vrf-id=red")] {
         let now = bed.lacs[0].now();
@@ -69,7 +72,7 @@ fn each_vrf_assigns_its_own_addresses() {
 
 #[test]
 fn a_lookup_lists_all_vrfs_and_coa_must_choose_one() {
-    let mut bed = start();
+    let mut bed = start("");
     let user =
         |policy: &str| format!("{policy}+{ADDRESS}+2001:db8:1::/56+policy={policy}+holdfast:line-group=acme");
     let calls = [(0, user("red")), (1, user("red")), (0, user("blue")), (1, format!("ada+{ADDRESS}"))]
@@ -96,4 +99,21 @@ fn a_lookup_lists_all_vrfs_and_coa_must_choose_one() {
     assert_eq!(calls.map(|call| bed.is_up(call)), [true, true, false, true]);
     bed.poll_until("the history has the call", |bed| found(bed, &format!("{ADDRESS}%blue"))[1] == ["blue"]);
     assert!(found(&bed, &format!("{ADDRESS}%red"))[1].is_empty());
+}
+
+#[test]
+fn a_realm_that_radius_has_not_seen_selects_no_vrf() {
+    const CAUSE: &str = "strip_realm hides the realm";
+    let mut bed =
+        start("[login]\nstrip_realm = true\n[[realm]]\nname = 'firm'\nradius = ['default']\nvrf = 'red'\n");
+    assert!(bed.cluster.log(1).contains(CAUSE), "at the start");
+    for command in [&["check", "--elsewhere"][..], &["reload"]] {
+        let output = bed.cluster.holdfast(&[command, &["--config", "1.toml"]].concat());
+        let printed = text(&[output.stdout, output.stderr].concat());
+        assert!(output.status.success() && printed.contains(CAUSE), "{command:?}: {printed}");
+    }
+    let calls = ["home@firm", "home", "branch+ip:vrf-id=red@firm"].map(|user| bed.dial(0, user));
+    assert_eq!(calls.map(|call| bed.is_up(call)), [false, true, true]);
+    assert_eq!(bed.counter_sum("vrf_logins_rejected_total"), 1);
+    bed.poll_until("the history has the cause", |bed| bed.run(&["why", "home@firm"]).contains(CAUSE));
 }

@@ -20,7 +20,7 @@ pub fn admit<'c>(
     profile: &mut SubscriberProfile,
 ) -> Result<AddressSpace<'c>, LoginDenial> {
     let selected =
-        vrf::select(config, name, &mut profile.vrf).and_then(|space| pin(shared, ids, space).map(|()| space));
+        vrf::authorize(config, name, profile).and_then(|space| Ok(pin(shared, ids, space).map(|()| space)?));
     selected.map_err(|error| {
         shared.metrics.count(Counter::VrfLoginsRejected);
         LoginDenial::new("Service not available", Why::Misconfigured, error.to_string())
