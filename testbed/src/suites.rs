@@ -29,6 +29,7 @@ pub mod radius;
 mod rates;
 pub mod realclient;
 pub mod scenarios;
+mod sql;
 pub mod unit;
 pub mod vrf;
 
@@ -242,6 +243,13 @@ pub const ALL: &[Suite] = &[
         load: MachineUsage::Waits,
         after: None,
         run: vrf::run,
+    },
+    Suite {
+        name: "sql",
+        about: "the bills that stock FreeRADIUS stores in MariaDB; with --long, also through database outages",
+        load: MachineUsage::Waits,
+        after: None,
+        run: sql::run,
     },
     Suite {
         name: "demo",

@@ -7,6 +7,7 @@ mod database;
 mod originate_coa;
 mod sqlcounter;
 mod stock;
+mod stock_mysql;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,6 +26,7 @@ use crate::cleanup;
 use configuration::ExtraConfig;
 
 pub use certificates::{SERVER_NAME, TlsFiles};
+pub use stock_mysql::ConfigEdit;
 
 /// The RADIUS shared secret.
 pub const SECRET: &str = "lab-s3cret";

@@ -32,6 +32,7 @@ pub mod http;
 pub mod image;
 pub mod l2tpns;
 pub mod load_generator;
+pub mod mariadb;
 pub mod namespace;
 pub mod next_lns;
 pub mod node_api;

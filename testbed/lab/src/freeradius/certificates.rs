@@ -17,7 +17,7 @@ pub const PASSWORD: &str = "whatever";
 pub const SERVER_NAME: &str = "Example Server Certificate";
 /// Where the package has the scripts.
 const SCRIPTS: &str = "usr/share/doc/freeradius/examples/certs";
-const NEEDED: &[(&str, &str)] = &[("openssl", "openssl"), ("make", "make")];
+pub(super) const NEEDED: &[(&str, &str)] = &[("openssl", "openssl"), ("make", "make")];
 
 /// The port and files that a RadSec client needs.
 #[derive(Debug)]

@@ -8,12 +8,12 @@ use holdfast_host::{Error, Result};
 use super::configuration::ExtraConfig;
 use super::database;
 
-const DICTIONARY: &str = "
+pub(super) const DICTIONARY: &str = "
 ATTRIBUTE Max-Volume 3000 integer64
 ATTRIBUTE Volume-Left 3001 integer64
 ";
 
-const MODULE: &str = r#"
+pub(super) const MODULE: &str = r#"
 sqlcounter volume {
     sql_module_instance = sql
     counter_name = Used-Volume
@@ -25,7 +25,7 @@ sqlcounter volume {
 }
 "#;
 
-const AUTHORIZE: &str = r#"
+pub(super) const AUTHORIZE: &str = r#"
 volume
 if (&reply:Volume-Left) {
     update reply {

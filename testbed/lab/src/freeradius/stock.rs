@@ -63,18 +63,8 @@ pub(super) fn prepare(
         }
     }
     let here = dir.display();
-    let edit = |file: &str, changes: &[(&str, &str)]| {
-        let path = dir.join(file);
-        let mut text = fs::read_to_string(&path).map_err(|source| Error::io(&path, source))?;
-        for (from, to) in changes {
-            if !text.contains(from) {
-                return Err(Error::unmet(format!("the shipped {file} has no {from:?}")));
-            }
-            text = text.replace(from, to);
-        }
-        fs::write(&path, text).map_err(|source| Error::io(&path, source))
-    };
     edit(
+        dir,
         "radiusd.conf",
         &[
             ("= /usr/lib/freeradius", &format!("= {}/usr/lib/freeradius", tree.display())),
@@ -103,6 +93,7 @@ pub(super) fn prepare(
     fs::write(&site, text).map_err(|source| Error::io(&site, source))?;
     let certificates = generated.ca.parent().unwrap_or(dir).display().to_string();
     edit(
+        dir,
         "mods-available/eap",
         &[
             ("/etc/ssl/private/ssl-cert-snakeoil.key", &format!("{certificates}/server.key")),
@@ -111,8 +102,21 @@ pub(super) fn prepare(
             ("private_key_password = whatever", &format!("private_key_password = {PASSWORD}")),
         ],
     )?;
-    edit("clients.conf", &[(SHIPPED_SECRET, SECRET)])?;
+    edit(dir, "clients.conf", &[(SHIPPED_SECRET, SECRET)])?;
     let authorize = dir.join("mods-config/files/authorize");
     let shipped = fs::read_to_string(&authorize).map_err(|source| Error::io(&authorize, source))?;
     fs::write(&authorize, format!("{users}\n{shipped}")).map_err(|source| Error::io(&authorize, source))
+}
+
+/// Replaces texts in a file of the configuration. Each must occur.
+pub(super) fn edit(dir: &Path, file: &str, changes: &[(&str, &str)]) -> Result<()> {
+    let path = dir.join(file);
+    let mut text = fs::read_to_string(&path).map_err(|source| Error::io(&path, source))?;
+    for (from, to) in changes {
+        if !text.contains(from) {
+            return Err(Error::unmet(format!("the shipped {file} has no {from:?}")));
+        }
+        text = text.replace(from, to);
+    }
+    fs::write(&path, text).map_err(|source| Error::io(&path, source))
 }

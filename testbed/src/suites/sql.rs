@@ -1,0 +1,51 @@
+//! Tests billing with Debian's FreeRADIUS and MariaDB, with the stock schema and queries. The tests compare the rows of
+//! `radacct` with what the subscribers did.
+
+mod delivery;
+mod fixture;
+mod late_updates;
+mod subscribers;
+
+use std::panic::catch_unwind;
+use std::path::Path;
+use std::time::Instant;
+
+use holdfast_host::{Error, Result};
+use holdfast_lab::freeradius::FreeRadius;
+use holdfast_lab::mariadb::MariaDb;
+use holdfast_lab::namespace::Namespace;
+
+use self::fixture::{Isp, Setup};
+use super::{SuiteOutcome, TestRunContext};
+
+/// A test with its own servers and nodes. It fails with an error or a panic.
+struct Test {
+    name: &'static str,
+    setup: Setup,
+    run: fn(&mut Isp) -> Result<()>,
+}
+
+const LONG_TESTS: &[&[Test]] = &[delivery::LONG_TESTS, late_updates::LONG_TESTS];
+
+/// Runs all tests whose name contains the filter, one after the other.
+pub fn run(context: &TestRunContext) -> SuiteOutcome {
+    context.with_node(|program| {
+        let mut outcome = SuiteOutcome::default();
+        let long = LONG_TESTS.iter().copied().flatten().filter(|_| context.long);
+        for test in delivery::TESTS.iter().chain(long).filter(|test| test.name.contains(&context.filter)) {
+            let start = Instant::now();
+            let result = run_in_namespace(program, test);
+            let word = if result.is_ok() { "ok    " } else { "FAILED" };
+            println!("    {word} {} ({:.1} s)", test.name, start.elapsed().as_secs_f32());
+            outcome.add(test.name, result.map_err(|error| error.to_string()));
+        }
+        outcome
+    })
+}
+
+fn run_in_namespace(program: &Path, test: &Test) -> Result<()> {
+    MariaDb::fetch()?;
+    FreeRadius::fetch_with_mysql()?;
+    let run = || catch_unwind(|| (test.run)(&mut Isp::start(program, &test.setup)?));
+    Namespace::create("sql")?.enter(run)?.unwrap_or_else(|_| Err(Error::unmet("the test panicked")))
+}
