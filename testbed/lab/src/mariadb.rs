@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use holdfast_host::command::run;
 use holdfast_host::process::{WAIT_TIMEOUT, poll};
 use holdfast_host::{Error, Result};
+use nix::sys::signal::Signal;
 
 use crate::apt::{DebianRelease, library_path};
 use crate::cleanup;
@@ -22,7 +23,7 @@ const OPTIONS: &[&str] = &[
     "--skip-grant-tables",
     "--skip-name-resolve",
     "--innodb-log-file-size=4M",
-    // A commit survives a kill, but does not wait for a busy disk.
+    // A commit does not wait for a busy disk.
     "--innodb-flush-log-at-trx-commit=2",
 ];
 
@@ -50,7 +51,7 @@ impl MariaDb {
         Ok(server)
     }
 
-    /// Starts the server after [`Self::kill`], and waits until it is ready.
+    /// Starts the server after [`Self::stop`], and waits until it is ready.
     pub fn start(&mut self) -> Result<()> {
         let log = self.dir.path().join("log");
         let mut command = self.program("usr/sbin/mariadbd");
@@ -66,8 +67,11 @@ impl MariaDb {
         crate::error::expect_that(is_ready(), || format!("MariaDB does not become ready:\n{}", printed()))
     }
 
-    pub fn kill(&mut self) {
-        self.process = None;
+    /// Shuts the server down. A new data directory would not survive a kill.
+    pub fn stop(&mut self) -> Result<()> {
+        let Some(mut process) = self.process.take() else { return Ok(()) };
+        process.signal(Signal::SIGTERM)?;
+        process.wait(WAIT_TIMEOUT).map(drop)
     }
 
     /// Runs SQL statements. Returns one line per row, with tabs between the columns.

@@ -1,6 +1,8 @@
 //! Tests that every record reaches the database in time: during redials, failovers and outages, and beside records
 //! that the database refuses.
 
+use std::time::Duration;
+
 use holdfast_host::Result;
 use holdfast_lab::node_api;
 
@@ -45,7 +47,7 @@ fn redials_and_failover(isp: &mut Isp) -> Result<()> {
     let third = isp.dial(0, "ada")?;
     isp.expect_rows("ada", &[Closed(bytes), Closed(0), Open])?;
 
-    isp.kill_node(0)?;
+    let survivor = isp.kill_owner(0)?;
     let (last, used) = (isp.ping(third)?, isp.ping(prepaid)?);
     isp.hang_up(third);
     isp.hang_up(prepaid);
@@ -54,13 +56,15 @@ fn redials_and_failover(isp: &mut Isp) -> Result<()> {
     isp.expect_rows("%", &[Closed(bytes), Closed(0), Closed(last), Open, Closed(used), Open])?;
     isp.expect_leases(2)?;
     isp.until("the remaining volume", Some(VOLUME - used), |isp| {
-        let sessions = node_api::sessions(&isp.nodes[1].socket()).unwrap_or_default();
+        let sessions = node_api::sessions(&isp.nodes[survivor].socket()).unwrap_or_default();
         Ok(sessions.iter().find_map(|session| Some(session.quota.as_ref()?.limits[0].limit_bytes)))
     })
 }
 
 fn outage_with_failover(isp: &mut Isp) -> Result<()> {
     const USERS: usize = 30;
+    /// Longer than the RADIUS client tries a request.
+    const OUTAGE: Duration = Duration::from_secs(40);
     isp.add_user("refused", &[])?;
     for carrier in 0..3 {
         let call = isp.place_call(carrier, "refused", &format!("{LONG_LINE}{carrier}"));
@@ -74,16 +78,14 @@ fn outage_with_failover(isp: &mut Isp) -> Result<()> {
     }
     isp.expect_rows("%", &[Open; USERS])?;
 
-    isp.database.kill();
-    isp.kill_node(0)?;
+    isp.database.stop()?;
+    isp.kill_owner(0)?;
     let mut bills = Vec::new();
     for call in calls {
         bills.push(Closed(isp.ping(call)?));
         isp.hang_up(call);
     }
-    for node in [1, 2] {
-        until_unresponsive(isp, node)?;
-    }
+    isp.run_for(OUTAGE);
     isp.database.start()?;
     isp.expect_rows("%", &bills)?;
     isp.expect_leases(0)?;
@@ -100,7 +102,9 @@ fn refused_records(isp: &mut Isp) -> Result<()> {
         let call = isp.place_call(0, "refused", &format!("{LONG_LINE}{line}"));
         isp.expect_login(call, true)?;
     }
-    until_unresponsive(isp, 0)?;
+    isp.until("all requests time out", true, |isp| {
+        Ok(isp.has_logged("no accounting server of the group answers"))
+    })?;
     let call = isp.dial(0, "ada")?;
     let bytes = isp.ping(call)?;
     isp.expect_rows("%", &[Open])?;
@@ -121,13 +125,4 @@ fn refused_records(isp: &mut Isp) -> Result<()> {
     isp.database.query("ALTER TABLE radacct MODIFY callingstationid varchar(253) NOT NULL default ''")?;
     isp.expect_rows("refused", &[Open; REFUSED])?;
     isp.until("the problem ends", None, |isp| problem(isp, "record_unanswered"))
-}
-
-fn until_unresponsive(isp: &mut Isp, node: usize) -> Result<()> {
-    isp.until("the node reports that no server answers", true, |isp| {
-        Ok(isp.nodes[node]
-            .daemon
-            .printed()
-            .is_ok_and(|log| log.contains("no accounting server of the group answers")))
-    })
 }

@@ -43,7 +43,7 @@ const LEASE_PER_LINE: ConfigEdit<'_> =
 
 fn held_through_failover(isp: &mut Isp) -> Result<()> {
     let call = dial_until_update(isp)?;
-    isp.kill_node(0)?;
+    isp.kill_owner(0)?;
     let bytes = isp.ping(call)?;
     isp.hang_up(call);
     until_update_is_stored(isp)?;
@@ -62,7 +62,7 @@ fn repeated_after_redial(isp: &mut Isp) -> Result<()> {
     isp.hang_up(call);
     let again = isp.dial(1, "ada")?;
     assert_eq!(isp.client(again).address(), isp.client(call).address());
-    isp.kill_node(0)?;
+    isp.kill_owner(0)?;
     until_update_is_stored(isp)?;
     isp.expect_rows("ada", &[Closed(bytes), Open])?;
     // Without waiting, because the next update would renew a lease that was freed.
