@@ -20,6 +20,7 @@ mod tests {
         AccountingConfig {
             authenticated_name: Some(true),
             stop_failed_logins: Some(true),
+            repeat_stop: Some(true),
             ..AccountingConfig::default()
         }
     }

@@ -183,7 +183,7 @@ impl Config {
     }
 
     /// Whether any login is authenticated by a RADIUS server.
-    pub(crate) fn uses_radius_authentication(&self) -> bool {
+    fn uses_radius_authentication(&self) -> bool {
         let auth = self.radius.iter().filter(|server| server.auth_port != 0);
         let auth: HashSet<&String> = auth.map(|server| &server.group).collect();
         self.aaa.local != LocalUse::Only

@@ -16,12 +16,14 @@ mod client;
 pub mod counter_reporting;
 mod direct_delivery;
 mod interims;
+mod late_updates;
 pub mod outbox;
 mod relay;
 mod request_content;
 mod routing;
 pub mod shutdown;
 mod stop_counter_collection;
+mod unanswered_records;
 
 pub use client::{AccountingClient, AccountingFuture, AccountingOutcome};
 pub use counter_reporting::CounterCheckpoint;
@@ -168,10 +170,14 @@ impl AccountingDeliveryTask {
         }
         self.report_final_counters();
         self.finalize_stops();
+        self.exchange_notices();
         let now = clock::since_boot();
         while let Some(command) = self.outbox.sender.poll_output(now) {
             self.execute_command(command);
         }
+        // The other members learn of the new updates at once, because this node may die.
+        self.exchange_notices();
+        self.publish_unanswered_records();
         self.report_metrics();
     }
 
@@ -242,7 +248,7 @@ impl AccountingDeliveryTask {
     fn execute_command(&mut self, command: Command) {
         match command {
             Command::Send { key, group, request } => {
-                let delivery = self.client.deliver(&group, request);
+                let delivery = self.deliver(key, &group, request);
                 let first_session = matches!(key, RequestKey::On(_)).then(|| self.first_session.subscribe());
                 self.work.spawn(async move {
                     let outcome = match first_session {

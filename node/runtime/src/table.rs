@@ -11,6 +11,7 @@
 //! [`RuntimeHandles`] bundles the handles to all of this.
 
 pub mod accounting_notifications;
+pub mod delivery_state;
 pub mod ended_calls;
 pub mod engine;
 pub mod forwarding;

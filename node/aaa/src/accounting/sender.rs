@@ -10,14 +10,11 @@
 //! ```
 //!
 //! Each session has one request in flight at a time, in the order of its records. The RADIUS client
-//! retransmits a request and tries all servers of a group. When the client gives up, the group is marked
-//! unresponsive: one record at a time is retried, with exponential backoff, until one is answered.
+//! retransmits a request and tries all servers of a group. When the client gives up, a Start or Stop is queued
+//! again, and an Interim-Update is dropped. So is an update that is still unsent when the next is due.
 //!
-//! Interim-Updates are not retried. They are dropped while the group is unresponsive, unless no other request
-//! could test the group. An update that is still unsent when the next is due is also dropped.
-//!
-//! A group is marked unresponsive only if it has answered nothing since the request was sent.
-//! [`ignored_records`] handles a single record that gets no reply while others do.
+//! `server_group` selects the next request of each group, `ignored_records` handles a record that gets no reply
+//! while others do, and `late_updates` keeps an unanswered Interim-Update from overwriting a Stop.
 //!
 //! A crash loses no Start or Stop: every unacknowledged record is in the session table, where the next owner
 //! finds it.
@@ -32,13 +29,18 @@ use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::TunnelId;
 
 use self::ignored_records::RecordBackoff;
-pub use self::ignored_records::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning};
+pub use self::ignored_records::{IGNORED_RECORD_TIMEOUT, IgnoredRecordWarning, UnansweredRecords};
+pub use self::late_updates::{DeliveryNotice, HeldStopPolicy, SERVER_PROCESSING_TIME, StopEvent};
+use self::late_updates::{LateUpdates, StopProgress};
+use self::server_group::{Flight, ServerGroup};
 
 mod acknowledgement;
 mod ignored_records;
+mod late_updates;
 mod reply_and_retry_backoff;
+mod server_group;
 
-/// Maximum requests in flight to one server group.
+/// Maximum requests that one server group is working on. Requests that it ignores do not count.
 pub const WINDOW: usize = 64;
 
 /// Maximum queued Interim-Updates per server group. The excess is dropped, because later updates supersede
@@ -132,8 +134,11 @@ struct QueuedRecord {
     traffic: Option<Traffic>,
     /// Backoff state, if the servers have ignored this record while answering others.
     backoff: Option<RecordBackoff>,
-    /// Whether the record is waiting for its backoff to expire.
-    in_backoff: bool,
+    /// The [`Flight::number`] of the first attempt.
+    first_flight: Option<u64>,
+    /// The end of the record's backoff, or of its wait for an Interim-Update.
+    paused_until: Option<Duration>,
+    stop: StopProgress,
 }
 
 impl QueuedRecord {
@@ -149,25 +154,6 @@ struct SessionQueue {
     interim: Option<u64>,
 }
 
-#[derive(Debug, Default)]
-struct ServerGroup {
-    /// The pending Accounting-On: its number in [`RequestKey::On`] and its event time.
-    on: Option<(u64, u64)>,
-    ready: BTreeSet<u64>,
-    interims: BTreeSet<u64>,
-    /// Records that the servers ignored, ordered by retry time.
-    retries: BTreeSet<(Duration, u64)>,
-    in_flight: usize,
-    answered_at: Option<Duration>,
-    backoff: Option<GroupBackoff>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct GroupBackoff {
-    wait: Duration,
-    until: Duration,
-}
-
 /// Queues, orders and retries the accounting requests of this node.
 #[derive(Debug, Default)]
 pub struct Sender {
@@ -175,8 +161,11 @@ pub struct Sender {
     queues: BTreeMap<String, SessionQueue>,
     groups: BTreeMap<Arc<str>, ServerGroup>,
     interims: BTreeMap<u64, (Arc<str>, Arc<InterimSnapshot>)>,
-    /// The server group and send time of each request in flight.
-    in_flight: BTreeMap<RequestKey, (Arc<str>, Duration)>,
+    /// The requests in flight, with their server groups.
+    in_flight: BTreeMap<RequestKey, (Arc<str>, Flight)>,
+    /// The paused records, ordered by the end of their pause.
+    paused: BTreeSet<(Duration, u64)>,
+    late_updates: LateUpdates,
     next_number: u64,
     /// Delivered records whose removal has not been proposed to the table yet.
     unproposed: BTreeSet<u64>,
@@ -217,7 +206,9 @@ impl Sender {
             group,
             traffic: pending.traffic.filter(|_| !is_planted(Bug::StopsDiffer)),
             backoff: None,
-            in_backoff: false,
+            first_flight: None,
+            paused_until: None,
+            stop: StopProgress::default(),
         };
         self.records.insert(sequence, record);
         let queue = self.queues.entry(name.clone()).or_default();
@@ -261,11 +252,7 @@ impl Sender {
     pub fn interim(&mut self, group: &str, interim: InterimSnapshot) {
         let name = interim.session.acct_session_id.clone();
         let (group, state) = self.group(group);
-        // An unresponsive group still gets one Interim-Update if it has no other request. Nothing else would
-        // detect that its servers are back.
-        let is_idle = state.in_flight == 0 && state.ready.is_empty() && state.interims.is_empty();
-        let has_capacity =
-            state.interims.len() < INTERIMS_MAX && (state.backoff.is_none() || is_idle) && state.on.is_none();
+        let has_capacity = state.accepts_interim();
         let queue = self.queues.entry(name.clone()).or_default();
         match queue.interim {
             // The previous update is still in flight.
@@ -332,7 +319,7 @@ impl Sender {
 
     /// Returns the names of the unresponsive server groups.
     pub fn silent(&self) -> impl Iterator<Item = &str> {
-        let silent = self.groups.iter().filter(|(_, group)| group.backoff.is_some());
+        let silent = self.groups.iter().filter(|(_, group)| group.is_unresponsive());
         silent.map(|(name, _)| &**name)
     }
 
@@ -348,58 +335,37 @@ impl Sender {
 
     /// Returns the next action for the caller.
     pub fn poll_output(&mut self, now: Duration) -> Option<Command> {
-        self.requeue_due_records(now);
+        self.late_updates.expire(now);
+        self.groups.values_mut().for_each(|group| group.release_overtaken(now));
+        while let Some(&(_, sequence)) = self.paused.first().filter(|(until, _)| *until <= now) {
+            self.resume(sequence);
+        }
         if let Some(acknowledge) = self.acknowledge(now) {
             return Some(acknowledge);
         }
-        let (name, key) =
-            self.groups.iter().find_map(|(name, group)| Some((name.clone(), group.next(now)?)))?;
-        let request = self.request(&name, key);
-        let group = self.groups.get_mut(&name).expect("it was just found");
-        group.in_flight += 1;
-        match key {
-            RequestKey::On(_) => {}
-            RequestKey::Owed(sequence) => {
-                group.ready.remove(&sequence);
+        loop {
+            let (name, (key, lane)) =
+                self.groups.iter().find_map(|(name, group)| Some((name.clone(), group.next(now)?)))?;
+            if matches!(key, RequestKey::Owed(sequence) if self.hold_stop(now, sequence)) {
+                continue;
             }
-            RequestKey::Interim(number) => {
-                group.interims.remove(&number);
+            let request = self.request(&name, key);
+            let group = self.groups.get_mut(&name).expect("it was just found");
+            let flight = group.handle_sent(now, key, lane);
+            if let RequestKey::Owed(sequence) = key {
+                let record = self.records.get_mut(&sequence).expect("ready records exist");
+                group.dequeue(record);
+                record.first_flight.get_or_insert(flight.number);
             }
+            self.in_flight.insert(key, (name.clone(), flight));
+            return Some(Command::Send { key, group: name, request });
         }
-        self.in_flight.insert(key, (name.clone(), now));
-        Some(Command::Send { key, group: name, request })
     }
 
     /// Returns the time at which to poll again, unless another event occurs first.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let retries = self.groups.values().filter_map(ServerGroup::retry_at);
-        let acknowledging = self.acknowledge_at();
-        let resting = self.groups.values().filter_map(|group| group.retries.first());
-        let due = resting.map(|(at, _)| *at);
-        retries.chain(acknowledging).chain(due).min()
-    }
-}
-
-impl ServerGroup {
-    fn next(&self, now: Duration) -> Option<RequestKey> {
-        let capacity = match self.backoff {
-            Some(silence) if now < silence.until => 0,
-            Some(_) => 1,
-            None if self.on.is_some() => 1,
-            None => WINDOW,
-        };
-        if self.in_flight >= capacity {
-            return None;
-        }
-        let on = self.on.map(|(number, _)| RequestKey::On(number));
-        let pending = || self.ready.first().map(|sequence| RequestKey::Owed(*sequence));
-        let interim = || self.interims.first().map(|number| RequestKey::Interim(*number));
-        on.or_else(pending).or_else(interim)
-    }
-
-    fn retry_at(&self) -> Option<Duration> {
-        let has_work = self.on.is_some() || !self.ready.is_empty() || !self.interims.is_empty();
-        self.backoff.filter(|_| has_work && self.in_flight == 0).map(|silence| silence.until)
+        let groups = self.groups.values().filter_map(ServerGroup::poll_timeout);
+        groups.chain(self.acknowledge_at()).chain(self.paused.first().map(|(until, _)| *until)).min()
     }
 }
 
@@ -434,14 +400,36 @@ impl Sender {
         let Some(queue) = self.queues.get(name) else {
             return;
         };
-        let Some(&head) = queue.records.first().filter(|_| queue.interim.is_none()) else {
+        let Some(&head) = queue.records.first() else {
             return self.remove_queue_if_empty(name);
         };
         let record = self.records.get(&head).expect("a session queue lists only existing records");
-        if record.is_complete() && !record.in_backoff && !self.in_flight.contains_key(&RequestKey::Owed(head))
-        {
-            self.groups.entry(record.group.clone()).or_default().ready.insert(head);
+        let is_blocked = record.paused_until.is_some()
+            || self.in_flight.contains_key(&RequestKey::Owed(head))
+            || queue.interim.is_some() && !self.late_updates.may_overtake(record.stop);
+        if record.is_complete() && !is_blocked {
+            self.groups.entry(record.group.clone()).or_default().enqueue(record);
         }
+    }
+
+    fn pause(&mut self, sequence: u64, until: Duration) {
+        if let Some(record) = self.records.get_mut(&sequence) {
+            self.groups.entry(record.group.clone()).or_default().dequeue(record);
+            record.paused_until = Some(until);
+            self.paused.insert((until, sequence));
+        }
+    }
+
+    /// Ends a record's pause, if it has one, and queues the record unless something else blocks it.
+    fn resume(&mut self, sequence: u64) {
+        let Some(record) = self.records.get_mut(&sequence) else {
+            return;
+        };
+        if let Some(until) = record.paused_until.take() {
+            self.paused.remove(&(until, sequence));
+        }
+        let session = record.record.session.clone();
+        self.advance_session_queue(&session.acct_session_id);
     }
 
     fn remove_queue_if_empty(&mut self, name: &str) {
@@ -456,10 +444,11 @@ impl Sender {
             return;
         };
         if let Some(group) = self.groups.get_mut(&record.group) {
-            group.ready.remove(&sequence);
-            if let Some(left_out) = record.backoff {
-                group.retries.remove(&(left_out.until, sequence));
-            }
+            group.dequeue(&record);
+            group.unanswered.remove(&sequence);
+        }
+        if let Some(until) = record.paused_until {
+            self.paused.remove(&(until, sequence));
         }
         let name = &record.record.session.acct_session_id;
         if let Some(queue) = self.queues.get_mut(name) {

@@ -1,8 +1,10 @@
 //! Builds and encodes RADIUS requests, including the subscriber's credentials in an Access-Request (RFC 2865).
 
+mod attempt_log;
 mod nas_and_session_attributes;
 
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use holdfast_cluster::records::SessionRow;
 use holdfast_config::radius_attributes::dictionary::vendor::{self, microsoft};
@@ -12,6 +14,7 @@ use holdfast_ppp::{AuthRequest, Credential, Secret};
 use super::attributes::Builder;
 use super::authenticator;
 use super::error::AttributeTooLong;
+pub use attempt_log::AttemptLog;
 pub use nas_and_session_attributes::{NasIdentity, ReportedSessionInfo, nas_attributes, session_attributes};
 
 /// The User-Name in [`RequestContent::login_check`].
@@ -24,6 +27,7 @@ pub struct RequestContent {
     packet: Builder,
     /// The PAP password, which is hidden with each server's secret during encoding.
     password: Option<Secret>,
+    pub(super) log: Option<Arc<AttemptLog>>,
 }
 
 /// Why an Access-Request cannot be built.
@@ -56,7 +60,7 @@ impl RequestContent {
         }
         session_attributes(&mut packet, nas, facts);
         packet.fits()?;
-        Ok(Self { packet, password })
+        Ok(Self { packet, password, log: None })
     }
 
     /// Builds a Status-Server packet (RFC 5997 §3).
@@ -64,7 +68,7 @@ impl RequestContent {
         let mut packet = Builder::new(Code::STATUS_SERVER, 0);
         packet.message_authenticator();
         nas_attributes(&mut packet, nas);
-        Self { packet, password: None }
+        Self { packet, password: None, log: None }
     }
 
     /// Builds an Access-Request with a random password, which a server is expected to reject.
@@ -74,7 +78,7 @@ impl RequestContent {
         nas_attributes(&mut packet, nas);
         // FreeRADIUS takes an unprintable password as a sign of a wrong shared secret.
         let password = Some(Secret::new(random.map(|byte| b'a' + byte % 26)));
-        Self { packet, password }
+        Self { packet, password, log: None }
     }
 
     /// Decodes an Accounting-Request. Returns `None` for any other packet.
@@ -89,7 +93,13 @@ impl RequestContent {
 
     /// Wraps the attributes of an Accounting-Request (RFC 2866 §4.1).
     pub fn accounting(packet: Builder) -> Self {
-        Self { packet, password: None }
+        Self { packet, password: None, log: None }
+    }
+
+    /// Makes the client keep this log.
+    #[must_use]
+    pub fn with_log(self, log: Arc<AttemptLog>) -> Self {
+        Self { log: Some(log), ..self }
     }
 
     /// Encodes the packet for one server. Also returns the Request Authenticator for verifying the reply,

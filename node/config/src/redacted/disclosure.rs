@@ -43,7 +43,7 @@ pub(super) const KEYS: &[(&str, Disclosure, &str)] = &[
     ("anycast", Public, "addresses local_as neighbour_as neighbours lac_neighbours core_neighbours"),
     ("anycast", Public, "bfd_interval bfd_multiplier router_id bird_socket table communities"),
     ("anycast", Secret, "password password_file"),
-    ("accounting", Public, "interim_interval authenticated_name stop_failed_logins"),
+    ("accounting", Public, "interim_interval authenticated_name stop_failed_logins repeat_stop"),
     ("history", Public, "days megabytes timeline_days timeline_megabytes"),
     ("quality", Public, "probe_interval cpu_percent hours days megabytes"),
     ("protect", Public, "networks"),

@@ -20,6 +20,9 @@ section! {
         /// Whether a call that fails after its Access-Accept gets a Stop without a Start, so that the server
         /// releases the address that it has leased.
         stop_failed_logins: Option<bool> = value().optional("`false`, with a warning in `holdfast check`").since(17),
+        /// Whether a Stop is sent a second time if a late Interim-Update could have overwritten it. The billing system
+        /// must recognize the duplicate, as FreeRADIUS with SQL does.
+        repeat_stop: Option<bool> = value().optional("`false`, with a warning in `holdfast check`").since(17),
     }
 }
 
@@ -42,7 +45,7 @@ pub(crate) fn accounting_rules(config: &mut AccountingConfig, s: &Section<'_>) {
 /// Returns a warning for each key that is not set although its default can cause wrong bills. The defaults stay,
 /// because the other values change what a billing system receives.
 pub fn unset_key_warnings(config: &Config) -> Vec<String> {
-    if !config.uses_radius_authentication() || config.radius.iter().all(|server| server.acct_port == 0) {
+    if config.radius.iter().all(|server| server.acct_port == 0) {
         return Vec::new();
     }
     let is_renamed = config.login.strip_realm || config.login.default_realm.is_some();
@@ -56,7 +59,12 @@ pub fn unset_key_warnings(config: &Config) -> Vec<String> {
          after its Access-Accept holds one until the lease expires; set it to true, or to false if your billing \
          cannot handle a Stop without a Start",
     );
-    name.into_iter().chain(stop).map(str::to_owned).collect()
+    let repeat = config.accounting.repeat_stop.is_none().then_some(
+        "[accounting] repeat_stop is not set: after a redial or a restart, an Interim-Update that the server stores \
+         late can lower the bill; set it to true if your billing system recognizes a duplicate Stop, as FreeRADIUS \
+         with SQL does, or else to false",
+    );
+    [name, stop, repeat].into_iter().flatten().map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -73,13 +81,13 @@ mod tests {
             let warnings = unset_key_warnings(&config);
             Vec::from_iter(warnings.iter().filter_map(|text| text.split(' ').nth(1))).join(" ")
         };
-        assert_eq!(keys(""), "stop_failed_logins");
+        assert_eq!(keys(""), "stop_failed_logins repeat_stop");
         for login in ["[login]\nstrip_realm = true", "[login]\ndefault_realm = 'isp.example'"] {
-            assert_eq!(keys(login), "authenticated_name stop_failed_logins");
+            assert_eq!(keys(login), "authenticated_name stop_failed_logins repeat_stop");
             assert_eq!(keys(&format!("acct_port = 0\n{login}")), "");
             assert_eq!(
                 keys(&format!(
-                    "{login}\n[accounting]\nauthenticated_name = false\nstop_failed_logins = false"
+                    "{login}\n[accounting]\nauthenticated_name = false\nstop_failed_logins = false\nrepeat_stop = false"
                 )),
                 ""
             );

@@ -73,6 +73,7 @@ codes! {
     CertificateExpires => "certificate_expires", "The node's cluster certificate expires within a month.";
     CertificateRevoked => "certificate_revoked", "The node's cluster certificate was revoked.";
     RadiusDown => "radius_down", "A RADIUS server does not answer.";
+    RecordUnanswered => "record_unanswered", "A RADIUS server group does not acknowledge a particular accounting record.";
     RadiusUnreachable => "radius_unreachable", "A RADIUS server group answers other members, but not the node.";
     RadiusMissing => "radius_missing", "The node's configuration lacks RADIUS servers that the cluster uses.";
     FilterMissing => "filter_missing", "The node's configuration lacks a filter that sessions use.";

@@ -3,6 +3,7 @@
 
 mod lac_loss;
 mod pool_nearly_full;
+mod unanswered_records;
 pub(crate) mod vrfs_down;
 
 use std::collections::BTreeMap;
@@ -135,6 +136,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(shared.members.as_ref().and_then(|members| promotion::advice(node, members)))
         .chain(hold_down::condition(shared))
         .chain(process.checkpoint.missing_reports())
+        .chain(unanswered_records::conditions(shared))
         .chain(each(Code::Ipsec, ipsec::warnings(shared)))
         .chain(when(Code::NoIpTransport, process.over_ip.warning(&shared.engine.config.load())))
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))

@@ -1,9 +1,11 @@
 //! The interface between accounting and the RADIUS client: accounting submits a request, and receives its outcome.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use holdfast_aaa::accounting::Request;
 use holdfast_aaa::radius::AttributeTooLong;
+use holdfast_aaa::radius::request::AttemptLog;
 use holdfast_cluster::table::Owed;
 
 /// The result of an accounting request.
@@ -39,4 +41,9 @@ pub trait AccountingClient: Send + Sync + 'static {
     fn interim_interval_s(&self) -> u32;
     /// Sends a request to a server group, with retransmissions and failover between its servers.
     fn deliver(&self, group: &str, request: Request) -> AccountingFuture;
+    /// Like [`Self::deliver`], and records the attempts in `log`.
+    fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
+        log.add_attempt();
+        self.deliver(group, request)
+    }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_aaa::accounting::Request;
 use holdfast_aaa::radius::client::{AuthOrAccounting, RadiusRequest, SubmitError};
-use holdfast_aaa::radius::request::RequestContent;
+use holdfast_aaa::radius::request::{AttemptLog, RequestContent};
 use holdfast_config::Config;
 use tokio::sync::oneshot;
 
@@ -17,7 +17,7 @@ use super::request_content;
 use crate::radius_sockets::{RadiusFailure, RadiusHandle, RadiusOutcome};
 use crate::table::indexes::directory::TunnelSessionIndex;
 
-/// How long a Start or Stop is retried across the servers before the group is considered unresponsive.
+/// How long a Start or Stop is retried across the servers before it is queued again.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long an Interim-Update is retried.
@@ -142,8 +142,12 @@ impl AccountingClient for DirectAccountingClient {
 
     /// Dropping the delivery stops its retransmissions.
     fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
+        self.deliver_logged(group, request, Arc::default())
+    }
+
+    fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
         let content = match self.content(&request) {
-            Ok(content) => content,
+            Ok(content) => content.with_log(log),
             Err(outcome) => return Box::pin(async move { outcome }),
         };
         let (wanted, (answer, answered)) = (Arc::new(()), oneshot::channel());

@@ -1,12 +1,13 @@
 //! Sends an Accounting-Request through another member, and sends those of other members.
 //!
 //! The request travels without a secret over the members' TLS connection. The other member signs it for its
-//! own servers.
+//! own servers. The same topic carries the [`DeliveryNotice`]s, which a member of an older release ignores.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use holdfast_aaa::accounting::sender::DeliveryNotice;
 use holdfast_aaa::radius::request::RequestContent;
 use holdfast_cluster::NodeId;
 use serde::{Deserialize, Serialize};
@@ -16,11 +17,15 @@ use super::{AccountingOutcome, DirectAccountingClient};
 use crate::members::Members;
 use crate::members::topics::{Topic, TopicListener};
 use crate::peers::Frame;
+use crate::table::delivery_state::SharedDeliveryState;
 
 const LOG_TARGET: &str = "holdfast::accounting::relay";
 
 /// How long the other member tries its servers. With the default timers, that includes one failover.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(18);
+
+/// Maximum notices per message, which then has about 30 kB.
+const NOTICES_PER_MESSAGE: usize = 512;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,6 +33,20 @@ enum RelayMessage {
     Send { id: u64, group: String, packet: Vec<u8> },
     Cancel { id: u64 },
     Done { id: u64, is_confirmed: bool },
+    Notices(Vec<DeliveryNotice>),
+}
+
+impl RelayMessage {
+    fn encode(&self) -> Vec<u8> {
+        Topic::Records.encode(&serde_json::to_vec(self).expect("serializes to JSON"))
+    }
+}
+
+/// Sends notices to all connected members.
+pub(super) fn broadcast(members: &Members, notices: &[DeliveryNotice]) {
+    for batch in notices.chunks(NOTICES_PER_MESSAGE) {
+        members.peers().order_all(&RelayMessage::Notices(batch.to_vec()).encode());
+    }
 }
 
 /// The relayed requests in flight. Both maps are bounded, because each node limits its outstanding requests.
@@ -46,6 +65,7 @@ pub(super) struct AccountingRelay {
     members: Weak<Members>,
     servers: Arc<DirectAccountingClient>,
     requests: Arc<Mutex<RelayedRequests>>,
+    delivery: Arc<SharedDeliveryState>,
 }
 
 /// Cancels a request that is dropped before its reply.
@@ -61,8 +81,12 @@ impl Drop for CancelRequestOnDrop<'_> {
 }
 
 impl AccountingRelay {
-    pub(super) fn start(members: &Arc<Members>, servers: Arc<DirectAccountingClient>) -> Self {
-        let relay = Self { members: Arc::downgrade(members), servers, requests: Arc::default() };
+    pub(super) fn start(
+        members: &Arc<Members>,
+        servers: Arc<DirectAccountingClient>,
+        delivery: Arc<SharedDeliveryState>,
+    ) -> Self {
+        let relay = Self { members: Arc::downgrade(members), servers, requests: Arc::default(), delivery };
         members.topics().listen(Topic::Records, Arc::new(relay.clone()));
         relay
     }
@@ -97,8 +121,9 @@ impl AccountingRelay {
     }
 
     fn send_message(&self, node: NodeId, message: &RelayMessage) -> bool {
-        let order = Topic::Records.encode(&serde_json::to_vec(message).expect("serializes to JSON"));
-        self.members.upgrade().is_some_and(|members| members.peers().send(node, Frame::Order(order)))
+        self.members
+            .upgrade()
+            .is_some_and(|members| members.peers().send(node, Frame::Order(message.encode())))
     }
 
     fn requests(&self) -> MutexGuard<'_, RelayedRequests> {
@@ -115,6 +140,10 @@ impl TopicListener for AccountingRelay {
                 if let Some(reply) = self.requests().own.remove(&(from, id)) {
                     let _ = reply.send(is_confirmed);
                 }
+            }
+            Ok(RelayMessage::Notices(notices)) => {
+                let mut state = self.delivery.lock();
+                notices.into_iter().for_each(|notice| state.received.push(notice));
             }
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a relayed accounting message")

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_aaa::accounting::Request;
+use holdfast_aaa::radius::request::AttemptLog;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
@@ -43,7 +44,9 @@ impl DirectOrRelayedClient {
     /// Creates the client, and starts relaying the records of other members.
     pub fn new(common: RuntimeHandles, servers: DirectAccountingClient) -> Self {
         let servers = Arc::new(servers.with_directory(common.directory.clone()));
-        let relay = common.members.as_ref().map(|members| AccountingRelay::start(members, servers.clone()));
+        let delivery = common.table.published().accounting.delivery.clone();
+        let relay =
+            common.members.as_ref().map(|members| AccountingRelay::start(members, servers.clone(), delivery));
         Self { started_ms: common.table.published().table_ms(), common, servers, relay }
     }
 
@@ -65,11 +68,11 @@ impl DirectOrRelayedClient {
         }
     }
 
-    async fn send(&self, group: &str, request: &Request) -> AccountingOutcome {
+    async fn send(&self, group: &str, request: &Request, log: &Arc<AttemptLog>) -> AccountingOutcome {
         loop {
             match self.route(group) {
-                AccountingRoute::Local => return self.send_directly(group, request).await,
-                AccountingRoute::Through(node) => return self.send_through(node, group, request).await,
+                AccountingRoute::Local => return self.send_directly(group, request, log).await,
+                AccountingRoute::Through(node) => return self.send_through(node, group, request, log).await,
                 AccountingRoute::Hold if matches!(request, Request::Owed(..)) => {
                     tokio::time::sleep(POLL_INTERVAL).await
                 }
@@ -86,12 +89,17 @@ impl DirectOrRelayedClient {
 
     /// Sends a request directly, and falls back to another member. The direct attempt is cancelled first, so
     /// that no late copy follows the session's next record.
-    async fn send_directly(&self, group: &str, request: &Request) -> AccountingOutcome {
+    async fn send_directly(
+        &self,
+        group: &str,
+        request: &Request,
+        log: &Arc<AttemptLog>,
+    ) -> AccountingOutcome {
         let tried = clock::since_boot();
         let fallback = |waited| self.assess(|fitness| fitness.fallback_relay(group, waited)).flatten();
         let helper = tokio::select! {
             biased;
-            outcome = self.servers.deliver(group, request.clone()) => match outcome {
+            outcome = self.servers.deliver_logged(group, request.clone(), log.clone()) => match outcome {
                 AccountingOutcome::Unanswered => fallback(Duration::MAX),
                 outcome => return outcome,
             },
@@ -100,18 +108,25 @@ impl DirectOrRelayedClient {
         let Some(node) = helper else {
             return AccountingOutcome::Unanswered;
         };
-        let outcome = self.send_through(node, group, request).await;
+        let outcome = self.send_through(node, group, request, log).await;
         if outcome == AccountingOutcome::Confirmed {
             self.assess(|fitness| fitness.handle_fallback_delivered(clock::since_boot(), group, tried));
         }
         outcome
     }
 
-    async fn send_through(&self, node: NodeId, group: &str, request: &Request) -> AccountingOutcome {
+    async fn send_through(
+        &self,
+        node: NodeId,
+        group: &str,
+        request: &Request,
+        log: &Arc<AttemptLog>,
+    ) -> AccountingOutcome {
         let (relay, content) = match (&self.relay, self.servers.content(request)) {
             (Some(relay), Ok(content)) => (relay, content),
             (_, content) => return content.err().unwrap_or(AccountingOutcome::Unanswered),
         };
+        log.add_attempt();
         let is_gone = || self.assess(|fitness| fitness.report_of(node).is_none()) == Some(true);
         let is_confirmed = tokio::select! {
             is_confirmed = relay.send(node, group, &content) => is_confirmed,
@@ -175,6 +190,10 @@ impl AccountingClient for DirectOrRelayedClient {
     }
 
     fn deliver(&self, group: &str, request: Request) -> AccountingFuture {
+        self.deliver_logged(group, request, Arc::default())
+    }
+
+    fn deliver_logged(&self, group: &str, request: Request, log: Arc<AttemptLog>) -> AccountingFuture {
         let tunnel = match &request {
             Request::On { .. } | Request::Off { .. } => None,
             Request::Owed(record, _) => Some(record.tunnel),
@@ -189,7 +208,7 @@ impl AccountingClient for DirectOrRelayedClient {
             let has_moved =
                 || (!this.common.table.published().owns(tunnel)).then_some(AccountingOutcome::Cancelled);
             tokio::select! {
-                outcome = this.send(&group, &request) => outcome,
+                outcome = this.send(&group, &request, &log) => outcome,
                 outcome = poll(has_moved) => outcome,
             }
         })

@@ -43,6 +43,7 @@ struct RemainingAccountingWork {
 ///
 /// `others` is the additional time to wait for other nodes that are also stopping.
 pub async fn flush_at_shutdown(common: &RuntimeHandles, radius: &Arc<RadiusHandle>, others: Duration) {
+    common.table.published().accounting.delivery.lock().is_flushing = true;
     let started = Instant::now();
     let (own_end, whole_end) = (started + STOPS_TIMEOUT, started + STOPS_TIMEOUT + others);
     while !is_cluster_stopping(common) && started.elapsed() < NOTICE_TIMEOUT {

@@ -12,6 +12,8 @@ use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
 use tokio::sync::Notify;
 
+use super::delivery_state::SharedDeliveryState;
+use super::indexes::pending_stops::PendingStopIndex;
 use super::stop_backdating::AccountingStopTimes;
 
 /// The accounting state that the table thread derives from applied changes.
@@ -29,6 +31,10 @@ pub struct AccountingSchedule {
     changed: Notify,
     /// The actual end times of sessions that were cleared during an outage.
     pub stop_times: Arc<AccountingStopTimes>,
+    /// The Stops that a login must wait for.
+    pub pending_stops: PendingStopIndex,
+    /// What other tasks exchange with the task that delivers the records.
+    pub delivery: Arc<SharedDeliveryState>,
 }
 
 /// The Stops among this many recent records are remembered. The map is pruned at twice this size.
@@ -98,6 +104,7 @@ impl AccountingSchedule {
             }
         }
         panics::note_done();
+        self.pending_stops.rebuild(table);
     }
 
     /// Removes and returns up to `max` sessions, of any owner, that are due at `now_ms` on the table's

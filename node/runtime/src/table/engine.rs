@@ -329,6 +329,7 @@ impl TableEngine {
         }
         self.notify_other_leg(effect);
         self.note_stop_time(effect);
+        self.published.accounting.pending_stops.apply_effect(self.replica.table(), effect);
         let created = self.created_tunnel(effect);
         self.forwarding.check_and_apply(now, effect, self.replica.table());
         // Start the actor here, and not on the proposal's result, which never arrives if the commit outlasts

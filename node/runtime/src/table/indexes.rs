@@ -5,6 +5,7 @@ pub(super) mod coa_index;
 pub mod customer_lines;
 pub mod directory;
 pub mod nas_attributes;
+pub mod pending_stops;
 pub mod pseudowires;
 pub mod quotas;
 pub mod search_fields;

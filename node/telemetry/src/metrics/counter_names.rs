@@ -133,6 +133,16 @@ counters! {
     AccountingUnanswered => "accounting_unanswered_total",
         "Accounting requests that no server in their group acknowledged, counted per attempt; Start and Stop \
          records are kept and retried.";
+    AccountingStopsHeld => "accounting_stops_held_total",
+        "Stop records that were delayed because an Interim-Update of their session was unanswered.";
+    AccountingStopsRepeated => "accounting_stops_repeated_total",
+        "Stop records that are sent twice because a late Interim-Update could overwrite the first copy.";
+    AccountingStopsUnprotected => "accounting_stops_unprotected_total",
+        "Stop records that a late Interim-Update could overwrite, and that are not repeated.";
+    AccountingNoticesDropped => "accounting_notices_dropped_total",
+        "Notices about unanswered Interim-Updates that were dropped because their queue was full.";
+    LoginsBeforeStop => "logins_before_stop_total",
+        "Logins that went ahead although RADIUS had not confirmed the Stop of the user's earlier session.";
     AccountingGivenUp => "accounting_given_up_total",
         "Accounting records discarded after going unacknowledged for 24 hours while the servers acknowledged \
          other records.";

@@ -9,24 +9,27 @@ use std::time::Duration;
 
 use holdfast_cluster::table::Owed;
 
+use super::{RequestKey, Sender};
+
 /// How long a record is retried while the servers ignore it but answer other records.
 pub const IGNORED_RECORD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// Bounds of the exponential backoff between attempts.
 const WAIT_MIN: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(600);
+/// The backoff grows only this far while nothing is answered, because the servers may be down.
+const UNPROVEN_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Number of failed attempts that triggers a warning. By then, random packet loss is unlikely.
 const ATTEMPTS_BEFORE_WARNING: u32 = 5;
 
 /// Backoff state of a record that the servers keep ignoring.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RecordBackoff {
-    attempts: u32,
-    wait: Duration,
-    /// When the next attempt is due.
-    pub(super) until: Duration,
-    /// Total retry time, excluding attempts during which the whole group was unresponsive.
+    pub(super) attempts: u32,
+    /// The pause before the next attempt.
+    pub(super) wait: Duration,
+    /// Total retry time, excluding attempts during which the group answered nothing.
     lasted: Duration,
 }
 
@@ -43,18 +46,51 @@ pub struct IgnoredRecordWarning {
     pub given_up: bool,
 }
 
+/// The records that one server group does not acknowledge, although it is not known to be down.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UnansweredRecords {
+    /// Name of the server group.
+    pub group: Arc<str>,
+    /// The oldest of the records.
+    pub oldest: Arc<Owed>,
+    /// The number of records.
+    pub count: usize,
+    /// Whether the group has acknowledged a later request. Otherwise no other request has been sent.
+    pub answers_others: bool,
+}
+
+impl Sender {
+    /// Whether the servers have answered a request that was sent after this record's first attempt. Its timeouts then
+    /// say nothing about the servers.
+    pub fn is_ignored(&self, key: RequestKey) -> bool {
+        let RequestKey::Owed(sequence) = key else { return false };
+        self.records.get(&sequence).is_some_and(|record| {
+            record.first_flight.is_some_and(|flight| self.groups[&record.group].is_overtaken(flight))
+        })
+    }
+
+    /// Returns the records to report to the operator.
+    pub fn unanswered_records(&self, now: Duration) -> impl Iterator<Item = UnansweredRecords> {
+        self.groups.iter().filter_map(move |(name, group)| {
+            let mut due = group.unanswered.iter().filter(|(_, from)| **from <= now);
+            let oldest = due.find_map(|(sequence, _)| self.owed(*sequence))?.clone();
+            let answers_others = self.is_ignored(RequestKey::Owed(oldest.sequence));
+            Some(UnansweredRecords { group: name.clone(), oldest, count: 1 + due.count(), answers_others })
+        })
+    }
+}
+
 impl RecordBackoff {
-    /// Returns the state after another failed attempt, which began at `sent_at`.
-    pub(super) fn after_failure(before: Option<Self>, sent_at: Duration, now: Duration) -> Self {
-        let (attempts, wait, lasted) = match before {
-            None => (0, WAIT_MIN, Duration::ZERO),
-            Some(before) => (before.attempts, (before.wait * 2).min(WAIT_MAX), before.lasted + before.wait),
-        };
+    /// Returns the state after another failed attempt. `ignored_for` is the duration of that attempt, if the servers
+    /// answered a later request meanwhile.
+    pub(super) fn after_failure(before: Option<Self>, ignored_for: Option<Duration>) -> Self {
+        let Self { attempts, wait, lasted } = before.unwrap_or_default();
+        let wait_max = if ignored_for.is_some() { WAIT_MAX } else { wait.max(UNPROVEN_WAIT_MAX) };
         Self {
             attempts: attempts.saturating_add(1),
-            wait,
-            until: now + wait,
-            lasted: lasted + now.saturating_sub(sent_at),
+            wait: (wait * 2).clamp(WAIT_MIN, wait_max),
+            lasted: lasted + ignored_for.map_or(Duration::ZERO, |attempt| wait + attempt),
         }
     }
 

@@ -1,31 +1,28 @@
-//! Handles the outcome of an accounting request (a reply, a timeout or a cancellation), and backs off while a
-//! server group is unresponsive.
+//! Handles the outcome of an accounting request: a reply, a timeout or a cancellation.
 
 use std::time::Duration;
 
 use holdfast_planted_bugs::{Bug, is_planted};
 
 use super::ignored_records::RecordBackoff;
-use super::{GroupBackoff, RequestKey, Sender, ServerGroup};
-
-/// Bounds of the exponential backoff while a server group is unresponsive.
-pub(super) const RETRY_MIN: Duration = Duration::from_secs(1);
-pub(super) const RETRY_MAX: Duration = Duration::from_secs(30);
+use super::{Flight, RequestKey, Sender, ServerGroup};
 
 impl Sender {
     /// Reports that a server has confirmed the request.
     pub fn answered(&mut self, now: Duration, key: RequestKey) {
-        let Some((group, _)) = self.remove_in_flight(key) else {
+        let Some((group, flight)) = self.remove_in_flight(key) else {
             return;
         };
-        group.backoff = None;
-        group.answered_at = Some(now);
+        group.handle_reply(now, key, flight);
         match key {
             RequestKey::On(number) => group.on = group.on.filter(|(on, _)| *on != number),
             RequestKey::Owed(sequence) => {
-                self.counts.delivered += 1;
-                self.drop_record(sequence);
-                self.queue_acknowledgement(now, sequence);
+                group.unanswered.remove(&sequence);
+                if !self.keep_for_repetition(sequence) {
+                    self.counts.delivered += 1;
+                    self.drop_record(sequence);
+                    self.queue_acknowledgement(now, sequence);
+                }
             }
             RequestKey::Interim(number) => {
                 self.counts.interims += 1;
@@ -40,56 +37,45 @@ impl Sender {
             return self.answered(now, key);
         }
         self.counts.unanswered += 1;
-        let Some((group, sent_at)) = self.remove_in_flight(key) else {
+        let is_ignored = self.is_ignored(key);
+        let is_pending = matches!(key, RequestKey::Owed(sequence) if self.records.contains_key(&sequence));
+        let Some((group, flight)) = self.remove_in_flight(key) else {
             return;
         };
-        if group.answered_at.is_some_and(|at| at > sent_at) {
-            return self.handle_ignored_request(now, sent_at, key);
+        let is_overtaken = group.is_overtaken(flight.number);
+        if !is_ignored && !is_overtaken {
+            group.handle_timeout(now, flight);
         }
-        // Requests that were in flight together time out together, so increase the backoff only once.
-        let wait = match group.backoff {
-            Some(silence) if now < silence.until => None,
-            Some(silence) => Some((silence.wait * 2).min(RETRY_MAX)),
-            None => Some(RETRY_MIN),
-        };
-        if let Some(wait) = wait {
-            let until = now + wait;
-            group.backoff = Some(GroupBackoff { wait, until });
-        }
-        for number in std::mem::take(&mut group.interims) {
-            self.drop_interim(number);
-        }
+        let stale =
+            if group.is_unresponsive() { std::mem::take(&mut group.interims) } else { Default::default() };
         match key {
             RequestKey::On(_) => {}
+            RequestKey::Owed(sequence) if is_ignored => {
+                group.report_later(now, sequence);
+                self.back_off(now, sequence, is_overtaken.then(|| now.saturating_sub(flight.sent_at)));
+            }
             RequestKey::Owed(sequence) => {
-                let name =
-                    self.records.get(&sequence).map(|record| record.record.session.acct_session_id.clone());
-                name.iter().for_each(|name| self.advance_session_queue(name));
+                // If nothing else fails, the record is as likely to be at fault as the servers.
+                match is_pending && group.is_idle() {
+                    true => group.unanswered.insert(sequence, now),
+                    false => group.unanswered.remove(&sequence),
+                };
+                self.resume(sequence);
             }
             RequestKey::Interim(number) => {
                 self.counts.interims_dropped += 1;
                 self.end_interim(number);
             }
         }
+        stale.into_iter().for_each(|number| self.drop_interim(number));
     }
 
-    /// Handles a request that timed out although the group answered other requests.
-    fn handle_ignored_request(&mut self, now: Duration, sent_at: Duration, key: RequestKey) {
-        let sequence = match key {
-            // An Accounting-On is sent only while no other request to its group is in flight.
-            RequestKey::On(_) => return,
-            RequestKey::Interim(number) => {
-                self.counts.interims_dropped += 1;
-                return self.end_interim(number);
-            }
-            RequestKey::Owed(sequence) => sequence,
-        };
-        let Some(record) = self.records.get_mut(&sequence) else {
-            return;
-        };
-        let left_out = RecordBackoff::after_failure(record.backoff, sent_at, now);
-        record.backoff = Some(left_out);
-        let notice = left_out.notice(&record.record, &record.group);
+    /// Pauses or abandons an ignored record. See [`RecordBackoff::after_failure`] for `ignored_for`.
+    fn back_off(&mut self, now: Duration, sequence: u64, ignored_for: Option<Duration>) {
+        let record = self.records.get_mut(&sequence).expect("ignored records exist");
+        let backoff = RecordBackoff::after_failure(record.backoff, ignored_for);
+        record.backoff = Some(backoff);
+        let notice = backoff.notice(&record.record, &record.group).filter(|_| ignored_for.is_some());
         let is_given_up = notice.as_ref().is_some_and(|notice| notice.given_up);
         self.warnings.extend(notice);
         if is_given_up {
@@ -97,28 +83,7 @@ impl Sender {
             self.drop_record(sequence);
             return self.queue_acknowledgement(now, sequence);
         }
-        record.in_backoff = true;
-        if let Some(group) = self.groups.get_mut(&record.group) {
-            group.retries.insert((left_out.until, sequence));
-        }
-    }
-
-    /// Requeues the ignored records whose backoff has expired.
-    pub(super) fn requeue_due_records(&mut self, now: Duration) {
-        let mut due = Vec::new();
-        for group in self.groups.values_mut() {
-            while let Some(first) = group.retries.first().filter(|(at, _)| *at <= now) {
-                due.push(first.1);
-                group.retries.pop_first();
-            }
-        }
-        for sequence in due {
-            if let Some(record) = self.records.get_mut(&sequence) {
-                record.in_backoff = false;
-                let name = record.record.session.acct_session_id.clone();
-                self.advance_session_queue(&name);
-            }
-        }
+        self.pause(sequence, now + backoff.wait);
     }
 
     /// Reports that a request in flight was cancelled with an unknown outcome.
@@ -147,11 +112,16 @@ impl Sender {
         }
     }
 
-    /// Removes a request from the in-flight set. Returns its group and send time.
-    fn remove_in_flight(&mut self, key: RequestKey) -> Option<(&mut ServerGroup, Duration)> {
-        let (group, sent_at) = self.in_flight.remove(&key)?;
+    /// Removes a request from the in-flight set, and returns it with its group.
+    fn remove_in_flight(&mut self, key: RequestKey) -> Option<(&mut ServerGroup, Flight)> {
+        let (group, flight) = self.in_flight.remove(&key)?;
         let group = self.groups.get_mut(&group)?;
-        group.in_flight -= 1;
-        Some((group, sent_at))
+        group.handle_ended(flight);
+        if let RequestKey::Owed(sequence) = key
+            && !self.records.contains_key(&sequence)
+        {
+            group.unanswered.remove(&sequence);
+        }
+        Some((group, flight))
     }
 }

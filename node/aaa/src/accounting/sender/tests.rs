@@ -3,8 +3,10 @@
 use holdfast_protocol::Group;
 
 use super::acknowledgement::ACKNOWLEDGING_MAX;
-use super::reply_and_retry_backoff::{RETRY_MAX, RETRY_MIN};
 use super::*;
+
+mod bad_records;
+mod held_stops;
 
 const GROUP: Option<&str> = Some("isp");
 
@@ -165,33 +167,19 @@ fn requests_in_flight_are_limited_per_server_group() {
 }
 
 #[test]
-fn s_160_dead_server_is_retried_forever_with_exponential_backoff() {
-    let mut sender = Sender::default();
-    for sequence in 0..100 {
-        sender.owe(ms(0), &start(sequence, &sequence.to_string()), GROUP);
-    }
-    for key in sent(&mut sender, ms(0)) {
-        sender.unanswered(ms(10), key);
-    }
-    let mut now = ms(10);
-    let mut waits = Vec::new();
-    for _ in 0..3_000 {
-        let at = sender.poll_timeout().expect("it never gives up");
-        waits.push(at - now);
-        now = at;
-        assert_eq!(sent(&mut sender, now), [RequestKey::Owed(0)], "one, the oldest");
-        sender.unanswered(now, RequestKey::Owed(0));
-    }
-    assert_eq!((waits[0], waits[1], waits[2]), (RETRY_MIN, RETRY_MIN * 2, RETRY_MIN * 4));
-    assert!(waits[10..].iter().all(|wait| *wait == RETRY_MAX));
-    assert_eq!(sender.waiting(), 100, "nothing is lost");
-    assert_eq!(sender.silent().collect::<Vec<_>>(), ["isp"]);
-    assert!(now > Duration::from_secs(24 * 3_600), "a day");
-
-    now = sender.poll_timeout().expect("still");
-    assert_eq!(sent(&mut sender, now), [RequestKey::Owed(0)]);
-    sender.answered(now, RequestKey::Owed(0));
-    assert_eq!(sent(&mut sender, now).len(), WINDOW, "the server is back");
+fn s_160_dead_server_is_retried_forever_at_a_low_rate() {
+    const DAY_S: u64 = 24 * 3_600;
+    let mut run = bad_records::TimedRun::default();
+    run.queue("good", 100);
+    run.is_down = true;
+    run.advance(DAY_S + 600);
+    assert!((DAY_S / 5..DAY_S / 3).contains(&run.requests), "{}", run.requests);
+    assert_eq!(run.sender.waiting(), 100, "nothing is lost");
+    assert_eq!(run.sender.silent().collect::<Vec<_>>(), ["isp"]);
+    assert_eq!(run.sender.unanswered_records(run.now).count(), 0, "no record is blamed");
+    run.is_down = false;
+    run.advance(32);
+    assert_eq!(run.sender.waiting(), 0);
 }
 
 #[test]
@@ -226,8 +214,10 @@ fn interim_is_dropped_instead_of_being_sent_late() {
     assert_eq!(keys.len(), 1, "one update tests the servers");
     sender.answered(ms(60_001), keys[0]);
     assert_eq!(sender.silent().count(), 0);
+    let next = sent(&mut sender, ms(60_001))[0];
+    sender.answered(ms(60_002), next);
     let tally = sender.take_tally();
-    assert_eq!((tally.unanswered, tally.interims_dropped, tally.interims), (1, 6, 1));
+    assert_eq!((tally.unanswered, tally.interims_dropped, tally.interims), (1, 5, 2));
     assert!(sender.queues.is_empty() && sender.interims.is_empty());
 }
 
@@ -422,5 +412,5 @@ fn no_record_is_abandoned_while_the_server_is_down() {
         now = sender.poll_timeout().expect("it is tried again");
     }
     assert!(sender.owed(1).is_some() && sender.take_notices().is_empty());
-    assert_eq!(sender.silent().count(), 1);
+    assert!(sent(&mut sender, now).len() == 1 && sender.unanswered_records(now).count() == 1);
 }

@@ -25,6 +25,8 @@ pub(super) struct ServerAttempt {
     pub(super) slot: SocketAndIdentifier,
     bytes: Arc<[u8]>,
     first_sent: Duration,
+    /// How many requests the server had accepted at that time.
+    accepted_before: u64,
     wait: Duration,
     tries_left: u32,
     /// Whether the attempt's TLS connection has closed.
@@ -71,6 +73,10 @@ impl PendingRadiusRequest {
     pub(super) fn active(&self) -> Option<&ServerAttempt> {
         self.attempts.last()
     }
+
+    fn is_ignored(&self) -> bool {
+        self.request.content.log.as_ref().is_some_and(|log| log.is_ignored())
+    }
 }
 
 impl Client {
@@ -100,26 +106,39 @@ impl Client {
                 false => self.next_attempt(now, random, token),
             };
         };
-        let (id, first_sent, more) =
-            (attempt.endpoint, attempt.first_sent, attempt.tries_left > 0 && !attempt.is_lost);
-        let (slot, is_lost) = (attempt.slot, attempt.is_lost);
-        let endpoint = self.endpoints.get_mut(&id);
-        if let Some(event) = endpoint.map(|endpoint| endpoint.on_timeout(slot)) {
-            self.update_health(now, id, event);
-        }
-        let replied = self.endpoints.get(&id).is_some_and(|endpoint| endpoint.has_replied_since(first_sent));
-        if !more && !replied {
-            self.update_health(now, id, Event::Exhausted);
-            if !is_lost && self.is_tls(id) {
-                self.reset_connection(now, id, slot.socket);
-            }
-        }
+        let more = attempt.tries_left > 0 && !attempt.is_lost;
+        self.on_attempt_timeout(now, token, !more);
         if now >= deadline {
             self.give_up(token);
         } else if more {
             self.retransmit(now, random, token);
         } else {
             self.next_attempt(now, random, token);
+        }
+    }
+
+    /// Decides whether the timeout of a request's active attempt counts against the server.
+    fn on_attempt_timeout(&mut self, now: Duration, token: u64, is_last: bool) {
+        let exchange = &self.exchanges[&token];
+        let attempt = exchange.active().expect("an attempt has timed out");
+        let (id, slot, is_lost) = (attempt.endpoint, attempt.slot, attempt.is_lost);
+        let Some(endpoint) = self.endpoints.get_mut(&id) else {
+            return;
+        };
+        if endpoint.counts.accepted > attempt.accepted_before {
+            exchange.request.content.log.iter().for_each(|log| log.set_ignored());
+        }
+        if exchange.is_ignored() && !is_lost {
+            endpoint.counts.timeouts += 1;
+            return self.release_window(token);
+        }
+        let (event, replied) = (endpoint.on_timeout(slot), endpoint.has_replied_since(attempt.first_sent));
+        self.update_health(now, id, event);
+        if is_last && !replied {
+            self.update_health(now, id, Event::Exhausted);
+            if !is_lost && self.is_tls(id) {
+                self.reset_connection(now, id, slot.socket);
+            }
         }
     }
 
@@ -230,6 +249,7 @@ impl Client {
             slot,
             bytes: octets.clone(),
             first_sent: now,
+            accepted_before: endpoint.counts.accepted,
             wait,
             tries_left: tries - 1,
             is_lost: false,
@@ -237,10 +257,15 @@ impl Client {
         });
         endpoint.window.acquire();
         self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets });
-        if let Some(measurement) = self.measurement(id) {
-            measurement.on_request(now);
+        exchange.request.content.log.iter().for_each(|log| log.add_attempt());
+        if exchange.is_ignored() {
+            self.release_window(token);
+        } else {
+            if let Some(measurement) = self.measurement(id) {
+                measurement.on_request(now);
+            }
+            self.update_health(now, id, Event::Asked);
         }
-        self.update_health(now, id, Event::Asked);
         self.start_watchdog(now, id);
         self.set_exchange_timer(token, now + jittered(wait, random));
     }

@@ -1,23 +1,23 @@
-//! Handles a subscriber who redials while an earlier session is still open, because the CPE has lost power or the line
-//! was interrupted.
+//! Delays a login until RADIUS knows that the user's earlier sessions have ended. Otherwise a session limit would keep
+//! the subscriber out, and a prepaid volume would be granted twice.
 //!
-//! Keepalives would end the earlier session only after minutes, and until then a session limit would keep the
-//! subscriber out. So before the new call is authenticated, the earlier session's owner probes that session. If there
-//! is no reply, the session ends, and RADIUS gets its Stop first.
+//! If the CPE has lost power or the line was interrupted, the earlier session is still open, and keepalives would end it
+//! only after minutes. Its owner therefore probes it first, and ends it after 2 s without a reply.
 //!
 //! ```text
-//!   new call --> earlier session of this user on this line? --Probe--> its owner: LCP Echo-Request
-//!                    | answered: authenticate at once                      |
-//!                    '- ended: wait for its Stop, then authenticate <------' 2 s of silence
+//!   new call --> open session on this line? probe it --> terminating sessions? wait for their end
+//!            --> pending Stops? wait for the server's reply --> authenticate
 //! ```
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
-use holdfast_lns::rows::terminating;
 use holdfast_lns::session::LIVENESS_TIMEOUT;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{SessionIds, TunnelId};
@@ -30,6 +30,12 @@ use crate::engine::{ControlPlaneState, session_commands};
 const SESSION_END_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the RADIUS server may take to confirm the Stop. After an outage its database has much to write.
 const ACCOUNTING_STOP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The limit for the whole wait. It covers the cluster's own delays: a PPP termination that the CPE does not answer, a
+/// failover, or a member that does not report its counters.
+const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// A name with this many open sessions is shared by many subscribers. Its logins do not wait for the PPP termination
+/// of other lines, which takes seconds.
+const SHARED_NAME_SESSIONS: u32 = 8;
 /// The first and the longest polling interval. The interval grows because thousands of logins wait at once after an
 /// outage.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -48,110 +54,160 @@ pub fn throttle_login(
     redials.dial(shared.now().monotonic, lac, row, name)
 }
 
-/// A login that waits for the subscriber's earlier session to answer, or to end and have its Stop confirmed. That takes
-/// at most 5.5 s.
+/// A login that waits for the user's earlier sessions to answer, or to end and have their Stops confirmed.
 #[derive(Debug)]
 pub(crate) struct StaleSessionCheck {
     shared: Arc<ControlPlaneState>,
-    earlier: SessionIds,
-    row: Arc<SessionRow>,
-    checked_at: Duration,
-    /// The earlier session has ended, and its Stop is awaited.
-    has_ended: bool,
+    call: SessionIds,
+    spellings: Vec<Vec<u8>>,
+    phase: Phase,
+    began_at: Duration,
+    /// The end of the current phase.
     until: Duration,
     pause: Duration,
+    /// Whether all pending Stops had their final counters at the last query, so that only RADIUS is awaited.
+    are_stops_final: Arc<AtomicBool>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Probing(SessionIds, Arc<SessionRow>),
+    Terminating(Vec<SessionIds>),
+    /// The sequence numbers of the Stops.
+    Stops(Vec<u64>),
 }
 
 /// What the login does next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StaleSessionAction {
     /// Call [`StaleSessionCheck::poll`] again after this long.
     Wait(Duration),
-    /// Ask the session table whether the accounting Stop with this sequence number is still pending, and call
-    /// [`StaleSessionCheck::handle_stop`].
-    CheckStop(u64),
+    /// Run the query on the session table, and pass its result to [`StaleSessionCheck::handle_stop`].
+    CheckStops(StopQuery),
     /// Authenticate the subscriber.
     Settled,
 }
 
+/// Returns whether one of the awaited Stops is still pending.
+pub(crate) type StopQuery = Box<dyn FnOnce(&Table) -> bool + Send>;
+
 impl StaleSessionCheck {
-    /// Probes the user's earlier session on the line of the call `ids`. `None` if there is none.
+    /// Probes the user's open session on the line of `call`, if there is one.
     pub(crate) fn begin(
         shared: &Arc<ControlPlaneState>,
-        ids: SessionIds,
+        call: SessionIds,
         row: &SessionRow,
         name: &[u8],
-    ) -> Option<Self> {
-        let (earlier, row) =
-            find_earlier_session(shared, ids, row, name).filter(|_| !is_planted(Bug::RedialNotSettled))?;
-        let checked_at = shared.now().monotonic;
-        shared.table.published().signs.expect(earlier);
-        session_commands::send(shared, &RemoteSessionCommand::probe(earlier, &row));
-        Some(Self {
+    ) -> Self {
+        let began_at = shared.now().monotonic;
+        let mut check = Self {
             shared: shared.clone(),
-            earlier,
-            row,
-            checked_at,
-            has_ended: false,
-            until: checked_at + LIVENESS_TIMEOUT + SESSION_END_TIMEOUT,
+            call,
+            spellings: shared.subscribers.users.load().same_user().spellings(name),
+            phase: Phase::Stops(Vec::new()),
+            began_at,
+            until: began_at + LIVENESS_TIMEOUT + SESSION_END_TIMEOUT,
             pause: MIN_POLL_INTERVAL,
-        })
-    }
-
-    /// Waits for the Stop of the user's last session with a quota. Without that Stop, RADIUS would grant the same
-    /// volume again. `None` if there was no such session.
-    pub(crate) fn after_quota(shared: &Arc<ControlPlaneState>, name: &[u8]) -> Option<Self> {
-        let is_ending = |ids: SessionIds| {
-            shared
-                .directory
-                .session(ids.0, ids.1)
-                .is_some_and(|entry| terminating::cause(&entry.row).is_some())
+            are_stops_final: Arc::default(),
         };
-        let spellings = shared.subscribers.users.load().same_user().spellings(name);
-        let earlier = spellings
-            .iter()
-            .filter_map(|name| shared.directory.quotas().last_ended(name))
-            .find(|ids| is_ending(*ids) || shared.table.published().accounting.stop_of(*ids).is_some())?;
-        let checked_at = shared.now().monotonic;
-        Some(Self {
-            shared: shared.clone(),
-            earlier,
-            row: Arc::default(),
-            checked_at,
-            has_ended: true,
-            until: checked_at + ACCOUNTING_STOP_TIMEOUT,
-            pause: MIN_POLL_INTERVAL,
-        })
+        match find_earlier_session(shared, call, row, &check.spellings)
+            .filter(|_| !is_planted(Bug::RedialNotSettled))
+        {
+            Some((earlier, row)) => {
+                shared.table.published().signs.expect(earlier);
+                session_commands::send(shared, &RemoteSessionCommand::probe(earlier, &row));
+                check.phase = Phase::Probing(earlier, row);
+            }
+            None => check.enter(Phase::Terminating(check.terminating_sessions())),
+        }
+        check
     }
 
     pub(crate) fn poll(&mut self) -> StaleSessionAction {
-        let published = self.shared.table.published();
-        if self.has_ended {
-            let stop = published.accounting.stop_of(self.earlier);
-            return stop.map_or_else(|| self.back_off(), StaleSessionAction::CheckStop);
-        }
-        let facts = self.shared.directory.session(self.earlier.0, self.earlier.1);
-        let Some(facts) = facts.filter(|facts| facts.row.acct_session_id == self.row.acct_session_id) else {
-            self.shared.metrics.count(Counter::RedialsSettled);
-            (self.has_ended, self.pause) = (true, MIN_POLL_INTERVAL);
-            self.until = self.shared.now().monotonic + MIN_POLL_INTERVAL + ACCOUNTING_STOP_TIMEOUT;
-            return StaleSessionAction::Wait(MIN_POLL_INTERVAL);
+        let (directory, published) = (&self.shared.directory, self.shared.table.published());
+        let has_time = self.shared.now().monotonic < self.until;
+        let next = match &self.phase {
+            Phase::Probing(earlier, row) => {
+                let entry = directory.session(earlier.0, earlier.1);
+                match entry.filter(|entry| entry.row.acct_session_id == row.acct_session_id) {
+                    None => self.shared.metrics.count(Counter::RedialsSettled),
+                    Some(entry) => {
+                        let received_here = entry.shared.last_received().is_some_and(|at| at > self.began_at);
+                        if has_time && !received_here && !published.signs.has_come(*earlier) {
+                            return self.back_off();
+                        }
+                    }
+                }
+                Phase::Terminating(self.terminating_sessions())
+            }
+            Phase::Terminating(sessions) => {
+                if has_time && sessions.iter().any(|ids| directory.session(ids.0, ids.1).is_some()) {
+                    return self.back_off();
+                }
+                let stops =
+                    self.spellings.iter().flat_map(|name| published.accounting.pending_stops.stops(name));
+                Phase::Stops(stops.collect())
+            }
+            Phase::Stops(stops) if stops.is_empty() => return StaleSessionAction::Settled,
+            Phase::Stops(stops) => return StaleSessionAction::CheckStops(self.stop_query(stops.clone())),
         };
-        let received_here = facts.shared.last_received().is_some_and(|at| at > self.checked_at);
-        match received_here || published.signs.has_come(self.earlier) {
-            true => StaleSessionAction::Settled,
-            false => self.back_off(),
-        }
+        self.enter(next);
+        self.poll()
     }
 
     pub(crate) fn handle_stop(&mut self, is_pending: bool) -> StaleSessionAction {
-        if is_pending { self.back_off() } else { StaleSessionAction::Settled }
+        let now = self.shared.now().monotonic;
+        if self.are_stops_final.load(Relaxed) {
+            self.until = self.until.min(now + ACCOUNTING_STOP_TIMEOUT);
+        }
+        if is_pending && now < self.until {
+            return self.back_off();
+        }
+        self.shared.metrics.add(Counter::LoginsBeforeStop, is_pending.into());
+        StaleSessionAction::Settled
+    }
+
+    fn terminating_sessions(&self) -> Vec<SessionIds> {
+        let (directory, index) =
+            (&self.shared.directory, &self.shared.table.published().accounting.pending_stops);
+        let line =
+            |ids: SessionIds| directory.session(ids.0, ids.1).map(|entry| entry.row.calling_number.clone());
+        let matters = |name: &[u8], ids| {
+            directory.sessions_of_user(name, self.call) < SHARED_NAME_SESSIONS
+                || line(ids).is_some_and(|theirs| !theirs.is_empty() && Some(theirs) == line(self.call))
+                || directory.quotas().last_ended(name) == Some(ids)
+        };
+        let mut found = Vec::new();
+        for name in &self.spellings {
+            found.extend(
+                index.terminating(name).into_iter().filter(|ids| *ids != self.call && matters(name, *ids)),
+            );
+        }
+        found
+    }
+
+    fn stop_query(&self, stops: Vec<u64>) -> StopQuery {
+        let (shared, are_final) = (self.shared.clone(), self.are_stops_final.clone());
+        Box::new(move |table| {
+            let index = &shared.table.published().accounting.pending_stops;
+            let stored = stops.iter().filter_map(|sequence| table.owed(*sequence));
+            let pending = Vec::from_iter(stored.filter(|stop| index.wait_for(stop.sequence)));
+            are_final.store(pending.iter().all(|stop| stop.traffic.is_some()), Relaxed);
+            !pending.is_empty()
+        })
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        self.end_probe();
+        (self.phase, self.pause, self.until) = (phase, MIN_POLL_INTERVAL, self.began_at + TOTAL_TIMEOUT);
+    }
+
+    fn end_probe(&self) {
+        if let Phase::Probing(earlier, _) = self.phase {
+            self.shared.table.published().signs.forget(earlier);
+        }
     }
 
     fn back_off(&mut self) -> StaleSessionAction {
-        if self.shared.now().monotonic >= self.until {
-            return StaleSessionAction::Settled;
-        }
         let pause = self.pause;
         self.pause = (pause * 2).min(MAX_POLL_INTERVAL);
         StaleSessionAction::Wait(pause)
@@ -160,7 +216,7 @@ impl StaleSessionCheck {
 
 impl Drop for StaleSessionCheck {
     fn drop(&mut self) {
-        self.shared.table.published().signs.forget(self.earlier);
+        self.end_probe();
     }
 }
 
@@ -169,10 +225,9 @@ fn find_earlier_session(
     shared: &ControlPlaneState,
     ids: SessionIds,
     row: &SessionRow,
-    name: &[u8],
+    spellings: &[Vec<u8>],
 ) -> Option<(SessionIds, Arc<SessionRow>)> {
     let line = &row.calling_number;
-    let spellings = shared.subscribers.users.load().same_user().spellings(name);
     let counts = spellings.iter().map(|name| shared.directory.sessions_of_user(name, ids));
     // Many lines may share a name. If the LAC does not identify the line, a user's only session is assumed to be on the
     // same line, and so is a silent one.

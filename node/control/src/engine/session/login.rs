@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   credentials --> line redials too often? wait --> earlier session on this line? probe it
-//!               --> local users or RADIUS --> decision
+//!               --> Stop pending? wait --> local users or RADIUS --> decision
 //! ```
 //!
 //! Each login has a random number. A timer or an answer with another number belongs to an earlier login or core, and is
@@ -26,7 +26,9 @@ use holdfast_telemetry::throttled;
 
 use super::{SessionEngine, SessionInput};
 use crate::engine::context::StuckSetupCheck;
-use crate::engine::login::stale_session_and_stop_wait::{self, StaleSessionAction, StaleSessionCheck};
+use crate::engine::login::stale_session_and_stop_wait::{
+    self, StaleSessionAction, StaleSessionCheck, StopQuery,
+};
 use crate::engine::login::{authentication, failed_logins, renegotiation};
 use crate::engine::trace_events::SessionEvent;
 use crate::engine::{ActorMessage, Output, sites};
@@ -264,17 +266,16 @@ impl SessionEngine {
     }
 
     fn check_earlier_session(&mut self, login: (u64, u32), request: Box<AuthRequest>) {
-        let probe = |core: &Session| {
-            StaleSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name)
-                .or_else(|| StaleSessionCheck::after_quota(&self.shard.shared, &request.name))
-        };
-        match self.core().and_then(probe) {
-            Some(mut settling) => {
-                let next = settling.poll();
-                self.continue_earlier_check(login, request, settling, next);
-            }
-            None => self.check_credentials(login, request),
+        let Some(core) = self.core() else { return };
+        let mut settling =
+            StaleSessionCheck::begin(&self.shard.shared, self.ids(), core.row(), &request.name);
+        let next = settling.poll();
+        if !matches!(next, StaleSessionAction::Settled) {
+            self.trace(|| {
+                SessionEvent::Words("checking the user's earlier session and its Stop record".to_owned())
+            });
         }
+        self.continue_earlier_check(login, request, settling, next);
     }
 
     fn continue_earlier_check(
@@ -288,20 +289,19 @@ impl SessionEngine {
             StaleSessionAction::Wait(delay) => {
                 self.wait(login, LoginState::Settling(request, settling), delay)
             }
-            StaleSessionAction::CheckStop(sequence) if self.query_stop(login.0, sequence) => {
-                self.store_login(login, LoginState::Settling(request, settling));
-            }
-            StaleSessionAction::CheckStop(_) | StaleSessionAction::Settled => {
-                self.check_credentials(login, request)
-            }
+            StaleSessionAction::CheckStops(query) => match self.query_stop(login.0, query) {
+                true => self.store_login(login, LoginState::Settling(request, settling)),
+                false => self.check_credentials(login, request),
+            },
+            StaleSessionAction::Settled => self.check_credentials(login, request),
         }
     }
 
     /// Asks the table whether a Stop record is still pending. Returns `false` if the table's queue is full.
-    fn query_stop(&self, login: u64, sequence: u64) -> bool {
+    fn query_stop(&self, login: u64, query: StopQuery) -> bool {
         let (shared, ids) = (self.shard.shared.clone(), self.ids());
         self.shard.shared.table.query(move |table| {
-            let is_pending = table.owed(sequence).is_some();
+            let is_pending = query(table);
             shared.order_session(ids, SessionCommand::EarlierStop { login, is_pending });
         })
     }

@@ -75,7 +75,7 @@ impl QuotaIndex {
     }
 }
 
-fn hash(user: &[u8]) -> u64 {
+pub(super) fn hash(user: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(&names::folded(user));
     hasher.finish()

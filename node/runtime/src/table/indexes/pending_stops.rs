@@ -1,0 +1,150 @@
+//! Finds the sessions of a user that RADIUS may still count as online: those that are terminating, and those with a
+//! recent Stop record. Users are keyed by a hash of the name, because a collision only delays a login.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use holdfast_aaa::accounting::server_group;
+use holdfast_cluster::records::{AccountingKind, SessionRow};
+use holdfast_cluster::{Effect, Table};
+use holdfast_lns::rows::terminating;
+use holdfast_protocol::SessionIds;
+
+use super::quotas::hash;
+
+/// A login waits for at most this many sessions of each kind. A name that many lines share has no tight session limit.
+const PER_USER_MAX: usize = 8;
+
+/// The Stops among this many recent records are indexed. If an older one is pending, accounting is behind.
+const RECENT_RECORDS: u64 = 65_536;
+
+/// The terminating sessions and the recent Stops of all users with a RADIUS server group.
+#[derive(Debug, Default)]
+pub struct PendingStopIndex(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    terminating: ByUser<SessionIds>,
+    stops: ByUser<u64>,
+    /// The sequence number of the first record that has not been seen.
+    next: u64,
+    /// The part of `stops` that logins wait for.
+    awaited: BTreeSet<u64>,
+}
+
+#[derive(Debug)]
+struct ByUser<T> {
+    users: BTreeMap<T, u64>,
+    items: BTreeSet<(u64, Option<T>)>,
+}
+
+impl PendingStopIndex {
+    /// The user's sessions that are no longer open, but have no Stop yet.
+    pub fn terminating(&self, user: &[u8]) -> Vec<SessionIds> {
+        self.state().terminating.last_of(user)
+    }
+
+    /// The sequence numbers of the user's latest Stops. Only the table knows whether they are still pending.
+    pub fn stops(&self, user: &[u8]) -> Vec<u64> {
+        self.state().stops.last_of(user)
+    }
+
+    /// Records that a login waits for a Stop. Returns `false` if it need not wait.
+    pub fn wait_for(&self, sequence: u64) -> bool {
+        let mut state = self.state();
+        let is_listed = state.stops.users.contains_key(&sequence);
+        state.awaited.extend(is_listed.then_some(sequence));
+        is_listed
+    }
+
+    /// Takes the Stops that logins have waited for since the last call.
+    pub(crate) fn take_awaited(&self) -> BTreeSet<u64> {
+        std::mem::take(&mut self.state().awaited)
+    }
+
+    /// Removes a Stop that a server has confirmed.
+    pub(crate) fn remove(&self, sequence: u64) {
+        self.state().remove_stop(sequence);
+    }
+
+    /// Must run before the effect removes a session from the other indexes, so that a login always finds either the
+    /// session or its Stop.
+    pub(in crate::table) fn apply_effect(&self, table: &Table, effect: &Effect) {
+        match effect {
+            Effect::SessionChanged { tunnel, session, row, .. } if terminating::cause(row).is_some() => {
+                self.state().terminating.insert((*tunnel, *session), row);
+            }
+            Effect::SessionRemoved { tunnel, session, .. } => {
+                let mut state = self.state();
+                state.read_outbox(table);
+                state.terminating.remove((*tunnel, *session));
+            }
+            Effect::AccountingOwed { .. } => self.state().read_outbox(table),
+            _ => {}
+        }
+    }
+
+    pub(in crate::table) fn rebuild(&self, table: &Table) {
+        let mut state = State::default();
+        state.read_outbox(table);
+        for (tunnel, found) in table.tunnels() {
+            for (session, row) in found.sessions().filter(|(_, row)| terminating::cause(row).is_some()) {
+                state.terminating.insert((tunnel, session), row);
+            }
+        }
+        *self.state() = state;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn read_outbox(&mut self, table: &Table) {
+        let oldest = table.outbox().next().map_or(table.next_owed(), |record| record.sequence);
+        let first = oldest.max(table.next_owed().saturating_sub(RECENT_RECORDS));
+        while let Some((&sequence, _)) = self.stops.users.range(..first).next() {
+            self.remove_stop(sequence);
+        }
+        for stop in
+            table.outbox_from(first.max(self.next)).filter(|record| record.kind == AccountingKind::Stop)
+        {
+            self.stops.insert(stop.sequence, &stop.session);
+        }
+        self.next = table.next_owed();
+    }
+
+    fn remove_stop(&mut self, sequence: u64) {
+        self.stops.remove(sequence);
+        self.awaited.remove(&sequence);
+    }
+}
+
+impl<T> Default for ByUser<T> {
+    fn default() -> Self {
+        Self { users: BTreeMap::new(), items: BTreeSet::new() }
+    }
+}
+
+impl<T: Copy + Ord> ByUser<T> {
+    fn insert(&mut self, item: T, row: &SessionRow) {
+        self.remove(item);
+        if let Some(user) = server_group(row).and(row.user()).map(hash) {
+            self.users.insert(item, user);
+            self.items.insert((user, Some(item)));
+        }
+    }
+
+    fn remove(&mut self, item: T) {
+        if let Some(user) = self.users.remove(&item) {
+            self.items.remove(&(user, Some(item)));
+        }
+    }
+
+    fn last_of(&self, user: &[u8]) -> Vec<T> {
+        let user = hash(user);
+        let items = self.items.range((user, None)..(user.saturating_add(1), None));
+        items.rev().take(PER_USER_MAX).filter_map(|(_, item)| *item).collect()
+    }
+}
