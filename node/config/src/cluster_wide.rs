@@ -194,4 +194,27 @@ mod tests {
         config.visit_shared(&mut |header, _, _| left.retain(|item| item != header));
         assert_eq!(left, ["[log]", "[http]", "[[member]]"]);
     }
+
+    #[test]
+    fn manual_lists_the_per_node_keys() {
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/member-differences.md");
+        let page = std::fs::read_to_string(page).expect("the manual");
+        let rows =
+            page.lines().filter(|line| line.starts_with("| `[")).filter_map(|row| row.split_once(" | "));
+        let mut wrong = Vec::new();
+        for (header, per_node) in PER_NODE {
+            let row = rows.clone().find(|(sections, _)| sections.contains(&format!("`{header}`")));
+            let listed = row.map_or("", |(_, keys)| keys);
+            let section = SECTIONS.iter().find(|section| section.header() == *header).expect(header);
+            for key in (section.keys)().iter().map(|key| key.name) {
+                let is_listed = listed.contains(&format!("`{key}`")) != listed.starts_with("All");
+                // A private key is compared as part of its certificate's value.
+                let compared_as = if key == "key" { "certificate" } else { key };
+                if is_listed != per_node.contains(&compared_as) {
+                    wrong.push(format!("{header} {key}"));
+                }
+            }
+        }
+        assert!(wrong.is_empty(), "the manual contradicts PER_NODE: {wrong:?}");
+    }
 }
