@@ -48,7 +48,7 @@ use holdfast_operator::cluster::{auto_membership, handover, leader_commands, rol
 use holdfast_operator::commands::coa;
 use holdfast_operator::queries::{local_diagnosis, trace};
 use holdfast_operator::recovery::last_activity::SavedLastPacketTimes;
-use holdfast_operator::recovery::promotion;
+use holdfast_operator::recovery::{obsolete_data_dir, promotion};
 use holdfast_operator::{NodeBackend, NodeHealth, StopReason, systemd_status};
 use holdfast_runtime::accounting::{self, DirectAccountingClient, DirectOrRelayedClient};
 use holdfast_telemetry::logging::LogLevelHandle;
@@ -73,7 +73,8 @@ pub fn run(
 ) -> Result<ExitCode, StartError> {
     host::set_private_umask();
     let system = actix::System::new();
-    system.block_on(async move {
+    let data_dir = config.node.data_dir.clone();
+    let outcome = system.block_on(async move {
         // Install the handlers before the node becomes visible from outside, because a stop signal may follow
         // at once.
         let mut signals = Signals::install();
@@ -145,7 +146,9 @@ pub fn run(
         serving.abort();
         reporter.abort();
         Ok(code)
-    })
+    });
+    obsolete_data_dir::sync_marker(&data_dir);
+    outcome
 }
 
 /// Starts the background tasks, which run until the node stops.

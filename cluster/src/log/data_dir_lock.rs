@@ -1,7 +1,7 @@
 //! Locks the data directory, so that only one process uses it.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::path::Path;
 
 use super::error::LogError;
@@ -12,7 +12,7 @@ pub const LOCK_FILE: &str = "lock";
 /// Creates the directory if necessary, and locks it exclusively.
 pub(super) fn lock(dir: &Path) -> Result<File, LogError> {
     let not_writable = |source| LogError::NotWritable { path: dir.to_path_buf(), source };
-    std::fs::create_dir_all(dir).map_err(not_writable)?;
+    create_durably(dir).map_err(not_writable)?;
     let path = dir.join(LOCK_FILE);
     let mut options = OpenOptions::new();
     let opened = options.read(true).write(true).create(true).truncate(false).open(&path);
@@ -28,7 +28,19 @@ pub(super) fn lock(dir: &Path) -> Result<File, LogError> {
         }
         Err(TryLockError::Error(error)) => return Err(LogError::io("lock", &path)(error)),
     }
-    let written = file.set_len(0).and_then(|()| write!(file, "{}", std::process::id()));
-    written.map_err(not_writable)?;
-    Ok(file)
+    match file.set_len(0).and_then(|()| write!(file, "{}", std::process::id())) {
+        // The ID only improves an error message, and the log has its own reserve for a full disk.
+        Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => Ok(file),
+        written => written.map(|()| file).map_err(not_writable),
+    }
+}
+
+/// Creates a directory and its parents. Without the syncs, a power cut could remove it with the whole log.
+fn create_durably(dir: &Path) -> io::Result<()> {
+    let missing =
+        Vec::from_iter(dir.ancestors().take_while(|dir| dir.file_name().is_some() && !dir.exists()));
+    std::fs::create_dir_all(dir)?;
+    // A parent that this process may write but not read cannot be synced.
+    let mut parents = missing.into_iter().filter_map(|created| File::open(created.join("..")).ok());
+    parents.try_for_each(|parent| parent.sync_all())
 }

@@ -419,10 +419,7 @@ impl LogStore for DiskLog {
                 self.switch_to_snapshot(meta, octets)?;
                 Ok(Some(Ok(index)))
             }
-            Err(error) => {
-                self.discard(&snapshot_file::path(&self.dir, meta.index).with_extension("tmp"));
-                Ok(Some(Err(error.to_string())))
-            }
+            Err(error) => Ok(Some(Err(error.to_string()))),
         }
     }
 

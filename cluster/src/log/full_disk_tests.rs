@@ -147,6 +147,10 @@ fn snapshot_failure_on_a_full_disk_leaves_the_log_intact() {
     assert!(finish_snapshot(&mut log).is_err());
     assert_eq!(indexes(&log), (1..=10).collect::<Vec<_>>());
     append(&mut log, 11..=11);
+    let from_leader = SnapshotMeta { index: 20, term: 1, members: members() };
+    log.install_snapshot(from_leader, table_at(20).image()).expect_err("the disk is full");
+    let names = SystemDisk.list(dir.path()).expect("a list");
+    assert!(!names.iter().any(|name| name.starts_with("snapshot")), "{names:?}");
 }
 
 #[test]

@@ -37,8 +37,10 @@ pub(super) fn write_image(
     image: &TableImage,
 ) -> Result<u64, LogError> {
     let mut writer = SnapshotWriter::create(disk, dir, meta)?;
-    image.encode(|part| writer.record(RecordKind::Part, part))?;
-    writer.finish()
+    let temporary = writer.temporary.clone();
+    let written = image.encode(|part| writer.record(RecordKind::Part, part)).and_then(|()| writer.finish());
+    // A partial file holds personal data and the last free space. If the removal fails, the next start repeats it.
+    written.inspect_err(|_| _ = disk.remove(&temporary))
 }
 
 struct SnapshotWriter<'a> {

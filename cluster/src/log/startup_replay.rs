@@ -43,6 +43,9 @@ pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
 /// Reads the log from the directory. The only log data ever discarded is a torn write after the last sync.
 pub(super) fn recover(dir: &Path, options: &DiskLogOptions) -> Result<RecoveredLog, LogError> {
     let disk = &options.disk;
+    // The previous process may have been killed between a rename and its sync. A power cut must not undo that
+    // rename after this process has relied on it.
+    disk.sync_folder(dir).map_err(LogError::io("sync", dir))?;
     let names = disk.list(dir).map_err(LogError::io("list", dir))?;
     for name in names.iter().filter(|name| name.ends_with(".tmp")) {
         let path = dir.join(name);

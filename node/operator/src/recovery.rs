@@ -19,7 +19,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Members, Survivor};
 use holdfast_config::Config;
-use holdfast_io::clock;
+use holdfast_io::{atomic_file, clock};
 
 /// The names of the session table's files begin with one of these.
 const TABLE_FILE_PREFIXES: [&str; 2] = ["segment-", "snapshot-"];
@@ -44,10 +44,14 @@ pub fn become_only_member(config: &Config, survivor: Survivor<DiskLog>) -> Resul
 /// # Errors
 /// The data directory cannot be read or written.
 pub fn back_up(data_dir: &Path) -> io::Result<PathBuf> {
-    save_table(data_dir, |from, to| {
+    let backup = create_backup_dir(data_dir)?;
+    let copied = save_table(data_dir, &backup, |from, to| {
         fs::copy(from, to)?;
         File::open(to)?.sync_all()
-    })
+    });
+    // A partial copy would look like a backup, and would keep the disk full.
+    copied.inspect_err(|_| _ = fs::remove_dir_all(&backup))?;
+    Ok(backup)
 }
 
 /// Returns the lower 32 bits of the new cluster generation. If several members are recovered, the one with
@@ -57,12 +61,20 @@ fn precedence(node: NodeId, members: &Members, random: u32) -> u32 {
     !rank << 24 | random >> 8
 }
 
-fn save_table(data_dir: &Path, save: impl Fn(&Path, &Path) -> io::Result<()>) -> io::Result<PathBuf> {
+fn create_backup_dir(data_dir: &Path) -> io::Result<PathBuf> {
     let backup = (clock::unix().as_secs()..u64::MAX)
         .map(|unix_s| data_dir.join(format!("before-recovery-{unix_s}")))
         .find(|path| !path.exists())
         .ok_or(io::ErrorKind::AlreadyExists)?;
     fs::create_dir(&backup)?;
+    Ok(backup)
+}
+
+fn save_table(
+    data_dir: &Path,
+    backup: &Path,
+    save: impl Fn(&Path, &Path) -> io::Result<()>,
+) -> io::Result<()> {
     for entry in fs::read_dir(data_dir)? {
         let name = entry?.file_name();
         let text = name.to_string_lossy();
@@ -70,22 +82,18 @@ fn save_table(data_dir: &Path, save: impl Fn(&Path, &Path) -> io::Result<()>) ->
             save(&data_dir.join(&name), &backup.join(&name))?;
         }
     }
-    File::open(&backup)?.sync_all()?;
-    File::open(data_dir)?.sync_all()?;
-    Ok(backup)
+    File::open(backup)?.sync_all()?;
+    File::open(data_dir)?.sync_all()
 }
 
 /// Replaces a small file atomically and durably.
 fn write_file(data_dir: &Path, name: &str, text: &str) -> io::Result<()> {
-    holdfast_io::atomic_file::replace(&data_dir.join(name), text.as_bytes())
+    atomic_file::replace(&data_dir.join(name), text.as_bytes())
 }
 
 /// Removes a file durably, if it exists.
 fn remove_file(data_dir: &Path, name: &str) -> io::Result<()> {
-    match fs::remove_file(data_dir.join(name)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| File::open(data_dir)?.sync_all()),
-    }
+    atomic_file::remove(&data_dir.join(name))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_config::Config;
+use holdfast_io::atomic_file;
 use holdfast_operator::recovery::obsolete_data_dir;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::peers::StoredMembership;
@@ -53,25 +54,26 @@ pub fn check_against_config(config: &Config, past: &StoredMembership) -> Result<
         return Err(why);
     }
     let file = config.node.data_dir.join(CLUSTER_ID_FILE);
-    match fs::read_to_string(&file) {
-        Ok(found) if found.trim() == cluster.id => Ok(()),
-        Ok(found) => Err(format!(
-            "the data directory {dir} belongs to the cluster \"{}\", but [cluster] id is \"{}\"; set \
-             [node] data_dir to the correct directory",
-            found.trim().escape_debug(),
-            cluster.id
-        )),
-        Err(_) => {
+    // On a full disk or in a power cut, earlier releases could leave the file empty or filled with zeros.
+    match fs::read_to_string(&file).unwrap_or_default().trim_matches('\0').trim() {
+        "" => {
             write_cluster_id(&file, &cluster.id);
             Ok(())
         }
+        found if found == cluster.id => Ok(()),
+        found => Err(format!(
+            "the data directory {dir} belongs to the cluster \"{}\", but [cluster] id is \"{}\"; set \
+             [node] data_dir to the correct directory",
+            found.escape_debug(),
+            cluster.id
+        )),
     }
 }
 
 /// Writes the cluster ID file. If the disk is full, the next start tries again.
 fn write_cluster_id(file: &Path, id: &str) {
-    if let Err(error) = fs::write(file, format!("{id}\n")) {
-        tracing::debug!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}");
+    if let Err(error) = atomic_file::replace(file, format!("{id}\n").as_bytes()) {
+        tracing::warn!(target: LOG_TARGET, file = %file.display(), "cannot write the cluster ID to the data directory: {error}; the next start tries again");
     }
 }
 

@@ -18,6 +18,7 @@ mod mock_radius;
 mod mppe;
 mod netmasks;
 mod outgoing_calls;
+mod power_cut;
 mod privacy;
 mod rate_mode;
 mod refusals;

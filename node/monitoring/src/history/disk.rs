@@ -2,7 +2,8 @@
 //!
 //! A file consists of [`FILE_MAGIC`] and then records. Each record has a 2-byte length and a 4-byte CRC-32C, both
 //! little-endian, followed by its data. A crash leaves at most a torn last record, which the next start truncates. The
-//! files are not synced, so a power failure loses what the kernel has not written yet.
+//! files are not synced, so a power failure loses what the kernel has not written yet. It can also leave a hole before
+//! intact records, so readers skip damage, and continue at the next record with a valid checksum.
 
 mod retention;
 
@@ -12,6 +13,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use holdfast_io::atomic_file::TEMP_EXTENSION;
+use holdfast_telemetry::throttled;
 use prost::Message;
 use prost::bytes::Bytes;
 
@@ -19,9 +21,13 @@ use super::CallRecord;
 
 pub use retention::{PRUNE_INTERVAL, Retention};
 
+const LOG_TARGET: &str = "holdfast::history::keeper";
+
 /// The first bytes of every file. The digit is the format version.
 pub(super) const FILE_MAGIC: &[u8; 8] = b"HFHIST 1";
 pub(super) const RECORD_HEADER_BYTES: usize = 6;
+/// The longest record at which reading continues after damage. It bounds the cost of trying each offset.
+const RESYNC_RECORD_BYTES_MAX: usize = 4_096;
 /// The file size at which a new file is started.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// The longest time span that one file covers, so that expired records are deleted on time.
@@ -59,19 +65,29 @@ impl HistoryFiles {
         Ok(disk)
     }
 
-    /// Opens the file `self.number` for appending, and truncates a torn last record.
+    /// Opens the file `self.number` for appending, and truncates a torn last record. If intact records follow
+    /// the damage, keeps the file and starts the next one. Needs no free space, so that a full disk can be pruned.
     fn resume(&mut self) -> io::Result<()> {
         self.file = open_to_append(&self.dir, self.number)?;
         let contents = fs::read(path(&self.dir, self.number))?;
-        let (records, valid) = records(&contents);
-        let times = records.iter().map(|record| decode_end_time_ms(record));
-        self.first_ms = times.clone().next();
-        self.oldest_ms.insert(self.number, times.min());
-        self.file.set_len(valid as u64)?;
-        if valid == 0 {
-            self.file.write_all(FILE_MAGIC)?;
+        let mut valid = if contents.starts_with(FILE_MAGIC) { FILE_MAGIC.len() } else { 0 };
+        let mut times = Vec::new();
+        for (offset, frame) in intact_frames(&contents, FILE_MAGIC.len()) {
+            if offset != valid {
+                warn_of_damage(&self.dir, self.number, valid as u64);
+                self.number += 1;
+                return self.resume();
+            }
+            valid += frame.len();
+            times.push(decode_end_time_ms(&frame[RECORD_HEADER_BYTES..]));
         }
-        self.bytes = valid.max(FILE_MAGIC.len()) as u64;
+        if valid < contents.len() {
+            warn_of_damage(&self.dir, self.number, valid as u64);
+        }
+        self.first_ms = times.first().copied();
+        self.oldest_ms.insert(self.number, times.into_iter().min());
+        self.file.set_len(valid as u64)?;
+        self.bytes = valid as u64;
         Ok(())
     }
 
@@ -89,7 +105,8 @@ impl HistoryFiles {
             let (now, later) = records.split_at(count);
             let oldest_ms = self.oldest_ms.entry(self.number).or_default();
             *oldest_ms = now.iter().map(|record| record.over_ms).chain(*oldest_ms).min();
-            let octets = now.iter().map(framed).collect::<Vec<_>>().concat();
+            let mut octets = if self.bytes == 0 { FILE_MAGIC.to_vec() } else { Vec::new() };
+            now.iter().for_each(|record| octets.extend(framed(record)));
             self.bytes += octets.len() as u64;
             self.file.write_all(&octets)?;
             records = later;
@@ -98,7 +115,7 @@ impl HistoryFiles {
     }
 }
 
-/// Reads all records, the newest first. A damaged record is skipped with the rest of its file.
+/// Reads all intact records, the newest first.
 pub fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result<()> {
     // There may be millions of records, so reuse one allocation and decode directly from the file's buffer.
     let mut record = CallRecord::default();
@@ -110,7 +127,7 @@ pub fn newest_first(dir: &Path, mut take: impl FnMut(&CallRecord)) -> io::Result
             Err(error) => return Err(error),
         };
         let text = Bytes::from(text);
-        for octets in records(&text).0.into_iter().rev() {
+        for octets in Vec::from_iter(records(&text)).into_iter().rev() {
             record.clear();
             if record.merge(text.slice_ref(octets)).is_ok() {
                 take(&record);
@@ -143,14 +160,33 @@ fn frame(body: &[u8]) -> Vec<u8> {
     octets
 }
 
-/// Returns the encoded records of a file up to the first damaged one, and the length of that intact part.
-fn records(text: &[u8]) -> (Vec<&[u8]>, usize) {
-    let Some(rest) = text.strip_prefix(FILE_MAGIC) else {
-        return (Vec::new(), 0);
-    };
-    let records: Vec<_> = frames(rest).map_while(body).collect();
-    let length = records.iter().map(|body| RECORD_HEADER_BYTES + body.len()).sum::<usize>();
-    (records, FILE_MAGIC.len() + length)
+/// Returns the data of a file's intact records.
+fn records(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    intact_frames(text, FILE_MAGIC.len()).map(|(_, frame)| &frame[RECORD_HEADER_BYTES..])
+}
+
+/// Returns the intact records from the offset `next` on, with their offsets and headers.
+pub(super) fn intact_frames(text: &[u8], mut next: usize) -> impl Iterator<Item = (usize, &[u8])> {
+    std::iter::from_fn(move || {
+        let (offset, frame) = (next..text.len()).find_map(|offset| {
+            let frame = frames(&text[offset..]).next()?;
+            let is_candidate = offset == next || frame.len() <= RESYNC_RECORD_BYTES_MAX;
+            (is_candidate && body(frame).is_some()).then_some((offset, frame))
+        })?;
+        next = offset + frame.len();
+        Some((offset, frame))
+    })
+}
+
+pub(super) fn warn_of_damage(dir: &Path, number: u64, offset: u64) {
+    throttled!(
+        warn,
+        target: LOG_TARGET,
+        file = %path(dir, number).display(),
+        offset,
+        "a file of the call history is damaged, so some calls are missing; its intact records are kept. \
+         Check the disk, unless it was full or the host has crashed"
+    );
 }
 
 /// Splits bytes that start at a record boundary into records, including their headers. Only [`body`] verifies
@@ -165,7 +201,8 @@ pub(super) fn frames(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// The data of a record, unless it is damaged.
 pub(super) fn body(frame: &[u8]) -> Option<&[u8]> {
     let (&[_, _, a, b, c, d], body) = frame.split_first_chunk::<RECORD_HEADER_BYTES>()?;
-    (crc32c::crc32c(body) == u32::from_le_bytes([a, b, c, d])).then_some(body)
+    // A hole consists of zeros, and zero is also the checksum of no data.
+    (!body.is_empty() && crc32c::crc32c(body) == u32::from_le_bytes([a, b, c, d])).then_some(body)
 }
 
 /// Deletes the whole history directory.
@@ -212,7 +249,10 @@ pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::ControlFlow;
+
     use super::*;
+    use crate::history::index::HistoryBlockIndex;
 
     pub(super) fn record(over_ms: u64, user: &str) -> CallRecord {
         CallRecord { over_ms, user: user.as_bytes().to_vec(), ..CallRecord::default() }
@@ -278,5 +318,51 @@ mod tests {
             ..record(1_798_236_684_175, "demo")
         };
         assert_eq!((calls.len(), calls.last()), (7, Some(&oldest)));
+    }
+
+    /// Reads through the index, as a search does.
+    fn indexed_users(dir: &Path) -> Vec<String> {
+        let mut users = Vec::new();
+        let take = |record: &CallRecord| {
+            users.push(String::from_utf8_lossy(&record.user).into_owned());
+            ControlFlow::Continue(())
+        };
+        HistoryBlockIndex::new(dir.to_owned()).read(|_| true, Default::default(), take).expect("readable");
+        users
+    }
+
+    #[test]
+    fn damage_at_any_offset_loses_only_the_damaged_record() {
+        let names = ["ada", "ben", "cyd"];
+        let intact = [FILE_MAGIC.to_vec(), names.map(|user| framed(&record(1, user))).concat()].concat();
+        let record_bytes = framed(&record(1, "ada")).len();
+        for offset in 0..intact.len() {
+            let dir = tempfile::tempdir().expect("a temporary directory");
+            let (dir, mut damaged) = (dir.path(), intact.clone());
+            damaged[offset] ^= 0x10;
+            fs::write(path(dir, 1), &damaged).expect("written");
+            let mut disk = HistoryFiles::open(dir).expect("the history opens");
+            disk.append(&[record(2, "dan")]).expect("room");
+            let lost = offset.checked_sub(FILE_MAGIC.len()).map(|offset| names[offset / record_bytes]);
+            let mut expected = vec!["dan", "cyd", "ben", "ada"];
+            expected.retain(|user| Some(*user) != lost);
+            assert_eq!(users(dir), expected, "offset {offset}");
+            assert_eq!(indexed_users(dir), expected, "offset {offset}");
+            let is_kept = fs::read(path(dir, 1)).expect("there") == damaged;
+            assert_eq!(is_kept, lost != Some("cyd"), "only a torn tail is truncated: offset {offset}");
+            disk.retain(|_| true).expect("room");
+            assert_eq!(users(dir), expected, "after a rewrite: offset {offset}");
+        }
+    }
+
+    #[test]
+    fn zeros_from_a_power_cut_are_not_read_as_calls() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let [ada, ben] = ["ada", "ben"].map(|user| framed(&record(1, user)));
+        let text = [FILE_MAGIC.to_vec(), ada, vec![0; 20], ben, vec![0; 20]].concat();
+        fs::write(path(dir.path(), 1), text).expect("written");
+        HistoryFiles::open(dir.path()).expect("the history opens");
+        assert_eq!(users(dir.path()), ["ben", "ada"]);
+        assert_eq!(indexed_users(dir.path()), ["ben", "ada"]);
     }
 }

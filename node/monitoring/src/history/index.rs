@@ -53,6 +53,8 @@ struct IndexedFile {
     /// deleting any record moves the last one.
     last: Option<(u64, [u8; RECORD_HEADER_BYTES])>,
     blocks: Vec<IndexedRecordBlock>,
+    /// The offset of damage that the last update has skipped.
+    unreported_damage: Option<u64>,
 }
 
 impl HistoryBlockIndex {
@@ -89,6 +91,9 @@ impl HistoryBlockIndex {
             };
             let indexed = self.files.entry(number).or_default();
             indexed.update(&file)?;
+            if let Some(offset) = indexed.unreported_damage.take() {
+                disk::warn_of_damage(&self.dir, number, offset);
+            }
             for block in indexed.blocks.iter_mut().rev() {
                 terms_bytes += block.terms.bytes();
                 if terms_bytes > self.terms_bytes_max {
@@ -131,7 +136,7 @@ impl IndexedFile {
         if metadata.ino() != self.inode || !self.last.is_none_or(is_present) {
             *self = Self::default();
         }
-        if metadata.len() != self.length && has_bytes_at(file, 0, *FILE_MAGIC) {
+        if metadata.len() != self.length && metadata.len() > FILE_MAGIC.len() as u64 {
             // The last block may not be full.
             let start = self.blocks.last().map_or(FILE_MAGIC.len() as u64, |block| block.bytes.start);
             let (mut tail, mut file) = (Vec::new(), file);
@@ -144,27 +149,35 @@ impl IndexedFile {
         Ok(())
     }
 
-    /// Adds the records that begin at `start`, up to the first damaged one.
+    /// Adds the intact records from `start` on. A block ends before damage.
     fn append(&mut self, start: u64, tail: &Bytes) {
         let (mut block, mut terms, mut record) = (
             IndexedRecordBlock::starting_at(start),
             BlockBloomFiltersBuilder::default(),
             CallRecord::default(),
         );
-        for (frame, body) in disk::frames(tail).map_while(|frame| Some((frame, disk::body(frame)?))) {
+        for (offset, frame) in disk::intact_frames(tail, 0) {
+            let offset = start + offset as u64;
+            let follows_damage = offset != block.bytes.end;
+            if follows_damage {
+                self.unreported_damage = Some(block.bytes.end);
+            }
+            if follows_damage || block.bytes.end - block.bytes.start >= BLOCK_BYTES {
+                self.push(block, take(&mut terms));
+                block = IndexedRecordBlock::starting_at(offset);
+            }
             self.last = frame.first_chunk().map(|head| (block.bytes.end, *head));
             block.bytes.end += frame.len() as u64;
             record.clear();
-            if record.merge(tail.slice_ref(body)).is_ok() {
+            if record.merge(tail.slice_ref(&frame[RECORD_HEADER_BYTES..])).is_ok() {
                 block.add(&record);
                 terms.add(&record.identity());
             }
-            if block.bytes.end - block.bytes.start >= BLOCK_BYTES {
-                let next = IndexedRecordBlock::starting_at(block.bytes.end);
-                self.blocks.push(block.with_terms(take(&mut terms)));
-                block = next;
-            }
         }
+        self.push(block, terms);
+    }
+
+    fn push(&mut self, block: IndexedRecordBlock, terms: BlockBloomFiltersBuilder) {
         if !block.bytes.is_empty() {
             self.blocks.push(block.with_terms(terms));
         }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_cluster::replica::Replica;
-use holdfast_io::clock;
+use holdfast_io::{atomic_file, clock};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use tokio::sync::Notify;
@@ -215,11 +215,12 @@ fn schedule(file: &Path, due: Duration) {
     }
 }
 
-/// Writes the file in place. A crash may leave it empty, which means that a round is due.
+/// Writes the file in place. A crash or a full disk may leave it empty, which means that a round is due.
 fn write_due(path: &Path, due: Duration) -> io::Result<()> {
     let mut file = File::create(path)?;
     writeln!(file, "{}", due.as_secs())?;
-    file.sync_all()
+    file.sync_all()?;
+    atomic_file::sync_entry(path)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use std::{fs, io};
 
 use holdfast_cluster::NodeId;
+use holdfast_io::atomic_file;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_telemetry::throttled;
 
@@ -64,6 +65,7 @@ impl MeasurementStore {
     /// Lists the files, and deletes unfinished ones.
     pub fn load(&self) -> io::Result<()> {
         fs::create_dir_all(&self.dir)?;
+        atomic_file::sync_entry(&self.dir)?;
         let mut found = MeasurementFileCatalog::default();
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
@@ -185,7 +187,8 @@ impl MeasurementStore {
         fs::rename(self.temporary_path(self.me), self.path(name, entry))?;
         catalog.0.insert(name, entry);
         self.discard(block);
-        Ok(())
+        drop(catalog);
+        self.sync_directory()
     }
 
     /// Removes a block from memory.
@@ -246,7 +249,7 @@ impl MeasurementStore {
         catalog.0.insert(name, entry);
         drop(catalog);
         // Sync the directory, because the merged parts are deleted next.
-        fs::File::open(&self.dir)?.sync_all()
+        self.sync_directory()
     }
 
     /// Records that another member has a copy.
@@ -296,7 +299,8 @@ impl MeasurementStore {
                 erased => erased?,
             }
         }
-        Ok(())
+        // A power cut must not bring back a deleted file that contains the series.
+        self.sync_directory()
     }
 
     pub fn path(&self, name: FileName, entry: CatalogEntry) -> PathBuf {
@@ -307,6 +311,10 @@ impl MeasurementStore {
     /// sends a copy.
     pub fn temporary_path(&self, writer: NodeId) -> PathBuf {
         self.dir.join(format!("{writer}{TEMP_SUFFIX}"))
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        fs::File::open(&self.dir)?.sync_all()
     }
 
     fn catalog_mut(&self) -> RwLockWriteGuard<'_, MeasurementFileCatalog> {

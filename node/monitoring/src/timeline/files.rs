@@ -58,7 +58,7 @@ impl Files {
     pub fn write(&self, hour: Hour, entries: &[Arc<Entry>]) -> io::Result<()> {
         let name = hour.0.to_string();
         match entries {
-            [] => or_default(fs::remove_file(self.dir.join(name))),
+            [] => atomic_file::remove(&self.dir.join(name)),
             _ => self.replace(&name, &String::from_iter(entries.iter().map(|entry| entry.line()))),
         }
     }
@@ -90,6 +90,7 @@ impl Files {
     fn replace(&self, name: &str, lines: &str) -> io::Result<()> {
         if !self.dir.is_dir() {
             fs::create_dir(&self.dir)?;
+            atomic_file::sync_entry(&self.dir)?;
         }
         atomic_file::replace(&self.dir.join(name), [HEADER, lines].concat().as_bytes())
     }

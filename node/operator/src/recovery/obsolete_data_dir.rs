@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
+use holdfast_io::atomic_file;
 use holdfast_runtime::peers::{Frame, Hello, PeerEventHandler};
 
 use super::hold_down;
@@ -22,6 +23,17 @@ const MARKER: &str = "obsolete";
 /// Whether a member has reported that this data directory is obsolete.
 pub fn is_marked(data_dir: &Path) -> bool {
     data_dir.join(MARKER).exists()
+}
+
+/// Makes the marker, if there is one, survive a power cut. Call it when the node has stopped. Blocks.
+pub fn sync_marker(data_dir: &Path) {
+    if is_marked(data_dir) {
+        atomic_file::sync_entry(&data_dir.join(MARKER)).unwrap_or_else(log_marker_error);
+    }
+}
+
+fn log_marker_error(error: io::Error) {
+    tracing::error!(target: LOG_TARGET, "cannot mark the data directory as obsolete: {error}; move it away by hand");
 }
 
 /// Returns an error message if this node's data is obsolete, so that the node must not serve without other
@@ -73,7 +85,8 @@ pub(super) fn unmark(data_dir: &Path) -> io::Result<()> {
 fn move_table(data_dir: &Path) -> io::Result<PathBuf> {
     let lock = File::open(data_dir.join(LOCK_FILE))?;
     lock.try_lock()?;
-    let backup = super::save_table(data_dir, |from, to| fs::rename(from, to))?;
+    let backup = super::create_backup_dir(data_dir)?;
+    super::save_table(data_dir, &backup, |from, to| fs::rename(from, to))?;
     super::remove_file(data_dir, hold_down::FILE)?;
     unmark(data_dir)?;
     Ok(backup)
@@ -104,10 +117,8 @@ impl<E: PeerEventHandler> PeerEventHandler for SupersededMarkerWriter<E> {
     }
 
     fn on_superseded(&self, node: NodeId) {
-        // Not synced, so that a stalled disk does not delay the exit.
-        if let Err(error) = File::create(self.data_dir.join(MARKER)) {
-            tracing::error!(target: LOG_TARGET, "cannot mark the data directory as obsolete: {error}; move it away by hand");
-        }
+        // `sync_marker` follows later, so that a stalled disk does not keep the node in service.
+        File::create(self.data_dir.join(MARKER)).map_or_else(log_marker_error, drop);
         self.events.on_superseded(node);
     }
 }

@@ -8,8 +8,7 @@ mod majority_wait;
 mod missing_report_warning;
 mod throughput_average;
 
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -19,7 +18,7 @@ use std::{fs, io};
 use compact_str::CompactString;
 use holdfast_cluster::Table;
 use holdfast_cluster::table::Owed;
-use holdfast_io::clock;
+use holdfast_io::{atomic_file, clock};
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
@@ -46,9 +45,6 @@ const EARLY_REPORT_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long a report waits for the table's thread, which hangs while the disk stalls.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A file is synced in pieces of this size, because the syncs of the Raft log may have to wait for each.
-const SYNC_BYTES: usize = 1 << 20;
 
 /// With more sessions than this, [`CounterCheckpoint::update`] does nothing.
 const UPDATE_SESSIONS_MAX: usize = 131_072;
@@ -289,7 +285,9 @@ impl CounterCheckpoint {
         let writing = self.writing.clone().lock_owned().await;
         let write = move || {
             let _writing = writing;
-            files.into_iter().try_for_each(|(name, text)| replace_file(&dir.join(name), &text))
+            files
+                .into_iter()
+                .try_for_each(|(name, text)| atomic_file::replace(&dir.join(name), text.as_bytes()))
         };
         spawn_blocking(write).await?
     }
@@ -362,34 +360,11 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn replace_file(path: &Path, text: &str) -> io::Result<()> {
-    let new: PathBuf = path.with_extension("new");
-    let mut file = fs::File::create(&new)?;
-    let written = text.as_bytes().chunks(SYNC_BYTES).try_for_each(|piece| {
-        file.write_all(piece)?;
-        // Published totals must also survive a power loss.
-        file.sync_data()
-    });
-    drop(file);
-    // Remove a partial file, because on a full disk the Raft log needs the space.
-    written.and_then(|()| fs::rename(&new, path)).inspect_err(|_| _ = fs::remove_file(&new))
-}
-
 #[cfg(test)]
 mod tests {
     use holdfast_cluster::NodeId;
 
     use super::*;
-
-    #[test]
-    fn file_is_replaced_without_leaving_a_temporary_file() {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let path = dir.path().join(FILE);
-        replace_file(&path, "one").expect("the directory is writable");
-        replace_file(&path, "two").expect("the directory is writable");
-        assert_eq!(fs::read_to_string(&path).expect("just written"), "two");
-        assert_eq!(fs::read_dir(dir.path()).expect("it is there").count(), 1);
-    }
 
     #[test]
     fn files_of_releases_8cfcd63_and_e42d45e_are_read() {

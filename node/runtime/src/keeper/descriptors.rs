@@ -160,10 +160,7 @@ impl DescriptorSet {
         let Some(file) = self.one(TOTALS_FILE) else {
             return Ok(());
         };
-        let text = counter_files::to_text(&self.sums()?);
-        file.set_len(0)?;
-        file.write_all_at(text.as_bytes(), 0)?;
-        file.sync_data()
+        overwrite(file, counter_files::to_text(&self.sums()?).as_bytes())
     }
 
     fn leases(&self) -> impl Iterator<Item = SharedMapping> {
@@ -209,6 +206,45 @@ pub fn text_of(file: &File) -> io::Result<String> {
     String::from_utf8(octets).map_err(io::Error::other)
 }
 
+/// Replaces a file's content in place, because the keeper has no access to the directory. The file keeps its blocks,
+/// which a full disk might not give back, and keeps its old content if the new one does not fit.
+fn overwrite(file: &File, content: &[u8]) -> io::Result<()> {
+    let old_length = file.metadata()?.len();
+    let growth = content.len().saturating_sub(old_length as usize);
+    file.write_all_at(&vec![0; growth], old_length).inspect_err(|_| _ = file.set_len(old_length))?;
+    // Otherwise a power cut could join parts of an old and a new line, and bill another session's traffic.
+    file.write_all_at(&vec![0; old_length as usize], 0)?;
+    file.sync_data()?;
+    file.write_all_at(content, 0)?;
+    file.set_len(content.len() as u64)?;
+    file.sync_data()
+}
+
 fn split(label: &str) -> (&str, &str) {
     label.split_once(' ').unwrap_or((label, ""))
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::fcntl::{FcntlArg, SealFlag, fcntl};
+    use nix::sys::memfd::{MFdFlags, memfd_create};
+
+    use super::*;
+
+    #[test]
+    fn totals_file_that_cannot_grow_keeps_valid_totals() {
+        let file = File::from(memfd_create(c"totals", MFdFlags::MFD_ALLOW_SEALING).expect("a file"));
+        let close = |line: &str| {
+            let mut kept = DescriptorSet::default();
+            kept.add_text(BASE_COUNTERS, format!("holdfast counters 1\n{line}\n").as_bytes()).expect("added");
+            kept.add(TOTALS_FILE, file.try_clone().expect("a descriptor"));
+            let is_saved = kept.close().is_ok();
+            (is_saved, text_of(&file).expect("text").replace("holdfast counters 1\n", ""))
+        };
+        assert_eq!(close("a 1 20 3 40"), (true, "a 1 20 3 40\n".into()));
+        // As on a full disk.
+        fcntl(&file, FcntlArg::F_ADD_SEALS(SealFlag::F_SEAL_GROW)).expect("sealed");
+        assert_eq!(close("a 10 200 30 400"), (false, "a 1 20 3 40\n".into()));
+        assert_eq!(close("b 5 6 7 8"), (true, "b 5 6 7 8\n".into()));
+    }
 }

@@ -250,11 +250,7 @@ impl Acceptor {
         // The disk write must not delay heartbeats.
         tokio::task::spawn_blocking(move || {
             if let Err(error) = shared.revoke(&revocations) {
-                tracing::error!(
-                    target: LOG_TARGET,
-                    "cannot apply a certificate revocation, so this node still accepts the certificate: \
-                     {error}"
-                );
+                tracing::error!(target: LOG_TARGET, "cannot store a certificate revocation: {error}");
             }
         });
         true

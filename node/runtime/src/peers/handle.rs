@@ -401,7 +401,7 @@ impl TransportState {
     pub(super) fn revoke(&self, revocations: &[Revocation]) -> io::Result<()> {
         let new = self.revoked.add(revocations)?;
         if new.is_empty() {
-            return Ok(());
+            return self.revoked.save();
         }
         for Revocation { certificate, node, .. } in &new {
             tracing::warn!(target: LOG_TARGET, %certificate, node = node.get(), "a member's certificate was revoked");
@@ -414,7 +414,7 @@ impl TransportState {
             }
         }
         self.revalidate_connections();
-        Ok(())
+        self.revoked.save()
     }
 
     /// Closes the connections whose peer certificates are no longer accepted.

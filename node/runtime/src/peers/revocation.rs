@@ -8,13 +8,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
+use holdfast_io::atomic_file;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
@@ -102,8 +103,9 @@ impl From<Fingerprint> for String {
 #[derive(Debug)]
 pub(super) struct RevocationList {
     all: ArcSwap<BTreeMap<Fingerprint, Revocation>>,
-    /// Locked while the list is changed.
-    file: Mutex<PathBuf>,
+    file: PathBuf,
+    /// Whether the file has all entries. Locked while the list or the file is changed.
+    is_saved: Mutex<bool>,
 }
 
 impl RevocationList {
@@ -115,7 +117,7 @@ impl RevocationList {
         };
         let all: Option<BTreeMap<_, _>> = text.lines().map(parse_line).collect();
         let all = all.ok_or_else(|| file_error(&file, &"the file contains an invalid line"))?;
-        Ok(Self { all: ArcSwap::from_pointee(all), file: Mutex::new(file) })
+        Ok(Self { all: ArcSwap::from_pointee(all), file, is_saved: Mutex::new(true) })
     }
 
     /// Returns all entries, sorted by fingerprint.
@@ -140,9 +142,9 @@ impl RevocationList {
         }
     }
 
-    /// Adds entries, writes the list to disk, and returns the entries that were new.
+    /// Adds entries, and returns those that were new. They apply even if [`Self::save`] fails.
     pub(super) fn add(&self, more: &[Revocation]) -> io::Result<Vec<Revocation>> {
-        let file = self.file.lock().expect("the lock is not poisoned");
+        let mut is_saved = self.is_saved.lock().expect("the lock is not poisoned");
         let mut all = BTreeMap::clone(&self.all.load());
         let is_new = |revocation: &&Revocation| !all.contains_key(&revocation.certificate);
         let new: Vec<Revocation> = more.iter().filter(is_new).copied().collect();
@@ -154,27 +156,30 @@ impl RevocationList {
             let text = format!("the limit of {REVOKED_MAX} revoked certificates is reached; create a new CA");
             return Err(io::Error::other(text));
         }
-        write(&file, &all).map_err(|error| file_error(&file, &error))?;
         self.all.store(Arc::new(all));
+        *is_saved = false;
         Ok(new)
+    }
+
+    /// Writes the list to disk, unless the file is up to date.
+    pub(super) fn save(&self) -> io::Result<()> {
+        let mut is_saved = self.is_saved.lock().expect("the lock is not poisoned");
+        if !*is_saved {
+            let line = |Revocation { certificate, node, since }| format!("{certificate} {node} {since}\n");
+            let text = String::from_iter(self.all().into_iter().map(line));
+            atomic_file::replace(&self.file, text.as_bytes()).map_err(|error| {
+                let effect = "the revocation applies, but this node forgets it in a restart until a member \
+                              repeats it. Fix the cause, and run \"holdfast cluster revoke\" on this node";
+                file_error(&self.file, &format_args!("{error}; {effect}"))
+            })?;
+            *is_saved = true;
+        }
+        Ok(())
     }
 }
 
 fn file_error(file: &std::path::Path, what: &dyn fmt::Display) -> io::Error {
     io::Error::other(format!("{}: {what}", file.display()))
-}
-
-/// Replaces the file atomically.
-fn write(file: &std::path::Path, all: &BTreeMap<Fingerprint, Revocation>) -> io::Result<()> {
-    let next = file.with_extension("next");
-    let mut written = fs::File::create(&next)?;
-    for Revocation { certificate, node, since } in all.values() {
-        writeln!(written, "{certificate} {node} {since}")?;
-    }
-    written.sync_all()?;
-    fs::rename(&next, file)?;
-    // The rename survives a power failure only once the directory is synced.
-    fs::File::open(file.with_file_name("."))?.sync_all()
 }
 
 fn parse_line(line: &str) -> Option<(Fingerprint, Revocation)> {
@@ -230,8 +235,9 @@ mod tests {
         let file = dir.path().join("revoked");
         let revoked = RevocationList::open(file.clone()).expect("a missing file is valid");
         let some = [revocation(7), revocation(1)];
-        assert_eq!(revoked.add(&some).expect("written"), some);
+        assert_eq!(revoked.add(&some).expect("added"), some);
         assert_eq!(revoked.add(&some).expect("nothing to do"), []);
+        revoked.save().expect("written");
         let mut all = revoked.all();
         assert_eq!(RevocationList::open(file.clone()).expect("read").all(), all);
         assert_eq!(decode(&encode(&all)).as_ref(), Some(&all));

@@ -71,7 +71,7 @@ impl HistoryFiles {
         let path = path(&self.dir, number);
         let old = fs::read(&path)?;
         let (mut new, mut deleted, mut oldest_ms) = (FILE_MAGIC.to_vec(), 0, None);
-        for octets in records(&old).0 {
+        for octets in records(&old) {
             let Ok(original) = CallRecord::decode(octets) else {
                 continue;
             };
@@ -100,7 +100,7 @@ impl HistoryFiles {
 
     fn remove(&mut self, number: u64) -> io::Result<()> {
         self.oldest_ms.remove(&number);
-        fs::remove_file(path(&self.dir, number))
+        atomic_file::remove(&path(&self.dir, number))
     }
 
     fn oldest(&mut self, number: u64) -> io::Result<Option<u64>> {
@@ -110,8 +110,8 @@ impl HistoryFiles {
         let (mut start, longest) =
             (Vec::new(), FILE_MAGIC.len() + RECORD_HEADER_BYTES + usize::from(u16::MAX));
         File::open(path(&self.dir, number))?.take(longest as u64).read_to_end(&mut start)?;
-        // A file without a readable first record is useless, and is treated as expired.
-        let first_ms = Some(records(&start).0.first().map_or(0, |record| decode_end_time_ms(record)));
+        // Without a readable record at its start, the file is rewritten, which finds the real time.
+        let first_ms = Some(records(&start).next().map_or(0, decode_end_time_ms));
         self.oldest_ms.insert(number, first_ms);
         Ok(first_ms)
     }

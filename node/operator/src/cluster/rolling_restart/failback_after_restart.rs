@@ -1,5 +1,8 @@
 //! Decides whether and when a restarted node takes its share of the tunnel groups back. Marker files in the
 //! data directory record how the node stopped.
+//!
+//! The markers are empty, so that they fit on a full disk. The main thread does not sync them: each write of the
+//! traffic counters, including that of a stopping node, syncs their directory.
 
 use std::fs;
 use std::path::Path;
@@ -39,9 +42,7 @@ pub(super) fn write_marker_file(shared: &NodeHandles, members: &Members) {
         shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
     // A witness is not marked as drained, because it may be a serving node after the restart.
     if is_empty && !members.is_witness(config.node.id) && !dir.join(WAITING_MARKER).exists() {
-        // If the write fails, a member with `[cluster] automatic` takes its share despite the drain.
-        let _ = fs::write(dir.join(DRAINED_MARKER), "");
-        return;
+        return create_marker(dir, DRAINED_MARKER, "drain");
     }
     let _ = fs::remove_file(dir.join(DRAINED_MARKER));
     expect_share(dir);
@@ -49,10 +50,15 @@ pub(super) fn write_marker_file(shared: &NodeHandles, members: &Members) {
 
 /// Writes the marker file that makes the node take its share of the tunnels right after its next start.
 pub fn expect_share(data_dir: &Path) {
-    if let Err(error) = fs::write(data_dir.join(TAKE_SHARE_MARKER), "") {
+    create_marker(data_dir, TAKE_SHARE_MARKER, "undrain");
+}
+
+/// `remedy` is the subcommand that makes up for a missing marker.
+fn create_marker(data_dir: &Path, name: &str, remedy: &str) {
+    if let Err(error) = fs::write(data_dir.join(name), "") {
         tracing::warn!(
             target: LOG_TARGET,
-            "cannot write the restart marker file, so this node may need \"holdfast cluster undrain\" after \
+            "cannot write the restart marker file, so this node may need \"holdfast cluster {remedy}\" after \
              it restarts: {error}"
         );
     }
@@ -72,7 +78,7 @@ pub async fn take_share_after_restart(shared: Arc<NodeHandles>) {
         if !config.is_automatic() {
             return;
         }
-        let _ = fs::write(dir.join(WAITING_MARKER), "");
+        create_marker(dir, WAITING_MARKER, "undrain");
         sleep(STABILITY_DELAY).await;
     }
     take_share_as(&shared, members, shared.table.published().incarnation() == 1).await;
