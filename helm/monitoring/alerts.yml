@@ -212,8 +212,8 @@ groups:
           summary: "{{ $labels.instance }} does not serve some sessions"
           description: "The node cannot decode their stored state. Upgrade it if another member runs a newer release, or else disconnect the sessions that its log names."
       - alert: HoldfastPanics
-        expr: increase(holdfast_session_actor_restarts_total[15m]) + increase(holdfast_tunnel_actor_restarts_total[15m]) > 0
+        expr: increase(holdfast_session_actor_restarts_total[15m]) + increase(holdfast_tunnel_actor_restarts_total[15m]) > 0 or increase(holdfast_panics_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "Holdfast recovered from an internal error (panic) on {{ $labels.instance }}"
-          description: "The affected session or tunnel actor was restarted, which normally disconnects no subscriber. Please report the bug with the log lines around \"panicked\"."
+          description: "The affected session, tunnel or background task was restarted, which normally disconnects no subscriber. holdfast status names a failed task. Please report the bug with the log lines around \"panicked\"."

@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_io::tasks;
 use holdfast_protocol::SessionIds;
 
 pub use self::control_thread::{ControlThread, start};
@@ -51,7 +52,7 @@ async fn regroup(common: &RuntimeHandles, config: Arc<Config>) -> Option<()> {
     // Barrier: after this request, the table's thread no longer uses an older configuration.
     common.table.ask(|_| ()).await?;
     let directory = common.directory.clone();
-    let moved = tokio::task::spawn_blocking(move || sessions_to_regroup(&directory, &config)).await.ok()?;
+    let moved = tasks::blocking(move || sessions_to_regroup(&directory, &config)).await;
     for batch in moved.chunks(REGROUP_BATCH_SIZE) {
         common.table.regroup(batch.to_vec()).then_some(())?;
         common.table.ask(|_| ()).await?;

@@ -12,6 +12,7 @@ use holdfast_dataplane::rate::division::{
     MEASURED_MAX, PeerUsage, RateDivider, RateSample, RateSamples, STEP_INTERVAL, UsageReport,
 };
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
@@ -35,7 +36,7 @@ pub fn start(common: RuntimeHandles) -> Option<DivisionThread> {
     members.topics().listen(Topic::RateUsage, reports.clone());
     let mut division = Division { common, members, reports, xdp: None, divider: RateDivider::default() };
     let (keep, kept) = mpsc::channel();
-    let spawned = std::thread::Builder::new().name("rates".to_owned()).spawn(move || {
+    let spawned = Task::essential("rates").spawn_thread(move || {
         while kept.recv_timeout(STEP_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             division.step();
         }

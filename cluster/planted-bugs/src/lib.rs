@@ -5,6 +5,7 @@
 //! called `plant`, which the daemon never does.
 
 pub mod table_panic;
+pub mod task_panic;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

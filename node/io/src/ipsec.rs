@@ -23,6 +23,7 @@ use socket2::{Domain, Socket, Type};
 use super::netlink::ipsec::{Policy, XfrmNotification};
 use super::netlink::{Link, Netlink};
 use super::{Dataplane, socket};
+use crate::tasks::Task;
 
 const LOG_TARGET: &str = "holdfast::io::ipsec";
 
@@ -81,11 +82,11 @@ impl Monitor {
     pub fn start(dataplane: &Arc<Dataplane>, config: &Config) -> io::Result<Arc<Self>> {
         let monitor = Arc::new(Self { dataplane: Arc::downgrade(dataplane), ..Self::default() });
         // This fails without CAP_NET_ADMIN, and so does each read, which reports the cause.
-        let notices = Netlink::watch_ipsec().ok();
+        let mut notices = Netlink::watch_ipsec().ok();
         monitor.configure(config);
         let seen = Arc::downgrade(&monitor);
-        let thread = std::thread::Builder::new().name("ipsec".to_owned());
-        thread.spawn(move || run_monitor(&seen, notices))?;
+        // After a restart, the thread opens a new socket and reads the whole state.
+        Task::essential("ipsec").spawn_thread(move || run_monitor(&seen, notices.take()))?;
         Ok(monitor)
     }
 

@@ -50,6 +50,8 @@ pub mod samples;
 pub mod shared_memory;
 pub mod socket;
 mod steering;
+#[deny(unsafe_code)]
+pub mod tasks;
 pub mod trunk;
 pub mod tun;
 pub mod vrf;

@@ -43,6 +43,7 @@ use holdfast_dataplane::{SharedSessionState, TableUpdate};
 use super::clock;
 use super::packet_capture::PacketCapture;
 use super::process::host;
+use crate::tasks::Task;
 use program::XdpProgram;
 pub use program::{FastPathError, OUTCOMES, SharedBpfMaps, XdpPacketCounters, wait_for_packets};
 
@@ -632,21 +633,27 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), FastPat
 
 /// Loads the XDP program and then monitors the NICs. This is the thread for automatic NIC selection.
 fn load_and_monitor_nics(config: FastPathConfig<'_>, seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
-    if let Some(shared) = seen.upgrade()
-        && let Err(why) = shared.initialize(config)
-    {
-        shared.publish(FastPathStatus::off(why.to_string()));
-    }
+    // The table's thread waits for the load.
+    Task::essential("fast-path-load").run_or_stop_node(|| {
+        if let Some(shared) = seen.upgrade()
+            && let Err(why) = shared.initialize(config)
+        {
+            shared.publish(FastPathStatus::off(why.to_string()));
+        }
+    });
     monitor_nics(seen, woken);
 }
 
 /// Polls the NICs until the fast path is dropped.
 fn monitor_nics(seen: &Weak<FastPathInner>, woken: &mpsc::Receiver<()>) {
-    while let Some(pause) = seen.upgrade().and_then(|shared| shared.poll_nics(LinkResetPolicy::Forbidden)) {
-        if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
-            return;
+    Task::essential("fast-path-cards").run(|| {
+        while let Some(pause) = seen.upgrade().and_then(|shared| shared.poll_nics(LinkResetPolicy::Forbidden))
+        {
+            if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {
+                return;
+            }
         }
-    }
+    });
 }
 
 impl BpfMapState {

@@ -34,9 +34,10 @@ mod writer;
 use std::io;
 use std::sync::mpsc::{self, SyncSender};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
 use holdfast_cluster::NodeId;
+use holdfast_io::tasks::Task;
 
 pub use self::bin::{BinWidth, MeasurementBin};
 pub use self::key::SeriesKey;
@@ -70,7 +71,7 @@ pub struct LineQualityHandle {
     threads: Mutex<Option<RecorderAndWriterThreads>>,
 }
 
-/// Dropping the sender ends the recorder, which then ends the writer.
+/// Dropping the sender ends the recorder.
 type RecorderAndWriterThreads = (mpsc::Sender<()>, [JoinHandle<()>; 2]);
 
 impl LineQualityHandle {
@@ -93,10 +94,9 @@ impl LineQualityHandle {
             common,
         });
         let (for_recorder, for_writer, (stop, stopped)) = (quality.clone(), quality.clone(), mpsc::channel());
-        let thread = |name: &str| thread::Builder::new().name(name.to_owned());
         let threads = [
-            thread("quality").spawn(move || recorder::run(&for_recorder, &stopped))?,
-            thread("quality-disk").spawn(move || writer::run(&for_writer, &inbox))?,
+            Task::optional("quality").spawn_thread(move || recorder::run(&for_recorder, &stopped))?,
+            Task::optional("quality-disk").spawn_thread(move || writer::run(&for_writer, &inbox))?,
         ];
         *lock(&quality.threads) = Some((stop, threads));
         if let Some(members) = &quality.common.members {
@@ -108,13 +108,15 @@ impl LineQualityHandle {
 
     /// Stops probing, and writes the measurements of the unfinished 100-second period. Blocks.
     pub fn stop(&self) {
-        let Some((stop, threads)) = lock(&self.threads).take() else {
+        let Some((stop, [recording, writing])) = lock(&self.threads).take() else {
             return;
         };
         self.store.close();
         drop(stop);
-        // A panic has been reported already.
-        threads.into_iter().for_each(|thread| drop(thread.join()));
+        // These fail only after a panic, which has been reported already.
+        let _ = recording.join();
+        let _ = self.events.send(writer::Event::Stop);
+        let _ = writing.join();
     }
 
     /// Erases the series of a user on this node. Blocks.

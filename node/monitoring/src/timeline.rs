@@ -31,6 +31,7 @@ use std::time::Duration;
 
 use holdfast_config::Config;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_management::api::{
     ApiError, ErrorCode, OperatorAction, TimelineEvent, TimelineQuery, TimelineReport,
 };
@@ -90,7 +91,7 @@ impl Timeline {
         let (own, started_ms) = (timeline.clone(), now_ms());
         let thread = std::thread::Builder::new().name("timeline".into());
         thread.spawn(move || writer::run(&own, started_ms, table_version, &commands))?;
-        tokio::spawn(observer::follow_members(timeline.clone()));
+        Task::optional("timeline-exchange").spawn(&timeline, observer::follow_members);
         Ok(timeline)
     }
 

@@ -3,6 +3,7 @@
 //! * `backend` serves the control socket and the web server. It calls `queries` to read state, `commands` to
 //!   change sessions and settings, and `cluster` for membership, handovers, rolling restarts and upgrades.
 //! * Any node accepts a command, and passes it to the session's owner or to the leader if necessary.
+//! * `background` starts the tasks, and reports those that have failed.
 //! * `recovery` promotes a node after the loss of a quorum.
 //! * `live_and_ready` and `prometheus` supply the HTTP endpoints, and `systemd_status` reports the health to
 //!   systemd.
@@ -13,6 +14,7 @@
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 mod backend;
+pub mod background;
 pub mod cluster;
 pub mod commands;
 mod l2tpv3_over_ip;

@@ -103,6 +103,7 @@ impl MonitoringSource for NodeHealth {
                 .map(stalled_thread_message)
                 .into_iter()
                 .chain(self.unready_reasons())
+                .chain(crate::background::unready_reasons())
                 .collect(),
         }
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::Dataplane;
+use holdfast_io::tasks::Task;
 use holdfast_io::xdp::{ConfiguredAddresses, FastPath, LinksBeforeReset};
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
@@ -49,6 +50,14 @@ pub async fn schedule(shared: Arc<NodeHandles>, withdraw: impl Fn(bool)) {
     let Some(fast) = shared.dataplane.fast() else {
         return;
     };
+    while Task::essential("fast-path-attach").must_restart(attach_when_due(&shared, fast, &withdraw)).await {
+        // The panic may have interrupted a reset of the links.
+        withdraw(false);
+        shared.members.iter().for_each(|members| members.set_resetting_links(false));
+    }
+}
+
+async fn attach_when_due(shared: &NodeHandles, fast: &FastPath, withdraw: &impl Fn(bool)) {
     let mut config = shared.config.load_full();
     loop {
         sleep(POLL_INTERVAL).await;
@@ -62,8 +71,8 @@ pub async fn schedule(shared: Arc<NodeHandles>, withdraw: impl Fn(bool)) {
         if fast.standing().pending.is_empty() || fast.is_broken() {
             continue;
         }
-        match shared.members.as_deref().filter(|members| has_other_serving_member(&shared, members)) {
-            Some(members) => try_attach_under_lock(&shared, members, fast, &withdraw).await,
+        match shared.members.as_deref().filter(|members| has_other_serving_member(shared, members)) {
+            Some(members) => try_attach_under_lock(shared, members, fast, withdraw).await,
             None if is_requested || shared.directory.sessions() == 0 => attach(&shared.dataplane, log).await,
             None => fast.explain_pending(
                 "no other node can take over, so this waits until no subscriber is online or until you run \

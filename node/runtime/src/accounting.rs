@@ -41,6 +41,7 @@ use holdfast_cluster::records::AccountingKind;
 use holdfast_cluster::table::Owed;
 use holdfast_config::values::duration;
 use holdfast_io::clock;
+use holdfast_io::tasks::{self, Phase, Task, Tasks};
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
@@ -99,7 +100,22 @@ struct AccountingDeliveryTask {
     work: JoinSet<DeliveryJobResult>,
 }
 
-/// Delivers accounting records until the node stops.
+/// Starts the collection of traffic counters, and the delivery, which also sends the Stops of a stopping node.
+pub fn spawn_tasks(
+    tasks: &mut Tasks,
+    common: &RuntimeHandles,
+    checkpoint: &Arc<CounterCheckpoint>,
+    client: Arc<dyn AccountingClient>,
+) {
+    let context = (common.clone(), checkpoint.clone(), client);
+    let delivery = Task::essential("accounting")
+        .spawn(&context, |(common, checkpoint, client)| deliver_records(common, checkpoint, client));
+    tasks.add(Phase::Stopping, delivery);
+    tasks.spawn(counter_reporting::TASK, checkpoint, CounterCheckpoint::keep);
+}
+
+/// Delivers accounting records until the node stops. After a panic, a new call resumes from the outbox, as
+/// another node would after a failover.
 pub async fn deliver_records(
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,
@@ -140,13 +156,9 @@ pub async fn deliver_records(
 
 impl AccountingDeliveryTask {
     fn on_joined(&mut self, done: Result<DeliveryJobResult, JoinError>) {
-        match done {
-            Ok(done) => self.on_done(done),
-            Err(error) => tracing::error!(
-                target: LOG_TARGET,
-                %error,
-                "an accounting task panicked; its work is retried after the node restarts"
-            ),
+        // The state would wait for the result of a panicked job forever, so the whole task restarts.
+        if let Some(done) = tasks::propagate_panic(done) {
+            self.on_done(done);
         }
     }
 
@@ -248,7 +260,7 @@ impl AccountingDeliveryTask {
     fn execute_command(&mut self, command: Command) {
         match command {
             Command::Send { key, group, request } => {
-                let delivery = self.deliver(key, &group, request);
+                let delivery = contain_panic(|| self.deliver(key, &group, request));
                 let first_session = matches!(key, RequestKey::On(_)).then(|| self.first_session.subscribe());
                 self.work.spawn(async move {
                     let outcome = match first_session {
@@ -376,6 +388,14 @@ fn log_unanswered_record(notice: &IgnoredRecordWarning) {
              the group answered other records"
         ),
     }
+}
+
+/// Treats a request that panics as unanswered. A restart would meet the same record again, and never get to the others.
+fn contain_panic(deliver: impl FnOnce() -> AccountingFuture) -> AccountingFuture {
+    const TASK: Task = Task::essential("accounting-request");
+    let delivery = TASK.catch(deliver);
+    let outcome = async { TASK.catch_async(delivery?).await };
+    Box::pin(async { outcome.await.unwrap_or(AccountingOutcome::Unanswered) })
 }
 
 /// Reads a page of records, starting at the sequence number `from`.

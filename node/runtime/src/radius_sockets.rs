@@ -16,6 +16,7 @@ use holdfast_aaa::radius::client::{
     Client, DiscardedReply, EXCHANGES_MAX, EndpointId, Health, Output, RadiusRequest, SOCKETS_MAX,
     ServerState, Settings, SubmitError,
 };
+use holdfast_io::tasks::Task;
 use holdfast_io::{ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;
@@ -29,6 +30,8 @@ pub mod tls;
 mod udp;
 
 const LOG_TARGET: &str = "holdfast::io::radius";
+
+const TASK: Task = Task::essential("radius");
 
 /// Maximum requests queued for the thread. Further requests fail immediately with [`RadiusFailure::Busy`].
 pub const REQUEST_QUEUE_CAPACITY: usize = 8_192;
@@ -120,14 +123,12 @@ enum SocketEvent {
 impl RadiusHandle {
     /// Starts the thread, which runs until the handle is dropped.
     pub fn start(settings: Settings, metrics: Arc<Metrics>) -> io::Result<Self> {
-        let (commands, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+        let (commands, mut queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let client = Arc::new(Mutex::new(Client::default()));
         let settings = Arc::new(Mutex::new(Some(settings)));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let worker = RadiusWorker::new(client.clone(), settings.clone(), metrics.clone());
-        std::thread::Builder::new()
-            .name("radius".into())
-            .spawn(move || runtime.block_on(worker.run(queue)))?;
+        let mut worker = RadiusWorker::new(client.clone(), settings.clone(), metrics.clone());
+        TASK.spawn_thread(move || runtime.block_on(worker.run(&mut queue)))?;
         for (limit, bound) in [
             (Limit::RadiusQueue, REQUEST_QUEUE_CAPACITY),
             (Limit::RadiusRequests, EXCHANGES_MAX),
@@ -204,6 +205,7 @@ struct RadiusWorker {
     next_connection: u64,
     event_tx: mpsc::Sender<SocketEvent>,
     event_rx: mpsc::Receiver<SocketEvent>,
+    progress: Option<ProgressReporter>,
 }
 
 impl RadiusWorker {
@@ -222,11 +224,11 @@ impl RadiusWorker {
             next_connection: 0,
             event_tx,
             event_rx,
+            progress: None,
         }
     }
 
-    async fn run(mut self, mut commands: mpsc::Receiver<ThreadCommand>) {
-        let mut progress = None;
+    async fn run(&mut self, commands: &mut mpsc::Receiver<ThreadCommand>) {
         let mut beats = tokio::time::interval(PROGRESS_INTERVAL);
         beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -234,9 +236,9 @@ impl RadiusWorker {
             let next_tick = clock::since_boot() + PROGRESS_INTERVAL;
             let deadline = lock(&self.client).poll_timeout().filter(|at| *at <= next_tick);
             tokio::select! {
-                _ = beats.tick() => progress.iter().for_each(|progress: &ProgressReporter| progress.beat(clock::since_boot())),
+                _ = beats.tick() => self.report_progress(),
                 order = commands.recv() => match order {
-                    Some(ThreadCommand::Watch(given)) => progress = Some(given),
+                    Some(ThreadCommand::Watch(given)) => self.progress = Some(given),
                     Some(order) => self.on_command(order),
                     None => return,
                 },
@@ -244,6 +246,14 @@ impl RadiusWorker {
                 () = sleep_until(deadline) => lock(&self.client).handle_timeout(clock::since_boot(), &mut random),
             }
             self.process_outputs();
+        }
+    }
+
+    /// A restart keeps the client's state. If that state causes the panics, the thread must count as hung, so that the
+    /// tunnels move and the daemon is restarted.
+    fn report_progress(&self) {
+        if let Some(progress) = self.progress.as_ref().filter(|_| !TASK.keeps_failing()) {
+            progress.beat(clock::since_boot());
         }
     }
 

@@ -10,6 +10,7 @@ use holdfast_cluster::records::Prefix;
 use holdfast_config::{Config, VrfConfig};
 use holdfast_io::anycast::bird_client::BirdClient;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_io::vrf::{HostVrf, VrfHost};
 
 use crate::members::Members;
@@ -67,7 +68,7 @@ impl VrfThread {
         };
         poller.poll();
         let (running, stop) = crossbeam_channel::bounded(0);
-        std::thread::Builder::new().name("vrfs".into()).spawn(move || {
+        Task::essential("vrfs").spawn_thread(move || {
             while stop.recv_timeout(poller.wait()) == Err(RecvTimeoutError::Timeout) {
                 poller.poll();
             }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use holdfast_cluster::NodeId;
 use holdfast_config::AggregateConfig;
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateBytes, Direction, XdpAggregates};
+use holdfast_io::tasks::Task;
 use holdfast_management::api::{AggregateStatus, AggregateUse};
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
@@ -90,7 +91,7 @@ pub fn start(common: RuntimeHandles) -> ControlThread {
             control.step(std::mem::replace(&mut last, Instant::now()).elapsed());
         }
     };
-    let spawned = std::thread::Builder::new().name("aggregates".to_owned()).spawn(run);
+    let spawned = Task::essential("aggregates").spawn_thread(run);
     spawned.expect("a starting node can create threads");
     ControlThread { _keep: keep }
 }

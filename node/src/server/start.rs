@@ -18,6 +18,7 @@ use holdfast_io::anycast::{AnycastService, ParentConnection};
 use holdfast_io::coa_socket::CoaSocket;
 use holdfast_io::netlink::NotrackTable;
 use holdfast_io::process::supervisor::is_supervised;
+use holdfast_io::tasks::{self, Phase, Tasks};
 use holdfast_io::xdp::FastPath;
 use holdfast_io::{
     Dataplane, InboundMessage, InterNodeTransport, SocketError, SocketGroup, ThreadProgressRegistry, Tun,
@@ -129,11 +130,7 @@ pub struct RunningNode {
     pub(super) coa: Vec<CoaSocket>,
     /// The control socket and the HTTP endpoints.
     pub(super) front: Arc<ManagementEndpoints>,
-    /// The task that updates the list of addresses that subscribers must not reach. It starts before the node
-    /// is ready, and is held here until the other background tasks start.
-    pub(super) protecting: Option<tokio::task::JoinHandle<()>>,
-    /// Attaches the XDP program to NICs that come into use later.
-    pub(super) attaching: tokio::task::JoinHandle<()>,
+    pub(super) tasks: Tasks,
     pub(super) stop_recorder: StopRecorder,
     _untracked: Option<NotrackTable>,
     _vrfs: VrfThread,
@@ -153,6 +150,7 @@ impl RunningNode {
     ) -> Result<Self, StartError> {
         let count = host_resources::prepare(&config)?;
         let metrics = Arc::new(Metrics::default());
+        tasks::count_panics_in(metrics.clone());
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
         let (senders, mut receivers) = inbound::channels(count);
@@ -269,7 +267,8 @@ impl RunningNode {
         let taking = take_groups(&config, &common.table, members.as_ref(), &front);
         front.serve_during(timeline.during_wait_for_quorum(taking)).await.inspect_err(record_failure)?;
         let routing = Arc::default();
-        let protecting = protected_addresses::start(common.clone(), Arc::clone(&routing)).await;
+        let mut tasks = Tasks::default();
+        tasks.add(Phase::Serving, protected_addresses::start(common.clone(), Arc::clone(&routing)).await);
         // Take over from the previous process's XDP program before any actor can change the table, and before
         // the traffic counters are read.
         front.serve_during(take_over_fast_path(fd_sync.clone())).await?;
@@ -319,8 +318,8 @@ impl RunningNode {
             shards = count,
             "ready"
         );
+        tasks.add(Phase::Serving, attach_later(shared.clone(), presence.clone()));
         Ok(Self {
-            attaching: attach_later(shared.clone(), presence.clone()),
             shared,
             process,
             table_thread: Some(table_thread),
@@ -328,7 +327,7 @@ impl RunningNode {
             presence,
             coa,
             front,
-            protecting: Some(protecting),
+            tasks,
             stop_recorder,
             _untracked: untracked,
             _vrfs: vrfs,

@@ -4,8 +4,10 @@ use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use holdfast_io::tasks::Phase;
 use holdfast_lns::terminate_cause;
 use holdfast_monitoring::timeline::StopCause;
+use holdfast_monitoring::watchers::thread_health::HealthMonitor;
 use holdfast_operator::StopReason;
 use holdfast_operator::cluster::{add_and_remove, handover};
 use holdfast_operator::recovery::obsolete_data_dir;
@@ -31,8 +33,9 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(40);
 
 impl RunningNode {
     /// Stops all parts of the node, and returns the exit code of the process.
-    pub async fn stop(mut self, why: StopReason) -> ExitCode {
-        self.attaching.abort();
+    pub async fn stop(mut self, why: StopReason, health: HealthMonitor) -> ExitCode {
+        self.tasks.end(Phase::Serving);
+        drop(health);
         self.stop_recorder.record(match why {
             StopReason::Keep => StopCause::KeepingSessions,
             StopReason::Disconnect => StopCause::Disconnecting,
@@ -110,6 +113,7 @@ impl RunningNode {
         if let Some(fd_sync) = fd_sync.filter(|_| !lingers) {
             let _ = tokio::task::spawn_blocking(move || fd_sync.end()).await;
         }
+        self.tasks.end(Phase::Stopping);
         code
     }
 

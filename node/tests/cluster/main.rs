@@ -27,6 +27,7 @@ mod site_to_site;
 mod subscriber_traffic;
 mod support_bundle;
 mod switching;
+mod task_panics;
 mod test_lac;
 mod undecodable;
 mod user_names;

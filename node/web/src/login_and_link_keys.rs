@@ -14,6 +14,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use holdfast_cluster::NodeId;
 use holdfast_config::{AccountConfig, Config, Secret};
+use holdfast_io::tasks::Task;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
@@ -67,7 +68,8 @@ impl Keyring {
         if let Some(members) = &keyring.common.members {
             members.topics().listen(Topic::Keyring, keyring.clone());
         }
-        tokio::spawn(keyring.clone().share_and_store(stored));
+        Task::optional("web-keys")
+            .spawn(&(keyring.clone(), stored), |(keyring, stored)| keyring.share_and_store(stored));
         keyring
     }
 

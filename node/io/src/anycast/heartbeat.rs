@@ -17,6 +17,7 @@ use super::redundant_timer::{RedundantTimer, TimerRole};
 use super::watch_socket::WatchProcessConnection;
 use super::watchdog::{HEARTBEAT_INTERVAL, HeartbeatMessage};
 use crate::process::crash_signal::CrashSignal;
+use crate::tasks::Task;
 use crate::{ThreadProgressRegistry, TunInterfaceHandle};
 
 const LOG_TARGET: &str = "holdfast::anycast::heartbeat";
@@ -74,9 +75,13 @@ impl Heartbeat {
         Ok(heartbeat)
     }
 
-    fn spawn(&mut self, name: &str, work: impl FnOnce(&AtomicBool) + Send + 'static) -> io::Result<()> {
+    fn spawn(
+        &mut self,
+        name: &'static str,
+        work: impl FnOnce(&AtomicBool) + Send + 'static,
+    ) -> io::Result<()> {
         let (stop, thread) = (self.stop.clone(), std::thread::Builder::new().name(name.into()));
-        self.threads.push(thread.spawn(move || work(&stop))?);
+        self.threads.push(thread.spawn(move || Task::essential(name).run_or_stop_node(|| work(&stop)))?);
         Ok(())
     }
 

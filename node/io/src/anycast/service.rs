@@ -17,6 +17,7 @@ use super::announcer::{
 use super::bird_config;
 use super::heartbeat::Heartbeat;
 use super::parent_process::ParentConnection;
+use crate::tasks::Task;
 use crate::{ThreadProgressRegistry, TunInterfaceHandle, clock};
 
 const LOG_TARGET: &str = "holdfast::anycast::presence";
@@ -106,9 +107,11 @@ impl AnycastService {
         let shared = Arc::new(SharedDesiredState::default());
         shared.lock().awaits_networks = true;
         let for_thread = shared.clone();
-        let thread = std::thread::Builder::new()
-            .name("announcer".into())
-            .spawn(move || serve(&for_thread, announcer, &restored))?;
+        // A restart would miss the changes that the thread had taken, and without the thread no route is withdrawn.
+        let run = move || {
+            Task::essential("announcer").run_or_stop_node(|| serve(&for_thread, announcer, &restored))
+        };
+        let thread = std::thread::Builder::new().name("announcer".into()).spawn(run)?;
         Ok(Some(Self { heartbeat, shared, thread: Some(thread) }))
     }
 

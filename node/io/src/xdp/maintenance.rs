@@ -14,6 +14,7 @@ use holdfast_dataplane::counters::SessionXdpSlots;
 use super::program::wait_for_packets;
 use super::{BpfMapState, FastPathInner, lock};
 use crate::clock;
+use crate::tasks::Task;
 
 /// Interval for renewing the lease and reclaiming retired slots.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(200);
@@ -58,13 +59,18 @@ impl ActivityTracker {
 
 /// Runs the maintenance loop until the fast path is dropped.
 pub(super) fn run(seen: &Weak<FastPathInner>) {
-    let (mut polled_at, mut watched) = (Duration::ZERO, ActivityTrackers::new());
-    let mut last_known_uses = 0;
+    // The trackers cannot be rebuilt, so they outlive a restart.
+    let mut watched = ActivityTrackers::new();
+    Task::essential("fast-path").run(|| maintain(seen, &mut watched));
+}
+
+fn maintain(seen: &Weak<FastPathInner>, watched: &mut ActivityTrackers) {
+    let (mut polled_at, mut last_known_uses) = (Duration::ZERO, 0);
     while let Some(shared) = seen.upgrade() {
         let state = shared.state.get().expect("the program is loaded");
         shared.renew();
         exclude_traced_sessions(&shared, &mut lock(state));
-        reclaim_retired(state, &mut watched);
+        reclaim_retired(state, watched);
         install_waiting_sessions(&mut lock(state));
         // If the XDP program has used a last known MAC address, the kernel has forgotten that next hop. Its
         // MAC address may have changed, so trigger a poll, which resolves it.
@@ -75,7 +81,7 @@ pub(super) fn run(seen: &Weak<FastPathInner>) {
         let now = clock::since_boot();
         if now >= polled_at + ACTIVITY_POLL_INTERVAL {
             polled_at = now;
-            record_activity(state, &mut watched, now.as_millis() as u64);
+            record_activity(state, watched, now.as_millis() as u64);
         }
         drop(shared);
         std::thread::sleep(RENEWAL_INTERVAL);

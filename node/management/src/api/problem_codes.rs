@@ -59,6 +59,7 @@ codes! {
     NotAnnounced => "not_announced", "BIRD does not announce the node's routes.";
     Stalling => "stalling", "The node's threads stall repeatedly.";
     Hung => "hung", "A thread of the node has stopped.";
+    TaskFailed => "task_failed", "A background task of the node has panicked in the last 15 minutes.";
     TableFailed => "table_failed", "The node's session table has failed, and the node is frozen.";
     Ipsec => "ipsec", "IPsec cannot be set up or enforced.";
     NoIpTransport => "no_ip_transport", "L2TPv3 over IP protocol 115 does not work.";

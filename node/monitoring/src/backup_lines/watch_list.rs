@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_dataplane::{SharedSessionState, SharedTunnelState};
+use holdfast_io::tasks;
 use holdfast_lns::bonding::LineDelay;
 use holdfast_lns::line_silence::{Observation, SilenceDetector};
 use holdfast_lns::rows::multi_line::METRIC_MAX;
@@ -110,7 +111,7 @@ impl WatchList {
             (before.switches_to(&after, &node), after)
         };
         let switches;
-        (switches, *self) = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+        (switches, *self) = tasks::blocking(read).await;
         if has_started { switches } else { Vec::new() }
     }
 

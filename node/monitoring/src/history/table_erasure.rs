@@ -18,11 +18,10 @@ use std::time::Duration;
 
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_cluster::replica::Replica;
-use holdfast_io::{atomic_file, clock};
+use holdfast_io::{atomic_file, clock, tasks};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 const LOG_TARGET: &str = "holdfast::history::compaction";
@@ -117,15 +116,14 @@ impl CompactionScheduler {
         while !common.table.published().stopped() {
             // Use a blocking task, because the state's lock is held during disk writes.
             let this = self.clone();
-            let Ok(Some((number, round))) = spawn_blocking(move || this.current(clock::unix())).await else {
+            let Some((number, round)) = tasks::blocking(move || this.current(clock::unix())).await else {
                 let _ = timeout(POLL_INTERVAL, self.requested.notified()).await;
                 continue;
             };
             let keep = common.config.load().history.keep();
             if let Some(phase) = common.table.steer(move |replica| round.step(replica, keep)).await {
                 let this = self.clone();
-                // A panic has been reported already, and the step is repeated.
-                let _ = spawn_blocking(move || this.record_progress(number, phase)).await;
+                tasks::blocking(move || this.record_progress(number, phase)).await;
             }
             sleep(POLL_INTERVAL).await;
         }

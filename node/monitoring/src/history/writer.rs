@@ -4,13 +4,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_cluster::records::{SessionRow, Why};
 use holdfast_cluster::replica::Replica;
 use holdfast_config::Config;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::members::call_history_messages;
@@ -33,6 +34,8 @@ use crate::quality::LineQualityHandle;
 use crate::timeline::Timeline;
 
 const LOG_TARGET: &str = "holdfast::history::keeper";
+
+const TASK: Task = Task::optional("history");
 
 /// The maximum number of events per write.
 const BATCH: usize = 1_024;
@@ -89,10 +92,11 @@ impl CallHistory {
         let data_dir = common.config.load().node.data_dir.clone();
         let dir = data_dir.join(HISTORY_DIR);
         let compaction = Arc::new(CompactionScheduler::load(&data_dir, clock::unix()));
-        tokio::spawn(compaction.clone().run(common.clone()));
+        Task::optional("table-erasure")
+            .spawn(&(compaction.clone(), common.clone()), |(compaction, common)| compaction.run(common));
         let followers = Arc::new(OnceLock::new());
         let outages = OutageMonitor::load(common.clone(), timeline.clone());
-        let writer = HistoryWriter {
+        let mut writer = HistoryWriter {
             outages: outages.clone(),
             timeline: timeline.clone(),
             listeners: followers.clone(),
@@ -105,13 +109,13 @@ impl CallHistory {
             refusals: refusal_deduplication::RecentRefusals::default(),
             runtime: Handle::current(),
         };
-        let events = common.table.published().calls_over.take();
+        let mut events = common.table.published().calls_over.take();
         let work = move || {
-            if let Some(events) = events {
+            if let Some(events) = &mut events {
                 writer.run(events);
             }
         };
-        let thread = thread::Builder::new().name("history".into()).spawn(work)?;
+        let thread = TASK.spawn_thread(work)?;
         common.metrics.set_limit(Limit::HistoryIndex, (TERMS_BYTES_MAX >> 20) as u64);
         Ok(Self {
             common,
@@ -185,7 +189,9 @@ struct HistoryWriter {
 }
 
 impl HistoryWriter {
-    fn run(mut self, mut events: Receiver<HistoryEvent>) {
+    fn run(&mut self, events: &mut Receiver<HistoryEvent>) {
+        // A panic may have interrupted a write.
+        self.disk = None;
         let mut batch = Vec::with_capacity(BATCH);
         while events.blocking_recv_many(&mut batch, BATCH) > 0 {
             if let missed @ 1.. = self.common.table.published().calls_over.take_missed_logins() {
@@ -207,7 +213,8 @@ impl HistoryWriter {
                         self.publish(|| CallEvent::Online(ids, row));
                     }
                     event => {
-                        if let Some(record) = self.record(event) {
+                        // One call that causes a panic must not cost the whole batch.
+                        if let Some(record) = TASK.catch(|| self.record(event)).flatten() {
                             self.publish(|| CallEvent::Ended(Arc::new(record.clone())));
                             records.push(record);
                         }

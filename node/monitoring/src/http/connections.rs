@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_io::tasks::Task;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioTimer;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -54,6 +55,18 @@ pub async fn accept<F: Future<Output = ()> + Send>(
     listener: TcpListener,
     certificate: Option<Arc<ReloadingCertificate>>,
     slots: Arc<ConnectionSlots>,
+    handler: impl Fn(Box<dyn Stream>, SocketAddr, Arc<ConnectionSlot>) -> F + Clone + Send + Sync + 'static,
+) {
+    while Task::optional("http")
+        .must_restart(accept_all(&listener, certificate.clone(), &slots, handler.clone()))
+        .await
+    {}
+}
+
+async fn accept_all<F: Future<Output = ()> + Send>(
+    listener: &TcpListener,
+    certificate: Option<Arc<ReloadingCertificate>>,
+    slots: &Arc<ConnectionSlots>,
     handler: impl Fn(Box<dyn Stream>, SocketAddr, Arc<ConnectionSlot>) -> F + Clone + Send + Sync + 'static,
 ) {
     loop {

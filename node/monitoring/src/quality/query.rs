@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use prost::encoding::{decode_varint, encode_varint};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
@@ -190,6 +191,10 @@ pub async fn serve(quality: Arc<LineQualityHandle>) {
     let Some(mut inbox) = lock(&quality.exchange.inbox).take() else {
         return;
     };
+    while Task::optional("quality-queries").must_restart(answer_queries(&quality, &mut inbox)).await {}
+}
+
+async fn answer_queries(quality: &Arc<LineQualityHandle>, inbox: &mut mpsc::Receiver<(NodeId, SeriesQuery)>) {
     while let Some((from, question)) = inbox.recv().await {
         let bytes = encode(&quality.read(&question).await);
         for offset in (0..bytes.len().max(1)).step_by(CHUNK_BYTES) {

@@ -81,7 +81,7 @@ pub fn run(quality: &LineQualityHandle, stop: &Receiver<()>) {
             let _ = quality.events.try_send(Event::Block);
         }
         if is_last {
-            return drop(quality.events.send(Event::Stop));
+            return;
         }
         let next_second = Duration::from_secs(1) - Duration::new(0, clock::unix().subsec_nanos());
         is_last = stop.recv_timeout(next_second) != Err(RecvTimeoutError::Timeout);

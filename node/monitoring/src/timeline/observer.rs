@@ -89,12 +89,15 @@ impl Timeline {
     /// Samples the session count and this node's traffic once per second. Spawn it as a task.
     pub async fn keep_sampling(self: Arc<Self>, quality: Arc<LineQualityHandle>) {
         self.until_loaded().await;
-        let (mut before, mut counted) = (clock::since_boot(), [0, 0]);
+        let total_bytes = || {
+            let totals = quality.totals();
+            [0, 1].map(|at| totals.values().map(|it| it.bin.bytes[at]).sum::<u64>())
+        };
+        let (mut before, mut counted) = (clock::since_boot(), total_bytes());
         loop {
             // The measurements of a second are read at its end, so half a second later they are complete.
             sleep(Duration::from_millis(1_000 - (now_ms() + 500) % 1_000)).await;
-            let (now, totals) = (clock::since_boot(), quality.totals());
-            let bytes = [0, 1].map(|at| totals.values().map(|it| it.bin.bytes[at]).sum::<u64>());
+            let (now, bytes) = (clock::since_boot(), total_bytes());
             let sample = Sample {
                 ms: now.saturating_sub(before).as_millis() as u64,
                 sessions: [self.online_sessions(); 2],

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::{Duration, Instant};
 
+use holdfast_io::tasks::Task;
 use holdfast_management::api::TimelineEvent;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use holdfast_telemetry::throttled;
@@ -39,7 +40,18 @@ struct Writer<'a> {
 }
 
 pub fn run(timeline: &Timeline, started_ms: u64, table_version: u32, commands: &Receiver<Command>) {
-    let mut writer = Writer::start(timeline, started_ms, table_version);
+    // The writer outlives a restart, which must not be recorded as a start of the node.
+    let mut writer = None;
+    Task::optional("timeline").run(|| {
+        let writer = writer.get_or_insert_with(|| Writer::start(timeline, started_ms, table_version));
+        // Each save tries again, and reports the error.
+        let _ = writer.load();
+        timeline.is_loaded.send_replace(true);
+        serve(timeline, writer, commands);
+    });
+}
+
+fn serve(timeline: &Timeline, writer: &mut Writer<'_>, commands: &Receiver<Command>) {
     let (mut saved, mut was_stored, mut is_due) = (None::<Instant>, false, false);
     loop {
         match commands.recv_timeout(POLL_INTERVAL) {
@@ -69,7 +81,7 @@ pub fn run(timeline: &Timeline, started_ms: u64, table_version: u32, commands: &
 
 impl<'a> Writer<'a> {
     fn start(timeline: &'a Timeline, started_ms: u64, table_version: u32) -> Self {
-        let mut writer = Self {
+        let writer = Self {
             timeline,
             files: Files::in_data_dir(&timeline.common.config.load().node.data_dir),
             process: ProcessRecord::running(),
@@ -80,9 +92,6 @@ impl<'a> Writer<'a> {
         for (at_ms, event) in (started_ms..).zip(events) {
             timeline.record_as(timeline.id_at(at_ms), TimelineEvent { node: timeline.me(), ..event });
         }
-        // Each save tries again, and reports the error.
-        let _ = writer.load();
-        timeline.is_loaded.send_replace(true);
         writer
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_config::{Config, LocalUse};
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_io::clock;
+use holdfast_io::{clock, tasks};
 use holdfast_management::api::Condition;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::config_diff::SettingDigests;
@@ -46,9 +46,7 @@ pub async fn send_config_digests(common: RuntimeHandles) {
     loop {
         let config = common.config.load_full();
         let copy = config.clone();
-        let Ok(settings) = tokio::task::spawn_blocking(move || SettingDigests::of(&copy)).await else {
-            return;
-        };
+        let settings = tasks::blocking(move || SettingDigests::of(&copy)).await;
         let mut due = Instant::now();
         while Arc::ptr_eq(&config, &common.config.load()) {
             if Instant::now() >= due {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::ipsec::{InterfaceIndex, Mark, Mode, SasAndInterfaces};
+use holdfast_io::tasks;
 use holdfast_protocol::TunnelId;
 use holdfast_runtime::messages::TunnelCommand;
-use tokio::task::spawn_blocking;
 use tokio::time::MissedTickBehavior;
 
 /// A changed route or SA is noticed within this time.
@@ -33,7 +33,7 @@ pub async fn run(shared: Arc<NodeHandles>) {
         if has_changed || !channels.interfaces().is_empty() {
             let shared = shared.clone();
             // The kernel can be slow while another process changes many routes.
-            let _ = spawn_blocking(move || update_routed_interfaces(&shared)).await;
+            tasks::blocking(move || update_routed_interfaces(&shared)).await;
         }
     }
 }

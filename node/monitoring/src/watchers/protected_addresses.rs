@@ -22,6 +22,7 @@ use holdfast_config::values::reserved_networks;
 use holdfast_dataplane::filter::Rule;
 use holdfast_dataplane::{ProtectedAddresses, TableUpdate};
 use holdfast_io::netlink::{INTERNET, INTERNET6, Netlink};
+use holdfast_io::tasks::Task;
 use holdfast_runtime::members::{Members, host_addresses};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::{Counter, Metrics};
@@ -82,7 +83,10 @@ pub async fn install_initial(common: &RuntimeHandles, table: &Table) {
 /// Spawns the polling task, and returns once it has sent the LACs of all tunnels to the packet threads.
 pub async fn start(common: RuntimeHandles, routing: Arc<ArcSwap<RoutingStatus>>) -> JoinHandle<()> {
     let (first, is_over) = oneshot::channel();
-    let task = tokio::spawn(run(common, routing, Some(first)));
+    let task = tokio::spawn(async move {
+        let (task, mut first) = (Task::essential("protected-addresses"), Some(first));
+        while task.must_restart(run(common.clone(), routing.clone(), first.take())).await {}
+    });
     // The task drops the sender after its first poll.
     let _ = is_over.await;
     task

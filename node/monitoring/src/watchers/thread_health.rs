@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
 use holdfast_io::anycast::{AnnouncementLevel, AnycastService};
+use holdfast_io::tasks::Task;
 use holdfast_io::{HealthAssessment, ThreadProgressRegistry, clock};
 use holdfast_lns::ride_through::decision::RideThroughDecider;
 use holdfast_telemetry::metrics::Counter;
@@ -53,9 +54,9 @@ impl HealthMonitor {
     /// The thread cannot be started.
     pub fn start(sources: ReadinessSources, presence: Option<Arc<AnycastService>>) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
-        let thread = std::thread::Builder::new().name("health".into()).spawn(move || {
-            let mut checks = HealthCheckState::default();
-            let mut level = AnnouncementLevel::Withdrawn;
+        let mut checks = HealthCheckState::default();
+        let mut level = AnnouncementLevel::Withdrawn;
+        let thread = Task::essential("health").spawn_thread(move || {
             loop {
                 checks.run(&sources);
                 if let Some(presence) = &presence {

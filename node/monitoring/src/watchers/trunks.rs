@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_io::netlink::{Link, Netlink, guard_ports};
+use holdfast_io::tasks;
 use holdfast_io::trunk::{Trunk, TrunkSockets};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::indexes::pseudowires::{ClusterTrunkFaults, TrunkFaults};
@@ -61,13 +62,13 @@ pub async fn run(common: RuntimeHandles) {
             continue;
         }
         let node = common.clone();
-        let polled = tokio::task::spawn_blocking(move || {
+        let polled = tasks::blocking(move || {
             if let Err(error) = watch.check_trunks(&node, &config) {
                 throttled!(warn, target: LOG_TARGET, %error, "cannot list the network interfaces, so a lost trunk is not noticed");
             }
             watch
         });
-        watch = polled.await.unwrap_or_default();
+        watch = polled.await;
         let members = common.members.iter();
         let others = members.flat_map(|members| {
             members

@@ -17,6 +17,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::commands::Move;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_lns::handover_timing::{FINISH_TIMEOUT, HandoverPhase, HandoverProgress, TRANSFER_TIMEOUT};
 use holdfast_management::api::{ApiError, ClusterOperation, ClusterStatus, ErrorCode};
 use holdfast_protocol::Group;
@@ -25,6 +26,7 @@ use holdfast_runtime::members::pending_handovers::{HandoverMessage, HandoverRequ
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_telemetry::metrics::Counter;
+use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep};
 
 use super::add_and_remove;
@@ -32,6 +34,8 @@ use super::drain_and_rebalance::{propose, shares};
 pub use when_stopping_or_unfit::{hand_over_all_groups, hand_over_while_unfit};
 
 const LOG_TARGET: &str = "holdfast::operator::handover";
+
+const TASK: Task = Task::essential("handovers");
 
 /// How often to check which groups are ready to move, and which have moved.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -53,14 +57,18 @@ type PlannedOwners = BTreeMap<Group, NodeId>;
 pub async fn serve(shared: Arc<NodeHandles>) {
     let requests = shared.members.as_ref().and_then(|members| members.hand_overs());
     let Some(mut requests) = requests else { return };
+    while TASK.must_restart(serve_requests(&shared, &mut requests)).await {}
+}
+
+async fn serve_requests(shared: &Arc<NodeHandles>, requests: &mut Receiver<HandoverRequest>) {
     while let Some(HandoverRequest { groups, to, lead }) = requests.recv().await {
         let shared = shared.clone();
-        tokio::spawn(async move {
+        tokio::spawn(TASK.catch_async(async move {
             hand_over(&shared, groups.into_iter().map(|group| (group, to)).collect()).await;
             if lead {
                 transfer_own_leadership(&shared).await;
             }
-        });
+        }));
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::tasks::Task;
 use holdfast_management::api::{ApiError, ClusterOperation, ErrorCode};
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::leader_messages::{
@@ -65,12 +66,20 @@ pub async fn serve(shared: Arc<NodeHandles>) {
     let Some(mut inbox) = members.leader_orders().inbox() else {
         return;
     };
+    while Task::essential("leader-commands").must_restart(serve_inbox(&shared, members, &mut inbox)).await {}
+}
+
+async fn serve_inbox(
+    shared: &Arc<NodeHandles>,
+    members: &Members,
+    inbox: &mut mpsc::Receiver<QueuedRequest>,
+) {
     let (later, mut requests) = mpsc::channel(1);
     let sort = async {
         while let Some(waiting) = inbox.recv().await {
             // A request for the restart lock must not queue behind the addition of a member, which is slow.
             match waiting.asked.order {
-                ClusterOperation::TakeTurn { .. } => reply(&shared, members, waiting).await,
+                ClusterOperation::TakeTurn { .. } => reply(shared, members, waiting).await,
                 _ => _ = later.send(waiting).await,
             }
         }
@@ -79,7 +88,7 @@ pub async fn serve(shared: Arc<NodeHandles>) {
         while let Some(waiting) = requests.recv().await {
             let (node, order) = (waiting.from.get(), describe_command(waiting.asked.order));
             tracing::info!(target: LOG_TARGET, node, order, "received a cluster command from another node");
-            reply(&shared, members, waiting).await;
+            reply(shared, members, waiting).await;
         }
     };
     tokio::join!(sort, work);

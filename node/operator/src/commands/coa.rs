@@ -35,6 +35,7 @@ use holdfast_control::engine::login::ignored_attribute_log;
 use holdfast_control::engine::{quotas, session_commands};
 use holdfast_io::clock;
 use holdfast_io::coa_socket::{CoaSocket, Datagram};
+use holdfast_io::tasks::Task;
 use holdfast_lns::rows::multi_line::LineSettings;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_protocol::SessionIds;
@@ -50,6 +51,8 @@ use resend_to_owner::send_to_owners_and_wait;
 use session_count_and_kind::{SESSIONS_MAX, plan};
 
 const LOG_TARGET: &str = "holdfast::operator::coa";
+
+const TASK: Task = Task::essential("coa");
 
 /// The maximum number of concurrent requests. Further requests are rejected.
 const REQUESTS_MAX: usize = 256;
@@ -120,11 +123,15 @@ async fn execute_forwarded_requests(shared: Arc<NodeHandles>) {
     let inbox = shared.members.as_ref().and_then(|members| members.remote_orders().inbox());
     let Some(mut inbox) = inbox else { return };
     while let Some(order) = inbox.recv().await {
-        session_commands::execute(&shared.engine, &order);
+        TASK.catch(|| session_commands::execute(&shared.engine, &order));
     }
 }
 
 async fn listen(listener: Rc<CoaListener>, mut socket: CoaSocket) {
+    while TASK.must_restart(serve_socket(&listener, &mut socket)).await {}
+}
+
+async fn serve_socket(listener: &Rc<CoaListener>, socket: &mut CoaSocket) {
     let (answers, mut ready) = mpsc::channel::<QueuedReply>(REQUESTS_MAX);
     loop {
         tokio::select! {
@@ -212,7 +219,10 @@ impl CoaListener {
         };
         let (listener, answers) = (self.clone(), answers.clone());
         actix::spawn(async move {
-            let outcome = execute_request(&listener.shared, &mut request, to).await;
+            let outcome = TASK.catch_async(execute_request(&listener.shared, &mut request, to)).await;
+            let outcome = outcome.unwrap_or_else(|| {
+                Err(NakReason::new(ErrorCause::ResourcesUnavailable, "internal error").into())
+            });
             if let Some(octets) = listener.finish_request(&request, from, outcome) {
                 let answer = QueuedReply { to: from, from: to, octets };
                 // This fails only if the socket is closed, and then no reply can be sent.

@@ -12,15 +12,18 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_dataplane::rate::Direction;
 use holdfast_dataplane::rate::division::RatePart;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_lns::session::CallSetupProgress;
 use holdfast_management::support::{SearchableCallFields, SubscriberQuery};
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::diagnostic_queries::{
-    DiagnosticQuery, DiagnosticReply, DroppedPacketCount, SessionDiagnostics, UnservedSessionReport,
+    DiagnosticQuery, DiagnosticReply, DroppedPacketCount, ReceivedQuery, SessionDiagnostics,
+    UnservedSessionReport,
 };
 use holdfast_runtime::messages::{SessionCommand, TunnelCommand};
 use holdfast_runtime::peers::Frame;
+use tokio::sync::mpsc::Receiver;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -57,6 +60,10 @@ pub(crate) fn unpack_ids(ids: u32) -> Option<SessionIds> {
 pub async fn serve(shared: Arc<NodeHandles>) {
     let inbox = shared.members.as_ref().and_then(|members| members.inquiries().inbox());
     let Some(mut inbox) = inbox else { return };
+    while Task::optional("diagnosis").must_restart(answer_queries(&shared, &mut inbox)).await {}
+}
+
+async fn answer_queries(shared: &Arc<NodeHandles>, inbox: &mut Receiver<ReceivedQuery>) {
     let mut answering = JoinSet::new();
     while let Some((from, number, question)) = inbox.recv().await {
         if answering.len() >= CONCURRENT_QUERIES_MAX {

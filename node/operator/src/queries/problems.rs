@@ -122,8 +122,7 @@ async fn record_changes(backend: &NodeBackend) {
     let mut latest = backend.follow_problems();
     while latest.changed().await.is_ok() {
         let (recorder, problems) = (recorder.clone(), latest.borrow_and_update().clone());
-        // A panic has been reported already.
-        let _ = tokio::task::spawn_blocking(move || lock(&recorder).update(&problems)).await;
+        holdfast_io::tasks::blocking(move || lock(&recorder).update(&problems)).await;
         sleep(EARLY_SIGNS_INTERVAL).await;
     }
 }

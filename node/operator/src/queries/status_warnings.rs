@@ -143,6 +143,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(each(Code::NicQueues, fast_path::warnings(&shared.dataplane)))
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
         .chain(supervision_conditions(process))
+        .chain(crate::background::conditions())
         .chain(undecodable_rows_condition(shared))
         .chain(crate::commands::shared_networks::condition(shared))
         .chain(when(Code::UnknownNames, shared.engine.subscribers.unknown_names().warning()))

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::trace_events::{report_missed_packets, trace_packet};
+use holdfast_io::packet_capture::CapturedPacket;
+use holdfast_io::tasks::Task;
 use holdfast_management::api::{ApiError, ErrorCode, TraceLine};
 use holdfast_management::support::{ACTIVE_TRACES_MAX, SubscriberQuery, TraceEvent};
 use holdfast_protocol::SessionIds;
@@ -136,18 +138,24 @@ pub async fn serve(shared: Arc<NodeHandles>) {
         return;
     };
     while let Some(output) = outbox.recv().await {
-        let order = trace_messages::encode_event(output.number, &output.line);
-        members.peers().send_at_leisure(output.member, Frame::Order(order));
+        Task::optional("trace-lines").catch(|| {
+            let order = trace_messages::encode_event(output.number, &output.line);
+            members.peers().send_at_leisure(output.member, Frame::Order(order));
+        });
     }
 }
 
 /// Selects the sessions whose packets the packet threads copy, and adds the copies to the traces. Spawn it as
 /// a task.
 pub async fn serve_packets(shared: Arc<NodeHandles>) {
+    let Some(mut copies) = shared.dataplane.tap().copies() else { return };
+    while Task::optional("trace-packets").must_restart(trace_copies(&shared, &mut copies)).await {}
+}
+
+async fn trace_copies(shared: &Arc<NodeHandles>, copies: &mut mpsc::Receiver<CapturedPacket>) {
     let tap = shared.dataplane.tap();
-    let Some(mut copies) = tap.copies() else { return };
     loop {
-        tap.choose(traced_sessions(&shared).await);
+        tap.choose(traced_sessions(shared).await);
         let missed = tap.take_missed();
         if missed > 0 {
             shared.metrics.add(Counter::TracedMissed, missed);

@@ -17,6 +17,7 @@ use holdfast_cluster::{NodeId, Table};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_management::api::{Condition, ConditionCode};
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_service::human;
@@ -80,7 +81,8 @@ pub async fn start(shared: &Arc<NodeHandles>) {
         Some(end_ms) => apply(shared, end_ms).await,
         None => 0,
     };
-    tokio::spawn(sync_with_members(shared.clone(), end_ms));
+    Task::essential("hold-down")
+        .spawn(&(shared.clone(), end_ms), |(shared, end_ms)| sync_with_members(shared, end_ms));
 }
 
 pub(super) fn begin(config: &Config, table: &Table) -> io::Result<()> {

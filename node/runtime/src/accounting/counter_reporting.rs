@@ -18,6 +18,7 @@ use std::{fs, io};
 use compact_str::CompactString;
 use holdfast_cluster::Table;
 use holdfast_cluster::table::Owed;
+use holdfast_io::tasks::Task;
 use holdfast_io::{atomic_file, clock};
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
@@ -33,6 +34,8 @@ use crate::traffic::tally::ProcessIncarnation;
 use crate::traffic::{CounterStore, TotalsBySession, TrafficTotals};
 
 const LOG_TARGET: &str = "holdfast::accounting::checkpoint";
+
+pub(super) const TASK: Task = Task::essential("traffic-counters");
 
 /// How often a standalone node writes the totals.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -188,21 +191,21 @@ impl CounterCheckpoint {
         // This node has finished counting for the Stop records below this sequence number. Read it before the
         // counters, so that the counters are final for those Stops.
         let closed_before = self.common.table.published().accounting.closed_before();
-        let mut counted = spawn_blocking(move || checkpoint.count_live()).await.ok()?;
+        let mut counted = spawn_blocking(move || TASK.catch(|| checkpoint.count_live())).await.ok()??;
         // Read the Stops after the live sessions, so that a session that ends in between is in one of the two
         // lists.
         let read = |table: &Table| (open_stops(table).cloned().collect(), table.applied());
         let stops = timeout(TABLE_TIMEOUT, self.common.table.peek(read)).await.ok().flatten();
         let checkpoint = self.clone();
-        let reporting = spawn_blocking(move || {
+        let report = move || {
             checkpoint.count_ended(&mut counted, stops.as_ref());
             let files = checkpoint.report(&mut round, counted, closed_before);
             if let Some((_, applied)) = stops {
                 checkpoint.sweep(&mut round, applied);
             }
             (round, files)
-        });
-        let (round, files) = reporting.await.ok()?;
+        };
+        let (round, files) = spawn_blocking(|| TASK.catch(report)).await.ok()??;
         let stored = timeout(disk_timeout, self.store(files)).await;
         if let Err(error) = stored.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             self.common.metrics.count(Counter::CounterWritesFailed);

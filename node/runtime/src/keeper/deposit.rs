@@ -14,6 +14,7 @@ use holdfast_cluster::log::LOCK_FILE;
 use holdfast_config::Config;
 use holdfast_dataplane::ledger::{self, CounterMemoryLayout, SharedMemoryCounters};
 use holdfast_io::shared_memory::{self, SharedMapping};
+use holdfast_io::tasks::Task;
 use holdfast_io::{Dataplane, SocketGroup, Tun, TunInterfaceHandle, clock};
 
 use super::claim::{self, InheritedResources};
@@ -171,7 +172,7 @@ impl KeeperDescriptorSync {
         let keeper_sync =
             Arc::new(Self { dataplane, state: Mutex::new(Some(state)), after_exit: ArcSwap::default() });
         let seen = Arc::downgrade(&keeper_sync);
-        std::thread::Builder::new().name("deposit".into()).spawn(move || {
+        Task::essential("deposit").spawn_thread(move || {
             while seen.upgrade().map(|keeper_sync| keeper_sync.sync_with_keeper()).is_some() {
                 std::thread::sleep(POLL_INTERVAL);
             }

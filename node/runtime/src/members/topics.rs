@@ -1,8 +1,9 @@
 //! Dispatches messages from other members to listeners by topic. The listeners define the payloads, which are
 //! opaque here.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use holdfast_cluster::NodeId;
 
 /// Length of a topic's tag, which repeats one byte. It must exceed four, because any four-byte message is a
@@ -55,7 +56,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 
 /// The listener of each topic. Messages that arrive before their topic has a listener are dropped.
 #[derive(Debug, Default)]
-pub struct TopicListeners([OnceLock<Arc<dyn TopicListener>>; Topic::ALL.len()]);
+pub struct TopicListeners([ArcSwapOption<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
     const ALL: [Self; 17] = [
@@ -107,9 +108,9 @@ impl Topic {
 }
 
 impl TopicListeners {
-    /// Registers the listener of a topic. Later registrations are ignored.
+    /// Registers the listener of a topic. It replaces an earlier one, whose task has been restarted.
     pub fn listen(&self, topic: Topic, listener: Arc<dyn TopicListener>) {
-        let _ = self.0[topic as usize].set(listener);
+        self.0[topic as usize].store(Some(Arc::new(listener)));
     }
 
     /// Passes a message to its topic's listener. Returns `false` if it has no known topic tag.
@@ -117,7 +118,7 @@ impl TopicListeners {
         let Some(topic) = Topic::ALL.into_iter().find(|topic| order.starts_with(&topic.tag())) else {
             return false;
         };
-        if let Some(listener) = self.0[topic as usize].get() {
+        if let Some(listener) = &*self.0[topic as usize].load() {
             listener.on_message(from, &order[TAG_BYTES..]);
         }
         true
@@ -132,5 +133,26 @@ mod tests {
     fn each_topic_has_its_own_tag() {
         let tags = std::collections::BTreeSet::from(Topic::ALL.map(Topic::tag));
         assert_eq!(tags.len(), Topic::ALL.len());
+    }
+
+    #[derive(Debug)]
+    struct Forwarder(std::sync::mpsc::Sender<Vec<u8>>);
+
+    impl TopicListener for Forwarder {
+        fn on_message(&self, _: NodeId, message: &[u8]) {
+            self.0.send(message.to_vec()).expect("the test receives");
+        }
+    }
+
+    #[test]
+    fn listener_of_a_restarted_task_gets_the_messages() {
+        let listeners = TopicListeners::default();
+        let inboxes = [(); 2].map(|()| {
+            let (sender, inbox) = std::sync::mpsc::channel();
+            listeners.listen(Topic::LinesHeard, Arc::new(Forwarder(sender)));
+            inbox
+        });
+        assert!(listeners.take(NodeId::new(2), &Topic::LinesHeard.encode(b"report")));
+        assert_eq!(inboxes.map(|inbox| inbox.try_recv().ok()), [None, Some(b"report".to_vec())]);
     }
 }

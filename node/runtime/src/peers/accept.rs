@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
+use holdfast_io::tasks::Task;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -184,7 +185,9 @@ impl Acceptor {
             }
         };
         let (node, boot) = (hello.node, hello.boot);
-        let task = tokio::spawn(self.clone().serve_connection(member.clone(), stream, address, key));
+        let serving = self.clone().serve_connection(member.clone(), stream, address, key);
+        // A panic closes the connection, and the member dials again.
+        let task = tokio::spawn(Task::essential("peers-receive").catch_async(serving));
         let entry = InboundConnection { task: task.abort_handle(), key, boot, from, shown };
         if let Some(earlier) = inbound.replace(entry) {
             // The task is not polled again, so no frame of the old connection follows a frame of the new one.

@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_io::inter_node::wire;
+use holdfast_io::tasks::Task;
 use holdfast_telemetry::metrics::Counter;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
@@ -71,8 +72,8 @@ pub(super) fn start(
                 }
             };
             tokio::spawn(dial);
-            tokio::spawn(supervise("accept", move || acceptor.clone().run(tcp.clone())));
-            tokio::spawn(supervise("datagrams", move || {
+            tokio::spawn(supervise("peers-accept", move || acceptor.clone().run(tcp.clone())));
+            tokio::spawn(supervise("peers-datagrams", move || {
                 receive(udp.clone(), shared.clone(), events.clone())
             }));
             // No value is ever sent. This completes when the sender is dropped.
@@ -85,21 +86,19 @@ pub(super) fn start(
 
 fn spawn_dialler(member: Arc<Member>, shared: Arc<TransportState>, events: Arc<dyn PeerEventHandler>) {
     let dialler = Arc::new(Dialler { node: member.config.load().id, member, shared, events });
-    tokio::spawn(supervise("dial", move || {
+    tokio::spawn(supervise("peers-dial", move || {
         let dialler = dialler.clone();
         async move { dialler.run().await }
     }));
 }
 
-/// Runs a task and restarts it after a panic, so that one faulty peer cannot cut off the others.
+/// Runs a task and restarts it after a panic, so that one faulty peer cannot cut off the others. For the same
+/// reason, the delay does not grow.
 async fn supervise<F>(name: &'static str, task: impl Fn() -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    while let Err(error) = tokio::spawn(task()).await {
-        if error.is_cancelled() {
-            return;
-        }
+    while Task::essential(name).catch_async(task()).await.is_none() {
         tracing::error!(target: LOG_TARGET, name, "a task of the peers thread panicked; restarting the task");
         tokio::time::sleep(RECONNECT_BACKOFF.0).await;
     }

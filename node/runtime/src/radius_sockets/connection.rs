@@ -5,12 +5,15 @@ use std::sync::Arc;
 
 use holdfast_aaa::radius::client::{EndpointId, EndpointSettings};
 use holdfast_config::Transport;
+use holdfast_io::tasks::Task;
 use socket2::{SockAddr, SockRef};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{SocketEvent, server_name, tls, udp};
+
+const TASK: Task = Task::essential("radius-connection");
 
 /// Packets that wait for a TLS stream; more are dropped.
 const STREAM_QUEUE: usize = 256;
@@ -38,7 +41,10 @@ impl RadiusConnection {
         let (sink, task) = match &settings.transport {
             Transport::Udp => {
                 let socket = Arc::new(udp::open(settings.address)?);
-                let task = tokio::spawn(udp::receive(socket.clone(), settings.address, key, arrivals));
+                let context = (socket.clone(), settings.address, key, arrivals);
+                let task = TASK.spawn(&context, |(socket, server, key, arrivals)| {
+                    udp::receive(socket, server, key, arrivals)
+                });
                 (PacketSink::Udp(socket, settings.address.into()), task)
             }
             Transport::Tls(files) => {
@@ -48,7 +54,17 @@ impl RadiusConnection {
                     &tls::expected_name(files, settings.address),
                     settings.address,
                 );
-                let task = tls::run_connection(settings.address, config, name, queue, key, number, arrivals);
+                let run =
+                    tls::run_connection(settings.address, config, name, queue, key, number, arrivals.clone());
+                let task = async move {
+                    if TASK.catch_async(run).await.is_none() {
+                        // The client then opens a new connection.
+                        let ((endpoint, socket), why) = (key, "internal error".to_owned());
+                        let _ = arrivals
+                            .send(SocketEvent::Ended { endpoint, socket, connection: number, why })
+                            .await;
+                    }
+                };
                 (PacketSink::Stream(packets), tokio::spawn(task))
             }
         };

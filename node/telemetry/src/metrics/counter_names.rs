@@ -334,6 +334,8 @@ counters! {
     TunnelActorRestarts => "tunnel_actor_restarts_total", "Tunnel actors restarted after a panic.";
     ArbiterRestarts => "arbiter_restarts_total", "Control threads restarted after a panic.";
     PanicLoops => "panic_loops_total", "Sessions and tunnels closed because their actor kept panicking.";
+    Panics => "panics_total", "Internal errors (panics) anywhere in the daemon.";
+    TaskFailures => "task_failures_total", "Panics of background tasks and threads; the problem task_failed names them.";
     DigestRefused => "control_digest_refused_total", "L2TPv3 control messages dropped because their digest was missing or wrong.";
     MppeOpened => "mppe_sessions_opened_total", "Sessions that opened with MPPE encryption.";
     MppeFailed => "mppe_failures_total",

@@ -10,7 +10,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::records::{Reason, SessionRow};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_io::clock;
+use holdfast_io::{clock, tasks};
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_management::api::{CallOutage, Condition, ConditionCode};
 use holdfast_protocol::TunnelId;
@@ -125,8 +125,7 @@ impl OutageMonitor {
         let mut saving: Option<tokio::task::JoinHandle<()>> = None;
         for round in 0_u64.. {
             let (monitor, shared) = (self.clone(), shared.clone());
-            // A panic has been reported already.
-            let _ = spawn_blocking(move || monitor.evaluate(&shared, round)).await;
+            tasks::blocking(move || monitor.evaluate(&shared, round)).await;
             if saving.as_ref().is_none_or(|task| task.is_finished()) {
                 let monitor = self.clone();
                 saving = Some(spawn_blocking(move || monitor.save()));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Health;
 use holdfast_control::actors::context::NodeHandles;
+use holdfast_io::tasks::Task;
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{ApiError, ClusterOperation};
 use holdfast_protocol::Group;
@@ -25,8 +26,19 @@ pub async fn run(shared: Arc<NodeHandles>, progress: Arc<ThreadProgressRegistry>
     let is_founder = shared.table.published().incarnation() == 1
         && matches!(&shared.config.load().cluster, Some(cluster) if !cluster.join && !cluster.automatic);
     let mut reclaim = TunnelGroupReclaimer::monitor(clock::since_boot(), is_founder);
-    while let Some(among) = next_request(&shared, members, &mut reclaim, Some(&progress)).await {
-        let moved = move_share(&shared, members, among).await;
+    // The state outlives a restart, or else a drained founder would take its first share again.
+    let task = Task::essential("failback");
+    while task.must_restart(reclaim_share(&shared, members, &mut reclaim, &progress)).await {}
+}
+
+async fn reclaim_share(
+    shared: &NodeHandles,
+    members: &Members,
+    reclaim: &mut TunnelGroupReclaimer,
+    progress: &ThreadProgressRegistry,
+) {
+    while let Some(among) = next_request(shared, members, reclaim, Some(progress)).await {
+        let moved = move_share(shared, members, among).await;
         if !reclaim.handle_result(clock::since_boot(), moved.as_ref().ok().copied()) {
             continue;
         }

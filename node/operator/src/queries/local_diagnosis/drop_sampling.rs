@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
-use holdfast_io::clock;
-use tokio::task::spawn_blocking;
+use holdfast_io::{clock, tasks};
 use tokio::time::sleep;
 
 /// How often the drop counters are sampled.
@@ -27,7 +26,6 @@ pub async fn sample_drops(shared: Arc<NodeHandles>) {
             let exists = |(tunnel, session)| shared.directory.session(tunnel, session).is_some();
             times.retain(exists);
         };
-        // A panic has been reported already.
-        let _ = spawn_blocking(sample).await;
+        tasks::blocking(sample).await;
     }
 }

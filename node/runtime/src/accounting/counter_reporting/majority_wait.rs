@@ -43,6 +43,7 @@ impl CounterCheckpoint {
     }
 
     async fn query(&self, ids: &[&str]) -> bool {
+        holdfast_planted_bugs::task_panic::strike("accounting-job");
         let Some(members) = &self.common.members else {
             return true;
         };

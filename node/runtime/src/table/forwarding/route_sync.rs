@@ -21,6 +21,7 @@ use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::KernelRoutes;
 use holdfast_io::anycast::AnycastService;
 use holdfast_io::anycast::announcer::MetricOffsets;
+use holdfast_io::tasks::Task;
 use holdfast_lns::rows;
 use holdfast_lns::rows::multi_line::LinePreference;
 use holdfast_ppp::Ncp;
@@ -105,7 +106,8 @@ impl RouteSync {
         vrfs: Arc<VrfMonitor>,
     ) -> std::io::Result<Self> {
         let (sender, changes) = crossbeam_channel::bounded(1);
-        let run = move || worker::run(&changes, kernel, presence.as_deref(), &directory, &vrfs);
+        let work = move || worker::run(&changes, kernel, presence.as_deref(), &directory, &vrfs);
+        let run = || Task::essential("routes").catch(work).unwrap_or_default();
         Ok(Self {
             changes: PendingRouteChanges { pools: Some(pools), ..PendingRouteChanges::default() },
             tagged: BTreeSet::new(),
@@ -141,6 +143,12 @@ impl RouteSync {
     /// Sends the changes to the routes thread, with this node's groups if they have changed. While that
     /// thread is busy, the changes accumulate here.
     pub(crate) fn flush(&mut self, owned: Option<BTreeSet<Group>>) {
+        // The routes are derived from the table, and cannot be rebuilt without it. Their failure is therefore one of
+        // the table, after which a member freezes and keeps forwarding.
+        assert!(
+            !self.thread.as_ref().is_some_and(|(_, thread)| thread.is_finished()),
+            "the thread routes panicked"
+        );
         let changes = &mut self.changes;
         changes.owned = owned.or(changes.owned.take());
         let is_due = !changes.rows.is_empty() || changes.pools.is_some() || changes.owned.is_some();

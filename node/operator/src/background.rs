@@ -1,0 +1,56 @@
+//! Starts this crate's background tasks, and reports the failed tasks of the whole daemon.
+
+use std::sync::Arc;
+
+use holdfast_io::clock;
+use holdfast_io::coa_socket::CoaSocket;
+use holdfast_io::tasks::{self, Phase, Task, Tasks};
+use holdfast_management::api::{Condition, ConditionCode};
+
+use crate::NodeBackend;
+use crate::cluster::handover::{self, failback_driver};
+use crate::cluster::member_rpc::MemberRpc;
+use crate::cluster::{
+    auto_membership, finalization, leader_commands, pseudowire_failover, rolling_restart, witness_role,
+};
+use crate::commands::{coa, shared_networks};
+use crate::queries::{local_diagnosis, problems, trace};
+
+/// Starts the tasks for a node that has become ready.
+pub fn spawn(tasks: &mut Tasks, members: &Arc<MemberRpc>, coa_sockets: Vec<CoaSocket>) {
+    let NodeBackend { shared, process, .. } = &**members.backend();
+    // These supervise themselves, because their receiver, socket or state must survive a restart.
+    tasks.add(Phase::Stopping, tokio::spawn(handover::serve(shared.clone())));
+    tasks.add(Phase::Serving, tokio::spawn(leader_commands::serve(shared.clone())));
+    tasks.add(Phase::Serving, tokio::spawn(failback_driver::run(shared.clone(), process.pulses.clone())));
+    tasks.add(Phase::Serving, tokio::spawn(local_diagnosis::serve(shared.clone())));
+    tasks.add(Phase::Serving, tokio::spawn(trace::serve(shared.clone())));
+    tasks.add(Phase::Serving, tokio::spawn(trace::serve_packets(shared.clone())));
+    coa::start(shared, coa_sockets).into_iter().for_each(|task| tasks.add(Phase::Serving, task));
+
+    tasks.spawn(Task::essential("restart-failback"), shared, rolling_restart::take_share_after_restart);
+    tasks.spawn(Task::essential("witness-role"), shared, witness_role::follow_role_changes);
+    tasks.spawn(Task::essential("membership"), shared, auto_membership::reconcile_membership);
+    tasks.spawn(Task::essential("unfit-handover"), shared, handover::hand_over_while_unfit);
+    tasks.spawn(Task::essential("pseudowire-reports"), shared, pseudowire_failover::report);
+    tasks.spawn(Task::essential("pseudowire-handover"), shared, pseudowire_failover::hand_over);
+    tasks.spawn(Task::essential("shared-networks"), members, shared_networks::sync_shared_networks);
+    tasks.spawn(Task::optional("finalization"), members, finalization::run_countdown);
+    tasks.spawn(Task::optional("drop-samples"), shared, local_diagnosis::sample_drops);
+    tasks.spawn(Task::optional("problem-reports"), members, MemberRpc::keep_reporting);
+    tasks.spawn(Task::optional("problem-checks"), members.backend(), problems::keep_checking);
+}
+
+/// Returns a problem for each task that has panicked recently.
+pub(crate) fn conditions() -> impl Iterator<Item = Condition> {
+    let now = clock::since_boot();
+    let failures = tasks::failures(now).into_iter();
+    failures.map(move |failure| ConditionCode::TaskFailed.about(failure.name(), failure.text(now)))
+}
+
+/// Describes the essential tasks that keep failing.
+pub(crate) fn unready_reasons() -> impl Iterator<Item = String> {
+    let now = clock::since_boot();
+    let failures = tasks::failures(now).into_iter();
+    failures.filter(move |failure| failure.prevents_readiness(now)).map(move |failure| failure.text(now))
+}
