@@ -3,6 +3,7 @@
 
 mod delivery;
 mod fixture;
+mod identity;
 mod late_updates;
 mod subscribers;
 
@@ -25,7 +26,7 @@ struct Test {
     run: fn(&mut Isp) -> Result<()>,
 }
 
-const LONG_TESTS: &[&[Test]] = &[delivery::LONG_TESTS, late_updates::LONG_TESTS];
+const LONG_TESTS: &[&[Test]] = &[delivery::LONG_TESTS, identity::LONG_TESTS, late_updates::LONG_TESTS];
 
 /// Runs all tests whose name contains the filter, one after the other.
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
