@@ -114,7 +114,8 @@ pub fn on_call_ended(shard: &ShardContext, ids: SessionIds) {
         token: STOP_TOKEN | authentication::token(ids),
         groups: vec![login.group.as_str().into()],
         purpose: AuthOrAccounting::Accounting,
-        content,
+        // With a log, a Stop that the server cannot store does not count against a server that answers others.
+        content: content.with_log(Arc::default()),
         patience: STOP_TIMEOUT,
         wanted: None,
         lac: None,
