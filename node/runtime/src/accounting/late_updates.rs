@@ -98,8 +98,8 @@ impl AccountingDeliveryTask {
         })
     }
 
-    /// Leaves out the IPv4 address if the user has it again. A server that keys leases by line or by user would free the
-    /// lease of the new session.
+    /// Leaves out the IPv4 address if the user has it again. A server that keys leases by line or by user would free
+    /// the lease of the new session.
     fn without_reused_address(&self, stop: &Owed) -> Arc<Owed> {
         let is_reused = |address: &Prefix| {
             let mut online = self.common.directory.of_user(stop.session.user().unwrap_or_default());

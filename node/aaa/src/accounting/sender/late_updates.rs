@@ -1,8 +1,8 @@
 //! Keeps an Interim-Update from being stored after its session's Stop, which would lower the bill.
 //!
-//! A server may still be working on an update that it has not answered, so the Stop is *held* until the server must have
-//! finished or dropped that update. Every member knows the unanswered updates of all members, so a failover keeps the
-//! hold.
+//! A server may still be working on an update that it has not answered, so the Stop is *held* until the server must
+//! have finished or dropped that update. Every member knows the unanswered updates of all members, so a failover keeps
+//! the hold.
 //!
 //! A login of the same user ends the hold, because the server would count the old session against its limits. Only a
 //! second copy of the Stop can then correct the bill. Not every billing system tolerates one: see [`HeldStopPolicy`].
@@ -149,7 +149,7 @@ impl Sender {
         }
     }
 
-    /// Whether the policy allows repetitions, and this Stop may be one. After a failover, that applies to any held Stop.
+    /// Whether the policy allows repetitions, and this Stop may be one. After a failover, any held Stop may be.
     pub fn may_be_repetition(&self, sequence: u64) -> bool {
         let repeats = self.late_updates.policy == HeldStopPolicy::Repeat;
         self.records

@@ -21,7 +21,8 @@ const ON_WAIT_MAX: Duration = Duration::from_secs(30);
 /// An overtaken record is reported after this time. Until then, a retransmission or the next server may succeed.
 const REPORT_AFTER: Duration = Duration::from_secs(15);
 
-/// Maximum requests in flight, apart from retries of ignored records. It exceeds what the window releases during the timeout of a request.
+/// Maximum requests in flight, apart from retries of ignored records. It exceeds what the window releases during the
+/// timeout of a request.
 const IN_FLIGHT_MAX: usize = 64 * WINDOW;
 
 /// Why a request may be sent.
@@ -222,7 +223,7 @@ impl ServerGroup {
     }
 
     /// Selects a request that is likely to get a reply. Good and bad records come in runs, such as those of one LAC. An
-    /// update is promising because the server has stored its session's Start, but updates must not displace all records.
+    /// update is promising because its session's Start was stored, but updates must not displace all records.
     fn probe(&self) -> Option<RequestKey> {
         let near = self.probe_near.and_then(|near| {
             let neighbours =

@@ -1,8 +1,8 @@
 //! Delays a login until RADIUS knows that the user's earlier sessions have ended. Otherwise a session limit would keep
 //! the subscriber out, and a prepaid volume would be granted twice.
 //!
-//! If the CPE has lost power or the line was interrupted, the earlier session is still open, and keepalives would end it
-//! only after minutes. Its owner therefore probes it first, and ends it after 2 s without a reply.
+//! If the CPE has lost power or the line was interrupted, the earlier session is still open, and keepalives would end
+//! it only after minutes. Its owner therefore probes it first, and ends it after 2 s without a reply.
 //!
 //! ```text
 //!   new call --> open session on this line? probe it --> terminating sessions? wait for their end
