@@ -45,6 +45,9 @@ pub struct Arguments {
     /// Run only the lab tests whose name contains this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     filter: String,
+    /// Also run rustfmt, clippy and the slower suites, as CI does
+    #[arg(long)]
+    ci: bool,
     /// Run all scenarios and more seeds; takes hours instead of minutes, and resumes where it stopped
     #[arg(long)]
     long: bool,
@@ -127,6 +130,9 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
     let results = worker::run_all(suites, jobs, &context);
     if arguments.only.is_empty() && !arguments.long {
         println!("\nOnly one scenario of each kind was run. Use `--long` to run all scenarios.");
+        if !arguments.ci {
+            println!("These suites run only with `--ci`: {}.", suites::ONLY_IN_CI.join(", "));
+        }
     }
     if arguments.only.is_empty() && arguments.kubernetes.context.is_none() {
         println!(
@@ -145,6 +151,7 @@ impl Arguments {
     fn wants(&self, suite: &Suite) -> bool {
         match self.only.is_empty() {
             true if suites::ONLY_IN_LONG.contains(&suite.name) => self.long,
+            true if suites::ONLY_IN_CI.contains(&suite.name) => self.ci || self.long,
             true => suite.name != KUBERNETES || self.kubernetes.context.is_some(),
             false => self.only.iter().any(|name| name == suite.name),
         }
