@@ -40,7 +40,7 @@ fn renamed_nas(isp: &mut Isp) -> Result<()> {
     for node in &isp.nodes {
         node.reload(|config| config.replace("nas_ip_address = \"127.0.0.1\"", renamed))?;
     }
-    isp.kill_node(0)?;
+    isp.kill_owner(0)?;
     let bytes = isp.ping(call)?;
     isp.hang_up(call);
     isp.expect_rows("%", &[Closed(bytes)])?;
