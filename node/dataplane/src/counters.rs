@@ -301,7 +301,7 @@ impl SharedSessionState {
         }
     }
 
-    pub(crate) fn name_servers(&self) -> Arc<Vec<IpAddr>> {
+    pub(crate) fn dns_servers(&self) -> Arc<Vec<IpAddr>> {
         self.name_servers.load_full()
     }
 

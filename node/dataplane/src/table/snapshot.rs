@@ -152,7 +152,7 @@ fn session_fields(table: &ForwardingTable, index: u32) -> SessionFields {
         is_policed: shared.buckets.is_policed(),
         aggregates: shared.buckets.membership(),
         interface_id: shared.interface_id(),
-        dns_servers: shared.name_servers(),
+        dns_servers: shared.dns_servers(),
         switched_to: shared.onward(),
         site_addresses: shared.ends(),
         pseudowire: circuit.map(|it| (it.entry.attachment.clone(), it.entry.fixed)),

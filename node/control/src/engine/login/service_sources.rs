@@ -7,7 +7,7 @@ use holdfast_lns::subscriber_profile::SubscriberProfile;
 
 use crate::engine::ControlPlaneState;
 
-/// Must be called before the profile's policies are applied. `local` is the origin of a profile that is not from RADIUS.
+/// Must be called before the profile's policies are applied. `local` is the origin if RADIUS is not.
 pub fn record(shared: &ControlPlaneState, profile: &mut SubscriberProfile, local: Origin) {
     if shared.table.published().version() >= SERVICE_SOURCES_FROM {
         let origin = if profile.identity.server_group.is_empty() { local } else { Origin::AccessAccept };
