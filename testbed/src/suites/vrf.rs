@@ -3,6 +3,7 @@
 
 mod bonded_customer;
 mod business;
+mod host_faults;
 mod scenarios;
 mod topology;
 mod traffic;

@@ -55,7 +55,7 @@ fn with_groups(sections: &[&str]) -> Config {
     ))
 }
 
-/// The user, the group that accepts it, the VRF in the reply, and the resulting VRF or the key that the rejection names.
+/// The user, the group that accepts it, the VRF in the reply, and the resulting VRF or the key in the rejection.
 type Login<'a> = (&'a str, &'a str, Option<&'a str>, Result<&'a str, &'a str>);
 
 /// Also checks that a warning predicts each rejection, and that there is none without a rejection.

@@ -1,5 +1,5 @@
 //! Decides whether the server group that has accepted a login is entitled to put it into its VRF, and warns about the
-//! settings that lead to such rejections. See "Who selects what" in docs/vrfs.md.
+//! settings that lead to such rejections. See docs/vrfs.md.
 //!
 //! A subscriber can type any realm. The realm therefore counts only if the server has seen it, or serves no other VRF.
 

@@ -7,6 +7,7 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::node_api;
 use holdfast_management::api::VrfStatus;
 
+use super::host_faults;
 use super::topology::{HOST, NETWORKS, VrfTopology, add_addresses, shell, vrf_sections};
 use super::traffic::{ALL_FLOWS, FAST_FLOWS, LOSSLESS_FLOWS, Traffic};
 use crate::suites::keeper::wait_for;
@@ -31,9 +32,10 @@ pub enum Extra {
 }
 
 #[rustfmt::skip]
-pub const ALL: [Scenario; 5] = [
+pub const ALL: [Scenario; 6] = [
     Scenario { name: "isolation", is_long: false, extra: None, nodes: 1, steps: isolation },
     Scenario { name: "standalone", is_long: true, extra: None, nodes: 1, steps: standalone },
+    Scenario { name: "host-faults", is_long: true, extra: None, nodes: 1, steps: host_faults::run },
     Scenario { name: "cluster", is_long: true, extra: None, nodes: 3, steps: cluster },
     Scenario { name: "upgrade", is_long: true, extra: Some(Extra::NextRelease), nodes: 3, steps: upgrade },
     Scenario { name: "business", is_long: true, extra: Some(Extra::FreeRadius), nodes: 3, steps: super::business::run },
@@ -76,6 +78,8 @@ fn isolation(bed: &mut VrfTopology, traffic: &Traffic) -> Result<()> {
     }
     expect_fast_path(&bed.members[0], traffic)?;
     expect_communities(bed)?;
+    host_faults::expect_safe_boot_script()?;
+    host_faults::expect_icmp_errors_stay_inside(bed)?;
     bed.members[0].namespace.ip(&format!("route add {} via 10.2.1.1 dev to-blue vrf red", HOST[0]))?;
     wait_for("the planted leak", || {
         Ok(traffic.violations().contains(r#"("red", "upload", 4) reached Router of blue"#))
@@ -233,7 +237,7 @@ fn vrfs(member: &Member) -> Vec<VrfStatus> {
     node_api::status(&member.node.socket()).map(|status| status.vrfs).unwrap_or_default()
 }
 
-fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {
+pub fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {
     wait_for(&format!("red {state} on node {}", member.id), || {
         Ok(vrfs(member).first().is_some_and(has_state))
     })

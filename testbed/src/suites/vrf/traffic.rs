@@ -162,6 +162,10 @@ impl Traffic {
         self.lock().violations.clone()
     }
 
+    pub fn forget_violations(&self) {
+        self.lock().violations.clear();
+    }
+
     fn round(&self, lacs: &mut [ConnectedLac], routers: &[RouterSockets], services: &[Socket]) {
         let ([high, low], start, mut buffer) = (self.rounds().to_be_bytes(), Instant::now(), [0; 2048]);
         self.lock().rounds += 1;
@@ -308,7 +312,7 @@ pub fn udp_packet(ends: [IpAddr; 2], port: u16, (size, ttl): (usize, u8), payloa
 }
 
 /// The internet checksum (RFC 1071) of an even number of bytes.
-fn checksum(bytes: &[u8]) -> [u8; 2] {
+pub fn checksum(bytes: &[u8]) -> [u8; 2] {
     let sum: u32 = bytes.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
     (!((sum % 0xffff) as u16)).to_be_bytes()
 }
