@@ -206,7 +206,8 @@ mod tests {
             let row = rows.clone().find(|(sections, _)| sections.contains(&format!("`{header}`")));
             let listed = row.map_or("", |(_, keys)| keys);
             let section = SECTIONS.iter().find(|section| section.header() == *header).expect(header);
-            for key in (section.keys)().iter().map(|key| key.name) {
+            // A key such as `password_file` only supplies the value of another key.
+            for key in (section.keys)().iter().map(|key| key.name).filter(|key| !key.ends_with("_file")) {
                 let is_listed = listed.contains(&format!("`{key}`")) != listed.starts_with("All");
                 // A private key is compared as part of its certificate's value.
                 let compared_as = if key == "key" { "certificate" } else { key };
