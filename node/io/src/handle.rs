@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use holdfast_dataplane::shared_settings::SharedSettingsWriter;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{ShardCounters, ShardTotals, SharedSessionState, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
@@ -475,7 +476,7 @@ impl SharedDataplaneState {
     }
 
     fn threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.threads.lock().unwrap_or_else(PoisonError::into_inner)
+        self.threads.lock()
     }
 }
 

@@ -10,7 +10,7 @@ mod orphaned_sas;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -18,6 +18,7 @@ use holdfast_config::{Config, Pattern};
 use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::ipsec::{InterfaceIndex, IpsecRequirements, Mode, SaPair, SasAndInterfaces};
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 
 use super::netlink::ipsec::{Policy, XfrmNotification};
@@ -92,7 +93,7 @@ impl Monitor {
 
     /// Applies a new configuration. A datagram that arrives after this call is checked against it.
     pub fn configure(&self, config: &Config) {
-        let mut settings = lock(&self.settings);
+        let mut settings = self.settings.lock();
         settings.interfaces = config.uses_routed_ipsec().then(|| config.ipsec.interfaces.clone());
         let rules = Arc::new(config.ipsec_rules());
         if rules != settings.rules {
@@ -112,7 +113,7 @@ impl Monitor {
     /// # Errors
     /// The kernel did not answer.
     pub fn interface_to(&self, local: Option<IpAddr>, peer: IpAddr) -> io::Result<Option<InterfaceIndex>> {
-        let mut routes = lock(&self.routes);
+        let mut routes = self.routes.lock();
         let mut netlink = routes.take().map_or_else(Netlink::open, Ok)?;
         let hops = netlink.find_hops(local.filter(|local| !local.is_unspecified()), None, peer)?;
         *routes = Some(netlink);
@@ -202,7 +203,7 @@ impl Monitor {
 
     /// The periodic check. SAs are read only if `has_changed`, or together with a changed interface or routing rule.
     fn poll(&self, has_changed: bool) {
-        let mut settings = lock(&self.settings);
+        let mut settings = self.settings.lock();
         let is_same = || {
             interfaces(settings.interfaces.as_deref()) == self.view().channels.interfaces()
                 && misrouted_mark(&settings.rules) == settings.misrouted_mark
@@ -303,8 +304,4 @@ fn interfaces(patterns: Option<&[Pattern]>) -> Vec<(InterfaceIndex, String)> {
     let links = Netlink::open().and_then(|mut netlink| netlink.links()).unwrap_or_default();
     let chosen = links.into_iter().filter(|link| link.has_carrier && is_ipsec(link));
     chosen.filter_map(|link| Some((InterfaceIndex::new(link.index)?, link.name))).collect()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use holdfast_protocol::SessionIds;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
 use super::clock;
@@ -83,7 +83,7 @@ impl PacketCapture {
 
     /// Takes the receiver for the copied packets. Later calls return `None`.
     pub fn copies(&self) -> Option<mpsc::Receiver<CapturedPacket>> {
-        self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.receiver.lock().take()
     }
 
     /// Returns and resets the number of traced packets that could not be copied.

@@ -15,7 +15,7 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use active_addresses::ActiveAddresses;
@@ -27,6 +27,7 @@ pub use map_cleanup::{dispose_of, maps_to_empty};
 use neighbours::NeighbourCache;
 use nic_attachment::NicAttachments;
 use nic_monitor::NicMonitor;
+use parking_lot::{Mutex, MutexGuard};
 pub(crate) use rings::{RING_PACKETS, RingBufferReader};
 pub use status::FastPathStatus;
 use transmit_queues::QueueWarnings;
@@ -316,11 +317,11 @@ impl FastPath {
     /// Attaches the program to all NICs that need it, even if that resets their links. Blocks until the
     /// program is loaded. Returns the links to wait for, or `None` if the node's links were left alone.
     pub fn attach(&self) -> Option<LinksBeforeReset> {
-        let saved = lock(&self.shared.carriers_at_start).take();
+        let saved = self.shared.carriers_at_start.lock().take();
         let carriers = saved.unwrap_or_else(LinksBeforeReset::capture);
         self.wait_until_loaded();
         self.shared.poll_nics(LinkResetPolicy::Allowed);
-        let mut follower = lock(self.shared.monitor.get()?.as_ref()?);
+        let mut follower = self.shared.monitor.get()?.as_ref()?.lock();
         Some(follower.take_reset())
             .filter(|names| !names.is_empty())
             .map(|names| carriers.after_reset_of(names))
@@ -334,7 +335,7 @@ impl FastPath {
     /// Sets the trunks (local interfaces of Ethernet pseudowires) that the XDP program may use: those on
     /// which the slow path can serve every pseudowire.
     pub fn note_trunks(&self, usable: Vec<UsableTrunk>) {
-        *lock(&self.shared.usable_trunks) = usable;
+        *self.shared.usable_trunks.lock() = usable;
         self.wake();
     }
 
@@ -352,7 +353,7 @@ impl FastPath {
     /// Polls the NICs with a new configuration, without resetting any link. Blocks.
     pub fn reconfigure(&self, expected: ConfiguredAddresses) {
         if let Some(follower) = self.shared.monitor.wait() {
-            lock(follower).reconfigure(expected);
+            follower.lock().reconfigure(expected);
             self.shared.poll_nics(LinkResetPolicy::Forbidden);
         }
     }
@@ -360,7 +361,7 @@ impl FastPath {
     /// Like [`Self::reconfigure`], but also retries NICs that have rejected the XDP program.
     pub fn retry(&self, expected: ConfiguredAddresses) {
         if let Some(follower) = self.shared.monitor.wait() {
-            lock(follower).forget_refusals();
+            follower.lock().forget_refusals();
         }
         self.reconfigure(expected);
     }
@@ -372,7 +373,7 @@ impl FastPath {
 
     /// Sets the text that tells the operator what the [pending](FastPathStatus::pending) NICs wait for.
     pub fn explain_pending(&self, note: String) {
-        *lock(&self.shared.pending_note) = note;
+        *self.shared.pending_note.lock() = note;
     }
 
     /// Blocks until the maps contain all updates so far, or loading has failed.
@@ -419,7 +420,7 @@ impl FastPath {
 
     /// Returns the BPF links of all NICs. They may still run the previous process's program.
     pub fn hooks(&self) -> Vec<XdpAttachment> {
-        lock(&self.shared.hooks).clone()
+        self.shared.hooks.lock().clone()
     }
 
     /// Returns the maps that other processes access, or `None` until the XDP program is loaded.
@@ -439,8 +440,8 @@ impl FastPath {
 
     /// Which NICs the fast path uses, and why it does not use others.
     pub fn standing(&self) -> FastPathStatus {
-        let status = lock(&self.shared.status).clone();
-        status.explained(&lock(&self.shared.pending_note))
+        let status = self.shared.status.lock().clone();
+        status.explained(&self.shared.pending_note.lock())
     }
 
     /// Returns the number of sessions on the fast path.
@@ -477,7 +478,7 @@ impl FastPath {
 
     /// Names each NIC whose lack of transmit queues sends packets to the slow path, with the remedy.
     pub fn queue_warnings(&self) -> Vec<String> {
-        lock(&self.shared.queue_warnings).texts.clone()
+        self.shared.queue_warnings.lock().texts.clone()
     }
 
     /// The forwarded frames that the kernel or the driver then dropped, if the kernel reports them.
@@ -499,7 +500,7 @@ impl FastPath {
 
 impl FastPathInner {
     fn state(&self) -> Option<MutexGuard<'_, BpfMapState>> {
-        self.state.get().map(lock)
+        self.state.get().map(Mutex::lock)
     }
 
     /// Loads the XDP program and applies the queued table updates. No NIC is enabled for forwarding yet.
@@ -513,7 +514,7 @@ impl FastPathInner {
             Ok(())
         });
         started.inspect_err(|_| {
-            lock(&self.hooks).clear();
+            self.hooks.lock().clear();
             self.monitor.get_or_init(|| None);
         })
     }
@@ -522,7 +523,7 @@ impl FastPathInner {
         let mut kernel = XdpProgram::load(config)?;
         let last_known = NeighbourCache::take(&mut kernel)?;
         let trunks = TrunkBpfMaps::take(&mut kernel, config.trunks())?;
-        let ports = NicAttachments::take(&mut kernel, lock(&self.hooks).clone())?;
+        let ports = NicAttachments::take(&mut kernel, self.hooks.lock().clone())?;
         let follower = NicMonitor::new(config, ports, trunks, last_known)?;
         let state = BpfMapState {
             kernel,
@@ -577,17 +578,17 @@ impl FastPathInner {
 
     /// Polls the NICs. Returns the time until the next poll, or `None` if the program could not be loaded.
     fn poll_nics(&self, resets: LinkResetPolicy) -> Option<Duration> {
-        let mut follower = lock(self.monitor.get()?.as_ref()?);
+        let mut follower = self.monitor.get()?.as_ref()?.lock();
         if !self.is_deferred.load(Ordering::Relaxed) {
             // Renew first, so that the program is never attached without a lease.
             self.renew();
-            follower.note_trunks(lock(&self.usable_trunks).clone());
+            follower.note_trunks(self.usable_trunks.lock().clone());
             if let Some(status) = follower.poll(&self.active_addresses()?, resets) {
                 self.needs_hooks_held.store(follower.resets_on_detach(), Ordering::Relaxed);
-                *lock(&self.hooks) = follower.bpf_links();
+                *self.hooks.lock() = follower.bpf_links();
                 self.publish(status);
                 let packets = self.state()?.kernel.packets_without_queue();
-                lock(&self.queue_warnings).update(follower.queue_advice(), packets, clock::since_boot());
+                self.queue_warnings.lock().update(follower.queue_advice(), packets, clock::since_boot());
             }
         }
         Some(follower.poll_interval())
@@ -605,15 +606,11 @@ impl FastPathInner {
 
     /// Stores the status, and logs it if it has changed.
     fn publish(&self, now: FastPathStatus) {
-        let before = std::mem::replace(&mut *lock(&self.status), now.clone());
+        let before = std::mem::replace(&mut *self.status.lock(), now.clone());
         if before != now {
             tracing::info!(target: LOG_TARGET, "fast path: {now}");
         }
     }
-}
-
-fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn check_privileges() -> Result<(), FastPathError> {

@@ -32,12 +32,13 @@ pub mod verdict;
 mod writer;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::tasks::Task;
+use parking_lot::Mutex;
 
 pub use self::bin::{BinWidth, MeasurementBin};
 pub use self::key::SeriesKey;
@@ -98,7 +99,7 @@ impl LineQualityHandle {
             Task::optional("quality").spawn_thread(move || recorder::run(&for_recorder, &stopped))?,
             Task::optional("quality-disk").spawn_thread(move || writer::run(&for_writer, &inbox))?,
         ];
-        *lock(&quality.threads) = Some((stop, threads));
+        *quality.threads.lock() = Some((stop, threads));
         if let Some(members) = &quality.common.members {
             members.topics().listen(Topic::Quality, quality.clone());
             tokio::spawn(query::serve(quality.clone()));
@@ -108,7 +109,7 @@ impl LineQualityHandle {
 
     /// Stops probing, and writes the measurements of the unfinished 100-second period. Blocks.
     pub fn stop(&self) {
-        let Some((stop, [recording, writing])) = lock(&self.threads).take() else {
+        let Some((stop, [recording, writing])) = self.threads.lock().take() else {
             return;
         };
         self.store.close();
@@ -134,17 +135,17 @@ impl LineQualityHandle {
 
     /// What this node has measured and forwarded, by LAC profile.
     pub fn totals(&self) -> recorder::TotalsByLac {
-        lock(&self.totals).clone()
+        self.totals.lock().clone()
     }
 
     /// Returns the factor by which this node has lengthened the probe intervals.
     pub fn slowdown(&self) -> u16 {
-        lock(&self.status).slowdown.max(1)
+        self.status.lock().slowdown.max(1)
     }
 
     /// Returns the warnings about probing and storage for the operator.
     pub fn warnings(&self) -> Vec<String> {
-        let status = *lock(&self.status);
+        let status = *self.status.lock();
         let paused = status.pause.and_then(|pause| match pause {
             ProbingPauseReason::Starting => None,
             ProbingPauseReason::OlderMember(node) => Some(format!(
@@ -176,11 +177,11 @@ impl TopicListener for LineQualityHandle {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let is_taken = match Message::parse(message) {
             Some(Message::Claims(claims)) => {
-                lock(&self.claims).receive(holdfast_io::clock::since_boot(), from, claims);
+                self.claims.lock().receive(holdfast_io::clock::since_boot(), from, claims);
                 true
             }
             Some(Message::Dropped(())) => {
-                lock(&self.claims).note_drops(holdfast_io::clock::since_boot(), from);
+                self.claims.lock().note_drops(holdfast_io::clock::since_boot(), from);
                 true
             }
             Some(Message::Question(question)) => self.exchange.queue_query(from, question),
@@ -194,8 +195,4 @@ impl TopicListener for LineQualityHandle {
         };
         self.common.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

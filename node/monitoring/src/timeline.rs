@@ -23,10 +23,10 @@ mod view;
 mod writer;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, SyncSender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_config::Config;
@@ -39,6 +39,7 @@ use holdfast_management::support::is_same_user;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 pub use self::entry::EventId;
@@ -113,7 +114,7 @@ impl Timeline {
     pub fn record_action(&self, action: OperatorAction, failure: Option<&ApiError>) {
         let id = self.id_at(action.began.as_millis() as u64);
         if let Some(event) = action.run_by(self.common.table.published().me()).finish(failure) {
-            let mut runs = lock(&self.disconnects);
+            let mut runs = self.disconnects.lock();
             let (id, event) = runs.fold(id, event);
             self.record_as(id, event);
         }
@@ -227,7 +228,7 @@ impl Timeline {
 
     /// Locks the store, and applies the current retention settings.
     fn store(&self) -> MutexGuard<'_, Store> {
-        let mut store = lock(&self.store);
+        let mut store = self.store.lock();
         store.set_retention(retention(&self.common.config.load()));
         store
     }
@@ -278,8 +279,4 @@ fn retention(config: &Config) -> Retention {
 
 fn now_ms() -> u64 {
     clock::unix().as_millis() as u64
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,6 +1,6 @@
 //! Supplies the content of the HTTP endpoints for liveness, readiness and metrics.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_control::actors::context::NodeHandles;
@@ -9,6 +9,7 @@ use holdfast_lns::tunnel::CallRefusal;
 use holdfast_monitoring::http::MonitoringSource;
 use holdfast_monitoring::watchers::frozen_member_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::backend::ProcessState;
@@ -35,7 +36,7 @@ impl NodeHealth {
     /// Returns for how long the table's thread has been unresponsive, or `None` if it responds.
     async fn table_hangs(&self) -> Option<Duration> {
         let result = timeout(TABLE_REPLY_TIMEOUT, self.shared.table.peek(|_| ())).await;
-        let mut since = self.hangs_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.hangs_since.lock();
         *since = match result {
             Ok(Some(())) => None,
             _ => since.or_else(|| Instant::now().checked_sub(TABLE_REPLY_TIMEOUT)),

@@ -7,7 +7,7 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -20,6 +20,7 @@ use holdfast_io::tasks::Task;
 use holdfast_io::{ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use self::connection::RadiusConnection;
@@ -159,14 +160,14 @@ impl RadiusHandle {
 
     /// Replaces the server settings.
     pub fn configure(&self, settings: Settings) {
-        *lock(&self.settings) = Some(settings);
+        *self.settings.lock() = Some(settings);
         // If the queue is full, the thread applies the settings with its next command.
         let _ = self.commands.try_send(ThreadCommand::Configure);
     }
 
     /// Returns why the last reply to a pending request failed verification.
     pub fn discarded(&self, token: u64) -> Option<DiscardedReply> {
-        lock(&self.client).discarded(token)
+        self.client.lock().discarded(token)
     }
 
     /// See [`Client::check`].
@@ -177,9 +178,9 @@ impl RadiusHandle {
 
     /// See [`Client::reachability`].
     pub fn reachability(&self) -> BTreeMap<ServerGroupService, ServiceReachability> {
-        let mut client = lock(&self.client);
+        let mut client = self.client.lock();
         // The thread applies new settings only with its next command.
-        if let Some(settings) = lock(&self.settings).take() {
+        if let Some(settings) = self.settings.lock().take() {
             client.configure(clock::since_boot(), settings);
         }
         client.reachability(clock::since_boot())
@@ -187,13 +188,8 @@ impl RadiusHandle {
 
     /// Returns the health and counters of all servers.
     pub fn servers(&self) -> Vec<ServerState> {
-        lock(&self.client).servers()
+        self.client.lock().servers()
     }
-}
-
-/// Locks `mutex` and ignores poisoning. The state stays valid even if a reader panicked.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct RadiusWorker {
@@ -234,7 +230,7 @@ impl RadiusWorker {
         loop {
             // A deadline after the next tick needs no timer yet, and its reply nearly always comes first.
             let next_tick = clock::since_boot() + PROGRESS_INTERVAL;
-            let deadline = lock(&self.client).poll_timeout().filter(|at| *at <= next_tick);
+            let deadline = self.client.lock().poll_timeout().filter(|at| *at <= next_tick);
             tokio::select! {
                 _ = beats.tick() => self.report_progress(),
                 order = commands.recv() => match order {
@@ -243,7 +239,7 @@ impl RadiusWorker {
                     None => return,
                 },
                 Some(arrival) = self.event_rx.recv() => self.on_socket_event(arrival),
-                () = sleep_until(deadline) => lock(&self.client).handle_timeout(clock::since_boot(), &mut random),
+                () = sleep_until(deadline) => self.client.lock().handle_timeout(clock::since_boot(), &mut random),
             }
             self.process_outputs();
         }
@@ -259,8 +255,8 @@ impl RadiusWorker {
 
     fn on_command(&mut self, order: ThreadCommand) {
         let now = clock::since_boot();
-        let mut client = lock(&self.client);
-        if let Some(settings) = lock(&self.settings).take() {
+        let mut client = self.client.lock();
+        if let Some(settings) = self.settings.lock().take() {
             client.configure(now, settings);
         }
         if let ThreadCommand::Check(wanted) = &order {
@@ -271,7 +267,7 @@ impl RadiusWorker {
             return;
         };
         let token = request.token;
-        let result = lock(&self.client).ask(now, &mut random, *request);
+        let result = self.client.lock().ask(now, &mut random, *request);
         match result {
             Ok(()) => {
                 if let Some(earlier) = self.callbacks.insert(token, callback) {
@@ -291,13 +287,13 @@ impl RadiusWorker {
         let now = clock::since_boot();
         match arrival {
             SocketEvent::Reply { endpoint, socket, octets } => {
-                lock(&self.client).handle_reply(now, endpoint, socket, &octets)
+                self.client.lock().handle_reply(now, endpoint, socket, &octets)
             }
             SocketEvent::Ended { endpoint, socket, connection, why } => {
                 if self.connections.get(&(endpoint, socket)).is_some_and(|known| known.number() == connection)
                 {
                     self.connections.remove(&(endpoint, socket));
-                    let mut client = lock(&self.client);
+                    let mut client = self.client.lock();
                     if let Some(settings) = client.endpoint(endpoint) {
                         throttled!(
                             warn,
@@ -314,7 +310,7 @@ impl RadiusWorker {
 
     fn process_outputs(&mut self) {
         loop {
-            let Some(output) = lock(&self.client).poll_output() else {
+            let Some(output) = self.client.lock().poll_output() else {
                 break;
             };
             match output {
@@ -344,7 +340,7 @@ impl RadiusWorker {
                 Output::NoRoom => self.metrics.hit(Limit::RadiusIdentifiers),
                 Output::Unwanted { token } => drop(self.callbacks.remove(&token)),
                 Output::Redial { endpoint, socket } => {
-                    if let Some(settings) = lock(&self.client).endpoint(endpoint) {
+                    if let Some(settings) = self.client.lock().endpoint(endpoint) {
                         throttled!(
                             warn,
                             target: LOG_TARGET,
@@ -358,7 +354,7 @@ impl RadiusWorker {
                 Output::Close(endpoint) => self.connections.retain(|(of, _), _| *of != endpoint),
             }
         }
-        let in_flight = lock(&self.client).under_way();
+        let in_flight = self.client.lock().under_way();
         self.metrics.set_current(Limit::RadiusRequests, in_flight as u64);
     }
 
@@ -373,7 +369,7 @@ impl RadiusWorker {
     fn send(&mut self, endpoint: EndpointId, socket: u16, octets: Arc<[u8]>) {
         let key = (endpoint, socket);
         if !self.connections.contains_key(&key) {
-            let Some(settings) = lock(&self.client).endpoint(endpoint).cloned() else {
+            let Some(settings) = self.client.lock().endpoint(endpoint).cloned() else {
                 return;
             };
             self.next_connection += 1;

@@ -4,7 +4,7 @@ pub(crate) mod forwarding;
 pub(crate) mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use holdfast_config::Config;
@@ -13,6 +13,7 @@ use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::Dataplane;
 use holdfast_io::vrf::HostVrfs;
 use holdfast_management::api::VrfStatus;
+use parking_lot::{Mutex, MutexGuard};
 
 use forwarding::{Observations, VrfForwarding};
 
@@ -74,7 +75,7 @@ impl VrfMonitor {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
@@ -18,6 +18,7 @@ use holdfast_io::tasks::Task;
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
+use parking_lot::{Mutex, MutexGuard};
 use ring::hmac;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -128,7 +129,7 @@ impl Keyring {
     }
 
     fn keys(&self) -> MutexGuard<'_, KeyringContents> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock()
     }
 }
 

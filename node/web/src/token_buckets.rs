@@ -1,10 +1,10 @@
 //! Rate limits for any number of clients in constant memory.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_lns::token_bucket::TokenBucket;
+use parking_lot::Mutex;
 
 /// The number of sets of token buckets. A key's hash selects the set. The hash has a random seed, so a client
 /// cannot choose it.
@@ -63,7 +63,7 @@ impl Throttle {
         work: impl FnOnce(&mut TokenBucket) -> T,
     ) -> T {
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((self.seed, key));
-        let mut sets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sets = self.buckets.lock();
         let set = &mut sets[hash as usize % SETS];
         let own = set.iter().position(|(owner, _)| *owner == hash).or_else(|| {
             let now = now?;

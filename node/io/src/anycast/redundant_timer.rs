@@ -4,11 +4,11 @@
 //! does long work without preemption. A timer on a paused CPU does not fire, whatever its thread's priority.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::clock;
 
@@ -67,7 +67,7 @@ impl<T> RedundantTimer<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, (Duration, T)> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_config::Config;
 use holdfast_protocol::Group;
 use ipnet::IpNet;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::announcer::{
     Announcement, AnnouncementLevel, Announcer, BirdTableAnnouncer, MetricOffsets, SubscriberRouteChanges,
@@ -77,7 +78,7 @@ struct DesiredState {
 
 impl SharedDesiredState {
     fn lock(&self) -> MutexGuard<'_, DesiredState> {
-        self.desired.lock().unwrap_or_else(PoisonError::into_inner)
+        self.desired.lock()
     }
 }
 
@@ -186,12 +187,12 @@ impl AnycastService {
     /// Withdraws all routes, and blocks until the kernel table is updated. The node keeps serving.
     pub fn withdraw(&self) {
         self.set_standing(AnnouncementLevel::Withdrawn);
-        let desired = self.shared.lock();
-        let (desired, timeout) = self
-            .shared
-            .changed
-            .wait_timeout_while(desired, WITHDRAW_TIMEOUT, |desired| desired.done < desired.revision)
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut desired = self.shared.lock();
+        let timeout = self.shared.changed.wait_while_for(
+            &mut desired,
+            |desired| desired.done < desired.revision,
+            WITHDRAW_TIMEOUT,
+        );
         drop(desired);
         if timeout.timed_out() {
             tracing::warn!(
@@ -249,11 +250,7 @@ fn serve(shared: &SharedDesiredState, mut announcer: impl Announcer, restored: &
         }
         failing = outcome.is_err();
         if !desired.over && (desired.revision == revision || failing) {
-            desired = shared
-                .changed
-                .wait_timeout(desired, RETRY_INTERVAL)
-                .unwrap_or_else(PoisonError::into_inner)
-                .0;
+            shared.changed.wait_for(&mut desired, RETRY_INTERVAL);
         }
     }
 }
@@ -285,7 +282,7 @@ mod tests {
                     source: io::ErrorKind::NetworkDown.into(),
                 });
             }
-            *self.last.lock().expect("not poisoned") = Some(wanted.clone());
+            *self.last.lock() = Some(wanted.clone());
             Ok(true)
         }
     }
@@ -309,7 +306,7 @@ mod tests {
         #[track_caller]
         fn wait_for(&self, level: AnnouncementLevel, slices: usize) {
             for _ in 0..1000 {
-                let last = self.notes.last.lock().expect("not poisoned").clone();
+                let last = self.notes.last.lock().clone();
                 if last.is_some_and(|last| last.standing == level && last.slices.len() == slices) {
                     return;
                 }
@@ -362,7 +359,7 @@ mod tests {
         let AnycastFixture { presence, notes, .. } = AnycastFixture::new();
         presence.set_standing(AnnouncementLevel::Ready);
         drop(presence);
-        let last = notes.last.lock().expect("not poisoned").clone();
+        let last = notes.last.lock().clone();
         assert_eq!(last.expect("announced").standing, AnnouncementLevel::Withdrawn);
     }
 }

@@ -5,12 +5,13 @@
 //! the thread, unless the thread is panicking.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::limits::THREAD_STALL_MS;
 use holdfast_cluster::liveness::Health;
+use parking_lot::Mutex;
 
 const LOG_TARGET: &str = "holdfast::io::pulse";
 
@@ -124,30 +125,30 @@ impl ThreadProgressRegistry {
             let (end, length) = (pause >> LENGTH_BITS, pause & ((1 << LENGTH_BITS) - 1));
             (pause != 0).then(|| Duration::from_millis(end - length)..Duration::from_millis(end))
         };
-        let mut pauses: Vec<_> = lock(&self.threads).iter().filter_map(take).collect();
+        let mut pauses: Vec<_> = self.threads.lock().iter().filter_map(take).collect();
         pauses.sort_unstable_by_key(|pause| pause.start);
         pauses
     }
 
     /// Returns the health monitor's latest result.
     pub fn condition(&self) -> HealthAssessment {
-        *lock(&self.condition)
+        *self.condition.lock()
     }
 
     /// Stores the health monitor's latest result.
     pub fn set_condition(&self, condition: HealthAssessment) {
-        *lock(&self.condition) = condition;
+        *self.condition.lock() = condition;
     }
 
     /// Records whether a watch process is connected. The heartbeat thread calls this.
     pub fn set_watched(&self, now: Duration, is_watched: bool) {
-        let mut since = lock(&self.unwatched_since);
+        let mut since = self.unwatched_since.lock();
         *since = (!is_watched).then(|| since.unwrap_or(now));
     }
 
     /// Returns how long no watch process has received the heartbeats, or zero if the node sends none.
     pub fn unwatched_for(&self, now: Duration) -> Duration {
-        lock(&self.unwatched_since).map_or(Duration::ZERO, |since| now.saturating_sub(since))
+        self.unwatched_since.lock().map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
     /// Registers a thread. Threads beyond [`MAX_MONITORED_THREADS`] are not monitored.
@@ -160,7 +161,7 @@ impl ThreadProgressRegistry {
             pause: AtomicU64::new(0),
             over: AtomicBool::new(false),
         });
-        let mut all = lock(&self.threads);
+        let mut all = self.threads.lock();
         if all.len() < MAX_MONITORED_THREADS {
             all.push(watched.clone());
         } else {
@@ -178,7 +179,7 @@ impl ThreadProgressRegistry {
         now: Duration,
         counts: impl Fn(&MonitoredThread, Duration) -> bool,
     ) -> Option<(String, Duration)> {
-        let mut all = lock(&self.threads);
+        let mut all = self.threads.lock();
         all.retain(|watched| !watched.over.load(Ordering::Relaxed));
         let silent = |watched: &Arc<MonitoredThread>| {
             now.saturating_sub(Duration::from_millis(watched.last.load(Ordering::Relaxed)))
@@ -187,10 +188,6 @@ impl ThreadProgressRegistry {
         let late = late.filter(|(watched, silent)| *silent > watched.limit && counts(watched, *silent));
         late.max_by_key(|(_, silent)| *silent).map(|(watched, silent)| (watched.name.clone(), silent))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn milliseconds(time: Duration) -> u64 {

@@ -5,14 +5,15 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_dataplane::SharedSessionState;
 use holdfast_dataplane::counters::SessionXdpSlots;
+use parking_lot::Mutex;
 
 use super::program::wait_for_packets;
-use super::{BpfMapState, FastPathInner, lock};
+use super::{BpfMapState, FastPathInner};
 use crate::clock;
 use crate::tasks::Task;
 
@@ -69,12 +70,12 @@ fn maintain(seen: &Weak<FastPathInner>, watched: &mut ActivityTrackers) {
     while let Some(shared) = seen.upgrade() {
         let state = shared.state.get().expect("the program is loaded");
         shared.renew();
-        exclude_traced_sessions(&shared, &mut lock(state));
+        exclude_traced_sessions(&shared, &mut state.lock());
         reclaim_retired(state, watched);
-        install_waiting_sessions(&mut lock(state));
+        install_waiting_sessions(&mut state.lock());
         // If the XDP program has used a last known MAC address, the kernel has forgotten that next hop. Its
         // MAC address may have changed, so trigger a poll, which resolves it.
-        let uses = lock(state).kernel.last_known_uses();
+        let uses = state.lock().kernel.last_known_uses();
         if std::mem::replace(&mut last_known_uses, uses) != uses {
             shared.wake();
         }
@@ -99,37 +100,37 @@ fn install_waiting_sessions(state: &mut BpfMapState) {
 }
 
 fn reclaim_retired(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers) {
-    let pairs = std::mem::take(&mut lock(state).retired);
+    let pairs = std::mem::take(&mut state.lock().retired);
     // Take `written` after `retired`, so that every retired pair has its entry in `watched`.
-    let written = std::mem::take(&mut lock(state).written);
+    let written = std::mem::take(&mut state.lock().written);
     for (pair, watch) in written {
         watched.resize_with(watched.len().max(pair as usize + 1), || None);
         watched[pair as usize] = Some(watch);
     }
     let mut retired = pairs.iter().map(|(pair, _)| watched[*pair as usize].take()).collect();
     record_activity(state, &mut retired, clock::since_boot().as_millis() as u64);
-    let lists = std::mem::take(&mut lock(state).retired_lists);
+    let lists = std::mem::take(&mut state.lock().retired_lists);
     if pairs.is_empty() && lists.is_empty() {
         return;
     }
     wait_for_packets();
     for pairs in pairs.chunks(FREED_PER_LOCK) {
         SharedSessionState::fetch_for_totals(pairs.iter().map(|(_, shared)| &**shared));
-        let mut state = lock(state);
+        let mut state = state.lock();
         for (pair, shared) in pairs {
             shared.end_fast(*pair, state.kernel.slots(*pair));
             state.kernel.clear(*pair);
             state.plan.free(*pair);
         }
     }
-    lists.into_iter().for_each(|list| lock(state).plan.free_list(list));
+    lists.into_iter().for_each(|list| state.lock().plan.free_list(list));
 }
 
 /// Updates the receive times of the sessions and tunnels with fast-path traffic, which the packet threads
 /// never see.
 fn record_activity(state: &Mutex<BpfMapState>, watched: &mut ActivityTrackers, now_ms: u64) {
     let tunnels: BTreeSet<_> = watched.iter_mut().flatten().filter_map(|watch| watch.poll(now_ms)).collect();
-    let state = lock(state);
+    let state = state.lock();
     for tunnel in tunnels.into_iter().filter_map(|id| state.plan.table().tunnel(id)) {
         tunnel.shared.note_received(now_ms);
     }

@@ -6,15 +6,15 @@
 
 use std::fs::File;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use aya::maps::{MapData, MapType};
 use nix::errno::Errno;
+use parking_lot::Mutex;
 
 use super::bpf_link::fd_number;
-use super::lock;
 
 const LOG_TARGET: &str = "holdfast::io::fast::disposal";
 
@@ -48,13 +48,13 @@ pub fn dispose_of(mut maps: Vec<Arc<File>>) {
             "repeated restarts have left too many old BPF maps; the kernel frees some at once, which can delay packets"
         );
     }
-    lock(&PENDING).extend_from_slice(&maps);
+    PENDING.lock().extend_from_slice(&maps);
     let work = move || {
         for map in maps {
             if let Err(error) = empty(&map) {
                 tracing::debug!(target: LOG_TARGET, %error, "cannot empty a BPF map of the previous process");
             }
-            lock(&PENDING).retain(|other| !Arc::ptr_eq(other, &map));
+            PENDING.lock().retain(|other| !Arc::ptr_eq(other, &map));
         }
     };
     let _ = super::spawn("fast-path-free", work);
@@ -63,7 +63,7 @@ pub fn dispose_of(mut maps: Vec<Arc<File>>) {
 /// Returns the maps that [`dispose_of`] has not emptied yet. The keeper must hold them, in case this process
 /// exits first.
 pub fn maps_to_empty() -> Vec<Arc<File>> {
-    lock(&PENDING).clone()
+    PENDING.lock().clone()
 }
 
 /// Returns the number of deleted entries. The map may be from another release, so its key and value can have

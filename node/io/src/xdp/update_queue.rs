@@ -1,7 +1,7 @@
 //! A bounded queue that holds table updates, in order, until the fast path is ready for them. After that, updates pass
 //! straight through.
 
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Maximum queue length. Beyond it, the producer blocks.
 const WAITING_MAX: usize = 262_144;
@@ -25,8 +25,9 @@ impl<T> UpdateQueue<T> {
         let is_full = |waiting: &mut Option<Vec<T>>| {
             waiting.as_ref().is_some_and(|waiting| waiting.len() >= WAITING_MAX)
         };
-        let waited = self.not_full.wait_while(self.lock(), is_full);
-        match &mut *waited.unwrap_or_else(PoisonError::into_inner) {
+        let mut waited = self.lock();
+        self.not_full.wait_while(&mut waited, is_full);
+        match &mut *waited {
             Some(waiting) => {
                 waiting.push(item);
                 None
@@ -53,7 +54,7 @@ impl<T> UpdateQueue<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Vec<T>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 
@@ -65,7 +66,7 @@ mod tests {
     fn items_are_neither_lost_nor_reordered() {
         const ITEMS: usize = WAITING_MAX + 1000;
         let (backlog, taken) = (UpdateQueue::new(), Mutex::new(Vec::new()));
-        let take = |item: usize| taken.lock().expect("not poisoned").push(item);
+        let take = |item: usize| taken.lock().push(item);
         std::thread::scope(|scope| {
             let producer = scope.spawn(|| (0..ITEMS).filter_map(|item| backlog.enqueue(item)).for_each(take));
             while backlog.lock().as_ref().is_some_and(|waiting| waiting.len() < WAITING_MAX) {
@@ -74,7 +75,7 @@ mod tests {
             assert!(!producer.is_finished(), "the producer is blocked");
             backlog.release(take);
         });
-        let taken = taken.into_inner().expect("not poisoned");
+        let taken = taken.into_inner();
         assert!(taken.into_iter().eq(0..ITEMS));
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 use ipnet::{IpNet, Ipv6Net};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::{AccessLineIds, SearchableCallFields, SubscriberQuery, TraceEvent};
@@ -132,13 +132,13 @@ impl Tracer {
             is_renewed: false,
             packets: false,
         })?;
-        lock(&self.operators).insert(number, events);
+        self.operators.lock().insert(number, events);
         Some(())
     }
 
     /// Ends a trace.
     pub fn end(&self, number: u64) {
-        lock(&self.operators).remove(&number);
+        self.operators.lock().remove(&number);
         self.retain(|watch| watch.number != number);
     }
 
@@ -146,7 +146,7 @@ impl Tracer {
     /// periodically.
     pub fn begin_for(&self, member: NodeId, number: u64, query: SubscriberQuery) {
         let until = Instant::now() + REMOTE_TRACE_TIMEOUT;
-        if let Some(watch) = lock(&self.watches).iter_mut().find(|watch| watch.number == number) {
+        if let Some(watch) = self.watches.lock().iter_mut().find(|watch| watch.number == number) {
             (watch.until, watch.is_renewed) = (until, true);
             return;
         }
@@ -162,7 +162,7 @@ impl Tracer {
 
     /// Makes a trace include the subscriber's data packets.
     pub fn add_packets(&self, number: u64) {
-        let mut watches = lock(&self.watches);
+        let mut watches = self.watches.lock();
         let watch = watches.iter_mut().find(|watch| watch.number == number);
         watch.into_iter().for_each(|watch| watch.packets = true);
     }
@@ -170,14 +170,14 @@ impl Tracer {
     /// Returns the search queries of the traces that include data packets.
     pub fn whose_packets(&self) -> Vec<SubscriberQuery> {
         self.retain(|watch| watch.until > Instant::now());
-        let watches = lock(&self.watches);
+        let watches = self.watches.lock();
         let with = watches.iter().filter(|watch| watch.packets);
         with.map(|watch| watch.query.clone()).collect()
     }
 
     fn add_trace(&self, watch: ActiveTrace) -> Option<()> {
         self.retain(|watch| watch.until > Instant::now());
-        let mut watches = lock(&self.watches);
+        let mut watches = self.watches.lock();
         let of_node = watches.iter().enumerate().filter(|(_, other)| other.member == watch.member);
         if of_node.clone().count() >= ACTIVE_TRACES_MAX {
             // Another member enforces the limit too, so one of its traces has ended and not expired here yet.
@@ -191,14 +191,14 @@ impl Tracer {
     }
 
     fn retain(&self, keep: impl Fn(&ActiveTrace) -> bool) {
-        let mut watches = lock(&self.watches);
+        let mut watches = self.watches.lock();
         watches.retain(keep);
         self.is_active.store(!watches.is_empty(), Relaxed);
     }
 
     /// Returns whether any trace matches `subject`.
     pub fn is_watched(&self, subject: &TraceSubject) -> bool {
-        lock(&self.watches).iter().any(|watch| subject.matches(&watch.query))
+        self.watches.lock().iter().any(|watch| subject.matches(&watch.query))
     }
 
     /// Sends an event to every trace that matches `subject`. It never blocks, so a slow reader misses events.
@@ -218,7 +218,7 @@ impl Tracer {
 
     fn send_to_matching(&self, line: &TraceEvent, is_match: impl Fn(&ActiveTrace) -> bool) {
         self.retain(|watch| watch.until > Instant::now());
-        for watch in lock(&self.watches).iter().filter(|watch| is_match(watch)) {
+        for watch in self.watches.lock().iter().filter(|watch| is_match(watch)) {
             match watch.member {
                 None => self.deliver(watch.number, line.clone()),
                 Some(member) => {
@@ -231,20 +231,15 @@ impl Tracer {
 
     /// Delivers an event to an operator on this node, if the trace is still active.
     pub fn deliver(&self, number: u64, line: TraceEvent) {
-        if let Some(events) = lock(&self.operators).get(&number) {
+        if let Some(events) = self.operators.lock().get(&number) {
             let _ = events.try_send(line);
         }
     }
 
     /// Takes the receiver of the events for other members. Only the first call returns it.
     pub fn outbox(&self) -> Option<mpsc::Receiver<RemoteTraceEvent>> {
-        lock(&self.outbox.1).take()
+        self.outbox.1.lock().take()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // The data remains valid even if a thread panicked while it held the lock.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -287,7 +282,7 @@ mod tests {
         for number in [100, 100].into_iter().chain(101..200) {
             tracer.begin_for(NodeId::new(2), number, parse_query("x"));
         }
-        let remote = Vec::from_iter(lock(&tracer.watches).iter().map(|watch| watch.number));
+        let remote = Vec::from_iter(tracer.watches.lock().iter().map(|watch| watch.number));
         assert_eq!(remote, Vec::from_iter([100].into_iter().chain(185..200)));
         let started = (0..100).filter_map(begin).count();
         assert_eq!(started, ACTIVE_TRACES_MAX);

@@ -4,7 +4,7 @@
 //! result, which all nodes then follow.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
@@ -16,6 +16,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
+use parking_lot::Mutex;
 
 use super::watch_list::WatchList;
 
@@ -53,7 +54,7 @@ impl BondDelays {
 
     /// Has this node's lines marked as needed.
     pub fn end_round(&self, node: &NodeHandles, list: &mut WatchList) {
-        let records = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let records = std::mem::take(&mut *self.0.lock());
         for [a, b, c, d, round_trip_ms] in records {
             let ids =
                 TunnelId::new(u16::from_be_bytes([a, b])).zip(SessionId::new(u16::from_be_bytes([c, d])));
@@ -94,7 +95,7 @@ fn new_mark(node: &NodeHandles, list: &WatchList, ids: SessionIds) -> Option<boo
 
 impl TopicListener for BondDelays {
     fn on_message(&self, _: NodeId, message: &[u8]) {
-        let mut records = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = self.0.lock();
         // Only the records of several rounds can be more.
         if records.len() < SESSIONS_MAX {
             records.extend_from_slice(message.as_chunks().0);

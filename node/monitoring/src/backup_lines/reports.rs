@@ -1,12 +1,12 @@
 //! The members' reports of the lines that they have heard, and whether those reports can be trusted to be complete.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::topics::TopicListener;
+use parking_lot::Mutex;
 
 /// A message with this many lines fits into one frame.
 const LINES_PER_MESSAGE: usize = 16_000;
@@ -48,7 +48,7 @@ impl Report {
 
 impl Inbox {
     pub fn take(&self) -> BTreeMap<NodeId, Report> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 
@@ -60,7 +60,7 @@ impl TopicListener for Inbox {
         let ids = |&[a, b, c, d]: &[u8; 4]| {
             TunnelId::new(u16::from_be_bytes([a, b])).zip(SessionId::new(u16::from_be_bytes([c, d])))
         };
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         let report = reports.entry(from).or_default();
         report.has_dropped |= flags & 1 != 0;
         // Only the reports of several rounds can be longer, and they repeat each other.

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::limits::{ADDRESS_REST_MS, TABLE_TIME_STEP_MS};
@@ -21,6 +21,7 @@ use holdfast_cluster::replica::Replica;
 use holdfast_io::{atomic_file, clock, tasks};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -158,7 +159,7 @@ impl CompactionScheduler {
     }
 
     fn state(&self) -> MutexGuard<'_, CompactionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,11 +1,12 @@
 //! The TLS certificate of the HTTP server. It is reloaded while the node runs, because such certificates are often
 //! valid for only a few weeks.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_config::sections::http::TlsFiles;
 use holdfast_config::values::pem;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use tokio::time::Instant;
@@ -43,7 +44,7 @@ impl ReloadingCertificate {
     /// Returns the TLS acceptor for a new connection. If a reload fails, logs a warning and keeps the
     /// previous certificate.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut read = self.read.lock();
         if read.0.elapsed() >= RELOAD_INTERVAL {
             read.0 = Instant::now();
             match acceptor(&self.files) {

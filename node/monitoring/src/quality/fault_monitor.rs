@@ -11,10 +11,10 @@ use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
+use super::LineQualityHandle;
 use super::loss_attribution::{ClusterFaults, MemberFault, ProbeLossClassifier};
 use super::messages::Message;
 use super::prober_election::ProberCandidate;
-use super::{LineQualityHandle, lock};
 
 /// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is
 /// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
@@ -106,7 +106,7 @@ fn faults(
     has_lease: bool,
 ) -> BTreeMap<NodeId, MemberFault> {
     let (me, group) = (quality.common.table.published().me(), members.group());
-    let (peers, claims) = (members.peers().status(), lock(&quality.claims));
+    let (peers, claims) = (members.peers().status(), quality.claims.lock());
     let fault = |node| {
         let is_down = peers.iter().any(|peer| peer.member.id == node && peer.refuses_connections());
         let works = members.is_alive(node) && claims.is_reliable(now, node);

@@ -14,11 +14,11 @@ use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::Limit;
 
+use super::LineQualityHandle;
 use super::cpu_budget::{CpuBudget, PROBE_RATE_AFTER_STALL, probe_rate};
 use super::fault_monitor::FaultMonitor;
 use super::messages::Message;
 use super::prober_election::{self, ProberCandidate, ProberClaim};
-use super::{LineQualityHandle, lock};
 
 /// This node receives a tunnel's traffic if a packet has arrived within this time.
 const RECEIVING_WINDOW: Duration = Duration::from_secs(3);
@@ -83,7 +83,7 @@ impl ProbePlanner {
             is_backing_off: self.budget.is_backing_off(),
             pause: members.and_then(|members| self.pause(quality, members, now)),
         };
-        *lock(&quality.status) = status;
+        *quality.status.lock() = status;
         let mut claims = self.claims(now, tunnels);
         let candidates = members.map(|members| candidates(quality, members, now, &claims));
         self.monitor.update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
@@ -173,7 +173,7 @@ impl ProbePlanner {
         let published = quality.common.table.published();
         let mut silent = members.alive();
         silent.remove(&published.me());
-        lock(&quality.claims).senders(now).for_each(|node| _ = silent.remove(&node));
+        quality.claims.lock().senders(now).for_each(|node| _ = silent.remove(&node));
         self.silent =
             silent.into_iter().map(|node| (node, self.silent.get(&node).copied().unwrap_or(now))).collect();
         let older = self.silent.iter().find(|(_, since)| now >= **since + OLDER_RELEASE_TIMEOUT);
@@ -192,7 +192,7 @@ fn candidates(
     now: Duration,
     own: &BTreeMap<TunnelId, ProberClaim>,
 ) -> Vec<ProberCandidate> {
-    let (me, claims) = (quality.common.table.published().me(), lock(&quality.claims));
+    let (me, claims) = (quality.common.table.published().me(), quality.claims.lock());
     let others = claims.senders(now).filter(|node| members.is_alive(*node));
     let candidate = |node| ProberCandidate {
         node,

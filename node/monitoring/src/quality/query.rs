@@ -2,19 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
+use parking_lot::Mutex;
 use prost::encoding::{decode_varint, encode_varint};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
 
 use super::messages::{CHUNK_BYTES, Message, SeriesQuery, SeriesReply};
 use super::store::StoredSeries;
-use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey, TimeSeries, file, lock};
+use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey, TimeSeries, file};
 
 /// How long the other members may take to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -83,13 +84,13 @@ impl PendingQueries {
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
     /// ignored and returns `true`.
     pub fn deliver_reply(&self, from: NodeId, answer: SeriesReply) -> bool {
-        let waiting = lock(&self.open).get(&answer.number).filter(|it| !it.is_closed()).cloned();
+        let waiting = self.open.lock().get(&answer.number).filter(|it| !it.is_closed()).cloned();
         waiting.is_none_or(|waiting| waiting.try_send((from, answer)).is_ok())
     }
 
     fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, SeriesReply)> {
         let (sender, answers) = mpsc::channel(QUEUED_CHUNKS_MAX);
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(|_, sender| !sender.is_closed());
         open.insert(number, sender);
         answers
@@ -147,7 +148,7 @@ impl LineQualityHandle {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
         let mut pieces = self.exchange.expect(question.number);
         let mut requests: BTreeMap<NodeId, Vec<u8>> =
-            lock(&self.claims).senders(clock::since_boot()).map(|node| (node, Vec::new())).collect();
+            self.claims.lock().senders(clock::since_boot()).map(|node| (node, Vec::new())).collect();
         requests.retain(|node, _| self.send(*node, &Message::Question(question.clone())));
         let mut stored = vec![self.read(&question).await];
         while !requests.is_empty()
@@ -188,7 +189,7 @@ impl LineQualityHandle {
 
 /// Handles the queries of other members. Spawn it as a task.
 pub async fn serve(quality: Arc<LineQualityHandle>) {
-    let Some(mut inbox) = lock(&quality.exchange.inbox).take() else {
+    let Some(mut inbox) = quality.exchange.inbox.lock().take() else {
         return;
     };
     while Task::optional("quality-queries").must_restart(answer_queries(&quality, &mut inbox)).await {}

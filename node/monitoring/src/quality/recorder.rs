@@ -19,7 +19,7 @@ use holdfast_telemetry::metrics::Counter;
 use super::memory::BinBuffer;
 use super::probe_planner::ProbePlanner;
 use super::writer::Event;
-use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey, lock};
+use super::{BinWidth, LineQualityHandle, MeasurementBin, SeriesKey};
 
 /// The average number of sessions read per second. With more sessions, each is read less often, but at least
 /// every [`SAMPLE_PERIOD_MAX_S`].
@@ -136,7 +136,7 @@ fn add_groups(
         lacs.entry((facts.peer.ip().to_canonical(), &*facts.host_name)).or_default().add(totals);
         profiles.entry(facts.profile.clone()).or_default().add(totals);
     }
-    let mut all = lock(&quality.totals);
+    let mut all = quality.totals.lock();
     profiles.iter().for_each(|(name, totals)| all.entry(name.clone()).or_default().add(totals));
     drop(all);
     let lacs = lacs

@@ -7,21 +7,22 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::{fs, io};
 
 use holdfast_cluster::NodeId;
 use holdfast_io::atomic_file;
 use holdfast_telemetry::metrics::{Counter, Metrics};
 use holdfast_telemetry::throttled;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::file::{self, SeriesFileReader, SeriesFileWriter};
 use super::file_retention::{CatalogEntry, FileName, MeasurementFileCatalog, NodeAndHour, Retention};
 use super::memory::{BinBuffer, BinsOfPeriod};
 use super::query::{BinWindow, SeriesKeyRange};
-use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries, lock};
+use super::{BinWidth, MeasurementBin, SeriesKey, TimeSeries};
 
 const LOG_TARGET: &str = "holdfast::quality::store";
 
@@ -83,11 +84,11 @@ impl MeasurementStore {
     }
 
     pub fn catalog(&self) -> RwLockReadGuard<'_, MeasurementFileCatalog> {
-        self.catalog.read().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.read()
     }
 
     pub fn memory(&self) -> MutexGuard<'_, BinBuffer> {
-        lock(&self.memory)
+        self.memory.lock()
     }
 
     pub fn directory(&self) -> &std::path::Path {
@@ -101,11 +102,11 @@ impl MeasurementStore {
 
     /// Why measurements are not being stored.
     pub fn warning(&self) -> Option<String> {
-        lock(&self.warning).clone()
+        self.warning.lock().clone()
     }
 
     pub fn set_warning(&self, warning: Option<String>) {
-        *lock(&self.warning) = warning;
+        *self.warning.lock() = warning;
     }
 
     /// Reads the series that `range` selects, in bins of this width from `since` on. Damaged files are
@@ -318,7 +319,7 @@ impl MeasurementStore {
     }
 
     fn catalog_mut(&self) -> RwLockWriteGuard<'_, MeasurementFileCatalog> {
-        self.catalog.write().unwrap_or_else(PoisonError::into_inner)
+        self.catalog.write()
     }
 
     fn note_damage(&self, name: FileName, error: &io::Error) {

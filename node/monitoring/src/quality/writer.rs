@@ -17,7 +17,7 @@ use holdfast_telemetry::throttled;
 
 use super::messages::{FileChunk, FileChunkAck, Message};
 use super::replication::{FileReceiver, FileSender};
-use super::{BinWidth, LineQualityHandle, SeriesKey, lock};
+use super::{BinWidth, LineQualityHandle, SeriesKey};
 use disk_reserve::free_space_for;
 
 const LOG_TARGET: &str = "holdfast::quality::writer";
@@ -150,7 +150,7 @@ impl MeasurementWriter<'_> {
             return Ok(());
         };
         let me = quality.common.table.published().me();
-        let mut others: Vec<NodeId> = lock(&quality.claims).senders(now).collect();
+        let mut others: Vec<NodeId> = quality.claims.lock().senders(now).collect();
         // Prefer the next member by ID, wrapping around. Witnesses (members that only vote) come last,
         // because they often have small disks.
         others.sort_by_key(|node| (members.is_witness(*node), *node < me, *node));

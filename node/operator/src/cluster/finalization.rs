@@ -8,7 +8,7 @@ mod countdown;
 mod stored;
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use holdfast_cluster::commands::Raise;
@@ -24,6 +24,7 @@ use holdfast_io::clock;
 use holdfast_management::api::{ApiError, ErrorCode, EventKind, Finalized, PendingFinalization};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_runtime::table::ProposalReplyTarget;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
@@ -157,7 +158,7 @@ impl UpgradeFinalizer {
     }
 
     fn state(&self) -> MutexGuard<'_, FinalizerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -5,7 +5,7 @@
 //! ignores it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -16,6 +16,7 @@ use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::redaction::PersonalData;
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -148,8 +149,8 @@ impl MemberRpc {
         let members = members
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
         let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(QUEUED_CHUNKS_MAX));
-        lock(&self.open).retain(|_, sender| !sender.is_closed());
-        lock(&self.open).insert(number, sender);
+        self.open.lock().retain(|_, sender| !sender.is_closed());
+        self.open.lock().insert(number, sender);
         let order = message(KIND_REQUEST, number, json!(question).to_string().as_bytes());
         let answer = async {
             members.peers().send(node, Frame::Order(order)).then_some(())?;
@@ -216,7 +217,7 @@ impl TopicListener for MemberRpc {
             }
             KIND_REPLY_CHUNK | KIND_REPLY_END => {
                 // The client may have stopped waiting.
-                let waiting = lock(&self.open).get(&number).cloned();
+                let waiting = self.open.lock().get(&number).cloned();
                 let _ = waiting.map(|waiting| waiting.try_send((*kind == KIND_REPLY_END, body.to_vec())));
             }
             _ => {}
@@ -261,8 +262,4 @@ fn message(kind: u8, number: u64, body: &[u8]) -> Vec<u8> {
 
 fn internal(error: impl ToString) -> ApiError {
     ApiError::new(ErrorCode::Internal, error.to_string())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

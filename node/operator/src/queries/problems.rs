@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -14,6 +14,7 @@ use holdfast_management::api::{
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::timeline::ProblemRecorder;
 use holdfast_telemetry::names;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -38,13 +39,13 @@ pub struct ProblemCache {
 
 impl ProblemCache {
     pub(crate) fn note_report(&self, now: Duration, from: NodeId, problems: Vec<Condition>) {
-        lock(&self.reports).insert(from, (now, problems));
+        self.reports.lock().insert(from, (now, problems));
     }
 
     /// Returns the other members' problems. Those of an unresponsive member stay until it reports or is removed.
     fn reported(&self, now: Duration, members: &[NodeStatus]) -> Vec<Condition> {
         let mut all = Vec::new();
-        lock(&self.reports).retain(|id, (since, problems)| {
+        self.reports.lock().retain(|id, (since, problems)| {
             let remark = match members.iter().find(|member| member.id == *id) {
                 Some(member) if member.state != "alive" && member.membership != "none" => {
                     *since = now;
@@ -122,7 +123,7 @@ async fn record_changes(backend: &NodeBackend) {
     let mut latest = backend.follow_problems();
     while latest.changed().await.is_ok() {
         let (recorder, problems) = (recorder.clone(), latest.borrow_and_update().clone());
-        holdfast_io::tasks::blocking(move || lock(&recorder).update(&problems)).await;
+        holdfast_io::tasks::blocking(move || recorder.lock().update(&problems)).await;
         sleep(EARLY_SIGNS_INTERVAL).await;
     }
 }
@@ -133,7 +134,7 @@ pub(crate) async fn dismiss(
     code: Option<&str>,
 ) -> Result<Vec<Condition>, ApiError> {
     let problems = select(backend.current_problems().await?, subject, code)?;
-    for (_, reported) in lock(&backend.process.problems.reports).values_mut() {
+    for (_, reported) in backend.process.problems.reports.lock().values_mut() {
         reported.retain(|it| problems.iter().all(|dismissed| dismissed.identity() != it.identity()));
     }
     let monitor = backend.process.history.outages().clone();
@@ -198,10 +199,6 @@ fn select(
         return Err(ApiError::new(ErrorCode::BadRequest, text));
     }
     Ok(problems)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

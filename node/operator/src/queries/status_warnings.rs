@@ -7,7 +7,6 @@ mod unanswered_records;
 pub(crate) mod vrfs_down;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
@@ -17,6 +16,7 @@ use holdfast_management::api::{
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
 use holdfast_monitoring::watchers::{fitness_poll, removed_members, ride_through_status, thread_health};
 use holdfast_service::human;
+use parking_lot::Mutex;
 
 use super::{fast_path, ipsec, pseudowires, sites};
 use crate::backend::{ProcessState, radius_status};
@@ -46,7 +46,7 @@ impl ProblemStartTimes {
     }
 
     fn stamp_at(&self, now_s: u64, scope: ProblemScope, conditions: &mut [Condition]) {
-        let mut scopes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut scopes = self.0.lock();
         for condition in conditions.iter_mut() {
             let known = scopes.values().filter_map(|known| known.get(&condition.identity()));
             condition.since_unix_s = known.min().copied().unwrap_or(now_s);

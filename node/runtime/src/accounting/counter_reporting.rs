@@ -9,9 +9,9 @@ mod missing_report_warning;
 mod throughput_average;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -23,6 +23,7 @@ use holdfast_io::{atomic_file, clock};
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -134,12 +135,12 @@ impl CounterCheckpoint {
 
     /// A session's totals as last written, by its accounting id.
     pub fn totals(&self, id: &str) -> TrafficTotals {
-        lock(&self.shown).of(id)
+        self.shown.lock().of(id)
     }
 
     /// When [`Self::totals`] were last updated.
     pub(super) fn updated_at(&self) -> Duration {
-        lock(&self.shown).at
+        self.shown.lock().at
     }
 
     /// Returns whether [`Self::totals`] are at least as high as any totals reported before. Just after a
@@ -156,7 +157,7 @@ impl CounterCheckpoint {
         // Rate-limit attempts rather than successes, so that neither parallel requests nor a full disk cause
         // more writes.
         let is_due = {
-            let mut last = lock(&self.refreshed);
+            let mut last = self.refreshed.lock();
             let is_due = *last + REFRESH_INTERVAL <= now;
             *last = if is_due { now } else { *last };
             is_due
@@ -356,11 +357,6 @@ fn read(path: &Path, restore: impl FnOnce(&str) -> bool) {
             tracing::warn!(target: LOG_TARGET, path = %path.display(), %error, "cannot read the traffic counter checkpoint; {EFFECT}")
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    // The maps are replaced whole, so they are consistent whatever happened to an earlier holder.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -4,12 +4,13 @@
 //! own servers. The same topic carries the [`DeliveryNotice`]s, which a member of an older release ignores.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::DeliveryNotice;
 use holdfast_aaa::radius::request::RequestContent;
 use holdfast_cluster::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -127,7 +128,7 @@ impl AccountingRelay {
     }
 
     fn requests(&self) -> MutexGuard<'_, RelayedRequests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requests.lock()
     }
 }
 

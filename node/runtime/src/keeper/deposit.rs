@@ -5,7 +5,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -16,6 +16,7 @@ use holdfast_dataplane::ledger::{self, CounterMemoryLayout, SharedMemoryCounters
 use holdfast_io::shared_memory::{self, SharedMapping};
 use holdfast_io::tasks::Task;
 use holdfast_io::{Dataplane, SocketGroup, Tun, TunInterfaceHandle, clock};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::claim::{self, InheritedResources};
 use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
@@ -257,7 +258,7 @@ impl KeeperDescriptorSync {
     }
 
     fn state(&self) -> MutexGuard<'_, Option<DescriptorSyncState>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -5,11 +5,11 @@
 //! having answered.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use holdfast_management::api::TunnelIpsec;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -176,7 +176,7 @@ impl DiagnosticQueries {
     /// dropped.
     pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, DiagnosticReply)> {
         let (sender, answers) = mpsc::channel(REPLIES_MAX);
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.retain(|_, sender| !sender.is_closed());
         open.insert(number, sender);
         answers
@@ -193,7 +193,7 @@ impl DiagnosticQueries {
                 Some(self.questions.try_send((from, number, DiagnosticQuery::decode(body).ok()?)).is_ok())
             }
             REPLY_TAG => {
-                if let Some(waiting) = lock(&self.open).get(&number) {
+                if let Some(waiting) = self.open.lock().get(&number) {
                     // The operator may have stopped waiting.
                     let _ = waiting.try_send((from, DiagnosticReply::decode(body).ok()?));
                 }
@@ -205,12 +205,8 @@ impl DiagnosticQueries {
 
     /// Takes the receiver of other members' queries. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<ReceivedQuery>> {
-        lock(&self.inbox).take()
+        self.inbox.lock().take()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

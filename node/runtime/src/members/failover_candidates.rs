@@ -4,12 +4,12 @@
 //! failure detector, hangs.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::liveness::Report;
 use holdfast_cluster::ways::Extent;
+use parking_lot::Mutex;
 
 /// How long a report is valid. It covers the election of a new leader.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
@@ -22,7 +22,7 @@ impl FailoverCandidates {
     /// Records the report in a heartbeat or its acknowledgement.
     pub fn note(&self, now: Duration, from: NodeId, octets: &[u8]) {
         if let Some(report) = Report::of_probe(octets) {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(from, (now, report));
+            self.0.lock().insert(from, (now, report));
         }
     }
 
@@ -36,7 +36,7 @@ impl FailoverCandidates {
 
     /// Returns the unexpired reports.
     pub fn reports(&self, now: Duration) -> Vec<(NodeId, Report)> {
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
         reports.iter().map(|(node, (_, report))| (*node, *report)).collect()
     }

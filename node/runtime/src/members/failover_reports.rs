@@ -1,10 +1,10 @@
 //! Passes the failovers that this node has carried out as the leader from the table's thread to the timeline.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Members;
 
@@ -34,6 +34,6 @@ impl Members {
     }
 
     fn failovers(&self) -> MutexGuard<'_, BTreeMap<NodeId, Failover>> {
-        self.failovers.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failovers.0.lock()
     }
 }

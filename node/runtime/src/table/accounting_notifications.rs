@@ -2,14 +2,15 @@
 //! records.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use holdfast_aaa::accounting::interim_schedule::{InterimScheduler, ScheduleParams};
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table, panics};
 use holdfast_protocol::SessionIds;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::delivery_state::SharedDeliveryState;
@@ -71,7 +72,7 @@ impl AccountingSchedule {
         let Some(session) = record.session.id() else {
             return;
         };
-        let mut stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stops = self.stops.lock();
         stops.insert((record.tunnel, session), sequence);
         if stops.len() as u64 > 2 * RECENT_STOPS {
             stops.retain(|_, number| *number + RECENT_STOPS > sequence);
@@ -80,7 +81,7 @@ impl AccountingSchedule {
 
     /// Returns the sequence number of a recently ended session's Stop record, which may already be confirmed.
     pub fn stop_of(&self, session: SessionIds) -> Option<u64> {
-        let stops = self.stops.lock().unwrap_or_else(PoisonError::into_inner);
+        let stops = self.stops.lock();
         stops.get(&session).copied()
     }
 
@@ -156,12 +157,12 @@ impl AccountingSchedule {
     }
 
     fn lost(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.lost.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lost.lock()
     }
 
     fn interims(&self) -> MutexGuard<'_, InterimScheduler> {
-        // Poisoning is harmless: an interrupted change at worst leaves one session out of the schedule.
-        self.interims.lock().unwrap_or_else(PoisonError::into_inner)
+        // A panic is harmless: an interrupted change at worst leaves one session out of the schedule.
+        self.interims.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The queues to the table thread. Any thread can submit proposals, queries and configuration changes.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, TryRecvError, unbounded};
@@ -13,6 +13,7 @@ use holdfast_lns::admission::sccrq_duplicates::PeerAddressAndTunnelId;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, TunnelId};
 use holdfast_telemetry::metrics::{Counter, Metrics};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::published::PublishedTableState;
@@ -254,7 +255,7 @@ struct WakeSignal {
 
 impl WakeSignal {
     fn lock(&self) -> MutexGuard<'_, bool> {
-        self.is_set.lock().unwrap_or_else(PoisonError::into_inner)
+        self.is_set.lock()
     }
 }
 
@@ -277,9 +278,9 @@ pub struct TableReceiver {
 impl TableReceiver {
     /// Sleeps until [`TableHandle::wake`] or the timeout. The caller must read the queues afterwards.
     pub(crate) fn wait(&self, timeout: Duration) {
-        let signal = &self.signal;
-        let woken = signal.changed.wait_timeout_while(signal.lock(), timeout, |is_set| !*is_set);
-        *woken.unwrap_or_else(PoisonError::into_inner).0 = false;
+        let mut is_set = self.signal.lock();
+        self.signal.changed.wait_while_for(&mut is_set, |is_set| !*is_set, timeout);
+        *is_set = false;
     }
 
     /// Whether a request waits.

@@ -1,6 +1,6 @@
 //! Queues ended sessions until their final traffic has been added to the line quality time series.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 
@@ -36,6 +36,6 @@ impl EndedSessionQueue {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<EndedSessionBatch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

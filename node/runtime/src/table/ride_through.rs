@@ -3,7 +3,6 @@
 //!
 //! The health monitor writes whether to ride through, and the table's thread records the outages.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::Table;
@@ -11,6 +10,7 @@ use holdfast_cluster::records::AuditDue;
 use holdfast_lns::ride_through::decision::{DELAY, RideThroughDecision, RideThroughMode};
 use holdfast_lns::ride_through::liveness_audit;
 use holdfast_protocol::TunnelId;
+use parking_lot::{Mutex, MutexGuard};
 
 /// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's own row
 /// records that an audit is due.
@@ -65,6 +65,6 @@ impl SharedRideThroughState {
     }
 
     fn state(&self) -> MutexGuard<'_, RideThroughState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

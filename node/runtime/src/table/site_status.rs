@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdfast_cluster::records::Reason;
 use holdfast_protocol::SessionIds;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The status of one site-to-site tunnel.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +41,7 @@ pub struct SiteStatuses(Mutex<BTreeMap<String, SiteStatus>>);
 
 impl SiteStatuses {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, SiteStatus>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub fn get(&self, site: &str) -> SiteStatus {

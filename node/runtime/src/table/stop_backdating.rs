@@ -7,13 +7,13 @@
 //! tunnel.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AuditDue;
 use holdfast_lns::Now;
 use holdfast_lns::ride_through::liveness_audit::has_outlived;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::members::topics::{Topic, TopicListener};
 
@@ -91,7 +91,7 @@ impl AccountingStopTimes {
     }
 
     fn state(&self) -> MutexGuard<'_, StopTimesState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -9,9 +9,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use compact_str::CompactString;
@@ -19,6 +19,7 @@ use dashmap::{DashMap, Entry};
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_planted_bugs::{Bug, is_planted};
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::tally::{ProcessIncarnation, ProcessTraffic, SessionTrafficByProcess, total};
@@ -134,7 +135,7 @@ impl CounterStore {
                 !(admits(id) && self.change(id, CounterUpdateSource::Member, |tally| tally.add(part))),
             );
         }
-        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut closed = self.closed.lock();
         let before = closed.entry(node).or_default();
         *before = closed_before.max(*before);
         drop(closed);
@@ -163,7 +164,7 @@ impl CounterStore {
         if mtus.is_empty() {
             return;
         }
-        let mut known = self.mtus.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.mtus.lock();
         known.retain(|(of, _), _| *of != node);
         let reported = mtus.iter().take(PATH_MTUS_MAX).filter_map(|path| {
             let lac = match path.lac.len() {
@@ -177,14 +178,14 @@ impl CounterStore {
 
     /// Returns the path MTU in bytes from `node` to a LAC, if that node has reported it.
     pub fn way(&self, node: NodeId, lac: IpAddr) -> Option<u16> {
-        let mtus = self.mtus.lock().unwrap_or_else(PoisonError::into_inner);
+        let mtus = self.mtus.lock();
         mtus.get(&(node, lac)).copied()
     }
 
     /// Returns a record sequence number. For sessions whose Stop is below it, `node` has reported its final
     /// counters.
     pub fn closed_before(&self, node: NodeId) -> u64 {
-        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = self.closed.lock();
         closed.get(&node).copied().unwrap_or(0)
     }
 

@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message;
 
 use super::counter_store::ReportOutcome;
@@ -259,7 +260,7 @@ impl CounterExchange {
     }
 
     fn state(&self) -> MutexGuard<'_, CounterExchangeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Release};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use parking_lot::Mutex;
 
 use super::exchange::CounterExchangePeer;
 
@@ -110,7 +110,7 @@ impl ReportFreshness {
     }
 
     fn with<R>(&self, work: impl FnOnce(&mut FreshnessState) -> R) -> R {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let result = work(&mut state);
         if state.expected.is_some() {
             let oldest = state.awaited().map(|(_, member)| member.reported_at.as_millis() as u64).min();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -10,6 +9,7 @@ use holdfast_cluster::limits::VRF_ID_MAX;
 use holdfast_cluster::records::Prefix;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::clock;
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::members::topics::{Topic, TopicListener};
@@ -66,7 +66,7 @@ impl Inbox {
         is_member: impl Fn(NodeId) -> bool,
         is_alive: impl Fn(NodeId) -> bool,
     ) -> MemberReports {
-        let (mut reports, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), clock::since_boot());
+        let (mut reports, now) = (self.0.lock(), clock::since_boot());
         for (_, (at, report)) in reports.iter_mut().filter(|((_, node), _)| !is_alive(*node)) {
             (*at, report.is_up) = (now, false);
         }
@@ -79,7 +79,7 @@ impl TopicListener for Inbox {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         let vrfs = Reports::decode(message).unwrap_or_default().vrfs.into_iter();
         let valid = vrfs.filter(|report| (1..=VRF_ID_MAX.into()).contains(&report.id));
-        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.0.lock();
         reports.extend(valid.map(|report| ((VrfId(report.id as u16), from), (clock::since_boot(), report))));
     }
 }

@@ -1,10 +1,11 @@
 //! Divides running requests and streams among accounts, so that no account can take all of them.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use holdfast_management::api::ErrorCode;
 use holdfast_telemetry::metrics::{Limit, Metrics};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::{RequestFailure, Result};
@@ -84,7 +85,7 @@ impl FairShares {
     }
 
     fn share_of(&self, owner: &str) -> Arc<Semaphore> {
-        let mut owners = self.owners.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut owners = self.owners.lock();
         owners.retain(|_, share| share.strong_count() > 0);
         owners.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
             let share = Arc::new(Semaphore::new(self.share));
@@ -106,6 +107,6 @@ mod tests {
         assert_eq!(held.each_ref().map(Vec::len), [3, 1, 1, 1, 1, 1, 0]);
         drop(held);
         assert_eq!(take_all("g").len(), 3);
-        assert_eq!(shares.owners.lock().unwrap().len(), 1);
+        assert_eq!(shares.owners.lock().len(), 1);
     }
 }

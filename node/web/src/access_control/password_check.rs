@@ -1,7 +1,7 @@
 //! Checks the password of a console login, within the limit on failed logins.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
@@ -11,6 +11,7 @@ use holdfast_management::api::ErrorCode;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::cookie;
@@ -134,6 +135,6 @@ impl PasswordChecks {
     }
 
     fn failures(&self) -> MutexGuard<'_, FailedLogins> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+        self.failures.lock()
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -19,6 +19,7 @@ use holdfast_runtime::table::RuntimeHandles;
 use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::{names, throttled};
+use parking_lot::Mutex;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -136,31 +137,31 @@ impl OutageMonitor {
 
     /// Returns the open outages.
     pub fn outages(&self) -> Vec<Condition> {
-        lock(&self.outages).clone()
+        self.outages.lock().clone()
     }
 
     /// Keeps the problems that a check has found. Each earlier one with this code stays unless `is_over`, which gets
     /// its subject and whether the previous check found it.
     pub fn hold(&self, code: ConditionCode, found: Vec<Condition>, is_over: impl Fn(&str, bool) -> bool) {
-        let dropped = lock(&self.held).update(now_s(), code, found, is_over);
+        let dropped = self.held.lock().update(now_s(), code, found, is_over);
         self.common.metrics.add(Counter::ProblemsDropped, dropped);
     }
 
     /// Returns the problems that [`Self::hold`] has kept.
     pub fn held(&self, code: ConditionCode) -> Vec<Condition> {
-        lock(&self.held).problems().filter(|it| it.code == code.name()).collect()
+        self.held.lock().problems().filter(|it| it.code == code.name()).collect()
     }
 
     /// Returns `HOST@ADDRESS` of the matching LAC that was connected last.
     pub fn latest_lac(&self, is_match: impl Fn(&[u8], IpAddr) -> bool) -> Option<String> {
         let is_match =
             |host: &str, address: &str| address.parse().is_ok_and(|it| is_match(&names::bytes(host), it));
-        lock(&self.state).lacs.latest(is_match).cloned()
+        self.state.lock().lacs.latest(is_match).cloned()
     }
 
     /// Returns the LACs that have carried subscribers, and have no tunnel now.
     pub fn gone_lacs(&self) -> Vec<GoneLac> {
-        lock(&self.state).lacs.gone().collect()
+        self.state.lock().lacs.gone().collect()
     }
 
     /// Clears problems on all members. Blocks.
@@ -170,8 +171,8 @@ impl OutageMonitor {
             let at_s = now_s().max(problem.since_unix_s);
             let ended = Ended { code: problem.code.clone(), subject: problem.subject.clone(), at_s };
             self.send(&Message::Ended(ended.clone()));
-            self.end(&mut lock(&self.state), ended);
-            lock(&self.outages).retain(|it| it.identity() != problem.identity());
+            self.end(&mut self.state.lock(), ended);
+            self.outages.lock().retain(|it| it.identity() != problem.identity());
         }
         self.save();
     }
@@ -184,7 +185,7 @@ impl OutageMonitor {
             call.ended(serial)
         });
         if disconnect
-            .is_some_and(|it| !lock(&self.state).mass_disconnects.note(now_s() * 1_000, record.over_ms, it))
+            .is_some_and(|it| !self.state.lock().mass_disconnects.note(now_s() * 1_000, record.over_ms, it))
         {
             self.common.metrics.count(Counter::ProblemsDropped);
         }
@@ -193,7 +194,7 @@ impl OutageMonitor {
     /// Finds the outages and mass disconnects that these calls were part of. Blocks.
     pub fn outages_of(&self, records: &[CallRecord]) -> Vec<CallOutage> {
         let config = self.common.config.load();
-        let suspects = |record| Some(Suspects::of(&Call::new(&config, &lock(&self.state).lacs, record)?));
+        let suspects = |record| Some(Suspects::of(&Call::new(&config, &self.state.lock().lacs, record)?));
         let suspects = Vec::from_iter(records.iter().map(suspects));
         let events = self.timeline.select(|event| suspects.iter().flatten().any(|it| it.include(event)));
         let link = |call: usize| {
@@ -205,7 +206,7 @@ impl OutageMonitor {
 
     /// Records the last disconnects of a stopping node, and writes the file. Blocks.
     pub fn stop(&self) {
-        self.record_mass_disconnects(&mut lock(&self.state));
+        self.record_mass_disconnects(&mut self.state.lock());
         self.save();
     }
 
@@ -247,12 +248,12 @@ impl OutageMonitor {
         if self.common.table.published().version() < WRITTEN_FROM {
             return;
         }
-        let mut written = lock(&self.written);
-        let state = lock(&self.state);
+        let mut written = self.written.lock();
+        let state = self.state.lock();
         let stored = StoredProblems {
             outages: state.detector.open().values().cloned().collect(),
             ended: state.detector.ended().collect(),
-            held: lock(&self.held).clone(),
+            held: self.held.lock().clone(),
             lacs: state.lacs.clone(),
         };
         drop(state);
@@ -269,7 +270,7 @@ impl OutageMonitor {
     }
 
     fn note(&self, record: &CallRecord, classify: impl FnOnce(Call<'_>, u64) -> Vec<Input>) {
-        let (config, now_s, mut state) = (self.common.config.load(), now_s(), lock(&self.state));
+        let (config, now_s, mut state) = (self.common.config.load(), now_s(), self.state.lock());
         state.serial += 1;
         let inputs = Call::new(&config, &state.lacs, record).map(|call| classify(call, state.serial));
         for input in inputs.into_iter().flatten() {
@@ -280,7 +281,7 @@ impl OutageMonitor {
     fn evaluate(&self, shared: &NodeHandles, round: u64) {
         let (census, stalled) = census::take(shared);
         self.note_stalled_setups(&stalled);
-        let (now_s, state) = (now_s(), &mut *lock(&self.state));
+        let (now_s, state) = (now_s(), &mut *self.state.lock());
         let mut reported = BTreeSet::new();
         for _ in 0..state.inbox.len() {
             match state.inbox.try_recv() {
@@ -320,19 +321,19 @@ impl OutageMonitor {
 
     fn note_stalled_setups(&self, stalled: &BTreeMap<TunnelId, CallRecord>) {
         let counted =
-            std::mem::replace(&mut lock(&self.state).stalled_setups, stalled.keys().copied().collect());
+            std::mem::replace(&mut self.state.lock().stalled_setups, stalled.keys().copied().collect());
         for (_, record) in stalled.iter().filter(|(id, _)| !counted.contains(id)) {
             self.note_ended(record);
         }
     }
 
     fn end(&self, state: &mut State, ended: Ended) {
-        lock(&self.held).end(&ended);
+        self.held.lock().end(&ended);
         state.detector.handle_input(now_s(), Input::Ended(ended));
     }
 
     fn publish(&self, outages: Vec<Condition>) {
-        let before = std::mem::replace(&mut *lock(&self.outages), outages.clone());
+        let before = std::mem::replace(&mut *self.outages.lock(), outages.clone());
         let mut before: BTreeSet<_> = before.iter().map(Condition::identity).collect();
         for new in outages.iter().filter(|it| !before.remove(&it.identity())) {
             tracing::warn!(target: LOG_TARGET, code = new.code, "outage: {}", new.text);
@@ -369,8 +370,4 @@ impl TopicListener for OutageMonitor {
 
 fn now_s() -> u64 {
     clock::unix().as_secs()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_io::clock;
 
-use super::{CounterCheckpoint, TotalsSnapshot, lock};
+use super::{CounterCheckpoint, TotalsSnapshot};
 use crate::traffic::TotalsBySession;
 
 /// The target and the minimum period over which a traffic rate is averaged.
@@ -23,7 +23,7 @@ impl CounterCheckpoint {
     /// Returns a session's upstream and downstream rates in bit/s, averaged over the last 4 to 20 seconds.
     /// Returns `None` until there are two snapshots.
     pub fn rate(&self, id: &str) -> Option<[u64; 2]> {
-        let RateWindow { first, last } = &*lock(&self.rates);
+        let RateWindow { first, last } = &*self.rates.lock();
         let time = last.at.checked_sub(first.at).filter(|_| !first.at.is_zero())?;
         let [last, first] = [last, first].map(|reading| reading.of(id));
         let rate = |last: u64, first: u64| {
@@ -35,7 +35,7 @@ impl CounterCheckpoint {
 
     pub(super) fn publish(&self, sums: Arc<TotalsBySession>) {
         let at = clock::since_boot();
-        *lock(&self.shown) = TotalsSnapshot { at, sums };
+        *self.shown.lock() = TotalsSnapshot { at, sums };
         // Other members report once per interval, so a member samples only its periodic rounds. A query in between
         // would divide the traffic of two intervals by the time of one and a half.
         if self.common.members.is_none() {
@@ -45,8 +45,8 @@ impl CounterCheckpoint {
 
     /// Moves the end of the window to the published totals.
     pub(super) fn sample_rates(&self) {
-        let mut window = lock(&self.rates);
-        let before = std::mem::replace(&mut window.last, lock(&self.shown).clone());
+        let mut window = self.rates.lock();
+        let before = std::mem::replace(&mut window.last, self.shown.lock().clone());
         let at = window.last.at;
         // Queries can trigger rounds in quick succession, and a rate over so short a time would be
         // meaningless.

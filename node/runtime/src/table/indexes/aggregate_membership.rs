@@ -1,7 +1,7 @@
 //! Assigns sessions to aggregates, which are rate limits on the sum of many sessions, and holds the
 //! aggregates' state that a node's threads share.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::records::SessionRow;
@@ -9,6 +9,7 @@ use holdfast_config::{AggregateTerms, Config};
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateMembership, Aggregates};
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_management::api::AggregateStatus;
+use parking_lot::Mutex;
 
 /// The numbers, counters and status of this node's aggregates.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ impl AggregateState {
     /// Returns the number by which the packet threads know an aggregate. It must survive a reload, because
     /// sessions are updated one by one and keep using the old numbers meanwhile.
     pub fn number(&self, config: &Config, name: &str) -> u8 {
-        let mut names = self.names.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut names = self.names.lock();
         let at = names.iter().position(|known| known == name).unwrap_or_else(|| {
             if names.len() < AGGREGATES_MAX {
                 names.push(name.to_owned());

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::mem;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The smallest IDs, as the lower bound of range queries.
 const LOWEST_IDS: SessionIds = (TunnelId::new(1).expect("not zero"), SessionId::new(1).expect("not zero"));
@@ -72,7 +72,7 @@ impl CoaIndex {
     }
 
     fn others(&self) -> MutexGuard<'_, BTreeSet<(IdentifierHash, SessionIds)>> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+        self.others.lock()
     }
 }
 

@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub use crate::members::trunk_reports::TrunkFaults;
 use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
 use holdfast_dataplane::ethernet::{MacTable, TrunkAttachment};
 use holdfast_protocol::{SessionIds, TunnelId};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The Ethernet pseudowires by name, and the L2TPv3 tunnels by peer.
 #[derive(Debug, Default)]
@@ -213,6 +214,6 @@ impl PseudowireIndex {
     }
 
     fn lock(&self) -> MutexGuard<'_, PseudowireIndexState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }

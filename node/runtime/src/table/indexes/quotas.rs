@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use dashmap::DashMap;
 use holdfast_cluster::records::Quota;
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_protocol::SessionIds;
 use holdfast_telemetry::names;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// At least this many ended sessions are remembered, and at most twice as many.
@@ -45,7 +46,7 @@ impl QuotaIndex {
 
     /// The user's session with a quota that has ended, or begun to end, most recently.
     pub fn last_ended(&self, user: &[u8]) -> Option<SessionIds> {
-        let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = self.ended.lock();
         ended.iter().find_map(|sessions| sessions.get(&hash(user)).copied())
     }
 
@@ -56,7 +57,7 @@ impl QuotaIndex {
 
     pub(in crate::table) fn begin_end(&self, session: SessionIds, user: Option<&[u8]>) {
         if let Some(user) = user.filter(|_| self.by_session.contains_key(&session)) {
-            let [newer, older] = &mut *self.ended.lock().unwrap_or_else(PoisonError::into_inner);
+            let [newer, older] = &mut *self.ended.lock();
             if newer.len() >= RECENTLY_ENDED {
                 *older = std::mem::take(newer);
             }

@@ -4,10 +4,10 @@
 //! for it. The session keeps its addresses, and the LAC or an operator can still clear it.
 
 use std::collections::BTreeMap;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use holdfast_cluster::extensions::Undecodable;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
+use parking_lot::{RwLock, RwLockReadGuard};
 
 /// Identifies the row of a session, or that of the tunnel itself.
 pub type RowId = (TunnelId, Option<SessionId>);
@@ -42,7 +42,7 @@ impl UndecodableRows {
         if self.read().get(&row) == what.as_ref() {
             return false;
         }
-        let mut rows = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.0.write();
         match what {
             Some(what) => rows.insert(row, what),
             None => rows.remove(&row),
@@ -60,6 +60,6 @@ impl UndecodableRows {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, BTreeMap<RowId, Undecodable>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use dashmap::DashMap;
 use holdfast_cluster::records::Vrf;
@@ -10,6 +10,7 @@ use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::vrf;
 use holdfast_protocol::SessionIds;
+use parking_lot::{Mutex, MutexGuard};
 
 /// On a node without VRFs, this index is empty.
 #[derive(Debug, Default)]
@@ -97,6 +98,6 @@ impl VrfIndex {
     }
 
     fn totals(&self) -> MutexGuard<'_, Totals> {
-        self.totals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.totals.lock()
     }
 }
