@@ -313,7 +313,7 @@ impl Dataplane {
         if let TableUpdate::Attach(_, false) = update {
             self.inner.trunks.note_detach();
         }
-        self.inner.settings.lock().unwrap_or_else(PoisonError::into_inner).apply(&update);
+        self.inner.settings.lock().apply(&update);
         if let Some(fast) = self.fast() {
             fast.update(update.clone());
         }

@@ -1,9 +1,9 @@
 //! The state that the task that delivers accounting records shares with other tasks and threads.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::{DeliveryNotice, UnansweredRecords};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum notices per queue. The delivery task empties the queues four times per second or more.
 const NOTICES_MAX: usize = 262_144;
@@ -36,7 +36,7 @@ impl SharedDeliveryState {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, DeliveryState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

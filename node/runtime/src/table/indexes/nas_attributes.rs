@@ -13,7 +13,7 @@ use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::NasAttributes;
 use holdfast_config::Config;
 use holdfast_protocol::SessionIds;
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use super::undecodable::RowId;
 
@@ -59,12 +59,7 @@ impl NasIndex {
 
     /// See [`Table::owed_extensions`].
     pub fn of_record(&self, sequence: u64) -> Extensions {
-        self.records
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&sequence)
-            .cloned()
-            .unwrap_or_default()
+        self.records.lock().get(&sequence).cloned().unwrap_or_default()
     }
 
     /// The attributes for a request to a server group: the stored ones, or else the configured ones.
@@ -77,7 +72,7 @@ impl NasIndex {
 
     /// The identities under which a server may know current sessions.
     pub fn in_use(&self) -> Vec<NasIdentity> {
-        let distinct = self.distinct.lock().unwrap_or_else(PoisonError::into_inner);
+        let distinct = self.distinct.lock();
         distinct.iter().filter_map(Weak::upgrade).map(|nas| stored_nas::identity(&nas)).collect()
     }
 
@@ -87,7 +82,7 @@ impl NasIndex {
             return;
         }
         let Some(nas) = list.get::<NasAttributes>() else { return };
-        let mut distinct = self.distinct.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut distinct = self.distinct.lock();
         distinct.retain(|known| known.strong_count() > 0);
         let known = distinct.iter().filter_map(Weak::upgrade).find(|known| **known == nas);
         let shared = known.unwrap_or_else(|| {
@@ -103,7 +98,7 @@ impl NasIndex {
     }
 
     pub(in crate::table) fn put_record(&self, table: &Table, sequence: u64) {
-        let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut records = self.records.lock();
         // No effect reports that a record was delivered. Each sweep removes at least half of the entries, so the
         // cost per record is constant.
         if records.len() > 2 * table.outbox_len() {

@@ -2,13 +2,13 @@
 //! recent Stop record. Users are keyed by a hash of the name, because a collision only delays a login.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdfast_aaa::accounting::server_group;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table};
 use holdfast_lns::rows::terminating;
 use holdfast_protocol::SessionIds;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::quotas::hash;
 
@@ -96,7 +96,7 @@ impl PendingStopIndex {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
