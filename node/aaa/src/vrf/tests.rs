@@ -183,3 +183,27 @@ fn neither_a_misspelled_policy_nor_letter_case_leaves_the_realms_vrf() {
         );
     }
 }
+
+#[test]
+fn an_accounting_group_in_first_place_does_not_lock_out_ordinary_subscribers() {
+    let billing = "[[radius]]\ngroup = 'billing'\naddress = '192.0.2.9'\nauth_port = 0\nsecret = 's'\n";
+    assert_logins(
+        &[billing, &realm("firm", &["main"], "vrf = 'red'")],
+        &[("ada", "main", None, Ok("default"))],
+    );
+}
+
+#[test]
+fn a_reseller_cannot_use_an_unknown_policy_or_a_second_realm_unnoticed() {
+    let reseller = realm("reseller", &["own"], "allowed_vrfs = ['blue']");
+    let aaa = "[aaa]\nradius = ['main', 'own']\nunknown_policy = 'basic'\n[[policy]]\nname = 'basic'\nvrf = 'red'\n";
+    let config = with_groups(&[aaa, &reseller]);
+    for (group, expected) in [("main", Some("red")), ("own", None)] {
+        let mut profile = SubscriberProfile::default();
+        (profile.identity.server_group, profile.service.policy) = (group.into(), "made-up".into());
+        Policies::of(&config).complete_login(&mut profile).expect("a fallback");
+        assert_eq!(authorize(&config, b"ada", &mut profile).ok().map(AddressSpace::name), expected);
+    }
+    let warnings = with_groups(&[ONLY_MAIN, &reseller, &realm("second", &["own"], "")]).warnings().concat();
+    assert!(warnings.contains("any VRF for the realm \"second\""), "{warnings}");
+}

@@ -17,8 +17,8 @@ const DEFAULT_GROUP: &str = "default";
 pub enum NotEntitled {
     #[error(
         "[login] strip_realm hides the realm {realm:?} from the RADIUS group {group:?}, which also serves other names, \
-         so the typed realm cannot decide the VRF; let RADIUS name the VRF, give the realm its own servers, or remove \
-         strip_realm"
+         so the typed realm cannot decide the VRF; let RADIUS name the VRF, give the realm its own servers that \
+         [aaa] radius leaves out, or remove strip_realm"
     )]
     UnseenRealm { realm: String, group: String },
     #[error(
@@ -63,10 +63,11 @@ impl<'c> ServerGroup<'c> {
         {
             return Err(self.unlisted(realm));
         }
-        if !is_ordinary
-            && typed.is_none_or(|realm| realm.allowed_vrfs.is_none())
+        if typed.is_none_or(|realm| realm.allowed_vrfs.is_none())
             && let limits @ [realm, ..] = &self.limiting_realms()[..]
             && !limits.iter().any(|realm| realm.allows_vrf(vrf))
+            // A server can reach the VRF of `unknown_policy` with any made-up name.
+            && !(is_ordinary && (vrf == DEFAULT_VRF || Some(vrf) == self.vrf_of_default_policy()))
         {
             return Err(self.limited(realm));
         }
@@ -75,6 +76,10 @@ impl<'c> ServerGroup<'c> {
             !realm.allows_vrf(vrf) || (!is_named && realm.vrf.as_ref().is_some_and(|own| own != vrf))
         });
         entered.or(left).map_or(Ok(()), |realm| Err(self.unseen(realm)))
+    }
+
+    fn vrf_of_default_policy(self) -> Option<&'c str> {
+        self.config.vrfs_of_policies().get(self.config.aaa.default_policy.as_deref()?).copied()
     }
 
     fn is_in(self, groups: &[String]) -> bool {
@@ -91,7 +96,11 @@ impl<'c> ServerGroup<'c> {
 
     /// Whether this is the operator's own group, whichever realms also use it.
     fn is_main(self) -> bool {
-        self.name == DEFAULT_GROUP || self.is_first_in(&self.config.aaa.radius)
+        let Config { aaa, radius, .. } = self.config;
+        let authenticates =
+            |group: &&String| radius.iter().any(|server| server.auth_port != 0 && server.group == **group);
+        self.name == DEFAULT_GROUP
+            || aaa.radius.iter().find(authenticates).is_some_and(|first| first == self.name)
     }
 
     /// Whether a name without a `[[realm]]` can reach the group.
@@ -196,6 +205,20 @@ impl<'c> ServerGroup<'c> {
             )
         })
     }
+
+    /// Warns about a group that only some of its realms limit. It may belong to a reseller or to the operator.
+    fn partly_limited(self) -> Option<String> {
+        let owner = |is_limited| {
+            self.realms()
+                .find(|realm| self.is_first_in(&realm.radius) && realm.allowed_vrfs.is_some() == is_limited)
+        };
+        let (limited, open) = owner(true).zip(owner(false)).filter(|_| !self.is_main())?;
+        Some(format!(
+            "[[realm]] allowed_vrfs limits the RADIUS group {:?} for the realm {:?}, but the group can select any VRF \
+             for the realm {:?}; set allowed_vrfs there too",
+            self.name, limited.name, open.name
+        ))
+    }
 }
 
 fn has_vrf_keys(realm: &RealmConfig) -> bool {
@@ -216,6 +239,7 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
             );
         }
         warnings.extend(group.unchecked_use());
+        warnings.extend(group.partly_limited());
     }
     warnings
 }

@@ -22,7 +22,8 @@ type FilterRule = (Vec<Vec<u8>>, Vec<u8>);
 struct Errors {
     protocol: u8,
     quoted_protocol_at: u32,
-    changing_routes: &'static [&'static [u8]],
+    redirects: &'static [&'static [u8]],
+    too_big: &'static [&'static [u8]],
     others: &'static [&'static [u8]],
 }
 
@@ -30,14 +31,16 @@ struct Errors {
 const IPV4: Errors = Errors {
     protocol: libc::IPPROTO_ICMP as u8,
     quoted_protocol_at: 8 + 9,
-    changing_routes: &[&[3, 4], &[5]],
+    redirects: &[&[5]],
+    too_big: &[&[3, 4]],
     others: &[&[3], &[4], &[11], &[12]],
 };
 /// RFC 4443. Linux applies a redirect only to the interface on which it has arrived.
 const IPV6: Errors = Errors {
     protocol: libc::IPPROTO_ICMPV6 as u8,
     quoted_protocol_at: 8 + 6,
-    changing_routes: &[&[2]],
+    redirects: &[],
+    too_big: &[&[2]],
     others: &[&[1], &[3], &[4]],
 };
 
@@ -112,9 +115,10 @@ impl Errors {
             Vec::from_iter(errors.iter().map(|error| (with_bytes(0, error), drop_packet())))
         };
         [
-            // These reach only a connection in the same VRF, and BGP needs them for path MTU discovery.
+            drop_all(self.redirects),
+            // These must quote a connection's ports and sequence number, and BGP needs them for path MTU discovery.
             vec![accept_about(libc::IPPROTO_TCP as u8)],
-            drop_all(self.changing_routes),
+            drop_all(self.too_big),
             // For ping and traceroute.
             vec![accept_about(libc::IPPROTO_UDP as u8), accept_about(self.protocol)],
             drop_all(self.others),

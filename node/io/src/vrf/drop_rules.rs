@@ -24,7 +24,7 @@ pub(super) fn wanted(config: &Config, host: &HostState, has_icmp_filter: bool) -
     let mut add = |is_ipv6, input: &str, dropped| {
         _ = rules.insert(DropRule { dropped, is_ipv6, input: input.to_owned() })
     };
-    for vrf in config.vrfs.iter().filter(|vrf| host.table_of(vrf).is_some()) {
+    for (vrf, device) in config.vrfs.iter().filter_map(|vrf| Some((vrf, host.device_of(vrf)?))) {
         let unfiltered = if has_icmp_filter { BTreeSet::new() } else { host.addresses_in(vrf) };
         for name in host.uplinks(vrf).map(|link| &link.name).chain([&interface_name(config, vrf)]) {
             families.iter().for_each(|is_ipv6| add(*is_ipv6, name, Dropped::Unrouted));
@@ -37,7 +37,7 @@ pub(super) fn wanted(config: &Config, host: &HostState, has_icmp_filter: bool) -
         }
         // IPv6 takes the VRF device for the input interface.
         if families.contains(&true) {
-            add(true, &vrf.device, Dropped::Unrouted);
+            add(true, &device.name, Dropped::Unrouted);
         }
     }
     // Another rule or a socket could get the packets first.

@@ -72,22 +72,27 @@ impl HostState {
         [false].into_iter().chain(self.rules.iter().any(|rule| rule.is_ipv6).then_some(true)).collect()
     }
 
+    /// The device to isolate. If `[[vrf]] device` is wrong, the VRF is down, and its table still identifies the device.
+    pub fn device_of(&self, vrf: &VrfConfig) -> Option<&Link> {
+        let named = self.links.get(&vrf.device).filter(|device| device.vrf_table.is_some());
+        named.or_else(|| self.links.values().find(|link| link.vrf_table == Some(vrf.table)))
+    }
+
     /// The operator's interfaces in a VRF.
     pub fn uplinks(&self, vrf: &VrfConfig) -> impl Iterator<Item = &Link> {
-        let device = self.links.get(&vrf.device).filter(|device| device.vrf_table.is_some());
-        let names = device.and_then(|device| self.members.get(&device.index)).into_iter().flatten();
+        let names =
+            self.device_of(vrf).and_then(|device| self.members.get(&device.index)).into_iter().flatten();
         names.filter_map(|name| self.links.get(name)).filter(|link| link.address != Some(vrf.vrf_id().mac()))
     }
 
     /// The table of a VRF's device, which may not be the configured one.
     pub fn table_of(&self, vrf: &VrfConfig) -> Option<u32> {
-        self.links.get(&vrf.device)?.vrf_table
+        self.device_of(vrf)?.vrf_table
     }
 
     /// The host's addresses in a VRF.
     pub fn addresses_in(&self, vrf: &VrfConfig) -> BTreeSet<IpAddr> {
-        let inside =
-            Vec::from_iter(self.uplinks(vrf).chain(self.links.get(&vrf.device)).map(|link| link.index));
+        let inside = Vec::from_iter(self.uplinks(vrf).chain(self.device_of(vrf)).map(|link| link.index));
         self.addresses
             .iter()
             .filter(|(index, _)| inside.contains(index))
@@ -252,6 +257,7 @@ mod tests {
     fn a_vrf_that_is_down_has_its_drop_rules() {
         for host in [
             host_after(|_, _| {}),
+            host_after(|links, _| links[1].name = "misspelled".into()),
             host_after(|links, _| links[1].vrf_table = Some(7)),
             host_after(|links, _| links[1].is_up = false),
         ] {

@@ -46,6 +46,8 @@ pub fn expect_safe_boot_script() -> Result<()> {
     // The second run finds the rules and routes of the first.
     for _ in 0..2 {
         shell(&host, script)?;
+        // On a host that is already in service, the interfaces exist too.
+        shell(&host, script)?;
         expect_routed("core", true)?;
         ["acme", "eth1.101"].iter().try_for_each(|input| expect_routed(input, false))?;
         host.ip("link del acme")?;
