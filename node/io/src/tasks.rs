@@ -191,6 +191,11 @@ pub async fn fatal_failure() -> &'static str {
     FATAL_FAILURE.wait().await
 }
 
+/// Whether [`fatal_failure`] has completed.
+pub fn has_fatal_failure() -> bool {
+    FATAL_FAILURE.initialized()
+}
+
 /// Runs a blocking step of a task on another thread. Its panic becomes a panic of that task.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match propagate_panic(tokio::task::spawn_blocking(work).await) {

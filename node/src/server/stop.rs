@@ -79,6 +79,10 @@ impl RunningNode {
                 shutdown::flush_at_shutdown(&self.shared, radius, DISCONNECT_TIMEOUT).await;
                 ExitCode::SUCCESS
             }
+            StopReason::Broken(why) if failure.is_none() && holdfast_io::tasks::has_fatal_failure() => {
+                tracing::error!(target: LOG_TARGET, "{why}; the node is exiting, and the sessions are kept");
+                ExitCode::FAILURE
+            }
             StopReason::Broken(why) => {
                 let remedy = failure.cloned().unwrap_or_default().remedy();
                 tracing::error!(

@@ -17,7 +17,7 @@ fn audit_finds_a_lost_rate_limit_wrong_keys_and_wrong_rules() {
     let entry = SessionEntry { limits, routes, filters: 1, ..session(4, 11, [10, 0, 0, 1]) };
     let mut bed = XdpFixture::new(&[tunnel(4)], &[entry.clone(), private]);
     let no_mail = filter(&["deny in tcp from any to any 25"], DenyReply::Silence);
-    bed.apply(TableUpdate::Filters(1, Arc::new(FilterSet::Filters(vec![no_mail.into()]))));
+    bed.apply(TableUpdate::Filters(1, Arc::new(FilterSet::Filters(vec![no_mail]))));
     assert_eq!(differences(&bed.plan, &bed.kernel), [""; 0]);
 
     // The entry is built while a second writer has briefly restored the limits from before the login.

@@ -51,8 +51,8 @@ impl AggregateState {
 
     /// Gives each aggregate the number that it has in `other`.
     pub(crate) fn copy_numbers(&self, other: &Self) {
-        let names = other.names.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        *self.names.lock().unwrap_or_else(PoisonError::into_inner) = names;
+        let names = other.names.lock().clone();
+        *self.names.lock() = names;
     }
 
     /// Returns the aggregates of a session in a tunnel of this `[[lac]]`. A switched session is counted once,
