@@ -115,7 +115,7 @@ pub fn spawn_tasks(
 }
 
 /// Delivers accounting records until the node stops. After a panic, a new call resumes from the outbox, as
-/// another node would after a failover.
+/// a restarted node would.
 pub async fn deliver_records(
     common: RuntimeHandles,
     checkpoint: Arc<CounterCheckpoint>,

@@ -187,6 +187,17 @@ fn authenticated_name_applies_to_new_sessions() {
 }
 
 #[test]
+fn a_redial_with_another_stripped_realm_waits_for_the_stop() {
+    let mut bed =
+        Bed::new(standalone(), "[login]\nstrip_realm = true\n[accounting]\nauthenticated_name = true\n");
+    let call = bed.dial("ada@one");
+    bed.record(START, "ada");
+    bed.lac.hang_up(call.get());
+    bed.dial("ada@two");
+    assert!(bed.find(STOP, "ada").is_some());
+}
+
+#[test]
 fn only_a_call_that_fails_after_its_accept_gets_a_stop_without_a_start() {
     let mut bed = Bed::new(standalone(), "");
     let refuse = |bed: &mut Bed, user| {
@@ -204,6 +215,10 @@ fn only_a_call_that_fails_after_its_accept_gets_a_stop_without_a_start() {
         assert_eq!([ACCT_SESSION_TIME, ACCT_INPUT_OCTETS].map(|kind| stop.number(kind)), [Some(0); 2]);
         assert_eq!(bed.find(START, user), None);
     }
+    bed.dial("kim+198.51.100.8");
+    bed.radius.reply_as("+198.51.100.8+policy=unknown");
+    refuse(&mut bed, "kim+198.51.100.8");
+    assert_eq!(bed.record(STOP, "kim+198.51.100.8").number(FRAMED_IP_ADDRESS), None, "the lease is in use");
     // A failed second login must not overwrite the session's bill.
     bed.radius.reply_as("+policy=unknown");
     assert!(!bed.log_in_again(online, "ada+198.51.100.7"));
@@ -211,7 +226,7 @@ fn only_a_call_that_fails_after_its_accept_gets_a_stop_without_a_start() {
     let stops = std::collections::BTreeSet::from_iter(
         bed.radius.records(STOP).into_iter().map(|stop| stop.attributes),
     );
-    assert_eq!(stops.len(), 3, "{stops:?}");
+    assert_eq!(stops.len(), 4, "{stops:?}");
 }
 
 #[test]

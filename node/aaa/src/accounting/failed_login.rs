@@ -3,6 +3,7 @@
 //! FreeRADIUS's `sqlippool` releases a lease if the Stop has the leased address, and the User-Name, NAS address,
 //! NAS-Port and Calling-Station-Id of the Access-Request.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use holdfast_cluster::records::Traffic;
@@ -22,12 +23,14 @@ const RETURNED: [u8; 5] = [
     attribute::DELEGATED_IPV6_PREFIX,
 ];
 
-/// `user` is the User-Name of the Access-Request.
+/// `user` is the User-Name of the Access-Request. An address that `is_in_use` by the same user is left out, because a
+/// server that keys leases by line would release the lease of that session.
 pub fn build_stop(
     nas: &NasIdentity,
     call: &ReportedSessionInfo<'_>,
     user: &[u8],
     accept: &Packet<'_>,
+    is_in_use: impl Fn(Ipv4Addr) -> bool,
     unix_s: u64,
 ) -> Result<RequestContent, AttributeTooLong> {
     let mut packet = Builder::new(Code::ACCOUNTING_REQUEST, 0);
@@ -35,7 +38,9 @@ pub fn build_stop(
     session_attributes(&mut packet, nas, call);
     packet.clipped(attribute::USER_NAME, user).u32(attribute::ACCT_AUTHENTIC, authentic::RADIUS);
     for returned in accept.attributes().filter(|found| RETURNED.contains(&found.kind)) {
-        packet.octets(returned.kind, returned.value);
+        if returned.kind != attribute::FRAMED_IP_ADDRESS || !returned.ipv4().is_ok_and(&is_in_use) {
+            packet.octets(returned.kind, returned.value);
+        }
     }
     write_usage(&mut packet, Some(&Traffic::default()), Duration::ZERO);
     packet.u32(attribute::ACCT_TERMINATE_CAUSE, terminate_cause::SERVICE_UNAVAILABLE);

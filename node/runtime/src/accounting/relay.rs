@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_aaa::accounting::sender::DeliveryNotice;
-use holdfast_aaa::radius::request::RequestContent;
+use holdfast_aaa::radius::request::{AttemptLog, RequestContent};
 use holdfast_cluster::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -31,9 +31,24 @@ const NOTICES_PER_MESSAGE: usize = 512;
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RelayMessage {
-    Send { id: u64, group: String, packet: Vec<u8> },
-    Cancel { id: u64 },
-    Done { id: u64, is_confirmed: bool },
+    Send {
+        id: u64,
+        group: String,
+        packet: Vec<u8>,
+        /// See [`AttemptLog::is_ignored`].
+        #[serde(default)]
+        is_ignored: bool,
+    },
+    Cancel {
+        id: u64,
+    },
+    Done {
+        id: u64,
+        is_confirmed: bool,
+        /// See [`AttemptLog::has_unanswered_attempt`].
+        #[serde(default)]
+        has_unanswered_attempt: bool,
+    },
     Notices(Vec<DeliveryNotice>),
 }
 
@@ -54,7 +69,7 @@ pub(super) fn broadcast(members: &Members, notices: &[DeliveryNotice]) {
 #[derive(Debug, Default)]
 struct RelayedRequests {
     /// This node's requests, keyed by the relaying member and the request ID.
-    own: HashMap<(NodeId, u64), oneshot::Sender<bool>>,
+    own: HashMap<(NodeId, u64), (oneshot::Sender<bool>, Arc<AttemptLog>)>,
     /// Requests relayed for other members. Removing an entry stops its retransmissions.
     foreign: HashMap<(NodeId, u64), Arc<()>>,
 }
@@ -94,31 +109,43 @@ impl AccountingRelay {
 
     /// Sends a request through `node`, and returns whether a server confirmed it. Never returns if that
     /// member dies.
-    pub(super) async fn send(&self, node: NodeId, group: &str, content: &RequestContent) -> bool {
+    pub(super) async fn send(
+        &self,
+        node: NodeId,
+        group: &str,
+        content: &RequestContent,
+        log: &Arc<AttemptLog>,
+    ) -> bool {
         let Ok((packet, _)) = content.encode(0, b"", [0; 16]) else {
             return false;
         };
         // Random, so that a reply to an earlier process confirms nothing.
         let id = rand::random();
         let (reply, replied) = oneshot::channel();
-        self.requests().own.insert((node, id), reply);
+        self.requests().own.insert((node, id), (reply, log.clone()));
         let _pending = CancelRequestOnDrop(self, node, id);
-        let group = group.to_owned();
-        self.send_message(node, &RelayMessage::Send { id, group, packet }) && replied.await == Ok(true)
+        let (group, is_ignored) = (group.to_owned(), log.is_ignored());
+        self.send_message(node, &RelayMessage::Send { id, group, packet, is_ignored })
+            && replied.await == Ok(true)
     }
 
-    fn send_for(&self, from: NodeId, id: u64, group: &str, packet: &[u8]) {
-        let relay = self.clone();
+    fn send_for(&self, from: NodeId, id: u64, group: &str, packet: &[u8], is_ignored: bool) {
+        let log = Arc::new(AttemptLog::default());
+        if is_ignored {
+            log.set_ignored();
+        }
+        let (relay, attempts) = (self.clone(), log.clone());
         let done = move |outcome| {
             relay.requests().foreign.remove(&(from, id));
             let is_confirmed = outcome == AccountingOutcome::Confirmed;
-            relay.send_message(from, &RelayMessage::Done { id, is_confirmed });
+            let has_unanswered_attempt = attempts.has_unanswered_attempt(is_confirmed);
+            relay.send_message(from, &RelayMessage::Done { id, is_confirmed, has_unanswered_attempt });
         };
         let Some(content) = RequestContent::from_accounting_packet(packet) else {
             return done(AccountingOutcome::Unanswered);
         };
         let wanted = Arc::downgrade(self.requests().foreign.entry((from, id)).or_default());
-        self.servers.send_request(group, content, TIMEOUT, wanted, done);
+        self.servers.send_request(group, content.with_log(log), TIMEOUT, wanted, done);
     }
 
     fn send_message(&self, node: NodeId, message: &RelayMessage) -> bool {
@@ -135,10 +162,15 @@ impl AccountingRelay {
 impl TopicListener for AccountingRelay {
     fn on_message(&self, from: NodeId, message: &[u8]) {
         match serde_json::from_slice(message) {
-            Ok(RelayMessage::Send { id, group, packet }) => self.send_for(from, id, &group, &packet),
+            Ok(RelayMessage::Send { id, group, packet, is_ignored }) => {
+                self.send_for(from, id, &group, &packet, is_ignored)
+            }
             Ok(RelayMessage::Cancel { id }) => drop(self.requests().foreign.remove(&(from, id))),
-            Ok(RelayMessage::Done { id, is_confirmed }) => {
-                if let Some(reply) = self.requests().own.remove(&(from, id)) {
+            Ok(RelayMessage::Done { id, is_confirmed, has_unanswered_attempt }) => {
+                if let Some((reply, log)) = self.requests().own.remove(&(from, id)) {
+                    if has_unanswered_attempt {
+                        log.add_attempt();
+                    }
                     let _ = reply.send(is_confirmed);
                 }
             }

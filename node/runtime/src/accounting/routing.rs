@@ -129,7 +129,7 @@ impl DirectOrRelayedClient {
         log.add_attempt();
         let is_gone = || self.assess(|fitness| fitness.report_of(node).is_none()) == Some(true);
         let is_confirmed = tokio::select! {
-            is_confirmed = relay.send(node, group, &content) => is_confirmed,
+            is_confirmed = relay.send(node, group, &content, log) => is_confirmed,
             () = poll(|| is_gone().then_some(())) => false,
             () = tokio::time::sleep(relay::TIMEOUT + REPLY_MARGIN) => false,
         };

@@ -152,9 +152,9 @@ impl Sender {
     /// Whether the policy allows repetitions, and this Stop may be one. After a failover, any held Stop may be.
     pub fn may_be_repetition(&self, sequence: u64) -> bool {
         let repeats = self.late_updates.policy == HeldStopPolicy::Repeat;
-        self.records
-            .get(&sequence)
-            .is_some_and(|record| record.stop.is_confirmed || repeats && record.stop.was_held)
+        self.records.get(&sequence).is_some_and(|record| {
+            record.stop.is_confirmed || repeats && (record.stop.was_held || record.stop.is_early)
+        })
     }
 
     /// Takes the events since the last call.

@@ -44,6 +44,7 @@ struct AcceptedLogin {
     row: Arc<SessionRow>,
     nas: NasIdentity,
     user: Vec<u8>,
+    typed_user: Vec<u8>,
     group: String,
     accept: Vec<u8>,
     /// The table may have queued a Start. A second Stop, without traffic, could then overwrite the bill.
@@ -82,6 +83,7 @@ pub fn note_answer(
             row: row.clone(),
             nas: directory.nas().identity(directory.nas().of_session(ids).as_deref(), &config, group),
             user: config.login.radius_name(&answered.request.name),
+            typed_user: answered.request.name.clone(),
             group: group.to_string(),
             accept: octets.clone(),
             is_opening: false,
@@ -104,8 +106,17 @@ pub fn on_call_ended(shard: &ShardContext, ids: SessionIds) {
         own_name: &config.node.host_name,
     };
     let accept = Packet::parse(&login.accept).expect("it was parsed before");
-    let stop =
-        failed_login::build_stop(&login.nas, &call, &login.user, &accept, shard.shared.wall_time().unix_s);
+    let is_in_use = |address| {
+        shard.shared.directory.of_user(&login.typed_user).any(|(_, online)| online.address == Some(address))
+    };
+    let stop = failed_login::build_stop(
+        &login.nas,
+        &call,
+        &login.user,
+        &accept,
+        is_in_use,
+        shard.shared.wall_time().unix_s,
+    );
     let in_flight = shard.accepted_logins.borrow().in_flight.clone();
     let Some(content) = stop.ok().filter(|_| Arc::strong_count(&in_flight) - 1 <= STOPS_IN_FLIGHT_MAX) else {
         return metrics.count(Counter::FailedLoginStopsLost);

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Table;
 use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::table::Owed;
 use holdfast_lns::admission::redial_throttle::ActiveCallGuard;
 use holdfast_lns::rows::session_kind::{PppRole, SessionKind};
 use holdfast_lns::session::LIVENESS_TIMEOUT;
@@ -34,7 +35,7 @@ const ACCOUNTING_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// failover, or a member that does not report its counters.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A name with this many open sessions is shared by many subscribers. Its logins do not wait for the PPP termination
-/// of other lines, which takes seconds.
+/// or the Stops of other lines.
 const SHARED_NAME_SESSIONS: u32 = 8;
 /// The first and the longest polling interval. The interval grows because thousands of logins wait at once after an
 /// outage.
@@ -109,9 +110,13 @@ impl StaleSessionCheck {
             pause: MIN_POLL_INTERVAL,
             are_stops_final: Arc::default(),
         };
-        match find_earlier_session(shared, call, row, &check.spellings)
-            .filter(|_| !is_planted(Bug::RedialNotSettled))
-        {
+        let earlier = find_earlier_session(shared, call, row, &check.spellings);
+        // With `strip_realm`, the server counts the sessions under all realms for one account.
+        let account = shared.config.load().login.radius_name(name);
+        if !check.spellings.contains(&account) {
+            check.spellings.push(account);
+        }
+        match earlier.filter(|_| !is_planted(Bug::RedialNotSettled)) {
             Some((earlier, row)) => {
                 shared.table.published().signs.expect(earlier);
                 session_commands::send(shared, &RemoteSessionCommand::probe(earlier, &row));
@@ -169,28 +174,24 @@ impl StaleSessionCheck {
     fn terminating_sessions(&self) -> Vec<SessionIds> {
         let (directory, index) =
             (&self.shared.directory, &self.shared.table.published().accounting.pending_stops);
-        let line =
-            |ids: SessionIds| directory.session(ids.0, ids.1).map(|entry| entry.row.calling_number.clone());
-        let matters = |name: &[u8], ids| {
-            directory.sessions_of_user(name, self.call) < SHARED_NAME_SESSIONS
-                || line(ids).is_some_and(|theirs| !theirs.is_empty() && Some(theirs) == line(self.call))
-                || directory.quotas().last_ended(name) == Some(ids)
+        let matters = |ids: &SessionIds| {
+            let entry = directory.session(ids.0, ids.1).filter(|_| *ids != self.call);
+            entry.is_some_and(|entry| concerns(&self.shared, self.call, *ids, &entry.row))
         };
-        let mut found = Vec::new();
-        for name in &self.spellings {
-            found.extend(
-                index.terminating(name).into_iter().filter(|ids| *ids != self.call && matters(name, *ids)),
-            );
-        }
-        found
+        self.spellings.iter().flat_map(|name| index.terminating(name)).filter(matters).collect()
     }
 
     fn stop_query(&self, stops: Vec<u64>) -> StopQuery {
         let (shared, are_final) = (self.shared.clone(), self.are_stops_final.clone());
+        let call = self.call;
         Box::new(move |table| {
             let index = &shared.table.published().accounting.pending_stops;
             let stored = stops.iter().filter_map(|sequence| table.owed(*sequence));
-            let pending = Vec::from_iter(stored.filter(|stop| index.wait_for(stop.sequence)));
+            let matters = |stop: &Owed| {
+                stop.session.id().is_some_and(|id| concerns(&shared, call, (stop.tunnel, id), &stop.session))
+            };
+            let pending =
+                Vec::from_iter(stored.filter(|stop| matters(stop) && index.wait_for(stop.sequence)));
             are_final.store(pending.iter().all(|stop| stop.traffic.is_some()), Relaxed);
             !pending.is_empty()
         })
@@ -218,6 +219,15 @@ impl Drop for StaleSessionCheck {
     fn drop(&mut self) {
         self.end_probe();
     }
+}
+
+/// Whether the login of `call` must wait for the end of an earlier session of its user.
+fn concerns(shared: &ControlPlaneState, call: SessionIds, earlier: SessionIds, row: &SessionRow) -> bool {
+    let (directory, name, line) = (&shared.directory, row.user().unwrap_or_default(), &row.calling_number);
+    directory.sessions_of_user(name, call) < SHARED_NAME_SESSIONS
+        || (!line.is_empty()
+            && directory.session(call.0, call.1).is_some_and(|own| own.row.calling_number == *line))
+        || directory.quotas().last_ended(name) == Some(earlier)
 }
 
 /// Another open session of this user on the same line as the call `ids`.

@@ -34,7 +34,8 @@ struct State {
 
 #[derive(Debug)]
 struct ByUser<T> {
-    users: BTreeMap<T, u64>,
+    /// The name that the subscriber sent, and that in accounting.
+    users: BTreeMap<T, [u64; 2]>,
     items: BTreeSet<(u64, Option<T>)>,
 }
 
@@ -130,14 +131,17 @@ impl<T> Default for ByUser<T> {
 impl<T: Copy + Ord> ByUser<T> {
     fn insert(&mut self, item: T, row: &SessionRow) {
         self.remove(item);
-        if let Some(user) = server_group(row).and(row.user()).map(hash) {
-            self.users.insert(item, user);
-            self.items.insert((user, Some(item)));
+        if let Some(ppp) = server_group(row).and(row.ppp.as_ref()) {
+            let accounted =
+                ppp.identity.as_ref().map(|it| &it.accounted_user).filter(|name| !name.is_empty());
+            let names = [hash(&ppp.user), hash(accounted.unwrap_or(&ppp.user))];
+            self.users.insert(item, names);
+            self.items.extend(names.map(|user| (user, Some(item))));
         }
     }
 
     fn remove(&mut self, item: T) {
-        if let Some(user) = self.users.remove(&item) {
+        for user in self.users.remove(&item).into_iter().flatten() {
             self.items.remove(&(user, Some(item)));
         }
     }

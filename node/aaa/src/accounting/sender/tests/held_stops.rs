@@ -72,3 +72,15 @@ fn early_stop_stays_in_the_table_until_it_is_repeated_once() {
         (vec![StopEvent::Repeating(9)], 1)
     );
 }
+
+#[test]
+fn any_recent_stop_may_be_a_repetition_after_a_restart() {
+    let (mut sender, mut ended) = (Sender::default(), stop(9, "a"));
+    let record = Arc::make_mut(&mut ended);
+    record.event_elapsed_ms = 3_600_000;
+    Arc::make_mut(&mut record.session).ppp.get_or_insert_default();
+    sender.set_held_stop_policy(ms(0), 0, HeldStopPolicy::Repeat);
+    sender.owe(ms(0), &ended, GROUP);
+    sender.finalize(9, traffic(2));
+    assert_eq!((sent(&mut sender, ms(0)), sender.may_be_repetition(9)), (vec![STOP], true));
+}
