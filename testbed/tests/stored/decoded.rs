@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::records::{
-    Expiry, MultiLine, NasAttributes, PppRow, Prefix, Quota, RouteTags, SessionRow, Silence, TunnelRow, Vrf,
+    Expiry, MultiLine, NasAttributes, PppRow, Prefix, Quota, RouteTags, ServiceSources, SessionRow, Silence,
+    TunnelRow, Vrf,
 };
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig, Table};
 use holdfast_lns::admission::sccrq_duplicates;
@@ -51,6 +52,7 @@ pub fn table(table: &Table) -> String {
                 show!(text, "quota": list.get::<Quota>(), "expiry": list.get::<Expiry>(), "vrf": list.get::<Vrf>());
                 show!(text, "multi-line": list.get::<MultiLine>(), "silence": list.get::<Silence>());
                 show!(text, "route tags": list.get::<RouteTags>(), "NAS": list.get::<NasAttributes>());
+                show!(text, "sources": list.get::<ServiceSources>());
             }
             row.ppp.iter().for_each(|row| ppp(&mut text, row));
         }
