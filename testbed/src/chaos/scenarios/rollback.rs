@@ -73,7 +73,9 @@ fn replace_all(fixture: &mut ChaosFixture, program: &Path, old_version: u32) -> 
 fn expect_refusal(bed: &ChaosLab) -> Result<()> {
     let answers: Vec<_> = bed.nodes.values().map(|node| node.run_cli(&["cluster", "finalize"])).collect();
     let text = format!("a cluster with two releases answers \"finalize\" with {answers:?}");
-    let is_refused = answers.iter().all(Result::is_err) && text.contains("runs an older release");
+    // A member of the previous release has nothing to finalize, and says so without an error.
+    let is_unchanged = answers.iter().flatten().all(|done| done["table_version"] == done["previous_version"]);
+    let is_refused = is_unchanged && text.contains("runs an older release");
     Ok(expect_that(is_refused, || text)?)
 }
 
