@@ -171,12 +171,15 @@ fn cluster_shutdown_sends_stop_records_and_then_accounting_off() {
     disconnect(3);
     until_ended(&mut line, three);
     assert!(server.records(OFF).is_empty() && server.records(STOP).is_empty());
-    disconnect(1);
-    // Node 1 has nothing left to do when the operator reaches node 2.
-    wait_for_records(&cluster, &mut line, &server, STOP, 1);
-    disconnect(2);
-    until_ended(&mut line, one);
-    until_ended(&mut line, two);
+    // Each command waits for its node to exit, and the last node alone would have no quorum.
+    std::thread::scope(|commands| {
+        commands.spawn(|| disconnect(1));
+        // Node 1 has nothing left to do when the operator reaches node 2.
+        wait_for_records(&cluster, &mut line, &server, STOP, 1);
+        commands.spawn(|| disconnect(2));
+        until_ended(&mut line, one);
+        until_ended(&mut line, two);
+    });
     let stops = server.records(STOP);
     assert_eq!(single_record(&stops).number(TERMINATE_CAUSE), Some(11), "NAS Reboot\n{}", cluster.logs());
     assert_eq!(server.records(OFF).len(), 1, "{}", cluster.logs());
