@@ -63,7 +63,7 @@ pub enum MachineUsage {
 
 /// The suite that runs only if a Kubernetes cluster is specified.
 pub const KUBERNETES: &str = "kubernetes";
-/// The suites that run only with `--ci` or `--long`, or if `--only` names them: the lints, and the slow emulated machines.
+/// The suites that run only with `--ci` or `--long`, or if `--only` names them.
 pub const ONLY_IN_CI: [&str; 4] = ["fmt", "clippy", "kernel", "vrf"];
 
 /// The suites that run only with `--long`, or if `--only` names them.

@@ -183,14 +183,20 @@ fn a_new_login_without_a_quota_removes_it_and_its_policy() {
 
 #[test]
 fn a_redial_waits_for_the_pending_stop_but_not_forever() {
-    let mut world = online(None);
-    assert_ends_after(&mut world, 1000);
-    world.restart_lac(0, 1);
-    world.run_until(seconds(120), |world| !world.sessions().is_empty());
-    world.run_for(seconds(2));
-    assert_eq!(world.authentications, 1);
-    world.run_for(seconds(2));
-    assert_eq!(world.authentications, 2);
+    // The server gets 3 s from when the Stop can be sent, and the whole wait ends after 10 s.
+    for (is_ready, limit_s) in [(true, 3), (false, 10)] {
+        let mut world = online(None);
+        assert_ends_after(&mut world, 1000);
+        if is_ready {
+            world.finalize_stops();
+        }
+        world.restart_lac(0, 1);
+        world.run_until(seconds(120), |world| !world.sessions().is_empty());
+        world.run_for(seconds(limit_s - 1));
+        assert_eq!(world.authentications, 1);
+        world.run_for(seconds(2));
+        assert_eq!(world.authentications, 2);
+    }
 }
 
 #[test]

@@ -17,7 +17,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::commands::Reclaim;
+use holdfast_cluster::commands::{FinalTraffic, Finalize, Reclaim};
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Refusal, Table};
@@ -340,6 +340,16 @@ impl World {
         self.lns.table.propose(reply, Reclaim { tunnel_id, life: generation.get() }.into());
         self.tick_table();
         assert_eq!(self.table().tunnel(tunnel).expect("in the table").row().life, generation.get());
+    }
+
+    /// Gives the pending Stops their final counters, as accounting does before it sends them.
+    pub fn finalize_stops(&mut self) {
+        let last = |sequence| FinalTraffic { sequence, traffic: Some(Default::default()) };
+        let records = self.table().outbox().map(|record| last(record.sequence)).collect();
+        self.lns
+            .table
+            .propose(holdfast_runtime::table::ProposalReplyTarget::Nobody, Finalize { records }.into());
+        self.tick_table();
     }
 
     /// Calls the state machine of a tunnel.

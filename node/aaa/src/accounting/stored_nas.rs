@@ -85,10 +85,9 @@ mod tests {
     use super::*;
 
     fn config(aaa: &str) -> Config {
-        let text = format!(
-            "[[lac]]\nname = 'a'\nsecret = 's'\n[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\n[aaa]\n{aaa}"
-        );
-        Config::parse("h.toml".as_ref(), &text, []).expect("valid config")
+        holdfast_config::test_config::with(&format!(
+            "[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\n[aaa]\n{aaa}"
+        ))
     }
 
     #[test]

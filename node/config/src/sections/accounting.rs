@@ -74,10 +74,8 @@ mod tests {
     #[test]
     fn keys_get_a_warning_only_while_they_are_unset_and_matter() {
         let keys = |more: &str| {
-            let text = format!(
-                "[[lac]]\nname = 'a'\nsecret = 's'\n[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\n{more}"
-            );
-            let config = Config::parse("h.toml".as_ref(), &text, []).expect("valid config");
+            let config =
+                crate::test_config::with(&format!("[[radius]]\naddress = '10.0.0.5'\nsecret = 's'\n{more}"));
             let warnings = unset_key_warnings(&config);
             Vec::from_iter(warnings.iter().filter_map(|text| text.split(' ').nth(1))).join(" ")
         };

@@ -416,7 +416,7 @@ impl ForwardingUpdater {
         }
         self.directory.customer_lines().put(ids, vrf, row, &line);
         let old = before.as_ref().map(|before| prefixes_of_row(&before.row)).unwrap_or_default();
-        // Up to release 0.3.0, a call may log in again under another name. The table releases addresses under the last one.
+        // An older member lets a call log in again under another name. Addresses are released under the last one.
         let is_renamed = before.as_ref().is_some_and(|before| before.row.user() != row.user());
         if is_renamed || old != prefixes_of_row(row) {
             self.update_prefixes(ids, old, prefixes_of_row(row), row.user().unwrap_or_default());
