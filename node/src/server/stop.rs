@@ -41,7 +41,7 @@ impl RunningNode {
             StopReason::Disconnect => StopCause::Disconnecting,
             StopReason::Broken(_) => StopCause::Failure,
         });
-        let keep = matches!(why, StopReason::Keep);
+        let (keep, disconnects) = (matches!(why, StopReason::Keep), matches!(why, StopReason::Disconnect));
         // If the cluster takes over the sessions, LACs must not notice that this node is stopping.
         if !keep || self.shared.members.is_none() {
             self.shared.engine.gate.closing.store(true, Relaxed);
@@ -50,7 +50,7 @@ impl RunningNode {
             members.announce_stop();
         }
         let fd_sync = self.process.deposit.clone();
-        let has_sessions = !matches!(why, StopReason::Disconnect) && self.shared.directory.sessions() > 0;
+        let has_sessions = !disconnects && self.shared.directory.sessions() > 0;
         let is_obsolete = || obsolete_data_dir::is_marked(&self.shared.config.load().node.data_dir);
         let lingers = has_sessions && fd_sync.as_ref().is_some_and(|one| one.stands_in()) && !is_obsolete();
         // Withdraw the routes first, while the node still serves the packets that routers send meanwhile.
@@ -95,7 +95,8 @@ impl RunningNode {
         };
         self.process.checkpoint.write().await;
         self.shards.stop().await;
-        if self.shared.members.is_some() {
+        // When the whole cluster disconnects, a new leader would send a second Accounting-Off.
+        if self.shared.members.as_ref().is_some_and(|members| !disconnects || members.could_take_over()) {
             // Transfer the leadership, so that no election is needed.
             if let Some(leader) = add_and_remove::transfer_leadership(&self.shared).await {
                 tracing::info!(target: LOG_TARGET, leader = leader.get(), "transferred the leadership");
