@@ -45,6 +45,7 @@ pub mod server;
 pub mod stats;
 pub mod tcp_transfer;
 pub mod topology;
+pub mod vendor_profiles;
 
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
