@@ -9,6 +9,7 @@ pub mod counter_files;
 pub mod counter_store;
 pub mod exchange;
 mod file_format;
+pub mod interim_totals;
 pub mod member_report_times;
 pub mod round;
 mod sums;

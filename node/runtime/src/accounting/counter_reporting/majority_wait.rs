@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::CounterCheckpoint;
 use crate::traffic::TrafficTotals;
+use crate::traffic::interim_totals::InterimTotals;
 
 /// How long Stop records wait for a majority of the members to send their counters. After that, a node that
 /// is in sync with the leader sends the Stops anyway.
@@ -19,13 +20,13 @@ impl CounterCheckpoint {
     /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
     /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
     pub(crate) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<TrafficTotals>> {
-        let propose = |id: &&str| self.reports.bill(id, self.totals(id));
-        let proposed: Vec<_> = ids.iter().map(propose).collect();
-        self.query(ids).await.then_some(())?;
-        // A former owner may have billed more. A majority must also store the raised values before they are
-        // sent.
-        let raised: Vec<_> = ids.iter().map(|id| self.reports.tally(id).billed).collect();
-        (raised == proposed || self.query(ids).await).then_some(raised)
+        let mut batch = InterimTotals::propose(&self.reports, ids.iter().map(|id| (*id, self.totals(id))));
+        while self.query(ids).await {
+            if batch.confirm(&self.reports) {
+                return Some(batch.totals.into_iter().map(|(_, totals)| totals).collect());
+            }
+        }
+        None
     }
 
     /// Fetches the other members' counters for these ended sessions. Returns `false` if their Stops must

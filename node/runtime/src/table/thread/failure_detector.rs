@@ -1,6 +1,7 @@
 //! The failure detector, which runs on the table thread. If this node is the leader, the detector reassigns
 //! the tunnel groups of dead nodes to other members.
 
+pub mod decisions;
 pub mod rules;
 
 use std::collections::BTreeMap;
@@ -10,16 +11,15 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::commands::Assign;
-use holdfast_cluster::liveness::{self, Health, Liveness, Reassign};
+use holdfast_cluster::liveness::{self, Health};
 use holdfast_cluster::replica::{self, Lineage};
-use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, Table, Timers};
 use holdfast_io::clock;
 use holdfast_protocol::Group;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 
-use self::rules::{WitnessAsLeaderTicks, to_liveness_members};
-use crate::members::{ClusterTiming, Failover, Members, PeerNotification};
+use self::decisions::{Decisions, DetectorCore, DetectorInputs, FailoverCause, MemberSnapshot};
+use crate::members::{Failover, Members, PeerNotification};
 use crate::peers::StoredMembership;
 use crate::table::forwarding::isolation_limit::IsolationMonitor;
 
@@ -54,13 +54,12 @@ pub struct FailureDetectorOutput {
     pub knows_until: Duration,
 }
 
-/// Drives [`Liveness`] on the table thread, and publishes its results.
+/// Drives [`DetectorCore`] on the table thread, and publishes its results.
 #[derive(Debug)]
 pub struct FailureDetector {
     node: NodeId,
-    witness_leadership: WitnessAsLeaderTicks,
     members: Arc<Members>,
-    liveness: Liveness,
+    core: DetectorCore,
     /// The cluster generation in this node's Hello.
     lineage: Lineage,
     metrics: Arc<Metrics>,
@@ -82,15 +81,12 @@ impl FailureDetector {
         lineage: Lineage,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let now = clock::since_boot();
-        let mut liveness = Liveness::new(node, boot, to_liveness_members(&group), now);
-        liveness.set_isolation_limit(members.isolation_limit);
+        let core = DetectorCore::new(clock::since_boot(), node, boot, &group, members.isolation_limit);
         metrics.set_limit(Limit::Isolation, members.isolation_limit.as_secs());
         members.group.store(Arc::new(group));
         Self {
             node,
-            witness_leadership: WitnessAsLeaderTicks::default(),
-            liveness,
+            core,
             lineage,
             isolation: IsolationMonitor::new(members.clone(), metrics.clone()),
             members,
@@ -112,32 +108,24 @@ impl FailureDetector {
     /// Transfers the leadership away from a witness, which should lead only while no other member can. Call
     /// this once per Raft tick.
     pub fn pass_leadership_on(&mut self, replica: &mut Replica) {
-        let leads_as_witness = self.members.is_witness(self.node) && replica.leadership().is_self;
-        if self.witness_leadership.tick(leads_as_witness)
-            && let Some(to) = replica.pass_leadership_at_once(&self.members.unwilling_leaders())
-        {
+        let (is_witness, unwilling) =
+            (self.members.is_witness(self.node), || self.members.unwilling_leaders());
+        if let Some(to) = self.core.step_down_if_witness(replica, is_witness, unwilling) {
             tracing::info!(target: LOG_TARGET, to = to.get(), "this node is a witness; transferring leadership");
         }
     }
 
     /// Applies a change of the Raft group's membership.
     pub fn set_group(&mut self, now: Duration, group: replica::Members) {
-        self.liveness.set_members(now, to_liveness_members(&group));
+        self.core.set_group(now, &group);
         self.members.group.store(Arc::new(group));
         self.process_outputs();
     }
 
     /// Handles a member's heartbeat or the exit of its process.
     pub fn handle(&mut self, now: Duration, from: PeerNotification) {
-        match from {
-            // The replica and the table thread handle these.
-            PeerNotification::Raft(_) | PeerNotification::Superseded(_) => {}
-            PeerNotification::Probe(node, octets) => {
-                if self.liveness.handle_message(now, node, &octets).is_err() {
-                    self.metrics.count(Counter::ProbesMalformed);
-                }
-            }
-            PeerNotification::Gone(node) => self.liveness.handle_closed(now, node),
+        if self.core.handle_input(now, &from).is_err() {
+            self.metrics.count(Counter::ProbesMalformed);
         }
         self.process_outputs();
     }
@@ -145,113 +133,59 @@ impl FailureDetector {
     /// Sends the heartbeats that are due, and decides whether groups or the leadership must move to other
     /// nodes.
     pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: LocalStatus) -> FailureDetectorOutput {
-        let leadership = replica.leadership();
-        self.update_liveness_inputs(now, replica, own);
-        self.liveness.handle_timeout(now);
+        let inputs = DetectorInputs {
+            own,
+            shortest_timeout: **self.members.shortest_timeout.load(),
+            reachability: **self.members.own_reach.load(),
+            unfit: self.members.fitness().unfit(),
+            witnesses: &self.members.witnesses.load(),
+        };
+        let Decisions { members, assigns, timers, next_leader } = self.core.step(now, replica, &inputs);
         self.process_outputs();
-        self.publish();
-        let timers = self.tune_timers(now, replica);
-        let forward_until = self.isolation.update(now, self.liveness.forward_until());
-        let valid_until = self.isolation.unassigned_valid_until(forward_until);
+        let forward_until = members.forward_until;
+        self.publish(members);
+        let forward_until = self.isolation.update(now, forward_until);
         if self.lineage != replica.lineage() {
             // This node is joining a cluster, and has received its table.
             self.lineage = replica.lineage();
             self.members.peers.set_lineage(self.lineage);
         }
         self.advertise_membership(stored_membership(replica));
-        if !leadership.is_self {
-            return FailureDetectorOutput {
-                forward_until,
-                knows_until: valid_until,
-                ..FailureDetectorOutput::default()
-            };
+        for (assign, cause) in assigns.iter().filter(|(assign, _)| assign.from != NodeId::NONE.get()) {
+            self.record_failover(assign, *cause, replica.table());
         }
-        let groups: Vec<Ownership> = Group::all().map(|group| replica.table().ownership(group)).collect();
-        let due = self.liveness.reassign(now, &groups, &self.members.witnesses.load());
-        let assign = |reassign| self.assign(reassign, leadership.term, replica.table());
+        if let Some(next) = next_leader {
+            let why = if replica.reserve_in_use() { "the disk is full" } else { "this node is stalling" };
+            tracing::warn!(target: LOG_TARGET, to = next.get(), "{why}; transferring leadership to another node");
+        }
         FailureDetectorOutput {
-            assigns: due.into_iter().map(assign).collect(),
+            assigns: assigns.into_iter().map(|(assign, _)| assign).collect(),
             timers,
-            next_leader: self.next_leader(now, &groups, replica),
+            next_leader,
             forward_until,
-            knows_until: valid_until,
+            knows_until: self.isolation.unassigned_valid_until(forward_until),
         }
     }
 
-    fn update_liveness_inputs(&mut self, now: Duration, replica: &Replica, own: LocalStatus) {
-        rules::update_view(&mut self.liveness, now, replica, own);
-        self.liveness.set_shortest_timeout(**self.members.shortest_timeout.load());
-        self.liveness.set_ways(**self.members.own_reach.load());
-        self.liveness.set_full(replica.reserve_in_use());
-        self.liveness.set_health(own.health);
-        self.liveness.set_unfit_members(self.members.fitness().unfit());
-    }
-
-    /// Publishes the timers and the round-trip times. On the leader, returns new timers to propose, if they
-    /// need adjusting.
-    fn tune_timers(&mut self, now: Duration, replica: &mut Replica) -> Option<Timers> {
-        let timing = ClusterTiming {
-            timers: replica.table().timers(),
-            needed_timeout: self.liveness.needed_timeout(now),
-            round_trips: self.liveness.round_trips(now),
-        };
-        if timing.timers.timeout() != self.members.timing().timers.timeout() {
-            self.metrics.count(Counter::TimeoutChanges);
-            let timeout_ms = timing.timers.timeout().as_millis() as u64;
-            tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
-        }
-        store_if_changed(&self.members.timing, timing);
-        rules::adapt_timers(&mut self.liveness, now, replica)
-    }
-
-    fn next_leader(&mut self, now: Duration, groups: &[Ownership], replica: &Replica) -> Option<NodeId> {
-        let voters = replica.members().voters;
-        let mut progress = replica.progress();
-        progress.retain(|member| voters.contains(&member.id));
-        let serves = |node| !self.members.is_witness(node);
-        progress.sort_by_key(|member| {
-            std::cmp::Reverse((serves(member.id), member.recently_active, member.matched))
-        });
-        let best: Vec<NodeId> = progress.into_iter().map(|member| member.id).collect();
-        let next = self.liveness.pass_lead_to(now, groups, &best)?;
-        let why = match replica.reserve_in_use() {
-            true => "the disk is full",
-            false => "this node is stalling",
-        };
-        tracing::warn!(target: LOG_TARGET, to = next.get(), "{why}; transferring leadership to another node");
-        Some(next)
-    }
-
-    fn assign(&mut self, reassign: Reassign, term: u64, table: &Table) -> Assign {
-        let from = reassign.from;
-        if from != NodeId::NONE {
-            self.metrics.count(Counter::Takeovers);
-            let why = match () {
-                () if !reassign.steps_aside => "is down",
-                () if self.members.health(from) == Health::Hung => "has a hung thread",
-                () if self.members.health(from) == Health::Stalling => "is stalling",
-                () if self.liveness.full().contains(&from) => "has a full disk",
-                () if self.members.is_unfit(from) => "lacks a filter or RADIUS",
-                () if self.members.ways(from).lacs.is_missed() => "has no route to the LACs",
-                () => "has no route to the core",
-            };
-            tracing::warn!(
-                target: LOG_TARGET,
-                node = from.get(),
-                to = %crate::table::format_node_ids(&reassign.alive),
-                "the groups of a node that {why} are reassigned to other nodes (failover)"
-            );
-            let tunnels = table.tunnels().filter(|(id, _)| table.ownership(id.group()).owner == from);
-            let sessions = tunnels.map(|(_, tunnel)| tunnel.session_count() as u64).sum();
-            self.proposed.insert(from, Failover { from, cause: why, sessions, at: clock::unix() });
-        }
-        rules::assign_command(reassign, term)
+    fn record_failover(&mut self, assign: &Assign, cause: FailoverCause, table: &Table) {
+        let (from, why) = (NodeId::new(assign.from), cause.text());
+        let successors: Vec<NodeId> = NodeId::each(assign.alive.iter().copied());
+        self.metrics.count(Counter::Takeovers);
+        tracing::warn!(
+            target: LOG_TARGET,
+            node = from.get(),
+            to = %crate::table::format_node_ids(&successors),
+            "the groups of a node that {why} are reassigned to other nodes (failover)"
+        );
+        let tunnels = table.tunnels().filter(|(id, _)| table.ownership(id.group()).owner == from);
+        let sessions = tunnels.map(|(_, tunnel)| tunnel.session_count() as u64).sum();
+        self.proposed.insert(from, Failover { from, cause: why, sessions, at: clock::unix() });
     }
 
     /// Records that an Assign proposal was decided or lost. `applied` is the last applied log index at that
     /// time.
     pub fn assign_judged(&mut self, from: NodeId, applied: u64) {
-        self.liveness.handle_verdict(from, applied);
+        self.core.handle_verdict(from, applied);
     }
 
     /// Reports a decided failover for the timeline, if it has taken effect.
@@ -264,7 +198,7 @@ impl FailureDetector {
     }
 
     fn process_outputs(&mut self) {
-        while let Some(output) = self.liveness.poll_output() {
+        while let Some(output) = self.core.poll_output() {
             match output {
                 liveness::Output::Send { to, octets } => self.members.peers.send_probe(to, octets),
                 liveness::Output::Down(node) => {
@@ -289,18 +223,23 @@ impl FailureDetector {
         }
     }
 
-    fn publish(&self) {
-        let fresh = self.liveness.fresh_until().unwrap_or(Duration::MAX);
-        let fresh = u64::try_from(fresh.as_millis()).unwrap_or(u64::MAX);
+    fn publish(&self, seen: MemberSnapshot) {
+        let lease_ms = u64::try_from(seen.lease_until.as_millis()).unwrap_or(u64::MAX);
         // Release ordering: a thread that sees this lease also sees which groups have moved to other nodes.
-        self.members.lease_until_ms.store(fresh, Release);
-        self.members.applied.store(Arc::new(self.liveness.applied()));
-        self.members.horizon.store(self.liveness.horizon(), Relaxed);
-        store_if_changed(&self.members.alive, self.liveness.alive().into_keys().collect());
-        store_if_changed(&self.members.reach, self.liveness.ways());
-        store_if_changed(&self.members.services, self.liveness.services());
-        store_if_changed(&self.members.disk_full, self.liveness.full());
-        store_if_changed(&self.members.health, self.liveness.health());
+        self.members.lease_until_ms.store(lease_ms, Release);
+        self.members.applied.store(Arc::new(seen.applied));
+        self.members.horizon.store(seen.horizon, Relaxed);
+        store_if_changed(&self.members.alive, seen.alive);
+        store_if_changed(&self.members.reach, seen.reach);
+        store_if_changed(&self.members.services, seen.services);
+        store_if_changed(&self.members.disk_full, seen.disk_full);
+        store_if_changed(&self.members.health, seen.health);
+        if seen.timing.timers.timeout() != self.members.timing().timers.timeout() {
+            self.metrics.count(Counter::TimeoutChanges);
+            let timeout_ms = seen.timing.timers.timeout().as_millis() as u64;
+            tracing::info!(target: LOG_TARGET, timeout_ms, "the failure timeout of the cluster has changed");
+        }
+        store_if_changed(&self.members.timing, seen.timing);
     }
 }
 

@@ -1,5 +1,4 @@
-//! Connects the failure detector to the Raft replica, without I/O. The table thread and the simulation share
-//! these steps.
+//! Connects the failure detector to the Raft replica, without I/O.
 
 use std::time::Duration;
 
