@@ -52,8 +52,12 @@
 //! [`Timers`] explains why the argument holds while that timeout changes.
 //!
 //! The extra 20 ms ([`LEASE_MARGIN_MS`]) cover differences in clock rate. Clock readings of different nodes
-//! are never compared, and nothing depends on when Raft's state reaches this module. If a member's connection
-//! is closed and a new one is refused, no wait is needed: the member has no process that could send.
+//! are never compared, and nothing depends on when Raft's state reaches this module. Every wait for another
+//! node's lease excludes local stalls, which may be jumps of the clock. A node's own lease includes them.
+//!
+//! If a member's connection is closed and a new one is refused, the leader does not wait, because the member's
+//! process has almost certainly exited. A firewall's TCP reset looks the same, so anything that two nodes must never
+//! do together, such as bridging a VLAN, also waits for one lease after the failover.
 //!
 //! This module has no sockets or clocks. `now` is the time since boot (CLOCK_BOOTTIME, which includes time in
 //! suspend), and the transport has authenticated all incoming messages.

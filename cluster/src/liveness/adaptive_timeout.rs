@@ -50,7 +50,7 @@ pub(super) struct AdaptiveTimeoutState {
     /// The value of `[cluster] failure_timeout`.
     configured: Duration,
     /// When this node applied the current timers.
-    applied: Duration,
+    pub(super) applied: Duration,
     /// When a member last needed the current timers.
     needed: Duration,
     /// When this node proposed a change of the timers that has not been applied yet.
@@ -60,6 +60,7 @@ pub(super) struct AdaptiveTimeoutState {
 impl Liveness {
     /// Sets the timers that are stored in the session table. Call this together with [`Self::set_view`].
     pub fn set_timers(&mut self, now: Duration, timers: Timers) {
+        self.compensate_for_local_stall(now);
         if timers != self.timers {
             self.timers = timers;
             (self.tuning.applied, self.tuning.proposed) = (now, None);

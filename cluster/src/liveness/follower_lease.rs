@@ -26,6 +26,11 @@ impl FollowerLease {
         self.of_leader = Some(now);
     }
 
+    /// Excludes a local stall from the time since this node supported a leader. Its own lease is not extended.
+    pub(super) fn extend_lease_waits(&mut self, lateness: Duration) {
+        self.of_leader.iter_mut().chain([&mut self.of_others]).for_each(|at| *at += lateness);
+    }
+
     /// Records a change of leader or term, which ends the lease. If this node was the leader (`led`), it has
     /// supported itself until `now`.
     pub(super) fn change_view(&mut self, now: Duration, led: bool) {

@@ -25,6 +25,8 @@ impl Liveness {
         self.peers.values_mut().for_each(|peer| peer.extend_deadlines(lateness));
         // A clock that has jumped looks like a stall, but no time has passed for the other members' leases.
         self.failover.extend_lease_waits(lateness);
+        self.follower_lease.extend_lease_waits(lateness);
+        self.tuning.applied += lateness;
         self.removed.values_mut().for_each(|expiry| *expiry += lateness);
         // Extend this deadline only while connected. A node that is already cut off must demote its routes to
         // last resort on time, however slow it is. Otherwise it would still attract traffic when it begins to

@@ -189,11 +189,12 @@ impl Peer {
     }
 
     /// Extends the deadlines after a local stall, during which this node may have missed the member's
-    /// messages.
+    /// messages. The leases last longer too, because the stall may have been a jump of this node's clock.
     pub(super) fn extend_deadlines(&mut self, lateness: Duration) {
         self.added_at += lateness;
         self.last_ack += lateness;
         self.progressed += lateness;
+        self.granted.iter_mut().chain(&mut self.other_support).for_each(|at| *at += lateness);
     }
 
     /// Grants a lease, unless the member is about to time out or may not have applied a reassignment of its

@@ -364,3 +364,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_clock_jump_does_not_end_the_wait_for_the_leases_of_an_earlier_leader() {
+    let mut liveness = one_of_three(1);
+    run_probe_rounds(&mut liveness, 0, 40, &[2], 1);
+    run_probe_rounds(&mut liveness, 5_040, 5_100, &[2], 1);
+    assert_eq!(liveness.judgement(at(5_080)), None);
+    run_probe_rounds(&mut liveness, 5_100, 5_260, &[2], 1);
+    assert!(liveness.judgement(at(5_240)).is_some());
+}

@@ -204,7 +204,9 @@ impl TableEngine {
     /// Lets the packet threads attach Ethernet pseudowires to their interfaces, once the nodes that owned
     /// them before have detached.
     pub fn attach_circuits(&mut self, now: Duration, cluster: Option<&dyn ClusterView>) {
-        let timeout = cluster.map_or(Duration::ZERO, |cluster| cluster.timers().former_owner());
+        let timers = cluster.map(ClusterView::timers);
+        let (lease_wait, timeout) = timers.map(|it| (it.lease_wait(), it.former_owner())).unwrap_or_default();
+        self.forwarding.advance_trunk_clock(now, lease_wait);
         let has_applied = |node, index| cluster.is_some_and(|cluster| cluster.has_applied(node, index));
         self.forwarding.attach_circuits(now, timeout, has_applied);
     }

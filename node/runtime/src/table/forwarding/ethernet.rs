@@ -30,6 +30,11 @@ impl ForwardingUpdater {
         }
     }
 
+    /// See [`TrunkOwnership::advance_clock`].
+    pub(crate) fn advance_trunk_clock(&mut self, now: Duration, lease_wait: Duration) {
+        self.trunk_owners.advance_clock(now, lease_wait);
+    }
+
     /// See [`TrunkOwnership::note_fenced`].
     pub fn note_fenced(&mut self, node: NodeId) {
         self.trunk_owners.note_fenced(node);

@@ -8,8 +8,8 @@
 //! 2. A node detaches from the VLAN as soon as it applies the Raft log entry after which it no longer owns
 //!    the holder.
 //! 3. The holder's owner attaches only once every former owner has detached: the former owner has reported
-//!    that entry as applied, or the leader has waited for its lease (its time-limited permission to act as
-//!    owner) to end, or so much time has passed that one of the two must be true.
+//!    that entry as applied, or its last lease (its time-limited permission to act as owner) has ended. After a
+//!    failover that takes one lease, and otherwise until the leader must have stopped renewing it.
 //! 4. An attached node uses the trunk only while it has a lease. The packet threads check that.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,9 @@ use holdfast_cluster::NodeId;
 use holdfast_dataplane::ethernet::{TrunkAttachment, Vlan};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Group, SessionIds};
+
+/// A longer time between two polls is a stall, or a jump of the clock, in which no time may have passed for the others.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
 
 /// A position in the log, and when this node has applied it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,13 +43,22 @@ pub struct TrunkOwnership {
     /// The open sessions of each VLAN or port, sorted by generation, which is higher for a newer session.
     candidates: BTreeMap<TrunkAttachment, BTreeSet<(u64, SessionIds)>>,
     holders: BTreeMap<TrunkAttachment, (SessionIds, NodeId)>,
-    /// The nodes that may still be attached, each with the entry that detaches it and the time. `NONE` stands
-    /// for any node.
-    leaving: BTreeMap<(u64, NodeId), Duration>,
+    /// The nodes that may still be attached, each with the entry that detaches it. `NONE` stands for any node.
+    leaving: BTreeMap<(u64, NodeId), FormerOwner>,
+    polled_at: Duration,
+    /// See [`holdfast_cluster::Timers::lease_wait`].
+    lease_wait: Duration,
     /// This node's holders that are not attached yet, each with the log index at which it became the holder.
     waiting: BTreeMap<SessionIds, u64>,
     attached: BTreeSet<SessionIds>,
     detached: Vec<SessionIds>,
+}
+
+#[derive(Debug)]
+struct FormerOwner {
+    since: Duration,
+    /// The leader has granted it no lease since then.
+    is_fenced: bool,
 }
 
 impl TrunkOwnership {
@@ -60,6 +72,8 @@ impl TrunkOwnership {
             candidates: BTreeMap::new(),
             holders: BTreeMap::new(),
             leaving: BTreeMap::new(),
+            polled_at: Duration::ZERO,
+            lease_wait: Duration::ZERO,
             waiting: BTreeMap::new(),
             attached: BTreeSet::new(),
             detached: Vec::new(),
@@ -107,15 +121,27 @@ impl TrunkOwnership {
         self.anchored[group.index()] = is_anchored;
     }
 
-    /// Records that the lease of `node` has ended. The leader grants it no new lease before it has applied
-    /// this entry.
+    /// Records a failover from `node`, which gets no new lease before it has applied this entry. Its last lease may
+    /// still run, because the leader does not wait for a member that refuses connections.
     pub fn note_fenced(&mut self, node: NodeId) {
-        self.leaving.retain(|(_, leaving), _| *leaving != node);
+        let of_node =
+            self.leaving.iter_mut().filter(|((_, leaving), former)| *leaving == node && !former.is_fenced);
+        of_node.for_each(|(_, former)| {
+            *former = FormerOwner { since: former.since.max(self.polled_at), is_fenced: true }
+        });
+    }
+
+    /// Excludes local stalls from the waits for former owners. Call it before [`Self::take_attached`].
+    pub(crate) fn advance_clock(&mut self, now: Duration, lease_wait: Duration) {
+        let stall = now.saturating_sub(self.polled_at + POLL_INTERVAL_MAX);
+        self.leaving.values_mut().for_each(|former| former.since = now.min(former.since + stall));
+        (self.polled_at, self.lease_wait) = (now, lease_wait);
     }
 
     /// Records that the table was replaced or loaded, so that any node may be a former owner.
     pub fn note_history_lost(&mut self, applied: AppliedLogPosition) {
-        self.leaving.insert((applied.index, NodeId::NONE), applied.at);
+        self.leaving
+            .insert((applied.index, NodeId::NONE), FormerOwner { since: applied.at, is_fenced: false });
     }
 
     /// Returns the sessions that must be detached before the last change is reported as applied.
@@ -132,7 +158,10 @@ impl TrunkOwnership {
         timeout: Duration,
         has_applied: impl Fn(NodeId, u64) -> bool,
     ) -> Vec<SessionIds> {
-        self.leaving.retain(|(index, node), since| now < *since + timeout && !has_applied(*node, *index));
+        self.leaving.retain(|(index, node), former| {
+            let wait = if former.is_fenced { self.lease_wait } else { timeout };
+            now < former.since + wait && !has_applied(*node, *index)
+        });
         let blocked = self
             .leaving
             .keys()
@@ -171,7 +200,9 @@ impl TrunkOwnership {
                 self.detached.extend(self.attached.take(&ids));
             }
             Some((_, owner)) if owner != NodeId::NONE => {
-                _ = self.leaving.insert((applied.index, owner), applied.at)
+                _ = self
+                    .leaving
+                    .insert((applied.index, owner), FormerOwner { since: applied.at, is_fenced: false })
             }
             _ => {}
         }

@@ -97,3 +97,18 @@ fn node_attaches_a_vlan_only_after_activating_its_tunnel_group() {
     holders.set_anchored(Group::new(1), true);
     assert_eq!(attached(&mut holders, 9, 9), [ids(1)]);
 }
+
+#[test]
+fn failover_waits_for_one_lease_that_a_clock_jump_does_not_shorten() {
+    const POLL: Duration = Duration::from_millis(10);
+    for (jump, expected) in [(Duration::ZERO, 22), (Duration::from_secs(5), 21)] {
+        let mut holders = taken_over();
+        holders.note_fenced(OTHER);
+        let first_attached = (0..100).find(|polls| {
+            let now = at(5).at + POLL * *polls + jump * u32::from(*polls > 3);
+            holders.advance_clock(now, 22 * POLL);
+            !holders.take_attached(now, LEASE_TIMEOUT, |_, _| false).is_empty()
+        });
+        assert_eq!(first_attached, Some(expected));
+    }
+}
