@@ -27,8 +27,8 @@ use holdfast_telemetry::metrics::Counter;
 
 use crate::engine::{ControlPlaneState, session_commands};
 
-/// How long it may take to end an unresponsive session through another node.
-const SESSION_END_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a probe and the end of an unresponsive session usually take, also through another node.
+const PROBE_TIMEOUT: Duration = LIVENESS_TIMEOUT.saturating_add(Duration::from_millis(500));
 /// How long the RADIUS server may take to confirm the Stop. After an outage its database has much to write.
 const ACCOUNTING_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The limit for the whole wait. It covers the cluster's own delays: a PPP termination that the CPE does not answer, a
@@ -106,7 +106,7 @@ impl StaleSessionCheck {
             spellings: shared.subscribers.users.load().same_user().spellings(name),
             phase: Phase::Stops(Vec::new()),
             began_at,
-            until: began_at + LIVENESS_TIMEOUT + SESSION_END_TIMEOUT,
+            until: began_at + PROBE_TIMEOUT,
             pause: MIN_POLL_INTERVAL,
             are_stops_final: Arc::default(),
         };
@@ -137,7 +137,16 @@ impl StaleSessionCheck {
                     None => self.shared.metrics.count(Counter::RedialsSettled),
                     Some(entry) => {
                         let received_here = entry.shared.last_received().is_some_and(|at| at > self.began_at);
-                        if has_time && !received_here && !published.signs.has_come(*earlier) {
+                        let may_repeat = self.until == self.began_at + PROBE_TIMEOUT;
+                        if (has_time || may_repeat) && !received_here && !published.signs.has_come(*earlier) {
+                            if !has_time {
+                                // A restart or a failover may have lost the probe, or the table may be slow.
+                                session_commands::send(
+                                    &self.shared,
+                                    &RemoteSessionCommand::probe(*earlier, row),
+                                );
+                                self.until += 2 * PROBE_TIMEOUT;
+                            }
                             return self.back_off();
                         }
                     }
