@@ -96,7 +96,7 @@ const CHANGED_PLUGINS: &[UnsupportedNames] = &[
     (
         &["stripdomain"],
         "becomes [login] strip_realm, which applies to Access-Requests. Accounting carries the full user \
-         name, unless the Access-Accept has a User-Name",
+         name, unless the Access-Accept has a User-Name or [accounting] authenticated_name is set",
     ),
     (
         &["throttlectl"],

@@ -205,9 +205,9 @@ fn update(row: &TunnelRow, [state, port]: [u8; 2]) -> TunnelUpdate {
 }
 
 /// Builds a change to a row's extension list. The bits of `flags` select the tunnel's list instead of the
-/// session's (1), removal (2), the mandatory flag (4) and a known tag (8), which the higher bits choose.
+/// session's (1), removal (2), the mandatory flag (4) and a tag up to 16 (8), which the higher bits choose.
 fn extension(session: SessionId, [flags, value]: [u8; 2]) -> ExtensionChange {
-    let tag = if flags & 8 != 0 { 1 + u32::from(flags >> 4) % 5 } else { 9_000 };
+    let tag = if flags & 8 != 0 { 1 + u32::from(flags >> 4) } else { 9_000 };
     let change = match flags & 2 {
         0 => ExtensionChange::set_encoded(tag, flags & 4 != 0, vec![8, value]),
         _ => ExtensionChange::clear(tag),
