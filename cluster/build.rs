@@ -35,6 +35,7 @@ const EXTENSIBLE: &[&str] = &[
     "records.Quota",
     "records.ServiceSource",
     "records.ServiceSources",
+    "records.GapCopies",
     "records.Silence",
     "records.TimersRow",
     "records.UnequalDelays",

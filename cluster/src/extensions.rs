@@ -17,7 +17,7 @@ use prost::Message;
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
 use crate::records::{
-    AuditDue, Expiry, ExtensionEntry, MultiLine, NasAttributes, Quota, RouteTags, ServiceSource,
+    AuditDue, Expiry, ExtensionEntry, GapCopies, MultiLine, NasAttributes, Quota, RouteTags, ServiceSource,
     ServiceSources, Silence, UnequalDelays, Vrf,
 };
 use crate::table::Refusal;
@@ -80,6 +80,7 @@ known! {
     8 => RouteTags, mandatory: false;
     9 => NasAttributes, mandatory: false;
     10 => ServiceSources, mandatory: false;
+    11 => GapCopies, mandatory: false;
 }
 
 impl AuditDue {
@@ -88,6 +89,13 @@ impl AuditDue {
     /// [`crate::Table::elapsed_ms`].
     pub fn new(since_ms: u64, started_ms: u64) -> Self {
         Self { since_ms, begun_ms: started_ms }
+    }
+}
+
+impl GapCopies {
+    /// Creates the entry for a message whose first copy arrived at `first_ms` of [`crate::Table::elapsed_ms`].
+    pub fn new(ns: u16, nr: u16, copies: u8, first_ms: u64) -> Self {
+        Self { ns: ns.into(), nr: nr.into(), copies: copies.into(), first_ms }
     }
 }
 

@@ -233,6 +233,27 @@ pub fn sender(message: &[u8]) -> Option<NodeId> {
     Some(NodeId::new(head.from))
 }
 
+/// Returns whether a message is a heartbeat, a vote request or a reply to one of them. These are small, and their delay
+/// causes or prolongs an election, so a transport may send them over several paths.
+pub fn is_election_message(message: &[u8]) -> bool {
+    use raft::eraftpb::MessageType as Type;
+    /// The type of a Raft message, without its entries.
+    #[derive(prost::Message)]
+    struct Head {
+        #[prost(int32, tag = "1")]
+        kind: i32,
+    }
+    let Ok(Some(crate::peer::envelope::Kind::Raft(raft))) =
+        crate::peer::Envelope::decode(message).map(|it| it.kind)
+    else {
+        return false;
+    };
+    let requests = [Type::MsgHeartbeat, Type::MsgRequestPreVote, Type::MsgRequestVote];
+    let replies = [Type::MsgHeartbeatResponse, Type::MsgRequestPreVoteResponse, Type::MsgRequestVoteResponse];
+    Head::decode(raft.as_slice())
+        .is_ok_and(|head| requests.iter().chain(&replies).any(|it| *it as i32 == head.kind))
+}
+
 impl Replica {
     /// Opens the replica of a standalone node. On return, the table is complete and accepts proposals.
     pub fn open(
@@ -511,7 +532,7 @@ impl Replica {
     }
 
     /// Returns the nodes that lost their groups through a failover in the last applied batch. Unlike in a
-    /// planned handover, the leader has waited for their leases to expire.
+    /// planned handover, the leader has stopped renewing their leases.
     pub fn take_fenced(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.fenced)
     }

@@ -90,6 +90,22 @@ pub enum Bug {
     BilledNotShared,
     /// The first accounting record stays in the session table after its delivery
     RecordsKept,
+    /// The leader waits five seconds before it moves the groups of a failed node
+    SlowFailover,
+    /// A node refuses new calls in the tunnels that it has taken over
+    NewOwnerRefusesCalls,
+    /// An owner drops a tunnel whose messages begin to arrive at another node
+    TunnelDroppedAtRehash,
+    /// A node does not report which control messages it has discarded without a quorum
+    DiscardsNotReported,
+    /// The copies of the message after a gap are counted only in the actor's memory
+    GapCopiesNotStored,
+    /// Raft's heartbeats and votes are not copied over UDP
+    RaftOnlyOverTcp,
+    /// PPP starts although the node has no lease, so its first frame is dropped
+    CallsStartWithoutLease,
+    /// A delayed Configure-Request reaches a link that has just opened
+    LateRequestsDelivered,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }
@@ -97,7 +113,15 @@ pub enum Bug {
 impl Bug {
     /// Returns whether the bug shows only during a long loss of the quorum (ride-through).
     pub fn affects_ride_through(self) -> bool {
-        matches!(self, Self::NsOnlyFromRow | Self::TunnelsNotPaused | Self::SkipOnFirstCopy | Self::NoAudit)
+        matches!(
+            self,
+            Self::NsOnlyFromRow
+                | Self::TunnelsNotPaused
+                | Self::SkipOnFirstCopy
+                | Self::NoAudit
+                | Self::DiscardsNotReported
+                | Self::GapCopiesNotStored
+        )
     }
 
     /// Returns whether only the checks of billing and of leaked state can find the bug.

@@ -14,6 +14,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_planted_bugs::{Bug, is_planted};
+
 use super::degraded::{Service, most_able};
 use super::stall_detection::{Health, without_sick};
 use crate::failure_timeout_and_lease::Timers;
@@ -200,6 +202,7 @@ impl FailoverPlanner {
             *known = (in_table, now);
         }
         match reported {
+            Some(_) if is_planted(Bug::SlowFailover) && now < known.1 + Duration::from_secs(5) => None,
             Some(reported) if reported >= in_table => Some(reported),
             Some(0) | None => Some(in_table),
             Some(_) => (now >= known.1 + Duration::from_millis(REBORN_GRACE_MS)).then_some(in_table),

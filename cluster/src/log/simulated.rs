@@ -38,6 +38,7 @@ struct DiskState {
     elapsed: Duration,
     sync_time: Duration,
     skips_sync: bool,
+    is_full: bool,
 }
 
 /// A node's disk. It outlives the node's processes.
@@ -75,6 +76,11 @@ impl SimulatedDisk {
     /// Sets the duration of each later sync.
     pub fn set_sync_time(&self, sync_time: Duration) {
         self.lock_state().sync_time = sync_time;
+    }
+
+    /// Sets whether the disk is full, so that the log writes into its spare segments.
+    pub fn set_full(&self, is_full: bool) {
+        self.lock_state().is_full = is_full;
     }
 
     /// Makes syncs report success without syncing. The simulation must detect this planted bug.
@@ -245,7 +251,7 @@ impl LogStore for SimulatedLog {
     }
 
     fn reserve_in_use(&self) -> bool {
-        self.written.reserve_in_use()
+        self.disk.lock_state().is_full
     }
 
     fn sizes(&self) -> LogSizes {

@@ -79,6 +79,11 @@ impl<K: Copy + Eq + Ord + Hash> TimerTable<K> {
         }
     }
 
+    /// Whether `key` has a deadline.
+    pub fn contains(&self, key: K) -> bool {
+        self.deadlines.contains_key(&key)
+    }
+
     /// How many deadlines are set.
     pub fn len(&self) -> usize {
         self.deadlines.len()

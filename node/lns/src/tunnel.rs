@@ -15,7 +15,7 @@ use holdfast_cluster::Life;
 use holdfast_cluster::commands::{
     ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
 };
-use holdfast_cluster::records::{Reason, SessionRow, TunnelState, Why};
+use holdfast_cluster::records::{GapCopies, Reason, SessionRow, TunnelState, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
@@ -99,6 +99,8 @@ pub struct Tunnel {
     generation: Life,
     connection: Connection,
     gap: SequenceGapDetector,
+    /// The count that the row has or is about to have. `None` before [`Self::count_gap_copies_in_row`].
+    stored_gap_copies: Option<GapCopies>,
     /// Until when the peer's Nr may advance our Ns after a table recovery. See [`Self::catch_up`].
     catch_up_until: Option<Duration>,
     state: TunnelState,
@@ -225,6 +227,7 @@ impl Tunnel {
         } else if self.connection.progress().received != expected {
             self.gap.note_in_order(now.monotonic);
         }
+        self.store_gap_copies(now);
     }
 
     /// Records that a data packet arrived at `at`, which proves that the peer is alive.

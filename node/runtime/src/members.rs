@@ -24,6 +24,7 @@ pub mod leader_messages;
 mod peer_state;
 pub mod pending_handovers;
 pub mod placement;
+pub mod raft_datagrams;
 mod raft_transport;
 pub mod relay_codec;
 pub mod remote_session_commands;

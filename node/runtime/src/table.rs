@@ -12,6 +12,7 @@
 
 pub mod accounting_notifications;
 pub mod delivery_state;
+pub mod discarded_messages;
 pub mod ended_calls;
 pub mod engine;
 pub mod forwarding;

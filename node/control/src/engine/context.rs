@@ -13,6 +13,7 @@ use holdfast_lns::timer_table::TimerTable;
 use holdfast_ppp::Seed;
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 
+use super::late_requests::RecentlyOpened;
 use super::login::failed_logins::AcceptedLogins;
 use super::pseudowires::PseudowireDialState;
 use super::restore_pacing::RestoreQueue;
@@ -62,6 +63,7 @@ pub struct ShardContext {
     /// The sessions that have an actor, or wait for one in `starts`.
     sessions: RefCell<TrustedKeyMap<TunnelId, HashSet<SessionId, BuildTrustedKeyHasher>>>,
     pub(super) starts: RefCell<SetupPacer>,
+    pub(super) opened: RefCell<RecentlyOpened>,
     /// Tunnels whose subscribers are being sent a Terminate-Request. Their replies are ignored.
     pub(super) closing: RefCell<BTreeSet<TunnelId>>,
     /// Tunnels that started half-open, oldest first, with the time since boot.
@@ -101,6 +103,7 @@ impl ShardContext {
             restores: RefCell::default(),
             sessions: RefCell::default(),
             starts: RefCell::default(),
+            opened: RefCell::default(),
             closing: RefCell::default(),
             half_open: RefCell::default(),
             early: RefCell::default(),
@@ -162,6 +165,14 @@ impl ShardContext {
             false => ActorMessage::Session(ids, input.into()),
         };
         self.emit(Output::Deliver(message));
+    }
+
+    /// Whether this node may send frames that wait for no commit. A standalone node always may.
+    pub(super) fn has_lease(&self) -> bool {
+        self.shared
+            .cluster
+            .as_ref()
+            .is_none_or(|cluster| self.shared.clock.since_boot() < cluster.fresh_until())
     }
 
     pub(super) fn set_timer(&self, key: TimerKey, deadline: Option<Duration>) {

@@ -9,7 +9,7 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{AuditDue, TunnelState};
 use holdfast_io::InboundMessage;
 use holdfast_lns::ride_through::decision::{RideThroughDecision, RideThroughMode};
-use holdfast_lns::ride_through::responder::{NoAckReason, OutageAckResponder};
+use holdfast_lns::ride_through::responder::{DiscardedRange, NoAckReason, OutageAckResponder};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Acknowledger, TunnelId};
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
@@ -23,6 +23,9 @@ pub const REPLIES_PER_SECOND_MAX: u16 = 1_000;
 /// After an outage the tunnels wake up this far apart, so that their changes do not crowd out new calls.
 const WAKE_SPACING: Duration = Duration::from_micros(200);
 
+/// How often discarded messages are reported, and their tunnels woken, until they are skipped.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The shard's copy of the node's ride-through state, and the rate limit on its acknowledgements.
 #[derive(Debug, Default)]
 pub(super) struct QuorumLossState {
@@ -34,12 +37,21 @@ pub(super) struct QuorumLossState {
     second: u64,
     replies: HashMap<TunnelId, u16>,
     responders: HashMap<TunnelId, OutageAckResponder>,
+    /// Whether any tunnel has yet to skip discarded messages. This copy saves a lock for each message.
+    has_discarded: bool,
+    report_at: Duration,
 }
 
 impl ShardContext {
     /// Whether the tunnels must neither send nor run their timers.
     pub(super) fn is_paused(&self) -> bool {
         self.ride_through.borrow().decision.mode.pauses_tunnels() && !is_planted(Bug::TunnelsNotPaused)
+    }
+
+    /// The discarded messages that a tunnel has yet to skip.
+    pub(super) fn discarded(&self, tunnel: TunnelId) -> Option<DiscardedRange> {
+        let discarded = &self.shared.table.published().ride_through.discarded;
+        self.ride_through.borrow().has_discarded.then(|| discarded.of(&self.shared.directory, tunnel))?
     }
 }
 
@@ -50,10 +62,7 @@ pub(super) fn refresh_state(shard: &ShardContext) {
     let mut state = shard.ride_through.borrow_mut();
     let resumes = state.decision.mode.pauses_tunnels() && !decision.mode.pauses_tunnels();
     if resumes || (outage.is_some() && outage != state.outage) {
-        let (tunnels, restores) = (shard.tunnels.borrow(), shard.restores.borrow());
-        for (index, tunnel) in (0..).zip(tunnels.iter().filter(|tunnel| !restores.is_waiting(**tunnel))) {
-            shard.set_timer(TimerKey::Tunnel(*tunnel), Some(now.monotonic + WAKE_SPACING * index));
-        }
+        wake_tunnels(shard, |_| true);
     }
     if resumes {
         state.responders = HashMap::new();
@@ -61,6 +70,29 @@ pub(super) fn refresh_state(shard: &ShardContext) {
     (state.decision, state.outage) = (decision, outage);
     if state.second != now.monotonic.as_secs() {
         (state.second, state.replies) = (now.monotonic.as_secs(), HashMap::new());
+    }
+    state.has_discarded = !node.discarded.is_empty();
+    // With a lease, this node's table is current enough to tell which skips are still missing.
+    if state.has_discarded && state.report_at <= now.monotonic && shard.has_lease() {
+        // Quiet tunnels skip in the second round. By then the table shows when the outage began, which dates the Stops.
+        let is_repeated = now.monotonic < state.report_at + REPORT_INTERVAL;
+        state.report_at = now.monotonic + REPORT_INTERVAL;
+        drop(state);
+        wake_tunnels(shard, |tunnel| is_repeated && shard.discarded(tunnel).is_some());
+        if let Some(cluster) = shard.shared.cluster.as_ref().filter(|_| shard.index == 0) {
+            node.discarded
+                .report(&shard.shared.directory)
+                .iter()
+                .for_each(|message| cluster.order_all(message));
+        }
+    }
+}
+
+fn wake_tunnels(shard: &ShardContext, is_due: impl Fn(TunnelId) -> bool) {
+    let (now, tunnels, restores) = (shard.now().monotonic, shard.tunnels.borrow(), shard.restores.borrow());
+    let due = tunnels.iter().filter(|tunnel| !restores.is_waiting(**tunnel) && is_due(**tunnel));
+    for (index, tunnel) in (0..).zip(due) {
+        shard.set_timer(TimerKey::Tunnel(*tunnel), Some(now + WAKE_SPACING * index));
     }
 }
 
@@ -82,8 +114,7 @@ fn is_riding(shard: &ShardContext) -> bool {
     let RideThroughMode::Riding { until } = shard.ride_through.borrow().decision.mode else {
         return false;
     };
-    let now = shard.shared.clock.since_boot();
-    now < until && shard.shared.cluster.as_ref().is_some_and(|cluster| cluster.fresh_until() <= now)
+    shard.shared.clock.since_boot() < until && !shard.has_lease()
 }
 
 fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool {
@@ -102,12 +133,16 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
             return false;
         }
     };
+    let discarded = responder.discarded(facts.progress).filter(|_| !is_planted(Bug::DiscardsNotReported));
     let sent = state.replies.entry(tunnel).or_default();
     if *sent >= REPLIES_PER_SECOND_MAX {
         shared.metrics.hit(Limit::RideThroughReplies);
         return true;
     }
     *sent += 1;
+    if let Some(range) = discarded {
+        shared.table.published().ride_through.discarded.note(tunnel, facts.created_ms, range);
+    }
     shared.metrics.count(Counter::RideThroughDiscarded);
     trace_events::trace_discarded(shared, tunnel, datagram);
     for datagram in replies {

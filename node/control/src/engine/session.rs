@@ -143,8 +143,9 @@ pub(super) fn start(
         drop(starts);
         return restore(shard, ids, start);
     }
+    starts.lacks_lease = lacks_lease(shard);
     let at_once = starts.offer(shard.now().monotonic, ids, start);
-    if starts.is_queued(ids) {
+    if starts.is_queued(ids) && !starts.lacks_lease {
         shard.shared.metrics.hit(Limit::Negotiations);
     }
     drop(starts);
@@ -153,8 +154,13 @@ pub(super) fn start(
 
 /// Starts the actors of the sessions whose turn it is.
 pub(super) fn start_due(shard: &ShardContext, now: Duration) {
+    shard.starts.borrow_mut().lacks_lease = lacks_lease(shard);
     let due = shard.starts.borrow_mut().take_due(now, shard.commit_time.get());
     due.into_iter().for_each(|(ids, start)| start_actor(shard, ids, start));
+}
+
+fn lacks_lease(shard: &ShardContext) -> bool {
+    !shard.has_lease() && !is_planted(Bug::CallsStartWithoutLease)
 }
 
 pub(super) fn start_actor(shard: &ShardContext, ids: SessionIds, start: SessionStartParams) {
@@ -402,6 +408,7 @@ impl SessionEngine {
     fn on_online(&mut self) {
         self.shard.accepted_logins.borrow_mut().forget(self.ids());
         self.shard.starts.borrow_mut().finish(self.ids());
+        self.shard.opened.borrow_mut().note(self.shard.now().monotonic, self.ids());
         self.shard.set_setup_check(self.ids(), StuckSetupCheck::Ncp, None);
         if std::mem::take(&mut self.is_stuck_in_ncp) {
             self.request(SessionRequest::Refused(None));

@@ -6,6 +6,8 @@
 //! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
 //!   retransmissions then use up the CPU. Only a limited set of calls (the window) negotiates, and the others
 //!   wait in FIFO order.
+//! * **Without a lease,** the first frame of a call would be dropped, and repeated only after a second. Calls wait
+//!   for the lease instead.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -89,6 +91,7 @@ impl Default for ConcurrentSetupLimits {
 #[derive(Debug, Default)]
 pub(super) struct SetupPacer {
     pub(super) limits: ConcurrentSetupLimits,
+    pub(super) lacks_lease: bool,
     open: BTreeMap<SessionIds, SessionStartParams>,
     calls: BTreeMap<SessionIds, SessionStartParams>,
     /// The arrival order of `calls`. It may include calls that have been removed.
@@ -123,7 +126,7 @@ impl SetupPacer {
             (SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet, _) => Some(start),
             (SessionKind::Terminated, true) if is_anchored => Some(start),
             (SessionKind::Terminated, true) => self.open.insert(ids, start).and(None),
-            (SessionKind::Terminated, false) if self.is_full() => {
+            (SessionKind::Terminated, false) if self.is_full() || self.lacks_lease => {
                 self.queue.push_back(ids);
                 self.calls.insert(ids, start).and(None)
             }
@@ -201,7 +204,7 @@ impl SetupPacer {
         if commit_time >= self.slowest || now >= self.slowest_until {
             (self.slowest, self.slowest_until) = (commit_time, now + BUSY_HOLD_TIME);
         }
-        if self.is_full() {
+        if self.window.len() + self.calls.len() >= self.limits.negotiations {
             self.busy_until = now + BUSY_HOLD_TIME;
         }
         let timeout = (self.slowest * WINDOW_TIMEOUT_COMMITS).clamp(WINDOW_TIMEOUT_MIN, WINDOW_TIMEOUT_MAX);
@@ -209,7 +212,8 @@ impl SetupPacer {
             self.finish(ids);
         }
         let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first()).take(OPEN_PER_TURN).collect();
-        while self.window.len() < self.limits.negotiations
+        while !self.lacks_lease
+            && self.window.len() < self.limits.negotiations
             && let Some(ids) = self.queue.pop_front()
         {
             if let Some(start) = self.calls.remove(&ids) {

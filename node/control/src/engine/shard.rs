@@ -12,7 +12,7 @@ use holdfast_dataplane::probe;
 use holdfast_io::InboundMessage;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::rows::session_kind::SessionKind;
-use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_protocol::{Group, SessionId, SessionIds, TunnelId};
 use holdfast_runtime::members::relay_codec;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot};
@@ -90,6 +90,7 @@ impl ShardEngine {
         tunnel::start_due(context);
         session::start_due(context, now);
         owner_relay::expire(context);
+        context.opened.borrow_mut().expire(now);
         accept::evict_half_open(context);
         accept::serve_waiting(context);
         sites::poll(context);
@@ -219,12 +220,24 @@ impl ShardEngine {
                     // actor was lost.
                     return reclaim_tunnel(&self.context.shared, tunnel);
                 }
+                let path = [u8::from(relayed)];
+                if is_planted(Bug::TunnelDroppedAtRehash)
+                    && first_value(&tunnel.get().to_be_bytes(), &path) != path
+                {
+                    return self.context.send_to_tunnel(tunnel, TunnelCommand::Abandon);
+                }
                 let input = TunnelInput::Datagram(Some(from), datagram);
                 self.context.emit(Output::Offer(ActorMessage::Tunnel(tunnel, input)));
             }
             InboundMessage::Ppp { tunnel, session, frame } => {
                 if self.context.closing.borrow().contains(&tunnel) {
                     return;
+                }
+                let shared = &self.context.shared;
+                if relayed
+                    && self.context.opened.borrow().is_late(&shared.directory, (tunnel, session), &frame)
+                {
+                    return shared.metrics.count(Counter::SetupStale);
                 }
                 if !self.context.has_session((tunnel, session))
                     || self.context.starts.borrow().is_queued((tunnel, session))

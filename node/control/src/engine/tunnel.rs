@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
-use holdfast_cluster::limits::NAS_ATTRIBUTES_FROM;
+use holdfast_cluster::limits::{GAP_COPIES_FROM, NAS_ATTRIBUTES_FROM};
 use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
@@ -226,10 +226,15 @@ impl TunnelEngine {
             TunnelInput::Datagram(..) if self.shard.is_paused() => {}
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
+                self.skip_discarded();
+                let stores_copies = self.shard.shared.table.published().version() >= GAP_COPIES_FROM;
                 let (from, doubt) = (from.unwrap_or(self.peer), self.doubt_period());
                 let is_recovered = self.shard.shared.table.published().is_recovered();
                 self.run(|core, now| {
                     core.set_doubt(doubt);
+                    if stores_copies {
+                        core.count_gap_copies_in_row(now);
+                    }
                     if is_recovered {
                         core.catch_up(now, &datagram);
                     }
@@ -248,6 +253,7 @@ impl TunnelEngine {
             TunnelInput::Wake if self.shard.is_paused() => {}
             TunnelInput::Wake if self.core.is_none() => self.reclaim(),
             TunnelInput::Wake => {
+                self.skip_discarded();
                 self.continue_audit();
                 self.run(|core, now| core.handle_timeout(now));
             }
@@ -265,6 +271,11 @@ impl TunnelEngine {
     pub fn run(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         if let Some(core) = &mut self.core {
             core.refuse_calls(self.shard.shared.calls_refused(self.id, &self.profile));
+            if is_planted(Bug::NewOwnerRefusesCalls)
+                && self.shard.shared.table.published().epoch(self.id.group()).get() > 1
+            {
+                core.refuse_calls(Some(holdfast_lns::tunnel::CallRefusal::NodeSessions));
+            }
         }
         self.run_without_limit_check(work);
     }

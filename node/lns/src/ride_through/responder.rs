@@ -39,6 +39,28 @@ pub fn progress(row: &TunnelRow) -> Progress {
     }
 }
 
+/// The Ns values of the messages that a node has acknowledged and discarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiscardedRange {
+    /// The Nr in that node's row.
+    pub first: u16,
+    /// The Nr that it has sent.
+    pub next: u16,
+}
+
+impl DiscardedRange {
+    /// Whether a tunnel that expects this Ns is waiting for a discarded message.
+    pub fn contains(self, ns: u16) -> bool {
+        let length = self.next.wrapping_sub(self.first);
+        ns.wrapping_sub(self.first) < length && length <= DISCARDED_MAX
+    }
+
+    /// Whether this range reaches further than another one of the same tunnel.
+    pub fn ends_after(self, other: Self) -> bool {
+        (1..0x8000).contains(&self.next.wrapping_sub(other.next))
+    }
+}
+
 /// Acknowledges the messages of one tunnel during one outage.
 #[derive(Debug, Default)]
 pub struct OutageAckResponder {
@@ -46,6 +68,12 @@ pub struct OutageAckResponder {
 }
 
 impl OutageAckResponder {
+    /// The messages beyond the row that have been acknowledged so far.
+    pub fn discarded(&self, row: Progress) -> Option<DiscardedRange> {
+        let range = DiscardedRange { first: row.received, next: self.highest_ns?.wrapping_add(1) };
+        range.contains(row.received).then_some(range)
+    }
+
     /// The acknowledgements for a datagram from the peer of a tunnel.
     ///
     /// # Errors

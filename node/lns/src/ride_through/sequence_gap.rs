@@ -1,6 +1,8 @@
 //! Decides when a tunnel's owner skips the messages that a node without a quorum has acknowledged and
 //! discarded ("ride-through").
 //!
+//! That node reports the messages afterwards. This module serves when it cannot, because it is dead or cut off.
+//!
 //! A peer retransmits its oldest unacknowledged message. If it keeps retransmitting one with a higher Ns than
 //! expected, and none before it, the earlier ones were almost certainly acknowledged. Heavy loss can look the
 //! same, so the owner skips only while the tunnel is *in doubt*: after it was restored from the session
@@ -9,10 +11,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use holdfast_cluster::records::GapCopies;
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::Progress;
 
 use super::responder::{DISCARDED_MAX, is_plausible};
+use crate::Now;
 
 /// Gaps are no longer skipped once a message arrives in order this long after the tunnel's restore and the
 /// last possible ride-through.
@@ -76,6 +80,30 @@ impl SequenceGapDetector {
     /// Records that the expected message has arrived.
     pub fn note_in_order(&mut self, now: Duration) {
         (self.in_order_at, self.candidates) = (now, Vec::new());
+    }
+
+    /// Records a skip. It does not end the doubt, because another node may have discarded more.
+    pub(crate) fn note_skip(&mut self) {
+        self.candidates = Vec::new();
+    }
+
+    /// The count of the message that arrived last, for the tunnel's row.
+    pub(crate) fn count(&self, now: Now, own: Progress) -> Option<GapCopies> {
+        self.candidates.last().map(|last| {
+            let (ns, copies) = (own.received.wrapping_add(last.ahead), last.copies.min(COPIES_MIN - 1));
+            GapCopies::new(ns, last.nr, copies, now.elapsed_ms_at(last.first_at))
+        })
+    }
+
+    /// Continues the count of an earlier actor, unless this one has its own.
+    pub(crate) fn resume(&mut self, now: Now, own: Progress, stored: GapCopies) {
+        let ahead = (stored.ns as u16).wrapping_sub(own.received);
+        if self.candidates.is_empty() && (1..=DISCARDED_MAX).contains(&ahead) {
+            let age = Duration::from_millis(now.elapsed_ms.saturating_sub(stored.first_ms));
+            let (nr, copies, first_at) =
+                (stored.nr as u16, stored.copies as u8, now.monotonic.saturating_sub(age));
+            self.candidates.push(MessageAfterGap { ahead, nr, copies, first_at });
+        }
     }
 
     /// An authentic message has arrived out of order. Returns whether to skip to it.

@@ -63,6 +63,7 @@ impl Tunnel {
             proposed: connection.progress(),
             connection,
             gap: SequenceGapDetector::new(now.monotonic),
+            stored_gap_copies: None,
             catch_up_until: None,
             state: params.row.state(),
             deadline_ms: params.row.deadline_ms,

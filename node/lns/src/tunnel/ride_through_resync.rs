@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::ExtensionChange;
 use holdfast_cluster::extensions::Extension;
-use holdfast_cluster::records::{AuditDue, TunnelState, Why};
+use holdfast_cluster::records::{AuditDue, GapCopies, TunnelState, Why};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::ResultCode;
@@ -19,6 +19,7 @@ use holdfast_protocol::message::Cdn;
 use super::{Command, Tunnel, TunnelCounter, TunnelPurpose, control_ns};
 use crate::reason::{self, SessionEndCause};
 use crate::ride_through::liveness_audit;
+use crate::ride_through::responder::DiscardedRange;
 use crate::ride_through::sequence_gap::DOUBT_TIMEOUT;
 use crate::{Now, terminate_cause};
 
@@ -70,17 +71,53 @@ impl Tunnel {
             && let Some(message) = self.connection.acknowledger().and_then(|tunnel| tunnel.read(datagram))
             && self.gap.handle_input(now.monotonic, own, message.ns, message.nr)
         {
-            self.connection.skip_to(message.ns);
-            self.commands.push_back(Command::Skipped(message.ns.wrapping_sub(own.received)));
-            // `since` is only a lower bound, and can be long before the outage. A running audit has the real
-            // start time.
-            let running: Option<AuditDue> = self.extension(None);
-            let since_ms = running.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
-            self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));
-            // A pseudowire has no echo that would reveal a lost CDN or SLI.
-            for session in self.circuit_names.values().copied().collect::<Vec<_>>() {
-                self.clear_lost(now, session, Why::Internal, "reset after the cluster had lost its quorum");
-            }
+            self.skip_to(now, message.ns, since);
+        }
+    }
+
+    /// Skips the messages that a member has reported as discarded, if the tunnel still waits for one of them.
+    pub fn skip_discarded(&mut self, now: Now, discarded: DiscardedRange) {
+        if !self.abandoned && discarded.contains(self.connection.progress().received) {
+            self.skip_to(now, discarded.next, self.gap.in_doubt_since().unwrap_or(now.monotonic));
+            self.store_gap_copies(now);
+            self.process_pending(now);
+        }
+    }
+
+    /// Lets the tunnel keep its count of copies in its row, so that a restart or a failover does not reset it. Call it
+    /// before each datagram, once the table has [`holdfast_cluster::limits::GAP_COPIES_FROM`].
+    pub fn count_gap_copies_in_row(&mut self, now: Now) {
+        if self.stored_gap_copies.is_none() && !is_planted(Bug::GapCopiesNotStored) {
+            let stored: Option<GapCopies> = self.extension(None);
+            stored.into_iter().for_each(|stored| self.gap.resume(now, self.connection.progress(), stored));
+            self.stored_gap_copies = Some(stored.unwrap_or_default());
+        }
+    }
+
+    pub(super) fn store_gap_copies(&mut self, now: Now) {
+        let count = self.gap.count(now, self.connection.progress());
+        let current = count.unwrap_or_default();
+        let differs = |stored: GapCopies| (stored.ns, stored.copies) != (current.ns, current.copies);
+        if self.state == TunnelState::Established && self.stored_gap_copies.is_some_and(differs) {
+            self.stored_gap_copies = Some(current);
+            self.change_extension(
+                count.as_ref().map_or(ExtensionChange::clear(GapCopies::TAG), ExtensionChange::set),
+            );
+        }
+    }
+
+    /// `since` is the earliest time at which the messages can have been discarded.
+    fn skip_to(&mut self, now: Now, ns: u16, since: Duration) {
+        self.commands.push_back(Command::Skipped(ns.wrapping_sub(self.connection.progress().received)));
+        self.connection.skip_to(ns);
+        self.gap.note_skip();
+        // `since` can be long before the outage. A running audit has the real start time.
+        let running: Option<AuditDue> = self.extension(None);
+        let since_ms = running.map_or(now.elapsed_ms_at(since), |audit| audit.since_ms);
+        self.mark_audit(AuditDue::new(since_ms, now.elapsed_ms));
+        // A pseudowire has no echo that would reveal a lost CDN or SLI.
+        for session in self.circuit_names.values().copied().collect::<Vec<_>>() {
+            self.clear_lost(now, session, Why::Internal, "reset after the cluster had lost its quorum");
         }
     }
 

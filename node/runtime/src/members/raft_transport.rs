@@ -3,8 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::limits::RAFT_DATAGRAMS_FROM;
 use holdfast_cluster::replica::Transport;
 
+use super::raft_datagrams;
 use crate::peers::{Frame, PeersHandle};
 
 /// The Raft transport over the peer connections.
@@ -21,6 +23,11 @@ impl PeerRaftTransport {
 impl Transport for PeerRaftTransport {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
         if let Some(peers) = self.0.get() {
+            if let Some(copy) =
+                raft_datagrams::encode(&message).filter(|_| peers.supports(to, RAFT_DATAGRAMS_FROM))
+            {
+                let _ = peers.send_datagram(to, copy);
+            }
             // Raft retransmits lost messages.
             let _ = peers.send(to, Frame::Raft(message));
         }

@@ -47,6 +47,8 @@ pub enum Topic {
     Timeline,
     /// The VRFs in which a member reaches a router.
     Vrfs,
+    /// The control messages that a member has acknowledged and discarded without a quorum.
+    Discarded,
 }
 
 /// Receives the messages of a topic. It is called on the peers thread, and must not block.
@@ -59,7 +61,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([ArcSwapOption<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::Quality,
         Self::LinesHeard,
         Self::BondDelays,
@@ -77,6 +79,7 @@ impl Topic {
         Self::Outages,
         Self::Timeline,
         Self::Vrfs,
+        Self::Discarded,
     ];
 
     /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
@@ -103,6 +106,7 @@ impl Topic {
             Self::Outages => 0xf7,
             Self::Timeline => 0xf8,
             Self::Vrfs => 0xca,
+            Self::Discarded => 0xc7,
         }; TAG_BYTES]
     }
 }

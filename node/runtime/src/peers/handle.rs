@@ -231,6 +231,15 @@ impl PeersHandle {
         self.send_at_leisure(to, Frame::Probe(octets));
     }
 
+    /// Whether the member's release supports a table version.
+    pub(crate) fn supports(&self, node: NodeId, version: u32) -> bool {
+        let mut newest = None;
+        if let Some(member) = self.shared.members.load().get(&node) {
+            member.with_details(|details| newest = details.hello.as_ref().map(|hello| hello.newest_version));
+        }
+        newest >= Some(version)
+    }
+
     /// Sends a low-priority frame, or drops it if the connection has a backlog.
     pub fn send_at_leisure(&self, to: NodeId, frame: Frame) {
         let connection = self.shared.connection(to);

@@ -3,6 +3,7 @@
 //!
 //! The health monitor writes whether to ride through, and the table's thread records the outages.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::Table;
@@ -12,13 +13,18 @@ use holdfast_lns::ride_through::liveness_audit;
 use holdfast_protocol::TunnelId;
 use parking_lot::{Mutex, MutexGuard};
 
+use super::discarded_messages::DiscardedMessages;
+
 /// For this long after an outage, every tunnel is treated as under audit. By then each tunnel's own row
 /// records that an audit is due.
 const MARKING_TIME: Duration = Duration::from_secs(60);
 
 /// The latest decision and the latest outage.
 #[derive(Debug, Default)]
-pub struct SharedRideThroughState(Mutex<RideThroughState>);
+pub struct SharedRideThroughState {
+    state: Mutex<RideThroughState>,
+    pub discarded: Arc<DiscardedMessages>,
+}
 
 #[derive(Debug, Default)]
 struct RideThroughState {
@@ -65,6 +71,6 @@ impl SharedRideThroughState {
     }
 
     fn state(&self) -> MutexGuard<'_, RideThroughState> {
-        self.0.lock()
+        self.state.lock()
     }
 }

@@ -30,6 +30,19 @@ impl TunnelEngine {
         is_possible.then(|| self.shard.ride_through.borrow().decision.doubt.clone())
     }
 
+    /// Skips the messages that this node or another member has discarded.
+    pub(super) fn skip_discarded(&mut self) {
+        if let Some(range) = self.shard.discarded(self.id) {
+            // The audit of the outage comes first, because it knows when the outage began.
+            self.audit_after_outage();
+            let doubt = self.doubt_period();
+            self.run(|core, now| {
+                core.set_doubt(doubt);
+                core.skip_discarded(now, range);
+            });
+        }
+    }
+
     pub(super) fn on_skipped(&self, messages: u16) {
         let _span = self.span();
         self.shard.shared.metrics.count(Counter::TunnelsResynchronized);

@@ -14,7 +14,9 @@ use tokio::sync::mpsc;
 use crate::members::config_consistency::ConfigDigests;
 use crate::members::joining::JoinRequest;
 use crate::members::leader_messages::LeaderMessage;
+use crate::members::raft_datagrams::{self, RaftDatagramFilter};
 use crate::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
+use crate::members::topics::Topic;
 use crate::members::{
     PeerNotification, SharedPeerState, call_history_messages, host_addresses, pending_handovers, relay_codec,
     trace_messages,
@@ -34,6 +36,7 @@ pub struct PeerDispatcher {
     metrics: Arc<Metrics>,
     /// The members that have been connected since their process last exited.
     seen: Mutex<BTreeSet<NodeId>>,
+    raft_copies: RaftDatagramFilter,
 }
 
 impl PeerDispatcher {
@@ -44,7 +47,15 @@ impl PeerDispatcher {
         metrics: Arc<Metrics>,
     ) -> Self {
         let _ = peer_state.counters.metrics.set(metrics.clone());
-        Self { table, shards, peer_state, metrics, seen: Mutex::default() }
+        peer_state.topics.listen(Topic::Discarded, table.published().ride_through.discarded.clone());
+        Self {
+            table,
+            shards,
+            peer_state,
+            metrics,
+            seen: Mutex::default(),
+            raft_copies: RaftDatagramFilter::default(),
+        }
     }
 
     fn seen(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
@@ -120,6 +131,13 @@ impl PeerDispatcher {
         }
     }
 
+    fn on_raft(&self, from: NodeId, message: Vec<u8>) {
+        match replica::sender(&message) == Some(from) {
+            true => self.table.from_peer(PeerNotification::Raft(message)),
+            false => self.metrics.count(Counter::RaftForged),
+        }
+    }
+
     fn on_heartbeat(&self, from: NodeId, octets: Vec<u8>) {
         self.peer_state.frozen.record_heartbeat(clock::since_boot(), from);
         self.peer_state.failover.note(clock::since_boot(), from, &octets);
@@ -169,11 +187,9 @@ impl PeerDispatcher {
 
 impl PeerEventHandler for PeerDispatcher {
     fn on_frame(&self, from: NodeId, frame: Frame) {
+        self.raft_copies.note_frame(clock::since_boot(), from);
         match frame {
-            Frame::Raft(message) if replica::sender(&message) == Some(from) => {
-                self.table.from_peer(PeerNotification::Raft(message));
-            }
-            Frame::Raft(_) => self.metrics.count(Counter::RaftForged),
+            Frame::Raft(message) => self.on_raft(from, message),
             Frame::Relay(relayed) => {
                 let spread = usize::from(relayed.from.port());
                 self.deliver(relay_codec::from_relay(relayed), spread);
@@ -190,7 +206,13 @@ impl PeerEventHandler for PeerDispatcher {
 
     fn on_datagram(&self, from: NodeId, octets: Vec<u8>) {
         self.peer_state.heartbeats.record_udp(clock::since_boot(), from);
-        self.on_heartbeat(from, octets);
+        match raft_datagrams::decode(&octets) {
+            Some(copy) if self.raft_copies.accepts(clock::since_boot(), from) => {
+                self.on_raft(from, copy.to_vec())
+            }
+            Some(_) => {}
+            None => self.on_heartbeat(from, octets),
+        }
     }
 
     fn on_up(&self, node: NodeId, hello: Hello) {
