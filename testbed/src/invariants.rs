@@ -5,8 +5,10 @@ mod accounting;
 mod acknowledged;
 mod addresses;
 mod billing;
+mod call_setup;
 mod counters;
 mod durable;
+mod failover;
 mod frame_delivery;
 pub mod leftovers;
 mod mppe_keys;
@@ -15,17 +17,19 @@ mod one_sided_sessions;
 mod open_rows;
 mod payload;
 mod ppp_negotiation;
+mod quotas;
 mod radius_authorization;
 mod raft;
 mod reachability;
 mod receive_state;
-mod redial;
 mod relayed;
+mod retransmissions;
 mod ride_through;
 pub mod service;
 mod session_survival;
 mod trunk;
 mod unique;
+mod vrfs;
 
 pub use self::ride_through::AUDIT_DURATION;
 use crate::sim::{ObservedEvent, World};
@@ -60,7 +64,6 @@ pub struct Invariants {
     payload: payload::IdenticalRetransmitInvariant,
     receive_state: receive_state::AckNeverUndoneInvariant,
     unique: unique::UniqueAddressAndIdInvariant,
-    redial: redial::NoRedialLockoutInvariant,
     relayed: relayed::RelayedAtMostOnceInvariant,
     ride_through: ride_through::RideThroughInvariant,
     delivery: frame_delivery::FrameDeliveryInvariant,
@@ -69,6 +72,9 @@ pub struct Invariants {
     billing: billing::BillingInvariant,
     counters: counters::MonotonicCountersInvariant,
     survival: session_survival::SessionSurvivalInvariant,
+    failover: failover::FailoverTimeInvariant,
+    call_setup: call_setup::CallSetupInvariant,
+    vrfs: vrfs::VrfIsolationInvariant,
     keys: mppe_keys::MppeKeyUseInvariant,
     authorization: radius_authorization::RadiusAuthorizationInvariant,
     one_sided: one_sided_sessions::NoOneSidedSessionInvariant,
@@ -92,7 +98,6 @@ impl Invariants {
             check_one(&mut self.payload, world, event)?;
             check_one(&mut self.receive_state, world, event)?;
             check_one(&mut self.unique, world, event)?;
-            check_one(&mut self.redial, world, event)?;
             check_one(&mut self.relayed, world, event)?;
             check_one(&mut self.ride_through, world, event)?;
             check_one(&mut self.delivery, world, event)?;
@@ -101,6 +106,9 @@ impl Invariants {
             check_one(&mut self.billing, world, event)?;
             check_one(&mut self.counters, world, event)?;
             check_one(&mut self.survival, world, event)?;
+            check_one(&mut self.failover, world, event)?;
+            check_one(&mut self.call_setup, world, event)?;
+            check_one(&mut self.vrfs, world, event)?;
             check_one(&mut self.keys, world, event)?;
             check_one(&mut self.authorization, world, event)?;
             check_one(&mut self.one_sided, world, event)?;

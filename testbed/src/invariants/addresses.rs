@@ -11,13 +11,14 @@ use std::net::Ipv4Addr;
 
 use holdfast_cluster::records::{MultiLine, SessionRow, Silence};
 use holdfast_cluster::{Effect, Table};
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::is_ncp_open;
 use holdfast_ppp::Ncp;
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::table::forwarding::address;
 
 use super::Invariant;
-use crate::sim::configuration::shared_address;
+use crate::sim::configuration::{shared_address, user_number, vrf_of};
 use crate::sim::{ObservedEvent, World};
 
 /// The current or most recent holder of an address.
@@ -32,7 +33,7 @@ struct AddressHolder {
 
 #[derive(Debug, Default)]
 pub(super) struct AddressReuseInvariant {
-    holders: BTreeMap<Ipv4Addr, AddressHolder>,
+    holders: BTreeMap<(VrfId, Ipv4Addr), AddressHolder>,
     /// The assignments already checked, as (address, session, start time).
     seen: BTreeSet<(Ipv4Addr, SessionIds, u64)>,
     /// The shared addresses whose lines have changed, by node.
@@ -70,7 +71,7 @@ impl Invariant for AddressReuseInvariant {
         if is_line(row) {
             return Ok(());
         }
-        if let Some(other) = other_holder(process.replica().table(), key, address) {
+        if let Some(other) = other_holder(world, process.replica().table(), key, address) {
             return Err(format!(
                 "sessions {}/{} and {tunnel}/{session} both have {address}",
                 other.0, other.1
@@ -94,7 +95,7 @@ impl AddressReuseInvariant {
     ) -> Result<(), String> {
         let holder =
             AddressHolder { key, created_ms: row.created_ms, user: row.user().unwrap_or_default().to_vec() };
-        let Some(before) = self.holders.insert(address, holder) else {
+        let Some(before) = self.holders.insert((vrf_of_row(world, row), address), holder) else {
             return Ok(());
         };
         if before.user == row.user().unwrap_or_default() {
@@ -114,6 +115,11 @@ impl AddressReuseInvariant {
         }
         Ok(())
     }
+}
+
+/// The VRF that the configuration gives this session's user.
+pub(super) fn vrf_of_row(world: &World, row: &SessionRow) -> VrfId {
+    row.user().and_then(user_number).map_or(VrfId::DEFAULT, |user| vrf_of(&world.setup, user))
 }
 
 /// Whether the configuration lets this session's user share the address that the session has.
@@ -144,14 +150,12 @@ fn check_active_line(world: &World, node: u64, shared: Ipv4Addr) -> Result<(), S
     }
 }
 
-fn other_holder(table: &Table, key: SessionIds, wanted: Ipv4Addr) -> Option<SessionIds> {
+fn other_holder(world: &World, table: &Table, key: SessionIds, wanted: Ipv4Addr) -> Option<SessionIds> {
     // The address may have moved to another session within the same step.
-    if table.session(key.0, key.1).and_then(|row| address(row)) != Some(wanted) {
-        return None;
-    }
+    let vrf = vrf_of_row(world, table.session(key.0, key.1).filter(|row| address(row) == Some(wanted))?);
     let sessions = table
         .tunnels()
         .flat_map(|(tunnel, found)| found.sessions().map(move |(session, row)| ((tunnel, session), row)));
     let mut others = sessions.filter(|(other, row)| *other != key && address(row) == Some(wanted));
-    others.next().map(|(other, _)| other)
+    others.find(|(_, row)| vrf_of_row(world, row) == vrf).map(|(other, _)| other)
 }

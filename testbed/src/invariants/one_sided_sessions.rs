@@ -61,7 +61,10 @@ impl Invariant for NoOneSidedSessionInvariant {
         });
         self.one_sided = halves.collect();
         let longest = |ids: &SessionIds| {
-            MAX_ONE_SIDED_TIME + AUDIT_DURATION * u32::from(world.discarded().contains(&ids.0))
+            let lac = world.lacs().iter().find(|lac| lac.tunnel() == Some(ids.0));
+            MAX_ONE_SIDED_TIME
+                + lac.map_or(Duration::ZERO, |lac| lac.extra_retransmission_time())
+                + AUDIT_DURATION * u32::from(world.discarded().contains_key(&ids.0))
         };
         match self.one_sided.iter().find(|(ids, (_, time))| *time > longest(ids)) {
             None => Ok(()),

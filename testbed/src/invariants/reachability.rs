@@ -14,7 +14,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_protocol::Group;
 
 use super::Invariant;
-use crate::sim::{ObservedEvent, World};
+use crate::sim::{Excuse, ObservedEvent, Scope, World};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a degraded node may keep its groups and traffic.
@@ -130,7 +130,9 @@ impl DegradedNodeHandoverInvariant {
                     .is_some_and(|since| since + RELIABLE_AFTER < now);
                 let is_ready = machine.process().is_some_and(|process| process.route_preference().is_some());
                 let is_member = members.voters.contains(&NodeId::new(machine.id()));
-                is_stable && is_ready && is_member && in_touch(leader, machine.id())
+                let has_space =
+                    world.obstacles.find(&[Scope::Node(machine.id())], now..now) != Some(Excuse::DiskFull);
+                is_stable && is_ready && is_member && has_space && in_touch(leader, machine.id())
             })
             .map(|machine| machine.id())
             .collect();

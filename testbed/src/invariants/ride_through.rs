@@ -60,7 +60,7 @@ impl Invariant for RideThroughInvariant {
             {
                 Err(format!("tunnel {tunnel} sends while its node {node} rides through"))
             }
-            ObservedEvent::Skipped { tunnel } if !world.discarded().contains(tunnel) => {
+            ObservedEvent::Skipped { tunnel } if !world.discarded().contains_key(tunnel) => {
                 self.check_false_skip(world, *tunnel)
             }
             ObservedEvent::Effect { effect: Effect::SessionChanged { tunnel, session, row, .. }, .. } => {
@@ -88,9 +88,7 @@ impl RideThroughInvariant {
 
     fn check_false_skip(&self, world: &World, id: TunnelId) -> Result<(), String> {
         let lac = world.lacs().iter().find(|lac| lac.tunnel() == Some(id));
-        // Check only runs with outages. Other faults delay packets and shift clocks, which can justify a skip
-        // in ways that the simulation does not record.
-        let Some((lac, tunnel)) = lac.zip(self.tunnels.get(&id)).filter(|_| world.has_outages()) else {
+        let Some((lac, tunnel)) = lac.zip(self.tunnels.get(&id)) else {
             return Ok(());
         };
         if lac.waiting_since().is_none_or(|since| world.now() < since + FIRST_RETRANSMISSION) {

@@ -1,32 +1,26 @@
 //! Invariant: at most one node uses its trunk (the local VLAN interface) for a given Ethernet pseudowire.
-//! Without other faults, a pseudowire lacks a working trunk for less than a second. It never loses its
+//! Without an obstacle, a pseudowire lacks a working trunk for less than a second. It never loses its
 //! session.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::Effect;
 use holdfast_cluster::records::Why;
+use holdfast_cluster::{Effect, NodeId};
 use holdfast_dataplane::ethernet::Vlan;
 
 use super::Invariant;
-use crate::sim::{ObservedEvent, World};
+use crate::sim::{Excuse, Machine, ObservedEvent, Scope, World};
 
 const GAP_MAX: Duration = Duration::from_secs(1);
 
-/// The longest time without a leader that packet loss explains. Retransmission timeouts can make the leader step down
-/// and split the next votes. No node has a lease meanwhile.
-const ELECTION_MAX: Duration = Duration::from_secs(5);
-
-/// The cluster has recovered from its last fault after this long.
-const RECOVERY: Duration = Duration::from_secs(30);
+/// A node is trusted with tunnel groups when it has run with its routes for this long.
+const STABLE_AFTER: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Default)]
 pub(super) struct TrunkOwnershipInvariant {
     /// When a node with a working trunk has last served each VLAN.
     served_at: BTreeMap<Vlan, Duration>,
-    /// Until when the lack of a leader excuses a pause.
-    election_deadline: Duration,
 }
 
 impl Invariant for TrunkOwnershipInvariant {
@@ -61,17 +55,30 @@ impl TrunkOwnershipInvariant {
         }
         let served = self.served_at.entry(vlan).or_default();
         let is_served = user.is_some_and(|node| !world.trunk_schedule().is_unplugged(node, now));
-        let has_leader = world.leader().is_some();
-        if has_leader && world.is_lossy_between_nodes() {
-            self.election_deadline = now + ELECTION_MAX;
-        }
-        let is_electing = !has_leader && now < self.election_deadline;
-        if is_served || now < RECOVERY || is_electing {
+        if is_served {
+            *served = now;
+        } else if now - *served > world.scaled(GAP_MAX) {
+            let excuse = excuse(world, *served)
+                .ok_or_else(|| format!("no node with a trunk has served {vlan:?} since {served:?}"))?;
+            world.obstacles.count(excuse);
             *served = now;
         }
-        match now - *served > GAP_MAX && world.longest_calm(RECOVERY) >= RECOVERY {
-            true => Err(format!("no node with a trunk has served {vlan:?} since {served:?}")),
-            false => Ok(()),
-        }
+        Ok(())
     }
+}
+
+fn excuse(world: &World, since: Duration) -> Option<Excuse> {
+    let (now, voters) = (world.now(), world.members().voters);
+    let is_faultless = |machine: &Machine| {
+        let node = machine.id();
+        world.may_own(machine)
+            && voters.contains(&NodeId::new(node))
+            && [since, now].iter().all(|at| !world.trunk_schedule().is_unplugged(node, *at))
+            && world
+                .has_both_routes_since(node)
+                .is_some_and(|at| at.max(machine.started()) + STABLE_AFTER < since)
+            && world.obstacles.find(&[Scope::Node(node)], since..now).is_none()
+    };
+    let obstacle = world.obstacles.find(&[Scope::Cluster, Scope::Speed, Scope::Handovers], since..now);
+    obstacle.or((!world.machines().any(is_faultless)).then_some(Excuse::NoTrunk))
 }

@@ -7,9 +7,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::Bug;
 use super::run::{RunResult, run};
 use super::setup::SimulationParams;
+use super::{Bug, ExcuseCounts};
 
 /// Options of `sim`.
 #[derive(Clone, Debug, clap::Args)]
@@ -26,7 +26,7 @@ pub struct Options {
     /// Minutes of virtual time with faults; two minutes without faults follow
     #[arg(long, default_value_t = 3)]
     minutes: u64,
-    /// Use long losses of the quorum as the only faults [default: in every 16th seed]
+    /// Use long losses of the quorum as the only faults [default: derived from the seed]
     #[arg(long, conflicts_with = "nodes")]
     outages: bool,
     /// Inject a known bug, to check that the simulation detects it
@@ -41,6 +41,9 @@ pub struct Options {
     /// Stop after this many seconds, even if seeds remain
     #[arg(long)]
     seconds: Option<u64>,
+    /// Continue after a seed has failed
+    #[arg(long)]
+    keep_going: bool,
 }
 
 impl Options {
@@ -61,12 +64,10 @@ impl Options {
             runs.iter().map(|run| run.steps).sum::<u64>(),
             runs.iter().map(|run| run.member_changes).sum::<u64>(),
         );
-        let failed = runs.iter().filter(|run| run.failure.is_some()).min_by_key(|run| run.seed);
-        let Some(failed) = failed else {
-            return Ok(ExitCode::SUCCESS);
-        };
-        self.report(failed);
-        Ok(ExitCode::FAILURE)
+        print_excuses(&runs);
+        let passed = runs.iter().filter(|run| run.failure.is_none()).count();
+        println!("{passed} of {} seeds passed", runs.len());
+        Ok(if passed == runs.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
     fn run_all(&self, first: u64, start: Instant) -> Vec<RunResult> {
@@ -84,10 +85,10 @@ impl Options {
                 ..SimulationParams::of_seed(seed, self.nodes, self.minutes, self.bug)
             };
             let run = run(&if self.outages { setup.with_outages() } else { setup });
-            if run.failure.is_some() {
-                failed.store(true, Ordering::Relaxed);
-            }
-            runs.lock().expect("a run reports its panic as a failure").push(run);
+            failed.fetch_or(run.failure.is_some() && !self.keep_going, Ordering::Relaxed);
+            let mut runs = runs.lock().expect("a run reports its panic as a failure");
+            self.report(&run);
+            runs.push(run);
         };
         std::thread::scope(|scope| {
             for _ in 0..self.threads.max(1) {
@@ -111,6 +112,19 @@ impl Options {
             run.seed, self.minutes
         );
     }
+}
+
+fn print_excuses(runs: &[RunResult]) {
+    let share = runs.iter().map(|run| run.unexcused).sum::<f64>() / runs.len().max(1) as f64;
+    println!(
+        "The cluster had to answer during {:.0} % of the time with faults. Excuses used:",
+        100.0 * share
+    );
+    let mut used = ExcuseCounts::new();
+    runs.iter()
+        .flat_map(|run| &run.excuses)
+        .for_each(|(excuse, count)| *used.entry(*excuse).or_default() += count);
+    used.iter().for_each(|(excuse, count)| println!("{count:>9}  {excuse}"));
 }
 
 fn parse_trace(text: &str) -> Result<Range<Duration>, String> {

@@ -8,7 +8,10 @@ use holdfast_cluster::Effect;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::replica::Members;
 use holdfast_ppp_client::DownReason;
-use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_protocol::header::{self, Packet};
+use holdfast_protocol::{Connection, SessionId, TunnelId};
+
+use super::obstacles::Peer;
 
 /// Identifies one tunnel of a LAC, from its SCCRQ on. Unlike tunnel IDs, these numbers are never reused.
 pub type TunnelSerial = u64;
@@ -24,6 +27,8 @@ pub enum DatagramOrigin {
     /// An acknowledgement for this tunnel from a node without a quorum, which has discarded the message
     /// (ride-through).
     RideThrough(TunnelId),
+    /// The refusal of an SCCRQ.
+    Refusal,
     /// A PPP frame that the LNS built for this call.
     Call(CallNumber),
 }
@@ -105,10 +110,22 @@ pub enum ObservedEvent {
     /// A tunnel's owner has skipped a gap in the peer's Ns, assuming that a node without a quorum discarded
     /// those messages.
     Skipped { tunnel: TunnelId },
-    /// An injected panic restarts the actor of this tunnel.
-    TunnelPanicked { tunnel: TunnelId },
-    /// A node resumes after a pause that began at this time.
-    Resumed { paused_at: Duration },
+    /// The obstacles are up to date. This happens 20 times per second.
+    Surveyed,
+    /// A peer sends a copy of its oldest unacknowledged message. `local` is its own ID of the tunnel.
+    PeerSent { peer: Peer, local: TunnelId, tunnel: Option<TunnelId>, ns: u16 },
+    /// A peer gives a tunnel up, because that message was not acknowledged.
+    PeerTimedOut { peer: Peer, local: TunnelId },
+    /// A LAC places a call.
+    CallPlaced { lac: usize, serial: CallNumber, user: u32 },
+    /// The LNS has accepted the call, so PPP can begin.
+    CallAnswered { serial: CallNumber },
+    /// The LNS has cleared the call, or the subscriber's PPP has finished.
+    CallCleared { serial: CallNumber, loss: LossReason },
+    /// A call no longer exists at its LAC, for any reason.
+    CallEnded { serial: CallNumber },
+    /// A LAC has received a CDN after which it would avoid the LNS.
+    LockedOut { lac: usize },
     /// A node sends a PPP frame.
     Frame {
         node: u64,
@@ -144,8 +161,6 @@ pub enum ObservedEvent {
     SiteDown { line: usize, loss: LossReason },
     /// A remote LNS or the next LNS drops a link because its LCP echoes were not answered.
     EchoesLost { line: usize },
-    /// A remote LNS dropped a tunnel because a message was not acknowledged.
-    RemoteTimedOut { line: usize },
     /// A node's table changed.
     Effect { node: u64, effect: Effect },
     /// The Raft membership changed, as seen by a node at log index `applied`.
@@ -187,4 +202,14 @@ pub enum ObservedEvent {
     Died { node: u64, reason: String },
     /// A node relays a datagram that has already been relayed `before` times.
     Relayed { node: u64, before: u32 },
+}
+
+impl ObservedEvent {
+    /// Returns [`Self::PeerSent`] if the datagram is the connection's oldest unacknowledged message.
+    pub(super) fn of_sent(peer: Peer, connection: &Connection, datagram: &[u8]) -> Option<Self> {
+        let (tunnel, ns) = (connection.peer().tunnel, connection.progress().acknowledged);
+        let is_oldest = matches!(header::decode(datagram), Ok(Packet::Control(packet))
+            if !packet.is_zlb() && (packet.header.tunnel, packet.header.ns) == (tunnel, ns));
+        is_oldest.then(|| Self::PeerSent { peer, local: connection.local(), tunnel, ns })
+    }
 }

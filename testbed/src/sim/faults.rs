@@ -76,6 +76,16 @@ pub enum Fault {
         sync: Duration,
         duration: Duration,
     },
+    /// The log continues in its spare segments.
+    FullDisk {
+        node: u64,
+        duration: Duration,
+    },
+    /// A firewall resets the connections between a node and all others, so each side takes the other for exited.
+    ResetConnections {
+        node: u64,
+        duration: Duration,
+    },
     EcmpRehash,
     ClockJump {
         node: u64,
@@ -117,16 +127,28 @@ impl Fault {
             | Self::Partition { duration, .. }
             | Self::BlockDatagrams { duration, .. }
             | Self::BlockStreams { duration, .. }
+            | Self::ResetConnections { duration, .. }
             | Self::SlowDisk { duration, .. } => *duration,
             Self::ClockJump { ahead, .. } => *ahead,
             // After BFD detection, other nodes take over if there are any: see `World::check_links`.
             Self::Links { duration, .. } => BFD_DETECTION_TIME.1.min(*duration),
             Self::EcmpRehash
+            | Self::FullDisk { .. }
             | Self::SetWallClock { .. }
             | Self::Command { .. }
             | Self::Members { .. }
             | Self::DiskLost { .. }
             | Self::LacRestart { .. } => Duration::ZERO,
+        }
+    }
+
+    /// Whether the fault breaks a connection between members.
+    pub fn separates_members(&self) -> bool {
+        match self {
+            Self::Partition { paths, .. } | Self::BlockStreams { paths, .. } => {
+                matches!(paths.first(), Some((NetworkHost::Node(_), NetworkHost::Node(_))))
+            }
+            other => matches!(other, Self::LateProposals { .. } | Self::ResetConnections { .. }),
         }
     }
 
@@ -153,7 +175,7 @@ impl Fault {
             return draw_link_fault(rng, node, &nodes);
         }
         // Only some runs change the membership.
-        let kinds = if world.has_membership_changes() { 132 } else { 114 };
+        let kinds = if world.has_membership_changes() { 140 } else { 122 };
         match rng.below(kinds) {
             0..24 => Self::Crash { node, crash: death, duration: rng.millis(50, 8_000) },
             24..30 => Self::CrashAll { crash: death, duration: rng.millis(100, 10_000) },
@@ -194,6 +216,8 @@ impl Fault {
                 },
             },
             112..114 => overtaken,
+            114..118 => Self::FullDisk { node, duration: rng.millis(500, 20_000) },
+            118..122 => Self::ResetConnections { node, duration: rng.millis(50, 5_000) },
             _ if world.is_idle() => reconfigure(rng, world),
             _ => Self::EcmpRehash,
         }
@@ -313,6 +337,8 @@ mod tests {
                 (_, UplinkNetwork::Core) => "restart of the core's router",
             },
             Fault::SlowDisk { .. } => "slow disk",
+            Fault::FullDisk { .. } => "full disk",
+            Fault::ResetConnections { .. } => "TCP resets",
             Fault::EcmpRehash => "ECMP reshuffle",
             Fault::ClockJump { .. } => "clock jump",
             Fault::SetWallClock { .. } => "wall clock set",
@@ -325,6 +351,7 @@ mod tests {
             Fault::Members { commands } => match commands[0] {
                 MembershipCommand::Add(_) => "growth",
                 MembershipCommand::Remove(_) => "shrinking",
+                MembershipCommand::Finalize => "finalization",
             },
             Fault::DiskLost { .. } => "disk lost, node replaced",
             Fault::LacRestart { .. } => "LAC restart",
@@ -349,7 +376,7 @@ mod tests {
         let of_three = drawn(3);
         let of_five = drawn(5);
         let all: BTreeSet<_> = of_three.union(&of_five).collect();
-        assert_eq!(all.len(), 28, "{all:?}");
+        assert_eq!(all.len(), 30, "{all:?}");
         assert!(of_three.contains("growth") && of_five.contains("shrinking"));
     }
 }

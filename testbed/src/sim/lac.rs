@@ -11,6 +11,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_lab::caller::{self, v3};
+use holdfast_lab::vendor_profiles::VendorProfile;
 use holdfast_ppp_client::{Client, Event as ClientEvent};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::header::{self, Packet};
@@ -18,7 +19,9 @@ use holdfast_protocol::{CallEnd, CloseReason, Connection, Event, SessionId, Sett
 
 use super::configuration::TUNNEL_SECRET;
 use super::facts::{CallNumber, DatagramOrigin, LossReason, ObservedEvent, TunnelSerial};
+use super::obstacles::Peer;
 use super::rng::SimRng;
+use super::setup::SimulationParams;
 
 /// The subscriber of each LAC that requests outgoing calls.
 const OUTGOING: usize = 3;
@@ -52,6 +55,7 @@ enum SubscriberDialState {
 pub struct Lac {
     pub number: usize,
     pub address: SocketAddr,
+    pub vendor: VendorProfile,
     /// Whether the LAC treats sequence numbers as xl2tpd does.
     pub is_like_xl2tpd: bool,
     /// Whether the last control message came from a node in ride-through: it has no quorum, and only
@@ -87,22 +91,29 @@ pub fn address(number: usize) -> SocketAddr {
 }
 
 impl Lac {
-    pub fn new(now: Duration, number: usize, subscribers: usize, mut rng: SimRng) -> Self {
+    pub fn new(now: Duration, number: usize, setup: &SimulationParams, mut rng: SimRng) -> Self {
         // The first LAC has IPsec instead of a secret.
         let secret = (number > 0).then(|| TUNNEL_SECRET.into());
         let options = v3::Options { secret, cookie: COOKIE, ..v3::Options::default() };
         let v3 = rng.happens(WITH_L2TPV3).then(|| v3::V2ToV3Translator::new(options));
         let name = if v3.is_some() && number > 0 { "signed" } else { "lac" };
+        let vendor = setup.vendor.unwrap_or(VendorProfile::ALL[rng.index(VendorProfile::ALL.len())]);
         let settings = Settings {
             host_name: format!("{name}{number}").into_bytes(),
+            first_retransmit: vendor.first_wait,
+            retransmit_cap: vendor.longest_wait,
+            max_retransmits: vendor.retransmissions.into(),
+            receive_window: vendor.receive_window,
+            // Shorter than any vendor's, so that a quiet tunnel has a message to lose in most faults.
             hello_interval: rng.millis(4_000, 15_000),
             ..Settings::default()
         };
         let local = TunnelId::new(0x1000 + number as u16).expect("not zero");
         let action_interval = rng.millis(200, 4_000);
-        Self {
+        let mut lac = Self {
             number,
             address: address(number),
+            vendor,
             line: caller::Lac::new(now, local, settings.clone()),
             is_like_xl2tpd: false,
             in_ride_through: false,
@@ -114,7 +125,7 @@ impl Lac {
             reopen_at: None,
             lingering: Vec::new(),
             by_call: BTreeMap::new(),
-            subscribers: vec![SubscriberDialState::Waiting { until: now }; subscribers],
+            subscribers: vec![SubscriberDialState::Waiting { until: now }; setup.subscribers],
             settings,
             // Call serial numbers are unique across LACs.
             next_serial: (number as CallNumber) << 24,
@@ -123,7 +134,9 @@ impl Lac {
             rng,
             out: Vec::new(),
             events: vec![ObservedEvent::TunnelOpening { lac: number }],
-        }
+        };
+        lac.transmit(now);
+        lac
     }
 
     /// Stops the random actions, such as hang-ups.
@@ -137,6 +150,15 @@ impl Lac {
         self.line.connection.close(now, ResultCode::new(6));
         self.end_tunnel(now, LossReason::Intended);
         self.process_events(now);
+    }
+
+    /// How much longer than RFC 2661's 31 seconds this LAC retransmits.
+    pub fn extra_retransmission_time(&self) -> Duration {
+        self.vendor.waits().sum::<Duration>().saturating_sub(VendorProfile::RFC_2661.waits().sum())
+    }
+
+    pub fn calls(&self) -> impl Iterator<Item = CallNumber> {
+        self.line.calls.values().map(|call| call.serial)
     }
 
     pub fn subscribers_up(&self) -> usize {
@@ -374,13 +396,21 @@ impl Lac {
                 if let Some(call) = self.line.calls.get_mut(&local) {
                     call.peer = Some(peer);
                     call.client.dial(now);
+                    self.events.push(ObservedEvent::CallAnswered { serial: call.serial });
                 }
             }
             Event::CallClosed { local: Some(local), reason, .. } => {
+                if matches!(&reason, CallEnd::Peer(Some(cdn)) if self.vendor.lockout.follows_cdn(cdn.result.result, cdn.result.error))
+                {
+                    self.events.push(ObservedEvent::LockedOut { lac: self.number });
+                }
                 let loss = match reason {
                     CallEnd::Local(result) => LossReason::Cleared(format!("closed locally: {result:?}")),
                     other => LossReason::Cleared(format!("{other:?}")),
                 };
+                let serial = self.line.calls.get(&local).map(|call| call.serial);
+                self.events
+                    .extend(serial.map(|serial| ObservedEvent::CallCleared { serial, loss: loss.clone() }));
                 self.end_call(now, local, loss);
             }
             Event::Closed(reason) => {
@@ -388,6 +418,10 @@ impl Lac {
                     CloseReason::NoAnswer => LossReason::TimedOut,
                     other => LossReason::Closed(format!("{other:?}")),
                 };
+                if loss == LossReason::TimedOut {
+                    let local = self.line.connection.local();
+                    self.events.push(ObservedEvent::PeerTimedOut { peer: Peer::Lac(self.number), local });
+                }
                 self.end_tunnel(now, loss);
             }
             _ => {}
@@ -424,6 +458,8 @@ impl Lac {
                 self.out.extend(frames.iter().map(|frame| caller::data_message(tunnel, peer, frame)));
             }
             if over {
+                self.events
+                    .push(ObservedEvent::CallCleared { serial: call.serial, loss: LossReason::Terminated });
                 self.clear_call(now, session);
             }
         }
@@ -457,6 +493,7 @@ impl Lac {
         }
         self.subscribers[subscriber] = SubscriberDialState::Calling;
         self.by_call.insert(local, subscriber);
+        self.events.push(ObservedEvent::CallPlaced { lac: self.number, serial, user });
     }
 
     fn end_call(&mut self, now: Duration, session: SessionId, loss: LossReason) {
@@ -471,6 +508,7 @@ impl Lac {
         for loss in before.chain(is_up.then_some(loss)) {
             self.events.push(ObservedEvent::ClientDown { lac: self.number, serial: call.serial, loss });
         }
+        self.events.push(ObservedEvent::CallEnded { serial: call.serial });
         if let Some(subscriber) = self.by_call.remove(&session) {
             // The node has discarded this hang-up. A redial would replace the stale session, and so hide
             // whether the LNS finds it with LCP echoes.
@@ -510,5 +548,11 @@ impl Lac {
             }
         }
         self.note_sent(now, first);
+        if self.reopen_at.is_none() && !self.has_left {
+            let sent = |datagram: &Vec<u8>| {
+                ObservedEvent::of_sent(Peer::Lac(self.number), &self.line.connection, datagram)
+            };
+            self.events.extend(self.out[first..].iter().filter_map(sent));
+        }
     }
 }

@@ -80,6 +80,19 @@ impl Network {
         *end = until.max(*end);
     }
 
+    /// Whether the streams between two nodes work in both directions.
+    pub fn connects(&self, now: Duration, one: u64, other: u64) -> bool {
+        let (one, other) = (NetworkHost::Node(one), NetworkHost::Node(other));
+        let ends = [&self.blocked, &self.without_streams]
+            .map(|cut| cut.get(&(one, other)).max(cut.get(&(other, one))));
+        ends.into_iter().flatten().all(|until| *until <= now)
+    }
+
+    /// Whether no packet of one node reaches the other.
+    pub fn is_cut(&self, now: Duration, from: u64, to: u64) -> bool {
+        self.blocked.get(&(NetworkHost::Node(from), NetworkHost::Node(to))).is_some_and(|until| now < *until)
+    }
+
     /// Returns when the last block between two endpoints ends, in either direction.
     pub fn restored_at(&self, one: NetworkHost, other: NetworkHost) -> Duration {
         let cuts = [&self.blocked, &self.without_datagrams, &self.without_streams];
@@ -161,7 +174,7 @@ impl Network {
             NetworkHost::Lac(lac) => (lac as u64) << 1 | 1,
         };
         let head = [now.as_nanos() as u64, host(from), host(to)].map(u64::to_be_bytes);
-        self.digest = fnv(octets, fnv(&head.concat(), self.digest));
+        self.digest = fnv(octets, fnv(head.as_flattened(), self.digest));
     }
 }
 

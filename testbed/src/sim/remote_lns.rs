@@ -14,6 +14,7 @@ use holdfast_protocol::message::{Cdn, Message, Occn, Sccrq};
 use holdfast_protocol::{CloseReason, Connection, Event, ExtendedEvent, SessionId, Settings, TunnelId};
 
 use super::facts::{LossReason, ObservedEvent};
+use super::obstacles::Peer;
 use super::rng::SimRng;
 
 /// Last address octet of the first remote LNS. This octet distinguishes remote LNSs from LACs.
@@ -91,10 +92,10 @@ impl RemoteLns {
         !self.is_next_lns
     }
 
-    /// Returns whether a message is unacknowledged in the tunnel that the cluster knows by this ID.
-    pub fn is_waiting_in(&self, tunnel: TunnelId) -> bool {
-        let mut connections = self.tunnels.iter().map(|it| &it.connection);
-        connections.any(|it| it.peer().tunnel == Some(tunnel) && !it.snapshot().unacknowledged.is_empty())
+    /// The cluster's IDs of the tunnels, or one `None` if there is no tunnel.
+    pub fn tunnels(&self) -> impl Iterator<Item = Option<TunnelId>> {
+        let has_none = self.tunnels.iter().all(|it| it.until.is_some());
+        self.tunnels.iter().map(|it| it.connection.peer().tunnel).chain(has_none.then_some(None))
     }
 
     /// Processes a datagram from the cluster.
@@ -124,13 +125,15 @@ impl RemoteLns {
         self.process_events(now);
     }
 
-    /// Opens a tunnel for a new SCCRQ. For a retransmitted SCCRQ, returns the index of the existing tunnel.
+    /// Opens a tunnel for a new SCCRQ. For a repeated one, or a StopCCN without an ID, returns the tunnel's index.
     fn handle_sccrq(&mut self, now: Duration, body: &[u8]) -> Option<usize> {
-        let Ok(Message::Sccrq(sccrq)) = Message::decode(body, &Context::default()) else {
-            return None;
+        let find = |id| self.tunnels.iter().position(|tunnel| tunnel.connection.peer().tunnel == id);
+        let sccrq = match Message::decode(body, &Context::default()) {
+            Ok(Message::Sccrq(sccrq)) => sccrq,
+            Ok(Message::StopCcn(stop)) => return find(stop.assigned_tunnel_id),
+            _ => return None,
         };
-        let matches = |tunnel: &Tunnel| tunnel.connection.peer().tunnel == Some(sccrq.assigned_tunnel_id);
-        let known = self.tunnels.iter().position(matches);
+        let known = find(Some(sccrq.assigned_tunnel_id));
         if known.is_none() {
             self.open(now, &sccrq);
         }
@@ -184,6 +187,7 @@ impl RemoteLns {
             echo_failures: ECHO_FAILURES,
             ..LinkConfig::default()
         });
+        let peer = Peer::Remote(self.line);
         for tunnel in &mut self.tunnels {
             let mut lost = Vec::new();
             while let Some(event) = tunnel.connection.poll_extended_event() {
@@ -191,7 +195,8 @@ impl RemoteLns {
                 match event {
                     ExtendedEvent::Basic(event) => {
                         if matches!(event, Event::Closed(CloseReason::NoAnswer)) {
-                            self.events.push(ObservedEvent::RemoteTimedOut { line: self.line });
+                            self.events
+                                .push(ObservedEvent::PeerTimedOut { peer, local: tunnel.connection.local() });
                         }
                         self.accepted += u32::from(matches!(event, Event::CallRequested { .. }));
                         lost.extend(tunnel.on_event(now, event, &link, (seed, self.accepted)));
@@ -216,6 +221,10 @@ impl RemoteLns {
             self.events.extend(reported.map(|loss| ObservedEvent::SiteDown { line, loss }));
             tunnel.connection.accept(now, tunnel.connection.progress());
             while let Some(datagram) = tunnel.connection.poll_transmit(now) {
+                self.events.extend(
+                    ObservedEvent::of_sent(peer, &tunnel.connection, &datagram)
+                        .filter(|_| tunnel.until.is_none()),
+                );
                 self.out.push(datagram);
             }
         }

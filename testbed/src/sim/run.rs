@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_telemetry::metrics::Metrics;
 
 use super::facts::ObservedEvent;
+use super::obstacles::{ExcuseCounts, Scope};
 use super::panics;
 use super::setup::SimulationParams;
 use super::world::World;
@@ -37,6 +38,9 @@ pub struct RunResult {
     pub digest: u64,
     /// Metrics summed over all nodes.
     pub metrics: Arc<Metrics>,
+    pub excuses: ExcuseCounts,
+    /// The share of the fault phase in which the cluster as a whole had no excuse.
+    pub unexcused: f64,
     pub failure: Option<InvariantFailure>,
 }
 
@@ -76,13 +80,25 @@ pub fn run(setup: &SimulationParams) -> RunResult {
         member_changes: world.membership_changes_done(),
         digest: world.digest(),
         metrics: world.metrics.clone(),
+        excuses: world.obstacles.used(),
+        unexcused: unexcused_share(&world),
         failure,
     }
 }
 
-/// Prints all events except the very frequent `ObservedEvent::Turn`.
+fn unexcused_share(world: &World) -> f64 {
+    const SAMPLES: u32 = 1_000;
+    let times = (0..SAMPLES).map(|sample| world.setup.fault_phase * sample / SAMPLES);
+    times.filter(|at| world.obstacles.find(&[Scope::Cluster], *at..*at).is_none()).count() as f64
+        / f64::from(SAMPLES)
+}
+
+/// Prints all events except the very frequent ones.
 fn print_facts(now: Duration, facts: &[ObservedEvent]) {
-    for event in facts.iter().filter(|event| !matches!(event, ObservedEvent::TableStep { .. })) {
+    for event in facts
+        .iter()
+        .filter(|event| !matches!(event, ObservedEvent::TableStep { .. } | ObservedEvent::Surveyed))
+    {
         println!("{:.6} {event:?}", now.as_secs_f64());
     }
 }
@@ -108,12 +124,19 @@ fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violati
         crate::invariants::service::new_calls(world, fresh)?;
     }
     until(world, setup.fault_phase + QUIET_PERIOD)?;
+    // Some vendors' LACs take longer to notice a tunnel that the cluster has had to give up.
+    let waiting = world
+        .lacs()
+        .iter()
+        .filter(|lac| lac.waiting_since().is_some_and(|at| at + NEW_CALL_TIMEOUT < world.now()));
+    let extra = waiting.map(|lac| lac.extra_retransmission_time()).max().unwrap_or_default();
+    until(world, world.now() + extra)?;
     crate::invariants::service::all_online(world)?;
     crate::invariants::service::sites_up(world)?;
     // If a node without a quorum has discarded a CDN, that session stays in the table until it has failed to
     // answer the LCP echoes of the audit.
     if !world.discarded().is_empty() && crate::invariants::service::rows_match_subscribers(world).is_err() {
-        until(world, setup.fault_phase + QUIET_PERIOD + crate::invariants::AUDIT_DURATION)?;
+        until(world, world.now() + crate::invariants::AUDIT_DURATION)?;
     }
     crate::invariants::service::rows_match_subscribers(world)?;
     crate::invariants::service::no_pending_coa(world)?;

@@ -31,6 +31,7 @@ use holdfast_control::engine::{
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_dataplane::ethernet::frame::Tag;
 use holdfast_dataplane::mppe::KeyChain;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_io::InboundMessage;
 use holdfast_lns::entropy::SeededRng;
 use holdfast_protocol::{SessionIds, TunnelId};
@@ -210,9 +211,9 @@ impl Runtime {
     }
 
     /// The session to which the forwarding table sends the packets for an address.
-    pub fn route(&self, address: std::net::IpAddr) -> Option<SessionIds> {
+    pub fn route(&self, vrf: VrfId, address: std::net::IpAddr) -> Option<SessionIds> {
         let table = self.packets.0.lock().expect("not poisoned");
-        let session = table.session(table.route(address)?);
+        let session = table.session(table.route_in(vrf, address)?);
         Some((table.tunnel_of(session).id, session.id))
     }
 

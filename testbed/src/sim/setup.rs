@@ -5,7 +5,8 @@ use std::net::Ipv4Addr;
 use std::ops::Range;
 use std::time::Duration;
 
-use holdfast_cluster::limits::ISOLATION_LIMIT_S;
+use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, ISOLATION_LIMIT_S, ROLLBACK_VERSION};
+use holdfast_lab::vendor_profiles::VendorProfile;
 use ipnet::Ipv4Net;
 
 use super::Bug;
@@ -87,6 +88,14 @@ pub struct SimulationParams {
     pub radius: bool,
     /// Whether the members exchange their counters, the bills are checked, and all LACs leave in the end.
     pub billing: bool,
+    /// Whether RADIUS gives some subscribers a quota. It needs `radius` and `billing`.
+    pub quotas: bool,
+    /// Whether some subscribers are in a VRF.
+    pub vrfs: bool,
+    /// The table version of an earlier release, which the cluster keeps until an operator finalizes the upgrade.
+    pub first_version: Option<u32>,
+    /// The make of all LACs. With `None`, each LAC draws one.
+    pub vendor: Option<VendorProfile>,
     pub bug: Option<Bug>,
     /// Range of virtual time whose events are printed.
     pub trace: Option<Range<Duration>>,
@@ -94,10 +103,12 @@ pub struct SimulationParams {
 
 impl SimulationParams {
     /// Derives a run with `minutes` of faults. If `nodes` is `None`, the seed chooses: usually three nodes,
-    /// otherwise two and a witness, or five.
+    /// otherwise a pair, two and a witness, or five.
     pub fn of_seed(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
-        let setup = Self::with_short_faults(seed, nodes, minutes, bug);
-        match setup.nodes > 1 && bug.map_or(seed % 16 == 15, Bug::affects_ride_through) {
+        let setup = Self::with_short_faults(seed, nodes, minutes, bug).with_upgrade();
+        // Only a long outage leads to a promotion, so every second pair has them.
+        let has_outages = seed % 16 == 15 || (setup.nodes == 2 && seed % 2 == 1);
+        match setup.nodes > 1 && bug.map_or(has_outages, Bug::affects_ride_through) {
             true => setup.with_outages(),
             false => setup,
         }
@@ -107,7 +118,45 @@ impl SimulationParams {
     /// fit.
     pub fn with_outages(self) -> Self {
         let fault_phase = self.fault_phase * if self.outages { 1 } else { 3 };
-        Self { outages: true, timing_faults: false, link_faults: false, fault_phase, ..self }
+        Self {
+            outages: true,
+            timing_faults: false,
+            link_faults: false,
+            first_version: None,
+            fault_phase,
+            ..self
+        }
+    }
+
+    /// Three nodes on a perfect network, for a test that injects its own faults.
+    pub fn scripted(seed: u64, bug: Option<Bug>) -> Self {
+        let setup = Self::with_short_faults(seed, Some(3), 0, None);
+        let perfect =
+            |it: NetworkConditions| NetworkConditions { loss: 0, duplication: 0, reordering: 0, ..it };
+        Self {
+            fault_every: Duration::from_secs(1_000_000),
+            timing_faults: false,
+            reclaims: false,
+            inside: perfect(setup.inside),
+            outside: perfect(setup.outside),
+            pool: vec![pool(false, 0)],
+            small_pool: false,
+            isolation_limit: Duration::from_secs(ISOLATION_LIMIT_S),
+            shared_block: false,
+            vendor: Some(VendorProfile::RFC_2661),
+            bug,
+            ..setup
+        }
+    }
+
+    fn with_upgrade(self) -> Self {
+        let first_version = match SimRng::new(self.seed, 15).below(8) {
+            _ if self.bug.is_some() => None,
+            0 if !(self.vrfs || self.billing || self.backup_lines) => Some(AUTOMATIC_VERSION_MAX),
+            0 | 1 => Some(ROLLBACK_VERSION),
+            _ => None,
+        };
+        Self { first_version, ..self }
     }
 
     fn with_short_faults(seed: u64, nodes: Option<u64>, minutes: u64, bug: Option<Bug>) -> Self {
@@ -115,6 +164,7 @@ impl SimulationParams {
         let reconfigured = cluster_rng.happens(250);
         let brief_crashes = cluster_rng.happens(100);
         let drawn = match cluster_rng.below(20) {
+            0..2 if bug.is_none() => (2, None),
             0..14 => (3, None),
             14..17 => (3, Some(3)),
             _ => (5, None),
@@ -126,6 +176,9 @@ impl SimulationParams {
         let lossy = rng.happens(500);
         let percent = |rng: &mut SimRng, yes: bool| if yes { rng.below(50) } else { 0 };
         let (lacs, subscribers) = (2 + rng.index(4), 2 + rng.index(6));
+        let quotas = bug.is_none() && seed % 6 == 2;
+        let vrfs = bug.is_none() && SimRng::new(seed, 14).happens(250);
+        let subscribers = if quotas || vrfs { subscribers.max(6) } else { subscribers };
         // Parameters that were added later use separate generators, so that they do not change the other
         // parameters of a seed.
         let mut pool_rng = SimRng::new(seed, 4);
@@ -143,8 +196,6 @@ impl SimulationParams {
             link_faults,
             // The invariant for lost routes has deadlines that assume the default timers.
             timing_faults: !link_faults && bug.is_none(),
-            // Enabled only for remainders that no recorded regression seed has, so that those seeds keep
-            // their sequence of events.
             reclaims: bug.is_none() && matches!(seed % 16, 11 | 13),
             backup_lines: bug.is_none() && matches!(seed % 16, 6..=9),
             outages: false,
@@ -182,16 +233,22 @@ impl SimulationParams {
             small_pool,
             isolation_limit: Duration::from_secs(if small_pool { 60 } else { ISOLATION_LIMIT_S }),
             shared_block,
-            radius: SimRng::new(seed, 6).happens(500)
+            radius: quotas
+                || SimRng::new(seed, 6).happens(500)
                 || matches!(
                     bug,
                     Some(Bug::AcceptRemembered | Bug::RejectIgnored | Bug::PrefixConflictUnchecked)
                 ),
             billing: bug.map_or(seed % 3 == 2, Bug::affects_billing),
+            quotas,
+            vrfs,
+            first_version: None,
+            vendor: None,
             bug,
             trace: None,
         }
     }
+
     /// Returns the members in a node's configuration at its first start. Empty for a node that joins an
     /// existing cluster.
     pub fn first_members(&self, node: u64) -> Vec<u64> {

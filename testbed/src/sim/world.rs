@@ -12,8 +12,9 @@ mod operator;
 mod outages;
 mod reachability;
 mod slow_nodes;
+mod survey;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,7 @@ use crate::sim::lac::Lac;
 use crate::sim::links::{RouterLinks, UplinkNetwork};
 use crate::sim::network::{Network, NetworkHost};
 use crate::sim::node::{CrashKind, Machine, NodeMessage, Process, ProcessInput, ProcessOutput};
+use crate::sim::obstacles::{Excuse, Obstacles, Peer, Scope};
 use crate::sim::remote_lns::RemoteLns;
 use crate::sim::rng::SimRng;
 use crate::sim::setup::SimulationParams;
@@ -92,6 +94,8 @@ enum ScheduledEvent {
     StartLacs,
     /// Periodic check, while links are down, of whether the failure still affects service.
     CheckLinks,
+    Survey,
+    Finalize,
     Fault,
     TimingFault(slow_nodes::TimingFaultStep),
     Outage(outages::OutageStep),
@@ -102,7 +106,7 @@ enum ScheduledEvent {
 /// The complete state of one simulation run.
 #[derive(Debug)]
 pub struct World {
-    setup: SimulationParams,
+    pub setup: SimulationParams,
     config: Arc<Config>,
     /// Metrics shared by all nodes.
     pub metrics: Arc<Metrics>,
@@ -127,6 +131,8 @@ pub struct World {
     /// Each heartbeat is sent as a datagram and then on the stream. This is the datagram's arrival time, kept
     /// until the stream copy is sent.
     heartbeat_arrival: Option<Duration>,
+    /// When the last datagram arrives on each path between a peer and a node.
+    arrivals: BTreeMap<(NetworkHost, NetworkHost), Duration>,
     rng: SimRng,
     faults_active: bool,
     /// Pending membership changes. The first is in progress.
@@ -134,6 +140,10 @@ pub struct World {
     commands_done: u64,
     /// Periods affected by faults, sorted and non-overlapping.
     disturbances: Vec<(Duration, Duration)>,
+    pub obstacles: Obstacles,
+    full_disks: BTreeSet<u64>,
+    /// The logins that had found the pool empty by the last survey.
+    refused_by_pool: u64,
     events: Vec<ObservedEvent>,
     steps: u64,
     /// Log of injected faults, for failure reports.
@@ -167,11 +177,15 @@ impl World {
             outages: outages::OutageState::default(),
             streams: BTreeMap::new(),
             heartbeat_arrival: None,
+            arrivals: BTreeMap::new(),
             rng: SimRng::new(seed, 3),
             faults_active: true,
             commands: VecDeque::new(),
             commands_done: 0,
             disturbances: vec![(Duration::ZERO, Duration::from_secs(5))],
+            obstacles: Obstacles::default(),
+            full_disks: BTreeSet::new(),
+            refused_by_pool: 0,
             events: Vec::new(),
             steps: 0,
             fault_log: Vec::new(),
@@ -184,6 +198,11 @@ impl World {
             world.queue.schedule(at, ScheduledEvent::Start(node));
         }
         world.queue.schedule(LAC_START_DELAY, ScheduledEvent::StartLacs);
+        world.queue.schedule(Duration::ZERO, ScheduledEvent::Survey);
+        if world.setup.first_version.is_some() {
+            let at = world.rng.between(LAC_START_DELAY, world.setup.fault_phase);
+            world.queue.schedule(at, ScheduledEvent::Finalize);
+        }
         let first =
             world.rng.between(Duration::from_secs(5), world.setup.fault_every * 2 + Duration::from_secs(5));
         match world.setup.outages {
@@ -271,18 +290,6 @@ impl World {
         self.disturbances.iter().all(|(from, to)| *to <= begin || *from >= end)
     }
 
-    /// Returns the longest fault-free period within the last `during`.
-    pub fn longest_calm(&self, during: Duration) -> Duration {
-        let begin = self.now.saturating_sub(during);
-        let recent = self.disturbances.iter().rev().take_while(|(_, end)| *end > begin);
-        let (mut quiet_until, mut longest) = (self.now, Duration::ZERO);
-        for (from, to) in recent {
-            longest = longest.max(quiet_until.saturating_sub(*to));
-            quiet_until = *from;
-        }
-        longest.max(quiet_until.saturating_sub(begin))
-    }
-
     pub fn trunk_schedule(&self) -> super::node::trunks::TrunkFailureSchedule {
         super::node::trunks::TrunkFailureSchedule::of(&self.setup)
     }
@@ -306,7 +313,7 @@ impl World {
     pub fn add_lac(&mut self) -> usize {
         let number = self.lacs.len();
         let rng = SimRng::new(self.setup.seed, 0x2000 + number as u64);
-        let mut lac = Lac::new(self.now, number, self.setup.subscribers, rng);
+        let mut lac = Lac::new(self.now, number, &self.setup, rng);
         lac.is_like_xl2tpd = self.setup.outages && number % 2 == 1;
         if !self.faults_active {
             lac.stop_random_actions();
@@ -410,6 +417,8 @@ impl World {
             }
             ScheduledEvent::Operator => self.advance_membership_change(),
             ScheduledEvent::CheckLinks => self.check_links(),
+            ScheduledEvent::Survey => self.survey(),
+            ScheduledEvent::Finalize => self.queue_membership_changes(&[MembershipCommand::Finalize]),
             ScheduledEvent::Retire(node) => self.retire(node),
             ScheduledEvent::Kill(node) => {
                 let back = self.rng.millis(20, 200);
@@ -420,6 +429,8 @@ impl World {
             ScheduledEvent::DiskRecovers(node) => {
                 let time = self.rng.between(Duration::from_micros(50), Duration::from_micros(1500));
                 self.machines[&node].disk().set_sync_time(time);
+                self.machines[&node].disk().set_full(false);
+                self.full_disks.remove(&node);
             }
             ScheduledEvent::Fault if self.faults_active => {
                 let mut rng = self.rng.clone();
@@ -456,32 +467,10 @@ impl World {
             match out {
                 ProcessOutput::Datagram { to, octets, origin } => {
                     if let DatagramOrigin::RideThrough(tunnel) = origin {
-                        self.outages.discarded.insert(tunnel);
+                        self.outages.discarded.insert(tunnel, Some((node, boot)));
                     }
-                    if let Some(line) = self.remotes.iter().position(|far| far.address == to) {
-                        self.send_to_remote_lns(node, line, &octets);
-                        continue;
-                    }
-                    let Some(lac) = self.lacs.iter().position(|lac| lac.address == to) else {
-                        continue;
-                    };
-                    if !self.links.carries_from_node(self.now, node, UplinkNetwork::Lacs) {
-                        continue;
-                    }
-                    let copies = self.network.send(
-                        self.now,
-                        NetworkHost::Node(node),
-                        NetworkHost::Lac(lac),
-                        &octets,
-                        false,
-                    );
-                    // Do not duplicate PPP frames: the client would treat a duplicate request as a
-                    // renegotiation by the LNS.
-                    let copies_max = if matches!(origin, DatagramOrigin::Call(_)) { 1 } else { copies.len() };
-                    for after in copies.into_iter().take(copies_max) {
-                        let octets = octets.clone();
-                        let arrival = ScheduledEvent::AtLac { lac, octets, origin };
-                        self.queue.schedule(self.now + after, arrival);
+                    if let Some(peer) = self.peer_at(to) {
+                        self.send_to_peer(node, peer, &octets, origin);
                     }
                 }
                 ProcessOutput::Message { to, after, message } if after == Duration::ZERO => {
@@ -496,6 +485,9 @@ impl World {
                     self.queue.schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
                 }
                 ProcessOutput::GroupsMove => self.record_disturbance(Duration::ZERO),
+                ProcessOutput::RadiusFault(user) => {
+                    self.obstacles.add(Scope::User(user), Excuse::RadiusFailed, self.now..self.now)
+                }
                 ProcessOutput::Event(event) => self.events.push(event),
             }
         }
@@ -541,7 +533,7 @@ impl World {
 
     fn flush_lac(&mut self, lac: usize) {
         for octets in self.lacs[lac].take_out() {
-            self.send_from_lac(lac, octets);
+            self.send_to_cluster(Peer::Lac(lac), self.lacs[lac].address, octets);
         }
         self.events.extend(self.lacs[lac].take_facts());
         let due = self.lacs[lac].poll_timeout();
@@ -556,7 +548,7 @@ impl World {
     fn flush_remote_lns(&mut self, line: usize) {
         let from = self.remotes[line].address;
         for octets in self.remotes[line].take_out() {
-            self.send_to_cluster(REMOTE_LNS_BASE_INDEX + line, from, octets);
+            self.send_to_cluster(Peer::Remote(line), from, octets);
         }
         self.events.extend(self.remotes[line].take_facts());
         let due = self.remotes[line].poll_timeout();
@@ -568,45 +560,68 @@ impl World {
         }
     }
 
-    fn send_to_remote_lns(&mut self, node: u64, line: usize, octets: &[u8]) {
+    pub fn peer_at(&self, address: SocketAddr) -> Option<Peer> {
+        let remote = self.remotes.iter().position(|far| far.address == address).map(Peer::Remote);
+        remote.or_else(|| self.lacs.iter().position(|lac| lac.address == address).map(Peer::Lac))
+    }
+
+    fn send_to_peer(&mut self, node: u64, peer: Peer, octets: &[u8], origin: DatagramOrigin) {
         if !self.links.carries_from_node(self.now, node, UplinkNetwork::Lacs) {
-            return;
+            return self.note_lost(peer, octets);
         }
-        let to = NetworkHost::Lac(REMOTE_LNS_BASE_INDEX + line);
-        let copies = self.network.send(self.now, NetworkHost::Node(node), to, octets, false);
-        // Do not duplicate PPP frames: a duplicate request would look like a renegotiation.
-        let copies_max = if octets[0] & 0x80 != 0 { copies.len() } else { 1 };
-        for after in copies.into_iter().take(copies_max) {
+        for after in self.carry(peer, (NetworkHost::Node(node), NetworkHost::Lac(flow(peer))), octets) {
             let octets = octets.to_vec();
-            self.queue.schedule(self.now + after, ScheduledEvent::AtRemote { line, octets });
+            let arrival = match peer {
+                Peer::Lac(lac) => ScheduledEvent::AtLac { lac, octets, origin },
+                Peer::Remote(line) => ScheduledEvent::AtRemote { line, octets },
+            };
+            self.queue.schedule(self.now + after, arrival);
         }
     }
 
-    fn send_from_lac(&mut self, lac: usize, octets: Vec<u8>) {
-        let from = self.lacs[lac].address;
-        self.send_to_cluster(lac, from, octets);
-    }
-
-    /// Sends a datagram to the node that the router selects for this flow.
-    fn send_to_cluster(&mut self, lac: usize, from: SocketAddr, octets: Vec<u8>) {
-        let announcing = self.announcing();
-        let Some(node) = self.outages.forced_route.or(self.network.route(lac, &announcing)) else {
-            return;
+    fn send_to_cluster(&mut self, peer: Peer, from: SocketAddr, octets: Vec<u8>) {
+        let node = match self.next_hop(peer, &self.announcing()) {
+            Some(node) if self.links.carries_to_node(self.now, node, UplinkNetwork::Lacs) => node,
+            // The network is not to blame if the nodes announce nothing over working links.
+            None if self.has_all_links() => return,
+            Some(_) | None => return self.note_lost(peer, &octets),
         };
-        if !self.links.carries_to_node(self.now, node, UplinkNetwork::Lacs) {
-            return;
-        }
-        let control = octets[0] & 0x80 != 0;
-        let copies =
-            self.network.send(self.now, NetworkHost::Lac(lac), NetworkHost::Node(node), &octets, false);
-        // Do not duplicate PPP frames: the LNS would treat a duplicate request on an open link as a
-        // renegotiation.
-        let copies_max = if control { copies.len() } else { 1 };
-        for after in copies.into_iter().take(copies_max) {
-            let octets = octets.clone();
-            let arrival = ProcessInput::Datagram { from, octets };
+        for after in self.carry(peer, (NetworkHost::Lac(flow(peer)), NetworkHost::Node(node)), &octets) {
+            let arrival = ProcessInput::Datagram { from, octets: octets.clone() };
             self.queue.schedule(self.now + after, ScheduledEvent::AtNode { node, arrival });
         }
+    }
+
+    /// Delivers a LAC's datagram to this node, whatever the router would choose.
+    pub fn deliver(&mut self, lac: usize, node: u64, octets: Vec<u8>) {
+        self.at_node(node, ProcessInput::Datagram { from: self.lacs[lac].address, octets });
+    }
+
+    /// Returns the delay of each copy of a datagram that arrives.
+    fn carry(&mut self, peer: Peer, (from, to): (NetworkHost, NetworkHost), octets: &[u8]) -> Vec<Duration> {
+        let mut copies = self.network.send(self.now, from, to, octets, false);
+        let Some(first) = copies.first_mut() else {
+            self.note_lost(peer, octets);
+            return copies;
+        };
+        let latest = self.arrivals.entry((from, to)).or_default();
+        if !self.faults_active || self.setup.outside.reordering == 0 {
+            *first = latest.saturating_sub(self.now).max(*first);
+        } else if self.now + *first < *latest {
+            // PPP assumes a link that keeps the order, and discards a frame that comes too early.
+            self.obstacles.add(Scope::Data(peer), Excuse::Reordered, self.now..self.now);
+        }
+        *latest = (self.now + *first).max(*latest);
+        if !is_control(octets) {
+            // PPP would take a duplicate request for a renegotiation.
+            copies.truncate(1);
+        }
+        copies
+    }
+
+    /// The node that the router selects for a peer's flow.
+    fn next_hop(&self, peer: Peer, announcing: &[u64]) -> Option<u64> {
+        self.outages.forced_route.or(self.network.route(flow(peer), announcing))
     }
 
     /// Returns the next hops of the LACs' router, including failed nodes whose routes are not yet withdrawn.
@@ -643,4 +658,16 @@ impl World {
         });
         leading.max().map(|(_, node)| node)
     }
+}
+
+/// A peer's number in the simulated network.
+fn flow(peer: Peer) -> usize {
+    match peer {
+        Peer::Lac(lac) => lac,
+        Peer::Remote(line) => REMOTE_LNS_BASE_INDEX + line,
+    }
+}
+
+fn is_control(datagram: &[u8]) -> bool {
+    datagram[0] & 0x80 != 0
 }

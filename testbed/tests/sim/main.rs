@@ -1,5 +1,7 @@
 //! Tests of the cluster simulation. They are in a module because the test command finds the long ones by `::long::`.
 
-mod billing;
+mod planted;
 mod ride_through;
 mod runs;
+mod script;
+mod scripted;

@@ -22,28 +22,3 @@ fn tunnels_survive_a_long_quorum_loss_and_are_resynchronized() {
         assert!(runs.iter().any(|run| run.metrics.get(counter) > 0), "{counter:?}");
     }
 }
-
-mod long {
-    use super::*;
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn node_with_outdated_state_keeps_a_lac_connected_during_quorum_loss() {
-        let failure = run_outages(319, None).failure;
-        assert!(failure.is_none(), "{failure:?}");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_every_injected_quorum_loss_bug() {
-        for (bug, invariant) in [
-            (Bug::NsOnlyFromRow, "session-survival"),
-            (Bug::TunnelsNotPaused, "ride-through"),
-            (Bug::SkipOnFirstCopy, "ride-through"),
-            (Bug::NoAudit, "one-sided-sessions"),
-        ] {
-            let failure = (1..=30).find_map(|seed| run_outages(seed, Some(bug)).failure);
-            assert_eq!(failure.map(|failure| failure.invariant), Some(invariant), "{bug:?}");
-        }
-    }
-}

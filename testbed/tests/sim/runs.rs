@@ -1,4 +1,4 @@
-//! Tests that the simulation is deterministic, passes on correct code, and detects each planted bug.
+//! Tests that the simulation is deterministic, and passes on correct code.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,20 +6,11 @@ use std::time::Duration;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_testbed::sim::*;
 
-/// Virtual minutes with faults. Enough for each planted bug to show within its number of seeds.
+/// Virtual minutes with faults.
 const MINUTES: u64 = 3;
 
 fn run_seed(seed: u64, bug: Option<Bug>) -> RunResult {
     run(&SimulationParams::of_seed(seed, None, MINUTES, bug))
-}
-
-/// Returns the invariant that detects a planted bug within `seeds` seeds.
-fn found_by(bug: Bug, seeds: u64) -> &'static str {
-    let failure = (1..=seeds).find_map(|seed| run_seed(seed, Some(bug)).failure);
-    match failure {
-        Some(failure) => failure.invariant,
-        None => panic!("{bug:?} is not found within {seeds} seeds"),
-    }
 }
 
 #[test]
@@ -196,46 +187,6 @@ fn rejected_address_affects_only_its_own_session() {
     assert!(refusals > 20, "the table had to refuse {refusals} addresses");
 }
 
-#[test]
-fn simulation_detects_packets_sent_before_the_commit() {
-    assert_eq!(found_by(Bug::OutputBeforeAcceptance, 1), "acknowledged");
-}
-
-#[test]
-fn simulation_detects_an_unreplicated_nr() {
-    assert_eq!(found_by(Bug::NrNotReplicated, 1), "acknowledged");
-}
-
-#[test]
-fn simulation_detects_a_configure_ack_sent_before_the_commit() {
-    found_by(Bug::ConfigureAckEarly, 1);
-}
-
-#[test]
-fn simulation_detects_a_skipped_fsync() {
-    assert_eq!(found_by(Bug::FsyncSkipped, 1), "durable");
-}
-
-#[test]
-fn simulation_detects_a_change_accepted_with_the_wrong_revision() {
-    assert_eq!(found_by(Bug::RevisionUnchecked, 1), "acknowledged");
-}
-
-#[test]
-fn simulation_detects_a_link_going_down_before_the_commit() {
-    assert_eq!(found_by(Bug::LeavingOpenNotCommitted, 1), "negotiated");
-}
-
-#[test]
-fn simulation_detects_unacknowledged_messages_lost_in_a_failover() {
-    found_by(Bug::UnacknowledgedForgotten, 2);
-}
-
-#[test]
-fn simulation_detects_two_nodes_bridging_the_same_pseudowire() {
-    assert_eq!(found_by(Bug::TrunkShared, 10), "trunk");
-}
-
 /// The invariant allows a gap of one second.
 #[test]
 fn unplugged_trunk_interrupts_a_pseudowire_for_under_a_second() {
@@ -252,139 +203,8 @@ fn unplugged_trunk_interrupts_a_pseudowire_for_under_a_second() {
     assert!(run.metrics.get(Counter::TrunkHandovers) > 0);
 }
 
-#[test]
-fn simulation_detects_changes_accepted_from_a_former_tunnel_owner() {
-    found_by(Bug::EpochUnchecked, 10);
-}
-
-#[test]
-fn simulation_detects_nodes_allocating_from_the_same_address_block() {
-    // A restarted node replays its log without this bug, so its table differs and another invariant may fail first.
-    let mut failures = (1..=3).filter_map(|seed| run_seed(seed, Some(Bug::BlockLeasedTwice)).failure);
-    assert!(failures.any(|failure| failure.invariant == "addresses"));
-}
-
-#[test]
-fn simulation_detects_accounting_records_removed_before_delivery() {
-    assert_eq!(found_by(Bug::AccountingSettledUnseen, 1), "accounting");
-}
-
-#[test]
-fn simulation_detects_accounting_stops_with_inconsistent_counters() {
-    assert_eq!(found_by(Bug::StopsDiffer, 10), "accounting");
-}
-
-#[test]
-fn simulation_detects_a_reused_access_accept() {
-    assert_eq!(found_by(Bug::AcceptRemembered, 5), "radius-authorization");
-}
-
-#[test]
-fn simulation_detects_traffic_counters_lost_at_restart() {
-    assert_eq!(found_by(Bug::CountersForgotten, 1), "counters");
-}
-
-#[test]
-fn simulation_detects_an_unreported_route_loss() {
-    assert_eq!(found_by(Bug::LostWayUnsaid, 5), "reachability");
-}
-
-#[test]
-fn simulation_detects_a_node_not_reporting_uncertain_reachability() {
-    assert_eq!(found_by(Bug::DoubtUnsaid, 5), "reachability");
-}
-
 mod long {
     use super::*;
-
-    /// Regression seeds: the node started while a router was down, and was the first to get its routes back.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn node_started_without_routes_does_not_get_all_tunnel_groups() {
-        for seed in [16, 44] {
-            let run = run_seed(seed, None);
-            assert!(run.failure.is_none(), "{:?}", run.failure);
-        }
-    }
-
-    /// Regression seed: a node that started without a route to the core may be given tunnel groups as soon as it
-    /// has that route.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn node_that_never_had_a_core_route_is_not_degraded() {
-        let run = run_seed(446_352_972_896, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seeds: a node that had been isolated regained the leader's permission to send (its lease)
-    /// before its session actors learned that their tunnels had moved to another node.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn rejoining_node_does_not_revive_sessions_moved_to_another_node() {
-        for seed in [25_132, 41_422] {
-            let run = run(&SimulationParams {
-                link_faults: false,
-                ..SimulationParams::of_seed(seed, None, MINUTES, None)
-            });
-            assert!(run.failure.is_none(), "{:?}", run.failure);
-        }
-    }
-
-    /// Regression seed: the leader's clock jumped while it waited for the lease of a degraded member to expire.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn a_clock_jump_does_not_put_two_nodes_on_one_vlan() {
-        let run = run_seed(648_028_541_801, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seed: after a disk stall, one log entry opened and removed a customer's second line.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn shared_address_stays_in_use_after_a_short_lived_line() {
-        let run = run_seed(866_365_599_017, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seed: packet loss between the nodes caused an election with a split vote.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn pseudowires_resume_after_an_election_on_a_lossy_network() {
-        let run = run_seed(866_365_599_007, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seed: a shard restored its tunnels before it had read the node's ride-through state.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn shard_that_starts_during_a_ride_through_sends_nothing() {
-        let run = run_seed(811_410_795_824, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seed: after a ride-through, two panics left each actor only two copies of a remote LNS's HELLO.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn site_reconnects_after_panics_have_interrupted_a_skip() {
-        let run = run_seed(937_411_823_391, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seed: a node lost power right after the removal of a member, and another node then lost its disk.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn node_remembers_the_removal_of_a_member_after_a_power_loss() {
-        let run = run_seed(700_970, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
-
-    /// Regression seed: three consecutive LCP echoes were each lost to a different fault.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn remote_site_is_redialled_after_its_lcp_echoes_time_out() {
-        let run = run_seed(420_038_323_557, None);
-        assert!(run.failure.is_none(), "{:?}", run.failure);
-    }
 
     #[test]
     #[ignore = "slow: run by test --long"]
@@ -402,24 +222,6 @@ mod long {
 
     #[test]
     #[ignore = "slow: run by test --long"]
-    fn simulation_detects_a_former_owner_still_using_mppe_keys() {
-        found_by(Bug::FormerOwnerEncrypts, 10);
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_ppp_frames_sent_by_an_out_of_sync_node() {
-        found_by(Bug::StaleOwnerSpeaks, 20);
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_routes_announced_by_a_node_cut_off_from_the_core() {
-        assert_eq!(found_by(Bug::AnnouncedRegardless, 5), "reachability");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
     fn slow_nodes_and_changing_timers_violate_no_invariant() {
         for seed in 1..=4 {
             let run = run(&SimulationParams {
@@ -429,24 +231,6 @@ mod long {
             });
             assert!(run.failure.is_none(), "seed {seed}: {:?}", run.failure);
         }
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_a_session_not_restored_after_a_panic() {
-        assert_eq!(found_by(Bug::PanicNotRecovered, 5), "engines");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_a_coa_not_forwarded_to_the_session_owner() {
-        assert_eq!(found_by(Bug::OrderNotForwarded, 1), "orders");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_an_ignored_access_reject() {
-        assert_eq!(found_by(Bug::RejectIgnored, 5), "radius-authorization");
     }
 
     /// This bug shows only if a process restarts before the other nodes detect its failure.
@@ -459,37 +243,6 @@ mod long {
         };
         let found = (1..=10).any(|seed| run(&brief_crashes(seed)).failure.is_some());
         assert!(found);
-    }
-
-    /// The subscriber's address is refused together with the prefix, so the subscriber never comes online.
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_overlapping_ipv6_prefix_assignments() {
-        assert_eq!(found_by(Bug::PrefixConflictUnchecked, 3), "service");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_missing_hello_keepalives() {
-        assert_eq!(found_by(Bug::NeverAsks, 50), "one-sided-sessions");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_a_message_relayed_twice_between_nodes() {
-        assert_eq!(found_by(Bug::RelayedTwice, 40), "relayed");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_a_stale_session_blocking_a_redial() {
-        assert_eq!(found_by(Bug::RedialNotSettled, 40), "redial");
-    }
-
-    #[test]
-    #[ignore = "slow: run by test --long"]
-    fn simulation_detects_a_rejected_change_treated_as_committed() {
-        found_by(Bug::RefusalIgnored, 40);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Drives the daemon's delivery of accounting records, and simulates a lossy path to the server.
 
+use std::collections::BTreeMap;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use holdfast_cluster::commands::Acknowledge;
 use holdfast_runtime::accounting::outbox::{OutboxDelivery, OutboxPage, PROPOSAL_TIMEOUT, read_stops};
 use holdfast_runtime::members::ClusterView;
 
-use super::process::Process;
+use super::process::{Process, ProcessOutput};
+use crate::sim::configuration::user_number;
 use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
 use crate::sim::runtime::PendingProposal;
@@ -43,6 +45,8 @@ enum ProposalKind {
 pub(super) struct AccountingState {
     outbox: OutboxDelivery,
     in_flight: Vec<InFlightRequest>,
+    /// The users of the pending records that the server has lost or is slow to confirm. Their logins wait for that.
+    delayed: BTreeMap<u64, u32>,
     /// Each proposal has the sequence numbers of its records.
     proposals: Vec<(ProposalKind, Vec<u64>, PendingProposal)>,
     /// No request is lost after this time, so a record that is undelivered at the end of the run is a real
@@ -56,9 +60,17 @@ impl AccountingState {
         Self {
             outbox: OutboxDelivery::default(),
             in_flight: Vec::new(),
+            delayed: BTreeMap::new(),
             proposals: Vec::new(),
             faults_end,
             rng,
+        }
+    }
+
+    fn note_delay(&mut self, request: &Request) {
+        if let Request::Owed(record, _) = request {
+            self.delayed
+                .extend(record.session.user().and_then(user_number).map(|user| (record.sequence, user)));
         }
     }
 }
@@ -76,6 +88,9 @@ impl Process {
         self.check_proposals();
         self.complete_requests();
         self.send_requests();
+        let table = self.runtime.table.replica().table();
+        self.accounting.delayed.retain(|sequence, _| table.owed(*sequence).is_some());
+        self.out.extend(self.accounting.delayed.values().copied().map(ProcessOutput::RadiusFault));
     }
 
     fn read_outbox(&mut self) {
@@ -137,6 +152,9 @@ impl Process {
             let lost = if self.sim_time < self.accounting.faults_end { LOSS_PER_MILLE } else { 0 };
             let (is_received, is_answered) =
                 (!self.accounting.rng.happens(lost), !self.accounting.rng.happens(lost));
+            if !(is_received && is_answered) {
+                self.accounting.note_delay(&flight.request);
+            }
             if let Request::Owed(record, traffic) = flight.request
                 && is_received
             {
@@ -159,6 +177,9 @@ impl Process {
             match command {
                 Command::Send { key, request, .. } => {
                     let arrives_at = self.ticks + 1 + self.accounting.rng.below(FLIGHT_TICKS);
+                    if arrives_at > self.ticks + FLIGHT_TICKS / 2 {
+                        self.accounting.note_delay(&request);
+                    }
                     self.accounting.in_flight.push(InFlightRequest { arrives_at, key, request });
                 }
                 Command::Acknowledge(sequences) => {

@@ -1,7 +1,7 @@
 //! Cluster communication of a simulated process: the failure detector, and the frames that the engines
 //! exchange.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -12,14 +12,18 @@ use holdfast_protocol::TunnelId;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
 use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
-use holdfast_runtime::members::{ClusterView, has_applied, relay_codec};
+use holdfast_runtime::members::{ClusterView, PeerNotification, has_applied, raft_datagrams, relay_codec};
 use holdfast_runtime::peers::{Frame, RelayedControlMessage, StreamPauseTracker};
 use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::thread::failure_detector::{LocalStatus, rules};
+use holdfast_runtime::table::thread::failure_detector::LocalStatus;
+use holdfast_runtime::table::thread::failure_detector::decisions::{
+    DetectorInputs, FailoverCause, MemberSnapshot,
+};
 use holdfast_runtime::traffic::TrafficTotals;
 use holdfast_runtime::traffic::exchange::CounterExchange;
 
 use super::process::{Process, ProcessOutput};
+use super::table::TableThreadInput;
 use super::wire::NodeMessage;
 use crate::sim::facts::ObservedEvent;
 use crate::sim::setup::SimulationParams;
@@ -37,11 +41,8 @@ pub(super) struct SimulatedClusterView {
 #[derive(Debug, Default)]
 struct ClusterState {
     group: replica::Members,
-    others: BTreeSet<NodeId>,
-    fresh_until: Duration,
-    timers: Timers,
-    horizon: u64,
-    applied: std::collections::BTreeMap<NodeId, u64>,
+    others: Vec<NodeId>,
+    members: Arc<MemberSnapshot>,
     frames: Vec<(NodeId, Frame)>,
 }
 
@@ -71,19 +72,19 @@ impl ClusterView for SimulatedClusterView {
 
     fn has_applied(&self, node: NodeId, index: u64) -> bool {
         let known = self.known();
-        has_applied(&known.group, &known.applied, node, index)
+        has_applied(&known.group, &known.members.applied, node, index)
     }
 
     fn fresh_until(&self) -> Duration {
-        self.known().fresh_until
+        self.known().members.lease_until
     }
 
     fn timers(&self) -> Timers {
-        self.known().timers
+        self.known().members.timing.timers
     }
 
     fn horizon(&self) -> u64 {
-        self.known().horizon
+        self.known().members.horizon
     }
 
     fn isolation_limit(&self) -> Duration {
@@ -149,6 +150,7 @@ impl Process {
     pub fn on_wire(&mut self, from: u64, wire: NodeMessage) {
         if wire.is_stream() {
             self.note_stream(from);
+            self.raft_copies.note_frame(self.now, NodeId::new(from));
         }
         let started = StreamPauseTracker::new(self.started);
         let pauses = self.pauses.entry(from).or_insert(started);
@@ -158,18 +160,19 @@ impl Process {
         match wire {
             NodeMessage::Beat => return,
             NodeMessage::Relay(relay) if pauses.is_stale(&relay) => return,
-            NodeMessage::Raft(octets) => {
-                self.inbox.push_back(super::table::TableThreadInput::Message(octets))
-            }
+            NodeMessage::Raft(octets) => self.inbox.push_back(TableThreadInput::Message(octets)),
+            NodeMessage::RaftCopy(_) if !self.raft_copies.accepts(self.now, NodeId::new(from)) => return,
+            NodeMessage::RaftCopy(copy) => self
+                .inbox
+                .extend(raft_datagrams::decode(&copy).map(|it| TableThreadInput::Message(it.to_vec()))),
+            NodeMessage::Refused => return self.tell_detector(&PeerNotification::Gone(NodeId::new(from))),
             NodeMessage::Probe(probe) | NodeMessage::StreamProbe(probe) => {
                 // Track which nodes could take over. Only a node that is unwell or has no lease needs this, and
                 // decoding every heartbeat twice would slow the simulation down.
-                if self.cluster.fresh_until() <= self.now || self.health.health != liveness::Health::Well {
+                if self.members.lease_until <= self.now || self.health.health != liveness::Health::Well {
                     self.health.candidates.note(self.now, NodeId::new(from), &probe);
                 }
-                // A malformed heartbeat is dropped.
-                let _ = self.liveness.handle_message(self.now, NodeId::new(from), &probe);
-                return self.send_probes();
+                return self.tell_detector(&PeerNotification::Probe(NodeId::new(from), probe));
             }
             NodeMessage::Relay(relay) => self.on_relay(relay),
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
@@ -230,34 +233,66 @@ impl Process {
 
     /// Returns the other members that are alive.
     pub(super) fn others(&self) -> Vec<NodeId> {
-        self.cluster.known().others.iter().copied().collect()
+        self.cluster.known().others.clone()
     }
 
-    /// One tick of the failure detector.
+    /// Runs one tick of the failure detector, and carries out its decisions.
     pub(super) fn detect_failures(&mut self) {
         for (from, applied) in self.runtime.table.take_decided_assigns() {
-            self.liveness.handle_verdict(from, applied);
+            self.detector.handle_verdict(from, applied);
         }
-        let timers = self.replica().table().timers();
-        let own = LocalStatus {
-            incarnation: self.runtime.shared.table.published().incarnation(),
-            applied: self.runtime.table.handed_out(),
-            health: self.health.health,
+        let inputs = DetectorInputs {
+            own: LocalStatus {
+                incarnation: self.runtime.shared.table.published().incarnation(),
+                applied: self.runtime.table.handed_out(),
+                health: self.health.health,
+            },
+            shortest_timeout: self.shortest_timeout,
+            reachability: self.watch.reach.unwrap_or_default(),
+            unfit: Default::default(),
+            witnesses: &self.witnesses,
         };
-        rules::update_view(&mut self.liveness, self.now, self.runtime.table.replica(), own);
-        self.liveness.handle_timeout(self.now);
+        let (is_witness, replica) = (self.witnesses.contains(&self.node()), self.runtime.table.replica_mut());
+        let decided = self.detector.step(self.now, replica, &inputs);
+        self.detector
+            .step_down_if_witness(replica, is_witness, || decided.members.unwilling_leaders(&self.witnesses));
+        // The detector repeats a transfer that fails.
+        decided.next_leader.into_iter().for_each(|next| _ = replica.transfer_leadership(next));
         self.send_probes();
+        self.publish(decided.members);
+        decided.timers.into_iter().for_each(|timers| self.propose(timers));
+        for (assign, cause) in decided.assigns {
+            if matches!(cause, FailoverCause::NoRouteToLacs | FailoverCause::NoRouteToCore) {
+                self.fact(ObservedEvent::Handover {
+                    node: self.id,
+                    from: assign.from,
+                    targets: assign.alive.clone(),
+                });
+            }
+            self.runtime.table.propose(ProposalReplyTarget::Assign(NodeId::new(assign.from)), assign.into());
+        }
+    }
+
+    /// The failure timeout by which this process paces failovers and elections.
+    pub fn failure_timeout(&self) -> Duration {
+        self.members.timing.needed_timeout.min(Timers::TIMEOUT_MAX).max(self.members.timing.timers.timeout())
+    }
+
+    fn publish(&mut self, members: MemberSnapshot) {
+        self.members = Arc::new(members);
         let mut known = self.cluster.known();
-        known.others = self.liveness.alive().into_keys().filter(|node| *node != self.node()).collect();
-        known.fresh_until = self.liveness.fresh_until().unwrap_or(Duration::MAX);
-        (known.timers, known.horizon) = (timers, self.liveness.horizon());
-        known.applied = self.liveness.applied();
-        drop(known);
-        self.reassign_groups();
+        known.others = self.members.alive.iter().copied().filter(|node| *node != self.node()).collect();
+        known.members = self.members.clone();
+    }
+
+    fn tell_detector(&mut self, input: &PeerNotification) {
+        // The heartbeat of a node that is not a member is dropped.
+        let _ = self.detector.handle_input(self.now, input);
+        self.send_probes();
     }
 
     fn send_probes(&mut self) {
-        while let Some(output) = self.liveness.poll_output() {
+        while let Some(output) = self.detector.poll_output() {
             match output {
                 liveness::Output::Send { to, octets } => {
                     self.send(to, NodeMessage::Probe(octets.clone()));
@@ -266,25 +301,6 @@ impl Process {
                 liveness::Output::Lonely(lacks_quorum) => self.lacks_quorum = lacks_quorum,
                 liveness::Output::Down(_) | liveness::Output::Back(_) => {}
             }
-        }
-    }
-
-    /// On the leader, reassigns the tunnel groups that have no owner, or whose owner is down, unhealthy or
-    /// without routes.
-    fn reassign_groups(&mut self) {
-        let due = self.liveness.reassign(self.now, &self.groups, &self.witnesses);
-        let term = self.replica().leadership().term;
-        for reassign in due {
-            let (from, is_handover) = (reassign.from, reassign.steps_aside);
-            let assign = rules::assign_command(reassign, term);
-            if is_handover && !self.liveness.health()[&from].is_sick() {
-                self.fact(ObservedEvent::Handover {
-                    node: self.id,
-                    from: from.get(),
-                    targets: assign.alive.clone(),
-                });
-            }
-            self.runtime.table.propose(ProposalReplyTarget::Assign(from), assign.into());
         }
     }
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::table::Owed;
 use holdfast_runtime::peers::limits::READ_TIMEOUT;
-use holdfast_runtime::traffic::TrafficTotals;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::{CounterExchangePeer, PendingCounterQuery, QUERY_TIMEOUT};
+use holdfast_runtime::traffic::interim_totals::InterimTotals;
 use holdfast_runtime::traffic::member_report_times::report_timeout;
 use holdfast_runtime::traffic::round::{CheckpointRoundState, REPORT_INTERVAL};
 use holdfast_runtime::traffic::tally::{ProcessIncarnation, total};
@@ -43,7 +43,7 @@ pub(super) struct CounterExchangeState {
 enum CounterQueryPurpose {
     /// The Stops, and for each the nodes that have seen its session end.
     Stops(Vec<Arc<Owed>>, Vec<Vec<u64>>),
-    Interims(Vec<(String, TrafficTotals)>),
+    Interims(InterimTotals),
 }
 
 impl Process {
@@ -60,7 +60,9 @@ impl Process {
                 text.truncate(self.rng.index(text.len() * 3 / 2 + 1));
             }
         }
-        self.counters.restore((self.node(), ProcessIncarnation { generation: 0, number }));
+        let generation = self.replica().table().generation();
+        self.counters.restore((self.node(), ProcessIncarnation { generation, number }));
+        self.runtime.shared.counters.get_or_init(|| self.counters.exchange.reports.clone());
         self.counters.state.has_started = true;
         self.billing(BillingEvent::Started);
     }
@@ -129,7 +131,7 @@ impl Process {
             .pending
             .iter()
             .any(|(.., purpose)| matches!(purpose, CounterQueryPurpose::Interims(_)));
-        let has_lease = self.liveness.fresh_until().is_none_or(|until| until > self.now);
+        let has_lease = self.members.lease_until > self.now;
         if !self.ticks.is_multiple_of(INTERIM_TICKS) || is_counting || !has_lease {
             return;
         }
@@ -137,11 +139,8 @@ impl Process {
         let open = own.flat_map(|(_, tunnel)| tunnel.sessions()).filter(|(_, row)| row.is_open());
         let ids: Vec<_> = open.map(|(_, row)| row.acct_session_id.clone()).collect();
         let reported = &self.counters.state.round.reported;
-        let propose = |id: &String| {
-            let shown = reported.get(id).unwrap_or_default().shown;
-            (id.clone(), self.counters.exchange.reports.bill(id, shown))
-        };
-        let proposed = ids.iter().map(propose).collect();
+        let shown = ids.iter().map(|id| (id.as_str(), reported.get(id).unwrap_or_default().shown));
+        let proposed = InterimTotals::propose(&self.counters.exchange.reports, shown);
         self.query(ids, CounterQueryPurpose::Interims(proposed));
     }
 
@@ -167,10 +166,14 @@ impl Process {
                     }
                     stops.push((batch, has_majority));
                 }
-                (CounterQueryPurpose::Interims(mut proposed), has_majority) => {
-                    proposed
-                        .retain(|(id, totals)| has_majority && exchange.reports.tally(id).billed == *totals);
-                    for (id, totals) in proposed {
+                (CounterQueryPurpose::Interims(_), false) => {}
+                (CounterQueryPurpose::Interims(mut proposed), true) => {
+                    if !proposed.confirm(&exchange.reports) {
+                        let ids = proposed.totals.iter().map(|(id, _)| id.clone()).collect();
+                        self.query(ids, CounterQueryPurpose::Interims(proposed));
+                        continue;
+                    }
+                    for (id, totals) in proposed.totals {
                         self.billing(BillingEvent::Interim {
                             id,
                             octets: totals.rx_octets,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use holdfast_control::engine::quotas;
 use holdfast_runtime::traffic::counter_files::CounterFileContents;
 use holdfast_runtime::traffic::exchange::CounterExchange;
 use holdfast_runtime::traffic::round::{REPORT_INTERVAL, open_stops};
@@ -20,6 +21,7 @@ use crate::sim::facts::{BillingEvent, ObservedEvent};
 const PACKET_TICKS: u64 = 5;
 /// Ticks between two checkpoints. Each checkpoint is also reported to the other nodes.
 const WRITE_TICKS: u64 = REPORT_INTERVAL.as_millis() as u64 / 10;
+const QUOTA_TICKS: u64 = quotas::PAUSE_MIN.as_millis() as u64 / 10;
 
 /// The two counter files in a node's data directory. They survive restarts.
 #[derive(Clone, Debug, Default)]
@@ -103,11 +105,14 @@ impl Process {
                 return;
             }
             self.query_interims();
+            if self.ticks.is_multiple_of(QUOTA_TICKS) {
+                quotas::check(&self.runtime.shared);
+            }
         }
         if self.ticks.is_multiple_of(PACKET_TICKS) {
-            let ids: Vec<_> = self.session_ids();
-            let at = self.rng.index(ids.len());
-            if let Some(id) = ids.into_iter().nth(at) {
+            let at = self.rng.index(self.runtime.shared.directory.sessions());
+            let row = self.replica().table().tunnels().flat_map(|(_, found)| found.sessions()).nth(at);
+            if let Some(id) = row.map(|(_, row)| row.acct_session_id.clone()) {
                 self.count_packet(id);
             }
         }

@@ -1,5 +1,4 @@
-//! The health monitor and the timers, as the daemon's `watchers/thread_health.rs` and
-//! `runtime/table/thread/failure_detector.rs` run them.
+//! The health monitor, as the daemon's `watchers/thread_health.rs` runs it.
 
 use std::time::Duration;
 
@@ -10,7 +9,6 @@ use holdfast_lns::ride_through::decision::{
 };
 use holdfast_runtime::members::{ClusterView, FailoverCandidates, ride_through_inputs};
 use holdfast_runtime::table::thread::HANG_TIMEOUT;
-use holdfast_runtime::table::thread::failure_detector::rules::adapt_timers;
 
 use super::process::Process;
 
@@ -38,7 +36,6 @@ impl Process {
         state.ticked = Some((now, if self.busy { table_ran } else { now }));
         let is_hung = self.busy && ticked > table_ran + HANG_TIMEOUT;
         state.health = state.monitor.check(now, is_hung);
-        self.liveness.set_health(state.health);
         !is_hung
     }
 
@@ -49,13 +46,13 @@ impl Process {
             return;
         }
         let published = self.runtime.shared.table.published();
-        let (group, is_alive) = (self.replica().members(), |node| self.liveness.is_alive(node));
+        let (group, is_alive) = (self.replica().members(), |node| self.members.alive.contains(&node));
         let seen = RideThroughInputs {
             is_configured: true,
             table_version: published.version(),
             lease_until: self.cluster.fresh_until(),
             failure_timeout: self.replica().table().timers().timeout(),
-            forward_until: self.liveness.forward_until().unwrap_or(Duration::MAX),
+            forward_until: self.members.forward_until.unwrap_or(Duration::MAX),
             routes: self.watch.reach.unwrap_or_default(),
             health: self.health.health,
             best_other: self.best_of_healthy(),
@@ -74,18 +71,6 @@ impl Process {
             self.runtime.shared.table.published().ride_through.decision().mode,
             RideThroughMode::Riding { .. }
         )
-    }
-
-    /// Applies `[cluster] failure_timeout`, as a reload would.
-    pub(super) fn set_shortest_timeout(&mut self, timeout: Duration) {
-        self.liveness.set_shortest_timeout(timeout);
-    }
-
-    /// On the leader, adjusts the cluster's failure timeout by one step towards what the members need.
-    pub(super) fn tune(&mut self) {
-        if let Some(step) = adapt_timers(&mut self.liveness, self.now, self.runtime.table.replica_mut()) {
-            self.propose(step);
-        }
     }
 
     /// Returns the best confirmed reachability of the LACs and the core among the other serving nodes whose

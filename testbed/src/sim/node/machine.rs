@@ -142,8 +142,8 @@ impl Machine {
 
     fn clock(&self, now: Duration) -> Duration {
         let passed = now.saturating_sub(self.at);
-        let nanos = passed.as_nanos() as i128;
-        let shown = nanos + nanos * i128::from(self.drift_ppm) / 1_000_000;
+        let nanos = passed.as_nanos() as i64;
+        let shown = nanos + nanos * self.drift_ppm / 1_000_000;
         self.local_time + Duration::from_nanos(shown as u64)
     }
 
@@ -166,6 +166,11 @@ impl Machine {
     /// Blocks all disk syncs until `until`.
     pub fn stall_disk(&mut self, until: Duration) {
         self.disk_stalled_until = until;
+    }
+
+    /// Whether the process runs and its disk completes syncs.
+    pub fn works(&self, now: Duration) -> bool {
+        self.running().is_some() && self.disk_stalled_until <= now
     }
 
     /// Moves the clock forward, as after a suspend.
@@ -269,7 +274,7 @@ impl Machine {
             return Vec::new();
         }
         process.set_time(now, clock, self.epoch + clock);
-        process.set_shortest_timeout(self.shortest_timeout);
+        process.shortest_timeout = self.shortest_timeout;
         process.disk_stalled_until = self.disk_stalled_until;
         match arrival {
             ProcessInput::Datagram { from, octets } => process.on_datagram(from, octets),

@@ -2,7 +2,8 @@
 //! member, drain, rebalance and transfer the leadership.
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::commands::Move;
+use holdfast_cluster::commands::{Move, Raise};
+use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_cluster::replica::MemberChange;
 use holdfast_runtime::members::placement::{
     GroupsByNewOwner, check_removal, fittest, plan_moves, serving_voters,
@@ -35,7 +36,7 @@ impl Process {
         if !group.contains(NodeId::new(node)) {
             return true;
         }
-        let is_alive = |voter| self.liveness.is_alive(voter);
+        let is_alive = |voter| self.members.alive.contains(&voter);
         if check_removal(&group.voters, NodeId::new(node), is_alive).is_err() {
             return false;
         }
@@ -62,8 +63,8 @@ impl Process {
     /// The members that can take groups from `from`.
     pub(super) fn eligible_owners(&self, from: Option<NodeId>) -> Vec<NodeId> {
         let mut owners = serving_voters(&self.replica().members(), &self.witnesses);
-        owners.retain(|node| from != Some(*node) && self.liveness.is_alive(*node));
-        fittest(owners, &self.liveness.services(), &self.liveness.health())
+        owners.retain(|node| from != Some(*node) && self.members.alive.contains(node));
+        fittest(owners, &self.members.services, &self.members.health)
     }
 
     pub(super) fn propose_moves(&mut self, moves: GroupsByNewOwner) {
@@ -74,16 +75,17 @@ impl Process {
 
     /// Transfers the leadership to another voter, if this node is the leader.
     pub fn pass_lead(&mut self) {
-        self.inbox.push_back(TableThreadInput::PassLead { at_once: false });
+        self.inbox.push_back(TableThreadInput::PassLead);
         self.drain();
     }
 
-    /// Makes a witness (a member that only votes) give up the leadership, which it should hold only while no
-    /// other node can.
-    pub(super) fn step_down_if_witness(&mut self) {
-        let leads_as_witness = self.witnesses.contains(&self.node()) && self.replica().leadership().is_self;
-        if self.witness_leadership.tick(leads_as_witness) {
-            self.inbox.push_back(TableThreadInput::PassLead { at_once: true });
+    /// Proposes the newest table version. Returns `true` when the table has it.
+    pub fn finalize(&mut self) -> bool {
+        let is_done = self.replica().table().version() == COMMAND_VERSION;
+        if !is_done {
+            self.propose(Raise { version: COMMAND_VERSION });
+            self.drain();
         }
+        is_done
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use holdfast_cluster::records::{SessionRow, Silence};
 use holdfast_control::engine::session_commands;
+use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session_change::SessionSettingsChange;
 use holdfast_protocol::SessionIds;
@@ -38,17 +39,11 @@ impl Process {
             3..5 => {
                 let (tunnel, _) = rng.pick(&own)?;
                 shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
-                self.fact(ObservedEvent::TunnelPanicked { tunnel });
                 format!("tunnel {tunnel} panics")
             }
             5 => {
                 let (tunnel, _) = rng.pick(&own)?;
                 shared.shard_of(tunnel).send(ShardInput::InjectPanic);
-                for (other, _) in own {
-                    if std::ptr::eq(shared.shard_of(other), shared.shard_of(tunnel)) {
-                        self.fact(ObservedEvent::TunnelPanicked { tunnel: other });
-                    }
-                }
                 format!("the shard of tunnel {tunnel} panics")
             }
             kind => self.inject_coa_request(rng, kind == 6)?,
@@ -67,10 +62,15 @@ impl Process {
         }
     }
 
+    /// The session to which the forwarding table sends the packets for an address.
+    pub fn route(&self, vrf: VrfId, address: Ipv4Addr) -> Option<SessionIds> {
+        self.runtime.route(vrf, address.into())
+    }
+
     /// The session that gets the packets for an address, and whether the pools consider the address to be in use.
     pub fn use_of(&self, address: Ipv4Addr) -> (Option<SessionIds>, bool) {
         let pools = self.runtime.shared.subscribers.pools.lock().expect("not poisoned");
-        (self.runtime.route(address.into()), pools.default.claimant(address).is_some())
+        (self.route(VrfId::DEFAULT, address), pools.default.claimant(address).is_some())
     }
 
     /// The number of CoA and Disconnect requests that this process has not answered.

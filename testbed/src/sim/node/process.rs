@@ -7,18 +7,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::ExtendedCommand;
-use holdfast_cluster::liveness::Liveness;
 use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::replica::VersionCeiling;
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::Config;
 use holdfast_protocol::{Group, SessionIds};
+use holdfast_runtime::members::raft_datagrams::RaftDatagramFilter;
 use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
 use holdfast_runtime::members::topics::{Topic, TopicListeners};
 use holdfast_runtime::peers::StreamPauseTracker;
 use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_runtime::table::thread::failure_detector::rules::{WitnessAsLeaderTicks, to_liveness_members};
+use holdfast_runtime::table::thread::failure_detector::decisions::{DetectorCore, MemberSnapshot};
 use holdfast_telemetry::metrics::Metrics;
 
 use super::accounting::AccountingState;
@@ -48,6 +49,8 @@ pub enum ProcessOutput {
     Resume { after: Duration },
     /// The process takes over tunnel groups, which disturbs calls as a drain or rebalance does.
     GroupsMove,
+    /// RADIUS has lost, delayed or rejected a request of this user.
+    RadiusFault(u32),
     /// An event for the invariant checkers.
     Event(ObservedEvent),
 }
@@ -69,10 +72,14 @@ pub struct Process {
     pub(super) runtime: Runtime,
     pub(super) cluster: Arc<SimulatedClusterView>,
     pub(super) topics: TopicListeners,
-    pub(super) liveness: Liveness,
+    pub(super) detector: DetectorCore,
+    /// What the detector has published at its last tick.
+    pub(super) members: Arc<MemberSnapshot>,
+    /// `[cluster] failure_timeout`.
+    pub(super) shortest_timeout: Duration,
+    pub(super) raft_copies: RaftDatagramFilter,
     /// Members that vote but own no tunnels.
     pub(super) witnesses: BTreeSet<NodeId>,
-    pub(super) witness_leadership: WitnessAsLeaderTicks,
     /// There has been no leader or no quorum for a while.
     pub(super) lacks_quorum: bool,
     /// Tasks that ask for this node's tunnel groups back. `None` unless [`SimulationParams::reclaims`] is
@@ -126,8 +133,9 @@ impl Process {
         if setup.bug == Some(Bug::BlockLeasedTwice) {
             replica.leave_addresses_unchecked();
         }
-        let mut liveness = Liveness::new(node, boot, to_liveness_members(&replica.members()), now);
-        liveness.set_isolation_limit(setup.isolation_limit);
+        replica
+            .set_version_ceiling(setup.first_version.map_or(VersionCeiling::Unlimited, VersionCeiling::At));
+        let detector = DetectorCore::new(now, node, boot, &replica.members(), setup.isolation_limit);
         let counters = Counters::read(installed.files.clone(), node, setup.billing);
         let cluster = Arc::new(SimulatedClusterView::new(setup, counters.exchange.clone()));
         cluster.set_group(replica.members());
@@ -147,9 +155,11 @@ impl Process {
             runtime,
             cluster,
             topics: TopicListeners::default(),
-            liveness,
+            detector,
+            members: Arc::default(),
+            shortest_timeout: Duration::ZERO,
+            raft_copies: RaftDatagramFilter::default(),
             witnesses: NodeId::each(setup.witness),
-            witness_leadership: WitnessAsLeaderTicks::default(),
             lacks_quorum: false,
             reclaims: setup.reclaims.then(Vec::new),
             watch: ReachabilityWatcher::default(),
@@ -163,7 +173,7 @@ impl Process {
             groups: Vec::new(),
             counters,
             accounting: AccountingState::new(rng_for(0), setup.fault_phase),
-            radius: SimulatedRadius::new(now, &installed.config, rng_for(1 << 60), setup.fault_phase),
+            radius: SimulatedRadius::new(now, &installed.config, rng_for(1 << 60), setup),
             commands: Vec::new(),
             relay_budget: RelayBudget::default(),
             pauses: BTreeMap::new(),
@@ -175,8 +185,9 @@ impl Process {
             ticks: 0,
             out: Vec::new(),
         };
-        let stop_times = &process.runtime.shared.table.published().accounting.stop_times;
-        process.topics.listen(Topic::LastHeard, stop_times.clone());
+        let published = process.runtime.shared.table.published();
+        process.topics.listen(Topic::LastHeard, published.accounting.stop_times.clone());
+        process.topics.listen(Topic::Discarded, published.ride_through.discarded.clone());
         process.read_table();
         process
     }
@@ -208,9 +219,7 @@ impl Process {
         if self.check_health() {
             self.detect_failures();
             self.runtime.take_groups();
-            self.tune();
             self.check_trunk();
-            self.step_down_if_witness();
             self.reclaim_groups();
             self.account();
             self.carry_traffic();
@@ -263,8 +272,12 @@ impl Process {
 
     fn on_event(&mut self, event: Event) {
         match event {
-            Event::Control { tunnel, to, octets } => {
-                let tunnel = tunnel.expect("the configuration admits every LAC");
+            Event::Control { tunnel: None, to, octets } => {
+                let is_full = self.runtime.shared.table.published().reserve_in_use();
+                assert!(is_full, "a tunnel is refused although the disk has space");
+                self.out.push(ProcessOutput::Datagram { to, octets, origin: DatagramOrigin::Refusal });
+            }
+            Event::Control { tunnel: Some(tunnel), to, octets } => {
                 let (node, about) = (self.id, DatagramOrigin::Tunnel(tunnel));
                 self.fact(ObservedEvent::Control {
                     node,
@@ -278,7 +291,7 @@ impl Process {
                 self.fact(ObservedEvent::RideThroughReply {
                     node: self.id,
                     octets: holdfast_lab::caller::v3::without_digest(&octets),
-                    is_in_time: Some(self.now) < self.liveness.forward_until(),
+                    is_in_time: Some(self.now) < self.members.forward_until,
                 });
                 self.out.push(ProcessOutput::Datagram {
                     to,

@@ -13,10 +13,11 @@ use holdfast_config::Config;
 use holdfast_config::radius_attributes::dictionary::attribute;
 use holdfast_runtime::radius_sockets::{OutcomeCallback, RadiusFailure, RadiusOutcome};
 
-use super::process::Process;
-use crate::sim::configuration::RADIUS_SECRET as SECRET;
+use super::process::{Process, ProcessOutput};
+use crate::sim::configuration::{QUOTA_BYTES, RADIUS_SECRET as SECRET, has_quota, user_number};
 use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
+use crate::sim::setup::SimulationParams;
 
 /// Probabilities per mille during the fault phase: a packet is lost in either direction, a reply is
 /// duplicated, a request is rejected.
@@ -31,6 +32,9 @@ const FIRST_SERVER: std::net::Ipv4Addr = std::net::Ipv4Addr::new(192, 0, 2, 10);
 /// The first server is down for `OUTAGE_DURATION` at the start of each period.
 const OUTAGE_PERIOD: Duration = Duration::from_secs(30);
 const OUTAGE_DURATION: Duration = Duration::from_secs(10);
+
+/// The vendor ID, type and length of the attribute.
+const MIKROTIK_TOTAL_LIMIT: [u8; 6] = [0, 0, 0x3a, 0x8c, 17, 6];
 
 /// A server's reply in transit.
 #[derive(Debug)]
@@ -49,6 +53,7 @@ pub(super) struct SimulatedRadius {
     in_flight: Vec<InFlightReply>,
     /// The servers have no faults after this time.
     faults_end: Duration,
+    has_quotas: bool,
     /// Counter that makes each Access-Accept of a run unique.
     accepts: u64,
     rng: SimRng,
@@ -61,14 +66,15 @@ impl std::fmt::Debug for SimulatedRadius {
 }
 
 impl SimulatedRadius {
-    pub(super) fn new(now: Duration, config: &Config, mut rng: SimRng, faults_end: Duration) -> Self {
+    pub(super) fn new(now: Duration, config: &Config, mut rng: SimRng, setup: &SimulationParams) -> Self {
         let mut client = Client::default();
         client.configure(now, Settings::of(config));
         Self {
             client,
             callbacks: BTreeMap::new(),
             in_flight: Vec::new(),
-            faults_end,
+            faults_end: setup.fault_phase,
+            has_quotas: setup.quotas,
             accepts: rng.seed(),
             rng,
         }
@@ -132,16 +138,21 @@ impl Process {
         let into_span = Duration::from_micros((self.sim_time.as_micros() % OUTAGE_PERIOD.as_micros()) as u64);
         let first =
             self.radius.client.endpoint(endpoint).is_some_and(|server| server.address.ip() == FIRST_SERVER);
+        let request = verify_request(octets, SECRET.as_bytes()).expect("the client signs what it sends");
+        let user = request.first(attribute::USER_NAME).and_then(|name| user_number(name.value));
         let rng = &mut self.radius.rng;
         let lost = (0..2).any(|_| rng.happens(LOSS_PER_MILLE));
         if faults_active && (lost || (first && into_span < OUTAGE_DURATION)) {
-            return;
+            return self.out.extend(user.map(ProcessOutput::RadiusFault));
         }
         let refused = faults_active && rng.happens(REJECT_PER_MILLE);
         let (least, most) =
             if faults_active && rng.happens(SLOW_REPLY_PER_MILLE) { SLOW_REPLY_MS } else { FAST_REPLY_MS };
         let times = 1 + usize::from(faults_active && rng.happens(DUPLICATE_PER_MILLE));
         let arrivals: Vec<Duration> = (0..times).map(|_| self.now + rng.millis(least, most)).collect();
+        self.out.extend(
+            user.filter(|_| refused || (least, most) == SLOW_REPLY_MS).map(ProcessOutput::RadiusFault),
+        );
         let Some(reply) = self.serve(octets, refused) else {
             return;
         };
@@ -167,6 +178,12 @@ impl Process {
             if let Some(prefix) = static_prefix(&user) {
                 reply.octets(attribute::DELEGATED_IPV6_PREFIX, &prefix);
             }
+            if self.radius.has_quotas && has_quota(&user) && self.sim_time < self.radius.faults_end {
+                reply.octets(
+                    attribute::VENDOR_SPECIFIC,
+                    &[&MIKROTIK_TOTAL_LIMIT[..], &QUOTA_BYTES.to_be_bytes()].concat(),
+                );
+            }
             self.fact(ObservedEvent::Accepted { user, class: class.to_vec() });
         }
         reply.finish_reply(SECRET.as_bytes(), &request.authenticator()).ok()
@@ -176,7 +193,7 @@ impl Process {
 /// Returns a static delegated prefix for each LAC's second subscriber. These prefixes overlap (the same /48,
 /// or a /56 in it), so only one of those subscribers can get IPv6.
 fn static_prefix(user: &[u8]) -> Option<Vec<u8>> {
-    let number: u32 = std::str::from_utf8(user).ok()?.parse().ok()?;
+    let number = user_number(user)?;
     let length = if number & 0x100 == 0 { 48 } else { 56 };
     let network = std::net::Ipv6Addr::new(0x2001, 0xdb8, 0xff00, 0, 0, 0, 0, 0);
     (number & 0xff == 1).then(|| [&[0, length][..], &network.octets()].concat())

@@ -58,7 +58,6 @@ impl Process {
         if self.witnesses.contains(&self.node()) {
             // A witness only votes and serves no LACs, so it reports no reachability.
             self.watch.reach = Some(Ways::UNSAID);
-            self.liveness.set_ways(Ways::UNSAID);
             return;
         }
         if self.watch.sampler.is_due(self.watch.polls) {
@@ -74,12 +73,11 @@ impl Process {
         let lacs = self.watch.sampler.sample.iter().map(|(lac, _)| (lac, routes.lacs));
         let lacs: BTreeMap<IpAddr, Found> = lacs.collect();
         self.watch.lacs.handle_look(&lacs, routes.all_routers);
-        let others_have_core = others_reach_core(&self.liveness.ways(), self.node());
+        let others_have_core = others_reach_core(&self.members.reach, self.node());
         check_core(&mut self.watch.core, [(CORE, routes.core)].into(), others_have_core);
         let reach =
             Ways { lacs: self.watch.sampler.reported(self.watch.lacs.way()), core: self.watch.core.way() };
         self.watch.reach = Some(reach);
-        self.liveness.set_ways(reach);
     }
 
     /// Returns how long after its start the process had no LAC addresses to check. `None` if it still has
@@ -101,7 +99,7 @@ impl Process {
             ways: self.watch.reach,
             others: match is_whole {
                 true => None,
-                false => best_reachability(&self.liveness.ways(), self.node(), &self.witnesses),
+                false => best_reachability(&self.members.reach, self.node(), &self.witnesses),
             },
             health: self.health.health,
             healthy_others: self.best_of_healthy(),

@@ -8,10 +8,10 @@ use holdfast_cluster::log::SimulatedDisk;
 use holdfast_cluster::replica::{MemberChange, Output, ReplicaError, Transport};
 use holdfast_cluster::{Effect, NodeId};
 use holdfast_protocol::Group;
-use holdfast_runtime::members::placement::{pass_leadership, unwilling_leaders};
+use holdfast_runtime::members::placement::pass_leadership;
+use holdfast_runtime::members::raft_datagrams;
 use holdfast_runtime::table::engine::EngineStepResult;
 use holdfast_runtime::table::handle::{ProposalReplyTarget, TableRequest};
-use holdfast_runtime::table::thread::failure_detector::rules::to_liveness_members;
 
 use super::process::{Process, ProcessOutput};
 use super::wire::NodeMessage;
@@ -31,9 +31,7 @@ pub(super) enum TableThreadInput {
     /// A Raft message from another member.
     Message(Vec<u8>),
     Members(MemberChange),
-    PassLead {
-        at_once: bool,
-    },
+    PassLead,
     Tick,
 }
 
@@ -52,8 +50,13 @@ impl RaftOutbox {
 
 impl Transport for RaftOutbox {
     fn send(&mut self, to: NodeId, message: Vec<u8>) {
-        let (to, after, wire) = (to.get(), self.disk.taken(), NodeMessage::Raft(message));
-        self.messages.lock().expect("not poisoned").push(ProcessOutput::Message { to, after, message: wire });
+        let (to, after, copy) = (to.get(), self.disk.taken(), raft_datagrams::encode(&message));
+        let both = copy.map(NodeMessage::RaftCopy).into_iter().chain([NodeMessage::Raft(message)]);
+        self.messages.lock().expect("not poisoned").extend(both.map(|message| ProcessOutput::Message {
+            to,
+            after,
+            message,
+        }));
     }
 }
 
@@ -134,16 +137,13 @@ impl Process {
             }
         }
         let replica = self.runtime.table.replica_mut();
-        let unwilling = || unwilling_leaders(&self.witnesses, &self.liveness.health());
+        let unwilling = || self.members.unwilling_leaders(&self.witnesses);
         while let Some(input) = self.inbox.pop_front() {
             match input {
                 TableThreadInput::Message(message) => replica.receive(&message)?,
                 // Errors are ignored, because the operator repeats the command until it succeeds.
                 TableThreadInput::Members(change) => drop(replica.propose_members(&[change])),
-                TableThreadInput::PassLead { at_once: true } => {
-                    replica.pass_leadership_at_once(&unwilling());
-                }
-                TableThreadInput::PassLead { at_once: false } => _ = pass_leadership(replica, &unwilling()),
+                TableThreadInput::PassLead => _ = pass_leadership(replica, &unwilling()),
                 TableThreadInput::Tick => replica.tick(self.now, self.unix)?,
             }
         }
@@ -183,7 +183,7 @@ impl Process {
                 self.fact(ObservedEvent::Effect { node: self.id, effect });
             }
             Output::Members(members) => {
-                self.liveness.set_members(self.now, to_liveness_members(&members));
+                self.detector.set_group(self.now, &members);
                 self.cluster.set_group(members.clone());
                 let applied = self.replica().table().applied();
                 self.fact(ObservedEvent::Members { applied, members });

@@ -5,6 +5,10 @@ use holdfast_runtime::peers::{RelayedControlMessage, TcpForwardedPacket};
 #[derive(Clone, Debug)]
 pub enum NodeMessage {
     Raft(Vec<u8>),
+    /// The datagram with a copy of a Raft message.
+    RaftCopy(Vec<u8>),
+    /// The connection was closed, and a new one was refused.
+    Refused,
     Relay(RelayedControlMessage),
     Passed(TcpForwardedPacket),
     Order(Vec<u8>),
@@ -24,13 +28,14 @@ pub enum NodeMessage {
 impl NodeMessage {
     /// Whether it goes over a connection, which loses nothing while it lasts.
     pub fn is_stream(&self) -> bool {
-        !matches!(self, Self::Probe(_) | Self::Passed(_))
+        !matches!(self, Self::Probe(_) | Self::Passed(_) | Self::RaftCopy(_) | Self::Refused)
     }
 
     /// Returns the bytes that go into the network's digest.
     pub fn octets(&self) -> &[u8] {
         match self {
             Self::Raft(octets)
+            | Self::RaftCopy(octets)
             | Self::Order(octets)
             | Self::Probe(octets)
             | Self::StreamProbe(octets)
@@ -38,7 +43,7 @@ impl NodeMessage {
             | Self::Counters(octets) => octets,
             Self::Relay(relay) => &relay.octets,
             Self::Passed(passed) => &passed.packet,
-            Self::Beat | Self::Connected => &[],
+            Self::Beat | Self::Connected | Self::Refused => &[],
         }
     }
 }

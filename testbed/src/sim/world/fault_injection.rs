@@ -3,25 +3,21 @@
 use std::time::Duration;
 
 use super::{ScheduledEvent, TICK, World};
-use crate::sim::ObservedEvent;
 use crate::sim::faults::Fault;
 use crate::sim::network::NetworkHost;
-use crate::sim::node::CrashKind;
+use crate::sim::node::{CrashKind, NodeMessage, ProcessInput};
+use crate::sim::obstacles::{Excuse, Scope};
 
 /// Time allowed after a fault for elections, failovers and retransmissions.
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
 impl World {
-    /// Returns whether the network between the nodes has random packet loss.
-    pub fn is_lossy_between_nodes(&self) -> bool {
-        self.faults_active && self.setup.inside.loss > 0
-    }
-
     pub(super) fn start(&mut self, node: u64) {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_dead() && !machine.is_retired() {
             let boot = machine.start(self.now, &self.setup);
             self.down_since.remove(&node);
+            self.note_start();
             let phase = self.rng.between(Duration::ZERO, TICK);
             self.queue.schedule(self.now + phase, ScheduledEvent::Tick { node, boot });
             self.note(&format!("node {node} starts"));
@@ -34,9 +30,7 @@ impl World {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_stopped() {
             let out = machine.resume(self.now);
-            if let Some(paused_at) = self.down_since.remove(&node) {
-                self.events.push(ObservedEvent::Resumed { paused_at });
-            }
+            self.down_since.remove(&node);
             self.send_all(node, out);
             self.note(&format!("node {node} resumes"));
             self.network.shuffle();
@@ -53,6 +47,7 @@ impl World {
 
     pub(super) fn stop(&mut self, node: u64, duration: Duration) {
         self.machines.get_mut(&node).expect("the node exists").stop(self.now);
+        self.note_stall(node, duration);
         self.down_since.insert(node, self.now);
         self.queue.schedule(self.now + duration, ScheduledEvent::Resume(node));
     }
@@ -63,14 +58,41 @@ impl World {
             machine.die(self.now, death);
             self.down_since.insert(node, self.now);
             self.queue.schedule(self.now + back_after, ScheduledEvent::Start(node));
+            self.note_failure();
+            if death == CrashKind::Killed {
+                self.others(node).into_iter().for_each(|other| self.refuse_connection(node, other));
+            }
         }
     }
 
+    fn others(&self, node: u64) -> Vec<u64> {
+        self.machines.keys().copied().filter(|other| *other != node).collect()
+    }
+
+    fn refuse_connection(&mut self, from: u64, node: u64) {
+        if self.network.connects(self.now, from, node) && self.machines[&node].running().is_some() {
+            let arrival = ProcessInput::Wire { from, wire: NodeMessage::Refused };
+            self.queue.schedule(self.now + self.rng.millis(1, 15), ScheduledEvent::AtNode { node, arrival });
+        }
+    }
+
+    fn reset_connections(&mut self, node: u64, until: Duration) {
+        let paths: Vec<_> =
+            self.others(node).into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
+        paths.iter().for_each(|(from, to)| self.refuse_connection(*from, *to));
+        paths
+            .into_iter()
+            .for_each(|(from, to)| self.network.cut(NetworkHost::Node(from), NetworkHost::Node(to), until));
+    }
+
     /// Injects a fault. The function is long because it has one arm per kind of fault.
-    pub(super) fn inject_fault(&mut self, fault: Fault) {
+    pub fn inject_fault(&mut self, fault: Fault) {
         let now = self.now;
         self.note(&format!("{fault:?}"));
         self.record_disturbance(fault.lasts());
+        if fault.separates_members() {
+            self.note_failure();
+        }
         match fault {
             Fault::Crash { node, crash, duration } => self.die(node, crash, duration),
             Fault::CrashAll { crash, duration } => {
@@ -110,11 +132,21 @@ impl World {
             Fault::Links { nodes, side, lost, duration } => self.break_links(&nodes, side, lost, duration),
             Fault::SlowDisk { node, sync, duration } => {
                 self.machines[&node].disk().set_sync_time(sync);
+                self.note_slowness(duration);
+                self.note_sickness(node, duration);
                 self.queue.schedule(now + duration, ScheduledEvent::DiskRecovers(node));
             }
+            Fault::FullDisk { node, duration } => {
+                self.machines[&node].disk().set_full(true);
+                self.full_disks.insert(node);
+                self.obstacles.add(Scope::Node(node), Excuse::DiskFull, now..now + duration + RECOVERY_TIME);
+                self.queue.schedule(now + duration, ScheduledEvent::DiskRecovers(node));
+            }
+            Fault::ResetConnections { node, duration } => self.reset_connections(node, now + duration),
             Fault::EcmpRehash => self.network.shuffle(),
             Fault::ClockJump { node, ahead } => {
                 self.machines.get_mut(&node).expect("the node exists").jump(now, ahead);
+                self.note_stall(node, Duration::ZERO);
             }
             Fault::SetWallClock { node, epoch } => {
                 let machine = self.machines.get_mut(&node);

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::replica::Members;
+use holdfast_cluster::NodeId;
+use holdfast_cluster::replica::{Members, Survivor};
 
 use super::{ScheduledEvent, World};
 use crate::sim::node::{CrashKind, Machine, Process};
@@ -12,13 +13,15 @@ use crate::sim::rng::SimRng;
 /// Interval between progress checks of a membership change.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A membership change, which takes several steps.
+/// A change of the cluster, which takes several steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipCommand {
     /// A new machine becomes a member, with the next id.
     Add(u64),
     /// A member leaves, and is taken out of service a while after.
     Remove(u64),
+    /// The table gets the newest version.
+    Finalize,
 }
 
 /// An operator command that is sent once, to any node.
@@ -95,11 +98,12 @@ impl World {
             self.at_process(leader, |process| match order {
                 MembershipCommand::Add(node) => process.add_member(node),
                 MembershipCommand::Remove(node) => process.remove_member(node),
+                MembershipCommand::Finalize => process.finalize(),
             })
         });
         if done == Some(true) {
             self.commands.pop_front();
-            self.commands_done += 1;
+            self.commands_done += u64::from(order != MembershipCommand::Finalize);
             self.note(&format!("{order:?} is carried out"));
             if let MembershipCommand::Remove(node) = order {
                 let notice = self.rng.millis(0, 5_000);
@@ -145,8 +149,17 @@ impl World {
         self.queue.schedule(next, ScheduledEvent::PanicOrCoa(rng));
     }
 
+    /// Makes the survivor of a pair a cluster of its own, and adds a new second node.
+    pub fn promote(&mut self, node: u64) {
+        self.note(&format!("node {node} is promoted"));
+        self.die(node, CrashKind::Killed, POLL_INTERVAL);
+        let survivor = Survivor::read(self.machines[&node].disk().open(), NodeId::new(node));
+        survivor.and_then(|it| it.begin_alone(1)).expect("the survivor of a pair can be promoted");
+        self.queue_membership_changes(&[MembershipCommand::Add(self.next_node())]);
+    }
+
     /// Switches a machine off permanently.
-    pub(super) fn retire(&mut self, node: u64) {
+    pub fn retire(&mut self, node: u64) {
         self.machines.get_mut(&node).expect("the node exists").retire();
         self.die(node, CrashKind::Killed, Duration::ZERO);
         self.note(&format!("node {node} is switched off permanently"));

@@ -2,7 +2,7 @@
 //! each. The surviving nodes "ride through": they keep tunnels alive by acknowledging and discarding control
 //! messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_cluster::records::TunnelState;
@@ -32,6 +32,8 @@ pub(super) enum OutageStep {
     /// Each LAC advances its Ns towards the wraparound, as if thousands of its messages had been
     /// acknowledged.
     Wrap,
+    /// An operator promotes the survivor of a pair.
+    Promote(u64),
     /// The router sends everything to this node, or follows the announcements again.
     Route(Option<u64>),
 }
@@ -43,8 +45,8 @@ pub(super) struct OutageState {
     protected: BTreeSet<TunnelId>,
     /// The count of shard restarts when the disks began to stall. `None` in other kinds of outage.
     shard_restarts: Option<u64>,
-    /// The tunnels of which a node has ever discarded a message.
-    pub(super) discarded: BTreeSet<TunnelId>,
+    /// The tunnels of which a node has ever discarded a message, each with the last such node and its boot number.
+    pub(super) discarded: BTreeMap<TunnelId, Option<(u64, u64)>>,
 }
 
 impl World {
@@ -58,13 +60,8 @@ impl World {
     }
 
     /// The tunnels of which a node has ever discarded a message.
-    pub fn discarded(&self) -> &BTreeSet<TunnelId> {
+    pub fn discarded(&self) -> &BTreeMap<TunnelId, Option<(u64, u64)>> {
         &self.outages.discarded
-    }
-
-    /// Whether long outages are the only faults of this run.
-    pub fn has_outages(&self) -> bool {
-        self.setup.outages
     }
 
     pub(super) fn continue_outage(&mut self, step: OutageStep) {
@@ -84,10 +81,12 @@ impl World {
             }
             OutageStep::Wrap => {
                 for lac in 0..self.lacs.len() {
-                    self.outages.discarded.extend(self.lacs[lac].approach_wrap(self.now));
+                    let tunnel = self.lacs[lac].approach_wrap(self.now);
+                    self.outages.discarded.extend(tunnel.map(|tunnel| (tunnel, None)));
                     self.flush_lac(lac);
                 }
             }
+            OutageStep::Promote(node) => self.promote(node),
             OutageStep::Route(node) => self.outages.forced_route = node,
         }
     }
@@ -102,13 +101,17 @@ impl World {
         self.outages.shard_restarts = None;
         self.record_disturbance(duration);
         self.after(duration + PAUSE, OutageStep::Draw);
-        let mut majority: Vec<u64> = (1..=self.setup.nodes).collect();
+        let mut majority: Vec<u64> = self.members().voters.iter().map(|id| id.get()).collect();
         // The witness (a member that only votes) has the last ID and serves no LACs, so keep it out of the
         // survivors.
         let serving = majority.len() - self.setup.witness.iter().len();
         majority[..serving].rotate_left(self.rng.index(serving));
         let mut survivors: Vec<u64> = majority.drain(..majority.len() / 2).collect();
         match self.rng.below(6) {
+            _ if majority.len() == 1 && self.rng.happens(400) => {
+                self.retire(majority[0]);
+                self.after(duration, OutageStep::Promote(survivors[0]));
+            }
             0 => return self.flap(&survivors, &majority, duration),
             1 => {
                 self.inject_timing_fault(TimingFault::StalledDisks, duration);
@@ -128,8 +131,7 @@ impl World {
                 self.after(RIDING_FROM, OutageStep::Wrap);
             }
         }
-        // On a lossy network, the few retransmissions that remain after the first five seconds may all be lost.
-        if !self.is_lossy() && duration < self.setup.isolation_limit {
+        if duration < self.setup.isolation_limit {
             self.after(RIDING_FROM, OutageStep::Protect(survivors));
         }
     }

@@ -64,9 +64,13 @@ impl World {
             TimingFault::StalledDisks => {
                 self.record_disturbance(duration);
                 self.machines.values_mut().for_each(|machine| machine.stall_disk(until));
+                Vec::from_iter(self.machines.keys().copied())
+                    .into_iter()
+                    .for_each(|node| self.note_stall(node, duration));
             }
             TimingFault::HighLatency { round_trip } => {
                 self.record_disturbance(duration);
+                self.note_slowness(duration);
                 self.network.set_distance(*round_trip / 2);
             }
             TimingFault::Timeout { node, timeout } => self.set_shortest_timeout(*node, *timeout),

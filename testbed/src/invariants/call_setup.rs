@@ -1,0 +1,93 @@
+//! Invariant: every call that meets no physical obstacle is online within five seconds. That allows for one PPP frame
+//! that an actor's restart or a handover swallows. No CDN makes a LAC avoid the LNS unless the owner's disk is full.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Invariant;
+use super::retransmissions::ROUND_TRIP;
+use crate::sim::{CallNumber, LossReason, ObservedEvent, Peer, Scope, World};
+
+const SETUP_MAX: Duration = Duration::from_secs(5);
+/// A call can wait this long behind a message that was lost earlier, which is the longest retransmission interval.
+const BACKOFF_MAX: Duration = Duration::from_secs(17);
+/// The cluster may take this long to replace a lost tunnel to the next LNS.
+const NEXT_LNS_RECOVERY: Duration = Duration::from_secs(90);
+
+#[derive(Debug, Default)]
+pub(super) struct CallSetupInvariant {
+    pending: BTreeMap<CallNumber, PendingCall>,
+}
+
+#[derive(Debug)]
+struct PendingCall {
+    lac: usize,
+    user: u32,
+    placed: Duration,
+    answered: Option<Duration>,
+    /// A failed call is judged after the next survey.
+    failure: Option<LossReason>,
+}
+
+impl Invariant for CallSetupInvariant {
+    const NAME: &'static str = "call-setup";
+
+    fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
+        let now = world.now();
+        match event {
+            &ObservedEvent::CallPlaced { lac, serial, user } => {
+                self.pending
+                    .insert(serial, PendingCall { lac, user, placed: now, answered: None, failure: None });
+            }
+            ObservedEvent::CallAnswered { serial } => {
+                _ = self.pending.entry(*serial).and_modify(|it| it.answered = Some(now))
+            }
+            ObservedEvent::CallCleared { serial, loss } => {
+                self.pending.entry(*serial).and_modify(|call| call.failure = Some(loss.clone()));
+            }
+            ObservedEvent::ClientUp { serial, .. }
+            | ObservedEvent::CallEnded { serial }
+            | ObservedEvent::DisconnectRequested { serial } => {
+                self.pending.retain(|other, call| other != serial || call.failure.is_some())
+            }
+            ObservedEvent::Surveyed if !self.pending.is_empty() => {
+                let limit = world.scaled(SETUP_MAX);
+                for (serial, call) in
+                    self.pending.extract_if(.., |_, it| it.failure.is_some() || it.placed + limit < now)
+                {
+                    world.obstacles.count(
+                        call.excuse(world)
+                            .ok_or_else(|| format!("call {serial} is not online: {call:.3?}"))?,
+                    );
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl PendingCall {
+    fn excuse(&self, world: &World) -> Option<crate::sim::Excuse> {
+        let find = |scopes: &[Scope], before| {
+            world.obstacles.find(scopes, self.placed.saturating_sub(before)..world.now())
+        };
+        let lac = Peer::Lac(self.lac);
+        let path = |peer| [Scope::Control(peer), Scope::Data(peer), Scope::Cluster, Scope::Speed];
+        if self.failure.is_some() && self.answered.is_none() {
+            return find(&[Scope::Admission(lac)], Duration::ZERO);
+        }
+        let shares_address = world.setup.backup_lines && self.user & 0xff == 0;
+        let has_queued = self.answered.is_none_or(|at| at > self.placed + ROUND_TRIP);
+        find(&[Scope::User(self.user), Scope::Pool], Duration::ZERO)
+            .or_else(|| find(&path(lac), Duration::ZERO))
+            .or_else(|| {
+                find(&[Scope::HoldDown], Duration::ZERO).filter(|_| shares_address && self.failure.is_some())
+            })
+            .or_else(|| {
+                find(&[Scope::Control(lac), Scope::Cluster, Scope::Gap(lac)], BACKOFF_MAX)
+                    .filter(|_| has_queued)
+            })
+            .or_else(|| find(&path(Peer::Remote(world.next_lns(self.lac)?.line)), NEXT_LNS_RECOVERY))
+    }
+}

@@ -1,0 +1,252 @@
+//! Situations that the simulation reaches by a script. Unlike a seed, a script keeps its meaning when the code changes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
+use holdfast_lab::caller::data_message;
+use holdfast_telemetry::metrics::Counter;
+use holdfast_testbed::sim::*;
+
+use super::script::{Outcome, Script, assert_finds, ms, paths_of, plain};
+
+fn power_off_each_node(bug: Option<Bug>) -> Outcome {
+    let mut script = Script::start(plain(bug)).expect("the bug needs a failover");
+    (1..=3).try_for_each(|node| {
+        script.power_off(node, 6_000);
+        script.wait(10_000)
+    })
+}
+
+#[test]
+fn a_failover_of_five_seconds_is_found() {
+    assert_finds(Bug::SlowFailover, "failover", power_off_each_node);
+}
+
+#[test]
+fn a_new_owner_that_refuses_calls_is_found() {
+    assert_finds(Bug::NewOwnerRefusesCalls, "call-setup", power_off_each_node);
+}
+
+#[test]
+fn a_tunnel_that_is_dropped_at_a_rehash_is_found() {
+    assert_finds(Bug::TunnelDroppedAtRehash, "session-survival", |bug| {
+        let mut script =
+            Script::start(SimulationParams { sites: 0, ..plain(bug) }).expect("the bug needs a rehash");
+        (0..3).try_for_each(|_| script.fault(Fault::EcmpRehash, 7_000))
+    });
+}
+
+/// Node 1 discards messages until the others return. The LACs then only send HELLOs.
+fn ride_through(bug: Option<Bug>) -> Outcome<Script> {
+    let mut script = Script::start(plain(bug))?;
+    [2, 3].into_iter().for_each(|node| script.power_off(node, 25_000));
+    script.wait(24_900)?;
+    assert!(!script.world.discarded().is_empty());
+    Ok(script)
+}
+
+#[test]
+fn the_first_message_after_a_ride_through_is_answered() {
+    assert_finds(Bug::DiscardsNotReported, "session-survival", |bug| {
+        let mut script = ride_through(bug)?;
+        script.world.end_faults();
+        script.wait(25_000)
+    });
+}
+
+#[test]
+fn changes_of_the_owner_do_not_delay_the_skip_after_the_survivor_has_died() {
+    assert_finds(Bug::GapCopiesNotStored, "session-survival", |bug| {
+        let mut script = ride_through(bug)?;
+        script.power_off(1, 60_000);
+        for node in [2, 3].repeat(6) {
+            script.fault(Fault::Command { node, request: OperatorCommand::Drain(node) }, 2_600)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn packet_loss_between_the_nodes_causes_no_election() {
+    let elections = |bug| {
+        let setup = plain(bug);
+        let mut world =
+            World::new(SimulationParams { inside: NetworkConditions { loss: 50, ..setup.inside }, ..setup });
+        while world.step(ms(3_000)).is_some() {}
+        // Without a third voter, the quorum depends on one connection.
+        world.retire(3);
+        let [before, after] = [6_000, 66_000].map(|end| {
+            while world.step(ms(end)).is_some() {}
+            world.process(1).expect("it runs").replica().leadership().term
+        });
+        after - before
+    };
+    assert_eq!(elections(None), 0);
+    assert!(elections(Some(Bug::RaftOnlyOverTcp)) > 0);
+}
+
+#[test]
+fn a_leader_that_has_only_udp_is_replaced() -> Outcome {
+    let mut script = Script::start(plain(None))?;
+    let leader = script.leader();
+    script.fault(Fault::BlockStreams { paths: paths_of(leader), duration: ms(10_000) }, 1_000)?;
+    assert_ne!(script.leader(), leader);
+    Ok(())
+}
+
+#[test]
+fn a_call_that_arrives_during_a_change_of_the_leader_gets_its_first_frame_at_once() -> Outcome {
+    let longest_wait = |bug| -> Outcome<Duration> {
+        let mut script = Script::start(plain(bug))?;
+        let (mut answered, mut longest) = (BTreeMap::new(), Duration::ZERO);
+        script
+            .watch(30_000, |world, event| match (event, world.leader()) {
+                (ObservedEvent::CallAnswered { serial }, Some(node)) => {
+                    answered.insert(serial, world.now());
+                    world.inject_fault(Fault::Command { node, request: OperatorCommand::PassLead });
+                }
+                (ObservedEvent::FrameAtLac { serial, .. }, _) => {
+                    longest = answered.remove(&serial).map_or(longest, |at| longest.max(world.now() - at))
+                }
+                _ => {}
+            })
+            .or_else(|found| bug.map(drop).ok_or(found))?;
+        Ok(longest)
+    };
+    let waits = [longest_wait(None)?, longest_wait(Some(Bug::CallsStartWithoutLease))?];
+    assert!(waits[0] < ms(500) && waits[1] > ms(1_000), "{waits:?}");
+    Ok(())
+}
+
+#[test]
+fn a_request_that_another_node_relays_late_restarts_no_link() {
+    const CONFIGURE_REQUEST: [u8; 8] = [0xff, 0x03, 0xc0, 0x21, 1, 1, 0, 4];
+    assert_finds(Bug::LateRequestsDelivered, "session-survival", |bug| {
+        Script::start(plain(bug))?.watch(15_000, |world, event| {
+            if let ObservedEvent::ClientUp { lac, tunnel, session, .. } = event {
+                let owner = world.furthest_table().expect("a node runs").ownership(tunnel.group()).owner;
+                world.deliver(lac, owner.get() % 3 + 1, data_message(tunnel, session, &CONFIGURE_REQUEST));
+            }
+        })
+    });
+}
+
+/// Injects a fault at each follower while it owns the pseudowires.
+fn fail_pseudowire_owners(bug: Option<Bug>, fail: impl Fn(&mut Script, u64) -> Outcome) -> Outcome {
+    let mut script = Script::start(SimulationParams { pseudowires: 6, ..plain(bug) })?;
+    let leader = script.leader();
+    for node in (1..=3).filter(|node| *node != leader) {
+        fail(&mut script, node)?;
+        script.wait(4_000)?;
+        assert_eq!(script.groups_of(node), 0);
+    }
+    Ok(())
+}
+
+#[test]
+fn tcp_resets_do_not_put_two_nodes_on_one_vlan() -> Outcome {
+    fail_pseudowire_owners(None, |script, node| {
+        script.fault(Fault::ResetConnections { node, duration: ms(2_000) }, 0)
+    })
+}
+
+#[test]
+fn clock_jumps_during_a_failover_do_not_put_two_nodes_on_one_vlan() -> Outcome {
+    fail_pseudowire_owners(None, |script, owner| {
+        script.fault(Fault::ResetConnections { node: owner, duration: ms(2_000) }, 60)?;
+        (1..=3)
+            .filter(|node| *node != owner)
+            .try_for_each(|node| script.fault(Fault::ClockJump { node, ahead: ms(3_000) }, 0))
+    })
+}
+
+#[test]
+fn a_leader_with_a_full_disk_gives_up_its_groups_and_the_leadership() -> Outcome {
+    let mut script = Script::start(plain(None))?;
+    let node = script.leader();
+    script.fault(Fault::FullDisk { node, duration: ms(10_000) }, 1_000)?;
+    assert!(script.leader() != node && script.groups_of(node) == 0);
+    script.wait(5_000)
+}
+
+#[test]
+fn a_promoted_node_keeps_the_sessions_of_its_pair() -> Outcome {
+    let mut script = Script::start(SimulationParams { nodes: 2, ..plain(None) })?;
+    script.world.retire(2);
+    script.wait(35_000)?;
+    script.world.promote(1);
+    script.watch(35_000, |_, event| {
+        assert!(!matches!(event, ObservedEvent::ClientDown { loss: LossReason::TimedOut, .. }), "{event:?}")
+    })?;
+    assert_eq!(script.world.members().voters.len(), 2);
+    Ok(())
+}
+
+#[test]
+fn a_seed_finalizes_an_upgrade() -> Outcome {
+    let first_version = Some(AUTOMATIC_VERSION_MAX);
+    let mut script = Script::start(SimulationParams {
+        first_version,
+        vrfs: false,
+        fault_phase: ms(40_000),
+        panics_and_coa: false,
+        ..plain(None)
+    })?;
+    let version = |script: &Script| script.world.furthest_table().map(|table| table.version());
+    assert_eq!(version(&script), first_version);
+    script.wait(34_000)?;
+    assert_eq!(version(&script), Some(COMMAND_VERSION));
+    Ok(())
+}
+
+#[test]
+fn quotas_and_vrfs_hold_through_a_failover() -> Outcome {
+    let setup = SimulationParams { quotas: true, vrfs: true, radius: true, billing: true, ..plain(None) };
+    let mut script = Script::start(SimulationParams { fault_phase: ms(40_000), ..setup })?;
+    script.power_off(2, 10_000);
+    script.wait(33_000)?;
+    assert!(script.world.metrics.get(Counter::QuotaEnded) > 0);
+    Ok(())
+}
+
+#[test]
+fn a_node_that_starts_without_routes_does_not_get_all_groups() -> Outcome {
+    for side in [UplinkNetwork::Lacs, UplinkNetwork::Core] {
+        let mut script = Script::start(plain(None))?;
+        script.wait(17_000)?;
+        script.power_off(1, 3_000);
+        script.wait(1_000)?;
+        script.fault(
+            Fault::Links { nodes: vec![1, 2, 3], side, lost: LossDirection::Everything, duration: ms(6_000) },
+            20_000,
+        )?;
+        assert_eq!(script.groups_of(1), 0, "{side:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_node_that_rejoins_revives_no_session_that_has_moved() -> Outcome {
+    let mut script = Script::start(plain(None))?;
+    for node in 1..=3 {
+        script.fault(Fault::Partition { paths: paths_of(node), duration: ms(4_000) }, 7_000)?;
+    }
+    script.finish()
+}
+
+#[test]
+fn a_removal_outlasts_a_power_loss() -> Outcome {
+    let mut script = Script::start(SimulationParams { nodes: 4, ..plain(None) })?;
+    script.fault(Fault::DiskLost { node: 4, commands: vec![MembershipCommand::Remove(4)] }, 0)?;
+    let voters =
+        |script: &Script, node| script.world.process(node).expect("it runs").replica().members().voters.len();
+    while (1..=3).any(|node| voters(&script, node) == 4) {
+        assert!(script.world.now() < ms(20_000), "the member is not removed");
+        script.wait(5)?;
+    }
+    script.wait(5)?;
+    script.world.retire(3);
+    [1, 2].into_iter().for_each(|node| script.power_off(node, 100));
+    script.finish()
+}
