@@ -24,6 +24,7 @@ mod cluster_generation;
 mod consensus;
 mod erasure;
 mod leadership_transfer;
+mod linearizable_reads;
 mod members;
 #[cfg(holdfast_next)]
 mod next_release;
@@ -37,6 +38,8 @@ mod table_version;
 
 #[cfg(test)]
 mod cluster_tests;
+#[cfg(test)]
+mod lag_tests;
 #[cfg(test)]
 mod recover_tests;
 #[cfg(test)]
@@ -54,12 +57,14 @@ use crate::ids::NodeId;
 pub use batcher::{Batcher, ProposeError};
 pub use cluster_generation::{Lineage, is_fresh};
 pub use consensus::{Committed, Consensus, Leadership, NoTransport, Transport};
+pub use linearizable_reads::PendingRead;
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
 pub use recover::{Others, RecoverError, Survivor};
 pub use repair::{Repair, RepairError};
 pub use table_version::VersionCeiling;
 
 use self::batcher::CommandQueue;
+use self::consensus::ExtendedConsensus;
 use self::erasure::Compaction;
 use self::proposing::InFlightBatch;
 use self::raft_group::RaftGroup;
@@ -194,7 +199,7 @@ pub enum ReplicaError {
 pub struct Replica {
     config: ReplicaConfig,
     table: Table,
-    consensus: Box<dyn Consensus>,
+    consensus: Box<dyn ExtendedConsensus>,
     /// Commands waiting to be proposed. Those without a token come from the replica itself.
     batcher: CommandQueue<Option<u64>>,
     /// Proposed batches that await their result, oldest first. Only the newest can delay the next batch.
@@ -203,6 +208,8 @@ pub struct Replica {
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,
     outputs: VecDeque<Output>,
+    /// The applied index at the last time that `outputs` was empty.
+    delivered: u64,
     /// The nodes that lost their tunnel groups through a failover; see [`Self::take_fenced`].
     fenced: Vec<NodeId>,
     /// The failure timeout that the members need, which slows elections down; see
@@ -293,6 +300,7 @@ impl Replica {
             sequence: 0,
             unapplied: committed.into(),
             outputs: VecDeque::new(),
+            delivered: 0,
             fenced: Vec::new(),
             needed_timeout: Duration::ZERO,
             pace: Duration::ZERO,
@@ -380,10 +388,11 @@ impl Replica {
         if let Some(error) = self.sync_error.take() {
             return Err(error.into());
         }
-        if self.unapplied.len() >= UNAPPLIED_MAX {
-            return Ok(());
+        let is_backlog_full = self.unapplied.len() >= UNAPPLIED_MAX;
+        self.consensus.defer_entries(is_backlog_full)?;
+        if !is_backlog_full {
+            self.propose_batch();
         }
-        self.propose_batch();
         let mut committed = Vec::new();
         self.consensus.advance(&mut committed)?;
         self.unapplied.extend(committed);
@@ -392,6 +401,7 @@ impl Replica {
 
     /// Applies one committed entry. Returns `false` if there is none.
     pub fn apply_next(&mut self) -> Result<bool, ReplicaError> {
+        self.delivered = self.delivered_index();
         match self.unapplied.pop_front() {
             None => return Ok(false),
             Some(Committed::Entry { index, data }) if data.is_empty() => self.table.skip_to(index),

@@ -47,6 +47,6 @@ pub const BATCH_MEMORY_TICKS: u32 = 200;
 /// Maximum number of proposed batches that await their result. At the limit, the oldest is dropped.
 pub const BATCHES_UNJUDGED_MAX: usize = 32;
 
-/// Committed entries that may wait to be applied. At the limit, the replica accepts no further entries from
-/// Raft.
+/// Committed entries that may wait to be applied. At the limit, the replica takes no new entries, but still
+/// exchanges heartbeats and votes.
 pub const UNAPPLIED_MAX: usize = 256;

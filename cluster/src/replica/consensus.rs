@@ -123,3 +123,18 @@ pub trait Consensus: Debug + Send {
     /// Returns the log store, for maintenance.
     fn log_mut(&mut self) -> &mut dyn LogStore;
 }
+
+/// What the replica needs beyond [`Consensus`], which is public and therefore cannot gain methods.
+pub(super) trait ExtendedConsensus: Consensus {
+    /// Starts or stops deferring the messages that would add entries to the local log.
+    fn defer_entries(&mut self, defers: bool) -> Result<(), ReplicaError>;
+
+    /// Asks for the cluster's commit index. Returns the number to pass to [`Self::read_index`].
+    fn begin_read(&mut self) -> u64;
+
+    /// Returns a commit index that the leader has confirmed with a quorum since that call of `begin_read`.
+    fn read_index(&self, request: u64) -> Option<u64>;
+
+    /// Returns a log index at which [`Consensus::members`] is in effect.
+    fn members_index(&self) -> u64;
+}

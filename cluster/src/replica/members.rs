@@ -4,10 +4,11 @@
 //! old and the new voters. Raft leaves that configuration automatically. The leader cannot remove itself: it
 //! must transfer the leadership first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 
+use super::Replica;
 use crate::ids::NodeId;
 use crate::limits::MEMBERS_MAX;
 
@@ -65,6 +66,13 @@ impl Members {
         majority(&self.voters) && majority(&self.outgoing)
     }
 
+    /// Returns whether the other voters can commit entries that `node` does not have.
+    pub fn can_commit_without(&self, node: NodeId) -> bool {
+        let mut others = self.all();
+        others.remove(&node);
+        self.is_quorum(&others)
+    }
+
     /// Returns the number of voters with a lower ID. Election timeouts are staggered by this rank.
     pub(super) fn rank(&self, id: NodeId) -> usize {
         let all = self.voters.iter().chain(&self.outgoing);
@@ -72,6 +80,24 @@ impl Members {
         lower.sort_unstable();
         lower.dedup();
         lower.len()
+    }
+}
+
+impl Replica {
+    /// Returns the voters that must still apply the latest membership change before it is complete. Until then,
+    /// they count votes by the former membership. `applied` has the log index that each member has reported.
+    ///
+    /// Voters that are down do not matter once a quorum has applied the change.
+    pub fn voters_unaware_of_membership(
+        &self,
+        applied: &BTreeMap<NodeId, u64>,
+        is_alive: impl Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
+        let (members, index) = (self.members(), self.consensus.members_index());
+        let aware: BTreeSet<NodeId> = applied.keys().copied().filter(|node| applied[node] >= index).collect();
+        let is_quorum = members.is_quorum(&aware);
+        let unaware = members.voters.into_iter().filter(|voter| !aware.contains(voter));
+        unaware.filter(|voter| !is_quorum || is_alive(*voter)).collect()
     }
 }
 

@@ -6,6 +6,7 @@
 mod election_settings;
 mod logging;
 mod membership_change;
+mod read_requests;
 mod sending;
 
 use std::collections::BTreeMap;
@@ -15,10 +16,10 @@ use std::sync::Arc;
 use holdfast_planted_bugs::{Bug, is_planted};
 use prost::Message as _;
 use raft::eraftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, MessageType, Snapshot};
-use raft::{INVALID_ID, ProgressState, RawNode, ReadState, StateRole};
+use raft::{INVALID_ID, ProgressState, RawNode, StateRole};
 
 use super::cluster_generation::{Lineage, is_fresh};
-use super::consensus::{Committed, Consensus, Leadership, Transport};
+use super::consensus::{Committed, Consensus, ExtendedConsensus, Leadership, Transport};
 use super::members::{self, MemberChange, Members, MembersError, Progress, TransferError};
 use super::raft_storage::RaftStorage;
 use super::snapshot_transfer::{SnapshotReceiver, SnapshotSender};
@@ -30,9 +31,10 @@ use crate::peer::Envelope;
 use crate::peer::envelope::Kind;
 use crate::table::{RestoreError, Table, TableImage};
 use election_settings::{ELECTION_STAGGER_TICKS, ELECTION_TICKS, RANKS, raft_config};
+use read_requests::ReadRequests;
 
-/// Retry interval for requesting the cluster's commit index.
-const READ_INDEX_RETRY_TICKS: u32 = 5;
+/// The maximum number of deferred messages. Further ones are dropped and counted, like any that a network loses.
+const DEFERRED_MESSAGES_MAX: usize = 128;
 /// An unused snapshot image is dropped after this time, which frees the rows that only it still references.
 const UNUSED_IMAGE_TIMEOUT_TICKS: u32 = 100;
 
@@ -42,11 +44,15 @@ pub(super) struct RaftGroup {
     transport: Box<dyn Transport>,
     /// The membership as of the last committed entry that was passed to the replica.
     members: ConfState,
+    /// The index of the entry or snapshot that `members` comes from.
+    members_index: u64,
     /// The cluster generation stored in the table. Each recovery without a quorum starts a new one.
     generation: u64,
     election_ticks: usize,
     dropped: u64,
-    catch_up: StartupReadIndex,
+    reads: ReadRequests,
+    /// Set while too many entries await `apply`: the messages that would add more.
+    deferred: Option<Vec<Message>>,
     /// The newest table version that each member supports, as reported in its messages.
     versions: BTreeMap<NodeId, u32>,
     /// The term and context of each member's last answer to a heartbeat in this tick.
@@ -59,16 +65,6 @@ pub(super) struct RaftGroup {
     incoming: Option<SnapshotReceiver>,
     /// The received table for the snapshot that `raft` is about to install.
     arrived: Option<Box<Table>>,
-}
-
-/// A starting member's request for the cluster's commit index (Raft's ReadIndex). The leader confirms the
-/// index with a quorum.
-#[derive(Debug)]
-struct StartupReadIndex {
-    /// Distinguishes this request from those of other nodes and of earlier processes.
-    context: Vec<u8>,
-    ticks: u32,
-    index: Option<u64>,
 }
 
 impl RaftGroup {
@@ -86,14 +82,12 @@ impl RaftGroup {
             node,
             transport,
             members,
+            members_index: applied,
             generation,
             election_ticks: 0,
             dropped: 0,
-            catch_up: StartupReadIndex {
-                context: [config.node_id.get().to_be_bytes(), config.boot.to_be_bytes()].concat(),
-                ticks: 0,
-                index: None,
-            },
+            reads: ReadRequests::new(config),
+            deferred: None,
             versions: BTreeMap::new(),
             heartbeat_answers: BTreeMap::new(),
             offer: None,
@@ -108,8 +102,6 @@ impl RaftGroup {
         if group.members.voters == [config.node_id.get()] && group.members.voters_outgoing.is_empty() {
             group.node.campaign()?;
             group.advance(committed)?;
-            group.request_read_index();
-            group.advance(committed)?;
         }
         Ok(group)
     }
@@ -118,7 +110,7 @@ impl RaftGroup {
     /// acknowledge.
     fn handle_ready(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         let mut ready = self.node.ready();
-        self.handle_read_states(&ready.take_read_states());
+        ready.take_read_states().iter().for_each(|answer| self.reads.handle_answer(answer));
         self.send(ready.take_messages());
         if !ready.snapshot().is_empty() {
             self.install(ready.snapshot(), committed)?;
@@ -163,6 +155,7 @@ impl RaftGroup {
             };
             let change = change.map_err(|error| ReplicaError::Entry { index, error })?;
             self.change_members(index, &change)?;
+            self.members_index = index;
             let data = Vec::new();
             committed.push(Committed::Entry { index, data });
             committed.push(Committed::Members(self.members()));
@@ -170,17 +163,11 @@ impl RaftGroup {
         Ok(())
     }
 
-    fn request_read_index(&mut self) {
-        self.catch_up.ticks = 0;
-        let context = self.catch_up.context.clone();
-        self.node.read_index(context);
-    }
-
-    fn handle_read_states(&mut self, states: &[ReadState]) {
-        let ours = states.iter().find(|state| state.request_ctx == self.catch_up.context);
-        if let (None, Some(state)) = (self.catch_up.index, ours) {
-            self.catch_up.index = Some(state.index);
-        }
+    /// Asks the leader for its commit index if a request is due, and returns whether it did.
+    fn request_read_index(&mut self) -> bool {
+        let has_leader = self.node.raft.leader_id != INVALID_ID;
+        let context = has_leader.then(|| self.reads.poll_request()).flatten();
+        context.map(|context| self.node.read_index(context)).is_some()
     }
 
     /// Rejects messages that would violate the invariants of `raft`, which does not validate its input
@@ -224,6 +211,7 @@ impl RaftGroup {
         let table = arrived
             .ok_or(RestoreError::Inconsistent("its index differs from the index in the Raft message"))?;
         self.members = meta.members.clone();
+        self.members_index = meta.index;
         self.generation = table.generation();
         self.update_election_timeout();
         self.node.mut_store().log.install_snapshot(meta, table.image())?;
@@ -252,6 +240,15 @@ impl RaftGroup {
         if self.is_duplicate_heartbeat_response(&message) {
             return Ok(());
         }
+        if let Some(deferred) = &mut self.deferred
+            && matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgPropose)
+        {
+            match deferred.len() < DEFERRED_MESSAGES_MAX {
+                true => deferred.push(message),
+                false => self.dropped += 1,
+            }
+            return Ok(());
+        }
         match self.node.step(message) {
             Ok(()) => Ok(()),
             Err(error @ (raft::Error::Io(_) | raft::Error::Store(_))) => Err(error.into()),
@@ -270,10 +267,7 @@ impl Consensus for RaftGroup {
         self.node.tick();
         self.heartbeat_answers.clear();
         self.tick_transfers();
-        self.catch_up.ticks += 1;
-        if self.catch_up.index.is_none() && self.catch_up.ticks >= READ_INDEX_RETRY_TICKS {
-            self.request_read_index();
-        }
+        self.reads.tick();
     }
 
     fn can_propose(&self) -> bool {
@@ -321,7 +315,7 @@ impl Consensus for RaftGroup {
 
     fn advance(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         let first = committed.len();
-        while self.node.has_ready() {
+        while self.node.has_ready() || self.request_read_index() {
             self.handle_ready(committed)?;
         }
         // A new commit index is written only with the next append. Without it, a restarted node would have the former
@@ -400,7 +394,7 @@ impl Consensus for RaftGroup {
     }
 
     fn caught_up_at(&self) -> Option<u64> {
-        self.catch_up.index
+        self.reads.first_index
     }
 
     fn common_version(&self) -> Option<u32> {
@@ -450,6 +444,28 @@ impl Consensus for RaftGroup {
 
     fn log_mut(&mut self) -> &mut dyn LogStore {
         &mut *self.node.mut_store().log
+    }
+}
+
+impl ExtendedConsensus for RaftGroup {
+    fn defer_entries(&mut self, defers: bool) -> Result<(), ReplicaError> {
+        if defers {
+            self.deferred.get_or_insert_default();
+            return Ok(());
+        }
+        self.deferred.take().into_iter().flatten().try_for_each(|message| self.receive_raft(message))
+    }
+
+    fn begin_read(&mut self) -> u64 {
+        self.reads.begin()
+    }
+
+    fn read_index(&self, request: u64) -> Option<u64> {
+        self.reads.index(request)
+    }
+
+    fn members_index(&self) -> u64 {
+        self.members_index
     }
 }
 

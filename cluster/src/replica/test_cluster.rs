@@ -160,6 +160,8 @@ pub(super) struct TestCluster {
     arriving: BTreeMap<(u64, u64), SentMessage>,
     /// Nodes that run but are partitioned from all others.
     pub(super) cut: BTreeSet<u64>,
+    /// Nodes that run Raft, but are too busy to apply any entry.
+    pub(super) overloaded: BTreeSet<u64>,
     random: Random,
     /// Percentage of messages that are lost. The same percentage is duplicated.
     pub(super) lost: u64,
@@ -192,6 +194,7 @@ impl TestCluster {
             wire: SendQueue::default(),
             arriving: BTreeMap::new(),
             cut: BTreeSet::new(),
+            overloaded: BTreeSet::new(),
             random: Random(seed),
             lost: 0,
             delay_ms: 1,
@@ -232,6 +235,12 @@ impl TestCluster {
     /// Kills a node's process, and keeps its log.
     pub(super) fn kill(&mut self, id: u64) {
         self.nodes.remove(&id).expect("node is running");
+    }
+
+    /// Kills a node's process, and returns its log for a recovery.
+    pub(super) fn kill_for_recovery(&mut self, id: u64) -> impl LogStore + use<> {
+        self.kill(id);
+        self.logs[&id].open_handle()
     }
 
     /// The messages for a node queue up for this long, and then arrive together.
@@ -281,7 +290,10 @@ impl TestCluster {
             if (self.ms + id * 3).is_multiple_of(10) {
                 node.tick(now, Duration::ZERO).expect("ticks");
             }
-            node.advance().expect("advances");
+            match self.overloaded.contains(id) {
+                true => node.exchange().expect("exchanges"),
+                false => node.advance().expect("advances"),
+            }
             let leadership = node.leadership();
             if leadership.is_self {
                 let leader = *self.leaders.entry(leadership.term).or_insert(*id);

@@ -307,6 +307,9 @@ impl TableEngine {
         self.published.version.store(self.replica.table().version(), Relaxed);
         self.published.is_recovered.store(self.replica.table().generation() != 0, Relaxed);
         self.published.set_time(self.replica.table());
+        let uncounted =
+            self.replica.messages_dropped().saturating_sub(self.metrics.get(Counter::RaftDropped));
+        self.metrics.add(Counter::RaftDropped, uncounted);
         let sizes = self.replica.log_sizes();
         self.published.log_bytes.store(sizes.log, Relaxed);
         self.published.snapshot_bytes.store(sizes.snapshot, Relaxed);

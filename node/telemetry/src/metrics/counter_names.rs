@@ -255,6 +255,8 @@ counters! {
         "Half-open tunnels closed to make room for queued SCCRQs, after their LAC had not responded for 2 s.";
     HostLooksFailed => "host_looks_failed_total",
         "Failed kernel queries for this host's addresses; the previously known addresses stay protected.";
+    RaftDropped => "raft_messages_dropped_total",
+        "Raft messages dropped because they were invalid or outdated, or because too many entries awaited applying.";
     RaftForged => "raft_messages_forged_total",
         "Raft messages dropped because their sender ID does not match the certificate of the sending member.";
     ProbesMalformed => "probes_malformed_total",
