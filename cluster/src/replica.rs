@@ -59,7 +59,7 @@ pub use cluster_generation::{Lineage, is_fresh};
 pub use consensus::{Committed, Consensus, Leadership, NoTransport, Transport};
 pub use linearizable_reads::PendingRead;
 pub use members::{MemberChange, Members, MembersError, Progress, TransferError};
-pub use recover::{Others, RecoverError, Survivor};
+pub use recover::{CAUSE_KEYS_OUTDATED, Others, RecoverError, Survivor};
 pub use repair::{Repair, RepairError};
 pub use table_version::VersionCeiling;
 

@@ -13,6 +13,7 @@ mod apply;
 mod apply_result;
 mod digest;
 mod group_balancing;
+mod mppe_sessions;
 mod outbox_eviction;
 mod ownership;
 mod rendezvous;

@@ -5,6 +5,9 @@
 //! the majority committed without this node are lost. The new cluster has only this node, because the logs of
 //! two survivors may differ. Other survivors must join as new members.
 //!
+//! Removals of members are the exception. A node needs a member's vote until the removal is committed, so that member
+//! still counts.
+//!
 //! The result is one snapshot after the last entry, with a higher term and a higher generation
 //! ([`super::cluster_generation`]). A single rename makes it replace the log, so a crash leaves either the old cluster
 //! or the new one.
@@ -22,6 +25,10 @@ use crate::limits::PEER_MESSAGE_OCTETS_MAX;
 use crate::log::{LogError, LogStore, SnapshotMeta};
 use crate::panics;
 use crate::table::{RestoreError, Table};
+
+/// The terminate cause with which a recovery marks the sessions whose MPPE keys may be out of date ("NAS Request",
+/// RFC 2866 §5.10). Nothing else stores this value in a row.
+pub const CAUSE_KEYS_OUTDATED: u32 = 10;
 
 /// Why a node cannot be recovered into a new cluster.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +74,9 @@ pub struct Survivor<L> {
     node: NodeId,
     table: Table,
     members: Members,
+    /// Whether the log has an uncommitted entry that takes this node's vote.
+    may_be_removed: bool,
+    has_discarded_entries: bool,
 }
 
 impl<L: LogStore> Survivor<L> {
@@ -82,16 +92,16 @@ impl<L: LogStore> Survivor<L> {
     pub fn read_repaired(log: L, node: NodeId, repair: &Repair) -> Result<Self, RepairError> {
         repair.check_range(log.snapshot().index, log.last_index())?;
         let mut never_created = BTreeSet::new();
-        let step = |entry: Entry, table: &mut Table, members: &mut Members| {
+        let step = |entry: Entry, table: &mut Table| {
             let is_discarded = repair.before.is_some_and(|first| entry.index >= first);
-            // Membership changes are never discarded, because they show which nodes may still be running.
-            if is_discarded && entry.entry_type() == EntryType::EntryNormal {
+            if is_discarded {
                 never_created.extend(tunnels_created_by(entry.index, &entry.data));
                 return Ok(());
             }
-            apply(entry, table, members)
+            apply(entry, table)
         };
         let mut survivor = panics::catch(|| Self::replay(log, node, step))??;
+        survivor.has_discarded_entries = repair.before.is_some();
         if repair.is_empty() {
             survivor.check_has_peers()?;
         }
@@ -106,7 +116,7 @@ impl<L: LogStore> Survivor<L> {
     fn replay(
         mut log: L,
         node: NodeId,
-        mut apply: impl FnMut(Entry, &mut Table, &mut Members) -> Result<(), ReplicaError>,
+        mut apply: impl FnMut(Entry, &mut Table) -> Result<(), ReplicaError>,
     ) -> Result<Self, RecoverError> {
         if log.last_index() == 0 {
             return Err(RecoverError::Nothing);
@@ -116,16 +126,23 @@ impl<L: LogStore> Survivor<L> {
         let mut table = read_table(&log)?;
         let mut members = Members::of(&log.snapshot().members);
         let (mut next, end) = (log.snapshot().index + 1, log.last_index() + 1);
+        let (commit, mut may_be_removed) = (log.hard_state().commit, false);
         while next < end {
             for entry in log.entries(next, end, PEER_MESSAGE_OCTETS_MAX as u64)? {
                 next = entry.index + 1;
-                apply(entry, &mut table, &mut members)?;
+                if entry.entry_type() == EntryType::EntryNormal {
+                    apply(entry, &mut table)?;
+                    continue;
+                }
+                // A repair discards no membership change, because these show which nodes may still be running.
+                may_be_removed |= apply_membership_change(&mut members, &entry, commit)?.contains(&node);
+                table.skip_to(entry.index);
             }
         }
         if !members.contains(node) {
             return Err(RecoverError::Removed(node));
         }
-        Ok(Self { log, node, table, members })
+        Ok(Self { log, node, table, members, may_be_removed, has_discarded_entries: false })
     }
 
     fn check_has_peers(&self) -> Result<(), RecoverError> {
@@ -135,7 +152,21 @@ impl<L: LogStore> Survivor<L> {
         }
     }
 
-    /// Returns the last membership in the log.
+    /// Returns whether this node's removal was in progress. The others may have completed it, and carried on.
+    pub fn may_be_removed(&self) -> bool {
+        self.may_be_removed
+    }
+
+    /// Returns whether the table may lack committed changes. [`Self::begin_alone`] then ends the sessions with MPPE,
+    /// because their last owner may have reserved and used further keys.
+    pub fn may_lack_changes(&self) -> bool {
+        self.may_be_removed
+            || self.has_discarded_entries
+            || self.members.is_joint()
+            || self.members.can_commit_without(self.node)
+    }
+
+    /// Returns the last membership in the log, including the members whose removal is not committed.
     pub fn members(&self) -> &Members {
         &self.members
     }
@@ -174,6 +205,9 @@ impl<L: LogStore> Survivor<L> {
         // The new term must be durable before the snapshot that uses it.
         self.log.sync()?;
         let index = self.log.last_index() + 1;
+        if self.may_lack_changes() {
+            self.table.end_mppe_sessions(CAUSE_KEYS_OUTDATED);
+        }
         self.table.begin_generation(generation, index);
         let members = ConfState { voters: vec![self.node.get()], ..ConfState::default() };
         let meta = SnapshotMeta { index, term: hard_state.term, members };
@@ -183,32 +217,37 @@ impl<L: LogStore> Survivor<L> {
     }
 }
 
-fn apply(entry: Entry, table: &mut Table, members: &mut Members) -> Result<(), ReplicaError> {
-    let index = entry.index;
-    match entry.entry_type() {
-        EntryType::EntryNormal if entry.data.is_empty() => table.skip_to(index),
-        EntryType::EntryNormal => {
-            table.apply_extended(index, decode_batch(index, &entry.data)?, &mut Vec::new());
-        }
-        EntryType::EntryConfChange | EntryType::EntryConfChangeV2 => {
-            let undecodable = |error| ReplicaError::Entry { index, error };
-            let change = ConfChangeV2::decode(entry.data.as_slice()).map_err(undecodable)?;
-            if *members == Members::default() {
-                // A node that joined later gets the previous membership from the change's context.
-                let before = ConfState::decode(change.context.as_slice()).map_err(undecodable)?;
-                *members = Members::of(&before);
-            }
-            apply_membership_change(members, &change);
-            table.skip_to(index);
-        }
+fn apply(Entry { index, data, .. }: Entry, table: &mut Table) -> Result<(), ReplicaError> {
+    match data.is_empty() {
+        true => table.skip_to(index),
+        false => _ = table.apply_extended(index, decode_batch(index, &data)?, &mut Vec::new()),
     }
     Ok(())
 }
 
-/// Applies a membership change directly, without the intermediate joint configuration.
-fn apply_membership_change(members: &mut Members, change: &ConfChangeV2) {
+/// Applies a membership change. Beyond the index `commit`, it removes and demotes no member, and returns those that
+/// it has spared.
+fn apply_membership_change(
+    members: &mut Members,
+    entry: &Entry,
+    commit: u64,
+) -> Result<Vec<NodeId>, ReplicaError> {
+    let undecodable = |error| ReplicaError::Entry { index: entry.index, error };
+    let change = ConfChangeV2::decode(entry.data.as_slice()).map_err(undecodable)?;
+    if *members == Members::default() {
+        // A node that joined later gets the previous membership from the change's context.
+        *members = Members::of(&ConfState::decode(change.context.as_slice()).map_err(undecodable)?);
+    }
+    let (is_committed, mut spared) = (entry.index <= commit, Vec::new());
+    if is_committed {
+        members.outgoing = change.enter_joint().map(|_| members.voters.clone()).unwrap_or_default();
+    }
     for one in &change.changes {
         let id = NodeId::new(one.node_id);
+        if !is_committed && members.contains(id) && one.get_change_type() != ConfChangeType::AddNode {
+            spared.push(id);
+            continue;
+        }
         members.voters.retain(|voter| *voter != id);
         members.learners.retain(|learner| *learner != id);
         match one.get_change_type() {
@@ -219,6 +258,7 @@ fn apply_membership_change(members: &mut Members, change: &ConfChangeV2) {
     }
     members.voters.sort_unstable();
     members.learners.sort_unstable();
+    Ok(spared)
 }
 
 impl From<RestoreError> for RecoverError {

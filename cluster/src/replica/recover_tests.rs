@@ -5,14 +5,16 @@ use std::time::Duration;
 use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState};
 
+use super::test_cluster::TestCluster;
 use super::{
-    Lineage, Members, NoTransport, Others, RecoverError, Repair, RepairError, Replica, ReplicaConfig,
-    Survivor,
+    Lineage, MemberChange, Members, NoTransport, Others, RecoverError, Repair, RepairError, Replica,
+    ReplicaConfig, Survivor,
 };
 use crate::commands::CommandBatch;
 use crate::ids::NodeId;
-use crate::log::{DiskLog, DiskLogOptions, LogStore};
-use crate::testing::{create, take};
+use crate::log::{DiskLog, DiskLogOptions, LogStore, SnapshotMeta};
+use crate::overloaded::MppeKeys;
+use crate::testing::{TableFixture, address, create, open, take};
 
 /// Writes a log with two entries of term 5, of which only the first is known to be committed.
 fn write_survivor_log(dir: &std::path::Path, members: &[u64]) {
@@ -140,4 +142,71 @@ fn repair_discards_entries_or_tunnels_even_on_a_standalone_node() {
     assert!(survivor.table().resting_tunnels().any(|(id, _)| id == tunnel));
     survivor.begin_alone(0).expect("written");
     assert!(matches!(repaired(Some(2), &[]), Err(RepairError::InSnapshot { snapshot: 3, .. })));
+}
+
+/// Returns a pair in which the leader, node 1, proposed to remove node 2 this long ago.
+fn pair_during_removal(ms: u64) -> TestCluster {
+    let mut net = TestCluster::new(1, &[1, 2]);
+    net.run(500);
+    net.node(1).propose_members(&[MemberChange::Remove(NodeId::new(2))]).expect("proposed");
+    net.run(ms);
+    net
+}
+
+#[test]
+fn either_node_of_a_pair_is_recoverable_while_a_removal_is_uncommitted() {
+    for (survivor, lost) in [(1, 2), (2, 1)] {
+        let mut net = pair_during_removal(2);
+        let replica = net.node(survivor);
+        assert_eq!(replica.last_index(), replica.commit_index() + 1);
+        net.kill(lost);
+        let found =
+            Survivor::read(net.kill_for_recovery(survivor), NodeId::new(survivor)).expect("a survivor");
+        assert!(found.members().contains(NodeId::new(lost)), "the other node may still be running");
+        assert_eq!([found.may_be_removed(), found.may_lack_changes()], [survivor == 2; 2]);
+        found.begin_alone(0).expect("recovered");
+        net.start(survivor, &[1, 2]);
+        assert_eq!(net.wait_for_leader(), survivor);
+    }
+}
+
+#[test]
+fn committed_removal_prevents_a_recovery() {
+    let mut net = pair_during_removal(100);
+    let [first, second] = [1, 2].map(|id| Survivor::read(net.kill_for_recovery(id), NodeId::new(id)).err());
+    assert!(matches!(first, Some(RecoverError::Alone(_))), "{first:?}");
+    assert!(matches!(second, Some(RecoverError::Removed(_))), "{second:?}");
+}
+
+/// Recovers node 1, and returns whether its session without MPPE and its session with MPPE are still open.
+fn open_after_recovery(voters: &[u64], learners: &[u64], discards_an_entry: bool) -> Vec<bool> {
+    let mut fixture = TableFixture::with_tunnel(0x0301);
+    let mut encrypted = open(2, "bob", address(2));
+    encrypted.ppp.as_mut().expect("open").set_mppe_keys(&MppeKeys { send: [1; 40], receive: [2; 40] });
+    for row in [open(1, "ada", address(1)), encrypted] {
+        assert!(fixture.put(0x0301, row).is_accepted());
+    }
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
+    let members = ConfState { voters: voters.to_vec(), learners: learners.to_vec(), ..ConfState::default() };
+    log.bootstrap(1, &members).expect("new");
+    let (meta, last) = (SnapshotMeta { index: fixture.index, term: 5, members }, fixture.index + 1);
+    log.set_hard_state(&HardState { term: 5, vote: 2, commit: 0 }).expect("set");
+    log.install_snapshot(meta, fixture.table.image()).expect("installed");
+    log.append(&[entry(last, take([9], 2, 1).into())]).expect("appended");
+
+    let repair = Repair::new(discards_an_entry.then_some(last), Vec::new());
+    Survivor::read_repaired(log, NodeId::new(1), &repair).expect("read").begin_alone(0).expect("recovered");
+    let log = DiskLog::open_with(dir.path(), small_segments()).expect("opens");
+    let table = super::read_table(&log).expect("a table");
+    table.tunnels().flat_map(|(_, tunnel)| tunnel.sessions()).map(|(_, row)| row.is_open()).collect()
+}
+
+#[test]
+fn recovery_ends_mppe_sessions_only_if_key_reservations_may_be_missing() {
+    assert_eq!(open_after_recovery(&[1, 2], &[], false), [true, true]);
+    assert_eq!(open_after_recovery(&[1, 2], &[3], false), [true, true]);
+    assert_eq!(open_after_recovery(&[1, 2, 3], &[], false), [true, false]);
+    assert_eq!(open_after_recovery(&[2], &[1], false), [true, false]);
+    assert_eq!(open_after_recovery(&[1], &[], true), [true, false]);
 }

@@ -4,6 +4,7 @@
 //! Accounting uses a much coarser code ([`super::terminate_cause`]).
 
 use holdfast_cluster::records::{CloseReason as CloseReasonRow, Reason, Why};
+use holdfast_cluster::replica::CAUSE_KEYS_OUTDATED;
 use holdfast_ppp::{AuthMethod, Cause, Direction, Ncp};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, stop_result};
@@ -39,6 +40,9 @@ impl From<u32> for SessionEndCause {
             terminate_cause::NAS_REBOOT => Why::Shutdown,
             terminate_cause::NAS_ERROR => Why::Internal,
             terminate_cause::USER_ERROR => Why::Refused,
+            CAUSE_KEYS_OUTDATED => {
+                return Self { terminate_cause: terminate_cause::ADMIN_RESET, reason: of_outdated_keys() };
+            }
             _ => Why::Unknown,
         };
         Self { terminate_cause, reason: of(why, "") }
@@ -49,6 +53,11 @@ impl From<u32> for SessionEndCause {
 pub fn of(why: Why, detail: impl AsRef<[u8]>) -> Reason {
     let detail = detail.as_ref();
     Reason { why: why.into(), detail: detail[..detail.len().min(DETAIL_MAX)].to_vec(), ..Reason::default() }
+}
+
+/// Builds the reason for a session that a promotion or recovery has ended.
+pub(crate) fn of_outdated_keys() -> Reason {
+    of(Why::Operator, "the cluster was recovered from a node that may lack the latest MPPE keys")
 }
 
 /// Adds the user name to the reason, for a subscriber whose link never opened.

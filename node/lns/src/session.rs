@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::SessionKey;
 use holdfast_cluster::records::{PppRow, Quota, Reason, SessionRow};
+use holdfast_cluster::replica::CAUSE_KEYS_OUTDATED;
 use holdfast_ppp::frame::Frame;
 use holdfast_ppp::iana::protocol;
 use holdfast_ppp::{
@@ -203,6 +204,9 @@ impl Session {
         }
         session.drain_link_output(now);
         if let Some(cause) = ending {
+            if terminating::terminate_cause(&session.row) == Some(CAUSE_KEYS_OUTDATED) {
+                session.give_reason(crate::reason::of_outdated_keys());
+            }
             session.close(now, cause);
         }
         session

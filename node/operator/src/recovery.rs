@@ -20,6 +20,7 @@ use holdfast_cluster::log::DiskLog;
 use holdfast_cluster::replica::{Members, Survivor};
 use holdfast_config::Config;
 use holdfast_io::{atomic_file, clock};
+use holdfast_service::human;
 
 /// The names of the session table's files begin with one of these.
 const TABLE_FILE_PREFIXES: [&str; 2] = ["segment-", "snapshot-"];
@@ -37,6 +38,12 @@ pub fn become_only_member(config: &Config, survivor: Survivor<DiskLog>) -> Resul
     obsolete_data_dir::unmark(&config.node.data_dir).map_err(|error| error.to_string())?;
     let mark = precedence(config.node.id, survivor.members(), rand::random());
     survivor.begin_alone(mark).map_err(|error| error.to_string())
+}
+
+/// Describes what happens to the `count` sessions with MPPE on a node that may lack committed changes.
+pub fn mppe_notice(count: usize) -> Option<String> {
+    let sessions = human::count(count as u64, "session");
+    (count > 0).then(|| format!("{sessions} with MPPE will be disconnected, so that no key is used twice"))
 }
 
 /// Copies the session table to a new subdirectory, durably, and returns its path.

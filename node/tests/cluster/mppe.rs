@@ -11,7 +11,8 @@ use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
 use nix::sys::signal::Signal;
 
-use crate::fixture::{TestCluster, text};
+use crate::fixture::{TestCluster, stop_all, text};
+use crate::single_call_lac::SingleCallLac;
 use crate::test_lac::connect_lac;
 
 /// The first address of the pool. A node without a TUN interface answers pings to it.
@@ -77,6 +78,27 @@ fn mppe_pauses_without_a_quorum_and_continues_through_every_node() {
 
     others().for_each(|daemon| daemon.signal(Signal::SIGCONT).unwrap());
     (1..=3).for_each(|node| ping_through(&mut caller, &cluster, node, BLOCK));
+}
+
+#[test]
+fn promotion_of_one_of_three_nodes_ends_only_the_sessions_with_mppe() {
+    let cluster = TestCluster::new();
+    let [_first, second, third] = cluster.start_three();
+    require_mppe(&cluster);
+    let mut clear = SingleCallLac::dial(&cluster, 1, 2);
+    clear.until_up();
+    let mut caller = dial(&cluster);
+    stop_all([second, third], Signal::SIGKILL);
+    let plan = text(&cluster.cluster(1, &["promote"]).stderr);
+    assert!(plan.contains("1 session with MPPE will be disconnected"), "{plan}");
+    assert!(cluster.cluster(1, &["promote", "--force"]).status.success(), "{}", cluster.logs());
+    caller.until("the call is cleared", |caller| caller.lac.first().over);
+    clear.until_answered();
+    cluster.until("the reason is recorded", || {
+        text(&cluster.holdfast(&["why", "257", "--json", "--config", "1.toml"]).stdout)
+            .contains("latest MPPE keys")
+    });
+    ping_through(&mut dial(&cluster), &cluster, 1, 10);
 }
 
 #[test]

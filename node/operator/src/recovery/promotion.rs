@@ -94,10 +94,11 @@ impl PromotionCandidate<'_> {
     async fn check(self) -> Result<String, String> {
         let node = self.config.node.id;
         self.refusal().map_or(Ok(()), Err)?;
-        let sessions = timeout(TABLE_TIMEOUT, self.table.peek(|table| table.session_count())).await;
-        let sessions = sessions.ok().flatten();
-        let sessions =
-            sessions.ok_or("the session table is not responding; check the disk, and try again")?;
+        let counts = self.table.peek(|table| (table.session_count(), table.mppe_session_count()));
+        let counts = timeout(TABLE_TIMEOUT, counts).await.ok().flatten();
+        let (sessions, encrypted) =
+            counts.ok_or("the session table is not responding; check the disk, and try again")?;
+        let mppe = super::mppe_notice(encrypted).filter(|_| self.members.group().can_commit_without(node));
         let all = self.members.group().all().into_iter();
         let lost: Vec<NodeId> = all.filter(|member| *member != node).collect();
         self.check_members_are_down(&lost).await?;
@@ -106,10 +107,11 @@ impl PromotionCandidate<'_> {
             "Node {node} would restart as the only member of the cluster, and keep its {}.\n\
              - First power off these nodes: {}. They do not answer, but may only be unreachable from here.\n\
              - Promote one node only.\n\
-             - For {}, released addresses go only to their last user.",
+             - For {}, released addresses go only to their last user.{}",
             human::count(sessions as u64, "session"),
             lost.join(", "),
             human::duration(hold_down::length(self.config).as_secs()),
+            mppe.map(|notice| format!("\n- {notice}.")).unwrap_or_default(),
         ))
     }
 
@@ -225,6 +227,11 @@ pub fn complete(config: &Config) -> Result<Option<SavedLastPacketTimes>, String>
     let _ = CString::new(marker.process_name).map(|name| prctl::set_name(&name));
     let survivor = Survivor::read_repaired(log, config.node.id, &Repair::default());
     let survivor = survivor.map_err(|error| failed(&error))?;
+    if let Some(notice) = super::mppe_notice(survivor.table().mppe_session_count())
+        && survivor.may_lack_changes()
+    {
+        tracing::warn!(target: LOG_TARGET, "{notice}");
+    }
     let generation = super::become_only_member(config, survivor).map_err(|error| failed(&error))?;
     tracing::warn!(
         target: LOG_TARGET,

@@ -61,6 +61,9 @@ struct RecoveryPlan {
     index: u64,
     tunnels: usize,
     sessions: usize,
+    /// How many of the sessions end because their MPPE keys may be out of date.
+    ended_mppe_sessions: usize,
+    may_be_removed: bool,
 }
 
 /// Prints the recovery plan and what may be lost. Performs the recovery only with `--force`.
@@ -168,6 +171,12 @@ fn plan(config: &Config, survivor: &Survivor<DiskLog>, repair: Repair) -> Result
         index,
         tunnels: survivor.table().tunnel_count(),
         sessions: survivor.table().session_count(),
+        ended_mppe_sessions: if survivor.may_lack_changes() {
+            survivor.table().mppe_session_count()
+        } else {
+            0
+        },
+        may_be_removed: survivor.may_be_removed(),
     })
 }
 
@@ -235,8 +244,13 @@ impl RecoveryPlan {
         let frozen = self.frozen.iter().map(|node| {
             format!("- Node {node} is frozen. Leave it running: it forwards until this node starts, and then exits.")
         });
-        let lines: Vec<String> = [head].into_iter().chain(discarded).chain(dropped).chain(frozen).collect();
-        lines.join("\n")
+        let removed = self.may_be_removed.then(|| {
+            "- This node was being removed. If the cluster has run without it since, its sessions are out of date."
+                .to_owned()
+        });
+        let mppe = recovery::mppe_notice(self.ended_mppe_sessions).map(|notice| format!("- {notice}."));
+        let lines = [Some(head), removed, mppe, discarded].into_iter().flatten();
+        lines.chain(dropped).chain(frozen).collect::<Vec<_>>().join("\n")
     }
 
     fn text_of_member(&self) -> String {
@@ -297,6 +311,7 @@ fn show(args: &RecoverArgs, plan: &RecoveryPlan, done: Option<(u64, &Path)>) -> 
             "last_index": plan.index,
             "tunnels": plan.tunnels,
             "sessions": plan.sessions,
+            "ended_mppe_sessions": plan.ended_mppe_sessions,
             "recovered": done.is_some(),
             "generation": done.map(|(generation, _)| generation),
             "backup": done.map(|(_, backup)| backup),
