@@ -40,12 +40,13 @@ pub async fn add(
     node: NodeId,
     given_up: Instant,
 ) -> Result<(), ApiError> {
+    let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
     if members.group().voters.contains(&node) {
+        wait_for_voters(shared, members, until).await?;
         return Err(ApiError::new(ErrorCode::NotAllowed, format!("node {node} is already a member")));
     }
     check_can_join(shared, members, node)?;
     check_table_version(shared, members, node).await?;
-    let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
     change(shared, members, MemberChange::Learner(node), until, |group| group.contains(node)).await?;
     while !has_caught_up(&shared.table, node).await {
         if Instant::now() > until {
@@ -58,6 +59,7 @@ pub async fn add(
         sleep(POLL_INTERVAL).await;
     }
     change(shared, members, MemberChange::Voter(node), until, |group| group.voters.contains(&node)).await?;
+    wait_for_voters(shared, members, until).await?;
     // Wait until the node can own groups, so that a rebalance can follow immediately. If it stays
     // unresponsive or has no routes, `cluster status` shows that.
     while !members.is_alive(node) && Instant::now() < until {
@@ -80,6 +82,7 @@ pub async fn remove(
 ) -> Result<LeaderCommandOutcome, ApiError> {
     let group = members.group();
     if !group.contains(node) {
+        wait_for_voters(shared, members, given_up.min(Instant::now() + CHANGE_TIMEOUT)).await?;
         let text = format!("node {node} is not a member");
         return Err(ApiError::new(ErrorCode::NotFound, text));
     }
@@ -97,6 +100,7 @@ pub async fn remove(
     }
     let until = given_up.min(Instant::now() + CHANGE_TIMEOUT);
     change(shared, members, MemberChange::Remove(node), until, |group| !group.contains(node)).await?;
+    wait_for_voters(shared, members, until).await?;
     Ok(LeaderCommandOutcome::Done { groups_moved: moved })
 }
 
@@ -203,13 +207,35 @@ async fn change(
         match proposed {
             Some(Ok(()) | Err(MembersError::Busy | MembersError::Unchanged)) => sleep(POLL_INTERVAL).await,
             Some(Err(error)) => return Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
-            None => {
-                let text = "the session table is not responding; try again";
-                return Err(ApiError::new(ErrorCode::Unavailable, text));
-            }
+            None => return Err(table_not_responding()),
         }
     }
     Ok(())
+}
+
+/// Waits until the voters have applied the latest membership change. If the leader failed before that, they could
+/// need the vote of a node that the operator has already switched off.
+async fn wait_for_voters(shared: &NodeHandles, members: &Members, until: Instant) -> Result<(), ApiError> {
+    loop {
+        let (applied, alive) = (members.applied(), members.alive());
+        let unaware = move |replica: &mut Replica| {
+            replica.voters_unaware_of_membership(&applied, |voter| alive.contains(&voter))
+        };
+        let unaware = shared.table.steer(unaware).await.ok_or_else(table_not_responding)?;
+        let Some(voter) = unaware.first() else { return Ok(()) };
+        if Instant::now() > until {
+            let text = format!(
+                "node {voter} has not applied the last membership change yet; keep all nodes running, check \
+                 \"holdfast cluster status\" and run the command again"
+            );
+            return Err(ApiError::new(ErrorCode::Unavailable, text));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn table_not_responding() -> ApiError {
+    ApiError::new(ErrorCode::Unavailable, "the session table is not responding; try again")
 }
 
 async fn has_caught_up(table: &TableHandle, node: NodeId) -> bool {

@@ -15,6 +15,7 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
     // Run the command on a follower.
     let done = cluster.cluster(via, &["remove", &id]);
     assert!(done.status.success(), "{}", text(&done.stderr));
+    assert_ne!(member(&cluster.status(via), removed, "membership"), "voter");
     let again = cluster.cluster(via, &["remove", &id]);
     assert!(text(&again.stderr).contains(&format!("node {id} is not a member")), "{again:?}");
 
