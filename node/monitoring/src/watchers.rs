@@ -1,6 +1,7 @@
 //! Periodic checks of threads, routes, files, disk space and certificates. They report changes to the log, the other
 //! members or the packet threads.
 
+pub mod announcement_damping;
 pub mod certificate_log;
 pub mod disk_space;
 pub mod fitness_poll;

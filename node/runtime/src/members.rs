@@ -196,6 +196,12 @@ impl Members {
         self.peer_state.failover.best(clock::since_boot(), serves)
     }
 
+    /// Like [`Self::best_stand_in`], but also leaves out the unsteady nodes.
+    pub fn best_well_stand_in(&self) -> Option<Extent> {
+        let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
+        self.peer_state.failover.best_well(clock::since_boot(), serves)
+    }
+
     /// Whether a member that still runs has begun to stop.
     pub fn is_any_stopping(&self) -> bool {
         self.peer_state.stopping.load().iter().any(|node| self.is_alive(*node))

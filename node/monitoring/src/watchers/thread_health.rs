@@ -11,12 +11,13 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_cluster::liveness::{Health, Monitor};
-use holdfast_io::anycast::{AnnouncementLevel, AnycastService};
+use holdfast_io::anycast::AnycastService;
 use holdfast_io::tasks::Task;
 use holdfast_io::{HealthAssessment, ThreadProgressRegistry, clock};
 use holdfast_lns::ride_through::decision::RideThroughDecider;
 use holdfast_telemetry::metrics::Counter;
 
+use super::announcement_damping::AnnouncementDamper;
 use super::readiness::{ReadinessSources, ServiceProblem};
 use super::ride_through_status;
 
@@ -55,13 +56,14 @@ impl HealthMonitor {
     pub fn start(sources: ReadinessSources, presence: Option<Arc<AnycastService>>) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
         let mut checks = HealthCheckState::default();
-        let mut level = AnnouncementLevel::Withdrawn;
+        let mut damper = AnnouncementDamper::default();
         let thread = Task::essential("health").spawn_thread(move || {
             loop {
                 checks.run(&sources);
                 if let Some(presence) = &presence {
-                    level = sources.facts().level_after(level);
-                    presence.set_standing(level);
+                    let well =
+                        sources.common.members.as_ref().and_then(|members| members.best_well_stand_in());
+                    presence.set_standing(damper.update(clock::since_boot(), sources.facts(), well));
                 }
                 if stopped.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout) {
                     return;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::liveness::Report;
+use holdfast_cluster::liveness::{Health, Report};
 use holdfast_cluster::ways::Extent;
 use parking_lot::Mutex;
 
@@ -32,6 +32,13 @@ impl FailoverCandidates {
         let reports = self.reports(now).into_iter();
         let fit = reports.filter(|(node, report)| !report.health.is_sick() && serves(*node));
         fit.map(|(_, report)| report.extent).max()
+    }
+
+    /// Like [`Self::best`], but also leaves out the unsteady members.
+    pub fn best_well(&self, now: Duration, serves: impl Fn(NodeId) -> bool) -> Option<Extent> {
+        let reports = self.reports(now).into_iter();
+        let well = reports.filter(|(node, report)| report.health == Health::Well && serves(*node));
+        well.map(|(_, report)| report.extent).max()
     }
 
     /// Returns the unexpired reports.
