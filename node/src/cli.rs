@@ -335,6 +335,9 @@ enum Command {
         /// Members stop one at a time. The node keeps serving subscribers while it waits.
         #[arg(long, conflicts_with = "disconnect")]
         in_turn: bool,
+        /// Stop even while the node rides through the loss of its quorum, which can lose all sessions
+        #[arg(long, conflicts_with = "in_turn")]
+        force: bool,
         #[command(flatten)]
         patience: cluster::wait_for_turn::LockTimeoutArgs,
         #[command(flatten)]
@@ -513,12 +516,11 @@ pub fn main(commit: &str) -> ExitCode {
         }
         Some(Command::Cluster(command)) => cluster::run(command),
         Some(Command::Reload { node, json }) => reload::reload(&node, json),
-        Some(Command::Shutdown { disconnect, in_turn, patience, node, json }) => {
-            let lock = match in_turn {
-                true => cluster::wait_for_turn::wait(&node, patience),
-                false => Ok(()),
-            };
-            lock.and_then(|()| shutdown::shutdown(&node, disconnect, json))
+        Some(Command::Shutdown { in_turn: true, patience, node, json, .. }) => {
+            shutdown::in_turn(&node, patience, json)
+        }
+        Some(Command::Shutdown { disconnect, force, node, json, .. }) => {
+            shutdown::shutdown(&node, disconnect, force, json)
         }
     };
     match result {

@@ -41,7 +41,7 @@ use holdfast_telemetry::names;
 use holdfast_telemetry::redaction::PersonalData;
 
 use super::cluster::{drain_and_rebalance, frozen_queries};
-use super::commands::{disconnect, reload};
+use super::commands::{disconnect, reload, shutdown};
 use super::queries::search::FoundSession;
 use super::queries::{
     counters, fast_path, ipsec, problems, quality, session_info, sites, status_warnings, trace, why,
@@ -472,6 +472,10 @@ impl ApiBackend for NodeBackend {
         };
         disconnect::execute(shared, id).await?;
         Ok(sessions)
+    }
+
+    fn check_shutdown(&self) -> Result<(), ApiError> {
+        shutdown::check(&self.shared)
     }
 
     async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {

@@ -4,3 +4,4 @@ pub mod coa;
 pub(super) mod disconnect;
 pub(super) mod reload;
 pub mod shared_networks;
+pub(super) mod shutdown;

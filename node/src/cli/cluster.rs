@@ -162,7 +162,9 @@ pub fn run(command: ClusterCommand) -> Result<(), CliError> {
         ClusterCommand::Lost(args) => return kubernetes::lost(&args),
         ClusterCommand::Promote(args) => return promote::promote(&args),
         ClusterCommand::Recover(args) => return recover::recover(&args),
-        ClusterCommand::Turn { patience, node } => return wait_for_turn::wait(&node, patience),
+        ClusterCommand::Turn { patience, node } => {
+            return wait_for_turn::wait(&node, patience, std::time::Instant::now()).map(drop);
+        }
         ClusterCommand::Finalize(node_args) => return finalize::finalize(&node_args.node, node_args.json),
         ClusterCommand::Revoke(args) => return revoke(args),
         ClusterCommand::Status { node, format } => return status_and_changes::status(&node, format),

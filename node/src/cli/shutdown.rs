@@ -1,10 +1,12 @@
 //! `holdfast shutdown`: stops the node, and waits for its process to exit.
 
-use std::time::Duration;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
-use holdfast_management::api::{Reply, Request};
+use holdfast_management::api::{ClientError, ErrorCode, Reply, Request, RequestOptions};
 use holdfast_service::human;
 
+use super::cluster::wait_for_turn::{self, LockTimeoutArgs, WaitOutcome};
 use super::request::unexpected_reply;
 use super::{CliError, NodeArgs, output, socket_selection};
 
@@ -12,10 +14,45 @@ use super::{CliError, NodeArgs, output, socket_selection};
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// `holdfast shutdown`
-pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), CliError> {
+pub fn shutdown(node: &NodeArgs, disconnect: bool, force: bool, json: bool) -> Result<(), CliError> {
+    // The first request is never forced, because its refusal shows that the sessions are at risk.
+    let result = stop(node, disconnect, RequestOptions::default(), json);
+    match refusal(&result) {
+        None => result,
+        Some(_) if force => stop(node, disconnect, RequestOptions { force }, json),
+        Some(why) => {
+            Err(CliError::Failure(format!("the node keeps running: {why}. To stop it anyway, add --force")))
+        }
+    }
+}
+
+/// `holdfast shutdown --in-turn`. It waits instead of failing, because systemd would then send SIGTERM.
+pub fn in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> Result<(), CliError> {
+    let start = Instant::now();
+    while wait_for_turn::wait(node, timeout, start)? == WaitOutcome::Granted {
+        let result = stop(node, false, RequestOptions::default(), json);
+        if refusal(&result).is_none() {
+            return result;
+        }
+        sleep(wait_for_turn::POLL_INTERVAL);
+    }
+    shutdown(node, false, true, json)
+}
+
+/// Returns the node's reason if it has refused to stop.
+fn refusal(result: &Result<(), CliError>) -> Option<&str> {
+    match result {
+        Err(CliError::Client(ClientError::Refused(error))) if error.code == ErrorCode::NotYet => {
+            Some(&error.message)
+        }
+        _ => None,
+    }
+}
+
+fn stop(node: &NodeArgs, disconnect: bool, options: RequestOptions, json: bool) -> Result<(), CliError> {
     let mut client = socket_selection::connect(node)?;
     let mut sessions = None;
-    client.request(Request::Shutdown { disconnect }, |reply| match reply {
+    client.request_with(Request::Shutdown { disconnect }, options, |reply| match reply {
         Reply::ShuttingDown { sessions: number } => {
             sessions = Some(number);
             Ok(())
@@ -28,8 +65,16 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, json: bool) -> Result<(), Cli
         return Err(CliError::Failure(format!("the daemon has not exited after {waited} s; check its log")));
     }
     if json {
-        return output::print_json(&serde_json::json!({ "sessions": sessions, "disconnected": disconnect }));
+        let report =
+            serde_json::json!({ "sessions": sessions, "disconnected": disconnect, "forced": options.force });
+        return output::print_json(&report);
     }
-    let action = if disconnect { "disconnected" } else { "kept for the next start" };
+    let action = match () {
+        () if disconnect => "disconnected",
+        () if options.force => {
+            "will be lost unless another node serves, or a quorum returns before the LACs time out"
+        }
+        () => "kept for the next start",
+    };
     output::print(format_args!("stopped; {} {action}", human::count(sessions, "session")))
 }

@@ -11,6 +11,7 @@ mod outages;
 mod proxy;
 mod schema;
 mod security;
+mod shutdown;
 mod timeline;
 
 use std::io::{BufRead, BufReader};

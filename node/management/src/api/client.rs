@@ -5,6 +5,9 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use serde::Serialize;
+
+use super::RequestOptions;
 use super::types::{ApiError, Reply, Request, VERSION, VersionedRequest};
 
 /// A node that does not respond for this long is considered hung.
@@ -75,9 +78,19 @@ impl Client {
     pub fn request<E: From<ClientError>>(
         &mut self,
         request: Request,
+        take: impl FnMut(Reply) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.request_with(request, RequestOptions::default(), take)
+    }
+
+    /// Like [`Self::request`], with options.
+    pub fn request_with<E: From<ClientError>>(
+        &mut self,
+        request: Request,
+        options: RequestOptions,
         mut take: impl FnMut(Reply) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.send(request)?;
+        self.send(request, options)?;
         loop {
             match self.receive()? {
                 Reply::End { .. } => return Ok(()),
@@ -100,8 +113,16 @@ impl Client {
         }
     }
 
-    fn send(&mut self, request: Request) -> Result<(), ClientError> {
-        let mut line = serde_json::to_vec(&VersionedRequest { version: VERSION, request })
+    fn send(&mut self, request: Request, options: RequestOptions) -> Result<(), ClientError> {
+        #[derive(Serialize)]
+        struct Line {
+            #[serde(flatten)]
+            request: VersionedRequest,
+            #[serde(flatten)]
+            options: RequestOptions,
+        }
+        let request = VersionedRequest { version: VERSION, request };
+        let mut line = serde_json::to_vec(&Line { request, options })
             .map_err(|error| self.protocol_error(error.to_string()))?;
         line.push(b'\n');
         match self.reader.get_mut().write_all(&line) {

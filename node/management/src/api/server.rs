@@ -28,8 +28,8 @@ use super::types::{
 };
 use super::why_report::{TraceLine, WhyReport};
 use super::{
-    Condition, HolderReport, LacInfo, Listener, OperatorAction, QualityQueryTarget, SeriesReport,
-    TimelineQuery, TimelineReport, audit,
+    Condition, HolderReport, LacInfo, Listener, OperatorAction, QualityQueryTarget, RequestOptions,
+    SeriesReport, TimelineQuery, TimelineReport, audit,
 };
 
 const LOG_TARGET: &str = "holdfast::api::server";
@@ -182,6 +182,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
     }
 
+    /// Fails if a shutdown that is meant to keep the sessions would lose them.
+    fn check_shutdown(&self) -> Result<(), ApiError> {
+        Ok(())
+    }
+
     /// Records a command in the timeline. `failure` is its error.
     fn record_action(&self, _action: OperatorAction, _failure: Option<&ApiError>) {}
 
@@ -275,7 +280,8 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
             return Ok(());
         }
         let oversized = line.len() as u64 == MAX_REQUEST && !line.ends_with(b"\n");
-        let outcome = match parse_request(&line, oversized) {
+        let outcome = match parse_request(&line, oversized).and_then(|request| admit(request, &line, backend))
+        {
             Ok(request) => {
                 audit::log_request(operator, &request);
                 if matches!(request, Request::Shutdown { .. }) {
@@ -298,6 +304,15 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
             return Ok(());
         }
     }
+}
+
+/// Refuses a harmful shutdown, before the audit log would report the node as stopped.
+fn admit(request: Request, line: &[u8], backend: &impl ApiBackend) -> Result<Request, ApiError> {
+    let is_forced = || serde_json::from_slice(line).is_ok_and(|options: RequestOptions| options.force);
+    if matches!(request, Request::Shutdown { disconnect: false }) && !is_forced() {
+        backend.check_shutdown()?;
+    }
+    Ok(request)
 }
 
 fn parse_request(line: &[u8], oversized: bool) -> Result<Request, ApiError> {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_cluster::commands::Move;
+use holdfast_cluster::liveness::Health;
 use holdfast_cluster::table::Shares;
 use holdfast_cluster::{NodeId, Verdict};
 use holdfast_control::actors::context::NodeHandles;
@@ -22,6 +23,7 @@ use tokio::time::{Duration, timeout};
 
 use super::{frozen_queries, handover, leader_commands, rolling_restart, status};
 use crate::backend::ProcessState;
+use crate::commands::shutdown;
 use crate::recovery::promotion::PromotionCandidate;
 
 /// How long to wait for the table to accept or reject a move.
@@ -49,6 +51,12 @@ pub async fn execute(
             return PromotionCandidate { config, members, table }.promote(force).await;
         }
         ClusterOperation::TakeTurn { .. } => {
+            // Taking the lock writes a file. On a stalled disk, the client would time out and systemd send SIGTERM.
+            if process.pulses.condition().health == Health::Hung
+                && shared.table.published().frozen().is_none()
+            {
+                shutdown::check(shared)?;
+            }
             rolling_restart::acquire_lock(shared, members).await.map(|()| 0)?
         }
         ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } | ClusterOperation::Rebalance => {

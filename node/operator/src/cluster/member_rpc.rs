@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
-use holdfast_management::api::{ApiBackend, ApiError, ClusterOperation, ErrorCode, WorstLine};
+use holdfast_management::api::{
+    ApiBackend, ApiError, ClusterOperation, ErrorCode, RequestOptions, WorstLine,
+};
 use holdfast_runtime::members::topics::{Topic, TopicListener};
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::logging::EscapedText;
@@ -115,14 +117,24 @@ impl MemberRpc {
         node: Option<NodeId>,
         question: MemberRequest,
     ) -> Result<T, ApiError> {
+        self.ask_with(node, question, RequestOptions::default()).await
+    }
+
+    /// Like [`Self::ask`], with options.
+    pub async fn ask_with<T: DeserializeOwned>(
+        &self,
+        node: Option<NodeId>,
+        question: MemberRequest,
+        options: RequestOptions,
+    ) -> Result<T, ApiError> {
         let answer = match node.filter(|node| *node != self.backend.shared.config.load().node.id) {
             // Run it on the node's own runtime, so that it completes even if the client disconnects.
             None => self
                 .runtime
-                .spawn(handle_request(self.backend.clone(), question))
+                .spawn(handle_request(self.backend.clone(), question, options))
                 .await
                 .map_err(internal)??,
-            Some(node) => self.request_remote(node, &question).await?,
+            Some(node) => self.request_remote(node, &question, options).await?,
         };
         serde_json::from_value(answer).map_err(internal)
     }
@@ -143,7 +155,12 @@ impl MemberRpc {
         Ok(quality::worst(shared, &process.quality, named).await)
     }
 
-    async fn request_remote(&self, node: NodeId, question: &MemberRequest) -> Result<Value, ApiError> {
+    async fn request_remote(
+        &self,
+        node: NodeId,
+        question: &MemberRequest,
+        options: RequestOptions,
+    ) -> Result<Value, ApiError> {
         let shared = &self.backend.shared;
         let members = shared.members.as_ref().filter(|_| shared.config.load().has_member(node));
         let members = members
@@ -151,7 +168,7 @@ impl MemberRpc {
         let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(QUEUED_CHUNKS_MAX));
         self.open.lock().retain(|_, sender| !sender.is_closed());
         self.open.lock().insert(number, sender);
-        let order = message(KIND_REQUEST, number, json!(question).to_string().as_bytes());
+        let order = message(KIND_REQUEST, number, &encode_request(question, options));
         let answer = async {
             members.peers().send(node, Frame::Order(order)).then_some(())?;
             let mut bytes = Vec::new();
@@ -182,13 +199,14 @@ impl MemberRpc {
     /// Spawns the handler for another member's request. Returns `None` if too many requests are in progress.
     fn spawn_request_handler(&self, from: NodeId, number: u64, question: &[u8]) -> Option<()> {
         let (permit, backend) = (self.answering.clone().try_acquire_owned().ok()?, self.backend.clone());
+        let options = decode_options(question).unwrap_or_default();
         let question = serde_json::from_slice(question).map_err(internal);
         self.runtime.spawn(async move {
             if let Ok(MemberRequest::Reload { operator } | MemberRequest::Shutdown { operator, .. }) = &question {
                 let operator = EscapedText(operator.as_bytes());
                 tracing::info!(target: LOG_TARGET, %operator, through = from.get(), "an operator sent a command through another member");
             }
-            let answer = json!(async { handle_request(backend.clone(), question?).await }.await).to_string();
+            let answer = json!(async { handle_request(backend.clone(), question?, options).await }.await).to_string();
             let mut pieces = answer.as_bytes().chunks(CHUNK_BYTES).peekable();
             while let Some((piece, members)) = pieces.next().zip(backend.shared.members.as_ref()) {
                 let kind = if pieces.peek().is_some() { KIND_REPLY_CHUNK } else { KIND_REPLY_END };
@@ -225,7 +243,11 @@ impl TopicListener for MemberRpc {
     }
 }
 
-async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> Result<Value, ApiError> {
+async fn handle_request(
+    backend: Arc<NodeBackend>,
+    question: MemberRequest,
+    options: RequestOptions,
+) -> Result<Value, ApiError> {
     match question {
         MemberRequest::Status { counters } => Ok(json!(backend.status(counters).await?)),
         MemberRequest::WorstLines { lac } => {
@@ -246,6 +268,9 @@ async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> R
                 let node = backend.shared.config.load().node.id;
                 backend.cluster(ClusterOperation::TakeTurn { node }).await?;
             }
+            if !disconnect && !options.force {
+                backend.check_shutdown()?;
+            }
             tokio::spawn(async move {
                 sleep(SHUTDOWN_DELAY).await;
                 // The only error is that the node is stopping already.
@@ -256,10 +281,38 @@ async fn handle_request(backend: Arc<NodeBackend>, question: MemberRequest) -> R
     }
 }
 
+/// The options are a field of the request that uses them, which an earlier release ignores.
+fn encode_request(request: &MemberRequest, options: RequestOptions) -> Vec<u8> {
+    let mut request = json!(request);
+    if let Some(fields) = request.get_mut("shutdown") {
+        fields["options"] = json!(options);
+    }
+    request.to_string().into_bytes()
+}
+
+fn decode_options(request: &[u8]) -> Option<RequestOptions> {
+    let request: Value = serde_json::from_slice(request).ok()?;
+    RequestOptions::deserialize(&request["shutdown"]["options"]).ok()
+}
+
 fn message(kind: u8, number: u64, body: &[u8]) -> Vec<u8> {
     Topic::Management.encode(&[&[kind], &number.to_be_bytes()[..], body].concat())
 }
 
 fn internal(error: impl ToString) -> ApiError {
     ApiError::new(ErrorCode::Internal, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_reach_the_member_and_leave_the_request_readable() {
+        let request = MemberRequest::Shutdown { operator: "ada".into(), disconnect: false, in_turn: false };
+        let forced = encode_request(&request, RequestOptions { force: true });
+        assert_eq!(decode_options(&forced), Some(RequestOptions { force: true }));
+        assert!(matches!(serde_json::from_slice(&forced), Ok(MemberRequest::Shutdown { .. })));
+        assert_eq!(decode_options(json!(request).to_string().as_bytes()), None);
+    }
 }

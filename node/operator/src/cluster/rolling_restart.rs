@@ -13,6 +13,7 @@ use holdfast_runtime::members::Members;
 use tokio::time::Instant;
 
 use super::leader_commands;
+use crate::commands::shutdown;
 use failback_after_restart::write_marker_file;
 pub use failback_after_restart::{expect_share, take_share, take_share_after_restart};
 
@@ -31,6 +32,7 @@ pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(),
     if shared.table.published().frozen().is_some() {
         return members.freeze_state().request_restart(clock::since_boot()).map_err(not_yet);
     }
+    shutdown::check(shared)?;
     let leader = match leader_commands::wait_for_leader(shared).await {
         Ok(leader) => leader,
         // An isolated node no longer forwards, so it can stop at any time.

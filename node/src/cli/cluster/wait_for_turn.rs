@@ -12,7 +12,7 @@ use holdfast_management::api::{ClientError, ClusterOperation, ErrorCode, Reply, 
 
 use crate::cli::{CliError, NodeArgs, output, request};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Each notification extends the service manager's stop timeout by this much.
 const STOP_TIMEOUT_EXTENSION: Duration = Duration::from_secs(60);
 /// The longest time for which a host shutdown is delayed. The other hosts may be shutting down too, and may
@@ -27,9 +27,19 @@ pub struct LockTimeoutArgs {
     patience: Option<Duration>,
 }
 
-/// Blocks until the node may stop. The node keeps serving in the meantime.
-pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience: timeout }: LockTimeoutArgs) -> Result<(), CliError> {
-    let start = Instant::now();
+/// How the wait has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitOutcome {
+    Granted,
+    TimedOut,
+}
+
+/// Blocks until the node may stop. The node keeps serving in the meantime. The timeouts count from `start`.
+pub fn wait(
+    node: &NodeArgs,
+    LockTimeoutArgs { patience: timeout }: LockTimeoutArgs,
+    start: Instant,
+) -> Result<WaitOutcome, CliError> {
     let mut printed = String::new();
     // The first reply can take seconds if a leader is being elected or does not respond.
     service_manager::extend_stop_timeout(
@@ -39,7 +49,7 @@ pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience: timeout }: LockTimeoutA
     while let Some(reason) = reason_to_wait(node)? {
         let text = format!(
             "the node keeps running its current binary and waits for its turn to stop: {reason} (\"holdfast \
-             shutdown\" stops it without waiting)"
+             shutdown --force\" stops it without waiting)"
         );
         if text != printed {
             output::print_stderr(format_args!("holdfast: {text}"));
@@ -50,15 +60,15 @@ pub fn wait(node: &NodeArgs, LockTimeoutArgs { patience: timeout }: LockTimeoutA
             output::print_stderr(
                 "holdfast: the host is shutting down and cannot wait any longer; the node stops now",
             );
-            return Ok(());
+            return Ok(WaitOutcome::TimedOut);
         }
         if timeout.is_some_and(|timeout| start.elapsed() >= timeout) {
             output::print_stderr("holdfast: the wait for the other members timed out; the node stops now");
-            return Ok(());
+            return Ok(WaitOutcome::TimedOut);
         }
         sleep(POLL_INTERVAL);
     }
-    Ok(())
+    Ok(WaitOutcome::Granted)
 }
 
 /// Requests the restart lock. Returns the reason why the node must wait, or `None` if it may stop.

@@ -145,6 +145,8 @@ fn all_members_freeze_and_are_restarted_one_by_one_without_the_bug() {
     assert_contains(&get(&cluster, 1, "/ready"), "503");
     assert_eq!([stop_in_turn(&cluster, 2), second].map(Process::end), [Some(0); 2]);
 
+    let refused = cluster.holdfast(&["shutdown", "--config", "3.toml"]);
+    assert_contains(&text(&refused.stderr), "Start the other members first");
     let last_stop = stop_in_turn(&cluster, 3);
     cluster.until("the last node waits", || {
         fs::read_to_string(cluster.path("turn.log"))

@@ -4,7 +4,8 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{
-    ApiBackend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, Request, StatusReport,
+    ApiBackend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, Request, RequestOptions,
+    StatusReport,
 };
 use holdfast_operator::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
@@ -274,6 +275,10 @@ struct Shutdown {
     /// Whether to answer with status 409 while the cluster cannot do without the node. Repeat the request then.
     #[serde(default)]
     in_turn: bool,
+    /// Whether to stop a node that rides through the loss of its quorum, which can lose all sessions. Such a node
+    /// otherwise answers with status 409. It does not override `in_turn`.
+    #[serde(default)]
+    force: bool,
 }
 
 /// Stop one node
@@ -286,7 +291,7 @@ async fn shutdown(web: WebStateExtractor, audit: Audit, Body(it): Body<Shutdown>
         in_turn: it.in_turn,
     };
     let (node, disconnect) = (Some(NodeId::new(it.node)), it.disconnect);
-    let stop = web.members.ask::<()>(node, question);
+    let stop = web.members.ask_with::<()>(node, question, RequestOptions { force: it.force });
     web.recorded_on(node, &audit, Request::Shutdown { disconnect }, stop).await?;
     Ok(StatusCode::ACCEPTED)
 }

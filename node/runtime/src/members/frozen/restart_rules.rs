@@ -119,6 +119,13 @@ impl FreezeState {
         self.restart
     }
 
+    /// Whether this member has its turn to restart, or another member would keep the sessions online.
+    pub fn may_stop(&self) -> bool {
+        self.restart == RestartRequestState::Taken
+            || self.replaced_since.is_some()
+            || self.inputs.as_ref().is_some_and(|view| view.check_forwarding().is_ok())
+    }
+
     /// Requests permission to be restarted.
     ///
     /// # Errors

@@ -1,0 +1,28 @@
+//! Keeps an operator from stopping a node that rides through. Such a node cannot hand its sessions over, and its next
+//! process would forward nothing without a quorum.
+
+use holdfast_management::api::{ApiError, ErrorCode};
+use holdfast_monitoring::watchers::ride_through_status;
+use holdfast_runtime::table::RuntimeHandles;
+use holdfast_service::human;
+
+/// Fails if the node must not stop unless the operator forces it to.
+pub fn check(common: &RuntimeHandles) -> Result<(), ApiError> {
+    let Some(members) = &common.members else { return Ok(()) };
+    let (published, sessions) = (common.table.published(), common.directory.sessions() as u64);
+    let serves = sessions > 0 && !members.is_witness(published.me()) && !members.is_removed(published.me());
+    if !serves || ride_through_status::remaining(common).is_none() {
+        return Ok(());
+    }
+    let remedy = match published.frozen() {
+        Some(_) if members.freeze_state().may_stop() => return Ok(()),
+        Some(_) => "Start the other members first",
+        None => "Restore the quorum first, or see \"holdfast cluster promote\"",
+    };
+    let text = format!(
+        "this node is riding through the loss of its quorum, and stopping it can lose {}: it cannot hand over \
+         its tunnels, and forwards nothing after a restart until there is a quorum. {remedy}",
+        human::count(sessions, "session")
+    );
+    Err(ApiError::new(ErrorCode::NotYet, text))
+}
