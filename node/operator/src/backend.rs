@@ -456,6 +456,7 @@ impl ApiBackend for NodeBackend {
     async fn disconnect(&self, id: TunnelOrSessionId) -> Result<u64, ApiError> {
         let shared = &self.shared;
         frozen_queries::refuse_if_frozen(shared)?;
+        disconnect::wait_if_unknown(shared, id).await;
         let missing =
             || ApiError::new(ErrorCode::NotFound, format!("{id} does not exist; see \"holdfast sessions\""));
         let sessions = match id {

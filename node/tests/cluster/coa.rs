@@ -12,7 +12,7 @@ use holdfast_host::process::Process;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::fixture::{POOL, TestCluster, member, text};
+use crate::fixture::{POOL, TestCluster, member, others, text};
 use crate::mock_radius::{MockRadius, SECRET, START, STOP};
 use crate::subscriber_traffic::{PingingLac, l2tp_address};
 
@@ -110,26 +110,12 @@ fn start(cluster: &TestCluster) -> (MockRadius, Vec<Process>) {
     (server, daemons)
 }
 
-/// Connects the subscriber, and waits until every node lists it. A node that lags would answer with Error-Cause 503.
-fn dial_and_replicate(cluster: &TestCluster, owner: u8) -> PingingLac {
-    let mut line = PingingLac::dial(cluster, owner, false);
-    for config in ["1.toml", "2.toml", "3.toml"] {
-        cluster.until("every node has the session", || {
-            line.poll();
-            let output = cluster.holdfast(&["sessions", "--json", "--config", config]);
-            let sessions: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-            sessions[0]["user"] == USER
-        });
-    }
-    line
-}
-
 // This test is long because the effect of each request depends on the earlier ones.
 #[test]
 fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     let cluster = TestCluster::new();
     let (server, _daemons) = start(&cluster);
-    let mut line = dial_and_replicate(&cluster, 1);
+    let mut line = PingingLac::dial(&cluster, 1, false);
     let mut client = CoaClient::new(&cluster);
     let change = |class: &'static str| {
         move |b: &mut Builder| {
@@ -204,6 +190,27 @@ fn s_157_s_158_s_159_any_node_executes_valid_requests_exactly_once() {
     assert_eq!(reply, (Code::DISCONNECT_NAK, Some(503)));
 }
 
+#[test]
+fn node_that_has_missed_the_login_still_finds_the_session() {
+    let cluster = TestCluster::new();
+    let (_server, daemons) = start(&cluster);
+    // A long lease stays valid while the node is suspended.
+    cluster.edit(1, |file| file.replace("[cluster]\n", "[cluster]\nfailure_timeout = \"2s\"\n"));
+    cluster.until("all have the long timeout", || {
+        (1..=3).all(|node| cluster.status(node)["lease_ms"].as_u64() > Some(1_000))
+    });
+    let leader = cluster.leader(1);
+    let (lagging, mut client) = (others(leader)[0], CoaClient::new(&cluster));
+    let daemon = &daemons[usize::from(lagging) - 1];
+    daemon.signal(Signal::SIGSTOP).unwrap();
+    let mut line = PingingLac::dial(&cluster, leader, false);
+    let request =
+        client.request(Code::DISCONNECT_REQUEST, 0, SECRET, |b| _ = b.text(attribute::USER_NAME, USER));
+    client.send(&cluster, lagging, &request);
+    daemon.signal(Signal::SIGCONT).unwrap();
+    assert_eq!(client.answer(&cluster, &mut line, lagging)[0], Code::DISCONNECT_ACK.0, "{}", cluster.logs());
+}
+
 /// Disconnects the session through a node that does not own it.
 type DisconnectFn = fn(&TestCluster, &mut PingingLac);
 
@@ -214,7 +221,7 @@ fn end_by_server(cluster: &TestCluster, line: &mut PingingLac) {
 }
 
 fn end_by_operator(cluster: &TestCluster, _: &mut PingingLac) {
-    let sessions = cluster.holdfast(&["sessions", "--json", "--config", "3.toml"]);
+    let sessions = cluster.holdfast(&["sessions", "--json", "--config", "2.toml"]);
     let sessions: Value = serde_json::from_slice(&sessions.stdout).expect("JSON");
     let id = format!("{}/{}", sessions[0]["tunnel_id"], sessions[0]["session_id"]);
     let done = cluster.holdfast(&["disconnect", &id, "--config", "3.toml"]);
@@ -228,7 +235,7 @@ fn acknowledged_disconnect_completes_after_the_owner_is_killed() {
     let (server, mut daemons) = start(&cluster);
     let commands: [(u8, DisconnectFn); 2] = [(1, end_by_server), (2, end_by_operator)];
     for (owner, order) in commands {
-        let mut line = dial_and_replicate(&cluster, owner);
+        let mut line = PingingLac::dial(&cluster, owner, false);
         line.drops_ppp = true;
         order(&cluster, &mut line);
         daemons.remove(0).stop(Signal::SIGKILL);
@@ -284,7 +291,7 @@ fn the_next_owner_ends_a_session_at_its_expiry_date() {
     const SESSION_TIMEOUT: u32 = 5;
     let cluster = TestCluster::new();
     let (server, mut daemons) = start(&cluster);
-    let (mut line, mut client) = (dial_and_replicate(&cluster, 1), CoaClient::new(&cluster));
+    let (mut line, mut client) = (PingingLac::dial(&cluster, 1, false), CoaClient::new(&cluster));
     let end = time::OffsetDateTime::now_utc() + Duration::from_secs(5);
     let date = format!("{}T{}Z", end.date(), end.time());
     let reply = client.ask(&cluster, &mut line, 2, Code::COA_REQUEST, |b| {

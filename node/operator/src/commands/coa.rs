@@ -328,8 +328,12 @@ async fn execute_request(
     let wanted = parse(&NasIdentity::of(&shared.config.load())).or_else(|error| {
         shared.directory.nas().in_use().iter().find_map(|nas| parse(nas).ok()).ok_or(error)
     })?;
-    // Without a quorum the table may be outdated, and the owner would apply the request long after its client gave up.
+    // Without a quorum, the owner would apply the request long after its client gave up.
     wait_until(until, || has_quorum(shared)).await?;
+    // An outdated table could lack the session, or match the user's previous one.
+    if !super::catch_up::wait(&shared.table, until).await {
+        return Err(RequestError::Unknown("this node has not caught up with the session table"));
+    }
     let (is_exact, has_network) = (wanted.is_exact(), wanted.has_network());
     let mut found = find_sessions(shared, wanted, vrfs.clone(), request.is_disconnect()).await;
     vrfs.check(shared.directory.vrfs(), &found, has_network)?;

@@ -27,6 +27,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How often the command is resent to the owner.
 const RESEND_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long to wait for this node's table before a target is reported as missing.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Lets this node's table catch up if it lacks the target, whose ID may come from another node.
+pub async fn wait_if_unknown(shared: &NodeHandles, target: TunnelOrSessionId) {
+    let is_known = match target {
+        TunnelOrSessionId::Tunnel(tunnel) => shared.directory.tunnel(tunnel).is_some(),
+        TunnelOrSessionId::Session(tunnel, session) => shared.directory.session(tunnel, session).is_some(),
+    };
+    if !is_known {
+        super::catch_up::wait(&shared.table, Instant::now() + CATCH_UP_TIMEOUT).await;
+    }
+}
+
 /// Disconnects a session or tunnel. Returns once the table has recorded the disconnect, which any later owner
 /// then completes.
 ///
