@@ -18,7 +18,7 @@ impl Process {
     pub fn add_member(&mut self, node: u64) -> bool {
         let group = self.replica().members();
         if group.voters.contains(&NodeId::new(node)) && !group.is_joint() {
-            return true;
+            return self.is_membership_known();
         }
         if !group.contains(NodeId::new(node)) {
             self.inbox.push_back(TableThreadInput::Members(MemberChange::Learner(NodeId::new(node))));
@@ -34,7 +34,7 @@ impl Process {
     pub fn remove_member(&mut self, node: u64) -> bool {
         let group = self.replica().members();
         if !group.contains(NodeId::new(node)) {
-            return true;
+            return self.is_membership_known();
         }
         let is_alive = |voter| self.members.alive.contains(&voter);
         if check_removal(&group.voters, NodeId::new(node), is_alive).is_err() {
@@ -49,6 +49,11 @@ impl Process {
             self.drain();
         }
         false
+    }
+
+    fn is_membership_known(&self) -> bool {
+        let is_alive = |voter| self.liveness.is_alive(voter);
+        self.replica().voters_unaware_of_membership(&self.liveness.applied(), is_alive).is_empty()
     }
 
     /// Moves all tunnel groups away from node `from`, or gives node `to` its fair share of them. With

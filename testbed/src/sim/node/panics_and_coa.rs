@@ -106,15 +106,17 @@ impl Process {
             self.fact(ObservedEvent::DisconnectRequested { serial: row.call_serial });
         }
         let what = format!("{order:?}");
-        session_commands::send(&self.runtime.shared, &order);
-        self.commands.push(order);
+        self.commands.push((self.runtime.table.replica_mut().begin_read(), order));
         Some(what)
     }
 
     /// Answers the requests that are done, and repeats the others.
     pub(super) fn retry_coa_requests(&mut self) {
         let (shared, is_due) = (&self.runtime.shared, self.ticks.is_multiple_of(REPEAT_TICKS));
-        self.commands.retain(|order| {
+        self.commands.retain_mut(|(read, order)| {
+            if !self.runtime.table.replica().poll_read(read) {
+                return true;
+            }
             let outcome = session_commands::outcome(shared, order);
             match outcome {
                 Some(RemoteCommandOutcome::Done) => shared.metrics.count(Counter::CoaDone),

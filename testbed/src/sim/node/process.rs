@@ -100,7 +100,7 @@ pub struct Process {
     pub(super) accounting: AccountingState,
     pub(super) radius: SimulatedRadius,
     /// CoA and Disconnect requests that this process has received and not answered yet.
-    pub(super) commands: Vec<RemoteSessionCommand>,
+    pub(super) commands: Vec<(holdfast_cluster::replica::PendingRead, RemoteSessionCommand)>,
     pub(super) relay_budget: RelayBudget,
     /// Start time by this node's clock.
     pub(super) started: Duration,
@@ -225,6 +225,7 @@ impl Process {
             self.carry_traffic();
         }
         self.decide_ride_through();
+        self.update_announcement();
         self.poll_radius();
         self.retry_coa_requests();
         self.runtime.handle_timeout();

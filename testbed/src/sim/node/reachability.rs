@@ -6,8 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use holdfast_cluster::limits::WAY_LOOK_INTERVAL_MS;
-use holdfast_cluster::ways::{Extent, Found, Lookout, Ways};
+use holdfast_cluster::ways::{Found, Lookout, Ways};
 use holdfast_io::anycast::AnnouncementLevel;
+use holdfast_monitoring::watchers::announcement_damping::AnnouncementDamper;
 use holdfast_monitoring::watchers::reachability::{LacSampler, check_core};
 use holdfast_monitoring::watchers::readiness::ReadinessInputs;
 use holdfast_runtime::members::placement::{best_reachability, others_reach_core};
@@ -39,6 +40,7 @@ pub(super) struct ReachabilityWatcher {
     lacs: Lookout,
     core: Lookout,
     sampler: LacSampler,
+    announcement: AnnouncementDamper,
     started: Option<Duration>,
     /// See [`Process::time_to_first_lac`].
     time_to_first_lac: Option<Duration>,
@@ -92,19 +94,21 @@ impl Process {
         if !self.runtime.has_groups() || self.witnesses.contains(&self.node()) {
             return None;
         }
-        // With full reachability, no other node can be better.
-        let is_whole = self.watch.reach.is_some_and(|reach| reach.now() == Extent::Whole);
+        Some(self.watch.announcement.level()).filter(|level| *level != AnnouncementLevel::Withdrawn)
+    }
+
+    /// Decides what the node announces, as the daemon's health monitor does.
+    pub(super) fn update_announcement(&mut self) {
         let facts = ReadinessInputs {
+            is_isolated: !self.runtime.has_groups(),
             is_lonely: self.lacks_quorum,
             ways: self.watch.reach,
-            others: match is_whole {
-                true => None,
-                false => best_reachability(&self.members.reach, self.node(), &self.witnesses),
-            },
+            others: best_reachability(&self.members.reach, self.node(), &self.witnesses),
             health: self.health.health,
             healthy_others: self.best_of_healthy(),
             ..ReadinessInputs::default()
         };
-        Some(facts.standing()).filter(|level| *level != AnnouncementLevel::Withdrawn)
+        let well = self.health.candidates.best_well(self.now, |node| !self.witnesses.contains(&node));
+        self.watch.announcement.update(self.now, facts, well);
     }
 }
