@@ -104,6 +104,10 @@ impl OptionHandling for IpcpOptions {
         Ok(())
     }
 
+    fn asks_for_address(&mut self, requested: &[ConfigOption]) -> bool {
+        requested.contains(&ConfigOption::new(ipcp_option::IP_ADDRESS, Ipv4Addr::UNSPECIFIED.octets()))
+    }
+
     fn nak_becomes_reject(&mut self, refused: &[ConfigOption]) -> Result<(), Cause> {
         if refused.iter().any(|option| option.kind == ipcp_option::IP_ADDRESS) {
             if self.rejects == MAX_ADDRESS_REJECTS {

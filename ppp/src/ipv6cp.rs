@@ -148,6 +148,10 @@ impl OptionHandling for Ipv6cpOptions {
         Ok(())
     }
 
+    fn asks_for_address(&mut self, requested: &[ConfigOption]) -> bool {
+        requested.contains(&ConfigOption::new(INTERFACE_IDENTIFIER, ZERO_ID))
+    }
+
     fn nak_becomes_reject(&mut self, _: &[ConfigOption]) -> Result<(), Cause> {
         if self.rejects == MAX_IDENTIFIER_REJECTS {
             return Err(Cause::AddressRefused(Ncp::Ipv6cp));

@@ -115,6 +115,10 @@ impl OptionHandling for NcpOptions {
         self.handling().apply_reject(options)
     }
 
+    fn asks_for_address(&mut self, requested: &[ConfigOption]) -> bool {
+        self.handling().asks_for_address(requested)
+    }
+
     fn nak_becomes_reject(&mut self, refused: &[ConfigOption]) -> Result<(), Cause> {
         self.handling().nak_becomes_reject(refused)
     }

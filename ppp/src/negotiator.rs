@@ -15,6 +15,10 @@ use crate::packet::{ConfigOption, HEADER, Packet, encode_options, parse_options}
 /// The longest restart period: doubling stops at RFC 1661's default for the restart timer (§4.6).
 pub(crate) const MAX_RESTART_PERIOD: Duration = Duration::from_secs(3);
 
+/// A peer reacts to a Nak at once. The same options after this long come from its restart timer, even if they have a
+/// new identifier.
+const RETRANSMISSION_DELAY_MIN: Duration = Duration::from_millis(500);
+
 /// The answer to a Configure-Request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigureReply {
@@ -36,6 +40,10 @@ pub(crate) trait OptionHandling {
     fn apply_nak(&mut self, options: &[ConfigOption], exhausted: bool) -> Result<(), Cause>;
     /// Handles a Configure-Reject of these local options.
     fn apply_reject(&mut self, options: &[ConfigOption]) -> Result<(), Cause>;
+    /// Whether the peer asks to be assigned an address. A Reject would leave it without one.
+    fn asks_for_address(&mut self, _requested: &[ConfigOption]) -> bool {
+        false
+    }
     /// Called when these options get a Reject instead of a Nak, because Max-Failure is reached. An error
     /// aborts the protocol.
     fn nak_becomes_reject(&mut self, _refused: &[ConfigOption]) -> Result<(), Cause> {
@@ -85,12 +93,25 @@ struct SentRequest {
     answered: bool,
 }
 
+/// Our last reply to a Configure-Request, if it was a Nak.
+#[derive(Debug)]
+struct SentNak {
+    id: u8,
+    request: Vec<u8>,
+    wanted: Vec<ConfigOption>,
+    at: Duration,
+}
+
 /// The automaton of one protocol with its counters and its timer.
 #[derive(Debug)]
 pub(crate) struct Negotiator {
     state: State,
     restarts_left: u32,
     naks_sent: u32,
+    /// Naks that answered a retransmission. They do not count towards Max-Failure, which is meant for a negotiation
+    /// that does not converge, and not for packet loss.
+    naks_repeated: u32,
+    last_nak: Option<Box<SentNak>>,
     naks_received: u32,
     period: Duration,
     deadline: Option<Duration>,
@@ -105,6 +126,8 @@ impl Negotiator {
             state: State::Initial,
             restarts_left: 0,
             naks_sent: 0,
+            naks_repeated: 0,
+            last_nak: None,
             naks_received: 0,
             period: Duration::ZERO,
             deadline: None,
@@ -200,7 +223,7 @@ impl Negotiator {
     ) -> Result<(), NegotiationError> {
         let event = match packet.code {
             code::CONFIGURE_REQUEST => {
-                let answer = self.evaluate_request(packet, options, run.config)?;
+                let answer = self.evaluate_request(run.now, packet, options, run.config)?;
                 self.reply_to_request(packet, &answer, options, run);
                 return Ok(());
             }
@@ -222,6 +245,7 @@ impl Negotiator {
     /// (RFC 1661 §4.6).
     pub(crate) fn evaluate_request(
         &mut self,
+        now: Duration,
         packet: &Packet<'_>,
         options: &mut dyn OptionHandling,
         config: &LinkConfig,
@@ -230,12 +254,19 @@ impl Negotiator {
         if !self.is_negotiating() {
             return Ok(ConfigureReply::Ack);
         }
+        if let Some(nak) = self.lost_nak(now, packet, config) {
+            return Ok(ConfigureReply::Nak(nak.wanted.clone()));
+        }
         let answer = options.evaluate_request(&requested).map_err(NegotiationError::Fatal)?;
         let ConfigureReply::Nak(wanted) = &answer else {
             return Ok(answer);
         };
         if self.naks_sent < config.max_failure {
             return Ok(answer);
+        }
+        if options.asks_for_address(&requested) {
+            let may_repeat = self.naks_sent - config.max_failure < config.max_configure;
+            return may_repeat.then_some(answer).ok_or(NegotiationError::Fatal(options.disagreement()));
         }
         let refused: Vec<_> = requested
             .into_iter()
@@ -246,6 +277,16 @@ impl Negotiator {
         }
         options.nak_becomes_reject(&refused).map_err(NegotiationError::Fatal)?;
         Ok(ConfigureReply::Reject(refused))
+    }
+
+    /// Returns the Nak that the peer has missed, if this request is a retransmission. Max-Configure bounds these, so that
+    /// a peer that ignores Naks still reaches Max-Failure.
+    fn lost_nak(&self, now: Duration, request: &Packet<'_>, config: &LinkConfig) -> Option<&SentNak> {
+        self.last_nak.as_deref().filter(|nak| {
+            nak.request == request.data
+                && (nak.id == request.id || now >= nak.at + RETRANSMISSION_DELAY_MIN)
+                && self.naks_repeated < config.max_configure
+        })
     }
 
     /// Passes an evaluated Configure-Request to the automaton, which sends the reply.
@@ -376,6 +417,7 @@ impl Negotiator {
         }
         if !self.timer_runs() {
             self.deadline = None;
+            self.last_nak = None;
         }
     }
 
@@ -415,14 +457,20 @@ impl Negotiator {
         let id = packet.id;
         match answer {
             ConfigureReply::Ack => {
-                self.naks_sent = 0;
+                (self.naks_sent, self.naks_repeated, self.last_nak) = (0, 0, None);
                 run.send(Packet { code: code::CONFIGURE_ACK, id, data: packet.data });
             }
             ConfigureReply::Nak(options) => {
-                self.naks_sent += 1;
+                match self.lost_nak(run.now, packet, run.config) {
+                    Some(_) => self.naks_repeated += 1,
+                    None => self.naks_sent += 1,
+                }
+                let (request, wanted) = (packet.data.to_vec(), options.clone());
+                self.last_nak = Some(Box::new(SentNak { id, request, wanted, at: run.now }));
                 run.send(Packet { code: code::CONFIGURE_NAK, id, data: &encode_options(options) });
             }
             ConfigureReply::Reject(options) => {
+                self.last_nak = None;
                 run.send(Packet { code: code::CONFIGURE_REJECT, id, data: &encode_options(options) });
             }
         }

@@ -274,7 +274,7 @@ impl PhaseStateMachine {
         if layer.withheld.is_some() && layer.refused.contains(packet) {
             return shared.outputs.count(Counter::RequestRepeated);
         }
-        let evaluated = layer.negotiator.evaluate_request(packet, &mut layer.options, &shared.config);
+        let evaluated = layer.negotiator.evaluate_request(now, packet, &mut layer.options, &shared.config);
         match evaluated {
             Ok(answer @ ConfigureReply::Ack) if shared.config.calling.is_some() => {
                 layer.acknowledged = Some((packet.id, request_hash(packet.data)));

@@ -48,6 +48,39 @@ fn s_117_s_130_a_peer_that_insists_on_its_address_is_refused() {
 }
 
 #[test]
+fn lost_naks_do_not_count_towards_max_failure() {
+    for request in [&[3, 6, 0, 0, 0, 0][..], &[3, 6, 192, 168, 1, 1], &[]] {
+        for changes_id in [false, true] {
+            let (mut bench, id, options) = LinkFixture::in_network(config_without_auth());
+            for copy in 0..10 {
+                let id = if changes_id { copy } else { 0 };
+                bench.run_until(seconds(id.into()));
+                assert_eq!(bench.input(IPCP, REQUEST, id, request), [packet(IPCP, NAK, id, &GOOD_IPCP)]);
+            }
+            bench.input(IPCP, ACK, id, &options);
+            assert!(matches!(bench.input(IPCP, REQUEST, 10, &GOOD_IPCP)[..], [LinkOutput::Open(..)]));
+        }
+    }
+}
+
+#[test]
+fn a_request_for_an_address_is_never_rejected_but_its_naks_are_bounded() {
+    for (id_step, expected) in [(0, 25), (1, 15)] {
+        let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
+        let output: Vec<_> = (0..100)
+            .flat_map(|copy| bench.input(IPCP, REQUEST, copy * id_step, &[3, 6, 0, 0, 0, 0]))
+            .collect();
+        let count = |wanted| {
+            output
+                .iter()
+                .filter(|it| matches!(it, LinkOutput::Packet(IPCP, code, ..) if *code == wanted))
+                .count()
+        };
+        assert_eq!([NAK, REJECT, TERMINATE].map(count), [expected, 0, 1]);
+    }
+}
+
+#[test]
 fn dns_server_is_offered_if_configured_and_otherwise_rejected() {
     let (mut bench, _, _) = LinkFixture::in_network(config_without_auth());
     let primary = [&GOOD_IPCP[..], &[129, 6, 0, 0, 0, 0]].concat();
