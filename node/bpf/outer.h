@@ -28,6 +28,7 @@
 #define PPP_IPV6 0x57
 /* The L bit: the L2TP header has a two-byte Length field (RFC 2661 §3.1). */
 #define HAS_LENGTH 0x40
+#define HAS_OFFSET 0x02
 
 struct l2tp {
 	__be16 flags, tunnel, session;
@@ -259,7 +260,7 @@ __noinline __u32 slot_of_sender(struct xdp_md *ctx, __u32 offset)
 	return 0;
 }
 
-/* Validates an L2TPv2 or L2TPv3 data message, and finds its session. Messages with sequence numbers, an offset or
+/* Validates an L2TPv2 or L2TPv3 data message, and finds its session. Messages with sequence numbers, offset padding or
  * the priority bit take the slow path. `udp` points to the IP payload, which is not a UDP header if `over_ip` is
  * set. */
 static __always_inline enum outcome check_outer(struct xdp_md *ctx, const struct frame *frame, const void *ip, const struct udphdr *udp,
@@ -279,7 +280,7 @@ static __always_inline enum outcome check_outer(struct xdp_md *ctx, const struct
 		datagram->tos = ((const struct iphdr *)ip)->tos;
 	}
 	datagram->encap = ahead + L2TP_HEADER;
-	/* Check the bounds of the longest L2TPv2 header and the PPP header. */
+	/* Check the bounds of an L2TPv2 header with Length, and the PPP header. That also covers an Offset Size. */
 	if ((const void *)(at + L2TP_HEADER + 2 + PPP_HEADER) > end || ip + datagram->octets > end)
 		return FORM;
 	if (datagram->over_ip) {
@@ -292,7 +293,7 @@ static __always_inline enum outcome check_outer(struct xdp_md *ctx, const struct
 		ids = at + V3_OVER_UDP;
 		datagram->encap = ahead + V3_OVER_UDP + V3_SESSION;
 		traits = VERSION_3;
-	} else if ((at[0] & ~HAS_LENGTH) || at[1] != 2) {
+	} else if ((at[0] & ~(HAS_LENGTH | HAS_OFFSET)) || at[1] != 2) {
 		return FORM;
 	} else if (at[0] & HAS_LENGTH) {
 		if (*(const __be16 *)ids != bpf_htons(datagram->octets - ahead))
@@ -303,6 +304,12 @@ static __always_inline enum outcome check_outer(struct xdp_md *ctx, const struct
 	if (traits) {
 		datagram->entry = find_static(ip, end, datagram->v6, datagram->over_ip ? 0 : udp->source, (const __be16 *)ids);
 	} else {
+		if (at[0] & HAS_OFFSET) {
+			/* The Offset Size follows the two IDs. */
+			if (((const __be16 *)ids)[2])
+				return FORM;
+			datagram->encap += 2;
+		}
 		/* IDs are random and addresses are dense, so this saves the cache misses of `by_id`. */
 		datagram->sender = slot_of_sender(ctx, frame->ethernet + datagram->encap);
 		datagram->entry = if_has_ids(entry_in(datagram->sender - 1), (const __be16 *)ids);

@@ -64,6 +64,9 @@ impl DatagramVariant {
         frame.push(protocol);
         frame.extend(packet);
         let mut message = vec![self.flags | if self.with_length { 0x40 } else { 0 }, 2];
+        if self.flags == 0x02 {
+            frame.splice(..0, [0, 0]);
+        }
         if self.with_length {
             message.extend((8 + frame.len() as u16).to_be_bytes());
         }

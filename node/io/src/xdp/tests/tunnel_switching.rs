@@ -26,13 +26,19 @@ fn switched_frames_are_relayed_unchanged() {
     let frame = [0xff, 3, 0xc0, 0x21, 9, 1, 0, 8, 1, 2, 3, 4];
     let directions = [("access", &lac, &next, 0, 1), ("core", &next, &lac, 1, 0)];
     for (interface, from, to, own, other) in directions {
-        for with_length in [false, true] {
+        for (with_length, offset_len) in [(false, 0), (true, 0), (false, 2), (true, 2)] {
             let mut payload = vec![if with_length { 0x40 } else { 0 }, 2];
             if with_length {
-                payload.extend([0, 8 + frame.len() as u8]);
+                payload.extend([0, 8 + offset_len + frame.len() as u8]);
             }
             payload.extend(ids[own].0.get().to_be_bytes());
             payload.extend(ids[own].1.get().to_be_bytes());
+            if offset_len > 0 {
+                payload[0] |= 0x02;
+                let padded = [&payload[..], &[0, 2], &frame].concat();
+                assert_eq!(bed.kernel.test_run(interface, &from_lac(from, 0x49, &padded)).0, PASS);
+                payload.extend([0, 0]);
+            }
             payload.extend(frame);
             let (verdict, out) = bed.kernel.test_run(interface, &from_lac(from, 0x49, &payload));
             assert_eq!(verdict, REDIRECT, "{:?}", bed.kernel.outcome_counts());
@@ -55,10 +61,10 @@ fn switched_frames_are_relayed_unchanged() {
             assert_eq!(same(&out), same(&expected));
         }
         let counted = &sessions[own].shared.totals();
-        assert_eq!((counted.received_packets, counted.received_octets), (2, 24));
+        assert_eq!((counted.received_packets, counted.received_octets), (4, 48));
     }
     let sent = sessions.map(|session| session.shared.totals().sent_octets);
-    assert_eq!(sent, [24, 24]);
+    assert_eq!(sent, [48, 48]);
 
     // Without the other leg, the frame goes to the slow path.
     bed.apply(TableUpdate::RemoveSession(ids[1].0, ids[1].1));
