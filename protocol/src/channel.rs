@@ -8,6 +8,7 @@
 mod congestion;
 mod receiver;
 mod retransmission;
+mod rewind;
 mod sender;
 #[cfg(test)]
 mod tests;
@@ -19,7 +20,10 @@ use thiserror::Error;
 use crate::header::{ControlHeader, HeaderError};
 use crate::ids::{SessionId, TunnelId};
 use receiver::{OutOfOrderMessage, Receiver};
+pub use retransmission::Overdue;
 pub(crate) use retransmission::RetransmitTiming;
+pub use rewind::RewindDetector;
+pub use sender::SEND_QUEUE_MESSAGES;
 use sender::Sender;
 
 pub(crate) use retransmission::RetransmitsExhausted;
@@ -145,6 +149,10 @@ impl Channel {
         self.sender.is_empty()
     }
 
+    pub(crate) fn is_full(&self) -> bool {
+        self.sender.is_full()
+    }
+
     /// Opens the commit gate up to `progress`. Sequence numbers that are outdated or not reached yet are
     /// ignored.
     pub(crate) fn accept(&mut self, progress: Progress) {
@@ -188,16 +196,21 @@ impl Channel {
             self.receiver.acknowledgement_sent();
             return Some(message);
         }
-        if !self.receiver.has_pending_ack() {
-            return None;
-        }
-        self.receiver.acknowledgement_sent();
+        let nr = self.receiver.poll_acknowledgement()?;
         let header = ControlHeader { tunnel: peer, session: None, ns: self.sender.highest(), nr };
         Some(header.encode(0).to_vec())
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Duration> {
         self.sender.poll_timeout()
+    }
+
+    pub(crate) fn overdue(&self, now: Duration) -> Option<Overdue> {
+        self.sender.overdue(now, &self.timing)
+    }
+
+    pub(crate) fn retransmit(&mut self, now: Duration) {
+        self.sender.retransmit(now, &self.timing);
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Duration) -> Result<(), RetransmitsExhausted> {

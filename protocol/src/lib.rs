@@ -31,7 +31,7 @@ pub mod v3;
 
 pub use acknowledger::{Acknowledger, Sequenced};
 pub use call::{CallRole, CallSnapshot, CallState, Dial};
-pub use channel::{DropReason, Progress, QueueFull};
+pub use channel::{DropReason, Overdue, Progress, QueueFull, RewindDetector, SEND_QUEUE_MESSAGES};
 pub use connection::{
     CallEnd, CallError, CloseReason, Connection, Event, ExtendedEvent, NOT_IN_TIME, Peer, RETENTION, Refusal,
     Settings, Snapshot, Speeds, State, Tie, resolve_tie,

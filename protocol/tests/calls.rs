@@ -94,19 +94,33 @@ fn s_74_iccn_for_unknown_session_is_acknowledged_and_ignored() {
 }
 
 #[test]
-fn s_75_an_iccn_without_speed_or_framing_clears_the_call() {
+fn s_75_an_iccn_without_speed_or_framing_connects_the_call() {
     let speed = (true, 0, 24, &[0, 0, 1, 0][..]);
     let framing = (true, 0, 19, &[0, 0, 0, 1][..]);
-    for (avps, missing) in [([speed], "AVP 0/19 is missing"), ([framing], "AVP 0/24 is missing")] {
+    for (avps, expected) in [(&[speed][..], 256), (&[framing], 0), (&[], 0)] {
         let mut lns = ScriptedPeer::with_call(false);
-        let sent = lns.send_body(Some(0x4004), &body(12, &avps));
-        assert_eq!(expect_cdn(&sent), (0x3003, 2, Some(6)));
-        assert_eq!(local_close_result(&lns.events(), 0x4004).text, missing.as_bytes());
+        lns.send_body(Some(0x4004), &body(12, avps));
+        assert!(
+            matches!(&lns.events()[..], [Event::CallConnected { iccn, .. }] if iccn.tx_speed == expected)
+        );
     }
-    let mut lns = ScriptedPeer::open_with(Settings { permissive: true, ..settings_without_secret() });
-    lns.request_call(0x3003, 0x4004);
-    lns.send_body(Some(0x4004), &body(12, &[]));
-    assert!(matches!(lns.events()[..], [Event::CallConnected { .. }]));
+}
+
+#[test]
+fn calls_that_end_while_the_send_queue_is_full_do_not_close_the_tunnel() {
+    let mut lns = ScriptedPeer::open_with(Settings { max_retransmits: 20, ..settings_without_secret() });
+    let (nr, calls) = (lns.nr, holdfast_protocol::SEND_QUEUE_MESSAGES);
+    for call in 1..=calls as u16 {
+        lns.request_call(call, call);
+        lns.nr = nr;
+    }
+    // The reused ID ends one call, and all others time out.
+    lns.send(None, &icrq(1));
+    lns.wait(std::time::Duration::from_secs(70));
+    assert_eq!(lns.connection.call_count(), calls - 1);
+    lns.send(None, &Message::Hello);
+    lns.wait(std::time::Duration::ZERO);
+    assert_eq!(lns.connection.call_count(), calls - 2, "one acknowledgement makes room for one CDN");
 }
 
 #[test]

@@ -194,10 +194,10 @@ fn cdn_for_an_invalid_ocrp_carries_the_peer_session_id() {
 
 #[test]
 fn permissive_decoding_requires_only_the_session_id() {
-    for bare in [body(7, &[(true, 0, 14, &[0, 1])]), body(9, &[])] {
+    for (bare, is_enough) in [(body(7, &[(true, 0, 14, &[0, 1])]), false), (body(9, &[]), true)] {
         for permissive in [false, true] {
             let context = avp::Context { permissive, secret: None };
-            assert_eq!(Message::decode(&bare, &context).is_ok(), permissive);
+            assert_eq!(Message::decode(&bare, &context).is_ok(), permissive || is_enough);
         }
     }
 }

@@ -5,7 +5,7 @@
 //! may be acknowledged. `accepted` catches up with `received` when the application has stored the effects of
 //! those messages. Only `accepted` is ever sent as Nr.
 
-use super::{ArrivalOrder, DropReason};
+use super::{ArrivalOrder, DropReason, RewindDetector};
 use crate::ids::SessionId;
 use crate::sequence::{distance, is_before};
 
@@ -29,6 +29,8 @@ pub(super) struct Receiver {
     /// The local receive window in messages, which also bounds `early`.
     window: u16,
     early: Vec<OutOfOrderMessage>,
+    rewind: RewindDetector,
+    partial_nr: Option<u16>,
 }
 
 impl Receiver {
@@ -41,6 +43,8 @@ impl Receiver {
             repeat: false,
             window: window.max(1),
             early: Vec::new(),
+            rewind: RewindDetector::default(),
+            partial_nr: None,
         }
     }
 
@@ -59,6 +63,7 @@ impl Receiver {
         session: Option<SessionId>,
         body: &[u8],
     ) -> Result<ArrivalOrder, DropReason> {
+        self.partial_nr = self.rewind.partial_nr(ns, self.accepted);
         if is_before(ns, self.received) {
             self.repeat = true;
             return Ok(ArrivalOrder::Duplicate);
@@ -109,8 +114,15 @@ impl Receiver {
         self.repeat = true;
     }
 
-    pub(super) fn has_pending_ack(&self) -> bool {
-        self.repeat || self.acknowledged != self.accepted
+    /// Takes the Nr of the next ZLB, if one is due.
+    pub(super) fn poll_acknowledgement(&mut self) -> Option<u16> {
+        if self.repeat || self.acknowledged != self.accepted {
+            self.acknowledgement_sent();
+            return Some(self.accepted);
+        }
+        // A partial Nr is never the last one that the peer gets.
+        self.repeat = self.partial_nr.is_some();
+        self.partial_nr.take()
     }
 
     /// Records that the accepted Nr was sent, in a ZLB or another message.

@@ -17,8 +17,28 @@ pub(crate) struct RetransmitTiming {
 impl RetransmitTiming {
     /// Returns the delay that follows the given number of retransmissions.
     pub(super) fn interval(&self, retransmissions: u32) -> Duration {
-        self.first.saturating_mul(2u32.saturating_pow(retransmissions)).min(self.cap.max(self.first))
+        let doublings = retransmissions.min(self.max_retransmits);
+        self.first.saturating_mul(2u32.saturating_pow(doublings)).min(self.cap.max(self.first))
     }
+
+    /// Returns the time from the first transmission until the given number of retransmissions has timed out.
+    pub(super) fn elapsed(&self, retransmissions: u32) -> Duration {
+        let growing = retransmissions.min(u32::BITS);
+        let steady = self.interval(growing).saturating_mul(retransmissions - growing);
+        (0..=growing).map(|count| self.interval(count)).fold(steady, Duration::saturating_add)
+    }
+}
+
+/// The oldest unacknowledged message, when its retransmission timer has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Overdue {
+    /// The message's Ns.
+    pub ns: u16,
+    /// The sum of its timeouts so far.
+    pub waited: Duration,
+    /// The value of `waited` at which the connection closes the tunnel.
+    pub limit: Duration,
 }
 
 /// The peer did not acknowledge a message after all retransmissions.

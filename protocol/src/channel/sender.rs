@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use super::RetransmitTiming;
 use super::congestion::CongestionWindow;
-use super::retransmission::RetransmitsExhausted;
+use super::retransmission::{Overdue, RetransmitsExhausted};
 use crate::avp::message_type;
 use crate::header::{CONTROL_HEADER_LEN, ControlHeader};
 use crate::iana::MessageType;
 use crate::sequence::distance;
 
 /// Maximum number of unsent and unacknowledged messages, regardless of the peer's window.
-pub(super) const SEND_QUEUE_MESSAGES: usize = 4096;
+pub const SEND_QUEUE_MESSAGES: usize = 4096;
 
 pub(super) struct Sender {
     oldest: u16,
@@ -187,11 +187,23 @@ impl Sender {
             self.due = None;
             return Err(RetransmitsExhausted);
         }
+        self.retransmit(now, timing);
+        Ok(())
+    }
+
+    pub(super) fn overdue(&self, now: Duration, timing: &RetransmitTiming) -> Option<Overdue> {
+        self.due.filter(|due| *due <= now).map(|_| Overdue {
+            ns: self.oldest,
+            waited: timing.elapsed(self.retransmissions),
+            limit: timing.elapsed(timing.max_retransmits),
+        })
+    }
+
+    pub(super) fn retransmit(&mut self, now: Duration, timing: &RetransmitTiming) {
         self.retransmissions += 1;
         self.congestion.lost();
         self.next = self.oldest;
         self.due = Some(now + timing.interval(self.retransmissions));
-        Ok(())
     }
 }
 

@@ -297,3 +297,29 @@ fn restored_channel_retransmits_and_accepts_acks_for_earlier_sends() {
     assert!(channel.acknowledge(START, 8));
     assert!(channel.is_idle());
 }
+
+/// Returns the Nr of each reply to a message.
+fn replies(channel: &mut Channel, ns: u16) -> Vec<u16> {
+    receive(channel, ns).expect("in the window");
+    sent(channel, START).into_iter().map(|(_, nr, _)| nr).collect()
+}
+
+#[test]
+fn a_peer_that_rewinds_its_ns_gets_an_nr_past_each_repeated_message() {
+    let mut channel = channel_after_receiving(1);
+    assert_eq!(replies(&mut channel, 65_534), [1]);
+    assert_eq!(replies(&mut channel, 65_534), [1, 65_535, 1]);
+    assert_eq!(replies(&mut channel, 65_535), [1, 0, 1]);
+    assert_eq!(replies(&mut channel, 0), [1]);
+}
+
+#[test]
+fn a_repeated_window_a_stale_probe_and_an_uncommitted_message_get_only_the_accepted_nr() {
+    let mut channel = channel_after_receiving(2_000);
+    for ns in [2_000, 2_001] {
+        assert_eq!(replies(&mut channel, ns), []);
+    }
+    for ns in [1_997, 1_998, 1_997, 1_998, 1_000, 1_000, 2_000, 2_000] {
+        assert_eq!(replies(&mut channel, ns), [2_000], "{ns}");
+    }
+}

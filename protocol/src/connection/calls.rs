@@ -251,7 +251,7 @@ impl Connection {
         match (fault.message, fault.assigned_session) {
             (Some(MessageType::Icrq | MessageType::Ocrq), Some(peer)) => {
                 self.close_call_with_reused_id(now, peer);
-                self.refuse(now, peer, result);
+                self.refuse(peer, result);
             }
             // A CDN cannot be addressed without the peer's session ID.
             (Some(MessageType::Icrq | MessageType::Ocrq), None) => {}
@@ -299,13 +299,13 @@ impl Connection {
             CallAction::SendConnected => self.send_iccn(now, local, call),
             CallAction::SendCdn => {
                 self.report_call_closed(Some(local), call.peer, end.clone());
-                self.send_cdn(now, local, call.peer, end);
+                self.send_cdn(local, call.peer, end);
             }
             CallAction::CleanUp => self.report_call_closed(Some(local), call.peer, end),
         }
     }
 
-    fn send_cdn(&mut self, now: Duration, local: SessionId, peer: Option<SessionId>, end: CallEnd) {
+    fn send_cdn(&mut self, local: SessionId, peer: Option<SessionId>, end: CallEnd) {
         let (session, result) = match end {
             CallEnd::Local(result) => (peer, result),
             CallEnd::Peer(_) => (peer, ResultCode::new(call_result::ADMINISTRATIVE)),
@@ -316,7 +316,12 @@ impl Connection {
             }
         };
         let cdn = Cdn { assigned_session_id: Some(local), ..Cdn::new(result) };
-        self.send_or_close(now, session, &Message::Cdn(cdn));
+        self.send_cdn_if_room(session, &Message::Cdn(cdn));
+    }
+
+    /// Without the CDN, the peer's own timers end the call. Closing the tunnel would end all other calls too.
+    fn send_cdn_if_room(&mut self, session: Option<SessionId>, cdn: &Message) {
+        let _ = self.send(session, cdn);
     }
 
     fn send_request(&mut self, now: Duration, local: SessionId, mut call: Call) {
@@ -386,9 +391,9 @@ impl Connection {
         self.push_event(Event::CallClosed { local, peer, reason });
     }
 
-    pub(super) fn refuse(&mut self, now: Duration, peer: SessionId, result: ResultCode) {
+    pub(super) fn refuse(&mut self, peer: SessionId, result: ResultCode) {
         let refusal = self.refusal(Cdn::new(result));
-        self.send_or_close(now, Some(peer), &refusal);
+        self.send_cdn_if_room(Some(peer), &refusal);
     }
 
     /// Builds the CDN that refuses a request. A CDN must carry a local session ID, so any unused one is

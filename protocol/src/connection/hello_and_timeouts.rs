@@ -8,6 +8,7 @@ use super::event::{CallEnd, CloseReason};
 use super::state::{Input, State};
 use crate::avp::ResultCode;
 use crate::call::CallInput;
+use crate::channel::Overdue;
 use crate::iana::{call_result, error_code, stop_result};
 use crate::message::Message;
 
@@ -21,8 +22,8 @@ impl Connection {
         if self.is_finished() {
             return None;
         }
-        let timers =
-            [self.channel.poll_timeout(), self.deadline, self.hello_due(), self.calls.next_deadline()];
+        let calls = self.calls.next_deadline().filter(|_| !self.channel.is_full());
+        let timers = [self.channel.poll_timeout(), self.deadline, self.hello_due(), calls];
         timers.into_iter().flatten().min()
     }
 
@@ -40,9 +41,25 @@ impl Connection {
         if self.hello_due().is_some_and(|due| due <= now) {
             self.send_or_close(now, None, &Message::Hello);
         }
-        while let Some(local) = self.calls.expired(now) {
+        // A call that has timed out waits until its CDN fits into the queue.
+        while !self.channel.is_full()
+            && let Some(local) = self.calls.expired(now)
+        {
             let result = ResultCode::new(call_result::NOT_ESTABLISHED_IN_TIME);
             self.step_call(now, local, CallInput::Close, CallEnd::Local(result));
+        }
+    }
+
+    /// Returns the message of an established tunnel for which [`Self::handle_timeout`] would now retransmit or give up.
+    pub fn overdue(&self, now: Duration) -> Option<Overdue> {
+        self.channel.overdue(now).filter(|_| self.state == State::Established)
+    }
+
+    /// Retransmits the [overdue](Self::overdue) message even beyond [`crate::Settings::max_retransmits`]. Call it before
+    /// [`Self::handle_timeout`] if the peer is known to be alive.
+    pub fn keep_retransmitting(&mut self, now: Duration) {
+        if self.overdue(now).is_some() {
+            self.channel.retransmit(now);
         }
     }
 

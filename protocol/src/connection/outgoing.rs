@@ -66,7 +66,7 @@ impl Connection {
         self.close_call_with_reused_id(now, peer);
         if !self.reports_outgoing_calls {
             let result = general_call_error(error_code::VENDOR_SPECIFIC, "outgoing calls are not supported");
-            return self.refuse(now, peer, result);
+            return self.refuse(peer, result);
         }
         self.calls.add_request(peer, Direction::Outgoing);
         let ocrq = Box::new(ocrq);

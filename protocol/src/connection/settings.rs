@@ -43,8 +43,8 @@ pub struct Settings {
     pub framing: u32,
     /// The local Bearer Capabilities, which announce support for outgoing calls. Not sent if 0.
     pub bearer: u32,
-    /// Tolerate unknown mandatory vendor AVPs, and missing framing or speed AVPs. The RFC requires closing
-    /// the tunnel or call in these cases.
+    /// Tolerate unknown mandatory vendor AVPs, missing Framing Capabilities and an incomplete OCRQ. The RFC
+    /// requires closing the tunnel or call in these cases.
     pub permissive: bool,
 }
 

@@ -332,7 +332,7 @@ impl Connection {
         if let (Err(result), Ok(())) = (validated, attributes.check()) {
             self.events.push_back(ExtendedEvent::PseudowireRefused(result.clone()));
             self.close_call_with_reused_id(now, handle);
-            return self.refuse(now, handle, result);
+            return self.refuse(handle, result);
         }
         put_handle(attributes, Some(handle));
         if attributes.get(CALL_SERIAL_NUMBER).is_none() {

@@ -98,8 +98,9 @@ pub struct Occn {
 impl Occn {
     pub(super) fn from_attributes(attributes: &ValidatedAvps<'_>) -> Result<Self, Fault> {
         Ok(Self {
-            tx_speed: attributes.required_u32_unless_permissive(TX_CONNECT_SPEED)?,
-            framing_type: attributes.required_u32_unless_permissive(FRAMING_TYPE)?,
+            // The RFC requires both, but some Cisco LACs omit them, and a session needs neither.
+            tx_speed: attributes.u32(TX_CONNECT_SPEED).unwrap_or(0),
+            framing_type: attributes.u32(FRAMING_TYPE).unwrap_or(0),
             rx_speed: attributes.u32(RX_CONNECT_SPEED),
             sequencing_required: attributes.get(SEQUENCING_REQUIRED).is_some(),
         })

@@ -32,8 +32,8 @@ section! {
         /// answers the LAC's challenge.
         require_challenge: bool = value().unset("`true` with a secret", false),
         /// Tolerate LACs that deviate from RFC 2661: ignore unknown vendor-specific AVPs even if they are
-        /// marked mandatory, and accept an SCCRQ without Framing Capabilities, an ICCN or OCCN without Tx Connect
-        /// Speed or Framing Type, and an OCRQ with nothing but its session ID.
+        /// marked mandatory, and accept an SCCRQ without Framing Capabilities and an OCRQ with nothing but its
+        /// session ID.
         permissive: bool = value().default(false),
         /// The L2TP versions with which these LACs may open new tunnels. See [L2TPv3](l2tpv3.md).
         versions: Vec<Version> = list().example("2, 3").default("2"),
