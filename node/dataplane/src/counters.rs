@@ -403,6 +403,7 @@ pub struct SharedTunnelState {
     path_mtu: AtomicU16,
     has_path_changed: AtomicBool,
     awaits_answer: AtomicBool,
+    needs_exact_ns: AtomicBool,
     channel: AtomicU32,
     plan: AtomicU64,
     counts_loss_until_ms: AtomicU64,
@@ -415,6 +416,7 @@ impl Default for SharedTunnelState {
             path_mtu: AtomicU16::new(UNLIMITED),
             has_path_changed: AtomicBool::new(false),
             awaits_answer: AtomicBool::new(false),
+            needs_exact_ns: AtomicBool::new(false),
             channel: AtomicU32::new(0),
             plan: AtomicU64::new(0),
             counts_loss_until_ms: AtomicU64::new(0),
@@ -474,6 +476,16 @@ impl SharedTunnelState {
 
     pub fn note_received(&self, now_ms: u64) {
         advance(&self.last_received_ms, now_ms);
+    }
+
+    /// Returns whether the peer is expected to ignore a ZLB unless it has the next Ns.
+    pub fn needs_exact_ns(&self) -> bool {
+        self.needs_exact_ns.load(Relaxed)
+    }
+
+    /// Sets [`Self::needs_exact_ns`].
+    pub fn set_needs_exact_ns(&self, is_needed: bool) {
+        self.needs_exact_ns.store(is_needed, Relaxed);
     }
 
     /// Returns the path MTU from this node to the LAC in bytes, or [`UNLIMITED`] if it is unknown.

@@ -9,6 +9,7 @@ use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{AuditDue, TunnelState};
 use holdfast_io::InboundMessage;
 use holdfast_lns::ride_through::decision::{RideThroughDecision, RideThroughMode};
+use holdfast_lns::ride_through::peer_habits::PeerHabits;
 use holdfast_lns::ride_through::responder::{DiscardedRange, NoAckReason, OutageAckResponder};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::{Acknowledger, TunnelId};
@@ -36,7 +37,7 @@ pub(super) struct QuorumLossState {
     /// The second since boot in which `replies` were counted.
     second: u64,
     replies: HashMap<TunnelId, u16>,
-    responders: HashMap<TunnelId, OutageAckResponder>,
+    responders: HashMap<TunnelId, (OutageAckResponder, PeerHabits)>,
     /// Whether any tunnel has yet to skip discarded messages. This copy saves a lock for each message.
     has_discarded: bool,
     report_at: Duration,
@@ -125,7 +126,8 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
         return false;
     };
     let mut state = shard.ride_through.borrow_mut();
-    let responder = state.responders.entry(tunnel).or_default();
+    let new = || (OutageAckResponder::default(), PeerHabits::new(facts.shared.needs_exact_ns()));
+    let responder = state.responders.entry(tunnel).or_insert_with(new);
     let replies = match replies(shared, responder, tunnel, &facts, datagram) {
         Ok(replies) => replies,
         Err(why) => {
@@ -162,12 +164,15 @@ fn should_keep_alive(shared: &ControlPlaneState, tunnel: TunnelId, facts: &Tunne
 
 fn replies(
     shared: &ControlPlaneState,
-    responder: &mut OutageAckResponder,
+    (responder, habits): &mut (OutageAckResponder, PeerHabits),
     tunnel: TunnelId,
     facts: &TunnelIndexEntry,
     datagram: &[u8],
 ) -> Result<Vec<Vec<u8>>, NoAckReason> {
-    let mut respond = |tunnel: Acknowledger<'_>| responder.respond(tunnel, facts.progress, datagram);
+    let mut respond = |tunnel: Acknowledger<'_>| {
+        let replies = responder.respond(tunnel, facts.progress, datagram)?;
+        Ok(habits.adapt(shared.clock.since_boot(), tunnel, facts.progress, datagram, replies))
+    };
     match (&facts.control, TunnelId::new(facts.peer_tunnel as u16)) {
         (Some(control), _) => {
             let settings = l2tpv3_settings::settings(shared, tunnel, facts.initiator, &facts.profile)

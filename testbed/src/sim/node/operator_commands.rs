@@ -52,8 +52,8 @@ impl Process {
     }
 
     fn is_membership_known(&self) -> bool {
-        let is_alive = |voter| self.liveness.is_alive(voter);
-        self.replica().voters_unaware_of_membership(&self.liveness.applied(), is_alive).is_empty()
+        let is_alive = |voter| self.members.alive.contains(&voter);
+        self.replica().voters_unaware_of_membership(&self.members.applied, is_alive).is_empty()
     }
 
     /// Moves all tunnel groups away from node `from`, or gives node `to` its fair share of them. With

@@ -8,7 +8,7 @@ use holdfast_aaa::coa::session_match;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
-use holdfast_lns::ride_through::responder;
+use holdfast_lns::ride_through::{peer_habits, responder};
 use holdfast_lns::rows;
 use holdfast_lns::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use holdfast_lns::rows::{ipsec, v3};
@@ -115,6 +115,7 @@ impl TunnelSessionIndex {
             heard: known.as_ref().is_some_and(|facts| facts.heard),
             shared: known.map_or_else(Arc::default, |facts| facts.shared),
         };
+        facts.shared.set_needs_exact_ns(peer_habits::needs_exact_ns(row));
         if initiator == Initiator::Local {
             let is_up = matches!(facts.state, TunnelState::HalfOpen | TunnelState::Established);
             self.update_outbound_tunnel(tunnel, &facts, is_up);
