@@ -32,9 +32,11 @@ use super::rows::session_kind::{SessionKind, SwitchedCallLeg};
 use super::{Now, terminate_cause};
 
 mod backup_lines;
+mod cdn_backlog;
 mod cdn_result_codes;
 mod commands;
 mod commit;
+mod control_stall;
 mod ethernet_pseudowires;
 mod extensions;
 mod incoming_calls;
@@ -52,8 +54,9 @@ mod table_refusal_recovery;
 #[cfg(test)]
 mod tests;
 
-pub use cdn_result_codes::CallRefusal;
+pub use cdn_result_codes::{CallRefusal, avoid_lockout};
 pub use commands::{Command, RefusedSessionChange, SessionRequest, TunnelCounter};
+pub use control_stall::{SessionData, StallCheck};
 pub use ethernet_pseudowires::PseudowireLookup;
 pub use extensions::ExtensionLists;
 use l2tpv3::V3SessionStates;
@@ -136,6 +139,9 @@ pub struct Tunnel {
     /// sent.
     abandoned: bool,
     stop_acked: bool,
+    stall: Option<Box<control_stall::ControlStall>>,
+    cdn_backlog: BTreeMap<SessionId, Cdn>,
+    send_queue_hits: u32,
     max_sessions: usize,
     entropy: SeededRng,
     accounting_prefix: u64,
@@ -261,9 +267,7 @@ impl Tunnel {
             SessionRequest::Refused(None) => _ = self.refusals.remove(&session),
             SessionRequest::End { end, .. } if self.purpose == TunnelPurpose::Static => self.end_static(end),
             SessionRequest::End { cdn, end } => {
-                // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
-                // expire.
-                let _ = self.connection.close_call(now.monotonic, session, cdn);
+                self.send_cdn(now, session, cdn);
                 self.forget_session(now, session, end);
             }
         }
@@ -356,6 +360,9 @@ impl Tunnel {
         if self.changes.is_empty() {
             self.changes = VecDeque::new();
         }
+        if self.cdn_backlog.is_empty() {
+            self.cdn_backlog = BTreeMap::new();
+        }
         if self.waiting.is_empty() {
             self.waiting = BTreeMap::new();
         }
@@ -367,6 +374,7 @@ impl Tunnel {
         self.handle_events(now);
         self.close_if_site_call_ended(now);
         self.handle_events(now);
+        self.send_cdn_backlog(now);
         self.store_nas_of_tunnel();
         self.propose(now);
         self.update_idle_timer(now);
@@ -457,6 +465,7 @@ impl Tunnel {
             self.held.push(Command::StopSession(session));
         }
         self.waiting.clear();
+        self.cdn_backlog.clear();
         self.site_calls.clear();
         self.speeds.clear();
         self.circuit_names.clear();

@@ -31,6 +31,7 @@ pub(super) const KEYS: &[(&str, Disclosure, &str)] = &[
     ("cluster", Public, "id listen ca certificate isolation_limit failure_timeout"),
     ("cluster", Secret, "key"),
     ("l2tp", Public, "hello_interval window first_retransmit retransmit_cap max_retransmits setup_timeout"),
+    ("l2tp", Public, "stall_timeout try_another_lns"),
     ("l2tp", Public, "connect_timeout router_id half_open half_open_per_source sccrq_rate max_tunnels"),
     ("l2tp", Public, "max_sessions max_sessions_per_tunnel"),
     ("ipsec", Public, "addresses interfaces"),

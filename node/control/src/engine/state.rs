@@ -306,6 +306,7 @@ impl ControlPlaneState {
             (Limit::TunnelIds, u16::MAX.into()),
             (Limit::AccountingOutbox, outbox_max(self.table.published().version())),
             (Limit::SessionsPerTunnel, l2tp.max_sessions_per_tunnel),
+            (Limit::ControlSendQueue, holdfast_protocol::SEND_QUEUE_MESSAGES),
         ];
         for (limit, bound) in bounds {
             self.metrics.set_limit(limit, bound as u64);

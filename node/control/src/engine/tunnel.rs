@@ -4,6 +4,7 @@
 //! and restores a new one from the tunnel's row in that table. Each core has a new generation: a fencing
 //! token with which the table rejects changes from earlier cores.
 
+mod control_stall_driver;
 mod logs_and_counters;
 mod restore;
 mod ride_through_audit_driver;
@@ -21,7 +22,7 @@ use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::ride_through::liveness_audit::SessionLivenessAudit;
-use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel};
+use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel, avoid_lockout};
 use holdfast_lns::{Now, terminate_cause};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
@@ -33,7 +34,7 @@ use holdfast_runtime::messages::{
     OutboundCallResult, SessionCommand, ShardInput, TunnelCommand, TunnelSnapshot, session_row,
 };
 use holdfast_runtime::table::ProposalReplyTarget;
-use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::metrics::{Counter, Limit};
 
 use super::lcp_terminate::{self, TunnelTeardown};
 use super::login::failed_logins;
@@ -255,9 +256,14 @@ impl TunnelEngine {
             TunnelInput::Wake => {
                 self.skip_discarded();
                 self.continue_audit();
-                self.run(|core, now| core.handle_timeout(now));
+                self.run_timers();
             }
-            TunnelInput::Request(session, request) => {
+            TunnelInput::Request(session, mut request) => {
+                if let SessionRequest::End { cdn, end } = &mut request
+                    && !self.shard.shared.config.load().l2tp.try_another_lns
+                {
+                    avoid_lockout(&mut cdn.result, &end.reason);
+                }
                 self.run_without_limit_check(|core, now| core.handle_request(now, session, request));
             }
             TunnelInput::Order(order) => self.on_tunnel_command(order),
@@ -300,6 +306,8 @@ impl TunnelEngine {
                 core.note_received(last_rx);
             }
             work(&mut core, now);
+            (0..core.take_send_queue_hits())
+                .for_each(|_| self.shard.shared.metrics.hit(Limit::ControlSendQueue));
             let commands: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
             (commands, core.poll_timeout(), core)
         });

@@ -1,6 +1,7 @@
 //! The reasons for refusing a call, and the result code, error code and text of each in the CDN
 //! (RFC 2661 §4.4.2).
 
+use holdfast_cluster::records::{Reason, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 
@@ -69,5 +70,22 @@ impl CallRefusal {
             Self::OutgoingCallsOff => (error_code::NONE, "outgoing calls from this LAC are switched off"),
             Self::NumberNotAllowed => (error_code::NONE, "this LAC may not call this number"),
         }
+    }
+}
+
+/// Replaces the codes of a session's CDN if they would make a Cisco LAC avoid the whole LNS. A session ends for a cause of
+/// its own user, realm or next LNS, unless the node itself has refused the call. The text stays.
+pub fn avoid_lockout(code: &mut ResultCode, reason: &Reason) {
+    use error_code::{NO_RESOURCES, TRY_ANOTHER, TRY_ANOTHER_DIRECTED, VENDOR_SPECIFIC};
+    let locks_out = matches!(
+        (code.result, code.error),
+        (call_result::NO_FACILITIES_TEMPORARY, _)
+            | (
+                call_result::GENERAL_ERROR,
+                Some(NO_RESOURCES | VENDOR_SPECIFIC | TRY_ANOTHER | TRY_ANOTHER_DIRECTED)
+            )
+    );
+    if locks_out && reason.why() != Why::CallRefused {
+        (code.result, code.error) = (call_result::ADMINISTRATIVE, code.error.and(Some(error_code::NONE)));
     }
 }

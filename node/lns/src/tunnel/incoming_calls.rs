@@ -30,16 +30,15 @@ impl Tunnel {
         let format = self.format_for(peer, circuit.as_ref());
         let accepted = match self.call_refusal().filter(|_| circuit.is_none()) {
             Some(why) => Err(why),
-            None => (self.draw_session_id())
-                .filter(|session| {
-                    self.connection.accept_pseudowire(now.monotonic, peer, *session, format).is_ok()
-                })
-                .ok_or(CallRefusal::NoSessionId),
+            None => self.draw_session_id().ok_or(CallRefusal::NoSessionId),
         };
         let session = match accepted {
             Ok(session) => session,
             Err(why) => return self.refuse_call(now, icrq, why, why.incoming_result()),
         };
+        if let Err(error) = self.connection.accept_pseudowire(now.monotonic, peer, session, format) {
+            return self.report_unanswerable_call(now, icrq, error);
+        }
         let mut row = rows::session_from_icrq(self.id, session, icrq, self.accounting_id(), now.table_ms);
         // The Remote End ID identifies the called circuit, and is sent to RADIUS as the Called-Station-Id.
         if let Some(wire) = self.connection.pseudowire(session).filter(|_| row.called_number.is_empty()) {

@@ -350,7 +350,7 @@ impl Tunnel {
         let unanswered: Vec<_> = unanswered.map(|(id, _)| *id).collect();
         for id in unanswered {
             let cdn = Cdn::new(ResultCode::new(call_result::ADMINISTRATIVE));
-            let _ = self.connection.close_call(now.monotonic, id, cdn);
+            self.send_cdn(now, id, cdn);
             let end = SessionEndCause {
                 terminate_cause: terminate_cause::NAS_REBOOT,
                 // The empty reason blames no peer, and makes the requester retry immediately.

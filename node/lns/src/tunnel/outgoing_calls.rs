@@ -9,9 +9,9 @@
 use std::fmt::Debug;
 
 use holdfast_cluster::records::{Site, TunnelState};
-use holdfast_protocol::SessionId;
 use holdfast_protocol::iana::{bearer, framing};
 use holdfast_protocol::message::{Iccn, Icrq, Occn, Ocrq};
+use holdfast_protocol::{CallError, SessionId};
 
 use super::outbound::{LocalCallRequest, NOMINAL_SPEED};
 use super::{CallRefusal, Command, Tunnel, TunnelCounter, TunnelPurpose};
@@ -36,30 +36,37 @@ impl Tunnel {
             Some(numbers) => numbers.refusal(&ocrq.called_number),
             None => Some(CallRefusal::OutgoingCallsOff),
         };
-        let answered = match forbidden.or_else(|| self.call_refusal()) {
+        let admitted = match forbidden.or_else(|| self.call_refusal()) {
             Some(why) => Err(why),
-            None => self.answer(now, peer, ocrq).ok_or(CallRefusal::NoSessionId),
+            None => self.draw_session_id().ok_or(CallRefusal::NoSessionId),
         };
-        if let Err(why) = answered {
-            self.refuse_call(now, &as_icrq(ocrq), why, why.outgoing_result());
+        match admitted.map(|session| self.answer(now, peer, session, ocrq)) {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => self.report_unanswerable_call(now, &as_icrq(ocrq), error),
+            Err(why) => self.refuse_call(now, &as_icrq(ocrq), why, why.outgoing_result()),
         }
     }
 
-    /// Accepts and connects an outgoing call. Returns `None` if no session ID is free or the send queue is
-    /// full. If only the OCRP could be queued, the call times out.
-    fn answer(&mut self, now: Now, peer: SessionId, ocrq: &Ocrq) -> Option<()> {
-        let (session, occn) = (self.draw_session_id()?, build_occn(ocrq));
-        self.connection.accept_outgoing_call(now.monotonic, peer, session).ok()?;
-        self.connection.connect_outgoing_call(session, occn.clone()).ok()?;
+    /// Accepts and connects an outgoing call. If only the OCRP could be queued, the call times out.
+    fn answer(
+        &mut self,
+        now: Now,
+        peer: SessionId,
+        session: SessionId,
+        ocrq: &Ocrq,
+    ) -> Result<(), CallError> {
+        let occn = build_occn(ocrq);
+        self.connection.accept_outgoing_call(now.monotonic, peer, session)?;
+        self.connection.connect_outgoing_call(session, occn.clone())?;
         let row =
             rows::session_from_icrq(self.id, session, &as_icrq(ocrq), self.accounting_id(), now.table_ms);
         self.add_call(session);
         self.waiting.insert(session, row);
         // Store no speed, because the OCRQ's Maximum BPS is not the speed of a line.
-        let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }))?;
+        let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }));
         let ns = self.connection.progress().queued.wrapping_sub(1);
-        self.after_occn.insert(ns, start);
-        Some(())
+        self.after_occn.extend(start.map(|start| (ns, start)));
+        Ok(())
     }
 
     /// Starts the session whose OCCN has just been sent with this Ns. The peer would drop an earlier

@@ -85,6 +85,9 @@ impl Tunnel {
             // forgotten the tunnel.
             abandoned: params.row.state() == TunnelState::Closed && params.row.deadline_ms <= now.table_ms,
             stop_acked: false,
+            stall: None,
+            cdn_backlog: BTreeMap::new(),
+            send_queue_hits: 0,
             max_sessions: params.max_sessions,
             entropy: SeededRng::new(params.seed),
             accounting_prefix: params.accounting_prefix,

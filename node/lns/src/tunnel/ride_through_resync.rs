@@ -136,8 +136,7 @@ impl Tunnel {
 
     fn clear_lost(&mut self, now: Now, session: SessionId, why: Why, text: &'static str) {
         let result = ResultCode::with_error(call_result::LOSS_OF_CARRIER, error_code::NONE, text);
-        // If the queue is full, the peer gets no CDN. It has most likely cleared the call already.
-        let _ = self.connection.close_call(now.monotonic, session, Cdn::new(result));
+        self.send_cdn(now, session, Cdn::new(result));
         let (terminate_cause, reason) = (terminate_cause::LOST_CARRIER, reason::of(why, text));
         self.forget_session(now, session, SessionEndCause { terminate_cause, reason });
     }

@@ -33,6 +33,7 @@ impl Tunnel {
     pub(super) fn draw_session_id(&mut self) -> Option<SessionId> {
         (0..SESSION_ID_DRAWS)
             .filter_map(|_| SessionId::new(self.entropy.next_u16()))
+            .filter(|id| self.connection.call(*id).is_none() && !self.cdn_backlog.contains_key(id))
             .find(|id| !self.sessions.contains(id) && !self.held_down.contains_key(id))
     }
 

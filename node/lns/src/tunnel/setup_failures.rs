@@ -7,7 +7,7 @@ use holdfast_cluster::records::{TunnelState, Why};
 use holdfast_protocol::avp::{Fault, ResultCode};
 use holdfast_protocol::iana::{MessageType, stop_result};
 use holdfast_protocol::message::{Cdn, Icrq};
-use holdfast_protocol::{CloseReason, SessionId};
+use holdfast_protocol::{CallError, CloseReason, SessionId};
 
 use super::{CallRefusal, Command, Tunnel, TunnelCounter};
 use crate::{Now, reason, rows};
@@ -18,9 +18,26 @@ impl Tunnel {
         // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers expire.
         let _ = self.connection.reject_call(now.monotonic, peer, Cdn::new(result));
         self.count(TunnelCounter::CallRefused(why));
-        let call = rows::session_from_icrq(self.id, peer, icrq, String::new(), now.table_ms);
-        self.commands
-            .push_back(Command::CallRefused(Box::new(call), reason::of(Why::CallRefused, why.text())));
+        self.report_refused_call(now, icrq, why.text());
+    }
+
+    /// Reports a call that was admitted, but that the connection could not answer.
+    pub(super) fn report_unanswerable_call(&mut self, now: Now, icrq: &Icrq, error: CallError) {
+        let text = match error {
+            CallError::QueueFull(_) => {
+                self.send_queue_hits += 1;
+                "the tunnel's send queue is full, because the LAC acknowledges control messages too slowly"
+            }
+            CallError::Unknown | CallError::NotOpen => "the LAC ended the call before it was answered",
+            CallError::InUse => "the chosen session ID is already in use",
+        };
+        self.report_refused_call(now, icrq, text);
+    }
+
+    fn report_refused_call(&mut self, now: Now, icrq: &Icrq, text: &str) {
+        let call =
+            rows::session_from_icrq(self.id, icrq.assigned_session_id, icrq, String::new(), now.table_ms);
+        self.commands.push_back(Command::CallRefused(Box::new(call), reason::of(Why::CallRefused, text)));
     }
 
     pub(super) fn report_refused_pseudowire(&mut self, name: Option<&str>, text: &[u8]) {

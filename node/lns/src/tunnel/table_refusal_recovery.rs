@@ -100,11 +100,8 @@ impl Tunnel {
             }
             None => {
                 let text = "cannot store the session";
-                let result =
-                    ResultCode::with_error(call_result::GENERAL_ERROR, error_code::NO_RESOURCES, text);
-                // If the queue is full, no CDN is sent, and the LAC clears the call when its own timers
-                // expire.
-                let _ = self.connection.close_call(now.monotonic, session, Cdn::new(result));
+                let result = ResultCode::with_error(call_result::ADMINISTRATIVE, error_code::NONE, text);
+                self.send_cdn(now, session, Cdn::new(result));
                 self.forget_session(now, session, terminate_cause::NAS_ERROR);
                 // The table cannot remove a session that it never stored.
                 self.changes.retain(|change| !unknown || change.id() != Some(session));

@@ -2,7 +2,7 @@
 
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
 use holdfast_cluster::records::{QueuedMessage, TunnelRow};
-use holdfast_protocol::Settings;
+use holdfast_protocol::{SEND_QUEUE_MESSAGES, Settings};
 
 use super::*;
 use crate::rows::ethernet;
@@ -117,8 +117,8 @@ fn v_49_static_tunnel_neither_accepts_nor_sends_control_messages() {
 }
 
 /// Delivers a control message with these mandatory AVPs, and accepts the change that it causes.
-fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u8; 2], avps: &[(u8, &[u8])]) -> Vec<Command> {
-    let mut message = vec![0xc8, 2, 0, 0, 0, 7, 0, 0, 0, ns, 0, nr];
+fn deliver(tunnel: &mut Tunnel, [ns, nr]: [u16; 2], avps: &[(u8, &[u8])]) -> Vec<Command> {
+    let mut message = [0xc802, 0, 7, 0, ns, nr].map(u16::to_be_bytes).concat();
     for (attribute, value) in avps {
         message.extend([0x80, 6 + value.len() as u8, 0, 0, 0, *attribute].iter().chain(*value));
     }
@@ -181,4 +181,76 @@ fn a_rejected_login_keeps_its_reason_if_the_peer_closes_the_tunnel() {
         _ => None,
     });
     assert_eq!(changes, Some(vec![removal.into()]));
+}
+
+/// The seconds for which a tunnel outlives an unacknowledged HELLO. `data` gets the seconds since that HELLO.
+fn seconds_until_closed(stall_timeout_s: u64, data: impl Fn(u64) -> SessionData) -> u64 {
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
+    tunnel.sessions.insert(session(5));
+    tunnel.probe(NOW);
+    tunnel.handle_verdict(NOW, 2, None);
+    let closed = (0..1_000).find(|second| {
+        let now = Now { monotonic: NOW.monotonic + Duration::from_secs(*second), ..NOW };
+        tunnel.check_stall(now, Duration::from_secs(stall_timeout_s), |_| data(*second));
+        tunnel.handle_timeout(now);
+        tunnel.state() != TunnelState::Established
+    });
+    closed.expect("the wait is bounded")
+}
+
+#[test]
+fn a_tunnel_without_acknowledgements_stays_only_while_data_arrives() {
+    let here = |second| SessionData {
+        received_at: Some(NOW.monotonic + Duration::from_secs(second)),
+        packets_elsewhere: 0,
+    };
+    let elsewhere = |packets_elsewhere| SessionData { received_at: None, packets_elsewhere };
+    assert_eq!([seconds_until_closed(600, here), seconds_until_closed(600, elsewhere)], [607, 607]);
+    assert_eq!(seconds_until_closed(600, |second| here(second.min(104))), 135);
+    assert_eq!(seconds_until_closed(600, |second| elsewhere(second.min(103))), 135);
+    assert_eq!(seconds_until_closed(0, here), 31);
+    // The last data of a dead LAC is recorded and reported late.
+    assert_eq!(seconds_until_closed(600, |_| here(1)), 31);
+    assert_eq!(seconds_until_closed(600, |second| elsewhere(second.min(10))), 31);
+}
+
+#[test]
+fn a_full_send_queue_delays_cdns_and_is_the_reason_for_a_failed_call() {
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
+    let calls = SEND_QUEUE_MESSAGES as u16;
+    let mut request = |call: u16| {
+        deliver(&mut tunnel, [call, 1], &[(0, &[0, 10]), (14, &call.to_be_bytes()), (15, &[0; 4])])
+    };
+    (1..=calls).for_each(|call| _ = request(call));
+    let is_explained = |command: &Command| matches!(command, Command::CallRefused(_, reason) if reason.detail.starts_with(b"the tunnel's send queue is full"));
+    assert!(request(calls + 1).iter().any(is_explained));
+    for session in tunnel.session_ids() {
+        tunnel.disconnect(NOW, session, Cdn::new(ResultCode::new(3)), terminate_cause::SESSION_TIMEOUT);
+    }
+    assert_eq!(tunnel.take_send_queue_hits(), u32::from(calls) + 1);
+    let mut cdns = 0;
+    while tunnel.unacknowledged().1 > 0 {
+        let numbers = [calls + 2, tunnel.next_to_send];
+        let is_cdn =
+            |command: &Command| matches!(command, Command::Transmit(sent) if message_type(sent) == Some(14));
+        cdns += deliver(&mut tunnel, numbers, &[]).into_iter().filter(is_cdn).count();
+    }
+    assert_eq!(
+        (cdns, tunnel.connection.call_count(), tunnel.state()),
+        (calls.into(), 0, TunnelState::Established)
+    );
+}
+
+#[test]
+fn only_a_refusal_by_the_node_keeps_a_code_that_causes_a_lockout() {
+    let sent = |(result, error), why| {
+        let mut code = ResultCode::with_error(result, error, "text");
+        avoid_lockout(&mut code, &reason::of(why, ""));
+        code
+    };
+    for code in [(4, 0), (2, 4), (2, 6), (2, 7), (2, 9)] {
+        assert_eq!(sent(code, Why::OnwardCleared), ResultCode::with_error(3, 0, "text"));
+    }
+    assert_eq!(sent((2, 3), Why::OnwardCleared), ResultCode::with_error(2, 3, "text"));
+    assert_eq!(sent((2, 7), Why::CallRefused), ResultCode::with_error(2, 7, "text"));
 }

@@ -40,6 +40,8 @@ counters! {
     TunnelsOpened => "tunnels_opened_total", "Tunnels established.";
     TunnelsClosed => "tunnels_closed_total", "Tunnels closed for any reason.";
     TunnelsNoAnswer => "tunnels_no_answer_total", "Tunnels closed because the peer stopped responding.";
+    TunnelsStalled => "tunnels_stalled_total",
+        "Times a tunnel was kept open without acknowledgements, because its data still arrived.";
     TunnelsReplaced => "tunnels_replaced_total", "Stale tunnels replaced by a restarted LAC.";
     ControlReceived => "control_received_total", "Control messages received.";
     ControlSent => "control_sent_total",

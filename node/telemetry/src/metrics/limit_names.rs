@@ -91,6 +91,9 @@ limits! {
     PeerHandshakes => "peer_handshakes", "connections",
         "Cluster handshakes in progress, counted separately for members' addresses and all others; excess \
          connections are closed.";
+    ControlSendQueue => "control_send_queue", "messages",
+        "Unacknowledged control messages of one tunnel; CDNs wait when it is nearly full, and new calls fail when \
+         it is full.";
     RideThroughReplies => "ride_through_replies", "messages/s",
         "Control messages of one tunnel that a node without a quorum acknowledges; the LAC retransmits the \
          others.";

@@ -110,7 +110,7 @@ impl TunnelEngine {
         }
     }
 
-    fn send_echo(&self, session: SessionId) {
+    pub(super) fn send_echo(&self, session: SessionId) {
         let facts = self.shard.shared.directory.session(self.id, session);
         if let Some(magic) = facts.and_then(|facts| Some(facts.row.ppp.as_ref()?.local_magic)) {
             let request = [[code::ECHO_REQUEST, 0, 0, 8], magic.to_be_bytes()].concat();
