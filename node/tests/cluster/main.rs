@@ -31,5 +31,6 @@ mod task_panics;
 mod test_lac;
 mod undecodable;
 mod user_names;
+mod vendors;
 mod web;
 mod why;

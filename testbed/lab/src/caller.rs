@@ -5,6 +5,7 @@ mod connected;
 mod lac;
 mod scripted;
 pub mod v3;
+mod vendor_habits;
 
 pub use connected::ConnectedLac;
 pub use lac::{Call, Lac, data_message, ocrq};

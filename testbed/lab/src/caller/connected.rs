@@ -8,7 +8,8 @@ use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{SessionId, Settings};
 
-use super::{ScriptedLac, data_message};
+use super::ScriptedLac;
+use crate::vendor_profiles::VendorProfile;
 
 /// How long to wait for a datagram before running the timers.
 const READ_TIMEOUT: Duration = Duration::from_millis(2);
@@ -23,6 +24,9 @@ pub struct ConnectedLac {
     pub silent: Option<SessionId>,
     /// Returns the delay for each frame to a subscriber, or `None` to drop it.
     pub impair: ImpairmentFn,
+    /// While set, the LAC forwards data but neither reads nor sends control messages, as in an in-service upgrade.
+    pub is_upgrading: bool,
+    vendor: VendorProfile,
     delayed: Vec<(Duration, SessionId, Vec<u8>)>,
     /// Number of sequenced data messages sent, used as the next Ns.
     sent: u16,
@@ -41,10 +45,23 @@ impl ConnectedLac {
             target,
             silent: None,
             impair: Box::new(|_, _| Some(Duration::ZERO)),
+            is_upgrading: false,
+            vendor: VendorProfile::RFC_2661,
             delayed: Vec::new(),
             sent: 0,
             started: Instant::now(),
         })
+    }
+
+    /// Like [`Self::open`], with a vendor's timers and habits.
+    pub fn open_as(
+        vendor: VendorProfile,
+        socket: UdpSocket,
+        target: SocketAddr,
+        tunnel: u16,
+        settings: Settings,
+    ) -> io::Result<Self> {
+        Ok(Self { vendor, ..Self::open(socket, target, tunnel, vendor.apply_to(settings))? })
     }
 
     pub fn place_call(&mut self, call: u16) -> SessionId {
@@ -74,13 +91,17 @@ impl ConnectedLac {
                 call.client.handle_input(now, &frame);
             }
         }
-        self.lac.line.connection.handle_timeout(now);
+        if !self.is_upgrading {
+            self.lac.line.connection.handle_timeout(now);
+        }
         for call in self.lac.line.calls.values_mut() {
             call.client.handle_timeout(now);
         }
         self.lac.process_events(now);
-        while let Some(datagram) = self.lac.line.connection.poll_transmit(now) {
-            self.send(&datagram);
+        while !self.is_upgrading
+            && let Some(datagram) = self.lac.line.connection.poll_transmit(now)
+        {
+            self.send(&self.vendor.rewrite_control(datagram));
         }
         for datagram in self.frames() {
             self.send(&datagram);
@@ -94,6 +115,7 @@ impl ConnectedLac {
     fn receive(&mut self, datagram: &[u8]) {
         let now = self.now();
         match header::decode(datagram).expect("a node sends L2TP") {
+            Packet::Control(_) if self.is_upgrading => {}
             Packet::Control(_) => self.lac.handle_input(now, datagram),
             Packet::Data(data) => {
                 let due = data
@@ -114,13 +136,11 @@ impl ConnectedLac {
             let Some(peer) = call.peer.filter(|_| self.silent != Some(*session)) else {
                 continue;
             };
-            let frames = call.client.out.drain(..);
-            datagrams.extend(frames.map(|frame| data_message(tunnel, peer, &frame)));
-        }
-        for datagram in datagrams.iter_mut().filter(|_| self.lac.line.sequencing) {
-            datagram[0] |= 0x08;
-            datagram.splice(6..6, (u32::from(self.sent) << 16).to_be_bytes());
-            self.sent = self.sent.wrapping_add(1);
+            for frame in call.client.out.drain(..) {
+                let ns = self.lac.line.sequencing.then_some(self.sent);
+                self.sent = self.sent.wrapping_add(ns.is_some().into());
+                datagrams.push(self.vendor.wrap_frame(tunnel, peer, ns, &frame));
+            }
         }
         datagrams
     }
