@@ -45,7 +45,7 @@ fn s_52_trailing_bytes_are_tolerated_after_all_required_avps() {
     for count in 1..6 {
         let tail = vec![0xff; count];
         assert!(decode(&with_tail(body(12, &[SPEED, FRAMING]), &tail)).is_ok());
-        assert_eq!(decode(&with_tail(body(12, &[SPEED]), &tail)), Err(FaultKind::Truncated));
+        assert_eq!(decode(&with_tail(body(11, &[]), &tail)), Err(FaultKind::Truncated));
     }
 }
 

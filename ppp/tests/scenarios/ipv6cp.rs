@@ -114,14 +114,23 @@ fn missing_identifier_gets_two_naks_and_then_ends_the_protocol() {
 #[test]
 fn s_117_s_131_peer_that_insists_on_a_zero_interface_id_is_refused() {
     let (mut bench, _, _) = ipv6_only_link(ipv6cp_config());
-    for id in 0..5 {
+    for id in 0..15 {
         assert_eq!(
             bench.input(IPV6CP, REQUEST, id, &option(ZERO)),
             [packet(IPV6CP, NAK, id, &option(PEER_ID))]
         );
     }
-    assert_eq!(bench.input(IPV6CP, REQUEST, 5, &option(ZERO)), [packet(IPV6CP, REJECT, 5, &option(ZERO))]);
-    bench.input(IPV6CP, REQUEST, 6, &option(ZERO));
+    bench.input(IPV6CP, REQUEST, 15, &option(ZERO));
+    let output = bench.run_until(seconds(20));
+    assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::NoAgreement(Ncp::Ipv6cp, Direction::Local))));
+}
+
+#[test]
+fn peer_that_insists_on_the_local_interface_id_is_refused() {
+    let (mut bench, _, own) = ipv6_only_link(ipv6cp_config());
+    (0..5).for_each(|id| _ = bench.input(IPV6CP, REQUEST, id, &own));
+    assert_eq!(bench.input(IPV6CP, REQUEST, 5, &own), [packet(IPV6CP, REJECT, 5, &own)]);
+    bench.input(IPV6CP, REQUEST, 6, &own);
     let output = bench.run_until(seconds(20));
     assert_eq!(output.last(), Some(&LinkOutput::Finished(Cause::AddressRefused(Ncp::Ipv6cp))));
 }
