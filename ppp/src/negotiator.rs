@@ -279,8 +279,8 @@ impl Negotiator {
         Ok(ConfigureReply::Reject(refused))
     }
 
-    /// Returns the Nak that the peer has missed, if this request is a retransmission. Max-Configure bounds these, so that
-    /// a peer that ignores Naks still reaches Max-Failure.
+    /// Returns the Nak that the peer has missed, if this request is a retransmission. Max-Configure bounds these,
+    /// so that a peer that ignores Naks still reaches Max-Failure.
     fn lost_nak(&self, now: Duration, request: &Packet<'_>, config: &LinkConfig) -> Option<&SentNak> {
         self.last_nak.as_deref().filter(|nak| {
             nak.request == request.data

@@ -55,8 +55,8 @@ impl Connection {
         self.channel.overdue(now).filter(|_| self.state == State::Established)
     }
 
-    /// Retransmits the [overdue](Self::overdue) message even beyond [`crate::Settings::max_retransmits`]. Call it before
-    /// [`Self::handle_timeout`] if the peer is known to be alive.
+    /// Retransmits the [overdue](Self::overdue) message even beyond [`crate::Settings::max_retransmits`]. Call it
+    /// before [`Self::handle_timeout`] if the peer is known to be alive.
     pub fn keep_retransmitting(&mut self, now: Duration) {
         if self.overdue(now).is_some() {
             self.channel.retransmit(now);

@@ -73,8 +73,8 @@ impl CallRefusal {
     }
 }
 
-/// Replaces the codes of a session's CDN if they would make a Cisco LAC avoid the whole LNS. A session ends for a cause of
-/// its own user, realm or next LNS, unless the node itself has refused the call. The text stays.
+/// Replaces the codes of a session's CDN if they would make a Cisco LAC avoid the whole LNS. A session ends for a
+/// cause of its own user, realm or next LNS, unless the node itself has refused the call. The text stays.
 pub fn avoid_lockout(code: &mut ResultCode, reason: &Reason) {
     use error_code::{NO_RESOURCES, TRY_ANOTHER, TRY_ANOTHER_DIRECTED, VENDOR_SPECIFIC};
     let locks_out = matches!(

@@ -1,8 +1,8 @@
 //! Keeps a tunnel whose peer forwards data but acknowledges no control message, as a Juniper LAC does during an
 //! in-service upgrade. RFC 2661 §5.8 would close it.
 //!
-//! Only the data of its sessions counts. A peer that sends nothing but control messages has no service to lose. No state
-//! is stored: a new owner starts the retransmissions again, and sees the same data.
+//! Only the data of its sessions counts. A peer that sends nothing but control messages has no service to lose.
+//! No state is stored: a new owner starts the retransmissions again, and sees the same data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -43,8 +43,8 @@ pub(super) struct ControlStall {
 }
 
 impl Tunnel {
-    /// Extends the retransmissions up to `timeout`, while data has arrived within the time that they normally take. Call
-    /// it before [`Self::handle_timeout`].
+    /// Extends the retransmissions up to `timeout`, while data has arrived within the time that they normally take.
+    /// Call it before [`Self::handle_timeout`].
     pub fn check_stall(
         &mut self,
         now: Now,

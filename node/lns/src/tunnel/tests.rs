@@ -222,7 +222,10 @@ fn a_full_send_queue_delays_cdns_and_is_the_reason_for_a_failed_call() {
         deliver(&mut tunnel, [call, 1], &[(0, &[0, 10]), (14, &call.to_be_bytes()), (15, &[0; 4])])
     };
     (1..=calls).for_each(|call| _ = request(call));
-    let is_explained = |command: &Command| matches!(command, Command::CallRefused(_, reason) if reason.detail.starts_with(b"the tunnel's send queue is full"));
+    let is_explained = |command: &Command| match command {
+        Command::CallRefused(_, reason) => reason.detail.starts_with(b"the tunnel's send queue is full"),
+        _ => false,
+    };
     assert!(request(calls + 1).iter().any(is_explained));
     for session in tunnel.session_ids() {
         tunnel.disconnect(NOW, session, Cdn::new(ResultCode::new(3)), terminate_cause::SESSION_TIMEOUT);
