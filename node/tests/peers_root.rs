@@ -96,6 +96,7 @@ fn wait(what: &str, mut done: impl FnMut() -> bool) {
 /// Without a FIN or a reset, the connection times out, is not reported as refused, and is later
 /// re-established.
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn connection_times_out_and_recovers_after_a_network_outage() {
     let test = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).expect("root");

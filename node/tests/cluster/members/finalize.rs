@@ -129,9 +129,9 @@ fn table_keeps_the_version_of_any_earlier_release_until_it_is_finalized() {
 fn a_node_whose_binary_was_replaced_is_finalized_only_after_its_restart() {
     let cluster = standalone();
     run_previous_release(&cluster);
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let binary = directory.path().join("holdfast");
-    fs::hard_link(env!("CARGO_BIN_EXE_holdfast"), &binary).unwrap();
+    let binary = cluster.path("replaced-holdfast");
+    // With `fs::copy`, another test's child could inherit the open file, which the kernel then refuses to execute.
+    assert!(Command::new("cp").arg(env!("CARGO_BIN_EXE_holdfast")).arg(&binary).status().unwrap().success());
     let log = fs::File::create(cluster.path("1.log")).unwrap();
     let daemon = Process::start(
         Command::new(&binary).args(["run", "--config"]).arg(cluster.path("1.toml")).stderr(log),

@@ -10,6 +10,7 @@ use crate::samples::entries::session;
 use crate::samples::filters::filter;
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn audit_finds_a_lost_rate_limit_wrong_keys_and_wrong_rules() {
     let routes = ["10.1.0.0/22", "2020:2020::/32"].map(|net| net.parse().expect("a prefix")).to_vec();
     let private = SessionEntry { vrf: VrfId(3), routes: routes.clone(), ..session(4, 12, [10, 0, 0, 1]) };

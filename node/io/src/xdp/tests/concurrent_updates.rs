@@ -26,6 +26,7 @@ fn subscribers() -> [SessionEntry; 3] {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn the_lookup_maps_of_an_earlier_process_are_emptied() {
     let mut sessions = subscribers();
     sessions[0].routes = vec!["2001:db8:7::/56".parse().expect("a network")];
@@ -77,6 +78,7 @@ fn send(program: &mut Ebpf, to: &SessionEntry) -> (u64, u64) {
 
 /// The kernel reuses the memory of a hash map entry immediately, even while an XDP program is reading it.
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn rewriting_map_keys_never_misdirects_a_packet() {
     under_load(true, |bed, sessions| {
         for (pair, session) in (0..).zip(&sessions[..2]) {
@@ -87,6 +89,7 @@ fn rewriting_map_keys_never_misdirects_a_packet() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn session_updates_under_load_keep_delivery_and_counters_exact() {
     under_load(false, |bed, sessions| {
         for (mtu, sequencing) in [(1300, false), (1400, true), (1400, false)] {

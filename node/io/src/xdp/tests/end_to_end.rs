@@ -49,6 +49,7 @@ fn count_arrivals(socket: &OwnedFd, ending: &[u8]) -> u64 {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn packets_are_forwarded_and_counted_until_the_session_ends() {
     const PACKETS: u64 = 150;
     build_network();

@@ -90,6 +90,7 @@ fn frame(tags: &[u8], payload: usize) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn fast_path_sends_the_same_ethernet_frames_as_the_slow_path() {
     const OURS: [u8; 4] = [0x81, 0, 0xa0, 7];
     const THEIRS: [u8; 4] = [0x81, 0, 0x63, 0xe7];
@@ -121,6 +122,7 @@ fn fast_path_sends_the_same_ethernet_frames_as_the_slow_path() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn v_48_static_pseudowires_are_found_by_their_peer() {
     let (mut bed, _trunks) = trunk_fixture(false);
     let format = format(8, 0xc0, false);
@@ -150,6 +152,7 @@ fn v_48_static_pseudowires_are_found_by_their_peer() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn other_frames_take_the_slow_path_unchanged() {
     const TAG: [u8; 4] = [0x81, 0, 0, 7];
     let ((mut bed, mut trunks), mut entry) = (trunk_fixture(false), tunnel(4));
@@ -191,6 +194,7 @@ fn other_frames_take_the_slow_path_unchanged() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn partial_checksum_from_the_trunk_is_completed() {
     let ((mut bed, _trunks), mut entry) = (trunk_fixture(true), tunnel(4));
     attach(&mut bed, &mut entry, (Transport::Udp, Format::default()), |_| circuit(0, false, None));
@@ -206,6 +210,7 @@ fn partial_checksum_from_the_trunk_is_completed() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
     let _far = nic_detection::build(&["lac", "isp"]);
     let (interfaces, listen) = (add_trunk(), [tunnel(4).local.expect("an address")]);
@@ -236,6 +241,7 @@ fn ethernet_fast_path_needs_a_standalone_node_and_vlan_offload_disabled() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn daemons_own_nftables_rules_do_not_disable_the_fast_path() {
     build_network();
     guard_ports("tun0", &["isp"]).expect("nftables");

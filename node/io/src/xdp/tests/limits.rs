@@ -49,6 +49,7 @@ fn rule() -> impl Strategy<Value = String> {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn filters_give_the_same_verdicts_as_on_the_slow_path() {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     (owner.filters, owner.ipv6) = (7, true);
@@ -91,6 +92,7 @@ fn filters_give_the_same_verdicts_as_on_the_slow_path() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn fast_and_slow_path_share_one_rate_limit() {
     /// Bytes per second. The rate is so low that the test's run time does not matter.
     const RATE: u64 = 10;
@@ -119,6 +121,7 @@ fn fast_and_slow_path_share_one_rate_limit() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn fast_and_slow_path_charge_the_same_access_line_overhead() {
     use holdfast_dataplane::rate::{AccessLine, Medium, RateLimit, TokenBucket};
 
@@ -146,6 +149,7 @@ fn fast_and_slow_path_charge_the_same_access_line_overhead() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
     use holdfast_dataplane::rate::{AggregateMembership, Direction};
 
@@ -167,6 +171,7 @@ fn aggregate_rate_limit_counts_bytes_and_throttles_its_sessions() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn protected_address_takes_the_slow_path_but_adjacent_ones_do_not() {
     use holdfast_dataplane::ProtectedAddresses;
 

@@ -46,6 +46,7 @@ fn exchange(bed: &mut XdpFixture, sessions: &[SessionEntry; 2]) -> [[u64; 2]; 2]
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn longest_match_gets_the_packets_whether_or_not_the_index_has_room() {
     for is_index_full in [false, true] {
         let sessions = overlapping();
@@ -62,6 +63,7 @@ fn longest_match_gets_the_packets_whether_or_not_the_index_has_room() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn indexed_sessions_need_no_hash_map_and_no_trie() {
     let sessions = overlapping();
     let mut bed = fixture(false, &sessions[..1]);

@@ -12,6 +12,7 @@ use crate::samples::packets::udp;
 use crate::xdp::FastPath;
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn without_a_daemon_the_last_known_mac_addresses_are_used() {
     build_network();
     shell("ip route replace 192.0.2.1/32 via inet6 2001:db8:1::1 dev access");
@@ -41,6 +42,7 @@ fn without_a_daemon_the_last_known_mac_addresses_are_used() {
 
 /// No packet takes the slow path here, so only the daemon can trigger neighbour resolution.
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn a_running_daemon_resolves_a_flushed_next_hop_again() {
     const NEW: [u8; 6] = [2, 0, 0, 0, 0, 7];
     let (far, fast) = build_and_start(&["lac", "isp"]);

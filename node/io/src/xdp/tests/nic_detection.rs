@@ -159,6 +159,7 @@ pub(super) fn send_up(lac: &OwnedFd, isp: &OwnedFd, own: [u8; 6]) -> Option<Vec<
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn nics_are_detected_and_a_recreated_nic_is_used_again() {
     let (far, fast) = build_and_start(&["lac", "isp"]);
     wait_for(&fast, "open towards the internet", |status| status.cards == ["core"]);
@@ -187,6 +188,7 @@ fn nics_are_detected_and_a_recreated_nic_is_used_again() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn jumbo_mtu_nics_use_xdp_and_pass_jumbo_frames_to_the_kernel() {
     let far = build(&["lac", "isp"]);
     shell("for interface in access core; do ip link set $interface mtu 9000; done");
@@ -216,6 +218,7 @@ fn attach_core() -> (u32, NicAttachments) {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn replies_are_counted_only_from_the_probed_neighbour() {
     let far = build(&["lac", "isp"]);
     far.run(|| shell("ip addr add 203.0.113.3/24 dev isp"));
@@ -283,6 +286,7 @@ fn sends_probes() -> bool {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn nic_is_used_only_while_its_next_hop_answers_probes() {
     let far = build(&["lac", "isp"]);
     far.run(|| shell("ip addr del 203.0.113.2/24 dev isp"));
@@ -304,6 +308,7 @@ fn nic_is_used_only_while_its_next_hop_answers_probes() {
 
 /// Without GRO, a veth peer silently drops XDP-redirected frames.
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn nic_whose_peer_drops_redirected_frames_is_not_used() {
     let (far, fast) = build_and_start(&["lac"]);
     add_session(&fast);
@@ -319,6 +324,7 @@ fn nic_whose_peer_drops_redirected_frames_is_not_used() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn non_root_assumes_iptables_rules_only_if_tables_may_exist() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     // This affects only the current thread, which keeps CAP_NET_ADMIN.
@@ -333,6 +339,7 @@ fn non_root_assumes_iptables_rules_only_if_tables_may_exist() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn firewall_rules_disable_the_fast_path() {
     let (_far, fast) = build_and_start(&["lac", "isp"]);
     let rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
@@ -347,6 +354,7 @@ fn firewall_rules_disable_the_fast_path() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
     const TBF: &str = "tbf rate 1gbit burst 100000 latency 50ms";
     let (_far, fast) = build_and_start(&["lac", "isp"]);
@@ -368,6 +376,7 @@ fn shaping_in_a_child_qdisc_or_on_the_tun_disables_the_fast_path() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn uidrange_rule_matters_only_if_daemon_user_and_root_route_differently() {
     unshare(CloneFlags::CLONE_NEWNET).expect("root may make a network namespace");
     let differs =
@@ -377,6 +386,7 @@ fn uidrange_rule_matters_only_if_daemon_user_and_root_route_differently() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn change_of_the_local_mac_address_is_detected() {
     let (far, fast) = build_and_start(&["lac", "isp"]);
     add_session(&fast);
@@ -390,6 +400,7 @@ fn change_of_the_local_mac_address_is_detected() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn next_hop_with_a_new_mac_address_is_resolved_again() {
     let (far, fast) = build_and_start(&["lac", "isp"]);
     shell(

@@ -39,6 +39,7 @@ pub(super) fn send(
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn policer_drops_bulk_flows_first_and_small_packets_last() {
     let (mut bed, shared) = policed(AggregateMembership::default());
     for (direction, is_v6) in [(Direction::Down, true), (Direction::Up, false)] {
@@ -58,6 +59,7 @@ fn policer_drops_bulk_flows_first_and_small_packets_last() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
     let (mut bed, _) = policed(AggregateMembership { numbers: [1, 0, 0], weight: 1 });
     bed.kernel.aggregates.set(1, Direction::Down, 160, 0);
@@ -67,6 +69,7 @@ fn traffic_limited_by_an_aggregate_is_queued_not_policed() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn shaped_session_keeps_small_packets_and_thin_flows_without_packet_threads() {
     // As on a slow line, one packet exceeds the burst.
     let (mut owner, limit) = (session(4, 11, [10, 0, 0, 1]), (40, 700));

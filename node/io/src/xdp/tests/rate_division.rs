@@ -30,6 +30,7 @@ fn replace_session(bed: &mut XdpFixture, limits: RateLimits) -> SessionEntry {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn part_of_a_rate_applies_to_both_families_until_it_expires() {
     let (mut bed, shaped) = (member(), RateLimits::new(LIMIT, LIMIT));
     let map = bed.kernel.rate_samples.expect("a member has the map");
@@ -54,6 +55,7 @@ fn part_of_a_rate_applies_to_both_families_until_it_expires() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn calls_of_a_bond_always_use_the_slow_path_and_are_still_sampled() {
     let mut bed = member();
     let entry = replace_session(&mut bed, RateLimits::new(LIMIT, LIMIT));
@@ -68,6 +70,7 @@ fn calls_of_a_bond_always_use_the_slow_path_and_are_still_sampled() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn packets_are_sampled_by_their_cost_until_the_session_is_measured() {
     let mut bed = member();
     let map = bed.kernel.rate_samples.expect("a member has the map");

@@ -23,6 +23,7 @@ fn upstream_frame() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn cpu_without_a_transmit_queue_uses_the_slow_path() {
     let far = build(&["lac", "isp"]);
     shell(&format!(
@@ -65,6 +66,7 @@ fn probe_moves_to_a_usable_cpu_and_back() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn failed_redirects_are_counted_only_for_their_own_program() {
     let bystander = XdpFixture::new(&[], &[]);
     let bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);

@@ -34,6 +34,7 @@ fn routers() -> ConfiguredAddresses {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn router_nics_are_attached_at_start_without_a_default_route() {
     let _far = build(&["lac", "isp"]);
     shell("ip route del default");
@@ -50,6 +51,7 @@ fn router_nics_are_attached_at_start_without_a_default_route() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn late_xdp_attach_waits_until_a_nic_reset_is_allowed() {
     let _far = build(&["lac", "isp"]);
     let fast = start(&ConfiguredAddresses::default(), Vec::new());
@@ -64,6 +66,7 @@ fn late_xdp_attach_waits_until_a_nic_reset_is_allowed() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn program_stays_attached_across_firewall_rules_and_a_restart() {
     let _far = build(&["lac", "isp"]);
     let fast = start(&routers(), Vec::new());
@@ -87,6 +90,7 @@ fn program_stays_attached_across_firewall_rules_and_a_restart() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn nothing_is_attached_if_firewall_rules_exist_at_start() {
     let _far = build(&["lac", "isp"]);
     let _rules = NotrackTable::make("elsewhere", &[1701]).expect("the kernel has nf_tables");
@@ -98,6 +102,7 @@ fn nothing_is_attached_if_firewall_rules_exist_at_start() {
 /// The kernel refuses a program on an interface whose bridge has one, and the interface's own settings do not
 /// show that.
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn a_refused_attach_is_retried_on_request() {
     let _far = build(&["lac", "isp"]);
     shell("ip link add upper type bridge; ip link set core master upper");
@@ -120,6 +125,7 @@ fn a_refused_attach_is_retried_on_request() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn veth_is_attached_immediately_because_it_needs_no_reset() {
     let (_far, fast) = build_and_start(&["lac", "isp"]);
     let links = links();

@@ -30,6 +30,7 @@ fn read(ring: &mut RingBufferReader, now: Duration) -> Vec<Vec<u8>> {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
     let (mut bed, mut ring) = at_limit(1_492);
     let frame = ethernet(&reply(false, 1, 1_400));
@@ -56,6 +57,7 @@ fn packet_above_the_rate_reaches_the_ring_with_decremented_ttl() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn all_packets_of_a_session_with_jumbo_frames_go_through_the_tun() {
     let (mut bed, mut ring) = at_limit(2_000);
     read(&mut ring, Duration::ZERO);
@@ -63,6 +65,7 @@ fn all_packets_of_a_session_with_jumbo_frames_go_through_the_tun() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn a_thread_polls_only_while_packets_keep_arriving() {
     let (mut bed, mut ring) = at_limit(1_492);
     let (start, frame) = (clock::since_boot(), ethernet(&reply(false, 1, 1_400)));

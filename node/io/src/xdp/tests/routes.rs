@@ -19,6 +19,7 @@ use crate::shared_memory::SharedMapping;
 use crate::xdp::FastPath;
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn cached_route_respects_the_mtu_and_expires() {
     let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     shell("ip route replace 192.0.2.1/32 dev access mtu lock 600");
@@ -48,6 +49,7 @@ fn fixture_with_family(v6: bool) -> XdpFixture {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn route_to_a_lac_is_looked_up_as_for_a_local_socket() {
     let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, 100)));
     for (v6, router) in [(false, "203.0.113.2"), (true, "2001:db8::2")] {
@@ -64,6 +66,7 @@ fn route_to_a_lac_is_looked_up_as_for_a_local_socket() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn packets_from_a_non_forwarding_interface_go_to_the_kernel() {
     let frame = ethernet(&swap_addresses(&udp(false, 4000, 7, 100)));
     let blocks = [
@@ -82,6 +85,7 @@ fn packets_from_a_non_forwarding_interface_go_to_the_kernel() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
     let mut around = session(4, 11, [10, 0, 1, 1]);
     around.ipv6 = true;
@@ -100,6 +104,7 @@ fn host_address_inside_a_subscriber_prefix_goes_to_the_kernel() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn xdp_forwarding_lease_never_outlasts_the_nodes_forwarding_deadline() {
     build_network();
     let (interfaces, listen) = (interfaces(), [tunnel(4).local.expect("an address")]);
@@ -121,6 +126,7 @@ fn xdp_forwarding_lease_never_outlasts_the_nodes_forwarding_deadline() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
     for (rule, arrivals) in [("from 10.9.0.0/16", 1), ("iif gone", 0)] {
         build_network();
@@ -139,6 +145,7 @@ fn forwarding_continues_without_the_tun_unless_a_rule_uses_iif() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn old_program_forwards_until_the_next_process_replaces_it() {
     build_network();
     let (lac, isp) = (end_to_end::raw_socket("lac"), end_to_end::raw_socket("isp"));
@@ -167,6 +174,7 @@ fn old_program_forwards_until_the_next_process_replaces_it() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn a_short_packet_leaves_in_a_padded_frame() {
     let mut bed = fixture_with_family(false);
     // An IPsec NAT keepalive has 29 bytes.

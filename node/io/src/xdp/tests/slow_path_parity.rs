@@ -271,11 +271,13 @@ fn compare(entry: &TunnelEntry, mut owner: SessionEntry) {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn both_paths_produce_the_same_bytes() {
     compare(&tunnel(4), session(4, 11, [10, 0, 0, 1]));
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn both_paths_agree_for_a_routed_subscriber_network() {
     let mut owner = session(4, 11, [10, 0, 1, 1]);
     owner.routes = vec!["10.0.0.0/28".parse().expect("a prefix")];
@@ -283,6 +285,7 @@ fn both_paths_agree_for_a_routed_subscriber_network() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn both_paths_agree_for_a_tunnel_over_ipv6() {
     let mut entry = tunnel(4);
     entry.peer = "[2001:db8:1::1]:1701".parse().expect("an address");
@@ -302,6 +305,7 @@ fn with_partial_checksum(packet: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn offloaded_partial_checksum_is_completed() {
     let mut owner = session(4, 11, [10, 0, 0, 1]);
     owner.ipv6 = true;
@@ -329,6 +333,7 @@ fn offloaded_partial_checksum_is_completed() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn any_bit_error_in_the_outer_ip_header_takes_the_slow_path() {
     let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     let whole = from_lac(&tunnel(4), 0, &message(&udp(false, 4000, 7, 72)));

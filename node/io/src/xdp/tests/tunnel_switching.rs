@@ -7,6 +7,7 @@ use super::*;
 use crate::samples::entries::{session, session_id, tunnel_id};
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn switched_frames_are_relayed_unchanged() {
     let lac = tunnel(4);
     let mut next = tunnel(5);

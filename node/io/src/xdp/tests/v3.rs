@@ -96,6 +96,7 @@ pub(super) fn message_to<'a>(entry: &TunnelEntry, out: &'a [u8]) -> &'a [u8] {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn all_formats_are_forwarded() {
     let mut bed = XdpFixture::new(&[], &[]);
     let kinds = [(0, false), (4, false), (8, false), (0, true), (4, true), (8, true)];
@@ -115,6 +116,7 @@ fn all_formats_are_forwarded() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn subscribers_own_l2tpv3_packets_are_forwarded_like_other_traffic() {
     let mut bed = XdpFixture::new(&[tunnel(4)], &[session(4, 11, [10, 0, 0, 1])]);
     let mut packet = swap_addresses(&udp(false, 4000, 7, 50));
@@ -124,6 +126,7 @@ fn subscribers_own_l2tpv3_packets_are_forwarded_like_other_traffic() {
 }
 
 #[test]
+#[ignore = "needs root: run by the test command"]
 fn v_40_pseudowire_that_is_down_is_removed_from_the_fast_path() {
     let (mut entry, mut owner) = (tunnel(4), session(4, 11, [10, 0, 0, 1]));
     pseudowire(&mut entry, &mut owner, Transport::Udp, Format::default(), Format::default());
