@@ -3,8 +3,10 @@
 //!
 //! The list has only words that are wrong wherever they appear. It cannot find an unclear sentence.
 
+use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use clap::CommandFactory;
 use holdfast_testbed::suites::purity::{crate_sources, is_tests, sources, string_literals, without_tests};
@@ -36,6 +38,17 @@ const NON_STANDARD: &[(&[&str], &str)] = &[
     (&["takeover", "takeovers"], "failover"),
     (&["see the module"], "what the item is"),
 ];
+
+/// Each phrase with its replacement. Searching every line of the sources for every phrase would take a minute.
+static BY_FIRST_WORD: LazyLock<HashMap<&str, Vec<(&str, &str)>>> = LazyLock::new(|| {
+    let mut index = HashMap::<_, Vec<_>>::new();
+    for (phrases, instead) in NON_STANDARD {
+        for phrase in *phrases {
+            index.entry(phrase.split(' ').next().unwrap_or(phrase)).or_default().push((*phrase, *instead));
+        }
+    }
+    index
+});
 
 /// The directories of the crates whose string literals can reach a user.
 const PRODUCT: [&str; 4] = ["node", "cluster", "ppp", "protocol"];
@@ -92,15 +105,16 @@ fn findings(text: &str) -> Vec<String> {
     let prose = prose(text).replace(',', " _ ");
     let words = prose.split(|c: char| !c.is_alphanumeric() && c != '_');
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
-    let spaced = format!(" {} ", words.join(" "));
-    let lower_case = spaced.to_lowercase();
-
     let mut found = Vec::new();
-    for (phrases, instead) in NON_STANDARD {
-        let used = phrases.iter().filter(|phrase| lower_case.contains(&format!(" {phrase} ")));
-        found.extend(used.map(|phrase| format!("\"{phrase}\" (write: {instead})")));
+    for (at, word) in words.iter().enumerate() {
+        for (phrase, instead) in BY_FIRST_WORD.get(word.to_lowercase().as_str()).into_iter().flatten() {
+            let following = words.get(at..at + phrase.split(' ').count());
+            if following.is_some_and(|following| following.join(" ").eq_ignore_ascii_case(phrase)) {
+                found.push(format!("\"{phrase}\" (write: {instead})"));
+            }
+        }
     }
-    if spaced.contains(" Who ") {
+    if words.contains(&"Who") {
         found.push("a sentence that begins with \"Who\" (write: A node that ...)".to_owned());
     }
     found

@@ -2,7 +2,7 @@
 //!
 //! CPU-bound suites run one at a time, because each can use all cores and because cargo locks its target
 //! directory. They run beside the suites that mostly wait for timers, and get the CPU time that those leave
-//! unused.
+//! unused. Once those have ended, a second CPU-bound one starts, because several use only one core.
 
 use crate::suites::{MachineUsage, Suite};
 
@@ -40,7 +40,11 @@ impl Schedule {
         }
         match suite.load {
             _ if self.jobs == 1 => self.running.is_empty(),
-            MachineUsage::Computes => running(MachineUsage::Computes) == 0,
+            MachineUsage::Computes => match running(MachineUsage::Computes) {
+                0 => true,
+                1 => self.running.len() == 1 && self.queued.iter().all(|other| other.load == suite.load),
+                _ => false,
+            },
             MachineUsage::Waits => {
                 running(MachineUsage::Waits) < self.jobs && running(MachineUsage::Measures) == 0
             }
@@ -74,6 +78,13 @@ mod tests {
         assert_eq!(after("demo"), ["bench"]);
         assert_eq!(after("build"), ["clippy"]);
         assert_eq!(after("bench"), ["unit"]);
+    }
+
+    #[test]
+    fn two_cpu_bound_suites_run_when_no_others_are_left() {
+        let mut schedule = schedule(&["clippy", "kernel", "chart", "demo"], 2);
+        assert_eq!(started_after(&mut schedule, ""), ["clippy", "demo"]);
+        assert_eq!(started_after(&mut schedule, "demo"), ["kernel"]);
     }
 
     #[test]
