@@ -10,6 +10,8 @@
 //!
 //! A scenario injects one fault at a time, and the simulator measures from a mark that is set before each
 //! fault. Scenarios share a lab and must leave it healthy. Times are reported but never asserted.
+//!
+//! Every tunnel must take a new call during each fault and at the end, unless the scenario names an excuse.
 
 mod intruder;
 mod new_lacs;
@@ -23,7 +25,7 @@ use holdfast_host::apt::install_missing;
 use holdfast_lab::caller::v3::Transport;
 use holdfast_lab::cluster::CHAOS_PROGRAMS;
 use holdfast_lab::cluster::error::Result;
-use holdfast_lab::cluster::fixture::{ChaosFixture, ROUNDS, SOAK_SECONDS, ScenarioParams};
+use holdfast_lab::cluster::fixture::{ChaosFixture, FAST_INTERVAL_MS, ROUNDS, SOAK_SECONDS, ScenarioParams};
 use holdfast_lab::cluster::router::{RouterSetup, RoutingDaemon};
 use holdfast_lab::cluster::scenario_result::{self, ScenarioResult, Summary};
 use holdfast_lab::cluster::topology::{ChaosLab, ChaosLabSettings};
@@ -80,7 +82,10 @@ pub struct Options {
     /// Duration of the `soak` scenario
     #[arg(long, value_name = "SECONDS", default_value_t = SOAK_SECONDS)]
     duration: u64,
-    /// Also erase the disks in the `power` scenario, to check that the test detects lost sessions
+    /// Ping interval of the sessions that measure data gaps, in milliseconds; always 10 with RADIUS
+    #[arg(long, default_value_t = FAST_INTERVAL_MS, value_parser = clap::value_parser!(u64).range(1..=1000))]
+    ping_ms: u64,
+    /// Check that the scenarios can fail: `power` also erases the disks, and the survivors of `kill-owner` refuse calls
     #[arg(long)]
     sabotage: bool,
     /// Make the LACs require sequence numbers in data messages
@@ -144,6 +149,7 @@ impl Options {
             let routers = RouterSetup { program: self.routers, unlinked: kind == LabKind::SplitRouters };
             let mut fixture =
                 ChaosFixture::open(ChaosLab::build_with_routers(&bed, routers)?, setting, image.clone())?;
+            fixture.fast_ping_ms = self.ping_ms;
             fixture.rounds = self.rounds;
             fixture.duration = Duration::from_secs(self.duration);
             verdicts.extend(run_scenarios(&mut fixture, &fit)?);
@@ -297,12 +303,13 @@ pub fn run_scenarios(fixture: &mut ChaosFixture, chosen: &[Scenario]) -> Result<
     let mut verdicts = Vec::new();
     for scenario in chosen {
         fixture.begin()?;
-        let outcome = (scenario.play)(fixture);
-        let broken = outcome.is_err();
-        if !broken {
+        let outcome = (scenario.play)(fixture).and_then(|()| {
             let summary = fixture.check_forwarding();
             fixture.note(summary);
-        }
+            fixture.end_excuse()?;
+            fixture.finish_calls()
+        });
+        let broken = outcome.is_err();
         let mut verdict = fixture.finish(scenario.name, outcome)?;
         // After an error, try to restore the lab for the next scenario.
         let restore_error = broken.then(|| fixture.restore().err()).flatten();

@@ -4,11 +4,13 @@
 pub mod bgp_speaker;
 pub mod disks;
 pub mod error;
+pub mod excuses;
 pub mod features;
 pub mod firewall;
 pub mod fixture;
 pub mod membership;
 pub mod mesh;
+mod new_calls;
 pub mod next_lns;
 pub mod node;
 pub mod outage;

@@ -30,6 +30,6 @@ pub use json_messages::{
     ProtocolMilestone, SessionReport, SessionState, SimulatorReport,
 };
 pub use label::CallAccountingKey;
-pub use plan::LoadGeneratorConfig;
+pub use plan::{LacProfiles, LoadGeneratorConfig};
 pub use ppp::AllowedAuthMethods;
 pub use tunnel::UNANSWERED;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_host::command::current_executable;
 use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::topology::{ChaosLab, FIRST_LAC, LACS};
-use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
+use holdfast_lab::load_generator::{Command, LacProfiles, LoadGeneratorConfig, Simulator};
 
 const COUNT: u16 = 40;
 /// Calls per second.
@@ -38,6 +38,7 @@ impl NewLacBatch {
             tunnels: COUNT.into(),
             sessions: COUNT.into(),
             host_name: format!("new{batch}-%"),
+            profiles: Some(LacProfiles::Vendors),
             ..bed.plan()
         };
         let mut simulator = Simulator::spawn_by(bed.lac.command(current_executable()), &plan)?;

@@ -163,7 +163,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "power",
-        about: "kill -9 all nodes at once and restart them within 20 s",
+        about: "kill -9 all nodes at once and restart them within 15 s",
         needs: LabRequirement::Anything,
         play: restart::power,
     },

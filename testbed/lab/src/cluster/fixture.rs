@@ -4,9 +4,9 @@
 //! The simulator is the load generator that plays the LACs and subscribers. The real client is xl2tpd and
 //! pppd in a virtual machine. A group is a set of tunnels that one node owns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::SocketAddrV4;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::error::{Error, Result};
+use super::excuses::{Excuse, ExcuseLedger};
+use super::new_calls::SETTLE_TIMEOUT;
 use super::node::{ParsedClusterStatus, TunnelInfo};
 use super::real_client::RealClient;
 use super::scenario_result::{ClientDisturbance, ScenarioResult, ScenarioTimings};
@@ -23,7 +25,7 @@ use super::standing_checks::{InvariantChecks, forwarding};
 use super::topology::{CORE, ChaosLab, FIRST_LAC};
 use crate::image::Image;
 use crate::load_generator::{
-    Command, HangUpMethod, LoadGeneratorConfig, OutageReport, ProtocolMilestone, SessionReport, Simulator,
+    Command, LacProfiles, LoadGeneratorConfig, OutageReport, ProtocolMilestone, SessionReport, Simulator,
     SimulatorReport,
 };
 use crate::node_config::USER;
@@ -32,23 +34,23 @@ use crate::node_config::USER;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of the final liveness check. Longer than a LAC's full retransmission cycle.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(35);
-/// How long the calls placed after a fault may take. Longer than any client or LAC timeout.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(70);
+/// How long the protocol event at which a node is killed may take to occur.
+const KILL_POINT_TIMEOUT: Duration = Duration::from_secs(35);
 /// Duration of the baseline measurement before a fault.
 const BASELINE_TIME: Duration = Duration::from_secs(1);
 /// Minimum observation time after a fault.
 const MIN_OBSERVATION_TIME: Duration = Duration::from_secs(3);
 /// How long the cluster may take to settle after a fault.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Subscribers in addition to the permanent ones. They dial only during faults.
 pub const SPARE_SUBSCRIBERS: u32 = 200;
 /// Number of "fast" sessions, which ping every millisecond. The other, "slow" sessions ping every second.
 const FAST_SESSIONS: u32 = 20;
-const FAST_INTERVAL_US: u64 = 1_000;
+pub const FAST_INTERVAL_MS: u64 = 1;
 /// The fast ping interval in a lab with RADIUS, where [`InvariantChecks`] compares every captured ping with
 /// the accounting.
-const METERED_INTERVAL_US: u64 = 10_000;
+const METERED_INTERVAL_MS: u64 = 10;
 const SLOW_INTERVAL_MS: u64 = 1_000;
 /// Maximum total rate of slow pings per second, which four cores can handle. With more sessions, the interval
 /// grows.
@@ -59,7 +61,9 @@ const MIN_SETUP_RATE: u32 = 250;
 pub const ROUNDS: u32 = 6;
 /// The default duration of the soak test, a long run of faults.
 pub const SOAK_SECONDS: u64 = 3600;
-/// Interval between new HELLOs. `HELLO_REPEAT_MS` is their retransmission interval.
+/// The most tunnels that measure control gaps. They have no subscribers.
+const GAP_TUNNELS_MAX: u32 = 20;
+/// Interval between new HELLOs. `HELLO_REPEAT_MS` is the retransmission interval of the gap tunnels.
 const HELLO_INTERVAL_MS: u64 = 10;
 const HELLO_REPEAT_MS: u64 = 50;
 
@@ -69,8 +73,8 @@ pub struct ScenarioParams {
     pub sessions: u32,
     pub tunnels: u32,
     pub seed: u64,
-    /// Makes a power failure destroy the disks too. The scenario must then fail, which proves that it detects
-    /// losses.
+    /// Makes a power failure destroy the disks too, and the survivors of a kill refuse calls. The scenario must then
+    /// fail, which proves that it detects this.
     pub sabotage: bool,
     /// Whether the simulated LACs require sequenced data messages.
     pub sequencing: bool,
@@ -81,6 +85,11 @@ impl ScenarioParams {
     /// some.
     pub fn small(self) -> Self {
         Self { sessions: self.sessions.min(60), tunnels: self.tunnels.min(12), ..self }
+    }
+
+    /// The permanent and the spare subscribers are followed by one for each tunnel, which tests new calls.
+    pub(super) fn first_test_caller(&self) -> u32 {
+        self.sessions + SPARE_SUBSCRIBERS.max(self.tunnels)
     }
 
     /// Returns the ping interval of all sessions except the fast ones.
@@ -108,11 +117,16 @@ pub struct ChaosFixture {
     pub rounds: u32,
     /// For how long the soak causes faults.
     pub duration: Duration,
+    /// The ping interval of the sessions that measure data gaps.
+    pub fast_ping_ms: u64,
+    /// The sessions that the scenario has told the cluster to end, for example by a Disconnect-Request.
+    pub ordered_disconnects: u64,
+    pub(super) excuses: ExcuseLedger,
     /// The simulator's counters at the start of the current scenario.
     before: SimulatorReport,
     /// Offset up to which each node's log has been checked.
     log_offsets: BTreeMap<u8, usize>,
-    times: ScenarioTimings,
+    pub(super) times: ScenarioTimings,
     notes: Vec<String>,
     violations: Vec<String>,
     started: Instant,
@@ -123,7 +137,9 @@ impl ChaosFixture {
     pub fn open(bed: ChaosLab, params: ScenarioParams, image: Option<Image>) -> Result<Self> {
         let plan = LoadGeneratorConfig {
             tunnels: params.tunnels,
-            sessions: params.sessions + SPARE_SUBSCRIBERS.max(params.tunnels),
+            gap_tunnels: params.tunnels.min(GAP_TUNNELS_MAX),
+            profiles: Some(LacProfiles::Vendors),
+            sessions: params.first_test_caller() + params.tunnels,
             sequencing: params.sequencing,
             outgoing: !params.sequencing && bed.accepts_outgoing_calls(),
             seed: params.seed,
@@ -140,6 +156,9 @@ impl ChaosFixture {
             params,
             rounds: ROUNDS,
             duration: Duration::from_secs(SOAK_SECONDS),
+            fast_ping_ms: FAST_INTERVAL_MS,
+            ordered_disconnects: 0,
+            excuses: ExcuseLedger::default(),
             before: SimulatorReport::default(),
             log_offsets: BTreeMap::new(),
             times: ScenarioTimings::default(),
@@ -177,11 +196,16 @@ impl ChaosFixture {
             interval_ms: self.params.slow_interval().as_millis() as u64,
             host: Some(CORE),
             fast_sessions: FAST_SESSIONS,
-            fast_interval_us: if has_radius { METERED_INTERVAL_US } else { FAST_INTERVAL_US },
+            fast_interval_us: 1_000 * if has_radius { METERED_INTERVAL_MS } else { self.fast_ping_ms },
         })?;
         self.simulator
             .request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: HELLO_REPEAT_MS })?;
-        self.before = self.simulator.report()?;
+        let ScenarioParams { tunnels, sessions, .. } = self.params;
+        let all = u64::from(tunnels.min(sessions) + tunnels.min(GAP_TUNNELS_MAX));
+        self.before = self
+            .simulator
+            .wait_until("the gap tunnels", DIAL_TIMEOUT, |report| report.tunnels_open >= all)?;
+        (self.excuses, self.ordered_disconnects) = (ExcuseLedger::new(&self.before), 0);
         self.take_panics();
         self.times = ScenarioTimings::default();
         self.notes.clear();
@@ -239,7 +263,8 @@ impl ChaosFixture {
         Some(ClientDisturbance::Something)
     }
 
-    /// Runs `action`, places one call per tunnel right after it, and measures the effect on subscribers.
+    /// Runs `action`, places one call per tunnel right after it, and measures the effect on subscribers. All calls
+    /// must come up.
     pub fn measure_event(&mut self, action: impl FnOnce(&mut ChaosLab) -> Result<()>) -> Result<()> {
         self.measure_baseline()?;
         self.simulator.request(&Command::Mark)?;
@@ -249,8 +274,8 @@ impl ChaosFixture {
         self.finish_calls()
     }
 
-    /// Like [`Self::measure_event`] for a persistent fault. Observes for exactly `time`, and leaves pending calls to
-    /// the next event.
+    /// Like [`Self::measure_event`] for a persistent fault. Observes for exactly `time`, and leaves the calls connected
+    /// until the end of the next event.
     pub fn measure_event_for(
         &mut self,
         time: Duration,
@@ -260,7 +285,8 @@ impl ChaosFixture {
         self.simulator.request(&Command::Mark)?;
         action(&mut self.bed)?;
         self.simulator.dial(self.params.tunnels, None)?;
-        self.observe(time, time).map(drop)
+        self.observe(time, time)?;
+        self.expect_new_calls()
     }
 
     /// Like [`Self::measure_event`], while `rate` calls per second arrive for a few seconds.
@@ -288,17 +314,18 @@ impl ChaosFixture {
     ) -> Result<()> {
         self.measure_baseline()?;
         let pid = self.bed.node(node)?.pid();
-        let tunnels = self.bed.node(node)?.tunnels()?;
-        let tunnels = tunnels.iter().filter_map(lac_and_id).collect();
+        let tunnels = self.subscriber_tunnels(node)?;
         self.simulator.request(&Command::Disarm)?;
         self.simulator.request(&Command::Watch { tunnels: Some(tunnels) })?;
         self.simulator.arm(moment, count, delay, pid)?;
         provoke(&mut self.simulator)?;
-        if !self.bed.node(node)?.wait_gone(Duration::from_secs(10)) {
+        if !self.bed.node(node)?.wait_gone(KILL_POINT_TIMEOUT) {
             self.simulator.request(&Command::Disarm)?;
             self.simulator.request(&Command::Mark)?;
             self.bed.node(node)?.kill()?;
-            self.note(format!("{moment:?} number {count} did not come: killed without it"));
+            self.violation(format!(
+                "missed the kill point: {moment:?} number {count} did not occur on node {node}"
+            ));
         }
         self.simulator.request(&Command::Watch { tunnels: None })?;
         if !self.is_cluster() {
@@ -337,38 +364,11 @@ impl ChaosFixture {
         };
         let since = report.since_mark.unwrap_or_default();
         self.times.add(&since);
+        // Even a node without a quorum or RADIUS must answer HELLOs.
+        if self.excuses.current() != Some(Excuse::NoPathToLacs) {
+            self.times.unanswered += since.control_gaps_ms.iter().filter(|gap| gap.is_none()).count() as u64;
+        }
         Ok(since)
-    }
-
-    /// Waits until the event's calls have come up or failed, then hangs them up.
-    pub fn finish_calls(&mut self) -> Result<()> {
-        // `observe` may have returned between two paced calls, so a call can still be pending.
-        self.simulator.dial(0, None)?;
-        let deadline = Instant::now() + SETTLE_TIMEOUT;
-        let mut pending = self.simulator.report()?.sessions_pending;
-        while pending > 0 && Instant::now() < deadline {
-            std::thread::sleep(POLL_INTERVAL);
-            pending = self.simulator.report()?.sessions_pending;
-        }
-        if pending > 0 {
-            self.violation(format!(
-                "{pending} calls neither came up nor failed within {} s",
-                SETTLE_TIMEOUT.as_secs()
-            ));
-        }
-        self.hang_up_spare_calls()
-    }
-
-    /// Stops dialling and hangs up the event's calls. A node without a quorum acknowledges but discards new
-    /// calls (ride-through), and these would stay pending, because the simulated LACs have no call timeout.
-    pub fn hang_up_spare_calls(&mut self) -> Result<()> {
-        self.simulator.dial(0, None)?;
-        self.simulator.request(&Command::HangUp {
-            from: self.params.sessions,
-            sessions: None,
-            by: HangUpMethod::Disconnect,
-        })?;
-        Ok(())
     }
 
     /// Adds a remark to the scenario's result.
@@ -386,15 +386,6 @@ impl ChaosFixture {
         let checked = forwarding::check(&self.bed);
         self.violations.extend(checked.violations);
         checked.summary
-    }
-
-    /// Every call placed so far must have come up.
-    pub fn expect_no_failures(&mut self) -> Result<()> {
-        let failures = difference(&self.simulator.report()?.failures, &self.before.failures);
-        for (reason, count) in failures {
-            self.violation(format!("{count} calls failed: {reason}"));
-        }
-        Ok(())
     }
 
     /// Sleeps for a random time of up to `longest`.
@@ -415,6 +406,40 @@ impl ChaosFixture {
         let view = self.bed.cluster_view()?;
         let most = view.nodes.iter().max_by_key(|member| member.groups);
         most.map(|member| member.id).ok_or_else(|| Error::Unmet("cluster status names no node".into()))
+    }
+
+    /// The node that owns the most tunnels with subscribers, and therefore gets the most new calls.
+    pub fn busiest(&mut self) -> Result<u8> {
+        self.busiest_among(|_| true)
+    }
+
+    pub fn busiest_among(&mut self, is_eligible: impl Fn(u8) -> bool) -> Result<u8> {
+        let mut most = (0, 0);
+        for node in Vec::from_iter(self.bed.nodes.keys().copied().filter(|node| is_eligible(*node))) {
+            most = most.max((self.subscriber_tunnels(node)?.len(), node));
+        }
+        Ok(most.1)
+    }
+
+    /// The LAC's index and tunnel ID for each tunnel of the simulated subscribers that `node` owns.
+    fn subscriber_tunnels(&mut self, node: u8) -> Result<Vec<(u16, u16)>> {
+        let calls = self.simulator.sessions()?.into_iter().filter_map(|session| session.ids);
+        let used: BTreeSet<_> = calls.map(|ids| (ids.lac, ids.tunnel)).collect();
+        Ok(self
+            .bed
+            .node(node)?
+            .tunnels()?
+            .iter()
+            .filter_map(lac_and_id)
+            .filter(|it| used.contains(it))
+            .collect())
+    }
+
+    /// Draws the number of a protocol event that [`Self::busiest`] is sure to reach with `calls` new calls. Half of
+    /// its share allows for outgoing calls, which lack some events, and for an uneven spread.
+    pub fn draw_kill_point(&mut self, calls: u32) -> u64 {
+        let share = u64::from(calls) / self.bed.nodes.len() as u64;
+        self.rng.random_range(1..=(share / 2).max(1))
     }
 
     /// The Raft leader.
@@ -498,6 +523,7 @@ impl ChaosFixture {
         let report = self.simulator.report()?;
         let sessions = self.simulator.sessions()?;
         self.finish_checks();
+        self.excuses.change(&report, None);
         let before = &self.before;
         let mut stuck_since = report.clone();
         stuck_since.control_channels_stuck -= before.control_channels_stuck;
@@ -506,8 +532,10 @@ impl ChaosFixture {
             seed: self.params.seed,
             nodes: self.bed.nodes.len(),
             sessions: report.since_mark.as_ref().map_or(0, |since| since.sessions_before),
-            sessions_lost: report.marked_lost - before.marked_lost,
-            sessions_renegotiated: report.marked_renegotiated - before.marked_renegotiated,
+            sessions_lost: (report.sessions_lost - before.sessions_lost)
+                .saturating_sub(self.ordered_disconnects),
+            tunnels_lost: report.tunnels_lost - before.tunnels_lost,
+            sessions_renegotiated: report.sessions_renegotiated - before.sessions_renegotiated,
             control_channels_stuck: checked.control_channels_stuck(&stuck_since),
             addresses_duplicated: report.addresses_duplicated - before.addresses_duplicated,
             data_numbers_wrong: report.data_numbers_wrong() - before.data_numbers_wrong(),
@@ -515,7 +543,8 @@ impl ChaosFixture {
             lines_lost: lines.0,
             lines_renegotiated: lines.1,
             real_client,
-            calls_failed: report.sessions_failed - before.sessions_failed,
+            calls_failed: self.excuses.unexcused_calls,
+            excused: std::mem::take(&mut self.excuses.used),
             losses: difference(&report.losses, &before.losses),
             failures: difference(&report.failures, &before.failures),
             notes: std::mem::take(&mut self.notes),
@@ -573,8 +602,9 @@ impl ChaosFixture {
 
 /// Returns the index of a tunnel's LAC and that LAC's tunnel ID.
 fn lac_and_id(tunnel: &TunnelInfo) -> Option<(u16, u16)> {
-    let peer: SocketAddrV4 = tunnel.peer.parse().ok()?;
-    let number = u32::from(*peer.ip()).checked_sub(u32::from(FIRST_LAC))?;
+    // A peer that uses L2TPv3 over IP has no port.
+    let peer: Ipv4Addr = tunnel.peer.split(':').next()?.parse().ok()?;
+    let number = u32::from(peer).checked_sub(u32::from(FIRST_LAC))?;
     // In L2TPv3, the simulator's tunnel ID is the upper 16 bits.
     let id = u16::try_from(tunnel.peer_tunnel_id).unwrap_or((tunnel.peer_tunnel_id >> 16) as u16);
     Some((u16::try_from(number).ok()?, id))

@@ -1,5 +1,5 @@
 //! Measures persistent faults that the cluster must work around automatically. At the end, every session must
-//! reach the core.
+//! reach the core, and every tunnel must take a new call.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl ChaosFixture {
                 time.as_secs()
             ));
         }
-        Ok(())
+        self.expect_new_calls()
     }
 
     /// Returns the ping counts of the open sessions.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use super::excuses::{Excuse, Excused};
 use crate::load_generator::OutageReport;
 
 /// The outcome of one scenario.
@@ -16,8 +17,10 @@ pub struct ScenarioResult {
     pub nodes: usize,
     /// Sessions established before the last event (an injected fault or an operator action).
     pub sessions: u64,
-    /// Established sessions that ended without the subscriber hanging up.
+    /// Established sessions of any age that ended although neither the subscriber nor the scenario asked for it.
     pub sessions_lost: u64,
+    /// Established tunnels that timed out or that a node closed.
+    pub tunnels_lost: u64,
     /// Established sessions on which a node renegotiated PPP.
     pub sessions_renegotiated: u64,
     /// Tunnels on which a message is or was not acknowledged within a full cycle of retransmissions.
@@ -40,7 +43,7 @@ pub struct ScenarioResult {
     pub quiet_gap_ms: MedianAndMax,
     /// Like `data_gap_ms`, for the sessions that ping every second.
     pub slow_gap_ms: MedianAndMax,
-    /// Each tunnel's time from the event to the next answer to a HELLO.
+    /// Each gap tunnel's time from the event to the next answer to a HELLO.
     pub control_gap_ms: MedianAndMax,
     /// Tunnels that did not answer within the time of observation.
     pub tunnels_unanswered: u64,
@@ -49,7 +52,9 @@ pub struct ScenarioResult {
     /// Tunnels on which no new call came up after the event.
     pub tunnels_without_new_calls: u64,
     pub events: u64,
+    /// Calls that did not come up, without those in `excused`.
     pub calls_failed: u64,
+    pub excused: BTreeMap<Excuse, Excused>,
     pub losses: BTreeMap<String, u64>,
     pub failures: BTreeMap<String, u64>,
     /// Additional remarks.
@@ -111,13 +116,7 @@ impl ScenarioTimings {
         self.slow.extend(&event.slow_gaps_ms);
         self.control.extend(event.control_gaps_ms.iter().flatten());
         self.calls.extend(event.new_calls_ms.iter().flatten());
-        self.unanswered += missing(&event.control_gaps_ms);
-        self.without_calls += missing(&event.new_calls_ms);
     }
-}
-
-fn missing(times: &[Option<f64>]) -> u64 {
-    times.iter().filter(|time| time.is_none()).count() as u64
 }
 
 impl ScenarioResult {
@@ -142,6 +141,10 @@ impl ScenarioResult {
         let disturbed = u64::from(self.real_client == Some(ClientDisturbance::Something));
         let counts = [
             (self.sessions_lost, "established sessions lost"),
+            (self.tunnels_lost, "tunnels lost"),
+            (self.calls_failed, "calls failed"),
+            (self.tunnels_without_new_calls, "tunnels took no new call"),
+            (self.tunnels_unanswered, "tunnels did not answer a HELLO"),
             (self.sessions_renegotiated, "sessions renegotiated"),
             (self.control_channels_stuck, "control channels stuck"),
             (self.addresses_duplicated, "addresses assigned twice"),
@@ -184,15 +187,15 @@ impl fmt::Display for ScenarioResult {
             write!(f, "; the real client noticed nothing")?;
         }
         write!(f, "; {:.0} s, seed {}", self.seconds, self.seed)?;
-        if self.tunnels_unanswered + self.tunnels_without_new_calls > 0 {
-            write!(
-                f,
-                "\n     {} tunnels did not answer a HELLO in time, on {} no new call came up",
-                self.tunnels_unanswered, self.tunnels_without_new_calls
-            )?;
-        }
         for line in self.violations().iter().chain(&self.notes) {
             write!(f, "\n     {line}")?;
+        }
+        for (excuse, Excused { calls, tunnels }) in &self.excused {
+            write!(
+                f,
+                "\n     excused in {}: {calls} failed calls and {tunnels} untested tunnels; {excuse}",
+                self.scenario
+            )?;
         }
         for (reason, count) in self.losses.iter().chain(&self.failures) {
             write!(f, "\n     {count} x {reason}")?;
@@ -266,8 +269,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_session_fails_the_scenario_but_a_failed_call_setup_does_not() {
-        let mut verdict = ScenarioResult { calls_failed: 3, ..ScenarioResult::default() };
+    fn failed_call_fails_the_scenario_unless_it_is_excused() {
+        assert!(!ScenarioResult { calls_failed: 1, ..Default::default() }.passed());
+        assert!(!ScenarioResult { tunnels_without_new_calls: 1, ..Default::default() }.passed());
+        let excused = [(Excuse::NoQuorum, Excused { calls: 3, tunnels: 0 })].into();
+        let verdict = ScenarioResult { excused, ..Default::default() };
+        assert!(verdict.passed() && verdict.to_string().contains("3 failed calls"));
+        assert_eq!(serde_json::to_value(verdict).unwrap()["excused"]["no_quorum"]["calls"], 3);
+    }
+
+    #[test]
+    fn lost_session_fails_the_scenario() {
+        let mut verdict = ScenarioResult::default();
         assert!(verdict.passed());
         verdict.sessions_lost = 1;
         verdict.data_gap_ms = MedianAndMax::of(&[7.0]);

@@ -12,10 +12,15 @@ use holdfast_protocol::header::{CONTROL_HEADER_LEN, ControlHeader, ControlPacket
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{SessionId, TunnelId};
 
-/// Consecutive timeouts after which the peer is declared dead. The full cycle is 1 + 2 + 4 + 8 + 16 s.
-const MAX_TIMEOUTS: u32 = 5;
-const FIRST_RETRANSMISSION: Duration = Duration::from_secs(1);
-const LONGEST_RETRANSMISSION: Duration = Duration::from_secs(16);
+use crate::vendor_profiles::VendorProfile;
+
+/// The timers of a LAC without a chosen profile. The full cycle is 1 + 2 + 4 + 8 + 16 s.
+pub const DEFAULT_PROFILE: VendorProfile = VendorProfile {
+    name: "default",
+    retransmissions: 4,
+    longest_wait: Duration::from_secs(16),
+    ..VendorProfile::RFC_2661
+};
 /// Time until the peer is declared dead, for a channel with a fixed retransmission interval.
 const FULL_CYCLE: Duration = Duration::from_secs(31);
 /// Limit on buffered out-of-order messages.
@@ -82,15 +87,17 @@ pub struct Channel {
     pub peer: Option<TunnelId>,
     /// The peer's receive window, in messages.
     pub peer_window: u16,
+    pub profile: VendorProfile,
     /// Unacknowledged messages, oldest first. The Ns of the first one is `oldest`.
     queue: VecDeque<OutgoingMessage>,
     oldest: u16,
     /// Number of queued messages sent at least once. `next` is the index of the next message to send.
     sent: usize,
     next: usize,
-    timeouts: u32,
+    /// Consecutive timeouts. The peer is declared dead when they exceed the profile's retransmissions.
+    timeouts: u8,
     deadline: Option<Duration>,
-    /// Fixed retransmission interval. `None` means backoff of 1, 2, 4, 8 and 16 s.
+    /// Fixed retransmission interval. `None` means the profile's backoff.
     repeat: Option<Duration>,
     expected: u16,
     early: BTreeMap<u16, IncomingMessage>,
@@ -107,6 +114,7 @@ impl Channel {
             peer: None,
             // RFC 2661 §4.4.3: the default receive window is four.
             peer_window: 4,
+            profile: DEFAULT_PROFILE,
             queue: VecDeque::new(),
             oldest: 0,
             sent: 0,
@@ -127,7 +135,7 @@ impl Channel {
         self.queue.push_back(message);
     }
 
-    /// Sets a fixed retransmission interval. The time until the peer is declared dead does not change.
+    /// Sets a fixed retransmission interval. The peer is then declared dead after [`FULL_CYCLE`].
     pub fn set_retransmit_interval(&mut self, repeat: Option<Duration>) {
         self.repeat = repeat;
     }
@@ -192,7 +200,7 @@ impl Channel {
             self.timeouts += 1;
         }
         let timed_out = self.unanswered_since.is_some_and(|since| now >= since + FULL_CYCLE);
-        if self.timeouts == MAX_TIMEOUTS || self.repeat.is_some() && timed_out {
+        if self.timeouts > self.profile.retransmissions || self.repeat.is_some() && timed_out {
             return Err(PeerDead);
         }
         self.next = 0;
@@ -246,8 +254,8 @@ impl Channel {
     }
 
     fn retransmit_timeout(&self) -> Duration {
-        let doubled = (FIRST_RETRANSMISSION * 2_u32.pow(self.timeouts)).min(LONGEST_RETRANSMISSION);
-        self.repeat.unwrap_or(doubled)
+        let backoff = self.profile.waits().nth(self.timeouts.into());
+        self.repeat.or(backoff).unwrap_or(self.profile.longest_wait)
     }
 }
 
@@ -303,8 +311,13 @@ mod tests {
     }
 
     #[test]
-    fn peer_is_dead_after_31_seconds_of_retransmissions() {
-        let mut channel = Channel::new();
+    fn peer_is_dead_after_the_retransmissions_of_the_profile() {
+        assert_eq!(seconds_waited(DEFAULT_PROFILE), [1, 2, 4, 8, 16]);
+        assert_eq!(seconds_waited(VendorProfile::RFC_2661), [1, 2, 4, 8, 8, 8]);
+    }
+
+    fn seconds_waited(profile: VendorProfile) -> Vec<u64> {
+        let mut channel = Channel { profile, ..Channel::new() };
         channel.send(message(MessageTag::Hello));
         assert!(channel.poll_transmit(NOW).is_some());
         let mut waited = Vec::new();
@@ -319,7 +332,7 @@ mod tests {
             let again = channel.poll_transmit(now).unwrap();
             assert_eq!(again.first, None, "a retransmission is not a first transmission");
         }
-        assert_eq!(waited, [1, 2, 4, 8, 16]);
+        waited
     }
 
     #[test]

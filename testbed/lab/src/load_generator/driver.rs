@@ -276,6 +276,7 @@ impl FleetIoDriver {
         let fleet = &mut self.fleet;
         match command {
             Command::Dial { sessions, rate, concurrency } => fleet.dial(now, sessions, rate, concurrency),
+            Command::DialFrom { from } => fleet.dial_from(now, from),
             Command::HangUp { from, sessions, by } => fleet.hang_up(now, from, sessions, by),
             Command::Close => fleet.close(now),
             Command::Vanish { tunnels } => fleet.drop_tunnels_silently(now, tunnels),

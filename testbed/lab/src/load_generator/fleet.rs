@@ -60,6 +60,7 @@ pub struct LacFleet {
     translators: Vec<crate::caller::v3::V2ToV3Translator>,
     /// For each LAC, a map from local tunnel ID to tunnel index.
     ids: Vec<HashMap<TunnelId, u32>>,
+    /// The subscribers' tunnels, followed by the gap tunnels.
     tunnels: Vec<Tunnel>,
     subscribers: Vec<Subscriber>,
     timers: Timers,
@@ -67,8 +68,8 @@ pub struct LacFleet {
     check: Option<LivenessCheck>,
     /// Subscribers that ping at a higher rate.
     fast: FastPingSettings,
-    prober: Option<HelloScheduler>,
-    /// Fixed retransmission interval of control messages, which replaces the backoff of RFC 2661.
+    probers: Vec<HelloScheduler>,
+    /// Fixed retransmission interval of the tunnels that measure control gaps.
     repeat: Option<Duration>,
     mark: Option<OutageMeasurement>,
     hold: bool,
@@ -95,12 +96,13 @@ impl LacFleet {
                 host_name: plan.host_name(lac),
                 secret: secret.clone(),
                 trusting: plan.trusting,
-                receive_window: plan.receive_window,
-                hello_interval: Duration::from_secs(plan.hello_interval),
+                profile: plan.profile(lac),
             })
             .collect();
         let lac_of = |tunnel: u32| (tunnel % u32::from(plan.lacs.max(1))) as u16;
-        let tunnels = (0..plan.tunnels).map(|index| Tunnel::new(lac_of(index), plan.target)).collect();
+        let tunnels = (0..plan.tunnels + plan.gap_tunnels)
+            .map(|index| Tunnel::new(lac_of(index), plan.target))
+            .collect();
         let subscribers = subscribers(&plan);
         Self {
             rng: StdRng::seed_from_u64(plan.seed),
@@ -113,7 +115,7 @@ impl LacFleet {
             dialler: DialSchedule::default(),
             check: None,
             fast: FastPingSettings::default(),
-            prober: None,
+            probers: Vec::new(),
             repeat: None,
             mark: None,
             hold: false,
@@ -174,7 +176,7 @@ impl LacFleet {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let check = self.check.as_ref().map(LivenessCheck::poll_timeout);
         let dialler = self.dialler.poll_timeout(self.counts.pending);
-        let prober = self.prober.as_ref().map(HelloScheduler::poll_timeout);
+        let prober = self.probers.iter().map(HelloScheduler::poll_timeout).min();
         [self.timers.poll_timeout(), dialler, check, prober].into_iter().flatten().min()
     }
 

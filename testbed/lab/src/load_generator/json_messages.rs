@@ -24,6 +24,10 @@ pub enum Command {
         #[serde(default)]
         concurrency: Option<u32>,
     },
+    /// Dials all idle subscribers from index `from` on.
+    DialFrom {
+        from: u32,
+    },
     /// Ends `sessions` calls (default: all), starting at subscriber index `from`.
     HangUp {
         #[serde(default)]
@@ -52,8 +56,8 @@ pub enum Command {
         #[serde(default)]
         fast_interval_us: u64,
     },
-    /// Sends a HELLO every `interval_ms` to the tunnels in turn (0: none). Retransmits all unacknowledged
-    /// control messages every `repeat_ms` (0: the backoff of RFC 2661).
+    /// Sends a HELLO every `interval_ms` to the tunnels in turn (0: none). The gap tunnels, or all tunnels if there
+    /// are none, retransmit their control messages every `repeat_ms` (0: with their usual backoff).
     Probe {
         interval_ms: u64,
         #[serde(default)]
@@ -264,6 +268,9 @@ pub struct SimulatorReport {
     pub sessions_renegotiated: u64,
     /// Calls that we ended.
     pub sessions_hung_up: u64,
+    /// Those of them that had not come up yet.
+    #[serde(default)]
+    pub calls_abandoned: u64,
     pub tunnels_open: u64,
     pub tunnels_failed: u64,
     pub tunnels_lost: u64,
@@ -327,7 +334,7 @@ pub struct OutageReport {
     pub at_ms: u64,
     /// Sessions established at the mark.
     pub sessions_before: u64,
-    /// For each tunnel that was up: milliseconds from the mark until a HELLO sent after the mark was
+    /// For each measuring tunnel that was up: milliseconds from the mark until a HELLO sent after the mark was
     /// acknowledged.
     pub control_gaps_ms: Vec<Option<f64>>,
     /// For each tunnel with new calls: milliseconds from the mark until the first new call was open.

@@ -1,12 +1,28 @@
 //! Configuration of the load generator: the target LNS, the LACs and subscribers, and network impairment.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 use serde::{Deserialize, Serialize};
 
+use super::channel::DEFAULT_PROFILE;
 use super::impairment::Impairment;
 use super::ppp::{AllowedAuthMethods, LoginSettings};
 use crate::caller::v3;
+use crate::vendor_profiles::VendorProfile;
+
+/// Where the LACs get their retransmission timers, receive windows and HELLO intervals from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub enum LacProfiles {
+    /// The defaults of RFC 2661
+    Rfc2661,
+    /// The defaults of RFC 2661 and of each known vendor; the seed decides which LAC has which
+    Vendors,
+}
 
 /// The load generator's configuration, set at startup. No call is placed before a `Dial` command.
 #[derive(Clone, Debug, Serialize, Deserialize, clap::Args)]
@@ -30,6 +46,9 @@ pub struct LoadGeneratorConfig {
     /// Number of tunnels, spread evenly over the LACs
     #[arg(long, default_value_t = 1)]
     pub tunnels: u32,
+    /// Further tunnels without subscribers, which only measure control gaps. The command `probe` opens them.
+    #[arg(skip)]
+    pub gap_tunnels: u32,
     /// Number of subscribers, spread evenly over the tunnels
     #[arg(long, default_value_t = 1)]
     pub sessions: u32,
@@ -75,6 +94,9 @@ pub struct LoadGeneratorConfig {
     /// Also negotiate IPv6
     #[arg(long)]
     pub ipv6: bool,
+    /// Take the retransmission timers, receive windows and HELLO intervals from these profiles
+    #[arg(long, value_enum, conflicts_with_all = ["receive_window", "hello_interval"])]
+    pub profiles: Option<LacProfiles>,
     /// Receive window size of the LACs
     #[arg(long, default_value_t = 32)]
     pub receive_window: u16,
@@ -104,6 +126,7 @@ impl Default for LoadGeneratorConfig {
             many_sources: false,
             source_port: 0,
             tunnels: 1,
+            gap_tunnels: 0,
             sessions: 1,
             user: "demo".into(),
             password: "demo".into(),
@@ -119,6 +142,7 @@ impl Default for LoadGeneratorConfig {
             eager: false,
             mru: None,
             ipv6: false,
+            profiles: None,
             receive_window: 32,
             hello_interval: 60,
             ping_interval_ms: 0,
@@ -144,6 +168,23 @@ impl LoadGeneratorConfig {
             authentication: self.authentication,
             mru: self.mru,
             ipv6: self.ipv6,
+        }
+    }
+
+    /// Returns the timers and the receive window of one LAC.
+    pub fn profile(&self, lac: u16) -> VendorProfile {
+        match self.profiles {
+            None => VendorProfile {
+                receive_window: self.receive_window,
+                hello_interval: Duration::from_secs(self.hello_interval),
+                ..DEFAULT_PROFILE
+            },
+            Some(LacProfiles::Rfc2661) => VendorProfile::RFC_2661,
+            Some(LacProfiles::Vendors) => {
+                let mut all = VendorProfile::ALL;
+                all.shuffle(&mut StdRng::seed_from_u64(self.seed));
+                all[usize::from(lac) % all.len()]
+            }
         }
     }
 
@@ -192,6 +233,17 @@ mod tests {
         assert_eq!(plan.login(7).user, "user7@isp");
         assert_eq!(plan.host_name(2), b"lac2");
         assert_eq!(plan.source(3), "127.0.0.4:0".parse().unwrap());
+    }
+
+    #[test]
+    fn every_seed_uses_all_vendors_in_its_own_order() {
+        let drawn = |seed| {
+            let plan =
+                LoadGeneratorConfig { profiles: Some(LacProfiles::Vendors), seed, ..Default::default() };
+            Vec::from_iter((0..VendorProfile::ALL.len() as u16).map(|lac| plan.profile(lac)))
+        };
+        assert!(VendorProfile::ALL.iter().all(|profile| drawn(1).contains(profile)));
+        assert_ne!(drawn(1), drawn(2));
     }
 
     #[test]

@@ -16,6 +16,7 @@ use holdfast_protocol::{Secret, SessionId, TunnelId};
 
 use super::channel::{Channel, IncomingMessage, MessageTag, OutgoingDatagram, OutgoingMessage};
 use super::timers::ArmedTimer;
+use crate::vendor_profiles::VendorProfile;
 
 /// The reason of a failure after the last retransmission.
 pub const UNANSWERED: &str = "control channel unanswered";
@@ -65,9 +66,8 @@ pub struct LacSettings {
     pub secret: Option<Secret>,
     /// Does not challenge the LNS.
     pub trusting: bool,
-    pub receive_window: u16,
-    /// Zero disables periodic HELLOs.
-    pub hello_interval: Duration,
+    /// A HELLO interval of zero disables periodic HELLOs.
+    pub profile: VendorProfile,
 }
 
 impl LacSettings {
@@ -128,7 +128,8 @@ impl Tunnel {
         let waiting = std::mem::take(&mut self.waiting);
         *self = Self { waiting, timer: self.timer, ..Self::new(self.lac, self.remote) };
         (self.local, self.challenge) = (local, challenge);
-        (self.last_received, self.hello_interval) = (now, traits.hello_interval);
+        (self.last_received, self.hello_interval) = (now, traits.profile.hello_interval);
+        self.channel.profile = traits.profile;
         self.state = State::WaitReply;
         let sccrq = Sccrq {
             framing: framing::SYNCHRONOUS | framing::ASYNCHRONOUS,
@@ -138,7 +139,7 @@ impl Tunnel {
             host_name: traits.host_name.clone(),
             vendor_name: Some(b"holdfast-testbed".to_vec()),
             assigned_tunnel_id: local,
-            receive_window: traits.receive_window,
+            receive_window: traits.profile.receive_window,
             challenge: traits.challenges().then(|| challenge.to_vec()),
         };
         self.send(&Message::Sccrq(sccrq), None, MessageTag::Plain);

@@ -109,10 +109,13 @@ impl EstablishedSessions {
     fn call(&mut self, sessions: u32, concurrency: u32) -> Result<()> {
         let all = u64::from(sessions);
         let mut report = self.simulator.report().map_err(Error::unmet)?;
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
             let missing = all.saturating_sub(report.sessions_open);
             if missing == 0 {
                 return Ok(());
+            }
+            if attempt > 0 {
+                eprintln!("    redialling {missing} calls; failures so far: {:?}", report.failures);
             }
             let requested = report.sessions_asked + missing;
             let missing = u32::try_from(missing).expect("the count fits in u32");

@@ -15,7 +15,7 @@ use super::restart::move_groups;
 const FAULT_DURATION: Duration = Duration::from_secs(30);
 /// How long a restarting router is down for all nodes.
 const ROUTER_DOWNTIME: Duration = Duration::from_secs(8);
-/// Longer than any LAC's timeout, so a tunnel on a node that cannot reach its LAC is lost within this time.
+/// Longer than the timeout of RFC 2661, so a node that cannot reach the LACs would lose tunnels within this time.
 const BEYOND_LAC_TIMEOUT: Duration = Duration::from_secs(40);
 /// Delay so that the link fails while new LACs are dialling.
 const LINK_DOWN_DELAY: Duration = Duration::from_secs(1);

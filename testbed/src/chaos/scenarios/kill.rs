@@ -11,6 +11,9 @@ use holdfast_lab::cluster::topology::ChaosLab;
 use nix::sys::signal::Signal;
 
 const HANG_DURATION: Duration = Duration::from_secs(30);
+/// The start of a line in the nodes' configuration, and its replacement with `--sabotage`.
+const SESSION_LIMIT: &str = "\nmax_sessions = ";
+const REFUSE_CALLS: &str = "\nmax_sessions = 1 # ";
 
 pub fn owner(fixture: &mut ChaosFixture) -> Result<()> {
     let victim = fixture.owner()?;
@@ -107,12 +110,23 @@ pub fn stop(fixture: &mut ChaosFixture) -> Result<()> {
 
 fn kill(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
     fixture.note(format!("node {victim}"));
-    let standalone = !fixture.is_cluster();
+    let (standalone, sabotage) = (!fixture.is_cluster(), fixture.params.sabotage);
     fixture.measure_event(|bed: &mut ChaosLab| {
         let node = bed.node(victim)?;
         node.kill()?;
-        // A standalone node has no failover, so restart it.
-        if standalone { node.start() } else { Ok(()) }
+        if standalone {
+            // A standalone node has no failover, so restart it.
+            node.start()?;
+        }
+        if sabotage { reconfigure_running(bed, SESSION_LIMIT, REFUSE_CALLS) } else { Ok(()) }
     })?;
+    if sabotage {
+        reconfigure_running(&fixture.bed, REFUSE_CALLS, SESSION_LIMIT)?;
+    }
     fixture.restore()
+}
+
+fn reconfigure_running(bed: &ChaosLab, old: &str, new: &str) -> Result<()> {
+    let mut running = bed.nodes.values().filter(|node| node.pid().is_some());
+    running.try_for_each(|node| node.reconfigure(|text| text.replace(old, new)))
 }

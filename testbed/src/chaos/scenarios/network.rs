@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::MemberStatus;
 use holdfast_lab::cluster::process_faults::ProcessFault;
@@ -14,9 +15,9 @@ use holdfast_lab::load_generator::Impairment;
 use super::restart::move_groups;
 
 const PARTITION: Duration = Duration::from_secs(30);
-/// Longer than any LAC waits for an answer.
+/// Longer than most LACs wait for an answer.
 const NO_ROUTE_DURATION: Duration = Duration::from_secs(90);
-/// Shorter than a LAC's timeout, because no node can answer during this time.
+/// Ends well before a LAC's last retransmission, because no node can answer during this time.
 const ALL_NO_ROUTE_DURATION: Duration = Duration::from_secs(8);
 /// How long a node may take to report that it can reach the LACs again.
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -121,7 +122,9 @@ pub fn no_route_to_lacs(fixture: &mut ChaosFixture) -> Result<()> {
     without_lac_route(fixture, victim, PHASE_DURATION)?;
     let before = groups_by_node(&fixture.bed)?;
     let all: Vec<u8> = before.keys().copied().collect();
+    fixture.begin_excuse(Excuse::NoPathToLacs)?;
     fixture.measure_event_for(ALL_NO_ROUTE_DURATION, set_lac_routes(&all, false))?;
+    fixture.end_excuse()?;
     let view = fixture.bed.cluster_view()?;
     if !view.nodes.iter().all(|member| member.no_way_to_lacs) {
         fixture.violation(format!("all nodes are without a route to the LACs: {view:?}"));

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use holdfast_host::command::run;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::ChaosLab;
 
@@ -41,9 +42,8 @@ pub fn promote_one_of_three(fixture: &mut ChaosFixture) -> Result<()> {
 /// Node 2 is promoted while node 1 still runs behind a partition. When the partition heals, node 1 must exit
 /// as obsolete despite its lower ID.
 pub fn promote_one_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
-    inject_and_clear_calls(fixture, BRIEF, |bed| partition(bed, 2))?;
+    lose_quorum(fixture, BRIEF, |bed| partition(bed, 2))?;
     inject_and_clear_calls(fixture, OUTAGE, |bed| promote(bed, 2))?;
-    expect_new_calls(fixture)?;
     fixture.measure_event(|bed| heal(bed, 1))?;
     add_again(fixture, 2, 1)?;
     fixture.restore()
@@ -68,7 +68,7 @@ pub fn promote_both_in_partition(fixture: &mut ChaosFixture) -> Result<()> {
         fixture.violation(format!("the LACs' router sends to the nodes {announcing:?}"));
     }
     fixture.bed.mesh.heal();
-    expect_new_calls(fixture)?;
+    fixture.expect_new_calls()?;
     add_again(fixture, 1, 2)?;
     fixture.restore()
 }
@@ -79,7 +79,7 @@ pub fn upgrade(fixture: &mut ChaosFixture) -> Result<()> {
     let version = upgrade::wait_table_version(&fixture.bed, |version| version > 1)?;
     fixture.bed.nodes.values_mut().for_each(|node| node.set_program(&new));
     restart::together(fixture)?;
-    promote_survivor(fixture, 1, Duration::ZERO)?;
+    promote_survivor(fixture, 1, BRIEF)?;
     for (id, program) in [(1, &old), (2, &old), (2, &new), (1, &new)] {
         upgrade::replace_binary(fixture, id, program, version)?;
     }
@@ -96,7 +96,6 @@ pub fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
         retry(|| command(bed, 1, &["remove", "2"]))?;
         bed.node(2)?.terminate()
     })?;
-    expect_new_calls(fixture)?;
     fixture.measure_event_under_load(CALL_RATE, |bed| start_and_add(bed, 1, 2))?;
     fixture.restore()
 }
@@ -104,7 +103,7 @@ pub fn maintenance(fixture: &mut ChaosFixture) -> Result<()> {
 /// All other hosts lose power. After the promotion they return with their old data.
 fn promote_survivor(fixture: &mut ChaosFixture, survivor: u8, outage: Duration) -> Result<()> {
     let lost: Vec<u8> = fixture.bed.nodes.keys().copied().filter(|id| *id != survivor).collect();
-    inject_and_clear_calls(fixture, outage, |bed| lost.iter().try_for_each(|id| power_off(bed, *id)))?;
+    lose_quorum(fixture, outage, |bed| lost.iter().try_for_each(|id| power_off(bed, *id)))?;
     let mut elapsed = Duration::ZERO;
     fixture.measure_event(|bed| {
         let start = Instant::now();
@@ -117,7 +116,6 @@ fn promote_survivor(fixture: &mut ChaosFixture, survivor: u8, outage: Duration) 
         outage.as_secs(),
         elapsed.as_secs_f64()
     ));
-    expect_new_calls(fixture)?;
     fixture.bed.heal()?;
     for id in lost {
         fixture.measure_event(|bed| start_obsolete(bed, id))?;
@@ -126,8 +124,18 @@ fn promote_survivor(fixture: &mut ChaosFixture, survivor: u8, outage: Duration) 
     fixture.restore()
 }
 
-/// Injects a fault during which a node in ride-through may discard calls. The simulated LACs have no call
-/// timeout, so those calls are cleared afterwards.
+/// Injects a fault that leaves no majority.
+fn lose_quorum(
+    fixture: &mut ChaosFixture,
+    time: Duration,
+    action: impl FnOnce(&mut ChaosLab) -> Result<()>,
+) -> Result<()> {
+    fixture.begin_excuse(Excuse::NoQuorum)?;
+    inject_and_clear_calls(fixture, time, action)?;
+    fixture.end_excuse()
+}
+
+/// Injects a fault, and clears the new calls afterwards, because the node that carries on may not know them.
 fn inject_and_clear_calls(
     fixture: &mut ChaosFixture,
     time: Duration,
@@ -167,17 +175,6 @@ fn expect_obsolete(bed: &mut ChaosLab, id: u8, printed: usize) -> Result<()> {
         log if log.contains("this node's data is obsolete") => Ok(()),
         log => Err(Error::Unmet(format!("node {id} has exited for another reason:\n{log}"))),
     }
-}
-
-/// One call per tunnel must come up.
-fn expect_new_calls(fixture: &mut ChaosFixture) -> Result<()> {
-    let before = fixture.simulator.report()?.sessions_failed;
-    fixture.measure_event(|_| Ok(()))?;
-    match fixture.simulator.report()?.sessions_failed - before {
-        0 => {}
-        failed => fixture.violation(format!("{failed} new calls failed on the remaining node")),
-    }
-    Ok(())
 }
 
 fn add_again(fixture: &mut ChaosFixture, survivor: u8, id: u8) -> Result<()> {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_cluster::Timers;
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::ParsedClusterStatus;
 use holdfast_lab::cluster::process_faults::ProcessFault;
@@ -43,7 +44,7 @@ pub fn throttled(fixture: &mut ChaosFixture) -> Result<()> {
             fixture.outage(&format!("node {victim} throttled"), FAULT_DURATION, |_| Ok(()))?;
             expect_out_of_service(fixture, victim, "stalls repeatedly")
         })?;
-        fixture.finish_calls()?;
+        fixture.hang_up_spare_calls()?;
         expect_groups_return(fixture, victim)?;
     }
     Ok(())
@@ -59,7 +60,7 @@ pub fn other_pauses(fixture: &mut ChaosFixture) -> Result<()> {
             fixture.outage(&what, FAULT_DURATION, |_| Ok(()))?;
             wait_for(fixture, "the node to give up its groups", |view| !owns(view, victim))
         })?;
-        fixture.finish_calls()?;
+        fixture.hang_up_spare_calls()?;
         expect_groups_return(fixture, victim)?;
     }
     Ok(())
@@ -79,7 +80,7 @@ pub fn all_throttled(fixture: &mut ChaosFixture) -> Result<()> {
         }
         Ok(())
     })?;
-    fixture.finish_calls()?;
+    fixture.hang_up_spare_calls()?;
     recover(fixture)
 }
 
@@ -99,13 +100,13 @@ pub fn hung_thread(fixture: &mut ChaosFixture) -> Result<()> {
 pub fn blocked_log(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.outage("logs blocked", FAULT_DURATION, |bed| inject_on_all(bed, ProcessFault::BlockedLog))?;
     expect_announced(fixture)?;
-    fixture.finish_calls()?;
-    fixture.expect_no_failures()?;
+    fixture.hang_up_spare_calls()?;
     fixture.restore()
 }
 
 /// Stalls the disks of all nodes. Nothing can be committed, but every node must keep forwarding.
 pub fn stalled_disks(fixture: &mut ChaosFixture) -> Result<()> {
+    fixture.begin_excuse(Excuse::NoQuorum)?;
     fixture.outage("all disks stalled", DISK_STALL, |bed| inject_on_all(bed, ProcessFault::StalledDisk))?;
     expect_announced(fixture)?;
     for node in fixture.bed.nodes.values() {
@@ -127,8 +128,7 @@ pub fn high_latency(fixture: &mut ChaosFixture) -> Result<()> {
         bed.mesh.set_round_trip(ROUND_TRIP);
         Ok(())
     })?;
-    fixture.finish_calls()?;
-    fixture.expect_no_failures()?;
+    fixture.hang_up_spare_calls()?;
     let view = fixture.bed.cluster_view()?;
     let far = view.nodes.iter().filter(|member| member.round_trip_us >= Some(ROUND_TRIP.as_micros() as u64));
     if far.count() + 1 != view.nodes.len() || has_timeout(&view, Timers::TIMEOUT_MIN) {

@@ -3,11 +3,13 @@
 
 mod schedule;
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use holdfast_host::Error;
 use holdfast_lab::capture::retry;
 use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::radius_relay::BlockedPorts;
@@ -28,8 +30,8 @@ const CHURN_INTERVAL: Duration = Duration::from_secs(3);
 /// Pause between two episodes of faults.
 const EPISODE_PAUSE: Duration = Duration::from_secs(20);
 const MESH_LOSS_PERCENT: f64 = 3.0;
-/// A busy machine may need more time than one attempt to restore the lab allows.
-const RESTORE_ATTEMPTS: usize = 4;
+/// The time for a signal to take effect, after which the state of the lab shows the fault.
+const SIGNAL_DELAY: Duration = Duration::from_millis(100);
 
 pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
     let (seed, members) = (fixture.params.seed, fixture.bed.nodes.len());
@@ -51,7 +53,8 @@ pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
             // Continue even if not all routes are back, but stop if the cluster stays incomplete.
             restore(fixture).or_else(|_| fixture.wait_settled())?;
         }
-        redial_pending(fixture)?;
+        fixture.end_excuse()?;
+        fixture.expect_new_calls()?;
         churn(fixture, EPISODE_PAUSE)?;
         let outcome = review(fixture);
         report_error(fixture, outcome)?;
@@ -64,6 +67,7 @@ pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
 
 fn episode(fixture: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
     let (members, mut lost) = (Vec::from_iter(fixture.bed.nodes.keys().copied()), None);
+    let mut unwritable = BTreeSet::new();
     for step in steps {
         let node = members[step.member];
         let fault = match step.fault {
@@ -76,8 +80,14 @@ fn episode(fixture: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
             _ => log(fixture, &format!("node {node}: {fault:?}"))?,
         }
         inject(&mut fixture.bed, fault, node)?;
+        unwritable.extend(matches!(fault, Fault::StalledDisk | Fault::FullDisk).then_some(node));
+        std::thread::sleep(SIGNAL_DELAY);
+        if let Some(excuse) = excuse(&fixture.bed, &unwritable) {
+            fixture.begin_excuse(excuse)?;
+        }
         churn(fixture, step.pause)?;
     }
+    fixture.expect_new_calls()?;
     log(fixture, "the faults end")?;
     if let Some(lost) = lost {
         let new = replace(&mut fixture.bed, lost)?;
@@ -88,6 +98,18 @@ fn episode(fixture: &mut ChaosFixture, steps: &[ScheduledFault]) -> Result<()> {
     let node = fixture.bed.nodes.values().next().expect("a cluster has nodes");
     retry(|| node.run_cli(&["cluster", "rebalance"]).map_err(Error::unmet))?;
     Ok(())
+}
+
+/// The reason why the present faults allow no new call, if there is one.
+fn excuse(bed: &ChaosLab, unwritable: &BTreeSet<u8>) -> Option<Excuse> {
+    let mut state = bed.faults.sample(bed.mesh.watch_partitions()(), false);
+    // A disk that is merely slow excuses nothing.
+    state.faulty.clone_from(unwritable);
+    let is_radius_down = std::mem::take(&mut state.is_radius_down);
+    match state.must_accept_logins() {
+        true => is_radius_down.then_some(Excuse::NoPathToRadius),
+        false => Some(Excuse::NoQuorum),
+    }
 }
 
 fn inject(bed: &mut ChaosLab, fault: Fault, node: u8) -> Result<()> {
@@ -130,13 +152,6 @@ fn replace(bed: &mut ChaosLab, lost: u8) -> Result<u8> {
 
 fn restore(fixture: &mut ChaosFixture) -> Result<()> {
     set_radius_down(&fixture.bed, false)?;
-    for _ in 1..RESTORE_ATTEMPTS {
-        let Err(error) = fixture.restore() else {
-            return Ok(());
-        };
-        let text = format!("the lab is not restored yet: {error}");
-        log(fixture, text.lines().next().unwrap_or_default())?;
-    }
     fixture.restore()
 }
 
@@ -145,7 +160,9 @@ fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
     let (end, all) = (Instant::now() + time, fixture.params.sessions);
     while let Some(left) = end.checked_duration_since(Instant::now()) {
         let subscriber = fixture.rng.random_range(all / 4..all);
-        hang_up(fixture, subscriber)?;
+        if fixture.simulator.sessions()?[subscriber as usize].state == SessionState::Open {
+            hang_up(fixture, subscriber)?;
+        }
         std::thread::sleep(left.min(CHURN_INTERVAL));
         let report = fixture.simulator.report()?;
         fixture
@@ -153,14 +170,6 @@ fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
             .dial(all.saturating_sub((report.sessions_open + report.sessions_pending) as u32), None)?;
     }
     Ok(())
-}
-
-/// Hangs up the pending calls, so that they are redialled. The simulated LACs have no call timeout, so a call
-/// that a node without a quorum has discarded would wait for ever.
-fn redial_pending(fixture: &mut ChaosFixture) -> Result<()> {
-    let sessions = fixture.simulator.sessions()?;
-    let mut pending = sessions.iter().filter(|session| session.state == SessionState::Pending);
-    pending.try_for_each(|session| hang_up(fixture, session.subscriber))
 }
 
 fn hang_up(fixture: &mut ChaosFixture, subscriber: u32) -> Result<()> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use holdfast_host::command::current_executable;
 use holdfast_host::process::poll;
 use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
 use holdfast_lab::cluster::process_faults::ProcessFault;
@@ -70,6 +71,7 @@ pub fn disks(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn stay_frozen(fixture: &mut ChaosFixture, cause: impl FnOnce(&mut ChaosLab) -> Result<()>) -> Result<()> {
+    fixture.begin_excuse(Excuse::NoQuorum)?;
     fixture.outage("all members frozen", FROZEN, |bed| {
         cause(bed)?;
         let all = poll(FREEZE_TIMEOUT, || (frozen(bed) == bed.nodes.len()).then_some(()));
@@ -92,19 +94,10 @@ fn restart_all(fixture: &mut ChaosFixture) -> Result<()> {
     if packets(&fixture.bed)? == counted {
         fixture.violation("frozen members do not save their traffic counters".into());
     }
+    fixture.end_excuse()?;
     fixture.outage("the other members restarted", BETWEEN_RESTARTS, restart_others)?;
-    recover(fixture)?;
-    expect_new_calls(fixture)
-}
-
-fn expect_new_calls(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.hang_up_spare_calls()?;
-    fixture.measure_event(|_| Ok(()))?;
-    let since = fixture.simulator.report()?.since_mark.unwrap_or_default();
-    if since.new_calls_ms.iter().all(Option::is_none) {
-        fixture.violation("no new call came up after the restarts".into());
-    }
-    Ok(())
+    recover(fixture)
 }
 
 /// Restarts all nodes but the first. Fails if the LACs' router has no route to any node at some moment.

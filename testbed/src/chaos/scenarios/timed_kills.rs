@@ -33,11 +33,12 @@ pub fn acknowledged(fixture: &mut ChaosFixture) -> Result<()> {
 }
 
 fn kill_at(fixture: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> {
-    let victim = fixture.owner()?;
-    let count = fixture.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 5));
+    let victim = fixture.busiest()?;
+    let calls = CALLS_PER_ROUND.max(fixture.params.tunnels);
+    let count = fixture.draw_kill_point(calls);
     let permanent = fixture.params.sessions;
     if moment == ProtocolMilestone::CallCleared {
-        fixture.simulator.dial(CALLS_PER_ROUND, None)?;
+        fixture.simulator.dial(calls, None)?;
         fixture
             .simulator
             .wait_until("the calls to be cleared", DIAL_TIMEOUT, |report| report.sessions_pending == 0)?;
@@ -53,17 +54,17 @@ fn kill_at(fixture: &mut ChaosFixture, moment: ProtocolMilestone) -> Result<()> 
             })?;
             Ok(())
         }
-        _ => Ok(simulator.dial(CALLS_PER_ROUND, None)?),
+        _ => Ok(simulator.dial(calls, None)?),
     })?;
     fixture.restore()
 }
 
 /// Kills the owner during a burst of calls. Established calls must survive, and the others must complete by
-/// retransmission or fail cleanly.
+/// retransmission.
 pub fn burst(fixture: &mut ChaosFixture) -> Result<()> {
     for _ in 0..ROUNDS {
-        let victim = fixture.owner()?;
-        let count = fixture.rng.random_range(1..=u64::from(SPARE_SUBSCRIBERS / 5));
+        let victim = fixture.busiest()?;
+        let count = fixture.draw_kill_point(SPARE_SUBSCRIBERS);
         let delay = Duration::from_micros(fixture.rng.random_range(0..30_000));
         fixture.measure_kill_at((ProtocolMilestone::ControlSent, count, delay), victim, |simulator| {
             Ok(simulator.dial_paced(SPARE_SUBSCRIBERS, f64::from(SPARE_SUBSCRIBERS) / 0.1)?)

@@ -12,7 +12,9 @@ use super::service_checks::LOGIN_LIMIT;
 use super::timeline::TimeSpan;
 use crate::cluster::error::Result;
 use crate::cluster::topology::{CORE, ChaosLab};
-use crate::load_generator::{Command, HangUpMethod, LoadGeneratorConfig, SessionState, Simulator};
+use crate::load_generator::{
+    Command, HangUpMethod, LacProfiles, LoadGeneratorConfig, SessionState, Simulator,
+};
 
 /// The names of the users and of the LACs start with this.
 pub const CANARY: &str = "canary";
@@ -21,9 +23,6 @@ pub const FIRST_LAC: Ipv4Addr = Ipv4Addr::new(10, 10, 1, 230);
 pub const LACS: u16 = 12;
 const LINES: u32 = LACS as u32;
 const PING_INTERVAL_MS: u64 = 200;
-/// A fixed retransmission interval. The 8 seconds of RFC 2661 would always hit the same phase of a flapping
-/// route.
-const RETRANSMIT_MS: u64 = 1_000;
 /// A call is cleared and placed again if PPP has not started within this time.
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
 /// The call timeout once PPP has started. On a busy machine, PPP needs time for retransmissions.
@@ -62,12 +61,12 @@ impl CanarySubscribers {
             user: format!("{prefix}%"),
             ping_interval_ms: PING_INTERVAL_MS,
             ping_host: Some(CORE),
+            profiles: Some(LacProfiles::Rfc2661),
             seed: round,
             ..bed.plan()
         };
         let mut simulator =
             Simulator::spawn_by(bed.lac.command(current_executable()), &bed.with_version(plan))?;
-        simulator.request(&Command::Probe { interval_ms: 0, repeat_ms: RETRANSMIT_MS })?;
         simulator.dial(2 * LINES, None)?;
         simulator.wait_until("the canaries' logins", LOGIN_LIMIT, |report| {
             report.sessions_open == u64::from(2 * LINES)

@@ -53,7 +53,7 @@ impl FaultRegistry {
         lock(&self.0).members.remove(&node);
     }
 
-    fn sample(&self, partitions: BTreeSet<(u8, u8)>, is_radius_held: bool) -> LabSnapshot {
+    pub fn sample(&self, partitions: BTreeSet<(u8, u8)>, is_radius_held: bool) -> LabSnapshot {
         let registry = lock(&self.0);
         let mut state = LabSnapshot {
             partitions,

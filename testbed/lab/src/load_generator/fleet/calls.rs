@@ -273,6 +273,7 @@ impl LacFleet {
         let state = match (&reason, established) {
             (None, _) => {
                 self.counts.hung_up += 1;
+                self.counts.abandoned += u64::from(!established);
                 SessionState::Idle
             }
             (Some(reason), true) => {

@@ -50,6 +50,14 @@ impl LacFleet {
         self.continue_dialling(now);
     }
 
+    /// Places a call for each idle subscriber from index `from` on, instead of the calls still to be placed.
+    pub fn dial_from(&mut self, now: Duration, from: u32) {
+        let remaining = (self.subscribers.len() as u32).saturating_sub(from);
+        self.dialler =
+            DialSchedule { remaining, gap: Duration::ZERO, next: now, concurrency: u64::MAX, cursor: from };
+        self.continue_dialling(now);
+    }
+
     pub(super) fn continue_dialling(&mut self, now: Duration) {
         for _ in 0..MAX_PER_PASS {
             if self.dialler.poll_timeout(self.counts.pending).is_none_or(|due| due > now) {
@@ -100,11 +108,12 @@ impl LacFleet {
         let local = self.unused_tunnel_id(lac);
         self.ids[usize::from(lac)].insert(local, index);
         let challenge = self.rng.random();
+        let repeat = self.repeat.filter(|_| self.measuring_tunnels().contains(&index));
         let tunnel = &mut self.tunnels[index as usize];
         self.counts.retransmitted += tunnel.retransmitted();
         tunnel.remote = self.plan.target;
         tunnel.open(now, &self.traits[usize::from(lac)], local, challenge);
-        tunnel.set_retransmit_interval(self.repeat);
+        tunnel.set_retransmit_interval(repeat);
         self.flush_tunnel(now, index);
     }
 

@@ -19,7 +19,7 @@ pub struct OutageMeasurement {
 /// A tunnel's first HELLO acknowledgement and first new call after the mark.
 #[derive(Clone, Copy, Debug, Default)]
 struct TunnelRecoveryTimes {
-    was_up: bool,
+    measures_gap: bool,
     hello_sent: bool,
     answered: Option<Duration>,
     called: bool,
@@ -69,7 +69,7 @@ impl LacFleet {
             }
         }
         let tunnels = (0..self.tunnels.len() as u32).map(|index| TunnelRecoveryTimes {
-            was_up: self.is_tunnel_up(index),
+            measures_gap: self.is_tunnel_up(index) && self.measuring_tunnels().contains(&index),
             ..TunnelRecoveryTimes::default()
         });
         self.mark = Some(OutageMeasurement { at: now, sessions, tunnels: tunnels.collect() });
@@ -93,7 +93,7 @@ impl LacFleet {
             sessions_before: mark.sessions,
             control_gaps_ms: tunnels
                 .clone()
-                .filter(|tunnel| tunnel.was_up)
+                .filter(|tunnel| tunnel.measures_gap)
                 .map(|tunnel| mark.since(tunnel.answered))
                 .collect(),
             new_calls_ms: tunnels

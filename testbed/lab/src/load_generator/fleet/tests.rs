@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::super::json_messages::{Event, HangUpMethod, SessionState};
+use super::super::plan::LacProfiles;
 use super::super::tiny_lns::{self, TinyLns};
 use super::*;
 
@@ -199,6 +200,24 @@ fn control_and_data_outages_are_timed_from_the_measurement_start() {
         "{since:?}"
     );
     assert_eq!((report.marked_lost, report.control_channels_stuck), (0, 0), "{report:?}");
+}
+
+#[test]
+fn only_gap_tunnels_outlive_an_outage_that_covers_the_last_retransmission() {
+    let plan = LoadGeneratorConfig { gap_tunnels: 2, profiles: Some(LacProfiles::Rfc2661), ..plan() };
+    let mut world = Fixture::with_open_sessions(LoadGeneratorConfig { ping_interval_ms: 0, ..plan });
+    world.fleet.set_probe(world.now, Some(Duration::from_millis(10)), Some(Duration::from_millis(50)));
+    world.run(Duration::from_secs(1));
+    world.fleet.mark(world.now);
+    world.lns.dead = true;
+    world.run(Duration::from_secs(25));
+    world.lns.dead = false;
+    world.run(Duration::from_secs(7));
+    let report = world.fleet.report(world.now);
+    assert_eq!((report.tunnels_lost, report.tunnels_open, report.sessions_lost), (7, 2, 100));
+    let gaps = report.since_mark.unwrap().control_gaps_ms;
+    let is_exact = |gap: &Option<f64>| gap.is_some_and(|gap| (25_000.0..25_100.0).contains(&gap));
+    assert!(gaps.len() == 2 && gaps.iter().all(is_exact), "{gaps:?}");
 }
 
 #[test]

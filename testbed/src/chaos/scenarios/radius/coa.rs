@@ -112,6 +112,7 @@ fn owner_dies_after_disconnect(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.bed.node(victim)?.kill()?;
     fixture.simulator.request(&Command::Impair { impairment: Impairment::default() })?;
     expect(&reply, "Received Disconnect-ACK")?;
+    fixture.expect_new_calls()?;
     fixture.restore()?;
     let when = format!("node {victim} killed while disconnecting {}", session.user);
     let stop = wait_for_stop(fixture, &session).map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
@@ -150,6 +151,7 @@ fn kill_during_coa(
         }
         Ok::<_, Error>(asking.join().expect("no thread panic")?)
     })?;
+    fixture.expect_new_calls()?;
     fixture.restore()?;
     let when = format!(
         "{change:?}: node {receiver} told to change {user}, node {victim} killed {:.0} ms later",
@@ -196,8 +198,9 @@ fn send_request(fixture: &ChaosFixture, node: u8, kind: &str, attributes: &str) 
     Ok(radclient::send_request(core, coa_address(node), kind, attributes, SECRET)?)
 }
 
-/// Waits for a session's Stop and returns it.
+/// Waits for the Stop of a session that a request has ended, and returns it.
 fn wait_for_stop(fixture: &mut ChaosFixture, session: &SessionInfo) -> Result<AccountingRecord> {
+    fixture.ordered_disconnects += 1;
     let (id, user) = (&session.acct_session_id, &session.user);
     let find = |fixture: &ChaosFixture| -> Result<Option<AccountingRecord>> {
         let mut records = subscriber_records(fixture)?;
@@ -236,16 +239,17 @@ fn owner_of(fixture: &ChaosFixture, user: &str) -> Result<u8> {
     Err(Error::Unmet(format!("no node owns the session of {user}")))
 }
 
-/// Returns the open, non-permanent sessions that `node` owns.
+/// Returns the open target sessions that `node` owns.
 fn sessions_of(fixture: &ChaosFixture, node: u8) -> Result<Vec<SessionInfo>> {
     let node = &fixture.bed.nodes[&node];
     let tunnels: Vec<u16> = node.tunnels()?.iter().map(|tunnel| tunnel.tunnel_id).collect();
-    let stays_online = |user: &str| {
+    let is_target = |user: &str| {
         let number = user.strip_prefix('r').and_then(|number| number.parse().ok());
-        number.is_none_or(|number: u32| number < fixture.params.sessions)
+        let first = fixture.params.sessions;
+        number.is_some_and(|number: u32| (first..first + TARGET_SESSIONS).contains(&number))
     };
     let matches = |session: &SessionInfo| {
-        session.state == "open" && !stays_online(&session.user) && tunnels.contains(&session.tunnel_id)
+        session.state == "open" && is_target(&session.user) && tunnels.contains(&session.tunnel_id)
     };
     let mut sessions = node.sessions()?;
     sessions.retain(matches);

@@ -15,7 +15,7 @@ use holdfast_lab::cluster::process_faults::ProcessFault;
 use holdfast_lab::cluster::topology::{ChaosLab, POOL};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{AccountingRecord, SECRET};
-use holdfast_lab::load_generator::{Command, HangUpMethod};
+use holdfast_lab::load_generator::Command;
 use holdfast_lab::radclient;
 
 use super::{record_checks, subscriber_records, wait_until};
@@ -38,6 +38,7 @@ pub fn new_id(fixture: &mut ChaosFixture) -> Result<()> {
         Ok(2 * interims.count() >= fixture.params.sessions as usize)
     })?;
     fixture.bed.node(victim)?.kill()?;
+    fixture.expect_new_calls()?;
     let new = fixture.bed.replace_node(victim)?;
     end_on(fixture, new)
 }
@@ -49,6 +50,7 @@ pub fn automatic(fixture: &mut ChaosFixture) -> Result<()> {
     for victim in nodes {
         sleep(TRAFFIC_DURATION);
         fixture.bed.node(victim)?.kill()?;
+        fixture.expect_new_calls()?;
         fixture.bed.replace_disk(victim)?;
         fixture.restore()?;
     }
@@ -74,6 +76,7 @@ pub fn absent(fixture: &mut ChaosFixture) -> Result<()> {
     sleep(TRAFFIC_DURATION);
     fixture.bed.node(victim)?.kill()?;
     fixture.bed.node(absent)?.start()?;
+    fixture.expect_new_calls()?;
     end_on(fixture, absent)
 }
 
@@ -105,6 +108,8 @@ pub fn idle(fixture: &mut ChaosFixture) -> Result<()> {
         fast_interval_us: 0,
     })?;
     fixture.bed.node(victim)?.kill()?;
+    fixture.ordered_disconnects += u64::from(fixture.params.sessions);
+    fixture.expect_new_calls()?;
     wait_until(fixture, "the idle timeouts", |fixture| Ok(open_session_records(fixture)?.is_empty()))?;
     restore_and_undrain(fixture, victim)
 }
@@ -168,6 +173,7 @@ fn killed_with(fixture: &mut ChaosFixture, fault: ProcessFault) -> Result<()> {
     let [victim, ..] = begin(fixture)?;
     forward_only_through(fixture, victim, |bed| bed.node(victim)?.inject_fault(fault))?;
     fixture.bed.node(victim)?.kill()?;
+    fixture.expect_new_calls()?;
     // Otherwise the keeper process, which holds the counters across a restart, would hide that the node never
     // reported them to the other members.
     fixture.bed.truncate_counters(victim)?;
@@ -229,7 +235,7 @@ fn expect_all_online(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Ends the sessions from this number on, and waits for their Stops.
 fn hang_up_from(fixture: &mut ChaosFixture, from: u32) -> Result<()> {
-    fixture.simulator.request(&Command::HangUp { from, sessions: None, by: HangUpMethod::Disconnect })?;
+    fixture.hang_up_from(from)?;
     wait_until(fixture, "the Stops", |fixture| {
         Ok(record_checks::open(&open_session_records(fixture)?).len() <= from as usize)
     })

@@ -24,7 +24,6 @@ pub fn kills(fixture: &mut ChaosFixture) -> Result<()> {
     kill_after_authentication(fixture)?;
     kill_before_reply(fixture, ReplyKind::Start, "right after Start")?;
     kill_before_reply(fixture, ReplyKind::Interim, "during an Interim-Update")?;
-    fixture.expect_no_failures()?;
     // End most sessions. Their Stops must cover the interim totals, and online sessions must have no Stop.
     fixture.simulator.request(&Command::HangUp {
         from: 0,
@@ -68,8 +67,8 @@ fn kill_after_accept(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Kills the owner as soon as a client receives its authentication success.
 fn kill_after_authentication(fixture: &mut ChaosFixture) -> Result<()> {
-    let count = fixture.rng.random_range(1..=u64::from(CALLS_PER_ROUND / 10));
-    let victim = owner_of_most_tunnels(fixture)?;
+    let count = fixture.draw_kill_point(CALLS_PER_ROUND);
+    let victim = fixture.busiest()?;
     let found = fixture.measure_kill_at(
         (ProtocolMilestone::Authenticated, count, Duration::ZERO),
         victim,
@@ -80,7 +79,7 @@ fn kill_after_authentication(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// Starts holding replies of one kind, waits until some are held for the busiest node, and returns that node.
 fn hold_replies(fixture: &mut ChaosFixture, held: ReplyKind, when: &str) -> Result<u8> {
-    let victim = owner_of_most_tunnels(fixture)?;
+    let victim = fixture.busiest()?;
     fixture.bed.relay()?.hold(held);
     if held != ReplyKind::Interim {
         fixture.simulator.dial(CALLS_PER_ROUND, None)?;
@@ -104,13 +103,4 @@ fn finish(fixture: &mut ChaosFixture, found: Result<()>, when: &str) -> Result<(
     found.map_err(|error| Error::Unmet(format!("{when}: {error}")))?;
     fixture.restore()?;
     check_accounting(fixture, when)
-}
-
-/// Returns the node with the most tunnels, which gets most of the new calls.
-fn owner_of_most_tunnels(fixture: &ChaosFixture) -> Result<u8> {
-    let mut most = (0, 0);
-    for (id, node) in &fixture.bed.nodes {
-        most = most.max((node.tunnels()?.len(), *id));
-    }
-    Ok(most.1)
 }

@@ -1,13 +1,13 @@
 //! Scenarios in which one member lacks RADIUS replies, RADIUS servers or a filter, while the others have
 //! them.
 
-use std::net::SocketAddrV4;
 use std::time::{Duration, Instant};
 
 use holdfast_lab::cluster::error::Result;
+use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::radius_relay::{BlockedPorts, ReplyKind};
-use holdfast_lab::cluster::topology::{ANYCAST, CORE, FIRST_LAC, LACS, POOL};
+use holdfast_lab::cluster::topology::{ANYCAST, CORE, POOL};
 use holdfast_lab::freeradius::SECRET;
 use holdfast_lab::load_generator::Command;
 
@@ -34,7 +34,7 @@ const REMOVED: &str = "# removed\n";
 
 /// One node gets no replies: first for accounting only, and then none at all.
 pub fn unreachable(fixture: &mut ChaosFixture) -> Result<()> {
-    let victim = busiest(fixture, |_| true)?;
+    let victim = fixture.busiest()?;
     for ports in [BlockedPorts::Accounting, BlockedPorts::Both] {
         let (before, start) = (shares(fixture)?, Instant::now());
         fixture.bed.relay()?.drop_replies(victim, ports);
@@ -54,8 +54,7 @@ pub fn unreachable(fixture: &mut ChaosFixture) -> Result<()> {
         fixture.bed.relay()?.reconnect();
         until_all_report(fixture, "radius_unreachable", &[])?;
     }
-    wait_with_groups(fixture, victim)?;
-    fixture.expect_no_failures()
+    wait_with_groups(fixture, victim)
 }
 
 /// The server answers no node. Then it answers Status-Server but no login, like a proxy whose target is dead.
@@ -64,6 +63,7 @@ pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
     let unfit = |fixture: &ChaosFixture| fixture.bed.sum_counters(|name| name == "unfit_total");
     let (before, unfit_before) = (shares(fixture)?, unfit(fixture)?);
     for is_proxy in [false, true] {
+        fixture.begin_excuse(Excuse::NoPathToRadius)?;
         fixture.measure_event_for(OUTAGE, |bed| {
             let relay = bed.relay()?;
             match is_proxy {
@@ -74,6 +74,8 @@ pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
         })?;
         fixture.bed.relay()?.reconnect();
         fixture.bed.relay()?.release();
+        fixture.wait_for_calls()?;
+        fixture.end_excuse()?;
         fixture.finish_calls()?;
         check_accounting(fixture, "after the outage")?;
     }
@@ -85,7 +87,7 @@ pub fn down_for_all(fixture: &mut ChaosFixture) -> Result<()> {
 
 /// A member starts without `[[radius]]`.
 pub fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
-    let (victim, servers) = (busiest(fixture, |_| true)?, servers());
+    let (victim, servers) = (fixture.busiest()?, servers());
     place_calls(fixture)?;
     restart_with(fixture, victim, [&servers, REMOVED])?;
     fixture.hang_up_spare_calls()?;
@@ -94,13 +96,12 @@ pub fn without_servers(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.measure_event(|_| Ok(()))?;
     check_accounting(fixture, "while one node has no servers")?;
     reload(fixture, &[victim], [REMOVED, &servers])?;
-    undrain(fixture, victim)?;
-    fixture.expect_no_failures()
+    undrain(fixture, victim)
 }
 
 /// Sessions begin to use a filter that one member lacks, and that member then starts without it.
 pub fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
-    let victim = busiest(fixture, |_| true)?;
+    let victim = fixture.busiest()?;
     lose_filter(fixture, victim, |fixture| until_all_report(fixture, "filter_missing", &[victim]))
 }
 
@@ -109,7 +110,7 @@ pub fn without_filter(fixture: &mut ChaosFixture) -> Result<()> {
 pub fn among_older_release(fixture: &mut ChaosFixture) -> Result<()> {
     let leader = fixture.leader()?;
     let ([previous, new], victim, servers) =
-        (fixture.bed.programs()?, busiest(fixture, |node| node != leader)?, servers());
+        (fixture.bed.programs()?, fixture.busiest_among(|node| node != leader)?, servers());
     fixture.bed.node(victim)?.set_program(&new);
     restart_with(fixture, victim, UNCHANGED)?;
     undrain(fixture, victim)?;
@@ -153,19 +154,7 @@ fn lose_filter(
     reload(fixture, &all, ["default_policy = \"filtered\"\n", ""])?;
     fixture.hang_up_spare_calls()?;
     fixture.restore()?;
-    check_accounting(fixture, "after the filter is back")?;
-    fixture.expect_no_failures()
-}
-
-/// The eligible node that owns most of the tunnels in which the scenario places its calls.
-fn busiest(fixture: &ChaosFixture, is_eligible: impl Fn(u8) -> bool) -> Result<u8> {
-    let lacs = FIRST_LAC.to_bits()..FIRST_LAC.to_bits() + u32::from(LACS);
-    let mut most = (0, 0);
-    for node in fixture.bed.nodes.values().filter(|node| is_eligible(node.id)) {
-        let peers = node.tunnels()?.into_iter().filter_map(|entry| entry.peer.parse::<SocketAddrV4>().ok());
-        most = most.max((peers.filter(|peer| lacs.contains(&peer.ip().to_bits())).count(), node.id));
-    }
-    Ok(most.1)
+    check_accounting(fixture, "after the filter is back")
 }
 
 fn servers() -> String {
