@@ -157,6 +157,10 @@ impl Options {
     }
 }
 
+pub fn scenario_names() -> impl Iterator<Item = &'static str> {
+    SCENARIOS.iter().map(|(name, ..)| *name)
+}
+
 /// Runs one scenario and prints its result. Returns `false` if it failed.
 fn run_scenario((name, _, scenario): &Scenario, setting: &ScenarioRunOptions) -> bool {
     let start = Instant::now();

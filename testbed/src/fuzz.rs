@@ -15,8 +15,8 @@ use crate::suites::cargo::run_captured;
 use crate::suites::parallel::parallel_map;
 use crate::suites::{SuiteOutcome, TestRunContext};
 
-/// Fuzzing time per target in the test command.
-const QUICK_SECONDS: u32 = 5;
+/// A target that needs longer for its executions in the test command is considered hung.
+const QUICK_LIMIT: FuzzBudget = FuzzBudget::Seconds(600);
 const LONG: FuzzBudget = FuzzBudget::Seconds(120);
 const PARALLEL_TARGETS: usize = 2;
 /// A target that exceeds its time by this much is considered hung.
@@ -51,9 +51,9 @@ enum FuzzBudget {
 
 /// Runs the fuzz suite of the test command.
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
-    let seed = rand::random::<u64>().to_string();
+    let seed = context.seed.to_string();
     // Each target has its own process, so that a hang or an abort names the target.
-    let mut outcome = run_all(targets::ALL, FuzzBudget::Seconds(QUICK_SECONDS), |target| {
+    let mut outcome = run_all(targets::ALL, QUICK_LIMIT, |target| {
         let mut command = Command::new(current_executable());
         command.args([
             "fuzz",
@@ -61,8 +61,8 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
             target.name,
             "--seed",
             &seed,
-            "--seconds",
-            &QUICK_SECONDS.to_string(),
+            "--runs",
+            &quick_runs(target).to_string(),
         ]);
         Ok(command)
     });
@@ -70,6 +70,16 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
         outcome.merge(with_libfuzzer(targets::ALL, LONG));
     }
     outcome
+}
+
+/// The executions in the test command, which take a few seconds at most.
+fn quick_runs(target: Target) -> u64 {
+    match target.name {
+        "commands" | "packet" => 200,
+        "log" | "config" => 10_000,
+        "table" | "tunnel" | "v3" | "ppp" => 100_000,
+        _ => 300_000,
+    }
 }
 
 /// `holdfast-testbed fuzz`.

@@ -64,10 +64,28 @@ pub enum MachineUsage {
 /// The suite that runs only if a Kubernetes cluster is specified.
 pub const KUBERNETES: &str = "kubernetes";
 /// The suites that run only with `--ci` or `--long`, or if `--only` names them.
-pub const ONLY_IN_CI: [&str; 4] = ["fmt", "clippy", "kernel", "vrf"];
+pub const ONLY_IN_CI: &[&str] = &[
+    "fmt",
+    "clippy",
+    "kernel",
+    "no-protoc",
+    "install",
+    "chart",
+    "scenarios",
+    "package",
+    "nics",
+    "vrf",
+    "lab",
+    "monitoring",
+    "image",
+];
 
 /// The suites that run only with `--long`, or if `--only` names them.
 pub const ONLY_IN_LONG: [&str; 4] = [libraries::NAME, "rates", "bonding", "bench"];
+
+/// The suites that an ordinary user can run. `unit` and `faults` then list the tests that they leave out.
+pub const WITHOUT_ROOT: &[&str] =
+    &["fmt", "purity", "dependencies", "build", "clippy", "sim", "fuzz", "unit", "faults", "restart", "demo"];
 
 /// All suites, in the order in which they start. Of those that wait, the longest come first, so that all end
 /// at about the same time.
@@ -179,7 +197,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "chaos",
-        about: "three nodes behind real routers: kills, partitions and power loss",
+        about: "three nodes behind real routers: a kill, a partition and power loss; more with --ci",
         load: MachineUsage::Waits,
         after: None,
         run: commands::chaos,

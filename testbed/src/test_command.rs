@@ -29,6 +29,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("bird", "bird2"),
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
+    ("setpriv", "util-linux"),
     ("chromium", "chromium"),
     ("chromedriver", "chromium-driver"),
 ];
@@ -36,19 +37,21 @@ const NEEDED: &[(&str, &str)] = &[
 /// Default number of concurrent suites that mostly wait. On two cores, more would disturb each other's
 /// timers.
 const JOBS: usize = 2;
+/// The seed without `--long`. It equals the one for property tests in `.cargo/config.toml`.
+const FIXED_SEED: u64 = 1;
 
 #[derive(Debug, clap::Args)]
 pub struct Arguments {
     /// Run only this suite; may be repeated
     #[arg(long, value_name = "SUITE")]
     only: Vec<String>,
-    /// Run only the lab tests whose name contains this text
+    /// Run only the lab tests whose name contains this text, including those that --ci adds
     #[arg(long, value_name = "TEXT", default_value = "")]
     filter: String,
-    /// Also run rustfmt, clippy and the slower suites, as CI does
+    /// Also run rustfmt, clippy, the slower suites and more cases, as CI does
     #[arg(long)]
     ci: bool,
-    /// Run all scenarios and more seeds; takes hours instead of minutes, and resumes where it stopped
+    /// Run all scenarios with new seeds; takes hours instead of minutes, and resumes where it stopped
     #[arg(long)]
     long: bool,
     /// With --long, forget what has passed in earlier runs
@@ -109,20 +112,24 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
+fn is_root() -> bool {
+    nix::unistd::Uid::effective().is_root()
+}
+
 fn prepare() -> Result<()> {
-    if !nix::unistd::Uid::effective().is_root() {
-        return Err("the tests create network namespaces and install packages; run them as root".into());
+    if !is_root() {
+        return Ok(cleanup::install()?);
     }
     cleanup::install_for_namespaces().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     Ok(install_missing(NEEDED)?)
 }
 
 fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
+    let (suites, need_root) = arguments.select(is_root())?;
     let (start, scratch) = (Instant::now(), cleanup::temporary_dir("holdfast-test-")?);
     let context = arguments.context(scratch.path(), arguments.progress()?);
     // Build the daemon first, because a suite may later hold cargo's lock for minutes.
     context.node()?;
-    let suites: Vec<_> = suites::ALL.iter().filter(|suite| arguments.wants(suite)).collect();
     // Run serially with --long, because those suites replace the built binary and load the machine to its
     // limit.
     let is_serial = arguments.long || suites.len() == 1;
@@ -131,7 +138,7 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
     if arguments.only.is_empty() && !arguments.long {
         println!("\nOnly one scenario of each kind was run. Use `--long` to run all scenarios.");
         if !arguments.ci {
-            println!("These suites run only with `--ci`: {}.", suites::ONLY_IN_CI.join(", "));
+            println!("`--ci` adds more cases, and these suites: {}.", suites::ONLY_IN_CI.join(", "));
         }
     }
     if arguments.only.is_empty() && arguments.kubernetes.context.is_none() {
@@ -141,6 +148,12 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
         );
     }
     let code = report::summarize(&results, start.elapsed());
+    if !is_root() && arguments.only.is_empty() {
+        println!(
+            "Not run without root: the tests marked `skip` above, and the suites {}.",
+            need_root.join(", ")
+        );
+    }
     if code == ExitCode::SUCCESS && arguments.only.is_empty() {
         context.progress.clear()?;
     }
@@ -148,6 +161,23 @@ fn run_suites(arguments: &Arguments) -> Result<ExitCode> {
 }
 
 impl Arguments {
+    /// Returns the suites to run, and the names of those that are left out because they need root. Only the default
+    /// run may leave any out: a pass with `--ci`, `--long` or `--only` must mean that the suites have run.
+    fn select(&self, is_root: bool) -> Result<(Vec<&'static Suite>, Vec<&'static str>)> {
+        let wanted = suites::ALL.iter().filter(|suite| self.wants(suite));
+        let (possible, others): (Vec<_>, Vec<_>) =
+            wanted.partition(|suite| is_root || suites::WITHOUT_ROOT.contains(&suite.name));
+        let others = Vec::from_iter(others.iter().map(|suite| suite.name));
+        if !others.is_empty() && (self.ci || self.long || !self.only.is_empty()) {
+            let names = others.join(", ");
+            return Err(format!(
+                "these suites create namespaces or install packages, so run them as root: {names}"
+            )
+            .into());
+        }
+        Ok((possible, others))
+    }
+
     fn wants(&self, suite: &Suite) -> bool {
         match self.only.is_empty() {
             true if suites::ONLY_IN_LONG.contains(&suite.name) => self.long,
@@ -174,10 +204,43 @@ impl Arguments {
         TestRunContext {
             workspace: toolchain::workspace().to_path_buf(),
             filter: self.filter.clone(),
+            ci: self.ci || self.long || !self.filter.is_empty(),
             long: self.long,
+            seed: if self.long { rand::random() } else { FIXED_SEED },
+            is_root: is_root(),
             kubernetes: self.kubernetes.clone(),
             progress,
             scratch: scratch.to_owned(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    fn parse(line: &str) -> Arguments {
+        let matches = Arguments::augment_args(clap::Command::new("test")).get_matches_from(line.split(' '));
+        Arguments::from_arg_matches(&matches).unwrap()
+    }
+
+    #[test]
+    fn only_the_default_run_leaves_out_the_suites_that_need_root() {
+        let (run, left_out) = parse("test").select(false).unwrap();
+        assert!(run.iter().any(|suite| suite.name == "unit") && left_out.contains(&"chaos"));
+        assert_eq!(parse("test").select(true).unwrap().0.len(), run.len() + left_out.len());
+        assert!(parse("test --only unit").select(false).is_ok());
+        for line in ["test --ci", "test --long", "test --only chaos"] {
+            assert!(parse(line).select(false).unwrap_err().to_string().contains("chaos"), "{line}");
+        }
+    }
+
+    #[test]
+    fn only_the_long_run_draws_new_seeds() {
+        let seed = |line| parse(line).context(Path::new(""), PassedSteps::default()).seed;
+        assert_eq!([seed("test"), seed("test --ci")], [FIXED_SEED; 2]);
+        assert_ne!(seed("test --long"), seed("test --long"));
     }
 }

@@ -26,6 +26,13 @@ const WITH_L2TPV3: &[&str] =
 /// Quorum loss with two survivors of five nodes, and with L2TPv3 message digests.
 const NO_QUORUM_OF_FIVE: &[&str] = &["chaos", "no-quorum-long", "--nodes", "5"];
 const NO_QUORUM_L2TPV3: &[&str] = &["chaos", "no-quorum", "--l2tpv3", "udp"];
+const DEFAULT_CHAOS: &[&str] = &["chaos", "kill-owner", "power", "partition-owner"];
+const CI_CHAOS: &[&str] =
+    &["burst-kill", "lost-limit", "core-link", "radius-kill", "no-quorum", "ipsec", "mppe", "ethernet"];
+/// No check depends on the resolution of the data gaps, and a ping every millisecond would keep a core busy.
+const LIGHT_LOAD: &[&str] = &["--sessions", "200", "--ping-ms", "10"];
+/// The fault scenario with 60,000 tunnels, which needs more CPU time than all others together.
+const LONG_FAULT: &str = "redial";
 const FAULTS_TIMEOUT: Duration = Duration::from_secs(400);
 
 /// Runs each variant of the demo, whether it needs root or not.
@@ -53,7 +60,7 @@ pub fn sim(context: &TestRunContext) -> SuiteOutcome {
 pub fn restart(context: &TestRunContext) -> SuiteOutcome {
     let others = ["unacknowledged", "hello", "burst", "held", "opened"];
     context.with_node(|node| {
-        let play = |scenario| scenarios(node, &["restart", "--scenario", scenario], RESTART_TIMEOUT);
+        let play = |scenario| scenarios(context, node, &["restart", "--scenario", scenario], RESTART_TIMEOUT);
         std::thread::scope(|scope| {
             let storm = scope.spawn(|| play("storm"));
             let mut outcome = SuiteOutcome::default();
@@ -64,43 +71,53 @@ pub fn restart(context: &TestRunContext) -> SuiteOutcome {
     })
 }
 
-/// By default: kills, a power cut, a partition, a lost link, a lost quorum, and one scenario each for RADIUS,
-/// IPsec, MPPE and Ethernet.
+/// By default: a kill, a power cut and a partition. CI adds a lost link, a lost quorum, and one scenario each for
+/// RADIUS, IPsec, MPPE and Ethernet.
 pub fn chaos(context: &TestRunContext) -> SuiteOutcome {
     if context.long {
         return context.with_node(|node| {
             let play = |arguments: &[&str]| {
-                context.progress.step(&arguments.join(" "), || scenarios(node, arguments, LONG_CHAOS_TIMEOUT))
+                context
+                    .progress
+                    .step(&arguments.join(" "), || scenarios(context, node, arguments, LONG_CHAOS_TIMEOUT))
             };
-            let soak =
-                || context.progress.step("chaos soak", || scenarios(node, &["chaos", "soak"], SOAK_TIMEOUT));
+            let soak = || {
+                context
+                    .progress
+                    .step("chaos soak", || scenarios(context, node, &["chaos", "soak"], SOAK_TIMEOUT))
+            };
             let each = crate::chaos::scenario_names().map(|name| play(&["chaos", name]));
             each.chain([WITH_FRR, WITH_L2TPV3, NO_QUORUM_OF_FIVE, NO_QUORUM_L2TPV3].into_iter().map(play))
+                .chain(std::iter::once_with(|| refused_calls_are_found(node)))
                 .chain(std::iter::once_with(soak))
                 .collect()
         });
     }
-    let arguments = [
-        "chaos",
-        "kill-owner",
-        "burst-kill",
-        "lost-limit",
-        "power",
-        "partition-owner",
-        "core-link",
-        "radius-kill",
-        "no-quorum",
-        "ipsec",
-        "mppe",
-        "ethernet",
-        "--sessions",
-        "200",
-    ];
-    context.with_node(|node| scenarios(node, &arguments, CHAOS_TIMEOUT))
+    let arguments = [DEFAULT_CHAOS, if context.ci { CI_CHAOS } else { &[] }, LIGHT_LOAD].concat();
+    context.with_node(|node| {
+        let mut outcome = scenarios(context, node, &arguments, CHAOS_TIMEOUT);
+        if context.ci {
+            outcome.merge(refused_calls_are_found(node));
+        }
+        outcome
+    })
+}
+
+/// `kill-owner` must fail if the cluster keeps its sessions, but refuses calls until the killed node is back.
+fn refused_calls_are_found(node: &Path) -> SuiteOutcome {
+    let arguments = ["chaos", "kill-owner", "--sabotage", "--without-client", "--tunnels=20", "--seed=1"];
+    let (passed, transcript) =
+        run_captured(testbed_command(node, &arguments).args(LIGHT_LOAD), CHAOS_TIMEOUT);
+    let expected = ["lost 0,", " 20 tunnels took no new call", " 40 calls failed"];
+    let is_found = !passed && expected.iter().all(|text| transcript.contains(text));
+    let error = || format!("the scenario should have failed with {expected:?}:\n{transcript}");
+    SuiteOutcome::single("refused calls fail kill-owner", is_found.then_some(()).ok_or_else(error))
 }
 
 pub fn faults(context: &TestRunContext) -> SuiteOutcome {
-    context.with_node(|node| scenarios(node, &["faults"], FAULTS_TIMEOUT))
+    let names = crate::faults::scenario_names().filter(|name| context.long || *name != LONG_FAULT);
+    let arguments = Vec::from_iter(["faults"].into_iter().chain(names.flat_map(|name| ["--scenario", name])));
+    context.with_node(|node| scenarios(context, node, &arguments, FAULTS_TIMEOUT))
 }
 
 /// Returns a testbed command with `arguments` that tests the `holdfast` binary `node`.
@@ -111,12 +128,15 @@ pub fn testbed_command(node: &Path, arguments: &[&str]) -> Command {
 }
 
 /// Runs a testbed command, and collects the `ok NAME: ...` or `FAIL NAME: ...` line of each scenario.
-fn scenarios(node: &Path, arguments: &[&str], limit: Duration) -> SuiteOutcome {
-    let (succeeded, transcript) = run_captured(&mut testbed_command(node, arguments), limit);
+fn scenarios(context: &TestRunContext, node: &Path, arguments: &[&str], limit: Duration) -> SuiteOutcome {
+    let (succeeded, transcript) =
+        run_captured(testbed_command(node, arguments).args(["--seed", &context.seed.to_string()]), limit);
     let mut outcome = SuiteOutcome::default();
     for (at, line) in transcript.lines().enumerate() {
         if line.starts_with("ok  ") {
             outcome.add(line.trim(), Ok(()));
+        } else if line.starts_with("skip ") || line.trim_start().starts_with("excused ") {
+            println!("    {}", line.trim());
         } else if let Some(failed) = line.strip_prefix("FAIL ") {
             // Put the scenario's own lines first, because the summary shows the start of the error.
             let details = transcript.lines().skip(at + 1).take_while(|line| line.starts_with(' '));

@@ -17,8 +17,13 @@ pub struct TestRunContext {
     pub workspace: PathBuf,
     /// Only lab tests whose name contains this string run.
     pub filter: String,
+    /// Whether the cases that CI adds to the default run are included. `long` implies it.
+    pub ci: bool,
     /// All scenarios and more seeds, instead of one scenario of each kind.
     pub long: bool,
+    /// The seed of the suite's random choices. It is the same in every run, except with `long`.
+    pub seed: u64,
+    pub is_root: bool,
     /// The Kubernetes cluster on which the chart may be installed.
     pub kubernetes: KubernetesAccessOptions,
     /// The steps that an earlier run with `--long` has passed.

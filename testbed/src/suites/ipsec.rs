@@ -17,18 +17,17 @@ use holdfast_lab::image::Image;
 use super::parallel::{LabTest, run_all};
 use super::{SuiteOutcome, TestRunContext};
 
-const TESTS: &[LabTest] = &[
-    LabTest {
-        name: "transport mode: IKEv1 and IKEv2 behind one NAT, and no clear text through the loss of SA, charon or daemon",
-        guests: 4,
-        run: transport::one_node,
-    },
-    LabTest {
-        name: "routed mode: a LAC and a site, and no clear text through the loss of route, SA or daemon",
-        guests: 2,
-        run: routed::one_node,
-    },
-];
+const TESTS: &[LabTest] = &[LabTest {
+    name: "transport mode: IKEv1 and IKEv2 behind one NAT, and no clear text through the loss of SA, charon or daemon",
+    guests: 4,
+    run: transport::one_node,
+}];
+
+const CI_TESTS: &[LabTest] = &[LabTest {
+    name: "routed mode: a LAC and a site, and no clear text through the loss of route, SA or daemon",
+    guests: 2,
+    run: routed::one_node,
+}];
 
 const LONG_TESTS: &[LabTest] = &[
     LabTest {
@@ -59,7 +58,8 @@ const LONG_TESTS: &[LabTest] = &[
 ];
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
-    let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
+    let tests = [TESTS, if context.ci { CI_TESTS } else { &[] }, if context.long { LONG_TESTS } else { &[] }]
+        .concat();
     let prepare = || {
         install_missing(&[("nft", "nftables"), ("ping", "iputils-ping")])?;
         Image::prepare_for_ipsec()

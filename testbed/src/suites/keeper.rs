@@ -21,8 +21,13 @@ const FEW_SESSIONS: u32 = 100;
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {
         let restarts = || match context.long {
-            true => standalone::restarts(node, &node_program::build_next().map_err(Error::unmet)?, 100_000),
-            false => standalone::restarts(node, node, 1000),
+            true => standalone::restarts(
+                node,
+                &node_program::build_next().map_err(Error::unmet)?,
+                100_000,
+                context.seed,
+            ),
+            false => standalone::restarts(node, node, 1000, context.seed),
         };
         let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
             ("kills and upgrades under load", &restarts),

@@ -25,12 +25,30 @@ use holdfast_lab::{CORE_HOST_ADDRESS, LNS_ADDRESS};
 use super::parallel::{LabTest, run_all};
 use super::{SuiteOutcome, TestRunContext};
 
+/// At least one case with each real peer.
 const TESTS: &[LabTest] = &[
     LabTest { name: "PAP", guests: 1, run: authentication::pap },
     LabTest { name: "CHAP", guests: 1, run: authentication::chap },
+    LabTest { name: "FreeRADIUS: MS-CHAPv2", guests: 2, run: radius::ms_chap_v2 },
+    LabTest {
+        name: "fast path: ping, and 10 MB over TCP each way",
+        guests: 1,
+        run: fast_path::forwards_traffic,
+    },
+    LabTest { name: "a PPPoE client, with l2tpns as the LAC", guests: 1, run: tunnel_switching::from_l2tpns },
+    LabTest { name: "a site-to-site tunnel to l2tpns", guests: 0, run: sites::to_l2tpns },
+    LabTest {
+        name: "a site-to-site tunnel to xl2tpd, with networks behind both ends",
+        guests: 1,
+        run: sites::to_xl2tpd,
+    },
+    LabTest { name: "IPv6: prefix delegation", guests: 1, run: ipv6::delegated },
+    LabTest { name: "kill -9 and restart", guests: 1, run: restart::kill },
+];
+
+const CI_TESTS: &[LabTest] = &[
     LabTest { name: "MS-CHAPv2", guests: 1, run: authentication::ms_chap_v2 },
     LabTest { name: "wrong password", guests: 1, run: authentication::wrong_password },
-    LabTest { name: "FreeRADIUS: MS-CHAPv2", guests: 2, run: radius::ms_chap_v2 },
     LabTest {
         name: "FreeRADIUS: route, rate limits, Session-Timeout",
         guests: 1,
@@ -67,18 +85,6 @@ const TESTS: &[LabTest] = &[
     },
     LabTest { name: "10 MB over TCP each way", guests: 1, run: traffic::transfer_both_ways },
     LabTest {
-        name: "fast path: ping, and 10 MB over TCP each way",
-        guests: 1,
-        run: fast_path::forwards_traffic,
-    },
-    LabTest { name: "a PPPoE client, with l2tpns as the LAC", guests: 1, run: tunnel_switching::from_l2tpns },
-    LabTest { name: "a site-to-site tunnel to l2tpns", guests: 0, run: sites::to_l2tpns },
-    LabTest {
-        name: "a site-to-site tunnel to xl2tpd, with networks behind both ends",
-        guests: 1,
-        run: sites::to_xl2tpd,
-    },
-    LabTest {
         name: "two Holdfast nodes connect two sites, and are killed in turn",
         guests: 0,
         run: sites::between_two_nodes,
@@ -87,7 +93,6 @@ const TESTS: &[LabTest] = &[
     LabTest { name: "MRU 1492, large pings", guests: 1, run: traffic::mru_1492 },
     LabTest { name: "four clients at once", guests: 4, run: traffic::four_clients },
     LabTest { name: "IPv6: RA-learned address, ping both ways", guests: 1, run: ipv6::advertised },
-    LabTest { name: "IPv6: prefix delegation", guests: 1, run: ipv6::delegated },
     LabTest { name: "IPv6 alone", guests: 1, run: ipv6::ipv6_only },
     LabTest {
         name: "IPv6: requested by the client but not configured",
@@ -106,7 +111,6 @@ const TESTS: &[LabTest] = &[
         guests: 2,
         run: redial::power_loss_with_static_address,
     },
-    LabTest { name: "kill -9 and restart", guests: 1, run: restart::kill },
     LabTest { name: "SIGTERM and restart", guests: 1, run: restart::terminate },
     LabTest { name: "kill -9 during a ping flood", guests: 1, run: restart::kill_in_flood },
 ];
@@ -123,7 +127,8 @@ const LONG_TESTS: &[LabTest] = &[
 ];
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
-    let tests = [TESTS, if context.long { LONG_TESTS } else { &[] }].concat();
+    let tests = [TESTS, if context.ci { CI_TESTS } else { &[] }, if context.long { LONG_TESTS } else { &[] }]
+        .concat();
     // The lab finds the `holdfast` binary next to the testbed's, so `with_node` only ensures that it is
     // built.
     context.with_node(|_| match Image::prepare() {

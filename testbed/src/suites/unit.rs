@@ -1,5 +1,7 @@
 //! Builds and runs the unit and integration tests of all crates. Two queues run in parallel: tests that use
 //! real time and mostly wait, and CPU-bound tests at a lower priority.
+//!
+//! In CI, the tests that a plain `cargo test` runs get no privileges, and only those with `#[ignore]` run as root.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -21,6 +23,11 @@ const REAL_TIME: [&str; 5] = ["node", "node/management", "node/control", "node/i
 const WAITING_THREADS: usize = 4;
 /// A test program that takes this long is listed in the output.
 const SLOW_SECONDS: u64 = 10;
+/// Runs a program as the user `nobody`. The checkout may be in root's home directory, so the program keeps the
+/// capability to read files, also in `access(2)`, and Git must accept a repository of another user.
+const AS_ORDINARY_USER: &str = "setpriv --reuid=65534 --regid=65534 --clear-groups --securebits=+no_setuid_fixup \
+    --inh-caps=-all,+dac_read_search --ambient-caps=+dac_read_search \
+    env HOME=/nonexistent TMPDIR=/tmp GIT_CONFIG_COUNT=1 GIT_CONFIG_KEY_0=safe.directory GIT_CONFIG_VALUE_0=*";
 
 /// The suite `build`.
 pub fn build_suite(context: &TestRunContext) -> SuiteOutcome {
@@ -37,7 +44,12 @@ pub fn build_suite(context: &TestRunContext) -> SuiteOutcome {
 
 /// The suite `unit`.
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
-    test_run(context).outcome()
+    println!("    PROPTEST_RNG_SEED={}", context.seed);
+    let run = test_run(context);
+    for (name, _) in run.verdicts.iter().filter(|(_, verdict)| *verdict == "ignored") {
+        println!("    skip {name}");
+    }
+    run.outcome()
 }
 
 /// Checks that building the tests compiled no third-party crate. The testbed's own build must already include
@@ -64,12 +76,12 @@ pub struct TestRun {
     pub success: bool,
     pub passed: usize,
     /// Result by test path: `ok`, `FAILED` or `ignored`. Tests with the same path in two crates share an
-    /// entry, and a failure takes precedence.
+    /// entry, and a failure takes precedence. So does any result over `ignored`.
     pub verdicts: BTreeMap<String, String>,
     pub transcript: String,
 }
 
-/// Runs the tests of all crates, including those that need root, once in a run of the test command.
+/// Runs the tests of all crates, as root including those that need it, once in a run of the test command.
 pub fn test_run(context: &TestRunContext) -> TestRun {
     context.once("test-run", || {
         let (mut run, programs) = built(context);
@@ -79,7 +91,7 @@ pub fn test_run(context: &TestRunContext) -> TestRun {
         let (waiting, computing): (Vec<_>, Vec<_>) =
             programs.into_iter().partition(TestBinary::uses_real_time);
         let run_lane =
-            |lane: &Vec<TestBinary>| lane.iter().map(|program| program.run(context.long)).collect::<Vec<_>>();
+            |lane: &Vec<TestBinary>| lane.iter().flat_map(|program| program.run(context)).collect::<Vec<_>>();
         let results = parallel_map(&[waiting, computing], 2, run_lane);
         results.into_iter().flatten().for_each(|result| run.add_output(result));
         run
@@ -122,28 +134,43 @@ impl TestBinary {
         REAL_TIME.iter().any(|directory| self.crate_dir.ends_with(directory))
     }
 
-    fn run(&self, long: bool) -> (bool, String) {
-        let (niceness, start) = (if self.uses_real_time() { "0" } else { "10" }, Instant::now());
-        let mut command = Command::new("nice");
-        command
-            .args(["-n", niceness])
-            .arg(&self.file)
-            // The suite `kernel` runs the tests that need modules of Debian's kernel.
-            .args(["--include-ignored", "--skip", "::debian_kernel::"])
-            .current_dir(&self.crate_dir)
-            .env("CARGO_MANIFEST_DIR", &self.crate_dir);
-        if !long {
-            command.args(["--skip", "::long::"]);
-        }
-        if self.uses_real_time() && !self.is_library {
-            command.arg(format!("--test-threads={WAITING_THREADS}"));
-        }
-        let result = run_captured(&mut command, CARGO_TIMEOUT);
+    fn run(&self, context: &TestRunContext) -> Vec<(bool, String)> {
+        let start = Instant::now();
+        let run = |launcher, selection: &[&str]| {
+            run_captured(self.command(context, launcher).args(selection), CARGO_TIMEOUT)
+        };
+        let results = match (context.is_root, context.ci) {
+            (false, _) => vec![run("", &[])],
+            (true, false) => vec![run("", &["--include-ignored"])],
+            (true, true) => vec![run(AS_ORDINARY_USER, &[]), run("", &["--ignored"])],
+        };
         let (name, seconds) = (self.file.file_name().unwrap_or_default(), start.elapsed().as_secs());
         if seconds >= SLOW_SECONDS {
             println!("    {} took {seconds} s", name.display());
         }
-        result
+        results
+    }
+
+    fn command(&self, context: &TestRunContext, launcher: &str) -> Command {
+        let mut command = Command::new("nice");
+        command
+            .args(["-n", if self.uses_real_time() { "0" } else { "10" }])
+            .args(launcher.split_whitespace())
+            .arg(&self.file)
+            // The suite `kernel` runs the tests that need modules of Debian's kernel.
+            .args(["--skip", "::debian_kernel::"])
+            .current_dir(&self.crate_dir)
+            .env("CARGO_MANIFEST_DIR", &self.crate_dir)
+            .env("PROPTEST_RNG_SEED", context.seed.to_string());
+        for (module, is_wanted) in [("::ci::", context.ci), ("::long::", context.long)] {
+            if !is_wanted {
+                command.args(["--skip", module]);
+            }
+        }
+        if self.uses_real_time() && !self.is_library {
+            command.arg(format!("--test-threads={WAITING_THREADS}"));
+        }
+        command
     }
 }
 
@@ -188,7 +215,7 @@ impl TestRun {
         for (name, verdict) in transcript.lines().filter_map(parse_result_line) {
             self.passed += usize::from(verdict == "ok");
             let entry = self.verdicts.entry(name.to_owned()).or_insert_with(|| verdict.to_owned());
-            if verdict == "FAILED" {
+            if verdict == "FAILED" || entry == "ignored" {
                 *entry = verdict.to_owned();
             }
         }
@@ -208,7 +235,27 @@ fn parse_result_line(line: &str) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{built_once, parse_result_line, program_of};
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root: run by the test command"]
+    fn ordinary_user_can_read_a_private_checkout_and_has_no_other_privilege() {
+        let private = tempfile::NamedTempFile::new().unwrap();
+        let succeeds = |script| {
+            let mut command = Command::new("env");
+            command.args(AS_ORDINARY_USER.split_whitespace()).args(["sh", "-c", script]).arg(private.path());
+            command.output().unwrap().status.success()
+        };
+        assert_eq!(["cat $0", "echo >$0", "unshare --net true"].map(succeeds), [true, false, false]);
+    }
+
+    #[test]
+    fn result_as_root_replaces_ignored() {
+        let mut run = TestRun::default();
+        run.add_output((true, "test a ... ignored, needs root\ntest b ... ok".into()));
+        run.add_output((true, "test a ... ok".into()));
+        assert_eq!((run.passed, run.verdicts["a"].as_str()), (2, "ok"));
+    }
 
     #[test]
     fn compiling_a_dependency_only_for_tests_is_an_error() {

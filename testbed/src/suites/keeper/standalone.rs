@@ -12,6 +12,8 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::Settings;
 use holdfast_lab::process::ProcessGroup;
 use nix::sys::signal::{Signal, kill};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 
 use super::FEW_SESSIONS;
 use super::fixture::{KeeperFixture, Node, SLOW_PATH_TARGET, build_topology, settings, wait_for};
@@ -25,7 +27,7 @@ const STARTUP_KILLS: u32 = 6;
 const OTHER_POOL: &str = "172.20.0.0/24";
 
 /// Checks that kills, restarts and an upgrade to the binary `next` lose no packets.
-pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
+pub fn restarts(program: &Path, next: &Path, sessions: u32, seed: u64) -> Result<()> {
     let bed = build_topology()?;
     KeeperFixture::run_scenario(Node::new(&bed, program, settings())?, sessions, |fixture| {
         let refusals = fixture.node.unreachables_sent()?;
@@ -43,7 +45,7 @@ pub fn restarts(program: &Path, next: &Path, sessions: u32) -> Result<()> {
             "packets that were queued for the daemon are not counted".to_owned()
         })?;
         fixture.expect_exact_counters()?;
-        fixture.without_loss("kills during startup", |node| kill_while_starting(node, start))?;
+        fixture.without_loss("kills during startup", |node| kill_while_starting(node, start, seed))?;
         fixture.without_loss("kill -9 of the keeper", kill_keeper)?;
         fixture.without_loss("an upgrade, with more shards and pools", |node| upgrade(node, next))?;
         fixture.without_loss("fewer shards and pools", shrink)?;
@@ -85,11 +87,12 @@ pub fn upgrade_and_rollback(previous: &Path, current: &Path) -> Result<()> {
     Ok(())
 }
 
-fn kill_while_starting(node: &mut Node<'_>, start: Duration) -> Result<()> {
+fn kill_while_starting(node: &mut Node<'_>, start: Duration, seed: u64) -> Result<()> {
+    let mut rng = StdRng::seed_from_u64(seed);
     for moment in 0..STARTUP_KILLS {
         node.inner.kill()?;
         node.inner.spawn()?;
-        sleep((start / STARTUP_KILLS).mul_f32(moment as f32 + rand::random::<f32>()));
+        sleep((start / STARTUP_KILLS).mul_f32(moment as f32 + rng.random::<f32>()));
     }
     node.inner.kill()?;
     node.start()
