@@ -93,7 +93,7 @@ impl ClusterDemo {
             ..Default::default()
         })?;
         let tunnels = setting.tunnels;
-        chart.print_message(&format!("connecting {sessions} subscribers over {tunnels} L2TP tunnels; {tunnels} more measure the control gap"));
+        chart.print_message(&format!("connecting {sessions} subscribers over {tunnels} L2TP tunnels, plus those that measure the control gap"));
         let mut fixture = ChaosFixture::open(bed, setting, None)?;
         fixture.begin()?;
         fixture.simulator.request(&Command::Ping {

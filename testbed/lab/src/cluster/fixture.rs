@@ -61,7 +61,7 @@ const MIN_SETUP_RATE: u32 = 250;
 pub const ROUNDS: u32 = 6;
 /// The default duration of the soak test, a long run of faults.
 pub const SOAK_SECONDS: u64 = 3600;
-/// The most tunnels that measure control gaps. They have no subscribers.
+/// The most tunnels that measure control gaps.
 const GAP_TUNNELS_MAX: u32 = 20;
 /// Interval between new HELLOs. `HELLO_REPEAT_MS` is the retransmission interval of the gap tunnels.
 const HELLO_INTERVAL_MS: u64 = 10;
@@ -85,6 +85,11 @@ impl ScenarioParams {
     /// some.
     pub fn small(self) -> Self {
         Self { sessions: self.sessions.min(60), tunnels: self.tunnels.min(12), ..self }
+    }
+
+    /// Each gap tunnel takes one of the permanent subscribers, and each other tunnel should keep one.
+    fn gap_tunnels(&self) -> u32 {
+        self.sessions.saturating_sub(self.tunnels).min(self.tunnels).clamp(1, GAP_TUNNELS_MAX)
     }
 
     /// The permanent and the spare subscribers are followed by one for each tunnel, which tests new calls.
@@ -137,7 +142,7 @@ impl ChaosFixture {
     pub fn open(bed: ChaosLab, params: ScenarioParams, image: Option<Image>) -> Result<Self> {
         let plan = LoadGeneratorConfig {
             tunnels: params.tunnels,
-            gap_tunnels: params.tunnels.min(GAP_TUNNELS_MAX),
+            gap_tunnels: params.gap_tunnels(),
             profiles: Some(LacProfiles::Vendors),
             sessions: params.first_test_caller() + params.tunnels,
             sequencing: params.sequencing,
@@ -200,11 +205,7 @@ impl ChaosFixture {
         })?;
         self.simulator
             .request(&Command::Probe { interval_ms: HELLO_INTERVAL_MS, repeat_ms: HELLO_REPEAT_MS })?;
-        let ScenarioParams { tunnels, sessions, .. } = self.params;
-        let all = u64::from(tunnels.min(sessions) + tunnels.min(GAP_TUNNELS_MAX));
-        self.before = self
-            .simulator
-            .wait_until("the gap tunnels", DIAL_TIMEOUT, |report| report.tunnels_open >= all)?;
+        self.before = self.simulator.report()?;
         (self.excuses, self.ordered_disconnects) = (ExcuseLedger::new(&self.before), 0);
         self.take_panics();
         self.times = ScenarioTimings::default();
@@ -314,7 +315,7 @@ impl ChaosFixture {
     ) -> Result<()> {
         self.measure_baseline()?;
         let pid = self.bed.node(node)?.pid();
-        let tunnels = self.subscriber_tunnels(node)?;
+        let tunnels = self.ordinary_tunnels(node)?;
         self.simulator.request(&Command::Disarm)?;
         self.simulator.request(&Command::Watch { tunnels: Some(tunnels) })?;
         self.simulator.arm(moment, count, delay, pid)?;
@@ -408,7 +409,7 @@ impl ChaosFixture {
         most.map(|member| member.id).ok_or_else(|| Error::Unmet("cluster status names no node".into()))
     }
 
-    /// The node that owns the most tunnels with subscribers, and therefore gets the most new calls.
+    /// The node that owns the most tunnels on which new calls are placed.
     pub fn busiest(&mut self) -> Result<u8> {
         self.busiest_among(|_| true)
     }
@@ -416,14 +417,19 @@ impl ChaosFixture {
     pub fn busiest_among(&mut self, is_eligible: impl Fn(u8) -> bool) -> Result<u8> {
         let mut most = (0, 0);
         for node in Vec::from_iter(self.bed.nodes.keys().copied().filter(|node| is_eligible(*node))) {
-            most = most.max((self.subscriber_tunnels(node)?.len(), node));
+            most = most.max((self.ordinary_tunnels(node)?.len(), node));
         }
         Ok(most.1)
     }
 
-    /// The LAC's index and tunnel ID for each tunnel of the simulated subscribers that `node` owns.
-    fn subscriber_tunnels(&mut self, node: u8) -> Result<Vec<(u16, u16)>> {
-        let calls = self.simulator.sessions()?.into_iter().filter_map(|session| session.ids);
+    /// The LAC's index and tunnel ID for each simulated tunnel that `node` owns, except the gap tunnels.
+    fn ordinary_tunnels(&mut self, node: u8) -> Result<Vec<(u16, u16)>> {
+        let calls = self
+            .simulator
+            .sessions()?
+            .into_iter()
+            .skip(self.params.gap_tunnels() as usize)
+            .filter_map(|session| session.ids);
         let used: BTreeSet<_> = calls.map(|ids| (ids.lac, ids.tunnel)).collect();
         Ok(self
             .bed

@@ -60,7 +60,7 @@ pub struct LacFleet {
     translators: Vec<crate::caller::v3::V2ToV3Translator>,
     /// For each LAC, a map from local tunnel ID to tunnel index.
     ids: Vec<HashMap<TunnelId, u32>>,
-    /// The subscribers' tunnels, followed by the gap tunnels.
+    /// The ordinary tunnels, followed by the gap tunnels.
     tunnels: Vec<Tunnel>,
     subscribers: Vec<Subscriber>,
     timers: Timers,
@@ -344,7 +344,9 @@ fn subscribers(plan: &LoadGeneratorConfig) -> Vec<Subscriber> {
     let login = |number| {
         if same { shared.clone() } else { Arc::new(plan.login(number)) }
     };
-    (0..plan.sessions).map(|number| Subscriber::new(number % plan.tunnels.max(1), login(number))).collect()
+    let tunnel =
+        |number| if number < plan.gap_tunnels { plan.tunnels + number } else { number % plan.tunnels.max(1) };
+    (0..plan.sessions).map(|number| Subscriber::new(tunnel(number), login(number))).collect()
 }
 
 /// Starts timing a call's setup when its ICRQ is first sent.

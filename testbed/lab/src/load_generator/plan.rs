@@ -46,7 +46,8 @@ pub struct LoadGeneratorConfig {
     /// Number of tunnels, spread evenly over the LACs
     #[arg(long, default_value_t = 1)]
     pub tunnels: u32,
-    /// Further tunnels without subscribers, which only measure control gaps. The command `probe` opens them.
+    /// Further tunnels that measure control gaps. Each has one of the first subscribers, because a node without a
+    /// quorum answers only tunnels with a session.
     #[arg(skip)]
     pub gap_tunnels: u32,
     /// Number of subscribers, spread evenly over the tunnels

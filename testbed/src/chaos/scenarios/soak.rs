@@ -155,11 +155,11 @@ fn restore(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
-/// Random subscribers hang up and redial. The first quarter stays online throughout.
+/// Random subscribers hang up and redial. The first half stays online throughout.
 fn churn(fixture: &mut ChaosFixture, time: Duration) -> Result<()> {
     let (end, all) = (Instant::now() + time, fixture.params.sessions);
     while let Some(left) = end.checked_duration_since(Instant::now()) {
-        let subscriber = fixture.rng.random_range(all / 4..all);
+        let subscriber = fixture.rng.random_range(all / 2..all);
         if fixture.simulator.sessions()?[subscriber as usize].state == SessionState::Open {
             hang_up(fixture, subscriber)?;
         }

@@ -1,12 +1,11 @@
 //! Sends HELLOs to the tunnels in turn, to measure how soon each control channel responds.
 //!
 //! That measurement needs far more retransmissions than a real LAC sends, and these would save a tunnel that a real
-//! LAC loses. It can therefore be confined to gap tunnels, which have no subscribers.
+//! LAC loses. It can therefore be confined to separate tunnels, the gap tunnels.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use super::super::tunnel::State;
 use super::LacFleet;
 
 /// Limits the HELLOs of the tunnels that measure nothing. They only need a message in flight during a fault.
@@ -36,11 +35,6 @@ impl LacFleet {
         measuring.clone().for_each(|index| self.tunnels[index as usize].set_retransmit_interval(repeat));
         self.probers.clear();
         let Some(interval) = interval else { return };
-        for index in self.plan.tunnels..measuring.end {
-            if self.tunnels[index as usize].state == State::Idle {
-                self.open_tunnel(now, index);
-            }
-        }
         let others = (0..measuring.start, interval.max(UNMEASURED_INTERVAL_MIN));
         for (tunnels, interval) in [others, (measuring, interval)] {
             self.probers.push(HelloScheduler { cursor: tunnels.start, tunnels, interval, next: now });

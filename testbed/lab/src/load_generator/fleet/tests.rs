@@ -214,7 +214,7 @@ fn only_gap_tunnels_outlive_an_outage_that_covers_the_last_retransmission() {
     world.lns.dead = false;
     world.run(Duration::from_secs(7));
     let report = world.fleet.report(world.now);
-    assert_eq!((report.tunnels_lost, report.tunnels_open, report.sessions_lost), (7, 2, 100));
+    assert_eq!((report.tunnels_lost, report.tunnels_open, report.sessions_lost), (7, 2, 98));
     let gaps = report.since_mark.unwrap().control_gaps_ms;
     let is_exact = |gap: &Option<f64>| gap.is_some_and(|gap| (25_000.0..25_100.0).contains(&gap));
     assert!(gaps.len() == 2 && gaps.iter().all(is_exact), "{gaps:?}");
