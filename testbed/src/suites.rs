@@ -155,7 +155,7 @@ pub const ALL: &[Suite] = &[
     },
     Suite {
         name: "sim",
-        about: "cluster simulation with new seeds, for a limited time",
+        about: "cluster simulation in virtual time; with --long, new seeds",
         load: MachineUsage::Computes,
         after: None,
         run: commands::sim,

@@ -106,6 +106,10 @@ pub enum Bug {
     CallsStartWithoutLease,
     /// A delayed Configure-Request reaches a link that has just opened
     LateRequestsDelivered,
+    /// A new owner uses the trunk right after a failover, even one that a refused connection has caused
+    TrunkUsedAtFailover,
+    /// A jump of the clock ends the wait for the leases of other nodes
+    ClockJumpEndsLeases,
     /// All nodes allocate addresses from the same slice, which is harmless because the session table checks them
     SliceShared,
 }

@@ -50,6 +50,12 @@ impl Invariant for CallSetupInvariant {
             | ObservedEvent::DisconnectRequested { serial } => {
                 self.pending.retain(|other, call| other != serial || call.failure.is_some())
             }
+            ObservedEvent::LockedOut { lac } => {
+                let excuse = world
+                    .obstacles
+                    .find(&[Scope::Admission(Peer::Lac(*lac))], now.saturating_sub(2 * BACKOFF_MAX)..now);
+                world.obstacles.count(excuse.ok_or_else(|| format!("a CDN makes LAC {lac} avoid the LNS"))?);
+            }
             ObservedEvent::Surveyed if !self.pending.is_empty() => {
                 let limit = world.scaled(SETUP_MAX);
                 for (serial, call) in

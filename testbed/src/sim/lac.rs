@@ -57,7 +57,7 @@ pub struct Lac {
     pub address: SocketAddr,
     pub vendor: VendorProfile,
     /// Whether the LAC treats sequence numbers as xl2tpd does.
-    pub is_like_xl2tpd: bool,
+    is_like_xl2tpd: bool,
     /// Whether the last control message came from a node in ride-through: it has no quorum, and only
     /// acknowledges and discards messages.
     in_ride_through: bool,
@@ -98,15 +98,13 @@ impl Lac {
         let v3 = rng.happens(WITH_L2TPV3).then(|| v3::V2ToV3Translator::new(options));
         let name = if v3.is_some() && number > 0 { "signed" } else { "lac" };
         let vendor = setup.vendor.unwrap_or(VendorProfile::ALL[rng.index(VendorProfile::ALL.len())]);
+        let is_like_xl2tpd = setup.outages && number % 2 == 1;
         let settings = Settings {
             host_name: format!("{name}{number}").into_bytes(),
-            first_retransmit: vendor.first_wait,
-            retransmit_cap: vendor.longest_wait,
-            max_retransmits: vendor.retransmissions.into(),
-            receive_window: vendor.receive_window,
+            vendor_name: if is_like_xl2tpd { "xelerance.com" } else { vendor.name }.into(),
             // Shorter than any vendor's, so that a quiet tunnel has a message to lose in most faults.
             hello_interval: rng.millis(4_000, 15_000),
-            ..Settings::default()
+            ..vendor.apply_to(Settings::default())
         };
         let local = TunnelId::new(0x1000 + number as u16).expect("not zero");
         let action_interval = rng.millis(200, 4_000);
@@ -115,7 +113,7 @@ impl Lac {
             address: address(number),
             vendor,
             line: caller::Lac::new(now, local, settings.clone()),
-            is_like_xl2tpd: false,
+            is_like_xl2tpd,
             in_ride_through: false,
             first_copies: BTreeMap::new(),
             v3,
@@ -300,7 +298,7 @@ impl Lac {
         let out = std::mem::take(&mut self.out);
         match &mut self.v3 {
             Some(v3) => out.iter().filter_map(|datagram| v3.outgoing(datagram)).collect(),
-            None => out,
+            None => out.into_iter().map(|datagram| self.vendor.rewrite_control(datagram)).collect(),
         }
     }
 
@@ -455,7 +453,7 @@ impl Lac {
             }
             let frames = std::mem::take(&mut call.client.out);
             if let (Some(tunnel), Some(peer)) = (self.line.connection.peer().tunnel, call.peer) {
-                self.out.extend(frames.iter().map(|frame| caller::data_message(tunnel, peer, frame)));
+                self.out.extend(frames.iter().map(|frame| self.vendor.wrap_frame(tunnel, peer, None, frame)));
             }
             if over {
                 self.events

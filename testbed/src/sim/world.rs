@@ -314,7 +314,6 @@ impl World {
         let number = self.lacs.len();
         let rng = SimRng::new(self.setup.seed, 0x2000 + number as u64);
         let mut lac = Lac::new(self.now, number, &self.setup, rng);
-        lac.is_like_xl2tpd = self.setup.outages && number % 2 == 1;
         if !self.faults_active {
             lac.stop_random_actions();
         }
@@ -417,7 +416,10 @@ impl World {
             }
             ScheduledEvent::Operator => self.advance_membership_change(),
             ScheduledEvent::CheckLinks => self.check_links(),
-            ScheduledEvent::Survey => self.survey(),
+            ScheduledEvent::Survey => {
+                self.queue.schedule(self.now + survey::SURVEY_INTERVAL, ScheduledEvent::Survey);
+                self.survey();
+            }
             ScheduledEvent::Finalize => self.queue_membership_changes(&[MembershipCommand::Finalize]),
             ScheduledEvent::Retire(node) => self.retire(node),
             ScheduledEvent::Kill(node) => {

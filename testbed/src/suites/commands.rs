@@ -10,10 +10,7 @@ use super::cargo::run_captured;
 use super::{SuiteOutcome, TestRunContext};
 
 const DEMO_TIMEOUT: Duration = Duration::from_secs(120);
-/// The simulation keeps two cores busy for this long.
-const SIM_SECONDS: &str = "20";
-const SIM_TIMEOUT: Duration = Duration::from_secs(120);
-const LONG_SIM_TIMEOUT: Duration = Duration::from_secs(1000);
+const SIM_TIMEOUT: Duration = Duration::from_secs(1200);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(600);
 const CHAOS_TIMEOUT: Duration = Duration::from_secs(900);
 /// One scenario with 1,000 sessions, including the build that `upgrade` needs.
@@ -46,14 +43,13 @@ pub fn demo(context: &TestRunContext) -> SuiteOutcome {
     })
 }
 
-/// Runs the simulation with new random seeds. It prints the first seed, and the command that reproduces a
-/// failure.
+/// Runs fixed seeds that the unit tests do not, or with `--long` new ones, and prints the excuses that they used.
 pub fn sim(context: &TestRunContext) -> SuiteOutcome {
-    let (seeds, seconds, limit) =
-        if context.long { ("10000", "900", LONG_SIM_TIMEOUT) } else { ("300", SIM_SECONDS, SIM_TIMEOUT) };
-    let mut command = Command::new(current_executable());
-    command.args(["sim", "--seeds", seeds, "--threads", "2", "--seconds", seconds]);
-    SuiteOutcome::single("sim", succeed(&mut command, limit))
+    let seeds = if context.long { ["--seeds=10000", "--seconds=900"] } else { ["--seeds=3", "--seed=6"] };
+    let (passed, transcript) =
+        run_captured(Command::new(current_executable()).arg("sim").args(seeds), SIM_TIMEOUT);
+    transcript.lines().for_each(|line| println!("    {line}"));
+    SuiteOutcome::single("sim", passed.then_some(()).ok_or(transcript))
 }
 
 /// Runs the restart storm in parallel with the timed kills, because both mostly wait for timers.

@@ -132,12 +132,15 @@ fn a_request_that_another_node_relays_late_restarts_no_link() {
     });
 }
 
-/// Injects a fault at each follower while it owns the pseudowires.
-fn fail_pseudowire_owners(bug: Option<Bug>, fail: impl Fn(&mut Script, u64) -> Outcome) -> Outcome {
+/// Resets the connections of each follower, and then moves the clocks of the other nodes ahead.
+fn reset_pseudowire_owners(bug: Option<Bug>, ahead: Duration) -> Outcome {
     let mut script = Script::start(SimulationParams { pseudowires: 6, ..plain(bug) })?;
     let leader = script.leader();
     for node in (1..=3).filter(|node| *node != leader) {
-        fail(&mut script, node)?;
+        script.fault(Fault::ResetConnections { node, duration: ms(2_000) }, 60)?;
+        for node in (1..=3).filter(|other| *other != node) {
+            script.world.inject_fault(Fault::ClockJump { node, ahead });
+        }
         script.wait(4_000)?;
         assert_eq!(script.groups_of(node), 0);
     }
@@ -145,20 +148,13 @@ fn fail_pseudowire_owners(bug: Option<Bug>, fail: impl Fn(&mut Script, u64) -> O
 }
 
 #[test]
-fn tcp_resets_do_not_put_two_nodes_on_one_vlan() -> Outcome {
-    fail_pseudowire_owners(None, |script, node| {
-        script.fault(Fault::ResetConnections { node, duration: ms(2_000) }, 0)
-    })
+fn tcp_resets_do_not_put_two_nodes_on_one_vlan() {
+    assert_finds(Bug::TrunkUsedAtFailover, "trunk", |bug| reset_pseudowire_owners(bug, Duration::ZERO));
 }
 
 #[test]
-fn clock_jumps_during_a_failover_do_not_put_two_nodes_on_one_vlan() -> Outcome {
-    fail_pseudowire_owners(None, |script, owner| {
-        script.fault(Fault::ResetConnections { node: owner, duration: ms(2_000) }, 60)?;
-        (1..=3)
-            .filter(|node| *node != owner)
-            .try_for_each(|node| script.fault(Fault::ClockJump { node, ahead: ms(3_000) }, 0))
-    })
+fn clock_jumps_during_a_failover_do_not_put_two_nodes_on_one_vlan() {
+    assert_finds(Bug::ClockJumpEndsLeases, "trunk", |bug| reset_pseudowire_owners(bug, ms(3_000)));
 }
 
 #[test]

@@ -135,7 +135,7 @@ fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool 
             return false;
         }
     };
-    let discarded = responder.discarded(facts.progress).filter(|_| !is_planted(Bug::DiscardsNotReported));
+    let discarded = responder.0.discarded(facts.progress).filter(|_| !is_planted(Bug::DiscardsNotReported));
     let sent = state.replies.entry(tunnel).or_default();
     if *sent >= REPLIES_PER_SECOND_MAX {
         shared.metrics.hit(Limit::RideThroughReplies);

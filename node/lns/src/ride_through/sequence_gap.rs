@@ -87,9 +87,9 @@ impl SequenceGapDetector {
         self.candidates = Vec::new();
     }
 
-    /// The count of the message that arrived last, for the tunnel's row.
+    /// The count of the message that is closest to its skip, for the tunnel's row.
     pub(crate) fn count(&self, now: Now, own: Progress) -> Option<GapCopies> {
-        self.candidates.last().map(|last| {
+        self.candidates.iter().max_by_key(|it| it.copies.min(COPIES_MIN - 1)).map(|last| {
             let (ns, copies) = (own.received.wrapping_add(last.ahead), last.copies.min(COPIES_MIN - 1));
             GapCopies::new(ns, last.nr, copies, now.elapsed_ms_at(last.first_at))
         })

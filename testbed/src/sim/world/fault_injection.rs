@@ -139,6 +139,7 @@ impl World {
             Fault::FullDisk { node, duration } => {
                 self.machines[&node].disk().set_full(true);
                 self.full_disks.insert(node);
+                self.survey();
                 self.obstacles.add(Scope::Node(node), Excuse::DiskFull, now..now + duration + RECOVERY_TIME);
                 self.queue.schedule(now + duration, ScheduledEvent::DiskRecovers(node));
             }

@@ -6,12 +6,12 @@ use holdfast_cluster::{NodeId, Timers};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::metrics::Counter;
 
-use super::{ScheduledEvent, World};
+use super::World;
 use crate::sim::facts::ObservedEvent;
 use crate::sim::node::{Machine, Process};
 use crate::sim::obstacles::{Excuse, Peer, Scope};
 
-const SURVEY_INTERVAL: Duration = Duration::from_millis(50);
+pub(super) const SURVEY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Detection, an election and the takeover may take this long together, with the default timers.
 const FAILOVER_MAX: Duration = Duration::from_millis(1_500);
@@ -81,7 +81,6 @@ impl World {
     }
 
     pub(super) fn survey(&mut self) {
-        self.queue.schedule(self.now + SURVEY_INTERVAL, ScheduledEvent::Survey);
         self.events.push(ObservedEvent::Surveyed);
         let mut found = Vec::from_iter((!self.has_majority()).then_some((Scope::Cluster, Excuse::NoQuorum)));
         if !self.are_connected(&Vec::from_iter(self.machines.keys().copied())) {

@@ -133,9 +133,11 @@ impl TrunkOwnership {
 
     /// Excludes local stalls from the waits for former owners. Call it before [`Self::take_attached`].
     pub(crate) fn advance_clock(&mut self, now: Duration, lease_wait: Duration) {
-        let stall = now.saturating_sub(self.polled_at + POLL_INTERVAL_MAX);
+        let stall = now.saturating_sub(self.polled_at + POLL_INTERVAL_MAX)
+            * u32::from(!is_planted(Bug::ClockJumpEndsLeases));
         self.leaving.values_mut().for_each(|former| former.since = now.min(former.since + stall));
-        (self.polled_at, self.lease_wait) = (now, lease_wait);
+        (self.polled_at, self.lease_wait) =
+            (now, lease_wait * u32::from(!is_planted(Bug::TrunkUsedAtFailover)));
     }
 
     /// Records that the table was replaced or loaded, so that any node may be a former owner.
