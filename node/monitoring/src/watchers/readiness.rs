@@ -49,7 +49,8 @@ pub struct ReadinessInputs {
     /// too long.
     pub is_isolated: bool,
     /// The node has just started, and its fast path is not ready yet. Not set while another member is
-    /// stopping, because that member relies on this node.
+    /// stopping, because that member relies on this node. Nor is it set after an outage of the cluster, because the
+    /// other members may be loading too, and the LACs have few retransmissions left.
     pub is_loading: bool,
     /// The node cannot reach a quorum.
     pub is_lonely: bool,
@@ -146,7 +147,8 @@ fn gather_inputs(common: &RuntimeHandles, gate: &AdmissionState, routing: &Routi
         is_removed: check(&|members| members.is_removed(node)),
         is_isolated: check(&|members| members.is_isolated()),
         is_loading: common.dataplane.fast().is_some_and(|fast| !fast.has_caught_up())
-            && !check(&|members| members.is_any_stopping()),
+            && !check(&|members| members.is_any_stopping())
+            && common.table.published().ride_through.recent_outage(common.now().elapsed_ms).is_none(),
         is_lonely: check(&|members| members.is_lonely()),
         is_witness: check(&|members| members.is_witness(node))
             && common.table.published().own_groups().next().is_none(),
