@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_cluster::Effect;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
