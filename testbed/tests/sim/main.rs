@@ -1,7 +1,6 @@
 //! Tests of the cluster simulation. They are in a module because the test command finds the long ones by `::long::`.
 
 mod planted;
-mod ride_through;
 mod runs;
 mod script;
 mod scripted;

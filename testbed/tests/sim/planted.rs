@@ -30,13 +30,13 @@ mod ci {
         "slow: run by test --ci";
         packets_sent_before_the_commit: OutputBeforeAcceptance, 1, "acknowledged";
         an_unreplicated_nr: NrNotReplicated, 1, "acknowledged";
-        a_configure_ack_sent_before_the_commit: ConfigureAckEarly, 1, "";
+        a_configure_ack_sent_before_the_commit: ConfigureAckEarly, 1, "negotiated";
         a_skipped_fsync: FsyncSkipped, 1, "durable";
         a_change_accepted_with_the_wrong_revision: RevisionUnchecked, 1, "acknowledged";
         a_link_going_down_before_the_commit: LeavingOpenNotCommitted, 1, "negotiated";
-        unacknowledged_messages_lost_in_a_failover: UnacknowledgedForgotten, 1, "";
+        unacknowledged_messages_lost_in_a_failover: UnacknowledgedForgotten, 1, "session-survival";
         two_nodes_bridging_the_same_pseudowire: TrunkShared, 1, "trunk";
-        changes_accepted_from_a_former_tunnel_owner: EpochUnchecked, 1, "";
+        changes_accepted_from_a_former_tunnel_owner: EpochUnchecked, 1, "payload";
         accounting_records_removed_before_delivery: AccountingSettledUnseen, 1, "accounting";
         accounting_stops_with_inconsistent_counters: StopsDiffer, 1, "accounting";
         a_reused_access_accept: AcceptRemembered, 1, "radius-authorization";

@@ -46,6 +46,16 @@ fn runs_without_planted_bugs_violate_no_invariant() {
     assert!(missed.is_empty(), "{missed:?}");
 }
 
+#[test]
+fn tunnels_survive_a_long_quorum_loss_and_are_resynchronized() {
+    let run = run(&SimulationParams::of_seed(6, None, MINUTES, None).with_outages());
+    assert!(run.failure.is_none(), "{:?}", run.failure);
+    assert!(
+        run.metrics.get(Counter::RideThroughDiscarded) > 0
+            && run.metrics.get(Counter::TunnelsResynchronized) > 0
+    );
+}
+
 /// Every subscriber must be online in the end, which the lines of a customer can only be if they share their address.
 #[test]
 fn backup_lines_share_an_address_through_faults() {

@@ -27,13 +27,15 @@ pub fn assert_finds(bug: Bug, invariant: &str, script: impl Fn(Option<Bug>) -> O
 
 pub struct Script {
     pub world: World,
+    /// An invariant whose premise the script does not meet.
+    pub exempt: Option<&'static str>,
     invariants: Invariants,
 }
 
 impl Script {
     /// Runs until the subscribers are online.
     pub fn start(setup: SimulationParams) -> Outcome<Self> {
-        let mut script = Self { world: World::new(setup), invariants: Invariants::default() };
+        let mut script = Self { world: World::new(setup), exempt: None, invariants: Invariants::default() };
         script.wait(7_000).map(|()| script)
     }
 
@@ -48,7 +50,10 @@ impl Script {
     ) -> Outcome {
         let end = self.world.now() + ms(milliseconds);
         while let Some(events) = self.world.step(end) {
-            self.invariants.check(&self.world, &events)?;
+            match self.invariants.check(&self.world, &events) {
+                Err(found) if self.exempt != Some(found.invariant) => return Err(found),
+                Ok(()) | Err(_) => {}
+            }
             events.into_iter().for_each(|event| on_event(&mut self.world, event));
         }
         Ok(())

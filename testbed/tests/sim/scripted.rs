@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
 use holdfast_lab::caller::data_message;
 use holdfast_telemetry::metrics::Counter;
+use holdfast_testbed::invariants::{AUDIT_DURATION, service};
 use holdfast_testbed::sim::*;
 
 use super::script::{Outcome, Script, assert_finds, ms, paths_of, plain};
@@ -60,11 +61,25 @@ fn changes_of_the_owner_do_not_delay_the_skip_after_the_survivor_has_died() {
     assert_finds(Bug::GapCopiesNotStored, "session-survival", |bug| {
         let mut script = ride_through(bug)?;
         script.power_off(1, 60_000);
-        for node in [2, 3].repeat(6) {
-            script.fault(Fault::Command { node, request: OperatorCommand::Drain(node) }, 2_600)?;
+        // Its bound allows for one handover in a call, and here each call meets several.
+        script.exempt = Some("call-setup");
+        for node in [2, 3].repeat(12) {
+            script.fault(Fault::Command { node, request: OperatorCommand::Drain(node) }, 1_300)?;
         }
         Ok(())
     });
+}
+
+/// Without keepalives, only the audit finds a subscriber who has hung up during the outage and does not redial.
+#[test]
+fn the_audit_ends_the_sessions_whose_cdn_was_discarded() -> Outcome {
+    let mut script = Script::start(SimulationParams { echoes: false, lacs: 8, ..plain(None) })?;
+    [2, 3].into_iter().for_each(|node| script.power_off(node, 40_000));
+    script.wait(40_000)?;
+    script.finish()?;
+    script.wait(AUDIT_DURATION.as_millis() as u64)?;
+    assert!(script.world.metrics.get(Counter::SessionsAuditCleared) > 0);
+    service::rows_match_subscribers(&script.world)
 }
 
 #[test]
