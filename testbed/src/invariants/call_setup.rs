@@ -25,7 +25,7 @@ struct PendingCall {
     user: u32,
     placed: Duration,
     answered: Option<Duration>,
-    /// A failed call is judged after the next survey.
+    /// A failed call is checked after the next survey.
     failure: Option<LossReason>,
 }
 

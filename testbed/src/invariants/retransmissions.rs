@@ -12,7 +12,7 @@ use crate::sim::{Excuse, ObservedEvent, Peer, Scope, World};
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(900);
 /// A node sends a message this often before it gives up (RFC 2661 §5.8).
 const NODE_COPIES: usize = 6;
-/// An owner that nobody tells about discarded messages leaves this many copies of the next one unanswered.
+/// An owner without a report of the discarded messages leaves this many copies of the next one unanswered.
 const COPIES_BEFORE_SKIP: usize = 2;
 
 /// The copies of a peer's oldest unacknowledged message.

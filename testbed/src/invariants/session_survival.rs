@@ -75,7 +75,7 @@ impl Invariant for SessionSurvivalInvariant {
 impl SessionSurvivalInvariant {
     fn is_allowed(&self, call: CallNumber, loss: &LossReason) -> bool {
         match loss {
-            // A timeout has been judged with its tunnel.
+            // A timeout has been checked with its tunnel.
             LossReason::Intended | LossReason::TimedOut => true,
             LossReason::Terminated | LossReason::Cleared(_) => {
                 self.may_end.contains(&call) || self.quotas.is_used_up(call)

@@ -1,5 +1,5 @@
-//! Invariant: on every node, an address leads only to a session whose user belongs to that VRF, and each open session in
-//! a VRF gets the packets for its address.
+//! Invariant: on every node, an address leads only to a session whose user belongs to that VRF, and each open session
+//! in a VRF gets the packets for its address.
 
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::is_ncp_open;

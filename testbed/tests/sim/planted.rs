@@ -1,5 +1,5 @@
-//! Tests that seeds find the planted bugs. Each row has the bug, a seed that finds it, and the name or some words of the
-//! invariant that must fail. `scripted.rs` has the bugs that need a particular situation.
+//! Tests that seeds find the planted bugs. Each row has the bug, a seed that finds it, and the name or some words of
+//! the invariant that must fail. `scripted.rs` has the bugs that need a particular situation.
 
 use holdfast_testbed::sim::{Bug, SimulationParams, run};
 

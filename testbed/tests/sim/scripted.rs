@@ -76,8 +76,9 @@ fn the_audit_ends_the_sessions_whose_cdn_was_discarded() -> Outcome {
     let mut script = Script::start(SimulationParams { echoes: false, lacs: 8, ..plain(None) })?;
     [2, 3].into_iter().for_each(|node| script.power_off(node, 40_000));
     script.wait(40_000)?;
-    script.finish()?;
+    script.world.end_faults();
     script.wait(AUDIT_DURATION.as_millis() as u64)?;
+    script.finish()?;
     assert!(script.world.metrics.get(Counter::SessionsAuditCleared) > 0);
     service::rows_match_subscribers(&script.world)
 }

@@ -13,7 +13,7 @@ use crate::sim::obstacles::{Excuse, Peer, Scope};
 
 pub(super) const SURVEY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Detection, an election and the takeover may take this long together, with the default timers.
+/// Detection, an election and the move of the groups may take this long together, with the default timers.
 const FAILOVER_MAX: Duration = Duration::from_millis(1_500);
 
 /// A process that has just started cannot tell a dead member from one that is starting too.
