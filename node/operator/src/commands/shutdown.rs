@@ -15,7 +15,9 @@ pub fn check(common: &RuntimeHandles) -> Result<(), ApiError> {
         return Ok(());
     }
     let remedy = match published.frozen() {
-        Some(_) if members.freeze_state().may_stop() => return Ok(()),
+        Some(_) if members.freeze_state().may_stop(|rank| members.frozen_view(published.me(), rank)) => {
+            return Ok(());
+        }
         Some(_) => "Start the other members first",
         None => "Restore the quorum first, or see \"holdfast cluster promote\"",
     };

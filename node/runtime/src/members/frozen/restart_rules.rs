@@ -96,11 +96,7 @@ pub struct FreezeState {
 impl FreezeState {
     /// Updates the view of the cluster. Returns a reason if this member must exit.
     pub fn handle_view(&mut self, now: Duration, view: FrozenRestartInputs) -> Option<ExitReason> {
-        let needed = view.rank.max(ForwardingAbility::Impaired);
-        let replaces =
-            |other: &OtherMemberStatus| matches!(other, OtherMemberStatus::Running(rank) if *rank >= needed);
-        let is_replaced = view.others.values().any(replaces);
-        self.replaced_since = is_replaced.then(|| self.replaced_since.unwrap_or(now));
+        self.replaced_since = view.is_replaced().then(|| self.replaced_since.unwrap_or(now));
         let frozen = view.others.iter().filter(|(_, other)| matches!(other, OtherMemberStatus::Frozen(..)));
         self.seen_frozen.extend(frozen.map(|(node, _)| (*node, now)));
         if now >= self.last_request + REQUEST_LIFETIME {
@@ -119,11 +115,18 @@ impl FreezeState {
         self.restart
     }
 
-    /// Whether this member has its turn to restart, or another member would keep the sessions online.
-    pub fn may_stop(&self) -> bool {
-        self.restart == RestartRequestState::Taken
-            || self.replaced_since.is_some()
-            || self.inputs.as_ref().is_some_and(|view| view.check_forwarding().is_ok())
+    /// Whether this member has its turn to restart, or another member would keep the sessions online. `look` returns
+    /// the current view, because the last one may still show a member that has just stopped.
+    pub fn may_stop(&self, look: impl FnOnce(ForwardingAbility) -> FrozenRestartInputs) -> bool {
+        let mut view = look(self.inputs.as_ref().map_or(ForwardingAbility::Full, |last| last.rank));
+        for other in view.others.values_mut() {
+            if let OtherMemberStatus::Frozen(_, RestartRequestState::Wanted | RestartRequestState::Taken) =
+                other
+            {
+                *other = OtherMemberStatus::Absent;
+            }
+        }
+        self.restart == RestartRequestState::Taken || view.is_replaced() || view.check_forwarding().is_ok()
     }
 
     /// Requests permission to be restarted.
@@ -180,6 +183,11 @@ impl FreezeState {
 }
 
 impl FrozenRestartInputs {
+    fn is_replaced(&self) -> bool {
+        let needed = self.rank.max(ForwardingAbility::Impaired);
+        self.others.values().any(|other| matches!(other, OtherMemberStatus::Running(rank) if *rank >= needed))
+    }
+
     fn check_forwarding(&self) -> Result<(), String> {
         let others = || self.others.values();
         let has_standby =
@@ -269,6 +277,18 @@ mod tests {
             for other in useless {
                 assert_eq!(exit_time(|_| [one, other]), None, "{one:?} {other:?}");
             }
+        }
+    }
+
+    #[test]
+    fn member_that_has_just_stopped_or_is_about_to_does_not_permit_a_shutdown() {
+        let mut freeze = FreezeState::default();
+        freeze.handle_view(at(0), view(0, &[FROZEN, STARTING, FROZEN]));
+        let may_stop = |third| freeze.may_stop(|_| view(0, &[FROZEN, STARTING, third]));
+        assert!(may_stop(FROZEN) && may_stop(SERVING));
+        assert!(!may_stop(OtherMemberStatus::Absent));
+        for turn in [RestartRequestState::Wanted, RestartRequestState::Taken] {
+            assert!(!may_stop(OtherMemberStatus::Frozen(ForwardingAbility::Full, turn)));
         }
     }
 
