@@ -4,7 +4,6 @@
 //! In CI, the tests that a plain `cargo test` runs get no privileges, and only those with `#[ignore]` run as root.
 
 use std::collections::BTreeMap;
-use std::iter;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -199,14 +198,16 @@ impl TestRun {
         if names.is_empty() {
             names.push("cargo test".to_owned());
         }
-        // Report each failed test, but attach the transcript only to the first.
-        let outputs = iter::once(self.transcript.as_str()).chain(iter::repeat("see above"));
-        let failures = names
-            .into_iter()
-            .zip(outputs)
-            .map(|(name, output)| FailedTest { name, output: output.to_owned() });
+        let failures = names.into_iter().map(|name| FailedTest { output: self.output_of(&name), name });
         outcome.failures.extend(failures);
         outcome
+    }
+
+    /// What a failed test has printed, or else the whole transcript. The summary shows only the first and last lines.
+    fn output_of(&self, name: &str) -> String {
+        let sections = self.transcript.split("\n---- ");
+        let mut own = sections.filter_map(|section| section.strip_prefix(name)?.strip_prefix(" stdout ----"));
+        own.next().and_then(|text| text.split("\nfailures:\n").next()).unwrap_or(&self.transcript).to_owned()
     }
 
     /// Adds the results from the output of a test binary or of the doctests.
@@ -255,6 +256,17 @@ mod tests {
         run.add_output((true, "test a ... ignored, needs root\ntest b ... ok".into()));
         run.add_output((true, "test a ... ok".into()));
         assert_eq!((run.passed, run.verdicts["a"].as_str()), (2, "ok"));
+    }
+
+    #[test]
+    fn each_failure_has_its_own_output() {
+        let mut run = TestRun::default();
+        let results = "test a ... FAILED\ntest ab ... FAILED\n\nfailures:\n";
+        let sections =
+            "\n---- ab stdout ----\nsecond\n\n---- a stdout ----\nfirst\n\nfailures:\n    a\n    ab\n";
+        run.add_output((false, [results, sections].concat()));
+        let failures = run.outcome().failures;
+        assert_eq!(Vec::from_iter(failures.iter().map(|it| it.output.trim())), ["first", "second"]);
     }
 
     #[test]
