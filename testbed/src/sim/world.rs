@@ -304,11 +304,6 @@ impl World {
         self.remotes.last().filter(|_| self.setup.switching && lac == 0)
     }
 
-    /// Returns whether the network between LACs and nodes has random packet loss.
-    pub fn is_lossy(&self) -> bool {
-        self.setup.outside.loss > 0
-    }
-
     /// Adds a LAC whose subscribers start dialling at once. Returns its index.
     pub fn add_lac(&mut self) -> usize {
         let number = self.lacs.len();

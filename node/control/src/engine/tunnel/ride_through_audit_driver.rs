@@ -86,7 +86,7 @@ impl TunnelEngine {
         let (shared, tunnel, now) = (self.shard.shared.clone(), self.id, self.shard.now().monotonic);
         // Without a lease (the leader's permission to send), the echoes would be dropped and count as
         // unanswered.
-        if shared.cluster.as_ref().is_some_and(|cluster| cluster.fresh_until() < now) {
+        if !self.shard.has_lease() {
             audit.postpone(now);
         }
         while let Some(action) = audit.poll_output(now, |session| activity(&shared, (tunnel, session))) {
