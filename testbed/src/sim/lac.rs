@@ -535,9 +535,11 @@ impl Lac {
     }
 
     fn transmit(&mut self, now: Duration) {
-        let first = self.out.len();
+        let (first, mut current) = (self.out.len(), 0);
         let lingering = self.lingering.iter_mut().map(|(_, connection)| connection);
         for connection in lingering.chain([&mut self.line.connection]) {
+            // The current tunnel comes last. The header of an SCCRQ does not tell it from the others.
+            current = self.out.len();
             // Discard the events of closed tunnels.
             while connection.poll_event().is_some() {}
             connection.accept(now, connection.progress());
@@ -550,7 +552,7 @@ impl Lac {
             let sent = |datagram: &Vec<u8>| {
                 ObservedEvent::of_sent(Peer::Lac(self.number), &self.line.connection, datagram)
             };
-            self.events.extend(self.out[first..].iter().filter_map(sent));
+            self.events.extend(self.out[current..].iter().filter_map(sent));
         }
     }
 }

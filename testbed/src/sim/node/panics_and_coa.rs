@@ -105,7 +105,7 @@ impl Process {
         if disconnects {
             self.fact(ObservedEvent::DisconnectRequested { serial: row.call_serial });
         }
-        let what = format!("{order:?}");
+        let what = format!("{} for session {ids:?}", if disconnects { "Disconnect-Request" } else { "CoA" });
         self.commands.push((self.runtime.table.replica_mut().begin_read(), order));
         Some(what)
     }
