@@ -21,7 +21,7 @@ use std::time::Duration;
 use super::request::{NasIdentity, RequestContent};
 use super::{AttributeTooLong, VerifyError, authenticator};
 
-mod congestion_window;
+pub(crate) mod congestion_window;
 mod dead_server_detection;
 mod discarded_reply;
 mod endpoint;
@@ -69,7 +69,7 @@ pub struct RadiusRequest {
     /// The request is cancelled when the caller drops the last strong reference. With `None`, it is never
     /// cancelled.
     pub wanted: Option<Weak<()>>,
-    /// The LAC that the call came from. When a server is busy, queued requests are served round-robin by LAC.
+    /// The LAC that the call came from. The LACs get equal shares of a busy server.
     pub lac: Option<IpAddr>,
 }
 
@@ -236,7 +236,7 @@ impl Client {
             [ClientTimer::Probe, ClientTimer::Watchdog, ClientTimer::Capacity, ClientTimer::Health]
                 .map(|timer| timer(removed));
         self.timers.retain(|(_, timer)| !its_timers.contains(timer));
-        for token in endpoint.into_iter().flat_map(|endpoint| endpoint.waiting.into_tokens()) {
+        for token in endpoint.into_iter().flat_map(|endpoint| endpoint.waiting.tokens()) {
             let exchange = self.exchanges.get_mut(&token);
             if let Some(exchange) = exchange.filter(|exchange| exchange.queued_on == Some(removed)) {
                 exchange.queued_on = None;
@@ -281,12 +281,13 @@ impl Client {
         request.content.fits()?;
         let token = request.token;
         self.exchanges.insert(token, Box::new(PendingRadiusRequest::new(now, request)));
-        self.next_attempt(now, random, token);
+        self.next_attempt(now, random, token, None);
         Ok(())
     }
 
     /// Cancels a request and frees its identifiers.
     pub fn forget(&mut self, token: u64) {
+        self.unqueue(token);
         self.release_window(token);
         let Some(exchange) = self.exchanges.remove(&token) else {
             return;
@@ -334,6 +335,10 @@ impl Client {
             OutstandingPacketKind::Exchange(token) => {
                 let secret = endpoint.settings.secret.expose();
                 let reply = authenticator::reveal_salted(&packet, secret, &open.authenticator);
+                let mut attempts = self.exchanges.get(&token).into_iter().flat_map(|it| &it.attempts);
+                if let Some(attempt) = attempts.rfind(|it| (it.endpoint, it.slot) == (id, slot)) {
+                    endpoint.on_answered(now, attempt.number, attempt.departure);
+                }
                 self.forget(token);
                 if let Some(measurement) = self.measurement(id) {
                     measurement.on_reply(now);
@@ -387,8 +392,8 @@ impl Client {
         while let Some((at, timer)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
             self.timers.remove(&(at, timer));
             match timer {
-                ClientTimer::Capacity(endpoint) => self.dequeue_requests(now, random, endpoint, false),
-                ClientTimer::Health(endpoint) => self.dequeue_requests(now, random, endpoint, true),
+                ClientTimer::Capacity(endpoint) => self.dequeue_requests(now, random, endpoint),
+                ClientTimer::Health(endpoint) => self.redistribute(now, random, endpoint),
                 ClientTimer::Exchange(token) => self.on_exchange_timer(now, random, token),
                 ClientTimer::Probe(endpoint) => self.on_probe_timer(now, random, endpoint),
                 ClientTimer::Watchdog(endpoint) => self.on_watchdog_timer(now, random, endpoint),
@@ -406,9 +411,12 @@ impl Client {
         self.outputs.pop_front()
     }
 
-    /// Returns why the last reply to a pending request failed verification.
+    /// Returns why the last reply to a pending request, or to those ahead of it, failed verification.
     pub fn discarded(&self, token: u64) -> Option<DiscardedReply> {
-        self.exchanges.get(&token)?.discarded
+        let exchange = self.exchanges.get(&token)?;
+        exchange.discarded.or_else(|| {
+            self.endpoints.get(&exchange.queued_on?).filter(|it| it.health != Health::Alive)?.discarded
+        })
     }
 
     /// Returns the number of pending requests.

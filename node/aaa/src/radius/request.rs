@@ -2,6 +2,7 @@
 
 mod attempt_log;
 mod nas_and_session_attributes;
+mod realm_hash;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use super::authenticator;
 use super::error::AttributeTooLong;
 pub use attempt_log::AttemptLog;
 pub use nas_and_session_attributes::{NasIdentity, ReportedSessionInfo, nas_attributes, session_attributes};
+pub(super) use realm_hash::RealmHash;
 
 /// The User-Name in [`RequestContent::login_check`].
 pub const CHECK_USER: &str = "holdfast-reachability-check";
@@ -28,6 +30,7 @@ pub struct RequestContent {
     /// The PAP password, which is hidden with each server's secret during encoding.
     password: Option<Secret>,
     pub(super) log: Option<Arc<AttemptLog>>,
+    pub(super) realm: RealmHash,
 }
 
 /// Why an Access-Request cannot be built.
@@ -60,7 +63,7 @@ impl RequestContent {
         }
         session_attributes(&mut packet, nas, facts);
         packet.fits()?;
-        Ok(Self { packet, password, log: None })
+        Ok(Self { packet, password, log: None, realm: RealmHash::of(&request.name) })
     }
 
     /// Builds a Status-Server packet (RFC 5997 §3).
@@ -68,7 +71,7 @@ impl RequestContent {
         let mut packet = Builder::new(Code::STATUS_SERVER, 0);
         packet.message_authenticator();
         nas_attributes(&mut packet, nas);
-        Self { packet, password: None, log: None }
+        Self { packet, password: None, log: None, realm: RealmHash::default() }
     }
 
     /// Builds an Access-Request with a random password, which a server is expected to reject.
@@ -78,7 +81,7 @@ impl RequestContent {
         nas_attributes(&mut packet, nas);
         // FreeRADIUS takes an unprintable password as a sign of a wrong shared secret.
         let password = Some(Secret::new(random.map(|byte| b'a' + byte % 26)));
-        Self { packet, password, log: None }
+        Self { packet, password, log: None, realm: RealmHash::default() }
     }
 
     /// Decodes an Accounting-Request. Returns `None` for any other packet.
@@ -93,7 +96,7 @@ impl RequestContent {
 
     /// Wraps the attributes of an Accounting-Request (RFC 2866 §4.1).
     pub fn accounting(packet: Builder) -> Self {
-        Self { packet, password: None, log: None }
+        Self { packet, password: None, log: None, realm: RealmHash::default() }
     }
 
     /// Makes the client keep this log.

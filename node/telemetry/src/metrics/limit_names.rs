@@ -75,7 +75,7 @@ limits! {
     RadiusRequests => "radius_requests", "requests",
         "RADIUS requests in progress; excess requests are treated as unanswered.";
     RadiusIdentifiers => "radius_identifiers", "identifiers",
-        "Outstanding requests per RADIUS server (256 while the server is slow); excess requests wait.";
+        "Outstanding requests per RADIUS server (down to 4 while the server is slow); excess requests wait.";
     Mailbox => "mailbox", "messages",
         "Messages queued per tunnel (256) or session (32); excess messages are dropped, and the peer \
          retransmits them.";

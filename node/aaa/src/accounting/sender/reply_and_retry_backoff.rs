@@ -52,7 +52,7 @@ impl Sender {
             RequestKey::On(_) => {}
             RequestKey::Owed(sequence) if is_ignored => {
                 group.report_later(now, sequence);
-                self.back_off(now, sequence, is_overtaken.then(|| now.saturating_sub(flight.sent_at)));
+                self.back_off(now, sequence, is_overtaken.then(|| now.saturating_sub(flight.sent.at)));
             }
             RequestKey::Owed(sequence) => {
                 // If nothing else fails, the record is as likely to be at fault as the servers.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{INTERIMS_MAX, QueuedRecord, RequestKey, WINDOW};
+use crate::radius::client::congestion_window::{CongestionWindow, Departure};
 
 /// A request without a reply is overdue after this time. It is also the interval between probes.
 pub(super) const OVERDUE_AFTER: Duration = Duration::from_secs(1);
@@ -41,7 +42,7 @@ pub(super) enum Lane {
 pub(super) struct Flight {
     /// Counts the requests to the group, from 1.
     pub number: u64,
-    pub sent_at: Duration,
+    pub sent: Departure,
     lane: Lane,
 }
 
@@ -62,6 +63,7 @@ pub(super) struct ServerGroup {
     pub unanswered: BTreeMap<u64, Duration>,
     /// The requests that the servers may be working on, by [`Flight::number`].
     window: BTreeMap<u64, (Duration, RequestKey)>,
+    congestion: CongestionWindow<WINDOW>,
     in_flight: usize,
     ignored_in_flight: usize,
     last_flight: u64,
@@ -165,7 +167,7 @@ impl ServerGroup {
             Lane::Window | Lane::Probe => _ = self.window.insert(self.last_flight, (now, key)),
             Lane::Ignored => self.ignored_in_flight += 1,
         }
-        Flight { number: self.last_flight, sent_at: now, lane }
+        Flight { number: self.last_flight, sent: self.congestion.on_sent(now, self.window.len()), lane }
     }
 
     /// Handles the end of a request, whatever its outcome.
@@ -177,6 +179,7 @@ impl ServerGroup {
 
     pub fn handle_reply(&mut self, now: Duration, key: RequestKey, flight: Flight) {
         (self.is_unresponsive, self.answered_at) = (false, Some(now));
+        self.congestion.on_reply(now, flight.sent);
         self.last_answered = self.last_answered.max(flight.number);
         if flight.lane == Lane::Probe {
             self.probed_at = None;
@@ -192,13 +195,13 @@ impl ServerGroup {
             self.on_wait = (self.on_wait * 2).clamp(OVERDUE_AFTER, ON_WAIT_MAX);
             self.on_due = now + self.on_wait;
         }
-        if !self.is_unresponsive && self.answered_at.is_none_or(|at| at <= flight.sent_at) {
+        if !self.is_unresponsive && self.answered_at.is_none_or(|at| at <= flight.sent.at) {
             (self.is_unresponsive, self.probed_at) = (true, Some(now));
         }
     }
 
     fn is_window_open(&self) -> bool {
-        !self.is_unresponsive && self.window.len() < WINDOW
+        !self.is_unresponsive && self.window.len() < self.congestion.size().min(WINDOW)
     }
 
     fn release_at(&self) -> Option<Duration> {

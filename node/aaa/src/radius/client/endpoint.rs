@@ -4,11 +4,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::congestion_window::CongestionWindow;
+use super::congestion_window::{CongestionWindow, Departure};
 use super::dead_server_detection::{Event, Health};
 use super::fair_queue::FairQueue;
 use super::identifiers::{IdentifierPool, SocketAndIdentifier};
 use super::settings::EndpointSettings;
+
+/// How many ended packets are remembered per server, to recognize their late replies.
+const ENDED_PACKETS_MAX: usize = 4_096;
 
 /// Identifies an endpoint to the socket layer. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,7 +68,11 @@ pub(super) struct Endpoint {
     pub(super) health: Health,
     pub(super) counts: ServerCounters,
     pub(super) open: BTreeMap<SocketAndIdentifier, OutstandingPacket>,
+    /// The Request Authenticators of the packets that have left `open`, oldest first.
+    pub(super) ended: VecDeque<(SocketAndIdentifier, [u8; 16])>,
     slots: IdentifierPool,
+    /// The highest number of an answered attempt, and when the last attempt was answered.
+    progress: Option<(u64, Duration)>,
     pub(super) last_reply: Option<Duration>,
     /// When the last new request was sent to the server.
     pub(super) last_request: Duration,
@@ -96,6 +103,8 @@ impl Endpoint {
             health: Health::Alive,
             counts: ServerCounters::default(),
             open: BTreeMap::new(),
+            ended: VecDeque::new(),
+            progress: None,
             slots: IdentifierPool::default(),
             last_reply: None,
             last_request: Duration::ZERO,
@@ -113,9 +122,24 @@ impl Endpoint {
         }
     }
 
-    /// Returns whether another request may be sent to the server.
-    pub(super) fn has_capacity(&self) -> bool {
-        self.window.has_capacity() && self.slots.has_free()
+    pub(super) fn has_free_slot(&self) -> bool {
+        self.slots.has_free()
+    }
+
+    pub(super) fn on_answered(&mut self, now: Duration, attempt: u64, departure: Departure) {
+        self.progress = Some((self.progress.map_or(attempt, |(highest, _)| highest.max(attempt)), now));
+        self.window.on_reply(now, departure);
+    }
+
+    /// Whether the server has answered a later attempt.
+    pub(super) fn is_overtaken(&self, attempt: u64) -> bool {
+        self.progress.is_some_and(|(highest, _)| attempt < highest)
+    }
+
+    /// Until when an attempt is taken to wait in the server's queue, because the server is answering earlier ones. A
+    /// retransmission would only add to that queue.
+    pub(super) fn queued_until(&self, attempt: u64) -> Option<Duration> {
+        self.progress.filter(|_| !self.is_overtaken(attempt)).map(|(_, at)| at + self.settings.timeout)
     }
 
     /// Allocates an identifier for a new packet. Returns `None` if all are in use.
@@ -125,7 +149,11 @@ impl Endpoint {
 
     /// Stops waiting for a packet's reply, and frees its identifier.
     pub(super) fn release(&mut self, slot: SocketAndIdentifier) {
-        if self.open.remove(&slot).is_some() {
+        if let Some(open) = self.open.remove(&slot) {
+            if self.ended.len() == ENDED_PACKETS_MAX {
+                self.ended.pop_front();
+            }
+            self.ended.push_back((slot, open.authenticator));
             self.slots.release(slot);
         }
     }
@@ -170,7 +198,6 @@ impl Endpoint {
     /// reply in the meantime.
     pub(super) fn on_timeout(&mut self, slot: SocketAndIdentifier) -> Event {
         self.counts.timeouts += 1;
-        self.window.on_timeout();
         let sent_at = self.open.get(&slot).map(|open| open.sent_at);
         if !sent_at.is_some_and(|at| self.has_replied_since(at)) {
             self.timeouts += 1;

@@ -34,6 +34,10 @@ impl Endpoint {
             Requirement::No => false,
         };
         let verified = verify_reply(octets, self.settings.secret.expose(), &open.authenticator, required);
+        if verified.is_err() && self.is_late_reply(slot, &open, octets) {
+            self.counts.unknown += 1;
+            return Ok(None);
+        }
         let verified = verified.and_then(|packet| {
             match is_check || is_valid_reply_code(packet.code(), self.settings.purpose, probe) {
                 true => Ok(packet),
@@ -50,13 +54,18 @@ impl Endpoint {
         self.timeouts = 0;
         if !probe {
             self.counts.last_wait = now.saturating_sub(open.sent_at);
-            self.window.on_reply(self.counts.last_wait, self.settings.timeout);
             match packet.code() {
                 Code::ACCESS_ACCEPT | Code::ACCOUNTING_RESPONSE => self.counts.accepted += 1,
                 _ => self.counts.rejected += 1,
             }
         }
         Ok(Some((slot, open, packet)))
+    }
+
+    /// Whether a reply belongs to an earlier packet with the same identifier. It must not suggest a wrong secret.
+    fn is_late_reply(&self, slot: SocketAndIdentifier, open: &OutstandingPacket, octets: &[u8]) -> bool {
+        let mut earlier = self.ended.iter().filter(|(of, sent)| *of == slot && *sent != open.authenticator);
+        earlier.any(|(_, sent)| verify_reply(octets, self.settings.secret.expose(), sent, false).is_ok())
     }
 }
 

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use holdfast_config::Transport;
 
+use super::congestion_window::Departure;
 use super::dead_server_detection::{Event, Health};
 use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
+use super::fair_queue::Ticket;
 use super::identifiers::SocketAndIdentifier;
 use super::server_selection::{ServerSortKey, rank, serves};
 use super::{Client, ClientTimer, DiscardedReply, Output, RadiusRequest, Random};
@@ -24,8 +26,10 @@ pub(super) struct ServerAttempt {
     pub(super) endpoint: EndpointId,
     pub(super) slot: SocketAndIdentifier,
     bytes: Arc<[u8]>,
-    first_sent: Duration,
-    /// How many requests the server had accepted at that time.
+    pub(super) departure: Departure,
+    /// Counts the attempts at this server, from 1.
+    pub(super) number: u64,
+    /// How many requests the server had accepted before.
     accepted_before: u64,
     wait: Duration,
     tries_left: u32,
@@ -39,15 +43,14 @@ pub(super) struct ServerAttempt {
 #[derive(Debug)]
 pub(super) struct PendingRadiusRequest {
     pub(super) request: RadiusRequest,
+    pub(super) ticket: Ticket,
     pub(super) deadline: Duration,
-    /// Deadline for waiting in any server's queue.
-    pub(super) waits_until: Option<Duration>,
     /// The server in whose queue the request is waiting.
     pub(super) queued_on: Option<EndpointId>,
     /// The last attempt is the active one, but replies to earlier attempts are accepted too.
     pub(super) attempts: Vec<ServerAttempt>,
     /// The servers already tried in the current round.
-    tried: Vec<EndpointId>,
+    pub(super) tried: Vec<EndpointId>,
     pub(super) timer: Duration,
     /// When the active attempt times out. `timer` is earlier if the overall deadline comes first.
     wait_ends: Duration,
@@ -58,9 +61,14 @@ pub(super) struct PendingRadiusRequest {
 impl PendingRadiusRequest {
     pub(super) fn new(now: Duration, request: RadiusRequest) -> Self {
         Self {
+            ticket: Ticket {
+                lac: request.lac,
+                realm: request.content.realm,
+                since: now,
+                token: request.token,
+            },
             deadline: now + request.patience,
             request,
-            waits_until: None,
             queued_on: None,
             attempts: Vec::new(),
             tried: Vec::new(),
@@ -94,8 +102,21 @@ impl Client {
             return;
         };
         let deadline = exchange.deadline;
+        let queue = exchange.queued_on.and_then(|id| self.endpoints.get(&id));
+        if now < deadline && queue.is_some_and(|endpoint| !endpoint.has_replied_since(exchange.ticket.since))
+        {
+            // The server is not busy but silent, so it may return, or another may take the request.
+            return self.set_exchange_timer(token, deadline);
+        }
         if exchange.queued_on.is_some() || (now >= deadline && now < exchange.wait_ends) {
             return self.give_up(token);
+        }
+        if let Some(attempt) = exchange.active().filter(|attempt| !attempt.is_lost)
+            && let Some(until) =
+                self.endpoints.get(&attempt.endpoint).and_then(|it| it.queued_until(attempt.number))
+            && now < until
+        {
+            return self.set_exchange_timer(token, until);
         }
         if !exchange.request.is_wanted() {
             return self.drop_cancelled(token);
@@ -103,7 +124,7 @@ impl Client {
         let Some(attempt) = exchange.attempts.last() else {
             return match now >= deadline {
                 true => self.give_up(token),
-                false => self.next_attempt(now, random, token),
+                false => self.next_attempt(now, random, token, None),
             };
         };
         let more = attempt.tries_left > 0 && !attempt.is_lost;
@@ -113,7 +134,7 @@ impl Client {
         } else if more {
             self.retransmit(now, random, token);
         } else {
-            self.next_attempt(now, random, token);
+            self.next_attempt(now, random, token, None);
         }
     }
 
@@ -132,7 +153,10 @@ impl Client {
             endpoint.counts.timeouts += 1;
             return self.release_window(token);
         }
-        let (event, replied) = (endpoint.on_timeout(slot), endpoint.has_replied_since(attempt.first_sent));
+        if endpoint.is_overtaken(attempt.number) {
+            endpoint.window.on_loss(now);
+        }
+        let (event, replied) = (endpoint.on_timeout(slot), endpoint.has_replied_since(attempt.departure.at));
         self.update_health(now, id, event);
         if is_last && !replied {
             self.update_health(now, id, Event::Exhausted);
@@ -174,8 +198,14 @@ impl Client {
 
     /// Sends a request to the best server not yet tried in this round, and starts a new round after the last
     /// server. If the best servers are busy, the request is queued, because servers of lower priority are
-    /// only for failover.
-    pub(super) fn next_attempt(&mut self, now: Duration, random: Random<'_>, token: u64) {
+    /// only for failover. `turn_at` is the server in whose queue the request has reached the front.
+    pub(super) fn next_attempt(
+        &mut self,
+        now: Duration,
+        random: Random<'_>,
+        token: u64,
+        turn_at: Option<EndpointId>,
+    ) {
         self.release_window(token);
         let Some(exchange) = self.exchanges.get_mut(&token) else {
             return;
@@ -191,24 +221,34 @@ impl Client {
             // A reload has removed the request's last server.
             return self.give_up(token);
         }
+        let is_alive = |id: &EndpointId| self.endpoints[id].health == Health::Alive;
+        let has_capacity =
+            |id: &EndpointId| self.endpoints[id].has_capacity(now, exchange.ticket, turn_at == Some(*id));
+        // No request waits for a silent server while another one answers.
+        let is_any_alive = candidates.iter().any(|(_, id)| is_alive(id));
+        let is_skipped = |id: &EndpointId| is_any_alive && !is_alive(id) && !has_capacity(id);
+        candidates.retain(|(_, id)| !is_skipped(id));
         if candidates.iter().all(|(_, id)| exchange.tried.contains(id)) {
             exchange.tried.clear();
             let lost = exchange.active().filter(|attempt| attempt.is_lost);
-            let again_at = lost.map(|attempt| attempt.first_sent + REFUSED_PAUSE);
+            let again_at = lost.map(|attempt| attempt.departure.at + REFUSED_PAUSE);
             if let Some(at) = again_at.filter(|at| now < *at) {
                 return self.set_exchange_timer(token, at);
             }
         }
         candidates.retain(|(_, id)| !exchange.tried.contains(id));
-        let (best, first) = *candidates.first().expect("not all were tried");
+        let (best, _) = *candidates.first().expect("not all were tried");
         let alike =
             candidates.iter().take_while(|(rank, _)| (rank.0, rank.1, rank.2) == (best.0, best.1, best.2));
-        let available = alike.map(|(_, id)| *id).find(|id| self.endpoints[id].has_capacity());
-        match available {
+        let alike = alike.map(|(_, id)| *id);
+        match alike.clone().find(has_capacity) {
             Some(id) => self.start_attempt(now, random, token, id),
             None => {
+                let shortest = alike
+                    .min_by_key(|id| self.endpoints[id].waiting.len())
+                    .expect("the best server is one of them");
                 self.outputs.push_back(Output::NoRoom);
-                self.enqueue(now, random, token, first);
+                self.enqueue(now, random, token, shortest);
             }
         }
     }
@@ -218,7 +258,7 @@ impl Client {
         endpoint.is_some_and(|endpoint| matches!(endpoint.settings.transport, Transport::Tls(_)))
     }
 
-    fn start_attempt(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
+    pub(super) fn start_attempt(&mut self, now: Duration, random: Random<'_>, token: u64, id: EndpointId) {
         let (Some(exchange), Some(endpoint)) = (self.exchanges.get_mut(&token), self.endpoints.get_mut(&id))
         else {
             return;
@@ -248,14 +288,15 @@ impl Client {
             endpoint: id,
             slot,
             bytes: octets.clone(),
-            first_sent: now,
+            departure: endpoint.window.on_sent(now, endpoint.waiting.in_flight() + 1),
+            number: endpoint.sent,
             accepted_before: endpoint.counts.accepted,
             wait,
             tries_left: tries - 1,
             is_lost: false,
             in_window: true,
         });
-        endpoint.window.acquire();
+        endpoint.waiting.acquire(exchange.ticket);
         self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets });
         exchange.request.content.log.iter().for_each(|log| log.add_attempt());
         if exchange.is_ignored() {

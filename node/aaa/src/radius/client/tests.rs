@@ -12,6 +12,7 @@ use crate::radius::{Builder, Code, Packet, verify_request};
 
 mod ignored_records;
 mod login_storm;
+mod shared_server;
 mod tls_connections;
 
 const SECRET: &[u8] = b"s3cret";
@@ -461,12 +462,12 @@ fn requests_are_queued_while_the_window_is_full() {
         assert_eq!(std::mem::take(&mut bench.outputs), [Output::NoRoom]);
     }
     drop(waiter);
-    bench.reply(&sent[0], Code::ACCESS_ACCEPT, signed);
+    bench.reply(sent.last().expect("sent"), Code::ACCESS_ACCEPT, signed);
     bench.outputs.clear();
     bench.advance_until_output(Duration::ZERO);
     let unwanted = Output::Unwanted { token: first };
     assert!(bench.outputs.contains(&unwanted), "the caller is no longer waiting");
-    // The server replied quickly, so its window has grown by one.
+    // The server replied quickly, so its window has grown.
     assert_eq!(bench.sent().iter().map(to_host).collect::<Vec<_>>(), [1, 1]);
 }
 
@@ -502,6 +503,79 @@ fn additional_sockets_are_used_under_load() {
     }
     assert_eq!(bench.client.under_way(), 0);
     assert_eq!(sockets.into_iter().collect::<Vec<_>>(), [0, 1]);
+}
+
+#[test]
+fn late_reply_with_a_reused_identifier_does_not_suggest_a_wrong_secret() {
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    for token in 0..256 {
+        bench.submit(login_request(token, "bob")).expect("taken");
+        bench.client.forget(token);
+    }
+    let abandoned = bench.sent().remove(0);
+    bench.drawn += 1;
+    bench.submit(login_request(256, "ada")).expect("taken");
+    assert_eq!(bench.sent()[0].octets[1], abandoned.octets[1]);
+    bench.reply(&abandoned, Code::ACCESS_ACCEPT, signed);
+    assert_eq!((bench.outputs, bench.client.discarded(256)), (Vec::new(), None));
+}
+
+#[test]
+fn queued_login_reports_the_wrong_secret_of_those_ahead() {
+    let mut bench = ClientFixture::new(vec![server(1, 1)]);
+    (0..100).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    let first = bench.sent().remove(0);
+    bench.deliver(&first, &reply(&first, Code::ACCESS_ACCEPT, b"other", signed));
+    bench.run_for_seconds(3);
+    assert_eq!(bench.client.discarded(50).map(|it| it.why), Some(VerifyError::Authenticator));
+}
+
+/// Answers the packets to one server for this long. Returns the number of completed requests.
+fn answer_at(bench: &mut ClientFixture, host: u32, seconds: u64) -> usize {
+    let (end, mut answered) = (bench.now + Duration::from_secs(seconds), 0);
+    while bench.now < end {
+        for packet in bench.sent().iter().filter(|packet| to_host(packet) == host) {
+            bench.reply(packet, Code::ACCESS_ACCEPT, signed);
+        }
+        answered += bench.answers().len();
+        bench.advance_until_output(end - bench.now);
+    }
+    answered
+}
+
+#[test]
+fn queued_logins_with_little_patience_reach_the_backup() {
+    let mut bench = ClientFixture::new(vec![EndpointSettings { tries: 1, ..server(1, 1) }, server(2, 2)]);
+    let patience = Duration::from_secs(3);
+    (0..100).for_each(|token| {
+        bench.submit(RadiusRequest { patience, ..login_request(token, "bob") }).expect("taken")
+    });
+    assert_eq!(answer_at(&mut bench, 2, 3), 100);
+}
+
+#[test]
+fn lost_requests_do_not_block_a_server_that_has_answered_a_probe() {
+    let probed = EndpointSettings { status_interval: Some(Duration::from_secs(6)), ..server(1, 1) };
+    let mut bench = ClientFixture::new(vec![probed]);
+    (0..16).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    let probe = sent(&bench.run_for_seconds(10)).pop().expect("sent");
+    bench.reply(&probe, Code::ACCESS_ACCEPT, signed);
+    assert_eq!((bench.health(), bench.client.under_way()), (vec!["alive"], 16));
+    (16..66).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    assert_eq!(answer_at(&mut bench, 1, 1), 50);
+}
+
+#[test]
+fn requests_do_not_queue_at_a_dead_backup_while_the_primary_answers() {
+    let mut bench =
+        ClientFixture::new([1, 2].map(|it| EndpointSettings { tries: 1, ..server(it, it.into()) }).into());
+    bench.submit(login_request(0, "bob")).expect("taken");
+    bench.run_for_seconds(5);
+    assert_eq!((answer_at(&mut bench, 1, 9), bench.health()), (1, vec!["alive", "dead"]));
+    (1..=16).for_each(|token| bench.submit(login_request(token, "bob")).expect("taken"));
+    let last = bench.sent().pop().expect("sent");
+    bench.reply(&last, Code::ACCESS_ACCEPT, signed);
+    assert_eq!(answer_at(&mut bench, 1, 5), 15);
 }
 
 #[test]

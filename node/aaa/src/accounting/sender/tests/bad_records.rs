@@ -9,6 +9,9 @@ pub(super) struct TimedRun {
     pub now: Duration,
     pub is_down: bool,
     pub requests: u64,
+    /// The server handles one record at a time, and needs this long for each.
+    service_time: Duration,
+    busy_until: Duration,
     stored: u64,
     next: u64,
     /// When each request ends, and whether it gets a reply.
@@ -41,7 +44,12 @@ impl TimedRun {
                 };
                 let is_stored =
                     !self.is_down && !matches!(key, RequestKey::Owed(sequence) if is_bad(sequence));
-                self.outcomes.insert((self.now + ms(if is_stored { 10 } else { 30_000 }), key, is_stored));
+                self.busy_until = self.busy_until.max(self.now) + self.service_time;
+                self.outcomes.insert((
+                    self.busy_until + ms(if is_stored { 10 } else { 30_000 }),
+                    key,
+                    is_stored,
+                ));
                 self.requests += 1;
             }
             let timers =
@@ -103,4 +111,16 @@ fn bad_record_is_reported_instead_of_the_server_also_in_quiet_times() {
     run.queue("good", 2);
     run.advance(31);
     assert_eq!(report(&run), (Some((0, 1, true)), 1), "an outage is still detected");
+}
+
+#[test]
+fn backlog_keeps_a_slow_server_busy_with_a_short_queue() {
+    let mut run = TimedRun { service_time: ms(100), ..TimedRun::default() };
+    run.queue("good", 1_000);
+    run.advance(15);
+    for second in 16..=90 {
+        run.advance(1);
+        assert!(run.busy_until < run.now + ms(2_000), "at {second} s, the client would retransmit");
+        assert_eq!(run.stored, 10 * second - 1);
+    }
 }
