@@ -5,6 +5,7 @@ mod cluster;
 mod console;
 pub(crate) mod forwarding;
 mod mass_reconnect;
+mod overload;
 mod probes;
 pub(crate) mod radius;
 mod scale;
@@ -110,6 +111,10 @@ pub struct Options {
     /// Number of LACs that reconnect [default: one per 20 tunnels]
     #[arg(long, value_name = "N", requires = "outage")]
     outage_lacs: Option<u32>,
+    /// Measure a mass redial at three nodes with a slow RADIUS server, in the cases whose name has this text (needs
+    /// root)
+    #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
+    overload: Option<String>,
     /// Number of sessions in a setup rate measurement
     #[arg(long, default_value_t = 10_000)]
     sessions: u32,
@@ -151,6 +156,7 @@ impl Options {
         let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
             || self.scale.or(self.redial).is_some()
+            || self.overload.is_some()
             || self.bonding.is_some()
             || self.shaping.is_some()
             || self.one_rate.is_some()
@@ -199,6 +205,14 @@ impl Options {
             let result = outage(&setting, count, self.outage_lacs)?;
             passed &= result.is_complete();
             self.print(&result)?;
+        }
+        if let Some(filter) = &self.overload {
+            crate::chaos::prepare()?;
+            for case in overload::cases(filter)? {
+                let result = case.run(&setting)?;
+                passed &= result.sessions_and_tunnels_lost == 0;
+                self.print(&result)?;
+            }
         }
         if let Some(count) = self.probes {
             let result = probes::probes(&setting, count)?;

@@ -28,7 +28,7 @@ pub use fixture::{ChaosFixture, ScenarioParams};
 pub use node::{MemberStatus, Node, ParsedClusterStatus};
 pub use router::{RouterSetup, RoutingDaemon};
 pub use scenario_result::{MedianAndMax, ScenarioResult, Summary};
-pub use topology::{ANYCAST, CORE, ChaosLab, ChaosLabSettings};
+pub use topology::{ANYCAST, CORE, ChaosLab, ChaosLabSettings, FIRST_LAC};
 
 /// Required programs and their Debian packages.
 pub const CHAOS_PROGRAMS: &[(&str, &str)] =

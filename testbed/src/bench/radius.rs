@@ -153,7 +153,7 @@ fn add_fixed(reply: &mut Builder, number: u32) {
 }
 
 /// Builds the reply to a request. Returns `None` for any other packet.
-fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
+pub(super) fn answer(request: &[u8], address: Option<Ipv4Addr>) -> Option<Vec<u8>> {
     let request = Packet::parse(request).ok()?;
     let code = match request.code() {
         Code::ACCESS_REQUEST => Code::ACCESS_ACCEPT,

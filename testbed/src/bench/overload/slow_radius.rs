@@ -1,0 +1,60 @@
+//! A RADIUS server that takes logins from an unlimited queue, and treats a retransmission as a new request. It
+//! acknowledges accounting records at once, on the same port.
+
+use std::collections::VecDeque;
+use std::net::UdpSocket;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use holdfast_aaa::radius::Code;
+
+use crate::bench::radius::answer;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+#[derive(Clone, Copy, Debug)]
+pub struct ServerSpeed {
+    pub threads: usize,
+    pub per_login: Duration,
+    /// The server begins to work after this time.
+    pub stall: Duration,
+}
+
+impl ServerSpeed {
+    /// Logins per second.
+    pub fn capacity(self) -> f64 {
+        self.threads as f64 / self.per_login.as_secs_f64()
+    }
+
+    /// Serves until the returned handle is dropped.
+    pub fn start(self, socket: UdpSocket) -> std::io::Result<Arc<()>> {
+        socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        let handle = Arc::new(());
+        let wanted = Arc::downgrade(&handle);
+        std::thread::spawn(move || self.serve(&socket, &wanted));
+        Ok(handle)
+    }
+
+    fn serve(self, socket: &UdpSocket, wanted: &Weak<()>) {
+        let mut free_at = VecDeque::from(vec![Instant::now() + self.stall; self.threads]);
+        let (mut buffer, mut replies) = ([0; 4096], VecDeque::new());
+        while wanted.strong_count() > 0 {
+            if let Ok((length, from)) = socket.recv_from(&mut buffer)
+                && let Some(reply) = answer(&buffer[..length], None)
+            {
+                match free_at.pop_front_if(|_| reply[0] == Code::ACCESS_ACCEPT.0) {
+                    Some(free) => {
+                        let done = free.max(Instant::now()) + self.per_login;
+                        free_at.push_back(done);
+                        replies.push_back((done, from, reply));
+                    }
+                    None => replies.push_front((Instant::now(), from, reply)),
+                }
+            }
+            while let Some((_, to, reply)) = replies.pop_front_if(|(due, ..)| *due <= Instant::now()) {
+                // The node retransmits if the reply is lost.
+                let _ = socket.send_to(&reply, to);
+            }
+        }
+    }
+}
