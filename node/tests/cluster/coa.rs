@@ -221,8 +221,9 @@ fn end_by_server(cluster: &TestCluster, line: &mut PingingLac) {
 }
 
 fn end_by_operator(cluster: &TestCluster, _: &mut PingingLac) {
-    let sessions = cluster.holdfast(&["sessions", "--json", "--config", "2.toml"]);
-    let sessions: Value = serde_json::from_slice(&sessions.stdout).expect("JSON");
+    let list = || text(&cluster.holdfast(&["sessions", "--json", "--config", "2.toml"]).stdout);
+    cluster.until("node 2 lists the session", || list().contains("session_id"));
+    let sessions: Value = serde_json::from_str(&list()).expect("JSON");
     let id = format!("{}/{}", sessions[0]["tunnel_id"], sessions[0]["session_id"]);
     let done = cluster.holdfast(&["disconnect", &id, "--config", "3.toml"]);
     assert!(done.status.success(), "{}", text(&done.stderr));

@@ -88,6 +88,10 @@ fn promotion_of_one_of_three_nodes_ends_only_the_sessions_with_mppe() {
     let mut clear = SingleCallLac::dial(&cluster, 1, 2);
     clear.until_up();
     let mut caller = dial(&cluster);
+    cluster.until("node 1 has both logins", || {
+        let sessions = text(&cluster.holdfast(&["sessions", "--json", "--config", "1.toml"]).stdout);
+        ["\"257\"", "\"513\""].iter().all(|user| sessions.contains(user))
+    });
     stop_all([second, third], Signal::SIGKILL);
     let plan = text(&cluster.cluster(1, &["promote"]).stderr);
     assert!(plan.contains("1 session with MPPE will be disconnected"), "{plan}");

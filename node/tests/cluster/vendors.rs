@@ -126,13 +126,17 @@ fn in_ride_through_only_xl2tpd_gets_guesses_for_a_repeated_message() {
 /// node that is not the owner. `half` runs the LAC until the given owner would have closed the tunnel.
 fn upgrade_in_service(timers: &str, half: impl Fn(&TestCluster, &mut ConnectedLac, u8)) {
     let cluster = TestCluster::new();
-    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, timers));
+    // A short stall of a busy host must not move the tunnel.
+    let more = format!("failure_timeout = '2s'\n{timers}");
+    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &more));
     let mut daemons = cluster.start_three().map(Some);
+    cluster.until("the long timeout applies", || cluster.status(1)["lease_ms"].as_u64() > Some(1_000));
     (1..=3).for_each(|node| cluster.edit(node, |file| file.replace("[ppp]", "[ppp]\necho_interval = '0s'")));
     let mut lac = open(&cluster, VendorProfile::JUNIPER, socket());
     let [stays, ends] = [1, 2].map(|call| log_in(&mut lac, call));
     let owner_at = |node| first_row(&cluster, node, "tunnels")["owner"].as_u64().expect("a tunnel") as u8;
-    let (owner, survivors) = (owner_at(1), others(owner_at(1)));
+    let owner = owner_at(1);
+    let survivors = others(owner);
     lac.send_to(&cluster.address(survivors[0]));
     lac.is_upgrading = true;
     let ended = cluster.holdfast(&["disconnect", "--user", "258", "--config", &format!("{owner}.toml")]);
