@@ -131,6 +131,8 @@ impl<const INITIAL: usize> CongestionWindow<INITIAL> {
     fn on_timely_reply(&mut self, now: Duration, sent: Departure, latency: Duration, headroom: f64) {
         (self.timely_sent_at, self.late) = (self.timely_sent_at.max(sent.at), None);
         let gain = match self.is_slow_start && latency <= self.base.mul_f64(JITTER) {
+            // A new base latency may be wrong, which a small step shows at less cost.
+            true if sent.in_flight < 2 * MIN_WINDOW && now < self.rebase_from => GAIN_MAX / 2.0,
             true => GAIN_MAX,
             false => (GROWTH_SHARE * headroom).clamp(1.0, GAIN_MAX),
         };
