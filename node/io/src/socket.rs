@@ -512,11 +512,20 @@ mod tests {
             let [any, lns, lac] = addresses.map(|ip| SocketAddr::new(ip.parse().expect("an address"), 0));
             for address in [lns, lac] {
                 netlink.add_address(1, address.ip()).expect("a new address");
+                wait_until_local(address);
             }
             for listen in [any, lns] {
                 assert_raw_exchange(listen, lns, lac);
             }
         }
+    }
+
+    /// Linux adds the local route of a new IPv6 address in the background, even without duplicate address detection.
+    fn wait_until_local(address: SocketAddr) {
+        let socket = std::net::UdpSocket::bind(address).expect("a free port");
+        socket.set_read_timeout(Some(std::time::Duration::from_millis(10))).expect("an option");
+        let echo = || socket.send_to(&[0], socket.local_addr()?).and_then(|_| socket.recv(&mut [0]));
+        assert!((0..3_000).any(|_| echo().is_ok()), "{address} receives nothing");
     }
 
     fn assert_raw_exchange(listen: SocketAddr, lns: SocketAddr, lac: SocketAddr) {
