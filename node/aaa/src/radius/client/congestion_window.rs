@@ -113,7 +113,7 @@ impl<const INITIAL: usize> CongestionWindow<INITIAL> {
         {
             self.base = self.base.min(latency);
         }
-        let headroom = LATE_AFTER.max(self.base.mul_f64(TOLERANCE)).div_duration_f64(latency);
+        let headroom = self.tolerated().div_duration_f64(latency);
         if 2 * sent.in_flight >= self.size {
             self.valid_until = now + MEMORY;
         }
@@ -124,8 +124,14 @@ impl<const INITIAL: usize> CongestionWindow<INITIAL> {
     }
 
     /// Handles the timeout of a request after the server has answered a later one.
-    pub fn on_loss(&mut self, now: Duration) {
-        (self.size, self.lossy_until) = (self.size.min(LOSSY_WINDOW), now + MEMORY);
+    pub fn on_loss(&mut self, now: Duration, sent: Departure) {
+        if self.base < Duration::MAX && now > sent.at + self.tolerated() {
+            (self.size, self.lossy_until) = (self.size.min(LOSSY_WINDOW), now + MEMORY);
+        }
+    }
+
+    fn tolerated(&self) -> Duration {
+        LATE_AFTER.max(self.base.mul_f64(TOLERANCE))
     }
 
     fn on_timely_reply(&mut self, now: Duration, sent: Departure, latency: Duration, headroom: f64) {

@@ -154,7 +154,7 @@ impl Client {
             return self.release_window(token);
         }
         if endpoint.is_overtaken(attempt.number) {
-            endpoint.window.on_loss(now);
+            endpoint.window.on_loss(now, attempt.departure);
         }
         let (event, replied) = (endpoint.on_timeout(slot), endpoint.has_replied_since(attempt.departure.at));
         self.update_health(now, id, event);

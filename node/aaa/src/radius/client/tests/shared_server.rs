@@ -240,11 +240,12 @@ fn impatient_subscribers_do_not_waste_the_capacity() {
 
 #[test]
 fn full_rate_returns_within_15_s_after_a_stall() {
-    for stall in [0.0..20.0, 5.0..25.0, 5.0..95.0] {
+    for stall in [0.0..8.0, 0.0..20.0, 5.0..25.0, 5.0..95.0] {
         let (end, service) = (stall.end, |_, _| 0.01);
         let run = Redial { lines: 4_000, service, stall, duration: end + 25.0, ..Redial::default() }.run();
         run.assert_rate(end + 15.0..end + 25.0, 95.0);
-        run.assert_quiet_lac_is_served(end + 15.0);
+        // The server first works off the requests that have tested it during the stall.
+        run.assert_quiet_lac_is_served(1.1 * end);
     }
 }
 
