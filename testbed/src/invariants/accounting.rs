@@ -43,6 +43,8 @@ impl Invariant for AccountingInvariant {
             }
             ObservedEvent::Accounted { sequence, kind, id, octets } => {
                 self.received.insert(*sequence);
+                // A promotion applies the rest of the log without reporting the records that this queues.
+                self.check_sequence(*kind, id, *sequence)?;
                 match kind {
                     AccountingKind::Start => Ok(()),
                     AccountingKind::Stop => self.check_stop(id, *octets),
@@ -89,12 +91,14 @@ impl AccountingInvariant {
             return Ok(());
         };
         self.outstanding.insert((node, process.boot(), sequence));
-        let what = (record.kind == AccountingKind::Start, record.session.acct_session_id.clone());
-        match self.sequences.insert(what.clone(), sequence) {
-            Some(other) if other != sequence => Err(format!(
-                "{:?} of {} is queued twice, as records {other} and {sequence}",
-                record.kind, what.1
-            )),
+        self.check_sequence(record.kind, &record.session.acct_session_id, sequence)
+    }
+
+    fn check_sequence(&mut self, kind: AccountingKind, id: &str, sequence: u64) -> Result<(), String> {
+        match self.sequences.insert((kind == AccountingKind::Start, id.to_owned()), sequence) {
+            Some(other) if other != sequence => {
+                Err(format!("{kind:?} of {id} is queued twice, as records {other} and {sequence}"))
+            }
             _ => Ok(()),
         }
     }

@@ -32,7 +32,7 @@ pub struct Options {
     /// Inject a known bug, to check that the simulation detects it
     #[arg(long, value_enum)]
     bug: Option<Bug>,
-    /// Print the events in a range of virtual time, in seconds, such as `--trace 35-41`
+    /// Print the events and counters in a range of virtual time, in seconds, such as `--trace 35-41`
     #[arg(long, value_parser = parse_trace)]
     trace: Option<Range<Duration>>,
     /// Number of threads; each thread runs one seed at a time

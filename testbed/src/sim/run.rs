@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_telemetry::metrics::Metrics;
+use holdfast_telemetry::metrics::{Counter, Metrics};
 
 use super::facts::ObservedEvent;
 use super::obstacles::{ExcuseCounts, Scope};
@@ -103,12 +103,23 @@ fn print_facts(now: Duration, facts: &[ObservedEvent]) {
     }
 }
 
+/// Prints the counters that have changed. They show why a node has dropped a packet.
+fn print_counters(world: &World, printed: &mut [u64]) {
+    for (counter, printed) in Counter::ALL.iter().zip(printed) {
+        let value = world.metrics.get(*counter);
+        if std::mem::replace(printed, value) != value {
+            println!("{:.6} {counter:?} = {value}", world.now().as_secs_f64());
+        }
+    }
+}
+
 fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violation> {
-    let mut invariants = Invariants::default();
+    let (mut invariants, mut counters) = (Invariants::default(), vec![0; Counter::ALL.len()]);
     let mut until = |world: &mut World, end| -> Result<(), Violation> {
         while let Some(facts) = world.step(end) {
             if setup.trace.as_ref().is_some_and(|trace| trace.contains(&world.now())) {
                 print_facts(world.now(), &facts);
+                print_counters(world, &mut counters);
             }
             panics::check()?;
             invariants.check(world, &facts)?;
