@@ -239,8 +239,10 @@ impl RadiusWorker {
                     None => return,
                 },
                 Some(arrival) = self.event_rx.recv() => self.on_socket_event(arrival),
-                () = sleep_until(deadline) => self.client.lock().handle_timeout(clock::since_boot(), &mut random),
+                () = sleep_until(deadline) => {}
             }
+            // Even a sleep that is due takes until the next millisecond, so a stream of events would starve the queue.
+            self.client.lock().handle_timeout(clock::since_boot(), &mut random);
             self.process_outputs();
         }
     }
