@@ -146,5 +146,7 @@ fn panic_of_the_routes_thread_is_a_failure_of_the_table() {
     cluster.configure(1, &[1], POOL, "");
     request_panic(&cluster, "routes");
     let _daemon = start(&cluster);
-    cluster.until("the table has failed", || cluster.log(1).contains("the session table has failed:"));
+    // The table notices the panic either during the start or just after it, and the two reports differ.
+    let is_report = |line: &str| line.contains("the session table") && line.contains("routes panicked");
+    cluster.until("the table has failed", || cluster.log(1).lines().any(is_report));
 }
