@@ -10,6 +10,8 @@ use super::{AuthOrAccounting, Client, ClientTimer, Health, Random};
 
 /// While a server is silent, another login tests it this often. The server may ignore only those in flight.
 const SILENT_SERVER_INTERVAL: Duration = Duration::from_secs(1);
+/// The time that a request needs after its wait. A busy server takes over a second, and more when it slows down.
+const REPLY_MARGIN: Duration = Duration::from_secs(4);
 
 impl Endpoint {
     /// Returns whether this request may be sent to the server. `is_next` means that it leads the queue.
@@ -57,7 +59,7 @@ impl Client {
         endpoint.waiting.push(exchange.ticket);
         exchange.queued_on = Some(id);
         let ([octet, ..], left) = (random(), exchange.deadline.saturating_sub(now));
-        let longest = left - endpoint.settings.timeout.min(left / 2);
+        let longest = left - endpoint.settings.timeout.max(REPLY_MARGIN).min(left / 2);
         self.set_exchange_timer(token, now + longest.mul_f64(0.75 + 0.25 * f64::from(octet) / 255.0));
         self.schedule_dequeue(id, ClientTimer::Capacity);
     }
