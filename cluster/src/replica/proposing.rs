@@ -105,15 +105,15 @@ impl Replica {
         })
     }
 
-    /// Requeues the tunnel changes that a former leader may have lost. Their proposers would resubmit them
-    /// too, but only after seconds on a busy node. The table accepts a duplicate without effect, and the
+    /// Requeues the new tunnels and the changes that a former leader may have lost. They would be proposed again
+    /// anyway, but only after seconds on a busy node. The table accepts a duplicate without effect, and the
     /// result is reported for the requeued copy.
     fn resubmit_after_election(&mut self) {
         let term = self.leadership().term;
         let mut lost = Vec::new();
         for batch in self.in_flight.iter_mut().filter(|batch| batch.term < term) {
             for (token, command) in batch.tokens.iter_mut().zip(batch.commands.drain(..)) {
-                if matches!(command.kind, Some(Kind::ChangeTunnel(_))) {
+                if matches!(command.kind, Some(Kind::CreateTunnel(_) | Kind::ChangeTunnel(_))) {
                     lost.push((token.take(), command));
                 }
             }
