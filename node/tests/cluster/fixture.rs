@@ -40,7 +40,7 @@ impl TestCluster {
         static NEXT_CLUSTER: AtomicU8 = AtomicU8::new(0);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let number = NEXT_CLUSTER.fetch_add(1, Ordering::Relaxed);
-        let network = [0, 0x40, 0x20, 0x60][usize::from(number / CLUSTERS_PER_NETWORK)];
+        let network = [0, 0x40, 0x20, 0x60, 0x10, 0x50][usize::from(number / CLUSTERS_PER_NETWORK)];
         let cluster = Self {
             dir: tempfile::tempdir().expect("a temporary directory"),
             addresses: ([127, (high | 0x80) ^ network, low], ADDRESSES * (number % CLUSTERS_PER_NETWORK)),

@@ -28,7 +28,7 @@ pub async fn acquire_lock(shared: &NodeHandles, members: &Members) -> Result<(),
     if members.is_removed(me) {
         return Ok(());
     }
-    write_marker_file(shared, members);
+    write_marker_file(shared, members).await;
     if shared.table.published().frozen().is_some() {
         return members.freeze_state().request_restart(clock::since_boot()).map_err(not_yet);
     }

@@ -1,6 +1,7 @@
 //! Keeps an operator from stopping a node that rides through. Such a node cannot hand its sessions over, and its next
 //! process would forward nothing without a quorum.
 
+use holdfast_lns::ride_through::decision::RideThroughMode;
 use holdfast_management::api::{ApiError, ErrorCode};
 use holdfast_monitoring::watchers::ride_through_status;
 use holdfast_runtime::table::RuntimeHandles;
@@ -11,7 +12,13 @@ pub fn check(common: &RuntimeHandles) -> Result<(), ApiError> {
     let Some(members) = &common.members else { return Ok(()) };
     let (published, sessions) = (common.table.published(), common.directory.sessions() as u64);
     let serves = sessions > 0 && !members.is_witness(published.me()) && !members.is_removed(published.me());
-    if !serves || ride_through_status::remaining(common).is_none() {
+    let decision = published.ride_through.decision();
+    // The decision to ride through comes a few seconds after the loss of the quorum.
+    let is_about_to = decision.is_enabled
+        && decision.mode == RideThroughMode::Normal
+        && members.is_lonely()
+        && !members.is_isolated();
+    if !serves || !(is_about_to || ride_through_status::remaining(common).is_some()) {
         return Ok(());
     }
     let remedy = match published.frozen() {

@@ -98,7 +98,13 @@ impl PromotionCandidate<'_> {
         let counts = timeout(TABLE_TIMEOUT, counts).await.ok().flatten();
         let (sessions, encrypted) =
             counts.ok_or("the session table is not responding; check the disk, and try again")?;
-        let mppe = super::mppe_notice(encrypted).filter(|_| self.members.group().can_commit_without(node));
+        let group = self.members.group();
+        let mppe = super::mppe_notice(encrypted).map(|notice| {
+            match group.is_joint() || group.can_commit_without(node) {
+                true => notice,
+                false => format!("If the log is damaged or this node was being removed, {notice}"),
+            }
+        });
         let all = self.members.group().all().into_iter();
         let lost: Vec<NodeId> = all.filter(|member| *member != node).collect();
         self.check_members_are_down(&lost).await?;

@@ -20,6 +20,10 @@ fn survivor(cluster: &TestCluster) -> (Process, SingleCallLac) {
     let mut line = SingleCallLac::dial(cluster, 1, 1);
     line.until_up();
     second.stop(Signal::SIGKILL);
+    cluster
+        .until("the loss is noticed", || cluster.status(1)["conditions"].to_string().contains("no_quorum"));
+    let early = cluster.holdfast(&["shutdown", "--config", "1.toml"]);
+    assert_eq!(early.status.code(), Some(1), "{early:?}");
     cluster.until("the node rides through", || cluster.counter(1, "ride_throughs_total") > 0);
     (first, line)
 }

@@ -33,19 +33,26 @@ const DRAINED_MARKER: &str = "stopped-empty";
 /// Marker file: the node takes its share after [`STABILITY_DELAY`]. It has no groups yet, but was not drained.
 const WAITING_MARKER: &str = "waits-for-share";
 
+/// A stalled disk must not keep the node from stopping.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Writes the marker file that makes this node take its share back after the restart, or stay drained. This
 /// happens before the lock is granted, because a host shutdown does not wait indefinitely.
-pub(super) fn write_marker_file(shared: &NodeHandles, members: &Members) {
-    let config = shared.config.load();
-    let dir = &config.node.data_dir;
+pub(super) async fn write_marker_file(shared: &NodeHandles, members: &Members) {
+    let config = shared.config.load_full();
     let is_empty =
         shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
     // A witness is not marked as drained, because it may be a serving node after the restart.
-    if is_empty && !members.is_witness(config.node.id) && !dir.join(WAITING_MARKER).exists() {
-        return create_marker(dir, DRAINED_MARKER, "drain");
-    }
-    let _ = fs::remove_file(dir.join(DRAINED_MARKER));
-    expect_share(dir);
+    let may_be_drained = is_empty && !members.is_witness(config.node.id);
+    let write = holdfast_io::tasks::blocking(move || {
+        let dir = &config.node.data_dir;
+        if may_be_drained && !dir.join(WAITING_MARKER).exists() {
+            return create_marker(dir, DRAINED_MARKER, "drain");
+        }
+        let _ = fs::remove_file(dir.join(DRAINED_MARKER));
+        expect_share(dir);
+    });
+    let _ = tokio::time::timeout(MARKER_TIMEOUT, write).await;
 }
 
 /// Writes the marker file that makes the node take its share of the tunnels right after its next start.
