@@ -104,6 +104,8 @@ pub enum Bug {
     RaftOnlyOverTcp,
     /// PPP starts although the node has no lease, so its first frame is dropped
     CallsStartWithoutLease,
+    /// An overloaded node answers every call at once
+    AllCallsAdmitted,
     /// A delayed Configure-Request reaches a link that has just opened
     LateRequestsDelivered,
     /// A new owner uses the trunk right after a failover, even one that a refused connection has caused

@@ -9,6 +9,7 @@
 //! [`crate::actors`] and the simulation therefore run the same code.
 
 pub mod accept;
+mod call_scheduler;
 mod called_number_match;
 mod context;
 mod dialler;
@@ -18,6 +19,7 @@ mod late_requests;
 pub mod lcp_terminate;
 pub mod login;
 mod output;
+mod overload;
 mod owner_relay;
 pub mod panic_recovery;
 pub mod pseudowires;
@@ -28,6 +30,7 @@ mod session;
 pub mod session_commands;
 mod setup_pacing;
 mod setup_packets_after_stall;
+mod setup_window;
 mod shard;
 pub mod sites;
 mod state;

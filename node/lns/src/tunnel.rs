@@ -53,6 +53,7 @@ mod speed_updates;
 mod table_refusal_recovery;
 #[cfg(test)]
 mod tests;
+mod waiting_calls;
 
 pub use cdn_result_codes::{CallRefusal, avoid_lockout};
 pub use commands::{Command, RefusedSessionChange, SessionRequest, TunnelCounter};
@@ -69,6 +70,7 @@ use session_and_accounting_ids::SESSION_ID_HOLD_DOWN;
 use setups_during_handover::PendingCallSetups;
 pub use speed_updates::SessionRowReader;
 use table_refusal_recovery::RefusedChange;
+pub use waiting_calls::{CallAdmission, CallBacklog};
 
 /// Which calls a tunnel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,6 +129,8 @@ pub struct Tunnel {
     held: Vec<Command>,
     /// Session start commands that are held until the OCCN is sent, keyed by its Ns.
     after_occn: BTreeMap<u16, Command>,
+    admission: CallAdmission,
+    unanswered: Option<Box<waiting_calls::WaitingCalls>>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, SessionRow>,
     /// Every session that the table has or is about to have.
@@ -341,7 +345,11 @@ impl Tunnel {
     /// Returns when [`Self::handle_timeout`] must be called next.
     pub fn poll_timeout(&self) -> Option<Duration> {
         let connection = if self.abandoned { None } else { self.connection.poll_timeout() };
-        [connection, self.next_resubmit_at(), self.removal_at, self.idle_until].into_iter().flatten().min()
+        let expiry = self.unanswered.as_ref().and_then(|calls| calls.poll_timeout());
+        [connection, expiry, self.next_resubmit_at(), self.removal_at, self.idle_until]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns the next command.
@@ -375,6 +383,7 @@ impl Tunnel {
         self.close_if_site_call_ended(now);
         self.handle_events(now);
         self.send_cdn_backlog(now);
+        self.refuse_overdue_calls(now);
         self.store_nas_of_tunnel();
         self.propose(now);
         self.update_idle_timer(now);
@@ -425,7 +434,8 @@ impl Tunnel {
                 self.propose_queued_calls();
                 self.held.push(Command::Established);
             }
-            Event::CallRequested { peer, icrq } => self.on_call_requested(now, peer, &icrq),
+            Event::CallRequested { icrq, .. } => self.on_call_requested(now, icrq),
+            Event::CallClosed { local: None, peer: Some(peer), .. } => self.drop_waiting_call(now, peer),
             Event::CallConnected { local, iccn } => self.on_call_connected(now, local, &iccn),
             Event::CallClosed { local: Some(session), reason, .. } => {
                 self.on_call_closed(now, session, &reason)
@@ -465,6 +475,7 @@ impl Tunnel {
             self.held.push(Command::StopSession(session));
         }
         self.waiting.clear();
+        self.unanswered = None;
         self.cdn_backlog.clear();
         self.site_calls.clear();
         self.speeds.clear();

@@ -53,6 +53,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
             load.sessions,
         );
     }
+    waiting_calls(&mut out, shared);
     pools(&mut out, shared);
     vrfs(&mut out, shared);
     sites(&mut out, shared);
@@ -174,6 +175,13 @@ fn hindered_metrics(out: &mut MetricsPageBuilder, present: &[ServiceProblem]) {
         let value = u8::from(present.iter().any(|one| reason(one) == name));
         let help = "1 while this condition impairs the node's service; /ready gives the remedy.";
         out.gauge("hindered", help, &[("reason", name)], value);
+    }
+}
+
+fn waiting_calls(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
+    for (name, calls) in shared.table.published().mass_redial.own_backlog().by_bottleneck() {
+        let help = "Calls of this node that wait for cpu, commits, radius or lac_window in a mass redial.";
+        out.gauge("calls_waiting", help, &[("reason", name)], calls);
     }
 }
 

@@ -67,6 +67,9 @@ pub enum RadiusFailure {
     /// The request queue is full.
     #[error("too many RADIUS requests are pending")]
     Busy,
+    /// The login has expired in the queue for a busy server.
+    #[error("{}", holdfast_management::support::disconnect_reasons::OVERLOAD_AT_RADIUS)]
+    Shed,
     /// A newer request with the same token has replaced this one, and gets the reply.
     #[error("superseded by a newer request")]
     Superseded,
@@ -168,6 +171,11 @@ impl RadiusHandle {
     /// Returns why the last reply to a pending request failed verification.
     pub fn discarded(&self, token: u64) -> Option<DiscardedReply> {
         self.client.lock().discarded(token)
+    }
+
+    /// See [`Client::is_queued`].
+    pub fn is_queued(&self, token: u64) -> bool {
+        self.client.lock().is_queued(token)
     }
 
     /// See [`Client::check`].
@@ -324,6 +332,10 @@ impl RadiusWorker {
                     self.metrics.count(Counter::RadiusUnanswered);
                     let why = discarded.map_or(RadiusFailure::Silence, RadiusFailure::Discarded);
                     self.complete_request(token, RadiusOutcome::None(why));
+                }
+                Output::Shed { token } => {
+                    self.metrics.count(Counter::LoginsShed);
+                    self.complete_request(token, RadiusOutcome::None(RadiusFailure::Shed));
                 }
                 Output::Changed { group, server, purpose, from, to, discarded } => {
                     let (purpose, from, to_name) = (purpose.name(), from.name(), to.name());

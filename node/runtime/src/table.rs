@@ -19,6 +19,7 @@ pub mod forwarding;
 pub mod handle;
 pub mod indexes;
 pub mod line_quality_queue;
+pub mod mass_redial;
 pub mod online_log;
 pub mod published;
 pub mod ride_through;

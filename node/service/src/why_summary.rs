@@ -16,6 +16,7 @@ use site::summarize_site_down;
 mod connecting;
 pub mod drops;
 pub mod findings;
+mod mass_redial;
 mod offline_and_outage;
 mod online_and_flapping;
 mod pseudowire;
@@ -134,6 +135,7 @@ fn summarize(query: &str, report: &WhyReport, clock: LocalTimeFormatter) -> Stor
         (None, None, Some(newest)) => summarize_offline(newest, report, clock),
         (None, None, None) => summarize_no_match(query, report, clock),
     };
+    mass_redial::explain(report, &mut summary);
     if let Some(other) = report.elsewhere.first() {
         let (user, ids) = (quoted(&other.user), ids(other));
         summary.notes.push(format!("{user} is online now in another session, {ids}."));
@@ -163,7 +165,7 @@ fn summarize_several_matches(query: &str, report: &WhyReport, clock: LocalTimeFo
     let more = report.subscribers_total.saturating_sub(report.subscribers.len() as u64);
     let more = (more > 0).then(|| format!("  and {more} more"));
     let mut findings: Vec<DiagnosisFinding> = listed.chain(more).map(DiagnosisFinding::caveat).collect();
-    findings.extend(node_problems(report));
+    findings.extend(node_problems(report).chain(mass_redial::finding(report)));
     findings.extend(report.past.first().and_then(|newest| outage(newest, report, clock)));
     for session in &report.sessions {
         let of_tunnels = session.diagnosis.iter().flat_map(|known| findings::check_tunnels(session, known));

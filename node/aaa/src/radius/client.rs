@@ -125,6 +125,11 @@ pub enum Output {
         /// The last reply that failed verification, or `None` if there was no reply at all.
         discarded: Option<DiscardedReply>,
     },
+    /// A login has expired in the queue for a server that answers others.
+    Shed {
+        /// The request's token.
+        token: u64,
+    },
     /// A request was dropped because its caller no longer waits for the reply.
     Unwanted {
         /// The request's token.

@@ -88,7 +88,10 @@ impl OutputExecutor {
                     }
                 }
                 Output::InspectRadius(ids, login) => {
-                    let input = SessionInput::RadiusPending(login, node.radius.discarded(radius_token(ids)));
+                    let input = match node.radius.is_queued(radius_token(ids)) {
+                        true => SessionInput::RadiusQueued(login),
+                        false => SessionInput::RadiusPending(login, node.radius.discarded(radius_token(ids))),
+                    };
                     self.deliver(ActorMessage::Session(ids, input), false);
                 }
                 Output::Resolve(host) => self.resolve(&host),

@@ -9,7 +9,7 @@ use super::output_executor::OutputExecutor;
 use crate::engine::{ActorMessage, Output, SessionEngine, SessionInput};
 
 /// PPP control frames that may wait for one session. More are dropped, and the peer retransmits them.
-const MAILBOX_CAPACITY: usize = 32;
+pub const MAILBOX_CAPACITY: usize = 32;
 
 /// The actor that runs one [`SessionEngine`].
 #[derive(Debug)]

@@ -20,7 +20,7 @@ use super::output_executor::OutputExecutor;
 use crate::engine::ShardEngine;
 
 /// Packets that are handled before the other actors get a turn.
-const PACKETS_PER_TURN: usize = 256;
+pub const PACKETS_PER_TURN: usize = 256;
 
 /// A shard's queues of inputs and packets.
 #[derive(Debug)]

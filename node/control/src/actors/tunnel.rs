@@ -9,7 +9,7 @@ use super::output_executor::OutputExecutor;
 use crate::engine::{ActorMessage, Output, TunnelEngine, TunnelInput};
 
 /// Control messages that may wait for one tunnel. More are dropped, and the peer retransmits them.
-const MAILBOX_CAPACITY: usize = 256;
+pub const MAILBOX_CAPACITY: usize = 256;
 
 /// The actor that runs one [`TunnelEngine`].
 #[derive(Debug)]

@@ -63,6 +63,7 @@ pub struct ShardContext {
     /// The sessions that have an actor, or wait for one in `starts`.
     sessions: RefCell<TrustedKeyMap<TunnelId, HashSet<SessionId, BuildTrustedKeyHasher>>>,
     pub(super) starts: RefCell<SetupPacer>,
+    pub(super) overload: RefCell<super::overload::OverloadState>,
     pub(super) opened: RefCell<RecentlyOpened>,
     /// Tunnels whose subscribers are being sent a Terminate-Request. Their replies are ignored.
     pub(super) closing: RefCell<BTreeSet<TunnelId>>,
@@ -103,6 +104,7 @@ impl ShardContext {
             restores: RefCell::default(),
             sessions: RefCell::default(),
             starts: RefCell::default(),
+            overload: RefCell::default(),
             opened: RefCell::default(),
             closing: RefCell::default(),
             half_open: RefCell::default(),
@@ -131,7 +133,9 @@ impl ShardContext {
 
     /// The earliest time at which a deadline of a tunnel or session can be due.
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let has_waiting = self.starts.borrow().has_waiting() || self.restores.borrow().has_waiting();
+        let has_waiting = self.starts.borrow().has_waiting()
+            || self.restores.borrow().has_waiting()
+            || self.overload.borrow().scheduler.waiting() > 0;
         let turn = has_waiting.then(|| self.now().monotonic + ShardEngine::TURN);
         let (timer, check) = (self.timers.borrow().poll_timeout(), self.setup_checks.borrow().poll_timeout());
         [turn, timer, check].into_iter().flatten().min()

@@ -79,6 +79,8 @@ pub enum SessionInput {
     /// The login with this number still waits for RADIUS. The second field is the last reply that failed verification,
     /// if any.
     RadiusPending(u64, Option<DiscardedReply>),
+    /// The login with this number waits in the queue for a busy RADIUS server.
+    RadiusQueued(u64),
     /// IPCP or IPV6CP should have finished by now.
     NcpOverdue,
     /// A command from the tunnel, an operator or another part of the node.
@@ -265,6 +267,7 @@ impl SessionEngine {
             SessionInput::Wake => self.on_wake(),
             SessionInput::LoginTimer(number) => self.on_login_timer(number),
             SessionInput::RadiusPending(number, discarded) => self.on_radius_pending(number, discarded),
+            SessionInput::RadiusQueued(number) => self.on_radius_queued(number),
             SessionInput::NcpOverdue => self.on_ncp_overdue(),
             SessionInput::Order(order) => self.on_session_command(order),
         }

@@ -4,8 +4,8 @@
 //! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies
 //!   for seconds. A few start in each 10 ms turn instead.
 //! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
-//!   retransmissions then use up the CPU. Only a limited set of calls (the window) negotiates, and the others
-//!   wait in FIFO order.
+//!   retransmissions then use up the CPU. Only a limited set of calls (the window) is set up. A short burst beyond
+//!   it is answered, and waits here in FIFO order. Under [overload](super::overload), calls wait unanswered instead.
 //! * **Without a lease,** the first frame of a call would be dropped, and repeated only after a second. Calls wait
 //!   for the lease instead.
 
@@ -21,12 +21,13 @@ use holdfast_protocol::SessionIds;
 use holdfast_protocol::message::Proxy;
 
 use super::ShardEngine;
+use super::setup_window::{LoadSample, SetupWindow, WINDOW_MAX};
 
-/// The range of [`ConcurrentSetupLimits::negotiations`].
-const NEGOTIATIONS_MIN: usize = 256;
-const NEGOTIATIONS_MAX: usize = 512;
-/// From this many calls in the window, the limits adapt to the speed of the host.
-const ADAPTIVE_THRESHOLD: usize = NEGOTIATIONS_MIN / 4;
+/// From this many calls in the window, the limits for tunnels adapt to the speed of the host.
+const ADAPTIVE_THRESHOLD: usize = 64;
+/// The shard is overloaded when a connected call has waited this long for the window, or when so many wait.
+const QUEUE_DELAY_MAX: Duration = Duration::from_secs(1);
+const QUEUED_CALLS_MAX: usize = holdfast_lns::early_frames::EARLY_SESSIONS_MAX;
 /// A call leaves the window after this multiple of the session table's commit latency, because by then it
 /// must be waiting for its CPE or for RADIUS.
 const WINDOW_TIMEOUT_COMMITS: u32 = 16;
@@ -46,7 +47,7 @@ const TUNNEL_PERIOD_BUSY: Duration = Duration::from_millis(200);
 /// node.
 const BUSY_HOLD_TIME: Duration = Duration::from_secs(2);
 /// How long queued calls may delay new tunnels, so that one LAC's calls cannot block all other LACs.
-const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(3);
+const TUNNEL_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Open sessions that start in one turn of 10 ms. This also spreads their first LCP echoes.
 const OPEN_PER_TURN: usize = 128;
 
@@ -74,7 +75,7 @@ impl ConcurrentSetupLimits {
     /// setups.
     fn of(entry_capacity: usize) -> Self {
         Self {
-            negotiations: (2 * entry_capacity).clamp(NEGOTIATIONS_MIN, NEGOTIATIONS_MAX),
+            negotiations: WINDOW_MAX,
             new_tunnels: (NEW_TUNNELS_MAX * entry_capacity / BATCH_COMMANDS_MAX).max(NEW_TUNNELS_MIN),
             table_waiting: (2 * entry_capacity).min(BATCH_COMMANDS_MAX),
         }
@@ -92,11 +93,14 @@ impl Default for ConcurrentSetupLimits {
 pub(super) struct SetupPacer {
     pub(super) limits: ConcurrentSetupLimits,
     pub(super) lacks_lease: bool,
+    is_backlogged: bool,
     open: BTreeMap<SessionIds, SessionStartParams>,
     calls: BTreeMap<SessionIds, SessionStartParams>,
     /// The arrival order of `calls`. It may include calls that have been removed.
-    queue: VecDeque<SessionIds>,
-    window: BTreeSet<SessionIds>,
+    queue: VecDeque<(Duration, SessionIds)>,
+    pub(super) window: SetupWindow,
+    /// The calls in the window.
+    slots: BTreeSet<SessionIds>,
     /// When each call entered the window, the earliest first. Some may have left it.
     entered: VecDeque<(Duration, SessionIds)>,
     /// The tunnels that were opened in the period until `period_ends`.
@@ -126,8 +130,10 @@ impl SetupPacer {
             (SessionKind::Switched(_) | SessionKind::Site(_) | SessionKind::Ethernet, _) => Some(start),
             (SessionKind::Terminated, true) if is_anchored => Some(start),
             (SessionKind::Terminated, true) => self.open.insert(ids, start).and(None),
+            (SessionKind::Terminated, false) if self.slots.contains(&ids) && !self.lacks_lease => Some(start),
             (SessionKind::Terminated, false) if self.is_full() || self.lacks_lease => {
-                self.queue.push_back(ids);
+                self.finish(ids);
+                self.queue.push_back((now, ids));
                 self.calls.insert(ids, start).and(None)
             }
             (SessionKind::Terminated, false) => {
@@ -140,24 +146,53 @@ impl SetupPacer {
     /// Adapts the limits to the host's speed, but only while many calls arrive. Tunnels with few calls are
     /// cheap, so lower limits would only make their LACs give up.
     pub(super) fn update_limits(&mut self, now: Duration, entry_capacity: usize) -> ConcurrentSetupLimits {
-        if self.window.len() >= ADAPTIVE_THRESHOLD {
+        if self.slots.len() >= ADAPTIVE_THRESHOLD.min(self.window.size() / 2) {
             self.calls_until = now + BUSY_HOLD_TIME;
         }
         self.limits = match now < self.calls_until {
             true => ConcurrentSetupLimits::of(entry_capacity),
             false => ConcurrentSetupLimits::default(),
         };
+        self.limits.negotiations = self.window.size();
         self.limits
+    }
+
+    /// Must be called at every turn. `is_backlogged` tells whether unanswered calls wait for a slot.
+    pub(super) fn update_window(&mut self, now: Duration, sample: LoadSample, is_backlogged: bool) {
+        self.is_backlogged = is_backlogged;
+        self.window.update(
+            now,
+            sample,
+            self.slots.len(),
+            is_backlogged || (self.is_full() && !self.lacks_lease),
+        );
+    }
+
+    /// The slots that are left for new calls.
+    pub(super) fn free_slots(&self) -> usize {
+        self.window.size().saturating_sub(self.slots.len() + self.calls.len())
+    }
+
+    /// The connected calls that wait for a slot.
+    pub(super) fn queued_calls(&self) -> usize {
+        self.calls.len()
+    }
+
+    /// Whether a call that is answered now might not finish soon.
+    pub(super) fn is_overloaded(&self, now: Duration) -> bool {
+        let is_slow = || self.queue.front().is_some_and(|(since, _)| *since + QUEUE_DELAY_MAX <= now);
+        self.free_slots() == 0
+            && (self.window.is_late(now) || self.calls.len() >= QUEUED_CALLS_MAX || is_slow())
     }
 
     /// Whether a new call would have to wait.
     fn is_full(&self) -> bool {
-        !self.calls.is_empty() || self.window.len() >= self.limits.negotiations
+        !self.calls.is_empty() || self.slots.len() >= self.limits.negotiations
     }
 
     /// Returns whether new tunnels must wait because the negotiation window is full.
     pub(super) fn delays_tunnels(&self, now: Duration) -> bool {
-        self.is_full() && now < self.period_ends + TUNNEL_DELAY_MAX
+        (self.is_full() || self.is_backlogged) && now < self.period_ends + TUNNEL_DELAY_MAX
     }
 
     /// Whether [`ConcurrentSetupLimits::new_tunnels`] allows another tunnel.
@@ -187,7 +222,7 @@ impl SetupPacer {
 
     /// Frees the window slot of a call that is online or has ended.
     pub(super) fn finish(&mut self, ids: SessionIds) {
-        self.window.remove(&ids);
+        self.slots.remove(&ids);
     }
 
     /// Whether any session waits.
@@ -201,10 +236,11 @@ impl SetupPacer {
         now: Duration,
         commit_time: Duration,
     ) -> Vec<(SessionIds, SessionStartParams)> {
+        let commit_time = commit_time + self.window.inbox_delay(now);
         if commit_time >= self.slowest || now >= self.slowest_until {
             (self.slowest, self.slowest_until) = (commit_time, now + BUSY_HOLD_TIME);
         }
-        if self.window.len() + self.calls.len() >= self.limits.negotiations {
+        if self.slots.len() + self.calls.len() >= self.limits.negotiations {
             self.busy_until = now + BUSY_HOLD_TIME;
         }
         let timeout = (self.slowest * WINDOW_TIMEOUT_COMMITS).clamp(WINDOW_TIMEOUT_MIN, WINDOW_TIMEOUT_MAX);
@@ -213,8 +249,8 @@ impl SetupPacer {
         }
         let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first()).take(OPEN_PER_TURN).collect();
         while !self.lacks_lease
-            && self.window.len() < self.limits.negotiations
-            && let Some(ids) = self.queue.pop_front()
+            && self.slots.len() < self.limits.negotiations
+            && let Some((_, ids)) = self.queue.pop_front()
         {
             if let Some(start) = self.calls.remove(&ids) {
                 self.enter(now, ids);
@@ -224,8 +260,9 @@ impl SetupPacer {
         due
     }
 
-    fn enter(&mut self, now: Duration, ids: SessionIds) {
-        self.window.insert(ids);
+    /// Gives a call a slot.
+    pub(super) fn enter(&mut self, now: Duration, ids: SessionIds) {
+        self.slots.insert(ids);
         self.entered.push_back((now, ids));
     }
 }
@@ -257,12 +294,10 @@ mod tests {
     #[test]
     fn calls_beyond_the_window_are_queued_in_fifo_order() {
         let mut starts = SetupPacer::default();
-        assert_eq!(
-            offer(&mut starts, SessionRow::default(), (1..=NEGOTIATIONS_MAX + 4).rev()),
-            NEGOTIATIONS_MAX
-        );
+        assert_eq!(offer(&mut starts, SessionRow::default(), (1..=WINDOW_MAX + 4).rev()), WINDOW_MAX);
         assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
         assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
+        assert!(!starts.is_overloaded(T0) && starts.is_overloaded(QUEUE_DELAY_MAX));
         assert!(starts.take(ids(3)).is_some(), "the caller hangs up");
         [100, 101].into_iter().for_each(|number| starts.finish(ids(number)));
         assert_eq!(offer(&mut starts, SessionRow::default(), 9_000..9_001), 0, "calls start in order");
@@ -275,14 +310,9 @@ mod tests {
         assert_eq!(starts.update_limits(T0, 1).new_tunnels, NEW_TUNNELS_MAX);
         offer(&mut starts, SessionRow::default(), 1..=ADAPTIVE_THRESHOLD);
         starts.update_limits(T0, 1);
-        assert_eq!(
-            offer(&mut starts, SessionRow::default(), ADAPTIVE_THRESHOLD + 1..=1_000),
-            NEGOTIATIONS_MIN - ADAPTIVE_THRESHOLD
-        );
         (0..NEW_TUNNELS_MIN).for_each(|_| starts.note_tunnel(T0, T0));
         assert!(!starts.admits_tunnel(T0));
         starts.update_limits(T0, BATCH_COMMANDS_MAX);
-        assert_eq!(due(&mut starts, T0, T0).len(), NEGOTIATIONS_MAX - NEGOTIATIONS_MIN);
         assert!(starts.admits_tunnel(T0));
         (1..=1_000).for_each(|number| starts.finish(ids(number)));
         assert_eq!(
@@ -296,7 +326,7 @@ mod tests {
         for (commit_time, timeout) in [(T0, WINDOW_TIMEOUT_MIN), (Duration::from_secs(9), WINDOW_TIMEOUT_MAX)]
         {
             let mut starts = SetupPacer::default();
-            offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
+            offer(&mut starts, SessionRow::default(), 1..=WINDOW_MAX + 1);
             assert!(due(&mut starts, timeout / 2, commit_time).is_empty());
             assert_eq!(due(&mut starts, timeout, commit_time).len(), 1);
             assert!(!starts.is_full() && !starts.has_waiting());
@@ -306,7 +336,7 @@ mod tests {
     #[test]
     fn one_quick_commit_does_not_relax_the_pacing_of_a_busy_node() {
         let mut starts = SetupPacer::default();
-        offer(&mut starts, SessionRow::default(), 1..=NEGOTIATIONS_MAX + 1);
+        offer(&mut starts, SessionRow::default(), 1..=WINDOW_MAX + 1);
         assert!(
             due(&mut starts, T0, WINDOW_TIMEOUT_MAX).is_empty()
                 && due(&mut starts, BUSY_HOLD_TIME / 2, T0).is_empty()

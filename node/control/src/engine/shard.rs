@@ -23,7 +23,7 @@ use super::context::StuckSetupCheck;
 use super::setup_packets_after_stall::StalePacketFilter;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
-    owner_relay, pseudowires, ride_through, session, sites, tunnel,
+    overload, owner_relay, pseudowires, ride_through, session, sites, tunnel,
 };
 
 const LOG_TARGET: &str = "holdfast::actors::shard";
@@ -63,7 +63,9 @@ impl ShardEngine {
     pub fn handle_packet(&mut self, packet: InboundMessage, waiting: usize) {
         self.note_backlog(&packet, waiting);
         let shared = &self.context.shared;
-        match self.stale.is_stale(shared.clock.since_boot(), &packet, waiting) {
+        let now = shared.clock.since_boot();
+        self.context.starts.borrow_mut().window.note_packet(now, waiting);
+        match self.stale.is_stale(now, &packet, waiting) {
             true => shared.metrics.count(Counter::SetupStale),
             false if ride_through::acknowledge_and_discard(&self.context, &packet) => {}
             false => self.route(packet),
@@ -83,12 +85,9 @@ impl ShardEngine {
     pub fn handle_timeout(&mut self) {
         let (context, now) = (&self.context, self.context.shared.clock.since_boot());
         self.stale.note_running(now);
-        let capacity = context.shared.table.entry_capacity();
-        let limits = context.starts.borrow_mut().update_limits(now, capacity);
-        context.shared.publish_start_limits(limits);
         ride_through::refresh_state(context);
         tunnel::start_due(context);
-        session::start_due(context, now);
+        overload::start_calls(context, now, self.next_turn());
         owner_relay::expire(context);
         context.opened.borrow_mut().expire(now);
         accept::evict_half_open(context);

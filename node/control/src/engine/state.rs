@@ -297,6 +297,7 @@ impl ControlPlaneState {
             (Limit::SccrqRate, l2tp.sccrq_rate as usize),
             (Limit::SccrqWaiting, WAITING_MAX),
             (Limit::ControlWaiting, accept::CONTROL_WAITING_MAX),
+            (Limit::CallsWaiting, super::call_scheduler::CALLS_WAITING_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
             (Limit::OutsideNetworks, NON_POOL_NETWORKS_MAX),

@@ -4,6 +4,7 @@
 //! and restores a new one from the tunnel's row in that table. Each core has a new generation: a fencing
 //! token with which the table rejects changes from earlier cores.
 
+mod call_admission;
 mod control_stall_driver;
 mod logs_and_counters;
 mod restore;
@@ -41,8 +42,8 @@ use super::login::failed_logins;
 use super::panic_recovery::{PanicHistory, catch_panic};
 use super::shard::reclaim_tunnel;
 use super::{
-    ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, accept, dialler, session,
-    sites,
+    ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, accept, dialler, overload,
+    session, sites,
 };
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel";
@@ -73,6 +74,8 @@ pub enum TunnelInput {
     Removed(Option<Refusal>),
     /// The deadline has passed.
     Wake,
+    /// Answer up to this many of the calls that wait for admission.
+    Admit(usize),
     /// A request from one of the tunnel's sessions.
     Request(SessionId, SessionRequest),
     /// A command from a session, an operator or another part of the node.
@@ -169,6 +172,7 @@ pub(super) fn stop(shard: &ShardContext, tunnel: TunnelId) {
     shard.set_timer(TimerKey::Tunnel(tunnel), None);
     shard.tunnels.borrow_mut().remove(&tunnel);
     shard.restores.borrow_mut().take(tunnel);
+    shard.overload.borrow_mut().scheduler.remove(tunnel);
     shard.emit(Output::StopTunnel(tunnel));
     shard.closing.borrow_mut().remove(&tunnel);
     stop_sessions(shard, tunnel, |_| true);
@@ -258,6 +262,7 @@ impl TunnelEngine {
                 self.continue_audit();
                 self.run_timers();
             }
+            TunnelInput::Admit(calls) => self.admit_calls(calls),
             TunnelInput::Request(session, mut request) => {
                 if let SessionRequest::End { cdn, end } = &mut request
                     && !self.shard.shared.config.load().l2tp.try_another_lns
@@ -299,6 +304,7 @@ impl TunnelEngine {
                 core.set_v3(settings);
             }
             core.hold_calls(holds_calls);
+            core.set_admission(overload::admission(&self.shard, now.monotonic));
             core.set_nas_attributes(self.nas_attributes());
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.commit_time.get());
@@ -324,6 +330,7 @@ impl TunnelEngine {
         }
         self.core = Some(core);
         self.set_timer(deadline);
+        self.report_backlog();
         for command in commands {
             self.execute_core_command(command);
         }
@@ -394,6 +401,8 @@ impl TunnelEngine {
                 self.on_call_refused(Box::default(), reason::of_refused_pseudowire(None, &result.text))
             }
             Command::CallRefused(call, reason) => self.on_call_refused(call, reason),
+            Command::CallAdmitted(session) => self.on_call_admitted(session),
+            Command::CallShed(call) => self.on_call_shed(call),
             Command::TunnelRefused(reason) => self.record_refusal(reason, None),
             Command::CircuitUp(session) => self.on_circuit_up(session),
             Command::Established => {

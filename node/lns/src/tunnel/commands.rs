@@ -65,6 +65,10 @@ pub enum Command {
     PseudowireRefused(ResultCode),
     /// A call was refused before it was stored. The row holds the line details from the request.
     CallRefused(Box<SessionRow>, Reason),
+    /// An incoming PPP call is being answered.
+    CallAdmitted(SessionId),
+    /// A call has waited for admission in vain. The row holds the line details from the request.
+    CallShed(Box<SessionRow>),
     /// Either side has refused the tunnel after the SCCRP.
     TunnelRefused(Reason),
     /// The row of an open Ethernet pseudowire is accepted.
@@ -126,6 +130,10 @@ pub enum TunnelCounter {
     CallRefused(CallRefusal),
     /// An ICRP was held back, because the tunnel is being handed over to another node.
     CallHeld,
+    /// A call waits for admission.
+    CallDelayed,
+    /// A call is refused because no more can wait.
+    CallDisplaced,
     /// A call ended before its ICCN.
     CallAbandoned,
     /// The LAC has reported new speeds for a call.

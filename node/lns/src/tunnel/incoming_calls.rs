@@ -20,8 +20,18 @@ impl Tunnel {
         (progress.acknowledged, progress.queued.wrapping_sub(progress.acknowledged))
     }
 
-    pub(super) fn on_call_requested(&mut self, now: Now, peer: SessionId, icrq: &Icrq) {
+    pub(super) fn on_call_requested(&mut self, now: Now, icrq: Box<Icrq>) {
         self.count(TunnelCounter::CallReceived);
+        let wire = self.connection.requested_pseudowire(icrq.assigned_session_id);
+        let is_acceptable_ppp = wire.is_none_or(|wire| wire.kind == PPP) && self.call_refusal().is_none();
+        match is_acceptable_ppp && self.must_delay_call() {
+            true => self.delay_call(now, icrq),
+            false => self.answer_call(now, &icrq),
+        }
+    }
+
+    pub(super) fn answer_call(&mut self, now: Now, icrq: &Icrq) {
+        let peer = icrq.assigned_session_id;
         let ethernet = self.connection.requested_pseudowire(peer).filter(|wire| wire.kind != PPP).cloned();
         let circuit = match ethernet.map(|wire| self.find_circuit(now, peer, &wire)) {
             Some(None) => return,
@@ -47,6 +57,8 @@ impl Tunnel {
         if let Some(circuit) = circuit {
             circuit.write(&mut row);
             self.circuit_names.insert(circuit.ethernet.name, session);
+        } else {
+            self.commands.push_back(Command::CallAdmitted(session));
         }
         self.complete_row(session, &mut row);
         self.add_call(session);

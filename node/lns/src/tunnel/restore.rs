@@ -76,6 +76,8 @@ impl Tunnel {
             nas: Default::default(),
             held: Vec::new(),
             after_occn: BTreeMap::new(),
+            admission: Default::default(),
+            unanswered: None,
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
             call_setups: PendingCallSetups::default(),

@@ -72,7 +72,14 @@ impl Tunnel {
     /// have to restart.
     pub fn has_under_way(&self) -> bool {
         let PendingCallSetups { answered, negotiating, .. } = &self.call_setups;
-        !self.proposals.is_empty() || !answered.is_empty() || !negotiating.is_empty()
+        !self.proposals.is_empty()
+            || !answered.is_empty()
+            || !negotiating.is_empty()
+            || self.unanswered.is_some()
+    }
+
+    pub(super) fn is_being_handed_over(&self) -> bool {
+        self.call_setups.holds_calls
     }
 
     /// Returns whether to suppress an outgoing message. `repeated` is true if it was already sent or

@@ -78,6 +78,7 @@ codes! {
     RadiusUnreachable => "radius_unreachable", "A RADIUS server group answers other members, but not the node.";
     RadiusMissing => "radius_missing", "The node's configuration lacks RADIUS servers that the cluster uses.";
     FilterMissing => "filter_missing", "The node's configuration lacks a filter that sessions use.";
+    MassRedial => "mass_redial", "More calls arrive than can be set up, and wait for their turn.";
     PoolNearlyFull => "pool_nearly_full", "At least 95 % of a pool's addresses or prefixes are in use.";
     MemberNotAdded => "member_not_added", "A configured node is not a member.";
     MemberNotVoter => "member_not_voter", "A member is not a voter yet.";

@@ -49,6 +49,9 @@ pub struct WhyReport {
     pub turned_away: Vec<PastCall>,
     /// Problems that impair this node or the nodes that serve the listed sessions, one sentence each.
     pub hindrances: Vec<String>,
+    /// The text of the problem `mass_redial`. Absent unless one is in progress.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mass_redial: Option<String>,
     /// The events of the timeline that name the user. Present only in an export.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<super::TimelineEvent>,

@@ -233,6 +233,19 @@ fn is_quota(why: Why, detail: &[u8]) -> bool {
     why == Why::SessionTimeout && detail.starts_with(QUOTA_USED_UP.as_bytes())
 }
 
+/// The detail of [`Why::CallRefused`] for a call that has waited for admission in vain.
+pub const OVERLOAD_NOT_ADMITTED: &str = "mass redial: more calls arrived than could be set up";
+/// The detail of [`Why::RadiusSilent`] for a login in the queue for a busy server.
+pub const OVERLOAD_AT_RADIUS: &str = "mass redial: more logins arrived than RADIUS could serve";
+/// The suggested action during a mass redial.
+pub const OVERLOAD_REMEDY: &str =
+    "Leave the CPE on: it gets online with one of its next calls. \"holdfast problems\" shows the progress.";
+
+/// Whether a call has failed only because too many arrived at once.
+pub fn is_overload(why: Why, detail: &[u8]) -> bool {
+    matches!(why, Why::CallRefused | Why::RadiusSilent) && detail.starts_with(b"mass redial: ")
+}
+
 /// Returns the cause with its detail text, escaped for a terminal.
 pub fn cause(why: Why, detail: &[u8]) -> String {
     let cause = describe_reason(why).cause;
@@ -240,6 +253,7 @@ pub fn cause(why: Why, detail: &[u8]) -> String {
         () if detail.is_empty() => cause.to_owned(),
         () if is_discarded_radius_reply(why, detail)
             || is_mppe_failure(why, detail)
+            || is_overload(why, detail)
             || is_quota(why, detail) =>
         {
             names::escape_for_display(detail)
@@ -267,6 +281,7 @@ pub fn remedy(why: Why, detail: &[u8]) -> &'static str {
             "Check that the CPE uses MS-CHAPv2 and stateless MPPE with 128-bit keys, and that the line does not lose many packets."
         }
         false if is_quota(why, detail) => QUOTA_REMEDY,
+        false if is_overload(why, detail) => OVERLOAD_REMEDY,
         false => describe_reason(why).remedy,
         true if detail.ends_with(RADIUS_UNSIGNED_SUFFIX) => {
             "Make the server add a Message-Authenticator to its answers, or set require_message_authenticator = \"auto\" in its [[radius]] section."
@@ -281,6 +296,7 @@ pub fn key(why: Why, detail: &[u8]) -> String {
         true => "radius_discarded".to_owned(),
         false if is_mppe_failure(why, detail) => "mppe".to_owned(),
         false if is_quota(why, detail) => "quota".to_owned(),
+        false if is_overload(why, detail) => "mass_redial".to_owned(),
         false => why.as_str_name().trim_start_matches("WHY_").to_lowercase(),
     }
 }

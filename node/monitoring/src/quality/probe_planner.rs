@@ -89,6 +89,9 @@ impl ProbePlanner {
         self.monitor.update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
         let is_isolated = members.is_some_and(Members::is_lonely);
         let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
+        if published.mass_redial.current().is_some() {
+            self.redial_until = now + REDIAL_PAUSE;
+        }
         let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
         let mut intervals = BTreeMap::new();
         self.probed.clear();

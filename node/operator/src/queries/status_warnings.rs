@@ -60,10 +60,15 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
     let config = shared.config.load();
     let mut all = warnings(shared, process);
     let outages = process.history.outages().outages();
-    let texts = all.iter().chain(&outages).map(|cond| cond.text.clone()).collect();
+    let redial = shared.table.published().mass_redial.current().map(|redial| Condition {
+        subscribers: Some(redial.backlog.total().into()),
+        ..Code::MassRedial.with(redial.to_string())
+    });
+    let texts = all.iter().chain(&redial).chain(&outages).map(|cond| cond.text.clone()).collect();
     all.extend(shared.members.iter().flat_map(|members| status::certificate_conditions(&config, members)));
     all.iter_mut().for_each(|cond| cond.node = config.node.id.get());
     all.extend(pool_conditions(shared));
+    all.extend(redial);
     process.onsets.stamp(ProblemScope::Node, &mut all);
     all.extend(radius_conditions(shared, process));
     all.extend(outages);

@@ -166,6 +166,7 @@ fn search_locally(
         sessions_total: found.len() as u64,
         elsewhere: other_sessions.iter().map(session_info_builder(shared, process)).collect(),
         hindrances: node_problems(shared, process, &sessions),
+        mass_redial: shared.table.published().mass_redial.current().map(|redial| redial.to_string()),
         sessions,
         past: past.records.iter().map(past_call).collect(),
         past_more: past.more,

@@ -49,6 +49,8 @@ pub enum Topic {
     Vrfs,
     /// The control messages that a member has acknowledged and discarded without a quorum.
     Discarded,
+    /// The calls that wait on a member, and its login rate.
+    MassRedial,
 }
 
 /// Receives the messages of a topic. It is called on the peers thread, and must not block.
@@ -61,7 +63,7 @@ pub trait TopicListener: std::fmt::Debug + Send + Sync {
 pub struct TopicListeners([ArcSwapOption<Arc<dyn TopicListener>>; Topic::ALL.len()]);
 
 impl Topic {
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         Self::Quality,
         Self::LinesHeard,
         Self::BondDelays,
@@ -80,6 +82,7 @@ impl Topic {
         Self::Timeline,
         Self::Vrfs,
         Self::Discarded,
+        Self::MassRedial,
     ];
 
     /// Prefixes a message with the topic's tag, to form the payload of a `Frame::Order`.
@@ -107,6 +110,7 @@ impl Topic {
             Self::Timeline => 0xf8,
             Self::Vrfs => 0xca,
             Self::Discarded => 0xc7,
+            Self::MassRedial => 0xc6,
         }; TAG_BYTES]
     }
 }

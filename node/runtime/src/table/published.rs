@@ -53,6 +53,8 @@ pub struct PublishedTableState {
     pub ride_through: SharedRideThroughState,
     /// The queue of events for the call history.
     pub calls_over: HistoryQueue,
+    /// The calls that wait on this node and on the other members.
+    pub mass_redial: std::sync::Arc<super::mass_redial::MassRedialMonitor>,
     /// The LCP echo checks that await a reply.
     pub signs: PendingEchoChecks,
     /// The active subscriber traces.
@@ -91,6 +93,7 @@ impl PublishedTableState {
             accounting: AccountingSchedule::default(),
             ride_through: SharedRideThroughState::default(),
             calls_over: HistoryQueue::default(),
+            mass_redial: Default::default(),
             signs: PendingEchoChecks::default(),
             tracer: Tracer::default(),
             drop_times: SessionDropSamples::default(),

@@ -69,6 +69,9 @@ counters! {
          the LAC's profile did not allow them.";
     CallsHeld => "calls_held_total",
         "Calls delayed by up to one second because their tunnel group was being handed over.";
+    CallsDelayed => "calls_delayed_total", "Calls that had to wait for their ICRP in a mass redial.";
+    CallsShed => "calls_shed_total", "Delayed calls that were refused, or given up by the LAC, before their turn.";
+    LoginsShed => "logins_shed_total", "Logins that expired in the queue for a busy RADIUS server.";
     CallsAbandoned => "calls_abandoned_total", "Calls that ended before their ICCN or OCCN.";
     SpeedUpdates => "speed_updates_total", "Line speed updates (RFC 5515) that LACs sent for connected calls.";
     SessionsOpened => "sessions_opened_total", "Sessions that completed PPP negotiation.";

@@ -46,7 +46,11 @@ limits! {
     NewTunnels => "new_tunnels", "tunnels",
         "Tunnels that one control thread opens in the time of one table write; at the limit, SCCRQs are queued.";
     Negotiations => "negotiations", "calls",
-        "Calls of one control thread that negotiate PPP at the same time; at the limit, calls and SCCRQs are queued.";
+        "Calls of one control thread that are set up at the same time (fewer on a busy host); at the limit, calls and \
+         SCCRQs are queued.";
+    CallsWaiting => "calls_waiting", "calls",
+        "Calls of one control thread that wait for their ICRP; at the limit, a new call displaces the oldest of its \
+         tunnel.";
     Tunnels => "max_tunnels", "tunnels",
         "Tunnels of all peers; at the limit, SCCRQs are answered with StopCCN 4.";
     Sessions => "max_sessions", "sessions",

@@ -64,6 +64,17 @@ impl Client {
         self.schedule_dequeue(id, ClientTimer::Capacity);
     }
 
+    /// Whether a login waits for a server that is answering others.
+    pub fn is_queued(&self, token: u64) -> bool {
+        self.exchanges.get(&token).is_some_and(|exchange| {
+            exchange.queued_on.and_then(|id| self.endpoints.get(&id)).is_some_and(|server| {
+                server.settings.purpose == AuthOrAccounting::Access
+                    && server.health == Health::Alive
+                    && server.has_replied_since(exchange.ticket.since)
+            })
+        })
+    }
+
     /// Takes a request out of the queue in which it waits, if any.
     pub(super) fn unqueue(&mut self, token: u64) {
         if let Some(exchange) = self.exchanges.get_mut(&token)

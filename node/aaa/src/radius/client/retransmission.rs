@@ -167,9 +167,11 @@ impl Client {
     }
 
     fn give_up(&mut self, token: u64) {
-        let discarded = self.discarded(token);
+        self.outputs.push_back(match self.is_queued(token) {
+            true => Output::Shed { token },
+            false => Output::Unanswered { token, discarded: self.discarded(token) },
+        });
         self.forget(token);
-        self.outputs.push_back(Output::Unanswered { token, discarded });
     }
 
     /// Drops a request whose caller no longer waits for the reply.

@@ -17,6 +17,7 @@ use holdfast_lns::reason;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::{AuthorizedLogin, CallSetupPhase, CallSetupProgress, LoginDenial, Session};
 use holdfast_lns::tunnel::SessionRequest;
+use holdfast_management::support::disconnect_reasons::OVERLOAD_AT_RADIUS;
 use holdfast_ppp::AuthRequest;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand};
 use holdfast_runtime::table::ended_calls::HistoryEvent;
@@ -153,7 +154,20 @@ impl SessionEngine {
             self.report_overdue_login(reason);
         }
         self.wait_for_radius((number, login.serial), login.state);
-        self.run(|core, _| core.set_radius_overdue(overdue));
+        if overdue.is_some() {
+            self.run(|core, _| core.set_radius_overdue(overdue));
+        }
+    }
+
+    /// The time in the queue is no sign of an outage.
+    pub(super) fn on_radius_queued(&mut self, number: u64) {
+        if let Some(login) = self.take_login(number) {
+            self.shard.overload.borrow_mut().queued_logins += 1;
+            self.wait_for_radius((number, login.serial), login.state);
+            self.run(|core, _| {
+                core.set_radius_overdue(Some(reason::of(Why::RadiusSilent, OVERLOAD_AT_RADIUS)))
+            });
+        }
     }
 
     pub(super) fn on_radius_answer(&mut self, answered: &AccessRequestResult) {

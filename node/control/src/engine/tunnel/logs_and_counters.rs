@@ -137,6 +137,8 @@ impl TunnelEngine {
             TunnelCounter::CallRefused(why) => {
                 return limit(why).into_iter().for_each(|limit| metrics.hit(limit));
             }
+            TunnelCounter::CallDelayed => Counter::CallsDelayed,
+            TunnelCounter::CallDisplaced => return metrics.hit(Limit::CallsWaiting),
             TunnelCounter::CallHeld => Counter::CallsHeld,
             TunnelCounter::CallAbandoned => Counter::CallsAbandoned,
             TunnelCounter::SpeedUpdate => Counter::SpeedUpdates,

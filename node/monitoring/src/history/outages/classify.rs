@@ -7,6 +7,7 @@ use holdfast_cluster::records::Why;
 use holdfast_config::{Config, LacConfig, LacIpsec};
 use holdfast_lns::rows::ethernet;
 use holdfast_lns::tunnel::CallRefusal;
+use holdfast_management::support::disconnect_reasons::is_overload;
 use holdfast_telemetry::names;
 
 use super::detector::Input;
@@ -66,6 +67,8 @@ impl<'a> Call<'a> {
             .iter()
             .any(|it| why == Why::CallRefused && record.detail.ends_with(it.text().as_bytes()));
         let (kinds, is_conclusive): (&[Kind], _) = match () {
+            // The problem `mass_redial` stands for these calls.
+            () if is_overload(why, &record.detail) => (&[], false),
             () if is_planned || self.profile.is_some_and(|profile| !profile.allowed) => (&[], false),
             () if record.is_lac_turned_away() => self.of_refused_tunnel(),
             () if self.profile.is_none() => (&[], false),

@@ -74,7 +74,7 @@ impl LoginStorm {
                 }
             }
             Output::Answered { token, .. } => assert!(self.online.insert(token)),
-            Output::Unanswered { token, .. } => {
+            Output::Unanswered { token, .. } | Output::Shed { token } => {
                 self.redials += 1;
                 // The CPE reconnects after 1 to 10 seconds.
                 let after = Duration::from_millis(1_000 + token * 7_919 % 9_000);

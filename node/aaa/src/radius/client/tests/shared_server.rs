@@ -179,7 +179,7 @@ impl Run {
                 self.calls.remove(&line);
                 self.online_at.insert(line, self.now.as_secs_f64());
             }),
-            Output::Unanswered { token, .. } => {
+            Output::Unanswered { token, .. } | Output::Shed { token } => {
                 line_of(token).into_iter().for_each(|line| self.redial_later(line))
             }
             Output::Dropped { why, .. } => panic!("a correct reply is reported as invalid: {why}"),

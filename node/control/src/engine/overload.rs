@@ -1,0 +1,74 @@
+//! Connects a shard's tunnels to its window of call setups, and reports their backlog. See `docs/design/overload.md`.
+
+use std::time::Duration;
+
+use holdfast_lns::tunnel::CallAdmission;
+use holdfast_planted_bugs::{Bug, is_planted};
+use holdfast_runtime::table::mass_redial::{Backlog, REPORT_INTERVAL};
+use holdfast_telemetry::metrics::Counter;
+
+use super::call_scheduler::{CALLS_WAITING_MAX, CallScheduler};
+use super::setup_window::LoadSample;
+use super::{ShardContext, TunnelInput, session};
+
+#[derive(Debug, Default)]
+pub(super) struct OverloadState {
+    pub(super) scheduler: CallScheduler,
+    /// The logins that have been found in the queue of a RADIUS server since the last report. Each looks once a second.
+    pub(super) queued_logins: u32,
+    next_report: Duration,
+}
+
+pub(super) fn admission(shard: &ShardContext, now: Duration) -> CallAdmission {
+    let scheduler = &shard.overload.borrow().scheduler;
+    let is_overloaded = scheduler.is_backlogged() || shard.starts.borrow().is_overloaded(now);
+    CallAdmission {
+        must_wait: is_overloaded && !is_planted(Bug::AllCallsAdmitted),
+        is_queue_full: scheduler.waiting() >= CALLS_WAITING_MAX,
+    }
+}
+
+/// Resizes the window, and fills it: first with the calls that are already connected, and then with new ones.
+pub(super) fn start_calls(shard: &ShardContext, now: Duration, turn: Duration) {
+    let (table, is_backlogged) = (&shard.shared.table, shard.overload.borrow().scheduler.is_backlogged());
+    let capacity = table.entry_capacity();
+    let sample = LoadSample {
+        turn,
+        commit_time: shard.commit_time.get(),
+        is_table_behind: table.waiting() > capacity,
+    };
+    shard.starts.borrow_mut().update_window(now, sample, is_backlogged);
+    let limits = shard.starts.borrow_mut().update_limits(now, capacity);
+    shard.shared.publish_start_limits(limits);
+    session::start_due(shard, now);
+    let mut state = shard.overload.borrow_mut();
+    if !shard.starts.borrow().lacks_lease {
+        let grants = state.scheduler.grant(now, shard.starts.borrow().free_slots());
+        grants
+            .into_iter()
+            .for_each(|(tunnel, calls)| shard.send_to_tunnel(tunnel, TunnelInput::Admit(calls)));
+    }
+    if now >= state.next_report {
+        state.next_report = now + REPORT_INTERVAL;
+        report(shard, &mut state, now);
+        // A tunnel refuses its waiting calls before a handover, but notices that only with an input.
+        let leaving =
+            state.scheduler.tunnels().filter(|id| shard.shared.gate.departures.holds_calls(id.group()));
+        leaving.for_each(|tunnel| shard.send_to_tunnel(tunnel, TunnelInput::Wake));
+    }
+}
+
+fn report(shard: &ShardContext, state: &mut OverloadState, now: Duration) {
+    let (shared, starts) = (&shard.shared, shard.starts.borrow());
+    let lac_window = state.scheduler.waiting_for_lacs() as u32;
+    let own = (state.scheduler.waiting() + starts.queued_calls()) as u32 - lac_window;
+    let (cpu, commits) = if starts.window.is_short_of_cpu(now) { (own, 0) } else { (0, own) };
+    let monitor = &shared.table.published().mass_redial;
+    let radius = std::mem::take(&mut state.queued_logins);
+    monitor.note_shard(shard.index, Backlog { cpu, commits, radius, lac_window });
+    if shard.index == 0
+        && let Some(message) = monitor.tick(now, shared.metrics.get(Counter::SessionsOpened))
+    {
+        shared.cluster.iter().for_each(|cluster| cluster.order_all(&message));
+    }
+}

@@ -1,0 +1,163 @@
+//! Sizes the window of calls that a shard sets up at the same time, by the queueing delay that they cause.
+//!
+//! A slow commit alone is no reason to shrink it: with a slow disk or distant members, larger batches cost no more
+//! time. The delay counts only while a thread cannot keep up.
+
+use std::time::Duration;
+
+const WINDOW_MIN: usize = 8;
+pub(super) const WINDOW_MAX: usize = 1_024;
+/// Fewer calls than this are not the cause of a new delay.
+const BURST_CALLS: usize = 32;
+/// A LAC retransmits after a second, and a setup needs about four times this delay.
+const DELAY_TARGET: Duration = Duration::from_millis(500);
+const PERIOD: Duration = Duration::from_millis(250);
+/// How long a sign of overload counts. Single measurements can be good even on a busy node.
+const SIGN_HOLD_TIME: Duration = Duration::from_secs(2);
+
+/// What a shard observes at one turn of its timer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LoadSample {
+    /// The time for which the timer was set.
+    pub(super) turn: Duration,
+    pub(super) commit_time: Duration,
+    /// More changes wait for the table than one log entry takes.
+    pub(super) is_table_behind: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct SetupWindow {
+    size: usize,
+    inbox: InboxDelay,
+    period_start: Option<Duration>,
+    /// How long the turns of this period should have taken.
+    scheduled: Duration,
+    was_full: bool,
+    short_of_cpu_until: Duration,
+    late_until: Duration,
+}
+
+/// Times the last packet of the inbox until it is handled, so that packets need no timestamps.
+#[derive(Debug, Default)]
+struct InboxDelay {
+    marked_at: Duration,
+    ahead: usize,
+    last: Duration,
+}
+
+impl Default for SetupWindow {
+    fn default() -> Self {
+        Self {
+            size: WINDOW_MAX,
+            inbox: InboxDelay::default(),
+            period_start: None,
+            scheduled: Duration::ZERO,
+            was_full: false,
+            short_of_cpu_until: Duration::ZERO,
+            late_until: Duration::ZERO,
+        }
+    }
+}
+
+impl SetupWindow {
+    pub(super) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Whether the delay has recently made the window shrink.
+    pub(super) fn is_late(&self, now: Duration) -> bool {
+        now < self.late_until
+    }
+
+    pub(super) fn is_short_of_cpu(&self, now: Duration) -> bool {
+        now < self.short_of_cpu_until
+    }
+
+    /// Records that a packet is handled, with `waiting` more behind it.
+    pub(super) fn note_packet(&mut self, now: Duration, waiting: usize) {
+        match (self.inbox.ahead, waiting) {
+            (2.., 1..) => self.inbox.ahead -= 1,
+            (1, 1..) => {
+                self.inbox = InboxDelay { marked_at: now, ahead: waiting, last: now - self.inbox.marked_at }
+            }
+            _ => self.inbox = InboxDelay { marked_at: now, ahead: waiting, last: Duration::ZERO },
+        }
+    }
+
+    pub(super) fn inbox_delay(&self, now: Duration) -> Duration {
+        if self.inbox.ahead == 0 { Duration::ZERO } else { self.inbox.last.max(now - self.inbox.marked_at) }
+    }
+
+    /// Must be called at every turn. `used` calls are being set up, and `has_waiting` tells whether more would be.
+    pub(super) fn update(&mut self, now: Duration, sample: LoadSample, used: usize, has_waiting: bool) {
+        self.scheduled += sample.turn;
+        self.was_full |= has_waiting;
+        let elapsed = now - *self.period_start.get_or_insert(now);
+        if elapsed < PERIOD {
+            return;
+        }
+        let inbox = self.inbox_delay(now);
+        if elapsed > self.scheduled * 3 / 2 || inbox > DELAY_TARGET / 4 || sample.is_table_behind {
+            self.short_of_cpu_until = now + SIGN_HOLD_TIME;
+        }
+        let delay = if self.is_short_of_cpu(now) { sample.commit_time + inbox } else { Duration::ZERO };
+        self.resize(now, delay, used);
+        (self.period_start, self.scheduled, self.was_full) = (Some(now), Duration::ZERO, false);
+    }
+
+    fn resize(&mut self, now: Duration, delay: Duration, used: usize) {
+        let size = match () {
+            () if delay < DELAY_TARGET / 2 && self.was_full => self.size + self.size / 4,
+            () if delay < DELAY_TARGET => self.size + self.size.div_ceil(32),
+            () if used < BURST_CALLS && !self.was_full => self.size,
+            () => {
+                self.late_until = now + SIGN_HOLD_TIME;
+                // The delay falls only as calls finish, so the window must not run far ahead of them.
+                (self.size.min(used) * 7 / 8).max(self.size.min(used / 2))
+            }
+        };
+        self.size = size.clamp(WINDOW_MIN, WINDOW_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TURN: Duration = Duration::from_millis(10);
+
+    /// The size after a minute with a full window, in which each turn takes `turn_ms`.
+    fn settled(turn_ms: usize, commit_ms: fn(usize) -> usize) -> usize {
+        let mut window = SetupWindow::default();
+        for now in (0..60_000).step_by(turn_ms).map(Duration::from_millis) {
+            let commit_time = Duration::from_millis(commit_ms(window.size) as u64);
+            window.update(
+                now,
+                LoadSample { turn: TURN, commit_time, is_table_behind: false },
+                window.size,
+                true,
+            );
+        }
+        window.size
+    }
+
+    #[test]
+    fn window_of_a_busy_thread_settles_at_the_delay_target() {
+        assert!((80..=110).contains(&settled(50, |calls| 5 * calls)));
+        assert_eq!(settled(50, |_| 900), WINDOW_MIN);
+    }
+
+    #[test]
+    fn slow_commits_alone_do_not_shrink_the_window() {
+        assert_eq!(settled(11, |_| 900), WINDOW_MAX);
+    }
+
+    #[test]
+    fn inbox_delay_is_the_time_that_a_packet_waits() {
+        let mut window = SetupWindow::default();
+        (0..=100).for_each(|turn| window.note_packet(TURN * turn, 30));
+        assert_eq!(window.inbox_delay(TURN * 100), TURN * 30);
+        window.note_packet(TURN * 101, 0);
+        assert_eq!(window.inbox_delay(TURN * 200), Duration::ZERO);
+    }
+}

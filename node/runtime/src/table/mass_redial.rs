@@ -1,0 +1,181 @@
+//! Adds up the calls that wait on all shards and members, and tells whether a mass redial is in progress.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::time::Duration;
+
+use holdfast_cluster::NodeId;
+use parking_lot::Mutex;
+
+use crate::members::topics::{Topic, TopicListener};
+
+/// How often shards and members report. The other times are counted in these ticks.
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// The report of a dead or removed member counts for this long.
+const REPORT_TICKS: u64 = 3;
+/// A mass redial has this many waiting calls at two ticks in a row.
+const WAITING_MIN: u32 = 50;
+/// It lasts this much longer, because refused subscribers redial after a few seconds.
+const HOLD_TICKS: u64 = 6;
+/// The login rate is the average of this time.
+const RATE_TICKS: usize = 5;
+
+/// Waiting calls, by what they wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    pub cpu: u32,
+    pub commits: u32,
+    pub radius: u32,
+    pub lac_window: u32,
+}
+
+/// The state of the whole cluster during a mass redial. `Display` gives the text of the problem.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MassRedial {
+    pub backlog: Backlog,
+    pub logins_per_second: u32,
+}
+
+#[derive(Debug, Default)]
+pub struct MassRedialMonitor(Mutex<Reports>);
+
+#[derive(Debug, Default)]
+struct Reports {
+    ticks: u64,
+    shards: BTreeMap<usize, Backlog>,
+    /// Each with the tick of its arrival.
+    members: BTreeMap<NodeId, (u64, MassRedial)>,
+    /// This node's total of logins at the last ticks.
+    logins: VecDeque<(Duration, u64)>,
+    was_busy: bool,
+    current: Option<(u64, MassRedial)>,
+}
+
+impl Backlog {
+    pub fn total(self) -> u32 {
+        self.by_bottleneck().into_iter().fold(0, |sum, (_, calls)| sum.saturating_add(calls))
+    }
+
+    /// The names are label values of a metric.
+    pub fn by_bottleneck(self) -> [(&'static str, u32); 4] {
+        [
+            ("cpu", self.cpu),
+            ("commits", self.commits),
+            ("radius", self.radius),
+            ("lac_window", self.lac_window),
+        ]
+    }
+}
+
+impl MassRedial {
+    fn fields(self) -> [u32; 5] {
+        let Backlog { cpu, commits, radius, lac_window } = self.backlog;
+        [cpu, commits, radius, lac_window, self.logins_per_second]
+    }
+
+    fn plus(self, fields: impl IntoIterator<Item = u32>) -> Self {
+        let mut sums = self.fields();
+        sums.iter_mut().zip(fields).for_each(|(sum, more)| *sum = sum.saturating_add(more));
+        let [cpu, commits, radius, lac_window, logins_per_second] = sums;
+        Self { backlog: Backlog { cpu, commits, radius, lac_window }, logins_per_second }
+    }
+}
+
+impl fmt::Display for MassRedial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Backlog { cpu, commits, radius, lac_window } = self.backlog;
+        let (_, bottleneck) = (cpu, "the CPU of the nodes")
+            .max((commits, "the disks of the nodes, or the network between them"))
+            .max((radius, "RADIUS"))
+            .max((lac_window, "the small receive window of a LAC's tunnels"));
+        write!(
+            f,
+            "a mass redial is in progress: {} calls are waiting, and {} per second get online; the bottleneck is \
+             {bottleneck}",
+            self.backlog.total(),
+            self.logins_per_second
+        )
+    }
+}
+
+impl Reports {
+    fn own(&self) -> MassRedial {
+        let counts = self.shards.values().map(|backlog| backlog.by_bottleneck().map(|(_, calls)| calls));
+        counts.fold(MassRedial::default(), MassRedial::plus)
+    }
+}
+
+impl MassRedialMonitor {
+    pub fn note_shard(&self, shard: usize, backlog: Backlog) {
+        self.0.lock().shards.insert(shard, backlog);
+    }
+
+    /// Takes this node's total of logins. Returns a message for the other members while any of them has waiting calls.
+    pub fn tick(&self, now: Duration, logins: u64) -> Option<Vec<u8>> {
+        let reports = &mut *self.0.lock();
+        reports.ticks += 1;
+        let (ticks, (since, before)) =
+            (reports.ticks, reports.logins.back().copied().unwrap_or((now, logins)));
+        reports.logins.push_front((now, logins));
+        reports.logins.truncate(RATE_TICKS);
+        let rate = (logins - before) as f64 / (now - since).max(REPORT_INTERVAL).as_secs_f64();
+        let own = MassRedial { logins_per_second: rate.round() as u32, ..reports.own() };
+        reports.members.retain(|_, (at, _)| ticks <= *at + REPORT_TICKS);
+        let all = reports.members.values().map(|(_, report)| report.fields()).fold(own, MassRedial::plus);
+        let is_busy = all.backlog.total() >= WAITING_MIN;
+        if std::mem::replace(&mut reports.was_busy, is_busy) && is_busy {
+            reports.current = Some((ticks, all));
+        }
+        reports.current.take_if(|(at, _)| ticks > *at + HOLD_TICKS);
+        (all.backlog.total() > 0)
+            .then(|| Topic::MassRedial.encode(own.fields().map(u32::to_be_bytes).as_flattened()))
+    }
+
+    pub fn current(&self) -> Option<MassRedial> {
+        self.0.lock().current.map(|(_, all)| all)
+    }
+
+    /// The calls that wait on this node.
+    pub fn own_backlog(&self) -> Backlog {
+        self.0.lock().own().backlog
+    }
+}
+
+impl TopicListener for MassRedialMonitor {
+    fn on_message(&self, from: NodeId, message: &[u8]) {
+        let report =
+            MassRedial::default().plus(message.as_chunks().0.iter().copied().map(u32::from_be_bytes));
+        let reports = &mut *self.0.lock();
+        reports.members.insert(from, (reports.ticks, report));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::members::topics::TopicListeners;
+
+    #[test]
+    fn members_add_up_their_reports_and_forget_a_silent_one() {
+        let (one, other) = (MassRedialMonitor::default(), Arc::new(MassRedialMonitor::default()));
+        let listeners = TopicListeners::default();
+        listeners.listen(Topic::MassRedial, other.clone());
+        one.note_shard(0, Backlog { radius: 30, ..Backlog::default() });
+        one.note_shard(1, Backlog { radius: 30, ..Backlog::default() });
+        other.note_shard(0, Backlog { cpu: 5, ..Backlog::default() });
+        for tick in 0..2 {
+            assert_eq!(other.current(), None);
+            let message = one.tick(Duration::from_secs(tick), 30 * tick).expect("calls wait");
+            assert!(listeners.take(NodeId::new(1), &message));
+            other.tick(Duration::from_secs(tick), 10 * tick);
+        }
+        assert_eq!(
+            other.current().expect("it is in progress").to_string(),
+            "a mass redial is in progress: 65 calls are waiting, and 40 per second get online; the bottleneck is RADIUS"
+        );
+        (2..2 + REPORT_TICKS + HOLD_TICKS).for_each(|tick| _ = other.tick(Duration::from_secs(tick), 10));
+        assert_eq!(other.current(), None);
+    }
+}
