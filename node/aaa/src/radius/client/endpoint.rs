@@ -12,6 +12,8 @@ use super::settings::EndpointSettings;
 
 /// How many ended packets are remembered per server, to recognize their late replies.
 const ENDED_PACKETS_MAX: usize = 4_096;
+/// Twice the latency that the window tolerates. With a shorter timeout, the copies alone could overload the server.
+const BUSY_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// Identifies an endpoint to the socket layer. IDs are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -140,6 +142,15 @@ impl Endpoint {
     /// retransmission would only add to that queue.
     pub(super) fn queued_until(&self, attempt: u64) -> Option<Duration> {
         self.progress.filter(|_| !self.is_overtaken(attempt)).map(|(_, at)| at + self.settings.timeout)
+    }
+
+    /// The earliest timeout of a packet while requests wait for this server. A server that has not been heard from
+    /// keeps the configured timeout until it is suspect, so that the failover to another is not delayed.
+    pub(super) fn busy_until(&self, now: Duration, slot: SocketAndIdentifier) -> Option<Duration> {
+        let may_be_slow =
+            self.health != Health::Alive || self.has_replied_since(now.saturating_sub(BUSY_TIMEOUT));
+        let open = self.open.get(&slot).filter(|_| may_be_slow && self.waiting.len() > 0)?;
+        Some(open.sent_at + BUSY_TIMEOUT)
     }
 
     /// Allocates an identifier for a new packet. Returns `None` if all are in use.

@@ -112,8 +112,10 @@ impl Client {
             return self.give_up(token);
         }
         if let Some(attempt) = exchange.active().filter(|attempt| !attempt.is_lost)
-            && let Some(until) =
-                self.endpoints.get(&attempt.endpoint).and_then(|it| it.queued_until(attempt.number))
+            && let Some(until) = self
+                .endpoints
+                .get(&attempt.endpoint)
+                .and_then(|it| it.queued_until(attempt.number).max(it.busy_until(now, attempt.slot)))
             && now < until
         {
             return self.set_exchange_timer(token, until);
