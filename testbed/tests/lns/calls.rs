@@ -60,7 +60,12 @@ const WINDOW: u16 = 300;
 fn full_window_of_out_of_order_icrqs_is_accepted() {
     let mut world = World::new(1);
     world.configure(|config| config.l2tp.window = WINDOW);
-    world.add_lac(0x1001, 0);
+    // Calls are answered at once only as far as the LAC's window takes the replies.
+    world.add_lac_with(
+        0x1001,
+        0,
+        holdfast_protocol::Settings { receive_window: WINDOW, ..Default::default() },
+    );
     world.run_for(seconds(5));
     for ahead in 1..WINDOW {
         world.inject_ahead(0, None, icrq(100 + ahead), ahead);

@@ -19,9 +19,9 @@ pub(super) struct OverloadState {
     next_report: Duration,
 }
 
-pub(super) fn admission(shard: &ShardContext, now: Duration) -> CallAdmission {
+pub(super) fn admission(shard: &ShardContext) -> CallAdmission {
     let scheduler = &shard.overload.borrow().scheduler;
-    let is_overloaded = scheduler.is_backlogged() || shard.starts.borrow().is_overloaded(now);
+    let is_overloaded = scheduler.is_backlogged() || shard.starts.borrow().free_slots() == 0;
     CallAdmission {
         must_wait: is_overloaded && !is_planted(Bug::AllCallsAdmitted),
         is_queue_full: scheduler.waiting() >= CALLS_WAITING_MAX,
@@ -35,13 +35,16 @@ pub(super) fn start_calls(shard: &ShardContext, now: Duration, turn: Duration) {
     let sample = LoadSample {
         turn,
         commit_time: shard.commit_time.get(),
-        is_table_behind: table.waiting() > capacity,
+        queued_entries: (table.waiting() / capacity.max(1)) as u32,
     };
     shard.starts.borrow_mut().update_window(now, sample, is_backlogged);
     let limits = shard.starts.borrow_mut().update_limits(now, capacity);
     shard.shared.publish_start_limits(limits);
     session::start_due(shard, now);
     let mut state = shard.overload.borrow_mut();
+    if shard.starts.borrow().window.is_starved(now) {
+        table.published().mass_redial.note_short_of_cpu(now, !shard.has_lease());
+    }
     if !shard.starts.borrow().lacks_lease {
         let grants = state.scheduler.grant(now, shard.starts.borrow().free_slots());
         grants

@@ -4,8 +4,8 @@
 //! * **After a failover,** starting the actors of all open sessions at once would delay the tunnels' replies
 //!   for seconds. A few start in each 10 ms turn instead.
 //! * **In a mass redial,** PPP negotiations that all run at once become slower than the CPEs' timers, and the
-//!   retransmissions then use up the CPU. Only a limited set of calls (the window) is set up. A short burst beyond
-//!   it is answered, and waits here in FIFO order. Under [overload](super::overload), calls wait unanswered instead.
+//!   retransmissions then use up the CPU. Only a limited set of calls (the window) is set up. Further calls
+//!   [wait unanswered](super::overload). A connected call without a slot, as after a failover, waits here.
 //! * **Without a lease,** the first frame of a call would be dropped, and repeated only after a second. Calls wait
 //!   for the lease instead.
 
@@ -25,9 +25,6 @@ use super::setup_window::{LoadSample, SetupWindow, WINDOW_MAX};
 
 /// From this many calls in the window, the limits for tunnels adapt to the speed of the host.
 const ADAPTIVE_THRESHOLD: usize = 64;
-/// The shard is overloaded when a connected call has waited this long for the window, or when so many wait.
-const QUEUE_DELAY_MAX: Duration = Duration::from_secs(1);
-const QUEUED_CALLS_MAX: usize = holdfast_lns::early_frames::EARLY_SESSIONS_MAX;
 /// A call leaves the window after this multiple of the session table's commit latency, because by then it
 /// must be waiting for its CPE or for RADIUS.
 const WINDOW_TIMEOUT_COMMITS: u32 = 16;
@@ -97,7 +94,7 @@ pub(super) struct SetupPacer {
     open: BTreeMap<SessionIds, SessionStartParams>,
     calls: BTreeMap<SessionIds, SessionStartParams>,
     /// The arrival order of `calls`. It may include calls that have been removed.
-    queue: VecDeque<(Duration, SessionIds)>,
+    queue: VecDeque<SessionIds>,
     pub(super) window: SetupWindow,
     /// The calls in the window.
     slots: BTreeSet<SessionIds>,
@@ -132,8 +129,11 @@ impl SetupPacer {
             (SessionKind::Terminated, true) => self.open.insert(ids, start).and(None),
             (SessionKind::Terminated, false) if self.slots.contains(&ids) && !self.lacks_lease => Some(start),
             (SessionKind::Terminated, false) if self.is_full() || self.lacks_lease => {
-                self.finish(ids);
-                self.queue.push_back((now, ids));
+                // A call that only waits for the lease keeps its slot.
+                match self.slots.contains(&ids) {
+                    true => self.queue.push_front(ids),
+                    false => self.queue.push_back(ids),
+                }
                 self.calls.insert(ids, start).and(None)
             }
             (SessionKind::Terminated, false) => {
@@ -176,13 +176,6 @@ impl SetupPacer {
     /// The connected calls that wait for a slot.
     pub(super) fn queued_calls(&self) -> usize {
         self.calls.len()
-    }
-
-    /// Whether a call that is answered now might not finish soon.
-    pub(super) fn is_overloaded(&self, now: Duration) -> bool {
-        let is_slow = || self.queue.front().is_some_and(|(since, _)| *since + QUEUE_DELAY_MAX <= now);
-        self.free_slots() == 0
-            && (self.window.is_late(now) || self.calls.len() >= QUEUED_CALLS_MAX || is_slow())
     }
 
     /// Whether a new call would have to wait.
@@ -249,8 +242,9 @@ impl SetupPacer {
         }
         let mut due: Vec<_> = std::iter::from_fn(|| self.open.pop_first()).take(OPEN_PER_TURN).collect();
         while !self.lacks_lease
-            && self.slots.len() < self.limits.negotiations
-            && let Some((_, ids)) = self.queue.pop_front()
+            && let Some(ids) = self
+                .queue
+                .pop_front_if(|ids| self.slots.len() < self.limits.negotiations || self.slots.contains(ids))
         {
             if let Some(start) = self.calls.remove(&ids) {
                 self.enter(now, ids);
@@ -297,7 +291,6 @@ mod tests {
         assert_eq!(offer(&mut starts, SessionRow::default(), (1..=WINDOW_MAX + 4).rev()), WINDOW_MAX);
         assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
         assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
-        assert!(!starts.is_overloaded(T0) && starts.is_overloaded(QUEUE_DELAY_MAX));
         assert!(starts.take(ids(3)).is_some(), "the caller hangs up");
         [100, 101].into_iter().for_each(|number| starts.finish(ids(number)));
         assert_eq!(offer(&mut starts, SessionRow::default(), 9_000..9_001), 0, "calls start in order");

@@ -1,16 +1,20 @@
 //! Sizes the window of calls that a shard sets up at the same time, by the queueing delay that they cause.
 //!
 //! A slow commit alone is no reason to shrink it: with a slow disk or distant members, larger batches cost no more
-//! time. The delay counts only while a thread cannot keep up.
+//! time. Its whole time counts only while a thread cannot keep up.
 
 use std::time::Duration;
 
 const WINDOW_MIN: usize = 8;
 pub(super) const WINDOW_MAX: usize = 1_024;
+/// The size from which a thread that runs late begins.
+const STARVED_WINDOW: usize = 256;
 /// Fewer calls than this are not the cause of a new delay.
 const BURST_CALLS: usize = 32;
 /// A LAC retransmits after a second, and a setup needs about four times this delay.
 const DELAY_TARGET: Duration = Duration::from_millis(500);
+/// The table sizes its entries to take much less CPU time, so a slower one waits for a disk or the network.
+const SLOW_ENTRY: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_millis(250);
 /// How long a sign of overload counts. Single measurements can be good even on a busy node.
 const SIGN_HOLD_TIME: Duration = Duration::from_secs(2);
@@ -21,8 +25,8 @@ pub(super) struct LoadSample {
     /// The time for which the timer was set.
     pub(super) turn: Duration,
     pub(super) commit_time: Duration,
-    /// More changes wait for the table than one log entry takes.
-    pub(super) is_table_behind: bool,
+    /// How many log entries the changes that wait for the table would fill.
+    pub(super) queued_entries: u32,
 }
 
 #[derive(Debug)]
@@ -34,7 +38,7 @@ pub(super) struct SetupWindow {
     scheduled: Duration,
     was_full: bool,
     short_of_cpu_until: Duration,
-    late_until: Duration,
+    starved_until: Duration,
 }
 
 /// Times the last packet of the inbox until it is handled, so that packets need no timestamps.
@@ -54,7 +58,7 @@ impl Default for SetupWindow {
             scheduled: Duration::ZERO,
             was_full: false,
             short_of_cpu_until: Duration::ZERO,
-            late_until: Duration::ZERO,
+            starved_until: Duration::ZERO,
         }
     }
 }
@@ -64,13 +68,13 @@ impl SetupWindow {
         self.size
     }
 
-    /// Whether the delay has recently made the window shrink.
-    pub(super) fn is_late(&self, now: Duration) -> bool {
-        now < self.late_until
-    }
-
     pub(super) fn is_short_of_cpu(&self, now: Duration) -> bool {
         now < self.short_of_cpu_until
+    }
+
+    /// Whether the thread has recently run late during a burst of calls.
+    pub(super) fn is_starved(&self, now: Duration) -> bool {
+        now < self.starved_until
     }
 
     /// Records that a packet is handled, with `waiting` more behind it.
@@ -96,22 +100,31 @@ impl SetupWindow {
         if elapsed < PERIOD {
             return;
         }
-        let inbox = self.inbox_delay(now);
-        if elapsed > self.scheduled * 3 / 2 || inbox > DELAY_TARGET / 4 || sample.is_table_behind {
+        let (inbox, runs_late) = (self.inbox_delay(now), elapsed > self.scheduled * 3 / 2);
+        // A change waits for the entry in flight, for the queued ones, and for its own.
+        let entry_time = sample.commit_time / (sample.queued_entries + 2);
+        if runs_late || inbox > DELAY_TARGET / 4 || (sample.queued_entries > 1 && entry_time < SLOW_ENTRY) {
             self.short_of_cpu_until = now + SIGN_HOLD_TIME;
         }
-        let delay = if self.is_short_of_cpu(now) { sample.commit_time + inbox } else { Duration::ZERO };
-        self.resize(now, delay, used);
+        if runs_late && (used >= BURST_CALLS || self.was_full) {
+            if !self.is_starved(now) && self.size == WINDOW_MAX {
+                // The first slow commit is known only when it ends, by when the window would be full.
+                self.size = STARVED_WINDOW;
+            }
+            self.starved_until = now + SIGN_HOLD_TIME;
+        }
+        let in_table =
+            if self.is_short_of_cpu(now) { sample.commit_time } else { entry_time * sample.queued_entries };
+        self.resize(inbox + in_table, used);
         (self.period_start, self.scheduled, self.was_full) = (Some(now), Duration::ZERO, false);
     }
 
-    fn resize(&mut self, now: Duration, delay: Duration, used: usize) {
+    fn resize(&mut self, delay: Duration, used: usize) {
         let size = match () {
             () if delay < DELAY_TARGET / 2 && self.was_full => self.size + self.size / 4,
             () if delay < DELAY_TARGET => self.size + self.size.div_ceil(32),
             () if used < BURST_CALLS && !self.was_full => self.size,
             () => {
-                self.late_until = now + SIGN_HOLD_TIME;
                 // The delay falls only as calls finish, so the window must not run far ahead of them.
                 (self.size.min(used) * 7 / 8).max(self.size.min(used / 2))
             }
@@ -131,12 +144,7 @@ mod tests {
         let mut window = SetupWindow::default();
         for now in (0..60_000).step_by(turn_ms).map(Duration::from_millis) {
             let commit_time = Duration::from_millis(commit_ms(window.size) as u64);
-            window.update(
-                now,
-                LoadSample { turn: TURN, commit_time, is_table_behind: false },
-                window.size,
-                true,
-            );
+            window.update(now, LoadSample { turn: TURN, commit_time, queued_entries: 0 }, window.size, true);
         }
         window.size
     }

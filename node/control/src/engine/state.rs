@@ -218,7 +218,7 @@ impl ControlPlaneState {
             departures: Arc::default(),
             carries,
         };
-        Self {
+        let state = Self {
             handles,
             subscribers,
             gate: Arc::new(gate),
@@ -226,7 +226,9 @@ impl ControlPlaneState {
             counters: OnceLock::new(),
             started: now,
             next_generation: AtomicU32::new(1),
-        }
+        };
+        state.publish_start_limits(setup_pacing::ConcurrentSetupLimits::default());
+        state
     }
 
     /// Creates the updater that applies the session table's changes to the forwarding tables, the in-memory
@@ -312,7 +314,6 @@ impl ControlPlaneState {
         for (limit, bound) in bounds {
             self.metrics.set_limit(limit, bound as u64);
         }
-        self.publish_start_limits(setup_pacing::ConcurrentSetupLimits::default());
     }
 
     /// Publishes the limits that change with the load.

@@ -304,7 +304,7 @@ impl TunnelEngine {
                 core.set_v3(settings);
             }
             core.hold_calls(holds_calls);
-            core.set_admission(overload::admission(&self.shard, now.monotonic));
+            core.set_admission(overload::admission(&self.shard));
             core.set_nas_attributes(self.nas_attributes());
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.commit_time.get());

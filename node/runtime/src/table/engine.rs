@@ -119,6 +119,12 @@ impl TableEngine {
         &mut self.replica
     }
 
+    /// Limits the changes in one log entry.
+    pub fn set_entry_capacity(&mut self, changes: usize) {
+        self.replica.set_entry_capacity(changes);
+        self.published.entry_capacity.store(changes, Relaxed);
+    }
+
     /// The last log entry whose effects have reached the rest of the node.
     pub fn handed_out(&self) -> u64 {
         self.handed_out

@@ -141,6 +141,7 @@ impl TableThread {
             applied: self.engine.handed_out(),
             health: self.registry.condition().health,
         };
+        membership.timeout_for_load = self.queues.published.mass_redial.needed_timeout(now);
         let result = membership.judge(now, self.engine.replica_mut(), own);
         self.dataplane.set_forward_until(result.forward_until);
         self.dataplane.trunks().set_lease(membership.view().fresh_until());
@@ -186,9 +187,7 @@ impl TableThread {
     }
 
     fn size_entries(&mut self, round: ApplyRoundStats) {
-        let replica = self.engine.replica_mut();
-        let capacity = self.capacity.update(round, replica.table().timers().timeout());
-        replica.set_entry_capacity(capacity);
-        self.queues.published.entry_capacity.store(capacity, Relaxed);
+        let timeout = self.engine.replica().table().timers().timeout();
+        self.engine.set_entry_capacity(self.capacity.update(round, timeout));
     }
 }

@@ -57,6 +57,8 @@ pub struct FailureDetectorOutput {
 /// Drives [`DetectorCore`] on the table thread, and publishes its results.
 #[derive(Debug)]
 pub struct FailureDetector {
+    /// The failure timeout that the present load needs.
+    pub(super) timeout_for_load: Duration,
     node: NodeId,
     members: Arc<Members>,
     core: DetectorCore,
@@ -85,6 +87,7 @@ impl FailureDetector {
         metrics.set_limit(Limit::Isolation, members.isolation_limit.as_secs());
         members.group.store(Arc::new(group));
         Self {
+            timeout_for_load: Duration::ZERO,
             node,
             core,
             lineage,
@@ -135,7 +138,7 @@ impl FailureDetector {
     pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: LocalStatus) -> FailureDetectorOutput {
         let inputs = DetectorInputs {
             own,
-            shortest_timeout: **self.members.shortest_timeout.load(),
+            shortest_timeout: self.timeout_for_load.max(**self.members.shortest_timeout.load()),
             reachability: **self.members.own_reach.load(),
             unfit: self.members.fitness().unfit(),
             witnesses: &self.members.witnesses.load(),
