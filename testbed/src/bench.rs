@@ -111,8 +111,8 @@ pub struct Options {
     /// Number of LACs that reconnect [default: one per 20 tunnels]
     #[arg(long, value_name = "N", requires = "outage")]
     outage_lacs: Option<u32>,
-    /// Measure a mass redial at three nodes with a slow RADIUS server, in the cases whose name has this text (needs
-    /// root)
+    /// Measure mass redials against each bottleneck, or only the runs that match a list such as `disk,cpu/at-once`
+    /// (needs root)
     #[arg(long, value_name = "TEXT", num_args = 0..=1, default_missing_value = "")]
     overload: Option<String>,
     /// Number of sessions in a setup rate measurement
@@ -208,11 +208,7 @@ impl Options {
         }
         if let Some(filter) = &self.overload {
             crate::chaos::prepare()?;
-            for case in overload::cases(filter)? {
-                let result = case.run(&setting)?;
-                passed &= result.sessions_and_tunnels_lost == 0;
-                self.print(&result)?;
-            }
+            passed &= overload::run(&setting, filter, |result| Ok(self.print(result)?))?;
         }
         if let Some(count) = self.probes {
             let result = probes::probes(&setting, count)?;

@@ -1,154 +1,233 @@
-//! `bench --overload`: all lines of nine LACs dial three nodes at once, and redial until they are online. RADIUS is the
-//! bottleneck. A tenth LAC places two calls per second meanwhile.
+//! `bench --overload`: the lines of up to nine LACs dial faster than a bottleneck allows, and redial until they are
+//! online. Each tunnel already has one session. A tenth LAC places two calls per second meanwhile.
 
+mod cases;
+mod cpu_quota;
+mod plot;
+mod server;
 mod slow_radius;
 
-use std::collections::VecDeque;
 use std::fmt;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::{CORE, ChaosLab, ChaosLabSettings, FIRST_LAC};
-use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator, SimulatorReport};
+use holdfast_lab::cluster::FIRST_LAC;
+use holdfast_lab::cluster::standing_checks::InvariantChecks;
+use holdfast_lab::load_generator::{Command, LoadGeneratorConfig, Simulator};
 use serde::Serialize;
 
-use self::slow_radius::ServerSpeed;
+use self::cases::{CASES, Case, Load};
+use self::server::ServerUnderTest;
 use super::BenchParams;
-use super::radius::SECRET;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const REDIALLING_LACS: u16 = 9;
-const RADIUS_PORT: u16 = 1812;
-const REDIAL_AFTER: Duration = Duration::from_secs(4);
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a run may last after the server has begun to work.
-const TIME_LIMIT: Duration = Duration::from_secs(120);
+const QUIET_TUNNELS: u32 = 10;
 const QUIET_CALLS_PER_SECOND: f64 = 2.0;
 const QUIET_SETUP_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The progress is recorded at this interval. After two, the problems are read and the leader may be killed.
+const STEP: Duration = Duration::from_secs(5);
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(60);
 
-const CASES: [Case; 3] = [
-    Case::new("radius-slow", 3_000, (1, 25), 0),
-    Case::new("radius-stall", 6_000, (1, 10), 20),
-    Case::new("radius-parallel", 6_000, (2_000, 2_000), 0),
-];
-
-#[derive(Clone, Copy, Debug)]
-pub struct Case {
-    name: &'static str,
-    lines: u32,
-    server: ServerSpeed,
-}
-
-/// Times count from the end of the server's stall.
-#[derive(Debug, Serialize)]
+/// Times count from the end of the RADIUS server's stall.
+#[derive(Debug, Default, Serialize)]
 pub struct OverloadResult {
     case: &'static str,
+    load: String,
     lines: u32,
     online: u64,
     seconds: f64,
     logins_per_second: f64,
     capacity_per_second: f64,
+    online_every_5_s: Vec<u64>,
     calls_failed: u64,
     quiet_calls: u64,
     quiet_calls_in_time: usize,
-    pub sessions_and_tunnels_lost: u64,
+    /// The setup time of each of these calls, if it got online.
+    quiet_setups_ms: Vec<Option<u32>>,
+    sessions_and_tunnels_lost: u64,
+    peak_memory_mb: u64,
+    problems: Vec<String>,
+    /// Withdrawn routes, and violations of the standing checks.
+    faults: Vec<String>,
 }
 
-/// The cases whose name contains `filter`.
-pub fn cases(filter: &str) -> Result<Vec<Case>> {
-    let found = Vec::from_iter(CASES.into_iter().filter(|case| case.name.contains(filter)));
-    match found.is_empty() {
+/// Runs what `filter` selects: a list of texts that are matched against `CASE/LOAD`. Returns whether Holdfast has kept
+/// all established service.
+pub fn run(
+    setting: &BenchParams,
+    filter: &str,
+    print: impl Fn(&OverloadResult) -> Result<()>,
+) -> Result<bool> {
+    let is_selected =
+        |case: &Case, load| filter.split(',').any(|text| format!("{}/{load}", case.name).contains(text));
+    let (mut results, mut passed) = (Vec::new(), true);
+    for case in CASES.iter().filter(|case| case.loads.iter().any(|load| is_selected(case, *load))) {
+        let mut capacity = None;
+        for &load in case.loads.iter().filter(|load| **load == Load::Paced || is_selected(case, **load)) {
+            let mut result = Run::prepare(case, setting)?.measure(load, capacity.unwrap_or_default())?;
+            result.capacity_per_second = *capacity.get_or_insert(result.logins_per_second);
+            passed &=
+                case.nodes.is_none() || (result.sessions_and_tunnels_lost == 0 && result.faults.is_empty());
+            print(&result)?;
+            results.push(result);
+        }
+    }
+    if let Some(svg) = plot::draw(&results) {
+        let file = setting.testbed.with_file_name("overload.svg");
+        std::fs::write(&file, svg)?;
+        eprintln!("The plot is in {}", file.display());
+    }
+    match results.is_empty() {
         true => {
             Err(format!("no case matches {filter:?}; the cases are {:?}", CASES.map(|case| case.name)).into())
         }
-        false => Ok(found),
+        false => Ok(passed),
     }
 }
 
-impl Case {
-    const fn new(name: &'static str, lines: u32, (threads, login_ms): (usize, u64), stall_s: u64) -> Self {
-        let (per_login, stall) = (Duration::from_millis(login_ms), Duration::from_secs(stall_s));
-        Self { name, lines, server: ServerSpeed { threads, per_login, stall } }
-    }
+/// The LACs must be dropped before the lab.
+struct Run<'a> {
+    case: &'a Case,
+    storm: Simulator,
+    quiet: Simulator,
+    server: ServerUnderTest,
+}
 
-    pub fn run(self, setting: &BenchParams) -> Result<OverloadResult> {
-        let sections =
-            format!("[[radius]]\naddress = '{CORE}'\nacct_port = {RADIUS_PORT}\nsecret = '{SECRET}'\n");
-        let program = setting.program.clone();
-        let bed = ChaosLab::build(&ChaosLabSettings {
-            program,
-            nodes: 3,
-            bfd_ms: 300,
-            sections,
-            ..Default::default()
-        })?;
-        let spawn = |user: &str, first: u16, lacs: u16| {
-            let source = Ipv4Addr::from_bits(FIRST_LAC.to_bits() + u32::from(first)).into();
-            let (tunnels, sessions) = (3 * u32::from(lacs), self.lines);
+impl<'a> Run<'a> {
+    fn prepare(case: &'a Case, setting: &BenchParams) -> Result<Self> {
+        let server = ServerUnderTest::start(case, &setting.program)?;
+        let spawn = |plan: LoadGeneratorConfig| -> Result<Simulator> {
             let plan =
-                LoadGeneratorConfig { user: user.into(), source, lacs, tunnels, sessions, ..bed.plan() };
-            Simulator::spawn_by(bed.lac.command(&setting.testbed), &plan)
+                LoadGeneratorConfig { sessions: plan.tunnels + case.lines, hello_interval: 10, ..plan };
+            let mut lacs = Simulator::spawn_by(server.bed.lac.command(&setting.testbed), &plan)?;
+            // l2tpns opens only one tunnel of a LAC at a time.
+            lacs.dial(plan.tunnels, Some(case.nodes.map_or(1, |_| case.paced_calls)))?;
+            let all = u64::from(plan.tunnels);
+            lacs.wait_until("a session in each tunnel", WARM_UP_TIMEOUT, |report| {
+                report.sessions_open == all
+            })?;
+            Ok(lacs)
         };
-        let (mut storm, mut quiet) =
-            (spawn("line%", 0, REDIALLING_LACS)?, spawn("quiet%", REDIALLING_LACS, 1)?);
-        let _server = self.server.start(bed.core.enter(|| UdpSocket::bind((CORE, RADIUS_PORT)))??)?;
-        let (report, seconds) = self.redial(&mut storm, &mut quiet)?;
-        quiet.dial(0, None)?;
-        let logins = report.sessions_open + quiet.report()?.sessions_open;
-        std::thread::sleep(QUIET_SETUP_MAX);
-        let setups = quiet.sessions()?.into_iter().filter_map(|session| session.setup_ms);
-        let ends = [storm.report()?, quiet.report()?];
-        Ok(OverloadResult {
-            case: self.name,
-            lines: self.lines,
-            online: report.sessions_open,
-            seconds,
-            logins_per_second: logins as f64 / seconds,
-            capacity_per_second: self.server.capacity(),
-            calls_failed: report.sessions_failed,
-            quiet_calls: ends[1].sessions_asked,
-            quiet_calls_in_time: setups.filter(|ms| *ms <= QUIET_SETUP_MAX.as_millis() as f64).count(),
-            sessions_and_tunnels_lost: ends.iter().map(|end| end.sessions_lost + end.tunnels_lost).sum(),
-        })
+        let storm = spawn(LoadGeneratorConfig {
+            user: "line%".into(),
+            lacs: REDIALLING_LACS,
+            tunnels: case.tunnels,
+            receive_window: case.lac_window,
+            round_trip_ms: case.round_trip_ms,
+            proxy: case.proxy,
+            redial: true,
+            ..server.plan()
+        })?;
+        let quiet = spawn(LoadGeneratorConfig {
+            user: "other%".into(),
+            host_name: "quiet".into(),
+            source: Ipv4Addr::from_bits(FIRST_LAC.to_bits() + u32::from(REDIALLING_LACS)).into(),
+            lacs: 1,
+            tunnels: QUIET_TUNNELS,
+            ..server.plan()
+        })?;
+        Ok(Self { case, storm, quiet, server })
     }
 
-    /// Returns the report when all lines are online or the time is up, and the seconds until then.
-    fn redial(self, storm: &mut Simulator, quiet: &mut Simulator) -> Result<(SimulatorReport, f64)> {
-        let works_from = Instant::now() + self.server.stall;
-        let (mut failures, mut quiet) = (VecDeque::new(), Some(quiet));
-        storm.dial(self.lines, None)?;
-        loop {
+    fn measure(mut self, load: Load, capacity: f64) -> Result<OverloadResult> {
+        let (case, log_ends) = (self.case, self.server.bed.log_ends());
+        let checks = case.radius.is_none().then(|| InvariantChecks::begin(&self.server.bed)).transpose()?;
+        let mut result = self.offer(load, capacity)?;
+        self.storm.dial(0, None)?;
+        self.quiet.dial(0, None)?;
+        // A call that is still pending afterwards counts as late.
+        let _ =
+            self.quiet.wait_until("the last calls", QUIET_SETUP_MAX, |report| report.sessions_pending == 0);
+        let ends = [self.storm.report()?, self.quiet.report()?];
+        let calls = self
+            .quiet
+            .sessions()?
+            .into_iter()
+            .take(ends[1].sessions_asked as usize)
+            .skip(QUIET_TUNNELS as usize);
+        result.quiet_setups_ms = calls.map(|call| call.setup_ms.map(|ms| ms as u32)).collect();
+        let setups = result.quiet_setups_ms.iter().flatten();
+        result.quiet_calls_in_time =
+            setups.filter(|ms| u128::from(**ms) <= QUIET_SETUP_MAX.as_millis()).count();
+        result.quiet_calls = result.quiet_setups_ms.len() as u64;
+        result.calls_failed = ends[0].sessions_failed;
+        result.sessions_and_tunnels_lost = ends.iter().map(|end| end.sessions_lost + end.tunnels_lost).sum();
+        result.peak_memory_mb = self.server.peak_memory_mb();
+        result.faults = self.server.bed.withdrawals(log_ends);
+        if let Some(mut checks) = checks {
+            self.quiet.request(&Command::Close)?;
+            result.faults.extend(checks.finish(&self.server.bed, &mut self.storm)?);
+        }
+        Ok(OverloadResult { case: case.name, load: load.to_string(), lines: case.lines, ..result })
+    }
+
+    /// Starts the calls, and watches them for a time that depends on the load.
+    fn offer(&mut self, load: Load, capacity: f64) -> Result<OverloadResult> {
+        let (case, is_paced) = (self.case, load == Load::Paced);
+        // The capacity is that of the nodes that remain.
+        if is_paced && case.kills_leader {
+            self.server.kill_leader()?;
+            std::thread::sleep(STEP);
+        }
+        let stall = if is_paced { Duration::ZERO } else { case.radius_stall };
+        self.server.throttle(case, Instant::now() + stall)?;
+        if case.has_slow_disks {
+            // The cluster adapts its timers to the disks.
+            std::thread::sleep(2 * STEP);
+        }
+        let steps = match load {
+            Load::Paced => self.storm.dial(case.lines, Some(case.paced_calls)).map(|()| 4),
+            Load::Times(factor) => {
+                self.storm.dial_paced(case.lines, capacity * f64::from(factor)).map(|()| 9)
+            }
+            Load::AtOnce => self.storm.dial(case.lines, None).map(|()| 24),
+        }?;
+        std::thread::sleep(stall);
+        self.quiet.dial_paced(case.lines, QUIET_CALLS_PER_SECOND)?;
+        self.watch(steps, case.kills_leader && !is_paced)
+    }
+
+    fn watch(&mut self, steps: usize, kills_leader: bool) -> Result<OverloadResult> {
+        let (start, mut result) = (Instant::now(), OverloadResult::default());
+        while result.online < self.case.lines.into() && result.online_every_5_s.len() < steps {
             std::thread::sleep(POLL_INTERVAL);
-            let (report, now) = (storm.report()?, Instant::now());
-            if report.sessions_open == u64::from(self.lines) || now > works_from + TIME_LIMIT {
-                return Ok((report, works_from.elapsed().as_secs_f64()));
+            result.online = self.storm.report()?.sessions_open.saturating_sub(self.case.tunnels.into());
+            result.seconds = start.elapsed().as_secs_f64();
+            if start.elapsed() < STEP * (result.online_every_5_s.len() as u32 + 1) {
+                continue;
             }
-            if let Some(quiet) = quiet.take_if(|_| now >= works_from) {
-                quiet.dial_paced(self.lines, QUIET_CALLS_PER_SECOND)?;
-            }
-            failures.push_back((now + REDIAL_AFTER, report.sessions_failed));
-            if let Some((_, failed)) =
-                std::iter::from_fn(|| failures.pop_front_if(|(due, _)| *due <= now)).last()
-            {
-                storm.dial(
-                    (u64::from(self.lines) + failed).saturating_sub(report.sessions_asked) as u32,
-                    None,
-                )?;
+            result.online_every_5_s.push(result.online);
+            if result.online_every_5_s.len() == 2 {
+                result.problems = self.server.problems()?;
+                kills_leader.then(|| self.server.kill_leader()).transpose()?;
             }
         }
+        let quiet = self.quiet.report()?.sessions_open.saturating_sub(QUIET_TUNNELS.into());
+        Ok(OverloadResult { logins_per_second: (result.online + quiet) as f64 / result.seconds, ..result })
     }
 }
 
 impl fmt::Display for OverloadResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { case, lines, online, seconds, calls_failed, quiet_calls, quiet_calls_in_time, .. } = self;
+        let Self {
+            case, load, lines, online, seconds, calls_failed, quiet_calls, quiet_calls_in_time, ..
+        } = self;
         write!(
             f,
-            "{case}: {online} of {lines} lines online after {seconds:.1} s; {:.1} logins/s at a capacity of {:.0}; \
-             {calls_failed} calls failed; {quiet_calls_in_time} of {quiet_calls} calls of the quiet LAC online within \
-             {QUIET_SETUP_MAX:?}; {} sessions or tunnels lost",
-            self.logins_per_second, self.capacity_per_second, self.sessions_and_tunnels_lost
-        )
+            "{case}/{load}: {:.1} logins/s, {:.0} % of the capacity; {online} of {lines} lines online after \
+             {seconds:.0} s; {calls_failed} calls failed; {quiet_calls_in_time} of {quiet_calls} calls of the quiet LAC \
+             online within {QUIET_SETUP_MAX:?}; {} sessions or tunnels lost; at most {} MB per node\n    \
+             online every {STEP:?}: {:?}",
+            self.logins_per_second,
+            100.0 * self.logins_per_second / self.capacity_per_second,
+            self.sessions_and_tunnels_lost,
+            self.peak_memory_mb,
+            self.online_every_5_s
+        )?;
+        self.problems.iter().try_for_each(|text| write!(f, "\n    reported: {text}"))?;
+        self.faults.iter().try_for_each(|text| write!(f, "\n    FAILED: {text}"))
     }
 }

@@ -14,6 +14,7 @@ use crate::restart::Error;
 
 /// Timeout for all sessions to come up.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(180);
+const STOPS_SENT_AFTER: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Result of one setup measurement.
@@ -89,6 +90,8 @@ pub(super) fn measure_on_node(
 ) -> Result<SessionSetupResult, Error> {
     let mut simulator = start_simulator(setting, node, setting.sessions.max(setting.tunnels))?;
     open_tunnels(&mut simulator, setting.tunnels)?;
+    // The measured logins have the same user, and would wait for the Stops of the calls that opened the tunnels.
+    std::thread::sleep(STOPS_SENT_AFTER);
     let result = measure(&mut simulator, setting)?;
     hang_up_all(&mut simulator)?;
     Ok(result)

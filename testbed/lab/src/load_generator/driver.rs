@@ -126,8 +126,10 @@ impl FleetIoDriver {
         let sources = sockets.iter().map(UdpSocket::local_addr).collect::<io::Result<Vec<_>>>()?;
         port.write_line(&OutputLine::Event(Event::Ready { sources }))?;
         Ok(Self {
-            inbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(1)),
-            outbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(2)),
+            inbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(1))
+                .with_latency(Duration::from_millis(plan.round_trip_ms) / 2),
+            outbound: ImpairedLink::new(plan.impairment, plan.seed.wrapping_add(2))
+                .with_latency(Duration::from_millis(plan.round_trip_ms) / 2),
             fleet: LacFleet::new(plan),
             sockets,
             origin: Instant::now(),

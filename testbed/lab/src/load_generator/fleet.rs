@@ -273,6 +273,7 @@ impl LacFleet {
     fn handle_subscriber_timeout(&mut self, now: Duration, index: u32) {
         self.drive_client(now, index, |client, ctx| client.handle_timeout(ctx));
         self.send_due_ping(now, index);
+        self.run_redial_timer(now, index);
         self.schedule_subscriber_timer(index);
     }
 

@@ -52,6 +52,7 @@ pub struct ImpairedLink<T> {
     rng: StdRng,
     delayed: BinaryHeap<Reverse<DelayedItem<T>>>,
     offered: u64,
+    latency: Duration,
     /// Datagrams dropped on purpose.
     pub dropped: u64,
 }
@@ -60,7 +61,12 @@ impl<T: Clone> ImpairedLink<T> {
     /// Creates a link whose faults are drawn from `seed`.
     pub fn new(impairment: Impairment, seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed);
-        Self { impairment, rng, delayed: BinaryHeap::new(), offered: 0, dropped: 0 }
+        Self { impairment, rng, delayed: BinaryHeap::new(), offered: 0, latency: Duration::ZERO, dropped: 0 }
+    }
+
+    /// Delays every datagram.
+    pub fn with_latency(self, latency: Duration) -> Self {
+        Self { latency, ..self }
     }
 
     /// Changes the faults. Datagrams that are already delayed keep their delivery time.
@@ -76,7 +82,7 @@ impl<T: Clone> ImpairedLink<T> {
     /// Sends `item` over the link. Calls `pass` for each copy that is delivered immediately: zero, one or two
     /// times.
     pub fn offer(&mut self, now: Duration, item: T, mut pass: impl FnMut(T)) {
-        if self.impairment == Impairment::default() {
+        if self.impairment == Impairment::default() && self.latency.is_zero() {
             return pass(item);
         }
         self.offered += 1;
@@ -102,9 +108,11 @@ impl<T: Clone> ImpairedLink<T> {
     }
 
     fn route(&mut self, now: Duration, item: T, pass: &mut impl FnMut(T)) {
-        if self.delayed.len() < MAX_DELAYED && self.chance(self.impairment.reordering) {
-            let micros = self.rng.random_range(0..=self.impairment.delay_ms * 1000);
-            let due = now + Duration::from_micros(micros);
+        let is_reordered = self.chance(self.impairment.reordering);
+        if self.delayed.len() < MAX_DELAYED && (is_reordered || !self.latency.is_zero()) {
+            let micros =
+                if is_reordered { self.rng.random_range(0..=self.impairment.delay_ms * 1000) } else { 0 };
+            let due = now + self.latency + Duration::from_micros(micros);
             self.delayed.push(Reverse(DelayedItem { due, order: self.offered, item }));
         } else {
             pass(item);

@@ -110,6 +110,12 @@ pub struct LoadGeneratorConfig {
     /// Host to ping [default: the LNS's address inside the session]
     #[arg(long)]
     pub ping_host: Option<Ipv4Addr>,
+    /// Give up a call that is not online after 30 seconds, and repeat a failed call 2 to 6 seconds later
+    #[arg(long)]
+    pub redial: bool,
+    /// Round-trip time to add, in milliseconds
+    #[arg(long, default_value_t = 0)]
+    pub round_trip_ms: u64,
     /// Random seed
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
@@ -148,6 +154,8 @@ impl Default for LoadGeneratorConfig {
             hello_interval: 60,
             ping_interval_ms: 0,
             ping_host: None,
+            redial: false,
+            round_trip_ms: 0,
             seed: 1,
             impairment: Impairment::default(),
         }

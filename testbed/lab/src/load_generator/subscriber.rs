@@ -149,6 +149,8 @@ pub struct Subscriber {
     /// Ping totals of ended calls.
     pub past: PingState,
     pub reminder: ArmedTimer,
+    /// When to give up the pending call, or to repeat the failed one.
+    pub redial_timer: Option<Duration>,
 }
 
 impl Subscriber {
@@ -164,6 +166,7 @@ impl Subscriber {
             address: None,
             past: PingState::default(),
             reminder: ArmedTimer::default(),
+            redial_timer: None,
         }
     }
 
@@ -188,9 +191,9 @@ impl Subscriber {
     }
 
     pub fn poll_timeout(&self) -> Option<Duration> {
-        let call = self.call.as_ref()?;
+        let Some(call) = &self.call else { return self.redial_timer };
         let client = call.client.as_ref().and_then(Client::poll_timeout);
-        [client, call.ping.next].into_iter().flatten().min()
+        [client, call.ping.next, self.redial_timer].into_iter().flatten().min()
     }
 
     /// Ends the call and adds its ping statistics to the totals.

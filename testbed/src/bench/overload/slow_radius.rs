@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::net::UdpSocket;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Code;
@@ -16,35 +16,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub struct ServerSpeed {
     pub threads: usize,
     pub per_login: Duration,
-    /// The server begins to work after this time.
-    pub stall: Duration,
 }
 
 impl ServerSpeed {
-    /// Logins per second.
-    pub fn capacity(self) -> f64 {
-        self.threads as f64 / self.per_login.as_secs_f64()
-    }
-
-    /// Serves until the returned handle is dropped.
-    pub fn start(self, socket: UdpSocket) -> std::io::Result<Arc<()>> {
+    /// Serves until the returned handle is dropped. The server stalls until the time that is stored in it.
+    pub fn start(self, socket: UdpSocket) -> std::io::Result<Arc<OnceLock<Instant>>> {
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
-        let handle = Arc::new(());
+        let handle = Arc::new(OnceLock::new());
         let wanted = Arc::downgrade(&handle);
         std::thread::spawn(move || self.serve(&socket, &wanted));
         Ok(handle)
     }
 
-    fn serve(self, socket: &UdpSocket, wanted: &Weak<()>) {
-        let mut free_at = VecDeque::from(vec![Instant::now() + self.stall; self.threads]);
+    fn serve(self, socket: &UdpSocket, wanted: &Weak<OnceLock<Instant>>) {
+        let mut free_at = VecDeque::from(vec![Instant::now(); self.threads]);
         let (mut buffer, mut replies) = ([0; 4096], VecDeque::new());
-        while wanted.strong_count() > 0 {
+        while let Some(stall) = wanted.upgrade() {
             if let Ok((length, from)) = socket.recv_from(&mut buffer)
                 && let Some(reply) = answer(&buffer[..length], None)
             {
                 match free_at.pop_front_if(|_| reply[0] == Code::ACCESS_ACCEPT.0) {
                     Some(free) => {
-                        let done = free.max(Instant::now()) + self.per_login;
+                        let done =
+                            stall.get().into_iter().copied().fold(free.max(Instant::now()), Instant::max)
+                                + self.per_login;
                         free_at.push_back(done);
                         replies.push_back((done, from, reply));
                     }

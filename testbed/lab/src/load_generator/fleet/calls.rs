@@ -289,6 +289,7 @@ impl LacFleet {
             }
         };
         subscriber.end_call(state, reason, now);
+        self.schedule_redial(now, index);
     }
 
     pub(super) fn release_address(&mut self, index: u32) {

@@ -12,6 +12,9 @@ use super::LacFleet;
 
 /// Maximum number of calls placed in one pass, so that replies are read in between.
 const MAX_PER_PASS: u32 = 256;
+/// The timers of subscribers who redial.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const REDIAL_AFTER: std::ops::Range<Duration> = Duration::from_secs(2)..Duration::from_secs(6);
 
 /// Calls still to be placed, and how fast.
 #[derive(Debug, Default)]
@@ -85,7 +88,9 @@ impl LacFleet {
         let subscriber = &mut self.subscribers[index as usize];
         subscriber.state = SessionState::Pending;
         subscriber.renegotiated = false;
+        subscriber.redial_timer = self.plan.redial.then(|| now + CALL_TIMEOUT);
         let tunnel = subscriber.tunnel;
+        self.schedule_subscriber_timer(index);
         self.counts.requested += 1;
         self.counts.pending += 1;
         match self.tunnels[tunnel as usize].state {
@@ -98,6 +103,25 @@ impl LacFleet {
                 self.tunnels[tunnel as usize].waiting.push(index);
                 self.open_tunnel(now, tunnel);
             }
+        }
+    }
+
+    pub(super) fn schedule_redial(&mut self, now: Duration, index: u32) {
+        let subscriber = &mut self.subscribers[index as usize];
+        let redials = self.plan.redial && subscriber.state != SessionState::Idle;
+        subscriber.redial_timer = redials.then(|| now + self.rng.random_range(REDIAL_AFTER));
+        self.schedule_subscriber_timer(index);
+    }
+
+    pub(super) fn run_redial_timer(&mut self, now: Duration, index: u32) {
+        let subscriber = &mut self.subscribers[index as usize];
+        match (subscriber.redial_timer.take_if(|at| *at <= now), &subscriber.call) {
+            (None, _) => {}
+            (Some(_), Some(call)) if call.established => {}
+            (Some(_), Some(_)) => self.disconnect(now, index, Some("not online in time".into())),
+            (Some(_), None) if subscriber.is_idle() => self.call(now, index),
+            // The tunnel is still being opened.
+            (Some(_), None) => subscriber.redial_timer = Some(now + CALL_TIMEOUT),
         }
     }
 
@@ -172,6 +196,7 @@ impl LacFleet {
     /// Ends every tunnel by StopCCN.
     pub fn close(&mut self, now: Duration) {
         self.dialler.remaining = 0;
+        self.subscribers.iter_mut().for_each(|subscriber| subscriber.redial_timer = None);
         for index in 0..self.tunnels.len() as u32 {
             let tunnel = &mut self.tunnels[index as usize];
             if !matches!(tunnel.state, State::Established | State::WaitReply) {
