@@ -32,5 +32,5 @@ pub use network::NetworkHost;
 pub use node::{CrashKind, Machine};
 pub use obstacles::{Excuse, ExcuseCounts, Peer, Scope};
 pub use run::{InvariantFailure, RunResult, run};
-pub use setup::{NetworkConditions, SimulationParams};
+pub use setup::{Bottlenecks, NetworkConditions, SimulationParams};
 pub use world::{MembershipCommand, OperatorCommand, ThrottleCycle, TimingFault, World};

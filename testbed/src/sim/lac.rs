@@ -142,6 +142,12 @@ impl Lac {
         self.action_at = None;
     }
 
+    /// Adds subscribers who dial at this interval. Their user names must be configured.
+    pub fn add_subscribers(&mut self, now: Duration, count: u32, interval: Duration) {
+        self.subscribers
+            .extend((0..count).map(|rank| SubscriberDialState::Waiting { until: now + interval * rank }));
+    }
+
     /// Closes the tunnel, and opens no other.
     pub fn leave(&mut self, now: Duration) {
         self.has_left = true;

@@ -52,6 +52,9 @@ use tokio::sync::oneshot;
 use self::actors::Shard;
 use self::packets::SimulatedPacketPath;
 
+/// The changes per log entry at which the daemon arrives on a slow host.
+const SLOW_ENTRY_CAPACITY: usize = 64;
+
 /// A packet that the node sends, or an internal event that tests check.
 pub enum Event {
     /// A control message. `tunnel` is `None` for the refusal of an SCCRQ.
@@ -281,7 +284,7 @@ impl Runtime {
     /// Queues a packet for the control plane of its shard.
     pub fn handle_packet(&mut self, packet: InboundMessage) {
         let shard = relay_codec::tunnel_of(&packet).map_or(0, |tunnel| tunnel.shard(self.shards.len()));
-        self.shards[shard].packets.push_back(packet);
+        self.shards[shard].queue_packet(packet);
     }
 
     /// Runs the shards' periodic work, and queues the delayed messages that are due.
@@ -298,7 +301,20 @@ impl Runtime {
 
     /// Delivers one input to one engine. Returns `false` if no input is queued.
     pub fn step(&mut self) -> bool {
-        self.shards.iter_mut().any(|shard| shard.step(&mut self.events))
+        self.step_with(&|_| false)
+    }
+
+    /// Like [`Self::step`]. `is_queued` tells whether a RADIUS request waits for a busy server.
+    pub fn step_with(&mut self, is_queued: &dyn Fn(u64) -> bool) -> bool {
+        self.shards.iter_mut().any(|shard| shard.step(is_queued, &mut self.events))
+    }
+
+    /// From now on, the shards need time for their inputs, and their queues can overflow.
+    pub fn set_cpu_per_step(&mut self, cost: Duration) {
+        self.shards.iter_mut().for_each(|shard| shard.cpu_per_step = cost);
+        if !cost.is_zero() {
+            self.table.set_entry_capacity(SLOW_ENTRY_CAPACITY);
+        }
     }
 
     pub fn take_events(&mut self) -> Vec<Event> {

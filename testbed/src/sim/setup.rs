@@ -22,6 +22,17 @@ pub struct NetworkConditions {
     pub most: Duration,
 }
 
+/// What limits the rate of calls. By default, nothing takes time.
+#[derive(Clone, Debug, Default)]
+pub struct Bottlenecks {
+    /// The CPU time for one input of an engine. One output of the table takes half of it.
+    pub cpu_per_step: Duration,
+    /// The RADIUS servers take this long for each login, one at a time.
+    pub radius_per_login: Duration,
+    /// When they have served the queue that all nodes share.
+    pub radius_free_at: std::sync::Arc<std::sync::Mutex<Duration>>,
+}
+
 /// Parameters of one simulation run.
 #[derive(Clone, Debug)]
 pub struct SimulationParams {
@@ -96,6 +107,7 @@ pub struct SimulationParams {
     pub first_version: Option<u32>,
     /// The make of all LACs. With `None`, each LAC draws one.
     pub vendor: Option<VendorProfile>,
+    pub bottlenecks: Bottlenecks,
     pub bug: Option<Bug>,
     /// Range of virtual time whose events are printed.
     pub trace: Option<Range<Duration>>,
@@ -244,6 +256,7 @@ impl SimulationParams {
             vrfs,
             first_version: None,
             vendor: None,
+            bottlenecks: Bottlenecks::default(),
             bug,
             trace: None,
         }

@@ -318,6 +318,12 @@ impl World {
         number
     }
 
+    /// See [`Lac::add_subscribers`].
+    pub fn add_subscribers(&mut self, lac: usize, count: u32, interval: Duration) {
+        self.lacs[lac].add_subscribers(self.now, count, interval);
+        self.flush_lac(lac);
+    }
+
     /// Ends the fault phase: restarts or resumes all nodes, repairs the network, and stops random hang-ups.
     pub fn end_faults(&mut self) {
         self.faults_active = false;

@@ -247,7 +247,9 @@ impl Process {
                 applied: self.runtime.table.handed_out(),
                 health: self.health.health,
             },
-            shortest_timeout: self.shortest_timeout,
+            shortest_timeout: self
+                .shortest_timeout
+                .max(self.runtime.shared.table.published().mass_redial.needed_timeout(self.now)),
             reachability: self.watch.reach.unwrap_or_default(),
             unfit: Default::default(),
             witnesses: &self.witnesses,

@@ -93,6 +93,9 @@ pub struct Process {
     pub(super) loses_proposals: bool,
     /// The table's thread waits for its disk.
     pub(super) busy: bool,
+    pub(super) cpu_per_step: Duration,
+    /// It waits for its CPU time instead.
+    pub(super) has_used_cpu: bool,
     /// End of a disk stall, in simulation time.
     pub(super) disk_stalled_until: Duration,
     pub(super) groups: Vec<Ownership>,
@@ -169,6 +172,8 @@ impl Process {
             inbox: VecDeque::new(),
             loses_proposals: setup.loses_proposals,
             busy: false,
+            has_used_cpu: false,
+            cpu_per_step: setup.bottlenecks.cpu_per_step,
             disk_stalled_until: Duration::ZERO,
             groups: Vec::new(),
             counters,
@@ -188,12 +193,18 @@ impl Process {
         let published = process.runtime.shared.table.published();
         process.topics.listen(Topic::LastHeard, published.accounting.stop_times.clone());
         process.topics.listen(Topic::Discarded, published.ride_through.discarded.clone());
+        process.topics.listen(Topic::MassRedial, published.mass_redial.clone());
+        process.runtime.set_cpu_per_step(process.cpu_per_step);
         process.read_table();
         process
     }
 
     pub fn replica(&self) -> &Replica {
         self.runtime.table.replica()
+    }
+
+    pub fn mass_redial(&self) -> Option<holdfast_runtime::table::mass_redial::MassRedial> {
+        self.runtime.shared.table.published().mass_redial.current()
     }
 
     /// Returns the boot number, which distinguishes the successive processes of a node.
@@ -260,7 +271,7 @@ impl Process {
     /// Runs the engines and the table's thread until both have to wait.
     pub(super) fn drain(&mut self) {
         loop {
-            while self.runtime.step() {}
+            self.run_engines();
             let events = self.runtime.take_events();
             let may_have_answers = !events.is_empty();
             events.into_iter().for_each(|event| self.on_event(event));

@@ -17,7 +17,7 @@ use super::process::{Process, ProcessOutput};
 use crate::sim::configuration::{QUOTA_BYTES, RADIUS_SECRET as SECRET, has_quota, user_number};
 use crate::sim::facts::ObservedEvent;
 use crate::sim::rng::SimRng;
-use crate::sim::setup::SimulationParams;
+use crate::sim::setup::{Bottlenecks, SimulationParams};
 
 /// Probabilities per mille during the fault phase: a packet is lost in either direction, a reply is
 /// duplicated, a request is rejected.
@@ -54,6 +54,7 @@ pub(super) struct SimulatedRadius {
     /// The servers have no faults after this time.
     faults_end: Duration,
     has_quotas: bool,
+    speed: Bottlenecks,
     /// Counter that makes each Access-Accept of a run unique.
     accepts: u64,
     rng: SimRng,
@@ -75,9 +76,19 @@ impl SimulatedRadius {
             in_flight: Vec::new(),
             faults_end: setup.fault_phase,
             has_quotas: setup.quotas,
+            speed: setup.bottlenecks.clone(),
             accepts: rng.seed(),
             rng,
         }
+    }
+
+    /// Puts a request into the servers' queue, and returns the time until it is served.
+    fn enqueue(&self, sim_time: Duration) -> Duration {
+        let mut free_at = self.speed.radius_free_at.lock().expect("not poisoned");
+        if !self.speed.radius_per_login.is_zero() {
+            *free_at = sim_time.max(*free_at) + self.speed.radius_per_login;
+        }
+        free_at.saturating_sub(sim_time)
     }
 
     fn answer(&mut self, token: u64, answer: RadiusOutcome) {
@@ -94,6 +105,11 @@ impl Process {
         let submitted = client.ask(self.now, &mut || random(rng), request);
         submitted.expect("servers are configured and the queue has space");
         self.drain_client();
+    }
+
+    /// Runs the engines, as far as their CPU time allows.
+    pub(super) fn run_engines(&mut self) {
+        while self.runtime.step_with(&|token| self.radius.client.is_queued(token)) {}
     }
 
     /// Delivers the replies that are due, and runs the client's timers.
@@ -122,6 +138,7 @@ impl Process {
                 Output::Unanswered { token, .. } => {
                     self.radius.answer(token, RadiusOutcome::None(RadiusFailure::Silence))
                 }
+                Output::Shed { token } => self.radius.answer(token, RadiusOutcome::None(RadiusFailure::Shed)),
                 Output::Changed { .. }
                 | Output::Dropped { .. }
                 | Output::Unwanted { .. }
@@ -140,6 +157,7 @@ impl Process {
             self.radius.client.endpoint(endpoint).is_some_and(|server| server.address.ip() == FIRST_SERVER);
         let request = verify_request(octets, SECRET.as_bytes()).expect("the client signs what it sends");
         let user = request.first(attribute::USER_NAME).and_then(|name| user_number(name.value));
+        let served_at = self.now + self.radius.enqueue(self.sim_time);
         let rng = &mut self.radius.rng;
         let lost = (0..2).any(|_| rng.happens(LOSS_PER_MILLE));
         if faults_active && (lost || (first && into_span < OUTAGE_DURATION)) {
@@ -149,7 +167,7 @@ impl Process {
         let (least, most) =
             if faults_active && rng.happens(SLOW_REPLY_PER_MILLE) { SLOW_REPLY_MS } else { FAST_REPLY_MS };
         let times = 1 + usize::from(faults_active && rng.happens(DUPLICATE_PER_MILLE));
-        let arrivals: Vec<Duration> = (0..times).map(|_| self.now + rng.millis(least, most)).collect();
+        let arrivals: Vec<Duration> = (0..times).map(|_| served_at + rng.millis(least, most)).collect();
         self.out.extend(
             user.filter(|_| refused || (least, most) == SLOW_REPLY_MS).map(ProcessOutput::RadiusFault),
         );

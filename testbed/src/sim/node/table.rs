@@ -22,6 +22,7 @@ use crate::sim::facts::ObservedEvent;
 const YIELD_PER_MILLE: u64 = 20;
 const PAUSE: Duration = Duration::from_micros(300);
 
+const TIME_SLICE: Duration = Duration::from_millis(5);
 /// Applies to runs with `SimulationParams::loses_proposals`.
 const LOST_PROPOSALS_PER_MILLE: u64 = 200;
 
@@ -89,7 +90,10 @@ impl Process {
     /// Resumes the table's thread after a disk wait or a pause.
     pub fn on_resume(&mut self) {
         self.busy = false;
-        self.apply();
+        // As in the daemon, Raft is served between two time slices.
+        if !std::mem::take(&mut self.has_used_cpu) {
+            self.apply();
+        }
         self.drain();
     }
 
@@ -151,19 +155,22 @@ impl Process {
     }
 
     fn apply(&mut self) -> bool {
+        let mut used = Duration::ZERO;
         let is_done = loop {
             match self.runtime.table.step(self.now) {
                 Ok(EngineStepResult::Output(output)) => {
                     self.observe(output);
-                    if self.rng.happens(YIELD_PER_MILLE) {
-                        break self.pause(PAUSE);
+                    used += self.cpu_per_step / 2;
+                    if used >= TIME_SLICE || self.rng.happens(YIELD_PER_MILLE) {
+                        break self.pause(used.max(PAUSE));
                     }
                 }
                 Ok(EngineStepResult::Progress) => {}
-                Ok(EngineStepResult::Idle) => break true,
+                Ok(EngineStepResult::Idle) => break used.is_zero() || self.pause(used),
                 Err(error) => break self.die(&error),
             }
         };
+        self.has_used_cpu = !used.is_zero();
         self.runtime.table.attach_circuits(self.now, Some(&*self.cluster));
         self.runtime.table.publish();
         self.fact(ObservedEvent::TableStep { node: self.id });

@@ -9,20 +9,26 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use holdfast_cluster::Life;
+use holdfast_control::actors::shard::PACKETS_PER_TURN;
+use holdfast_control::actors::{session, tunnel};
 use holdfast_control::engine::panic_recovery::catch_panic;
 use holdfast_control::engine::{
     ActorMessage, ControlPlaneState, Output, RestoreReason, SessionEngine, SessionInput, ShardContext,
-    ShardEngine, TunnelEngine, TunnelInput, handle_lookup, restore_tunnels,
+    ShardEngine, TunnelEngine, TunnelInput, handle_lookup, radius_token, restore_tunnels,
 };
 use holdfast_io::InboundMessage;
+use holdfast_io::inbound::INBOUND_CAPACITY;
 use holdfast_lns::entropy::SeededRng;
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_runtime::messages::{SessionCommand, ShardInput};
-use holdfast_telemetry::metrics::Counter;
+use holdfast_telemetry::metrics::{Counter, Limit};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Event;
 use super::packets::data_message;
+
+/// Passing an input on costs this much less than handling it.
+const DISPATCHES_PER_STEP: u32 = 4;
 
 /// A reference to an actor. As in actix, a stopped actor still handles the messages in its mailbox.
 #[derive(Clone, Debug)]
@@ -52,7 +58,13 @@ pub(super) struct Shard {
     /// The creation time in the key distinguishes tunnels that reuse an ID.
     generations: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
-    pub(super) packets: VecDeque<InboundMessage>,
+    packets: VecDeque<InboundMessage>,
+    pub(super) cpu_per_step: Duration,
+    /// When the CPU has done the work that it has been given.
+    busy_until: Duration,
+    /// The packets that the shard's actor has taken since the other actors have emptied their mailboxes.
+    packets_in_turn: usize,
+    is_timer_due: bool,
     pub(super) tunnels: BTreeMap<TunnelId, Rc<RefCell<TunnelEngine>>>,
     pub(super) sessions: BTreeMap<SessionIds, Rc<RefCell<SessionEngine>>>,
     messages: VecDeque<(Actor, ActorMessage)>,
@@ -78,6 +90,10 @@ impl Shard {
             generations: BTreeMap::new(),
             inputs,
             packets: VecDeque::new(),
+            cpu_per_step: Duration::ZERO,
+            busy_until: Duration::ZERO,
+            packets_in_turn: 0,
+            is_timer_due: false,
             tunnels: BTreeMap::new(),
             sessions: BTreeMap::new(),
             messages: VecDeque::new(),
@@ -102,8 +118,16 @@ impl Shard {
         });
     }
 
+    pub(super) fn queue_packet(&mut self, packet: InboundMessage) {
+        if self.cpu_per_step.is_zero() || self.packets.len() < INBOUND_CAPACITY {
+            self.packets.push_back(packet);
+        }
+    }
+
+    /// The timer of a busy thread waits until the actors have emptied their mailboxes.
     pub(super) fn handle_timeout(&mut self, events: &mut Vec<Event>) {
-        if !self.running.load(Relaxed) {
+        self.is_timer_due = !self.cpu_per_step.is_zero() && !self.messages.is_empty();
+        if !self.running.load(Relaxed) || self.is_timer_due {
             return;
         }
         let now = self.context.shared.clock.since_boot();
@@ -120,10 +144,18 @@ impl Shard {
     }
 
     /// Handles one input. As in the daemon, the shard's actor empties its inbox before the other actors run.
-    pub(super) fn step(&mut self, events: &mut Vec<Event>) -> bool {
-        if !self.running.load(Relaxed) {
+    pub(super) fn step(&mut self, is_queued: &dyn Fn(u64) -> bool, events: &mut Vec<Event>) -> bool {
+        let now = self.context.shared.clock.since_boot();
+        if !self.running.load(Relaxed) || self.busy_until > now + ShardEngine::TURN {
             return false;
         }
+        if self.messages.is_empty() {
+            self.packets_in_turn = 0;
+            if self.is_timer_due {
+                self.handle_timeout(events);
+            }
+        }
+        let mut cost = self.cpu_per_step / DISPATCHES_PER_STEP;
         if !std::mem::replace(&mut self.has_started, true) {
             self.engine.note_start(self.packets.len());
         }
@@ -132,13 +164,16 @@ impl Shard {
                 self.context.shared.metrics.count(Counter::ArbiterRestarts);
                 self.restore(RestoreReason::AfterCrash);
             }
-        } else if let Some(packet) = self.packets.pop_front() {
+        } else if let Some(packet) = self.packets.pop_front_if(|_| self.packets_in_turn < PACKETS_PER_TURN) {
+            self.packets_in_turn += 1;
             self.engine.handle_packet(packet, self.packets.len());
         } else if let Some((actor, message)) = self.messages.pop_front() {
-            self.deliver(&actor, message, events);
+            cost = self.cpu_per_step;
+            self.deliver(&actor, with_radius_state(message, is_queued), events);
         } else {
             return false;
         }
+        self.busy_until = self.busy_until.max(now) + cost;
         self.carry_out(None, events);
         true
     }
@@ -226,6 +261,15 @@ impl Shard {
         })
     }
 
+    fn is_mailbox_full(&self, message: &ActorMessage) -> bool {
+        let capacity = match message {
+            ActorMessage::Tunnel(..) => tunnel::MAILBOX_CAPACITY,
+            ActorMessage::Session(..) => session::MAILBOX_CAPACITY,
+        };
+        let queued = |actor: Actor| self.messages.iter().filter(|(other, _)| other.is(&actor)).count();
+        !self.cpu_per_step.is_zero() && self.addressee(message).map(queued) >= Some(capacity)
+    }
+
     fn post(&mut self, message: ActorMessage) {
         self.messages.extend(self.addressee(&message).map(|actor| (actor, message)));
     }
@@ -244,6 +288,9 @@ impl Shard {
                     _ = self.sessions.insert(ids, Rc::new(SessionEngine::new(context, ids).into()))
                 }
                 Output::StopSession(ids) => _ = self.sessions.remove(&ids),
+                Output::Offer(message) if self.is_mailbox_full(&message) => {
+                    context.shared.metrics.hit(Limit::Mailbox)
+                }
                 Output::Deliver(message) | Output::Offer(message) => self.post(message),
                 Output::Later(delay, message) => {
                     self.scheduled += 1;
@@ -285,6 +332,15 @@ impl Shard {
             true => self.messages.push_front((actor, message)),
             false => self.messages.retain(|(other, _)| !other.is(&actor)),
         }
+    }
+}
+
+fn with_radius_state(message: ActorMessage, is_queued: &dyn Fn(u64) -> bool) -> ActorMessage {
+    match message {
+        ActorMessage::Session(ids, SessionInput::RadiusPending(login, _)) if is_queued(radius_token(ids)) => {
+            ActorMessage::Session(ids, SessionInput::RadiusQueued(login))
+        }
+        message => message,
     }
 }
 
