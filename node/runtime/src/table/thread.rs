@@ -34,7 +34,9 @@ pub const HANG_TIMEOUT: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(10);
 /// How long one round applies changes. A log entry is applied to the table in one piece, but its effects can
 /// be spread over rounds.
-const APPLY_TIME_MAX: Duration = Duration::from_millis(5);
+const APPLY_TIME: Duration = Duration::from_millis(5);
+/// A thread that mostly waits for its disk needs longer rounds, or it would fall behind the other members.
+const APPLY_TIME_SLOW_DISK: Duration = Duration::from_millis(50);
 /// Messages that one round takes from each of its two queues.
 const MESSAGES_PER_ROUND: usize = 4_096;
 
@@ -79,7 +81,7 @@ impl TableThread {
 
     fn run(&mut self) -> Result<(), ReplicaError> {
         let mut ticked = clock::since_boot();
-        let mut is_drained = false;
+        let (mut is_drained, mut last_sync_time) = (false, Duration::ZERO);
         while !self.engine.has_ended() {
             if is_drained && self.engine.is_idle() {
                 self.queues.wait(TICK);
@@ -94,7 +96,11 @@ impl TableThread {
                 self.engine.update_routes();
             }
             self.engine.replica_mut().exchange()?;
-            let round = self.apply()?;
+            let synced = clock::since_boot();
+            self.progress.beat(synced);
+            // One slow round may be a pause of the process, but two are a slow disk.
+            let sync_time = std::mem::replace(&mut last_sync_time, synced - now).min(synced - now);
+            let round = self.apply((sync_time / 2).clamp(APPLY_TIME, APPLY_TIME_SLOW_DISK))?;
             self.size_entries(round);
             let cluster = self.membership.as_ref().map(FailureDetector::view);
             self.engine.attach_circuits(clock::since_boot(), cluster);
@@ -163,9 +169,9 @@ impl TableThread {
 
     /// Applies committed entries and dispatches their effects, until none is left or the round's time is used
     /// up.
-    fn apply(&mut self) -> Result<ApplyRoundStats, ReplicaError> {
+    fn apply(&mut self, budget: Duration) -> Result<ApplyRoundStats, ReplicaError> {
         let (start, mut round) = (clock::since_boot(), ApplyRoundStats::default());
-        while round.time < APPLY_TIME_MAX {
+        while round.time < budget {
             let now = start + round.time;
             match (self.engine.step(now)?, &mut self.membership) {
                 (EngineStepResult::Idle, _) => return Ok(round),
