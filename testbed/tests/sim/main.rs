@@ -1,5 +1,6 @@
 //! Tests of the cluster simulation. They are in a module because the test command finds the long ones by `::long::`.
 
+mod overload;
 mod planted;
 mod runs;
 mod script;

@@ -42,8 +42,8 @@ pub(super) fn start_calls(shard: &ShardContext, now: Duration, turn: Duration) {
     shard.shared.publish_start_limits(limits);
     session::start_due(shard, now);
     let mut state = shard.overload.borrow_mut();
-    if shard.starts.borrow().window.is_starved(now) {
-        table.published().mass_redial.note_short_of_cpu(now, !shard.has_lease());
+    if shard.starts.borrow().window.is_strained(now) {
+        table.published().mass_redial.note_strain(now, !shard.has_lease());
     }
     if !shard.starts.borrow().lacks_lease {
         let grants = state.scheduler.grant(now, shard.starts.borrow().free_slots());

@@ -21,7 +21,7 @@ use holdfast_protocol::SessionIds;
 use holdfast_protocol::message::Proxy;
 
 use super::ShardEngine;
-use super::setup_window::{LoadSample, SetupWindow, WINDOW_MAX};
+use super::setup_window::{INITIAL_WINDOW, LoadSample, SetupWindow};
 
 /// From this many calls in the window, the limits for tunnels adapt to the speed of the host.
 const ADAPTIVE_THRESHOLD: usize = 64;
@@ -29,8 +29,7 @@ const ADAPTIVE_THRESHOLD: usize = 64;
 /// must be waiting for its CPE or for RADIUS.
 const WINDOW_TIMEOUT_COMMITS: u32 = 16;
 const WINDOW_TIMEOUT_MIN: Duration = Duration::from_millis(250);
-/// PPP's restart timer (RFC 1661 §4.6).
-const WINDOW_TIMEOUT_MAX: Duration = Duration::from_secs(3);
+const WINDOW_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The range of [`ConcurrentSetupLimits::new_tunnels`].
 const NEW_TUNNELS_MIN: usize = 8;
 const NEW_TUNNELS_MAX: usize = 32;
@@ -72,7 +71,7 @@ impl ConcurrentSetupLimits {
     /// setups.
     fn of(entry_capacity: usize) -> Self {
         Self {
-            negotiations: WINDOW_MAX,
+            negotiations: INITIAL_WINDOW,
             new_tunnels: (NEW_TUNNELS_MAX * entry_capacity / BATCH_COMMANDS_MAX).max(NEW_TUNNELS_MIN),
             table_waiting: (2 * entry_capacity).min(BATCH_COMMANDS_MAX),
         }
@@ -288,7 +287,7 @@ mod tests {
     #[test]
     fn calls_beyond_the_window_are_queued_in_fifo_order() {
         let mut starts = SetupPacer::default();
-        assert_eq!(offer(&mut starts, SessionRow::default(), (1..=WINDOW_MAX + 4).rev()), WINDOW_MAX);
+        assert_eq!(offer(&mut starts, SessionRow::default(), (1..=INITIAL_WINDOW + 4).rev()), INITIAL_WINDOW);
         assert!(starts.is_full() && due(&mut starts, T0, T0).is_empty());
         assert!(starts.delays_tunnels(T0) && !starts.delays_tunnels(TUNNEL_DELAY_MAX));
         assert!(starts.take(ids(3)).is_some(), "the caller hangs up");
@@ -319,7 +318,7 @@ mod tests {
         for (commit_time, timeout) in [(T0, WINDOW_TIMEOUT_MIN), (Duration::from_secs(9), WINDOW_TIMEOUT_MAX)]
         {
             let mut starts = SetupPacer::default();
-            offer(&mut starts, SessionRow::default(), 1..=WINDOW_MAX + 1);
+            offer(&mut starts, SessionRow::default(), 1..=INITIAL_WINDOW + 1);
             assert!(due(&mut starts, timeout / 2, commit_time).is_empty());
             assert_eq!(due(&mut starts, timeout, commit_time).len(), 1);
             assert!(!starts.is_full() && !starts.has_waiting());
@@ -329,7 +328,7 @@ mod tests {
     #[test]
     fn one_quick_commit_does_not_relax_the_pacing_of_a_busy_node() {
         let mut starts = SetupPacer::default();
-        offer(&mut starts, SessionRow::default(), 1..=WINDOW_MAX + 1);
+        offer(&mut starts, SessionRow::default(), 1..=INITIAL_WINDOW + 1);
         assert!(
             due(&mut starts, T0, WINDOW_TIMEOUT_MAX).is_empty()
                 && due(&mut starts, BUSY_HOLD_TIME / 2, T0).is_empty()

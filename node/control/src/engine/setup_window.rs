@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 const WINDOW_MIN: usize = 8;
-pub(super) const WINDOW_MAX: usize = 1_024;
-/// The size from which a thread that runs late begins.
-const STARVED_WINDOW: usize = 256;
+pub(super) const INITIAL_WINDOW: usize = 512;
+const WINDOW_MAX: usize = 1_024;
+/// The size at the first sign that the CPU is short.
+const SHORT_OF_CPU_WINDOW: usize = 256;
 /// Fewer calls than this are not the cause of a new delay.
 const BURST_CALLS: usize = 32;
 /// A LAC retransmits after a second, and a setup needs about four times this delay.
@@ -16,6 +17,8 @@ const DELAY_TARGET: Duration = Duration::from_millis(500);
 /// The table sizes its entries to take much less CPU time, so a slower one waits for a disk or the network.
 const SLOW_ENTRY: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_millis(250);
+/// An election slows the commits of at most this many periods.
+const ELECTION_PERIODS: u32 = 3;
 /// How long a sign of overload counts. Single measurements can be good even on a busy node.
 const SIGN_HOLD_TIME: Duration = Duration::from_secs(2);
 
@@ -37,8 +40,10 @@ pub(super) struct SetupWindow {
     /// How long the turns of this period should have taken.
     scheduled: Duration,
     was_full: bool,
+    /// The consecutive periods with a burst of calls and slow commits.
+    slow_periods: u32,
     short_of_cpu_until: Duration,
-    starved_until: Duration,
+    strained_until: Duration,
 }
 
 /// Times the last packet of the inbox until it is handled, so that packets need no timestamps.
@@ -52,13 +57,14 @@ struct InboxDelay {
 impl Default for SetupWindow {
     fn default() -> Self {
         Self {
-            size: WINDOW_MAX,
+            size: INITIAL_WINDOW,
+            slow_periods: 0,
             inbox: InboxDelay::default(),
             period_start: None,
             scheduled: Duration::ZERO,
             was_full: false,
             short_of_cpu_until: Duration::ZERO,
-            starved_until: Duration::ZERO,
+            strained_until: Duration::ZERO,
         }
     }
 }
@@ -72,9 +78,9 @@ impl SetupWindow {
         now < self.short_of_cpu_until
     }
 
-    /// Whether the thread has recently run late during a burst of calls.
-    pub(super) fn is_starved(&self, now: Duration) -> bool {
-        now < self.starved_until
+    /// Whether a burst of calls has recently met a shortage of CPU, or slow commits.
+    pub(super) fn is_strained(&self, now: Duration) -> bool {
+        now < self.strained_until
     }
 
     /// Records that a packet is handled, with `waiting` more behind it.
@@ -103,15 +109,18 @@ impl SetupWindow {
         let (inbox, runs_late) = (self.inbox_delay(now), elapsed > self.scheduled * 3 / 2);
         // A change waits for the entry in flight, for the queued ones, and for its own.
         let entry_time = sample.commit_time / (sample.queued_entries + 2);
+        let is_burst = used >= BURST_CALLS || self.was_full;
         if runs_late || inbox > DELAY_TARGET / 4 || (sample.queued_entries > 1 && entry_time < SLOW_ENTRY) {
+            if is_burst && !self.is_strained(now) {
+                // The first slow commit is known only when it ends, by when the window would be full.
+                self.size = self.size.min(SHORT_OF_CPU_WINDOW);
+            }
             self.short_of_cpu_until = now + SIGN_HOLD_TIME;
         }
-        if runs_late && (used >= BURST_CALLS || self.was_full) {
-            if !self.is_starved(now) && self.size == WINDOW_MAX {
-                // The first slow commit is known only when it ends, by when the window would be full.
-                self.size = STARVED_WINDOW;
-            }
-            self.starved_until = now + SIGN_HOLD_TIME;
+        self.slow_periods =
+            if is_burst && sample.commit_time > SLOW_ENTRY { self.slow_periods + 1 } else { 0 };
+        if (is_burst && self.is_short_of_cpu(now)) || self.slow_periods > ELECTION_PERIODS {
+            self.strained_until = now + SIGN_HOLD_TIME;
         }
         let in_table =
             if self.is_short_of_cpu(now) { sample.commit_time } else { entry_time * sample.queued_entries };
@@ -129,7 +138,7 @@ impl SetupWindow {
                 (self.size.min(used) * 7 / 8).max(self.size.min(used / 2))
             }
         };
-        self.size = size.clamp(WINDOW_MIN, WINDOW_MAX);
+        self.size = size.clamp(WINDOW_MIN, (2 * used).clamp(INITIAL_WINDOW, WINDOW_MAX));
     }
 }
 

@@ -1,5 +1,7 @@
 //! Unit tests of a tunnel in isolation. The tests with a peer and a session table are in `testbed/tests/lns`.
 
+mod waiting_calls;
+
 use holdfast_cluster::limits::SESSION_CHANGES_MAX;
 use holdfast_cluster::records::{QueuedMessage, TunnelRow};
 use holdfast_protocol::{SEND_QUEUE_MESSAGES, Settings};

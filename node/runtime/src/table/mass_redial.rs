@@ -19,9 +19,9 @@ const WAITING_MIN: u32 = 50;
 const HOLD_TICKS: u64 = 6;
 /// The login rate is the average of this time.
 const RATE_TICKS: usize = 5;
-/// The failure timeout of a cluster whose heartbeats wait for the CPU, and how long a node keeps asking for it.
-const STARVED_TIMEOUT: Duration = Duration::from_millis(1_500);
-const STARVED_HOLD_TIME: Duration = Duration::from_secs(10);
+/// The failure timeout of a cluster whose heartbeats wait for the CPU or the disk, and how long a node keeps asking for it.
+const STRAINED_TIMEOUT: Duration = Duration::from_millis(1_500);
+const STRAINED_HOLD_TIME: Duration = Duration::from_secs(10);
 
 /// Waiting calls, by what they wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ struct Reports {
     /// This node's total of logins at the last ticks.
     logins: VecDeque<(Duration, u64)>,
     was_busy: bool,
-    starved_until: Duration,
+    strained_until: Duration,
     current: Option<(u64, MassRedial)>,
 }
 
@@ -135,17 +135,17 @@ impl MassRedialMonitor {
             .then(|| Topic::MassRedial.encode(own.fields().map(u32::to_be_bytes).as_flattened()))
     }
 
-    /// Records that a burst of calls uses up the CPU. That matters from the first time that it costs the lease.
-    pub fn note_short_of_cpu(&self, now: Duration, lacks_lease: bool) {
-        let until = &mut self.0.lock().starved_until;
+    /// Records that a burst of calls uses up the CPU or the disk. That matters from the first time that it costs the lease.
+    pub fn note_strain(&self, now: Duration, lacks_lease: bool) {
+        let until = &mut self.0.lock().strained_until;
         if lacks_lease || now < *until {
-            *until = now + STARVED_HOLD_TIME;
+            *until = now + STRAINED_HOLD_TIME;
         }
     }
 
     /// The failure timeout with which this node keeps its lease. Without one, its calls lose PPP frames.
     pub fn needed_timeout(&self, now: Duration) -> Duration {
-        if now < self.0.lock().starved_until { STARVED_TIMEOUT } else { Duration::ZERO }
+        if now < self.0.lock().strained_until { STRAINED_TIMEOUT } else { Duration::ZERO }
     }
 
     pub fn current(&self) -> Option<MassRedial> {

@@ -81,7 +81,7 @@ pub const CASES: [Case; 11] = [
         radius: server(2_000, 2_000),
         ..LARGE
     },
-    Case { name: "freeradius", paced_calls: 100, radius: None, ..SLOW_RADIUS },
+    Case { name: "freeradius", lines: 15_000, paced_calls: 200, radius: None, ..SLOW_RADIUS },
     CPU,
     Case { name: "disk", paced_calls: 1_500, has_slow_disks: true, ..LARGE },
     Case {

@@ -62,8 +62,8 @@ impl ServerUnderTest {
     pub fn throttle(&mut self, case: &Case, radius_from: Instant) -> Result<()> {
         self.radius_stall.iter().for_each(|stall| _ = stall.set(radius_from));
         for node in self.bed.nodes.values() {
-            if let Some(percent) = case.cpu_percent {
-                self.quotas.push(CpuQuota::apply(node.pid().ok_or("a node has exited")?, percent)?);
+            if let Some((pid, percent)) = node.pid().zip(case.cpu_percent) {
+                self.quotas.push(CpuQuota::apply(pid, percent)?);
             }
             if case.has_slow_disks {
                 node.inject_fault(ProcessFault::SlowDisk)?;
