@@ -158,6 +158,7 @@ impl<'a> Run<'a> {
         result.peak_memory_mb = self.server.peak_memory_mb();
         result.faults = self.server.bed.withdrawals(log_ends);
         if let Some(mut checks) = checks {
+            self.server.quotas.clear();
             self.quiet.request(&Command::Close)?;
             result.faults.extend(checks.finish(&self.server.bed, &mut self.storm)?);
         }

@@ -19,7 +19,7 @@ section! {
         /// The longest delay between retransmissions of a control message.
         retransmit_cap: Duration = duration(SECOND..=MINUTE).default("8s"),
         /// Number of unacknowledged retransmissions after which Holdfast closes the tunnel. With the defaults
-        /// this takes about 31 seconds.
+        /// this takes about 31 seconds. A tunnel that carries data gets `stall_timeout` instead.
         max_retransmits: u32 = number(1..=20).default(5),
         /// How long Holdfast keeps retransmitting, regardless of `max_retransmits`, while the tunnel's data still
         /// arrives, as during a LAC's [in-service upgrade](carrier.md#timers-and-failover). `"0s"` disables this.

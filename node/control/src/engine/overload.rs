@@ -8,8 +8,10 @@ use holdfast_runtime::table::mass_redial::{Backlog, REPORT_INTERVAL};
 use holdfast_telemetry::metrics::Counter;
 
 use super::call_scheduler::{CALLS_WAITING_MAX, CallScheduler};
-use super::setup_window::LoadSample;
-use super::{ShardContext, TunnelInput, session};
+use super::setup_window::{LoadSample, SLOW_ENTRY};
+use super::{ControlPlaneState, ShardContext, TunnelInput, session};
+
+const LOG_TARGET: &str = "holdfast::actors::overload";
 
 #[derive(Debug, Default)]
 pub(super) struct OverloadState {
@@ -65,13 +67,26 @@ fn report(shard: &ShardContext, state: &mut OverloadState, now: Duration) {
     let (shared, starts) = (&shard.shared, shard.starts.borrow());
     let lac_window = state.scheduler.waiting_for_lacs() as u32;
     let own = (state.scheduler.waiting() + starts.queued_calls()) as u32 - lac_window;
-    let (cpu, commits) = if starts.window.is_short_of_cpu(now) { (own, 0) } else { (0, own) };
+    let has_slow_commits = shard.commit_time.get() > SLOW_ENTRY && !starts.window.is_short_of_cpu(now);
+    let (cpu, commits) = if has_slow_commits { (0, own) } else { (own, 0) };
     let monitor = &shared.table.published().mass_redial;
     let radius = std::mem::take(&mut state.queued_logins);
-    monitor.note_shard(shard.index, Backlog { cpu, commits, radius, lac_window });
-    if shard.index == 0
-        && let Some(message) = monitor.tick(now, shared.metrics.get(Counter::SessionsOpened))
-    {
-        shared.cluster.iter().for_each(|cluster| cluster.order_all(&message));
+    // Without a quorum, the calls wait for another reason.
+    let backlog = (!shard.is_paused()).then_some(Backlog { cpu, commits, radius, lac_window });
+    monitor.note_shard(shard.index, backlog.unwrap_or_default());
+    if shard.index == 0 {
+        report_node(shared, now);
+    }
+}
+
+fn report_node(shared: &ControlPlaneState, now: Duration) {
+    let monitor = &shared.table.published().mass_redial;
+    let (before, message) =
+        (monitor.current(), monitor.tick(now, shared.metrics.get(Counter::SessionsOpened)));
+    shared.cluster.iter().zip(message).for_each(|(cluster, message)| cluster.order_all(&message));
+    match (before, monitor.current()) {
+        (None, Some(redial)) => tracing::warn!(target: LOG_TARGET, "{redial}"),
+        (Some(_), None) => tracing::info!(target: LOG_TARGET, "the mass redial is over"),
+        _ => {}
     }
 }

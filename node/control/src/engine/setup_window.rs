@@ -15,7 +15,7 @@ const BURST_CALLS: usize = 32;
 /// A LAC retransmits after a second, and a setup needs about four times this delay.
 const DELAY_TARGET: Duration = Duration::from_millis(500);
 /// The table sizes its entries to take much less CPU time, so a slower one waits for a disk or the network.
-const SLOW_ENTRY: Duration = Duration::from_millis(100);
+pub(super) const SLOW_ENTRY: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_millis(250);
 /// An election slows the commits of at most this many periods.
 const ELECTION_PERIODS: u32 = 3;

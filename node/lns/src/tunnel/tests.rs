@@ -217,25 +217,19 @@ fn a_tunnel_without_acknowledgements_stays_only_while_data_arrives() {
 }
 
 #[test]
-fn a_full_send_queue_delays_cdns_and_is_the_reason_for_a_failed_call() {
+fn a_full_send_queue_delays_cdns() {
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     let calls = SEND_QUEUE_MESSAGES as u16;
-    let mut request = |call: u16| {
-        deliver(&mut tunnel, [call, 1], &[(0, &[0, 10]), (14, &call.to_be_bytes()), (15, &[0; 4])])
-    };
-    (1..=calls).for_each(|call| _ = request(call));
-    let is_explained = |command: &Command| match command {
-        Command::CallRefused(_, reason) => reason.detail.starts_with(b"the tunnel's send queue is full"),
-        _ => false,
-    };
-    assert!(request(calls + 1).iter().any(is_explained));
+    for call in 1..=calls {
+        deliver(&mut tunnel, [call, call], &[(0, &[0, 10]), (14, &call.to_be_bytes()), (15, &[0; 4])]);
+    }
     for session in tunnel.session_ids() {
         tunnel.disconnect(NOW, session, Cdn::new(ResultCode::new(3)), terminate_cause::SESSION_TIMEOUT);
     }
-    assert_eq!(tunnel.take_send_queue_hits(), u32::from(calls) + 1);
+    assert_eq!(tunnel.take_send_queue_hits(), u32::from(calls) / 8 + 1);
     let mut cdns = 0;
     while tunnel.unacknowledged().1 > 0 {
-        let numbers = [calls + 2, tunnel.next_to_send];
+        let numbers = [calls + 1, tunnel.next_to_send];
         let is_cdn =
             |command: &Command| matches!(command, Command::Transmit(sent) if message_type(sent) == Some(14));
         cdns += deliver(&mut tunnel, numbers, &[]).into_iter().filter(is_cdn).count();

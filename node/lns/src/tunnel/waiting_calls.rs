@@ -121,10 +121,8 @@ impl Tunnel {
         self.process_pending(now);
     }
 
-    /// A tunnel that is being handed over stores its new calls, because the next owner would not know the waiting ones.
     pub(super) fn must_delay_call(&self) -> bool {
-        let is_busy = self.admission.must_wait || self.call_backlog().waiting > 0;
-        (is_busy && !self.is_being_handed_over()) || self.send_backlog() >= SEND_BACKLOG_MAX
+        self.admission.must_wait || self.call_backlog().waiting > 0 || self.send_backlog() >= SEND_BACKLOG_MAX
     }
 
     pub(super) fn delay_call(&mut self, now: Now, icrq: Box<Icrq>) {
@@ -169,6 +167,7 @@ impl Tunnel {
     }
 
     fn expire_waiting_calls(&mut self, now: Now) {
+        // The next owner would not know these calls.
         let is_leaving = self.is_being_handed_over();
         let wait = match &mut self.unanswered {
             Some(_) if is_leaving => Duration::ZERO,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use holdfast_config::{Config, PseudowireConfig, Signalling};
 use holdfast_lns::reason;
 use holdfast_lns::rows::ethernet;
+use holdfast_management::support::disconnect_reasons::is_overload;
 use holdfast_runtime::table::indexes::pseudowires::PseudowireIndex;
 
 use super::CallRecord;
@@ -41,8 +42,10 @@ impl RecentRefusals {
         let lac = self.lacs.hasher().hash_one((&record.lac_address, record.why, is_tunnel));
         let line = (&record.calling_number, &record.circuit_id, &record.remote_id);
         let call = self.lacs.hasher().hash_one((lac, line, &record.user, &record.detail));
+        // A mass redial leaves room for the refusals with other causes.
+        let most = if is_overload(record.why(), &record.detail) { DETAILED_MAX / 2 } else { DETAILED_MAX };
         // Anyone can send an SCCRQ, so refused tunnels must not use up the limit for calls.
-        let is_new_call = !is_tunnel && self.detailed.len() < DETAILED_MAX && self.detailed.insert(call);
+        let is_new_call = !is_tunnel && self.detailed.len() < most && self.detailed.insert(call);
         self.lacs.insert(lac) || is_new_call
     }
 }

@@ -116,6 +116,8 @@ impl RealmView {
             elsewhere: self.all_redacted(full.elsewhere),
             past: full.past,
             past_more: full.past_more,
+            // The numbers are those of all realms.
+            mass_redial: full.mass_redial.as_ref().map(|_| "a mass redial is in progress".to_owned()),
             ..WhyReport::default()
         })
     }

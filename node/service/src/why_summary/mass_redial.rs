@@ -9,7 +9,7 @@ use super::drops::PROVIDER;
 use super::findings::DiagnosisFinding;
 
 /// A subscriber whose last call is older than this was not disconnected by the cause of the mass redial.
-const RECENT_S: u64 = 24 * 3600;
+const RECENT_S: u64 = 6 * 3600;
 
 pub(super) fn finding(report: &WhyReport) -> Option<DiagnosisFinding> {
     let text = format!("At the LNS, {}.", report.mass_redial.as_ref()?);

@@ -266,3 +266,22 @@ fn times_on_another_day_include_the_date() {
     assert_eq!(clock.at(NOW - 11 * 3_600), "2027-01-14 23:00");
     assert_eq!([1, 2, 3, 11, 22].map(ordinal), ["1st", "2nd", "3rd", "11th", "22nd"]);
 }
+
+#[test]
+fn a_mass_redial_explains_an_offline_subscriber_unless_the_login_was_rejected() {
+    let during_redial = |last| {
+        summary_of_report(|report| {
+            (report.past, report.mass_redial) = (vec![last], Some("a mass redial is in progress".to_owned()));
+        })
+    };
+    for side in ["carrier", "line", "router"] {
+        assert_fault_and_note(
+            &during_redial(call(10, side, "lost")),
+            "the provider's network",
+            "mass redial",
+        );
+    }
+    let rejected = PastCall { online_seconds: None, ..call(1, "account", "wrong_password") };
+    assert_fault_and_note(&during_redial(rejected), "side account", "mass redial");
+    assert_fault_and_note(&during_redial(call(2_000, "line", "lost")), "line or carrier", "mass redial");
+}

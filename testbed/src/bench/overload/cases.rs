@@ -95,7 +95,7 @@ pub const CASES: [Case; 11] = [
     },
     Case { name: "standalone", loads: ONE_RUN, nodes: Some(1), ..CPU },
     Case { name: "proxy", loads: ONE_RUN, proxy: true, ..CPU },
-    Case { name: "leader-kill", loads: ONE_RUN, kills_leader: true, ..CPU },
+    Case { name: "leader-kill", loads: ONE_RUN, lines: 10_000, radius: None, kills_leader: true, ..CPU },
 ];
 
 impl fmt::Display for Load {

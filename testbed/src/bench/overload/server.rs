@@ -19,7 +19,7 @@ const RADIUS_PORT: u16 = 1812;
 
 #[derive(Debug)]
 pub struct ServerUnderTest {
-    quotas: Vec<CpuQuota>,
+    pub quotas: Vec<CpuQuota>,
     /// It runs on the host in the core, and the lab's only node stays idle.
     l2tpns: Option<L2tpns>,
     radius_stall: Option<Arc<OnceLock<Instant>>>,

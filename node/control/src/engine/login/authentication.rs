@@ -19,7 +19,7 @@ use holdfast_planted_bugs::{Bug, first_value, is_planted};
 use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand, ShardInput};
-use holdfast_runtime::radius_sockets::RadiusOutcome;
+use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use tracing::span::EnteredSpan;
@@ -99,6 +99,8 @@ pub fn finish(
         RadiusOutcome::Reply { group, server, octets } => {
             on_reply(shared, ids, request, (group, server), octets, span)
         }
+        // The servers are alive, so they decide, and the local users are no fallback.
+        RadiusOutcome::None(RadiusFailure::Shed) => Err(unavailable(shared, RadiusFailure::Shed)),
         RadiusOutcome::None(why) if shared.config.load().aaa.local == LocalUse::Fallback => {
             authorization::authenticate_local(shared, ids, request, span).map_err(|denial| {
                 match denial.reason.why() {

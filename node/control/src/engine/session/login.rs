@@ -123,6 +123,8 @@ impl SessionEngine {
             }
             state @ LoginState::AtRadius { .. } => {
                 self.store_login((number, serial), state);
+                // A slow realm must not fill the window.
+                self.shard.starts.borrow_mut().finish(self.ids());
                 self.shard.emit(Output::InspectRadius(self.ids(), number));
             }
         }

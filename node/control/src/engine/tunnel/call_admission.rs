@@ -32,9 +32,13 @@ impl TunnelEngine {
         }
     }
 
-    /// Logs nothing, because the problem `mass_redial` stands for all these calls.
     pub(super) fn on_call_shed(&self, call: Box<SessionRow>) {
-        self.shard.shared.metrics.count(Counter::CallsShed);
-        self.record_refusal(reason::of(Why::CallRefused, OVERLOAD_NOT_ADMITTED), Some(call));
+        let (shared, reason) = (&self.shard.shared, reason::of(Why::CallRefused, OVERLOAD_NOT_ADMITTED));
+        shared.metrics.count(Counter::CallsShed);
+        // The problem `mass_redial` stands for the log lines of all its calls.
+        if shared.table.published().mass_redial.current().is_none() {
+            self.log_refused_call(&call, &reason);
+        }
+        self.record_refusal(reason, Some(call));
     }
 }

@@ -87,13 +87,17 @@ impl TunnelEngine {
     }
 
     pub(super) fn on_call_refused(&self, call: Box<SessionRow>, reason: Reason) {
-        let _span = self.span();
         self.shard.shared.metrics.count(Counter::CallsRefused);
+        self.log_refused_call(&call, &reason);
+        self.record_refusal(reason, Some(call));
+    }
+
+    pub(super) fn log_refused_call(&self, call: &SessionRow, reason: &Reason) {
+        let _span = self.span();
         let [user, calling] = [&reason.user, &call.calling_number]
             .map(|name| (!name.is_empty()).then(|| tracing::field::display(EscapedText(name))));
         let why = names::escape_for_display(&reason.detail);
         throttled!(of self.shard.shared.lac(self.id) => warn, target: LOG_TARGET, profile = self.profile, why, user, calling, "call refused");
-        self.record_refusal(reason, Some(call));
     }
 
     pub(super) fn trace(&self, inbound: bool, datagram: &[u8]) {

@@ -118,3 +118,27 @@ fn a_handover_waits_until_the_waiting_calls_are_refused() {
     lac.run(0, 0);
     assert_eq!((lac.sent(MessageType::Cdn), lac.tunnel.has_under_way()), (vec![1, 2], false));
 }
+
+#[test]
+fn a_full_send_queue_is_the_reason_for_a_failed_outgoing_call() {
+    #[derive(Debug)]
+    struct AnyNumber;
+    impl CalledNumberFilter for AnyNumber {
+        fn refusal(&self, _: &[u8]) -> Option<CallRefusal> {
+            None
+        }
+    }
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
+    tunnel.set_number_policy(Box::new(AnyNumber));
+    let is_explained = |command: &Command| match command {
+        Command::CallRefused(_, reason) => reason.detail.starts_with(b"the tunnel's send queue is full"),
+        _ => false,
+    };
+    let refused = (1..=SEND_QUEUE_MESSAGES as u16).find(|call| {
+        let (id, one) = (call.to_be_bytes(), &[0, 0, 0, 1][..]);
+        let ocrq =
+            [(0, &[0, 7][..]), (14, &id), (15, one), (16, one), (17, one), (18, one), (19, one), (21, b"1")];
+        deliver(&mut tunnel, [*call, 1], &ocrq).iter().any(is_explained)
+    });
+    assert_eq!(refused, Some(SEND_QUEUE_MESSAGES as u16 / 2 + 1));
+}
