@@ -15,13 +15,18 @@ use crate::traffic::interim_totals::InterimTotals;
 /// is in sync with the leader sends the Stops anyway.
 const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 const GATHER_PAUSE: Duration = Duration::from_millis(250);
+/// Totals that still rise after this many queries belong to sessions that another node bills by now.
+const INTERIM_QUERIES_MAX: usize = 3;
 
 impl CounterCheckpoint {
     /// Returns the counters for Interim-Updates of these sessions. They are no lower than in any earlier
-    /// record, and a majority of the members has stored them. Returns `None` if no majority has answered.
+    /// record, and a majority of the members has stored them. Returns `None` if no majority has confirmed them.
     pub(crate) async fn interim_totals(&self, ids: &[&str]) -> Option<Vec<TrafficTotals>> {
         let mut batch = InterimTotals::propose(&self.reports, ids.iter().map(|id| (*id, self.totals(id))));
-        while self.query(ids).await {
+        for _ in 0..INTERIM_QUERIES_MAX {
+            if !self.query(ids).await {
+                break;
+            }
             if batch.confirm(&self.reports) {
                 return Some(batch.totals.into_iter().map(|(_, totals)| totals).collect());
             }
