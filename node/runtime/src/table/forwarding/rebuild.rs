@@ -71,6 +71,13 @@ impl ForwardingUpdater {
         }
         self.forget_undecodable(table);
         self.rebuild(now, table);
+        // The snapshot has hold-downs of sessions that this node has never seen.
+        for (_, pools) in self.pools.pools.lock().expect("the lock is not poisoned").iter_mut() {
+            pools.seed(table, now);
+        }
+        for (_, prefixes) in self.pools.prefixes.lock().expect("the lock is not poisoned").iter_mut() {
+            prefixes.seed(table, now);
+        }
     }
 
     /// The known tunnels and sessions that `table` does not have, even if others have their IDs by now. They
