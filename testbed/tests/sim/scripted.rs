@@ -262,3 +262,31 @@ fn a_removal_outlasts_a_power_loss() -> Outcome {
     [1, 2].into_iter().for_each(|node| script.power_off(node, 100));
     script.finish()
 }
+
+#[test]
+fn a_line_gets_the_address_that_its_customer_has_just_released_while_a_node_is_dead() -> Outcome {
+    let mut script = Script::start(SimulationParams { backup_lines: true, lacs: 1, ..plain(None) })?;
+    script.power_off(3, 60_000);
+    script.wait(3_000)?;
+    script.world.dismiss_lacs();
+    script.wait(1_000)?;
+    script.world.add_lac();
+    script.wait(2_000)?;
+    assert_eq!(script.world.metrics.get(Counter::AddressResting), 0);
+    Ok(())
+}
+
+#[test]
+fn a_new_member_offers_no_address_that_its_snapshot_holds_down() -> Outcome {
+    let setup = SimulationParams { nodes: 1, shared_block: true, snapshot_entries: 5, ..plain(None) };
+    let mut script = Script::start(setup)?;
+    script.world.dismiss_lacs();
+    script.wait(10_000)?;
+    script.fault(Fault::Members { commands: vec![MembershipCommand::Add(2)] }, 3_000)?;
+    script.fault(Fault::Command { node: 1, request: OperatorCommand::Drain(1) }, 1_000)?;
+    assert_eq!(script.groups_of(1), 0);
+    script.world.add_lac();
+    script.wait(2_000)?;
+    assert_eq!(script.world.metrics.get(Counter::AddressRefused), 0);
+    Ok(())
+}

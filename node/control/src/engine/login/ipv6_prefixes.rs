@@ -93,6 +93,8 @@ fn reserve(
                     prefixes.claimant(*prefix),
                 )
             {
+                let last_user = prefixes.inherited_from(now, *prefix, claim.user);
+                let claim = shared_addresses::claim_after(shared, claim, (*prefix).into(), last_user);
                 assigned.displaced =
                     prefixes.reserve_fixed(now, purpose, *prefix, claim, assigned.displaced)?;
             }

@@ -4,6 +4,7 @@
 
 use std::net::IpAddr;
 
+use holdfast_aaa::FixedAddressClaim;
 use holdfast_cluster::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
 use holdfast_cluster::records::{MultiLine, Why};
 use holdfast_dataplane::bond::BondMode;
@@ -64,6 +65,24 @@ pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Op
     };
     let both = lines.granted(ids).zip(lines.multi_line(holder));
     both.is_some_and(|(own, other)| own.may_share(other, &grant_row::prefix(net)))
+}
+
+/// Adapts a claim for `net`, which may be in hold-down for `last_user`. If that was another line of the same customer,
+/// the login need not wait for the members that still forward to that line.
+pub(super) fn claim_after<'a>(
+    shared: &ControlPlaneState,
+    claim: FixedAddressClaim<'a>,
+    net: IpNet,
+    last_user: Option<&str>,
+) -> FixedAddressClaim<'a> {
+    let Some(last_user) = last_user else { return claim };
+    let vrf = shared.directory.vrfs().granted(claim.session);
+    let lines = shared.directory.customer_lines();
+    let both = lines.granted(claim.session).zip(lines.released_by(vrf, net, last_user));
+    match both.is_some_and(|(own, last)| own.may_share(last, &grant_row::prefix(net))) {
+        true => FixedAddressClaim { horizon: u64::MAX, ..claim },
+        false => claim,
+    }
 }
 
 fn check_bond(

@@ -26,7 +26,11 @@ impl ForwardingUpdater {
     /// Must be called before a session's addresses are released. The pools know only one holder of each address and
     /// prefix, and free it when that session releases it. This makes another line the holder.
     pub(super) fn pass_on_shared_addresses(&self, ids: SessionIds, vrf: VrfId, old_row: &SessionRow) {
-        let others = self.directory.customer_lines().other_holders(ids, vrf, old_row);
+        let others = {
+            let mut lines = self.directory.customer_lines();
+            lines.note_release(self.now, ids);
+            lines.other_holders(ids, vrf, old_row)
+        };
         for other in others {
             if let Some(facts) = self.directory.session(other.0, other.1) {
                 let prefixes = prefixes_of_row(&facts.row);

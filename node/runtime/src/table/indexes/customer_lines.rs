@@ -7,13 +7,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
+use holdfast_aaa::pool::HOLD_DOWN_TIME;
 use holdfast_cluster::limits::LINES_PER_ADDRESS_MAX;
 use holdfast_cluster::records::{MultiLine, SessionRow};
 use holdfast_dataplane::SessionRoute;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::multi_line::LineState;
+use holdfast_lns::timer_table::TimerTable;
 use holdfast_protocol::SessionIds;
+use holdfast_telemetry::names;
 use ipnet::IpNet;
 
 use crate::table::forwarding::route_sync;
@@ -56,6 +60,9 @@ pub struct CustomerLines {
     holders: BTreeSet<((VrfId, IpNet), Option<SessionIds>)>,
     /// The settings of the logins that this node has granted, which the table may not have yet.
     granted: BTreeMap<SessionIds, Box<MultiLine>>,
+    /// The user and the setting of the line that has last released each address or prefix, during its hold-down.
+    released: BTreeMap<(VrfId, IpNet), (String, Box<MultiLine>)>,
+    released_until: TimerTable<(VrfId, IpNet)>,
     /// Counts the changes to shared networks and silent lines.
     revision: u64,
 }
@@ -111,6 +118,24 @@ impl CustomerLines {
         }
         line.held().for_each(|net| _ = self.holders.remove(&(net, Some(ids))));
         self.revision += u64::from(self.silent.remove(&ids));
+    }
+
+    /// Remembers the customer of a line that may be about to release its addresses and prefixes.
+    pub fn note_release(&mut self, now: Duration, ids: SessionIds) {
+        while let Some(net) = self.released_until.pop_due(now) {
+            self.released.remove(&net);
+        }
+        let Some(line) = self.lines.get(&ids) else { return };
+        let Some((user, setting)) = line.row.user().zip(line.state.multi_line.as_ref()) else { return };
+        for net in line.held() {
+            self.released.insert(net, (names::text(user), setting.clone()));
+            self.released_until.set(net, Some(now + HOLD_DOWN_TIME));
+        }
+    }
+
+    /// The setting of the line with which `user` has recently released this address or prefix.
+    pub fn released_by(&self, vrf: VrfId, net: IpNet, user: &str) -> Option<&MultiLine> {
+        self.released.get(&(vrf, net)).filter(|(last, _)| last == user).map(|(_, setting)| &**setting)
     }
 
     fn update_shared(&mut self, network: Network) {

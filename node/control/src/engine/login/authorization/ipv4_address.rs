@@ -38,7 +38,11 @@ pub(super) fn assign(
         .filter(|address| shared.directory.holders_in(vrf, *address).iter().all(|holder| *holder == key));
     let (address, displaced) = match (assignment, own) {
         (AddressAssignment::Fixed(address), _) if joins(*address) => (*address, None),
-        (AddressAssignment::Fixed(address), _) => (*address, pools.reserve_fixed(now, *address, claim)?),
+        (AddressAssignment::Fixed(address), _) => {
+            let last_user = pools.inherited_from(now, *address, user);
+            let claim = shared_addresses::claim_after(shared, claim, IpAddr::V4(*address).into(), last_user);
+            (*address, pools.reserve_fixed(now, *address, claim)?)
+        }
         (AddressAssignment::Pool(_), Some(address)) => (address, None),
         (AddressAssignment::Pool(pool), None) => {
             let published = shared.table.published();
