@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_cluster::records::TunnelState;
+
 use super::Invariant;
-use super::retransmissions::ROUND_TRIP;
-use crate::sim::{CallNumber, LossReason, ObservedEvent, Peer, Scope, World};
+use super::retransmissions::{ROUND_TRIP, Retransmissions};
+use crate::sim::{CallNumber, Excuse, LossReason, ObservedEvent, Peer, Scope, World};
 
 const SETUP_MAX: Duration = Duration::from_secs(5);
 /// A call can wait this long behind a message that was lost earlier, which is the longest retransmission interval.
@@ -17,6 +19,9 @@ const NEXT_LNS_RECOVERY: Duration = Duration::from_secs(90);
 #[derive(Debug, Default)]
 pub(super) struct CallSetupInvariant {
     pending: BTreeMap<CallNumber, PendingCall>,
+    /// The LACs that a CDN has made avoid the LNS. They are checked after the next survey.
+    locked_out: Vec<usize>,
+    copies: Retransmissions,
 }
 
 #[derive(Debug)]
@@ -34,6 +39,7 @@ impl Invariant for CallSetupInvariant {
 
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         let now = world.now();
+        self.copies.track(now, event);
         match event {
             &ObservedEvent::CallPlaced { lac, serial, user } => {
                 self.pending
@@ -50,19 +56,23 @@ impl Invariant for CallSetupInvariant {
             | ObservedEvent::DisconnectRequested { serial } => {
                 self.pending.retain(|other, call| other != serial || call.failure.is_some())
             }
-            ObservedEvent::LockedOut { lac } => {
-                let excuse = world
-                    .obstacles
-                    .find(&[Scope::Admission(Peer::Lac(*lac))], now.saturating_sub(2 * BACKOFF_MAX)..now);
-                world.obstacles.count(excuse.ok_or_else(|| format!("a CDN makes LAC {lac} avoid the LNS"))?);
-            }
-            ObservedEvent::Surveyed if !self.pending.is_empty() => {
+            ObservedEvent::LockedOut { lac } => self.locked_out.push(*lac),
+            ObservedEvent::Surveyed => {
+                for lac in self.locked_out.drain(..) {
+                    let excuse = world
+                        .obstacles
+                        .find(&[Scope::Admission(Peer::Lac(lac))], now.saturating_sub(2 * BACKOFF_MAX)..now);
+                    world
+                        .obstacles
+                        .count(excuse.ok_or_else(|| format!("a CDN makes LAC {lac} avoid the LNS"))?);
+                }
                 let limit = world.scaled(SETUP_MAX);
                 for (serial, call) in
                     self.pending.extract_if(.., |_, it| it.failure.is_some() || it.placed + limit < now)
                 {
                     world.obstacles.count(
                         call.excuse(world)
+                            .or_else(|| call.excuse_of_tunnel(world, &self.copies))
                             .ok_or_else(|| format!("call {serial} is not online: {call:.3?}"))?,
                     );
                 }
@@ -74,7 +84,15 @@ impl Invariant for CallSetupInvariant {
 }
 
 impl PendingCall {
-    fn excuse(&self, world: &World) -> Option<crate::sim::Excuse> {
+    /// Why the cluster has had to give up the call's tunnel, which the LAC has not noticed yet.
+    fn excuse_of_tunnel(&self, world: &World, copies: &Retransmissions) -> Option<Excuse> {
+        let tunnel = world.lacs()[self.lac].tunnel()?;
+        let stored = world.furthest_table()?.tunnel(tunnel);
+        let is_closed = stored.is_none_or(|it| it.row().state() == TunnelState::Closed);
+        copies.excuse_of_node(world, Peer::Lac(self.lac), tunnel).filter(|_| is_closed)
+    }
+
+    fn excuse(&self, world: &World) -> Option<Excuse> {
         let find = |scopes: &[Scope], before| {
             world.obstacles.find(scopes, self.placed.saturating_sub(before)..world.now())
         };

@@ -12,6 +12,8 @@ use crate::sim::{Excuse, ObservedEvent, Peer, Scope, World};
 pub(super) const ROUND_TRIP: Duration = Duration::from_millis(900);
 /// A node sends a message this often before it gives up (RFC 2661 §5.8).
 const NODE_COPIES: usize = 6;
+/// The time between a node's first two copies.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(1);
 /// An owner without a report of the discarded messages leaves this many copies of the next one unanswered.
 const COPIES_BEFORE_SKIP: usize = 2;
 
@@ -63,7 +65,11 @@ impl Retransmissions {
     /// Why the cluster has had to give up a tunnel: each of the last copies of one message has met an obstacle.
     pub(super) fn excuse_of_node(&self, world: &World, peer: Peer, tunnel: TunnelId) -> Option<Excuse> {
         self.of_nodes.range((tunnel, 0)..=(tunnel, u16::MAX)).find_map(|(_, sent)| {
-            sent.last_chunk::<NODE_COPIES>()?.iter().map(|at| obstacle(world, peer, *at)).min()?
+            // A node that has just been without a quorum withholds the first copy.
+            let withheld = sent[0].saturating_sub(FIRST_TIMEOUT);
+            let withheld = world.obstacles.find(&[Scope::Cluster], withheld..withheld);
+            let excuses = sent.iter().rev().map(|at| obstacle(world, peer, *at)).chain([withheld, None]);
+            excuses.take(NODE_COPIES).min()?
         })
     }
 }

@@ -174,7 +174,10 @@ impl Network {
             NetworkHost::Lac(lac) => (lac as u64) << 1 | 1,
         };
         let head = [now.as_nanos() as u64, host(from), host(to)].map(u64::to_be_bytes);
-        self.digest = fnv(octets, fnv(head.as_flattened(), self.digest));
+        let (words, rest) = octets.as_chunks::<8>();
+        self.digest = head.iter().chain(words).fold(fnv(rest, self.digest), |hash, word| {
+            (hash.rotate_left(29) ^ u64::from_be_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        });
     }
 }
 

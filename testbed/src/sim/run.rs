@@ -1,5 +1,6 @@
 //! Runs the simulation for one seed, from the first SCCRQ to the final checks.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,13 +114,26 @@ fn print_counters(world: &World, printed: &mut [u64]) {
     }
 }
 
+/// Prints each node's view of the cluster if it has changed.
+fn print_views(world: &World, printed: &mut BTreeMap<u64, String>) {
+    for machine in world.machines() {
+        let view = machine.running().map_or_else(|| "not running".to_owned(), |process| process.describe());
+        if printed.get(&machine.id()) != Some(&view) {
+            println!("{:.6} View of node {}: {view}", world.now().as_secs_f64(), machine.id());
+            printed.insert(machine.id(), view);
+        }
+    }
+}
+
 fn run_phases(world: &mut World, setup: &SimulationParams) -> Result<(), Violation> {
     let (mut invariants, mut counters) = (Invariants::default(), vec![0; Counter::ALL.len()]);
+    let mut views = BTreeMap::new();
     let mut until = |world: &mut World, end| -> Result<(), Violation> {
         while let Some(facts) = world.step(end) {
             if setup.trace.as_ref().is_some_and(|trace| trace.contains(&world.now())) {
                 print_facts(world.now(), &facts);
                 print_counters(world, &mut counters);
+                print_views(world, &mut views);
             }
             panics::check()?;
             invariants.check(world, &facts)?;

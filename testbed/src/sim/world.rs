@@ -141,6 +141,8 @@ pub struct World {
     /// Periods affected by faults, sorted and non-overlapping.
     disturbances: Vec<(Duration, Duration)>,
     pub obstacles: Obstacles,
+    /// Why the latest time for a failover was allowed, and from when it counts.
+    failover: (Excuse, Duration),
     full_disks: BTreeSet<u64>,
     /// The logins that had found the pool empty by the last survey.
     refused_by_pool: u64,
@@ -184,6 +186,7 @@ impl World {
             commands_done: 0,
             disturbances: vec![(Duration::ZERO, Duration::from_secs(5))],
             obstacles: Obstacles::default(),
+            failover: (Excuse::NoQuorum, Duration::ZERO),
             full_disks: BTreeSet::new(),
             refused_by_pool: 0,
             events: Vec::new(),
@@ -510,6 +513,11 @@ impl World {
         for after in copies {
             let (mut at, mut wire) = (self.now + after, wire.clone());
             if stream {
+                if !self.streams.contains_key(&(from, boot, to))
+                    && let Some(machine) = self.machines.get_mut(&to)
+                {
+                    machine.accept_connection(self.now, from);
+                }
                 // A stream delivers in order.
                 let (last, delivered) = self.streams.entry((from, boot, to)).or_default();
                 at = at.max(*last);

@@ -89,6 +89,14 @@ impl Process {
         self.complete_requests();
         self.send_requests();
         let table = self.runtime.table.replica().table();
+        let sender = &self.accounting.outbox.sender;
+        // A server that has stopped answering gets only probes, so its silence delays the other records too.
+        if sender.silent().next().is_some() {
+            let held = table.outbox().filter(|record| sender.owed(record.sequence).is_some());
+            self.accounting.delayed.extend(
+                held.filter_map(|record| Some((record.sequence, user_number(record.session.user()?)?))),
+            );
+        }
         self.accounting.delayed.retain(|sequence, _| table.owed(*sequence).is_some());
         self.out.extend(self.accounting.delayed.values().copied().map(ProcessOutput::RadiusFault));
     }

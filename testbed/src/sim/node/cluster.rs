@@ -21,6 +21,7 @@ use holdfast_runtime::table::thread::failure_detector::decisions::{
 };
 use holdfast_runtime::traffic::TrafficTotals;
 use holdfast_runtime::traffic::exchange::CounterExchange;
+use holdfast_telemetry::metrics::Counter;
 
 use super::process::{Process, ProcessOutput};
 use super::table::TableThreadInput;
@@ -159,7 +160,9 @@ impl Process {
         }
         match wire {
             NodeMessage::Beat => return,
-            NodeMessage::Relay(relay) if pauses.is_stale(&relay) => return,
+            NodeMessage::Relay(relay) if pauses.is_stale(&relay) => {
+                return self.runtime.shared.metrics.count(Counter::SetupStale);
+            }
             NodeMessage::Raft(octets) => self.inbox.push_back(TableThreadInput::Message(octets)),
             NodeMessage::RaftCopy(_) if !self.raft_copies.accepts(self.now, NodeId::new(from)) => return,
             NodeMessage::RaftCopy(copy) => self
@@ -278,6 +281,21 @@ impl Process {
     /// The failure timeout by which this process paces failovers and elections.
     pub fn failure_timeout(&self) -> Duration {
         self.members.timing.needed_timeout.min(Timers::TIMEOUT_MAX).max(self.members.timing.timers.timeout())
+    }
+
+    /// This process's view of the cluster, for a trace.
+    pub fn describe(&self) -> String {
+        let (leadership, members) = (self.replica().leadership(), &self.members);
+        let alive = members.services.iter().map(|(node, service)| (node.get(), service.surely));
+        format!(
+            "term {}, leader {:?}, lease {}, timeout {:?}, {:?}, alive {:?}",
+            leadership.term,
+            leadership.leader.map(NodeId::get),
+            self.now < members.lease_until,
+            self.failure_timeout(),
+            self.health.health,
+            Vec::from_iter(alive),
+        )
     }
 
     fn publish(&mut self, members: MemberSnapshot) {

@@ -9,6 +9,7 @@ use holdfast_cluster::log::SimulatedDisk;
 use holdfast_config::Config;
 use holdfast_dataplane::ethernet::Vlan;
 use holdfast_io::BacklogFilter;
+use holdfast_runtime::peers::StreamPauseTracker;
 use holdfast_telemetry::metrics::Metrics;
 
 use super::counters::SimulatedCounterFiles;
@@ -151,6 +152,14 @@ impl Machine {
     /// on resuming.
     pub fn uses_vlan(&self, vlan: Vlan, now: Duration) -> bool {
         self.process.as_ref().is_some_and(|process| process.uses_vlan(vlan, self.clock(now)))
+    }
+
+    /// A new process or member has connected. The silence before that is no pause of its stream.
+    pub fn accept_connection(&mut self, now: Duration, from: u64) {
+        let pauses = StreamPauseTracker::new(self.clock(now));
+        if let Some(process) = self.process.as_mut().filter(|_| self.paused_at.is_none()) {
+            process.pauses.insert(from, pauses);
+        }
     }
 
     /// Sets the kernel's routes.

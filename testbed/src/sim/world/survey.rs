@@ -48,11 +48,16 @@ impl World {
     pub(super) fn note_failure(&mut self) {
         let known_at =
             self.machines().map(|machine| machine.started() + START_MAX).fold(self.now, Duration::max);
-        self.obstacles.add(
-            Scope::Cluster,
-            Excuse::NodeFailed,
-            self.now..known_at + self.scaled(FAILOVER_MAX),
-        );
+        self.failover = (Excuse::NodeFailed, known_at);
+        self.allow_failover();
+    }
+
+    fn allow_failover(&mut self) {
+        let (cause, since) = self.failover;
+        let end = since + self.scaled(FAILOVER_MAX);
+        if self.now < end {
+            self.obstacles.add(Scope::Cluster, cause, self.now..end);
+        }
     }
 
     /// A node that starts during a failover, or completes the quorum, may become the leader.
@@ -83,6 +88,13 @@ impl World {
     pub(super) fn survey(&mut self) {
         self.events.push(ObservedEvent::Surveyed);
         let mut found = Vec::from_iter((!self.has_majority()).then_some((Scope::Cluster, Excuse::NoQuorum)));
+        if !found.is_empty() && self.failover.1 < self.now {
+            self.failover = (Excuse::NoQuorum, self.now);
+        }
+        // A node that has stalled lengthens the failure timeout only when it runs again, which is during the failover.
+        if self.obstacles.find(&[Scope::Cluster], self.now..self.now).is_some() {
+            self.allow_failover();
+        }
         if !self.are_connected(&Vec::from_iter(self.machines.keys().copied())) {
             found.push((Scope::Handovers, Excuse::MembersCut));
         }
