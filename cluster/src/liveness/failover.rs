@@ -172,7 +172,7 @@ impl FailoverPlanner {
             let should_move = own == best && health(owner) == Health::Stalling && has_healthy_peer;
             assessment.alive.contains_key(owner) && (own < best || should_move)
         };
-        let owners = incarnations(groups.iter().filter(|group| leave(&group.owner)));
+        let owners = incarnations(groups, leave);
         self.leaving.retain(|owner, _| owners.contains_key(owner));
         for owner in owners.keys() {
             self.leaving.entry(*owner).or_insert(now);
@@ -224,17 +224,20 @@ fn failover_candidates(assessment: &Judgement, witnesses: &BTreeSet<NodeId>) -> 
 /// Returns the failed owners, each with its newest incarnation in the table. Node 0 represents the unowned
 /// groups.
 fn owners_not_alive(assessment: &Judgement, groups: &[Ownership]) -> BTreeMap<NodeId, u64> {
-    let kept = |owner| assessment.alive.contains_key(owner) || assessment.undecided.contains(owner);
-    let mut owners = incarnations(groups.iter().filter(|group| !kept(&group.owner)));
+    let kept = |owner: &NodeId| assessment.alive.contains_key(owner) || assessment.undecided.contains(owner);
+    let mut owners = incarnations(groups, |owner| !kept(owner));
     // Unowned groups have no process, and so no incarnation.
     owners.entry(NodeId::NONE).and_modify(|incarnation| *incarnation = 0);
     owners
 }
 
-/// Returns the owners of these groups with their newest incarnations in the table.
-fn incarnations<'a>(groups: impl Iterator<Item = &'a Ownership>) -> BTreeMap<NodeId, u64> {
+/// Returns the selected owners with their newest incarnations in the table.
+fn incarnations(groups: &[Ownership], selects: impl Fn(&NodeId) -> bool) -> BTreeMap<NodeId, u64> {
     let mut owners = BTreeMap::new();
-    for group in groups {
+    // The leader runs this at every tick, and neighbouring groups mostly have the same owner.
+    for group in
+        groups.chunk_by(|one, next| one.owner == next.owner).filter(|run| selects(&run[0].owner)).flatten()
+    {
         let incarnation = owners.entry(group.owner).or_insert(0);
         *incarnation = group.incarnation.max(*incarnation);
     }
