@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::records::TunnelState;
+use holdfast_lns::admission::redial_throttle::{LOGIN_BURST, LOGIN_INTERVAL};
+use holdfast_lns::session::LIVENESS_TIMEOUT;
 
 use super::Invariant;
 use super::retransmissions::{ROUND_TRIP, Retransmissions};
@@ -22,6 +24,8 @@ pub(super) struct CallSetupInvariant {
     /// The LACs that a CDN has made avoid the LNS. They are checked after the next survey.
     locked_out: Vec<usize>,
     copies: Retransmissions,
+    /// When each user has its whole burst of logins again.
+    rested_at: BTreeMap<u32, Duration>,
 }
 
 #[derive(Debug)]
@@ -29,6 +33,8 @@ struct PendingCall {
     lac: usize,
     user: u32,
     placed: Duration,
+    /// The delay that the daemon must impose, because the line redials too often or has left a session behind.
+    delay: Duration,
     answered: Option<Duration>,
     /// A failed call is checked after the next survey.
     failure: Option<LossReason>,
@@ -42,8 +48,11 @@ impl Invariant for CallSetupInvariant {
         self.copies.track(now, event);
         match event {
             &ObservedEvent::CallPlaced { lac, serial, user } => {
-                self.pending
-                    .insert(serial, PendingCall { lac, user, placed: now, answered: None, failure: None });
+                let delay = self.throttle(now, user) + LIVENESS_TIMEOUT * u32::from(has_session(world, user));
+                self.pending.insert(
+                    serial,
+                    PendingCall { lac, user, placed: now, delay, answered: None, failure: None },
+                );
             }
             ObservedEvent::CallAnswered { serial } => {
                 _ = self.pending.entry(*serial).and_modify(|it| it.answered = Some(now))
@@ -67,8 +76,9 @@ impl Invariant for CallSetupInvariant {
                         .count(excuse.ok_or_else(|| format!("a CDN makes LAC {lac} avoid the LNS"))?);
                 }
                 let limit = world.scaled(SETUP_MAX);
-                for (serial, call) in
-                    self.pending.extract_if(.., |_, it| it.failure.is_some() || it.placed + limit < now)
+                for (serial, call) in self
+                    .pending
+                    .extract_if(.., |_, it| it.failure.is_some() || it.placed + it.delay + limit < now)
                 {
                     world.obstacles.count(
                         call.excuse(world)
@@ -80,6 +90,16 @@ impl Invariant for CallSetupInvariant {
             _ => {}
         }
         Ok(())
+    }
+}
+
+impl CallSetupInvariant {
+    /// Counts a call against its line's limit, and returns the longest delay of its login.
+    fn throttle(&mut self, now: Duration, user: u32) -> Duration {
+        let (rested_at, limit) =
+            (self.rested_at.entry(user).or_default(), now + LOGIN_INTERVAL * LOGIN_BURST);
+        *rested_at = (*rested_at).clamp(now, limit) + LOGIN_INTERVAL;
+        LOGIN_INTERVAL * u32::from(*rested_at > limit)
     }
 }
 
@@ -114,4 +134,13 @@ impl PendingCall {
             })
             .or_else(|| find(&path(Peer::Remote(world.next_lns(self.lac)?.line)), NEXT_LNS_RECOVERY))
     }
+}
+
+/// Whether the user's earlier session is still open, so that a login must wait for its echoes to time out.
+fn has_session(world: &World, user: u32) -> bool {
+    let name = user.to_string();
+    let tunnels = world.furthest_table().into_iter().flat_map(|table| table.tunnels());
+    tunnels
+        .flat_map(|(_, tunnel)| tunnel.sessions())
+        .any(|(_, row)| row.is_open() && row.user() == Some(name.as_bytes()))
 }
