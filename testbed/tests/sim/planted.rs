@@ -52,22 +52,22 @@ mod ci {
 mod long {
     finds! {
         "slow: run by test --long";
-        a_former_owner_still_using_mppe_keys: FormerOwnerEncrypts, 1, "";
-        ppp_frames_sent_by_an_out_of_sync_node: StaleOwnerSpeaks, 1, "";
+        a_former_owner_still_using_mppe_keys: FormerOwnerEncrypts, 3, "keys";
+        ppp_frames_sent_by_an_out_of_sync_node: StaleOwnerSpeaks, 3, "session-survival";
         routes_announced_by_a_node_cut_off_from_the_core: AnnouncedRegardless, 1, "reachability";
         a_session_not_restored_after_a_panic: PanicNotRecovered, 1, "engines";
         a_coa_not_forwarded_to_the_session_owner: OrderNotForwarded, 1, "orders";
         an_ignored_access_reject: RejectIgnored, 1, "radius-authorization";
         overlapping_ipv6_prefix_assignments: PrefixConflictUnchecked, 1, "call-setup";
-        missing_hello_keepalives: NeverAsks, 1, "one-sided-sessions";
-        a_message_relayed_twice_between_nodes: RelayedTwice, 1, "relayed";
-        a_stale_session_blocking_a_redial: RedialNotSettled, 1, "call-setup";
-        a_rejected_change_treated_as_committed: RefusalIgnored, 1, "";
+        missing_hello_keepalives: NeverAsks, 8, "one-sided-sessions";
+        a_message_relayed_twice_between_nodes: RelayedTwice, 20, "relayed";
+        a_stale_session_blocking_a_redial: RedialNotSettled, 9, "call-setup";
+        a_rejected_change_treated_as_committed: RefusalIgnored, 1, "negotiated";
         unbilled_bytes: CountersNotPassedOn, 1, "bytes for";
         leaked_accounting_records: RecordsKept, 1, "leftovers";
-        acknowledgements_that_xl2tpd_ignores: NsOnlyFromRow, 1, "session-survival";
+        acknowledgements_that_xl2tpd_ignores: NsOnlyFromRow, 2, "session-survival";
         tunnels_that_send_during_a_ride_through: TunnelsNotPaused, 1, "ride-through";
-        a_skip_at_the_first_copy: SkipOnFirstCopy, 1, "ride-through";
-        a_missing_audit: NoAudit, 1, "one-sided-sessions";
+        a_skip_at_the_first_copy: SkipOnFirstCopy, 2, "ride-through";
+        a_missing_audit: NoAudit, 5, "one-sided-sessions";
     }
 }
