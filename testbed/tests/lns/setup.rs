@@ -42,7 +42,7 @@ fn s_10_sccrq_repeated_after_a_lost_sccrp_creates_one_tunnel() {
 fn s_11_late_sccrq_duplicates_leave_the_established_tunnel_intact() {
     let mut world = World::new(1);
     world.add_lac(0x1001, 1);
-    world.run_for(seconds(20));
+    world.run_for(seconds(5));
     let tunnel = world.tunnel();
     world.repeat_sccrq(0);
     world.run_for(seconds(1));

@@ -290,3 +290,15 @@ fn a_new_member_offers_no_address_that_its_snapshot_holds_down() -> Outcome {
     assert_eq!(script.world.metrics.get(Counter::AddressRefused), 0);
     Ok(())
 }
+
+#[test]
+fn the_first_sccrq_of_a_restarted_lac_is_answered() -> Outcome {
+    let mut script = Script::start(SimulationParams { lacs: 8, subscribers: 2, ..plain(None) })?;
+    script.world.end_faults();
+    script.wait(20_000)?;
+    // About half of them use their tunnel ID again.
+    (0..8).for_each(|lac| script.world.inject_fault(Fault::LacRestart { lac }));
+    script.wait(900)?;
+    assert!(script.world.lacs().iter().all(|lac| lac.tunnel().is_some()));
+    Ok(())
+}

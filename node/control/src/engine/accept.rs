@@ -12,6 +12,7 @@ use std::sync::{MutexGuard, PoisonError};
 
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
+use holdfast_cluster::records::TunnelState;
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_io::InboundMessage;
@@ -42,6 +43,9 @@ pub(super) use tunnel_settings::protocol_secret;
 pub use tunnel_settings::{link_config, settings};
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
+
+/// No network still delivers an SCCRQ of an established tunnel that is this old, in milliseconds.
+const DUPLICATE_AGE_MAX_MS: u64 = 15_000;
 
 /// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
 /// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
@@ -157,7 +161,7 @@ fn on_candidate(
     let shared = &shard.shared;
     let key = (from, candidate.peer_id());
     match shared.directory.repeated(&key, candidate.hash) {
-        Some(RepeatedSccrq::Duplicate(tunnel)) => {
+        Some(RepeatedSccrq::Duplicate(tunnel)) if may_get_duplicates(shared, tunnel) => {
             forward_to_tunnel(shard, tunnel, from, to, datagram);
             return false;
         }
@@ -165,7 +169,7 @@ fn on_candidate(
             shared.metrics.count(Counter::SccrqHalfOpenDropped);
             return false;
         }
-        Some(RepeatedSccrq::Restarted) | None => {}
+        Some(RepeatedSccrq::Duplicate(_) | RepeatedSccrq::Restarted) | None => {}
     }
     if !resolve_simultaneous_open(shard, (from, to), local, candidate) {
         return false;
@@ -212,6 +216,15 @@ fn on_candidate(
             false
         }
     }
+}
+
+/// Whether a copy of this tunnel's SCCRQ can be a duplicate. Otherwise the LAC has restarted. Each member counts the
+/// duplicates on its own, so that count alone would cost the LAC one retransmission at every member that it reaches.
+fn may_get_duplicates(shared: &ControlPlaneState, tunnel: TunnelId) -> bool {
+    shared.directory.tunnel(tunnel).is_none_or(|facts| {
+        facts.state != TunnelState::Established
+            || shared.now().table_ms < facts.created_ms + DUPLICATE_AGE_MAX_MS
+    })
 }
 
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single
