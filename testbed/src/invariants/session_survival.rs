@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_cluster::Effect;
 use holdfast_cluster::records::{TunnelRow, TunnelState};
-use holdfast_protocol::TunnelId;
+use holdfast_cluster::{Effect, Epoch};
+use holdfast_protocol::{Group, TunnelId};
 
 use super::Invariant;
 use super::quotas::QuotaUse;
@@ -25,6 +25,8 @@ pub(super) struct SessionSurvivalInvariant {
     quotas: QuotaUse,
     /// The tunnels that the cluster has closed.
     closed: BTreeSet<TunnelId>,
+    /// When each group has changed its owner.
+    moves: BTreeMap<Group, BTreeMap<Epoch, Duration>>,
     /// The sites whose link has been given up with an excuse, which the other end may notice later.
     lost_sites: BTreeMap<usize, Option<Duration>>,
     /// Calls that may end, because of a Disconnect-Request or the loss of their next LNS.
@@ -42,12 +44,19 @@ impl Invariant for SessionSurvivalInvariant {
                 self.check_copies(world, *peer, *local, SWALLOWED_MAX)?
             }
             ObservedEvent::PeerTimedOut { peer, local } => {
-                self.check_copies(world, *peer, *local, 0)?;
+                let has_met_move = self.has_met_move(world, *peer, *local);
+                self.check_copies(world, *peer, *local, usize::from(has_met_move))?;
+                if has_met_move {
+                    world.obstacles.count(Excuse::OwnerChanged);
+                }
                 self.check_ride_through(world, *peer, *local)?;
                 self.accept_loss(world, *peer);
             }
             ObservedEvent::Effect { effect: Effect::TunnelChanged { tunnel, row }, .. } => {
                 self.track_row(world, *tunnel, row)
+            }
+            ObservedEvent::Effect { effect: Effect::GroupTaken { group, epoch, .. }, .. } => {
+                self.moves.entry(*group).or_default().entry(*epoch).or_insert(world.now());
             }
             ObservedEvent::EchoesLost { line } => {
                 if let Some(excuse) = excuse_of_echoes(world, *line) {
@@ -122,6 +131,19 @@ impl SessionSurvivalInvariant {
         }
         excuses.last().copied().flatten().into_iter().for_each(|excuse| world.obstacles.count(excuse));
         Ok(())
+    }
+
+    /// Whether the tunnel has moved while its owner was handling a copy that had met no other obstacle. The daemon's
+    /// graceful handover would pass that copy on, but the simulation forces every move.
+    fn has_met_move(&self, world: &World, peer: Peer, local: TunnelId) -> bool {
+        let Some(message) = self.copies.of_peer(peer, local) else { return false };
+        let Some(moves) = message.tunnel.and_then(|id| self.moves.get(&id.group())) else { return false };
+        let excuses = message.excuses(world, peer);
+        // The copies before a skip have arrived too.
+        !excuses.contains(&Some(Excuse::SurvivorGone))
+            && message.sent.iter().zip(excuses).any(|(sent, excuse)| {
+                excuse.is_none() && moves.values().any(|at| (*sent..*sent + ROUND_TRIP).contains(at))
+            })
     }
 
     fn check_ride_through(&self, world: &World, peer: Peer, local: TunnelId) -> Result<(), String> {
