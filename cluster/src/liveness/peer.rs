@@ -194,6 +194,10 @@ impl Peer {
         self.added_at += lateness;
         self.last_ack += lateness;
         self.progressed += lateness;
+        // Otherwise this node would see no healthy quorum after a long stall, and lengthen the timers of all members.
+        if self.state == State::Alive {
+            self.reported_at += lateness;
+        }
         self.granted.iter_mut().chain(&mut self.other_support).for_each(|at| *at += lateness);
     }
 

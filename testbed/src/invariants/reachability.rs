@@ -9,8 +9,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
 use holdfast_cluster::records::TunnelState;
+use holdfast_cluster::{NodeId, Timers};
 use holdfast_protocol::Group;
 
 use super::Invariant;
@@ -71,13 +71,14 @@ impl DegradedNodeHandoverInvariant {
         }
         let must_hand_over = self.overdue_nodes(world);
         self.overdue.retain(|node, _| must_hand_over.contains_key(node));
+        // The leader must wait for the node's lease, which grows with the failure timeout.
+        let timeout = world.furthest_table().map_or(Timers::TIMEOUT_MIN, |table| table.timers().timeout());
+        let limit = HANDOVER_TIMEOUT + timeout - Timers::TIMEOUT_MIN;
         for (node, what) in must_hand_over {
             let overdue = self.overdue.entry(node).or_default();
             *overdue += passed;
-            if *overdue > HANDOVER_TIMEOUT {
-                return Err(format!(
-                    "node {node} has lacked a route for {HANDOVER_TIMEOUT:?} and still {what}"
-                ));
+            if *overdue > limit {
+                return Err(format!("node {node} has lacked a route for {limit:?} and still {what}"));
             }
         }
         Ok(())

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_cluster::Timers;
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
 use holdfast_lab::caller::data_message;
 use holdfast_telemetry::metrics::Counter;
@@ -300,5 +301,16 @@ fn the_first_sccrq_of_a_restarted_lac_is_answered() -> Outcome {
     (0..8).for_each(|lac| script.world.inject_fault(Fault::LacRestart { lac }));
     script.wait(900)?;
     assert!(script.world.lacs().iter().all(|lac| lac.tunnel().is_some()));
+    Ok(())
+}
+
+#[test]
+fn long_pauses_of_one_node_do_not_slow_down_the_failovers_of_the_others() -> Outcome {
+    let mut script = Script::start(plain(None))?;
+    for _ in 0..4 {
+        script.fault(Fault::Pause { node: 3, duration: ms(6_000) }, 7_000)?;
+        let table = script.world.furthest_table().expect("a node runs");
+        assert_eq!(table.timers().timeout(), Timers::TIMEOUT_MIN);
+    }
     Ok(())
 }
