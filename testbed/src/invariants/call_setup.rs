@@ -121,13 +121,9 @@ impl PendingCall {
         if self.failure.is_some() && self.answered.is_none() {
             return find(&[Scope::Admission(lac)], Duration::ZERO);
         }
-        let shares_address = world.setup.backup_lines && self.user & 0xff == 0;
         let has_queued = self.answered.is_none_or(|at| at > self.placed + ROUND_TRIP);
         find(&[Scope::User(self.user), Scope::Pool], Duration::ZERO)
             .or_else(|| find(&path(lac), Duration::ZERO))
-            .or_else(|| {
-                find(&[Scope::HoldDown], Duration::ZERO).filter(|_| shares_address && self.failure.is_some())
-            })
             .or_else(|| {
                 find(&[Scope::Control(lac), Scope::Cluster, Scope::Gap(lac)], BACKOFF_MAX)
                     .filter(|_| has_queued)

@@ -21,7 +21,6 @@ pub enum Excuse {
     SlowNode,
     NoTrunk,
     PoolEmpty,
-    AddressHeld,
     RadiusFailed,
 }
 
@@ -31,7 +30,6 @@ impl fmt::Display for Excuse {
             Self::NoPath => "no path: a packet was lost between the peer and the nodes",
             Self::MembersCut => "no path between the receiving node, the owner and the leader",
             Self::Reordered => "the path has reordered the frames of a PPP link",
-            Self::AddressHeld => "a member that might still forward for the address was dead or cut off",
             Self::NoQuorum => "no node could answer: no connected majority",
             Self::NodeFailed => "no node could answer: one had failed within the time allowed for a failover",
             Self::OwnerChanged => "the only copy that arrived met a forced change of the owner",
@@ -73,8 +71,6 @@ pub enum Scope {
     Admission(Peer),
     /// The logins that need an address from a pool.
     Pool,
-    /// The logins that need an address which another user has had.
-    HoldDown,
     /// The logins of one user.
     User(u32),
 }

@@ -98,9 +98,6 @@ impl World {
         if !self.are_connected(&Vec::from_iter(self.machines.keys().copied())) {
             found.push((Scope::Handovers, Excuse::MembersCut));
         }
-        if !found.is_empty() || self.machines().any(|machine| !machine.works(self.now)) {
-            found.push((Scope::HoldDown, Excuse::AddressHeld));
-        }
         let refused = self.metrics.get(Counter::PoolExhausted) + self.metrics.get(Counter::PoolWaiting);
         if std::mem::replace(&mut self.refused_by_pool, refused) < refused && self.setup.small_pool {
             found.push((Scope::Pool, Excuse::PoolEmpty));
