@@ -43,6 +43,7 @@ pub struct OverloadResult {
     capacity_per_second: f64,
     online_every_5_s: Vec<u64>,
     calls_failed: u64,
+    failures: std::collections::BTreeMap<String, u64>,
     quiet_calls: u64,
     quiet_calls_in_time: usize,
     /// The setup time of each of these calls, if it got online.
@@ -65,10 +66,12 @@ pub fn run(
         |case: &Case, load| filter.split(',').any(|text| format!("{}/{load}", case.name).contains(text));
     let (mut results, mut passed) = (Vec::new(), true);
     for case in CASES.iter().filter(|case| case.loads.iter().any(|load| is_selected(case, *load))) {
-        let mut capacity = None;
+        let first = results.len();
         for &load in case.loads.iter().filter(|load| **load == Load::Paced || is_selected(case, **load)) {
-            let mut result = Run::prepare(case, setting)?.measure(load, capacity.unwrap_or_default())?;
-            result.capacity_per_second = *capacity.get_or_insert(result.logins_per_second);
+            let paced: Option<&OverloadResult> = results.get(first);
+            let mut result =
+                Run::prepare(case, setting)?.measure(load, paced.map_or(0.0, |it| it.logins_per_second))?;
+            result.capacity_per_second = paced.unwrap_or(&result).rate_until(result.online);
             passed &=
                 case.nodes.is_none() || (result.sessions_and_tunnels_lost == 0 && result.faults.is_empty());
             print(&result)?;
@@ -153,6 +156,7 @@ impl<'a> Run<'a> {
         result.quiet_calls_in_time =
             setups.filter(|ms| u128::from(**ms) <= QUIET_SETUP_MAX.as_millis()).count();
         result.quiet_calls = result.quiet_setups_ms.len() as u64;
+        result.failures = ends[0].failures.clone();
         result.calls_failed = ends[0].sessions_failed;
         result.sessions_and_tunnels_lost = ends.iter().map(|end| end.sessions_lost + end.tunnels_lost).sum();
         result.peak_memory_mb = self.server.peak_memory_mb();
@@ -180,7 +184,10 @@ impl<'a> Run<'a> {
             std::thread::sleep(2 * STEP);
         }
         let steps = match load {
-            Load::Paced => self.storm.dial(case.lines, Some(case.paced_calls)).map(|()| 4),
+            Load::Paced => self
+                .storm
+                .dial(case.lines, Some(case.paced_calls))
+                .map(|()| case.cpu_percent.map_or(4, |_| 24)),
             Load::Times(factor) => {
                 self.storm.dial_paced(case.lines, capacity * f64::from(factor)).map(|()| 9)
             }
@@ -211,6 +218,17 @@ impl<'a> Run<'a> {
     }
 }
 
+impl OverloadResult {
+    /// The login rate until so many lines were online. Sessions need CPU time too, so the capacity falls as they grow.
+    fn rate_until(&self, online: u64) -> f64 {
+        let reached =
+            self.online_every_5_s.iter().zip(1..).find(|(lines, _)| (online..self.online).contains(lines));
+        reached.map_or(self.logins_per_second, |(lines, steps)| {
+            *lines as f64 / (STEP * steps).as_secs_f64() + QUIET_CALLS_PER_SECOND
+        })
+    }
+}
+
 impl fmt::Display for OverloadResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -228,6 +246,7 @@ impl fmt::Display for OverloadResult {
             self.peak_memory_mb,
             self.online_every_5_s
         )?;
+        self.failures.iter().try_for_each(|(reason, calls)| write!(f, "\n    {calls} failed: {reason}"))?;
         self.problems.iter().try_for_each(|text| write!(f, "\n    reported: {text}"))?;
         self.faults.iter().try_for_each(|text| write!(f, "\n    FAILED: {text}"))
     }

@@ -5,6 +5,7 @@ use std::{fs, io};
 
 /// The default of Linux and Kubernetes.
 const PERIOD_US: u32 = 100_000;
+const PREFIX: &str = "holdfast-bench-";
 
 /// The limit lasts until this is dropped.
 #[derive(Debug)]
@@ -20,7 +21,12 @@ impl CpuQuota {
             true => ("/sys/fs/cgroup", "cpu.max", format!("{quota_us} {PERIOD_US}")),
             false => ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", quota_us.to_string()),
         };
-        let this = Self { group: Path::new(root).join(format!("holdfast-bench-{pid}")), pid };
+        // An interrupted run leaves empty groups behind. A group that has a process cannot be removed.
+        let groups = fs::read_dir(root).into_iter().flatten().flatten();
+        groups
+            .filter(|it| it.file_name().to_string_lossy().starts_with(PREFIX))
+            .for_each(|it| _ = fs::remove_dir(it.path()));
+        let this = Self { group: Path::new(root).join(format!("{PREFIX}{pid}")), pid };
         fs::create_dir(&this.group)
             .and_then(|()| fs::write(this.group.join(file), limit))
             .and_then(|()| fs::write(this.group.join("cgroup.procs"), pid.to_string()))
