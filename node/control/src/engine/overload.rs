@@ -18,6 +18,8 @@ pub(super) struct OverloadState {
     pub(super) scheduler: CallScheduler,
     /// The logins that have been found in the queue of a RADIUS server since the last report. Each looks once a second.
     pub(super) queued_logins: u32,
+    /// The calls that have been shed since the last report.
+    pub(super) shed_calls: u32,
     next_report: Duration,
 }
 
@@ -54,7 +56,7 @@ pub(super) fn start_calls(shard: &ShardContext, now: Duration, turn: Duration) {
             .for_each(|(tunnel, calls)| shard.send_to_tunnel(tunnel, TunnelInput::Admit(calls)));
     }
     if now >= state.next_report {
-        state.next_report = now + REPORT_INTERVAL;
+        (state.next_report, state.shed_calls) = (now + REPORT_INTERVAL, 0);
         report(shard, &mut state, now);
         // A tunnel refuses its waiting calls before a handover, but notices that only with an input.
         let leaving =

@@ -13,8 +13,6 @@ use holdfast_protocol::Progress;
 use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::{Now, rows};
 
-const PROPOSALS_BEFORE_NR_WAITS: usize = 2;
-
 impl Tunnel {
     /// Handles the table's acceptance or refusal of the change with this `revision`.
     pub fn handle_verdict(&mut self, now: Now, revision: u64, refusal: Option<Refusal>) {
@@ -87,9 +85,7 @@ impl Tunnel {
 
     fn has_changed(&self) -> bool {
         let progress = self.connection.progress();
-        // A burst of ICRQs that wait for admission is acknowledged by a few changes, and not by one each.
-        let defers_nr = self.unanswered.is_some() && self.proposals.len() >= PROPOSALS_BEFORE_NR_WAITS;
-        (progress.received != self.proposed.received && !defers_nr)
+        (progress.received != self.proposed.received && !self.defers_acknowledgement())
             || progress.queued != self.proposed.queued
             || !self.changes.is_empty()
             || !self.extension_changes.is_empty()

@@ -28,6 +28,11 @@ const NEWEST_FIRST_AFTER: Duration = Duration::from_secs(5);
 const WAIT_MS: std::ops::Range<u64> = 17_000..24_000;
 /// Calls expire in batches at this interval.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
+/// In a long queue, the ICRQs of this time share one commit, which is most of what a refused call costs.
+const ACK_DELAY: Duration = Duration::from_millis(400);
+const UNACKNOWLEDGED_MAX: u16 = 16;
+/// In a short queue, they share one while this many changes are pending.
+const PENDING_CHANGES_MAX: usize = 2;
 /// A call whose vendor AVPs have more bytes cannot wait. The line information of RFC 5515 needs about 200.
 const VENDOR_BYTES_MAX: usize = 2_048;
 
@@ -60,6 +65,7 @@ pub(super) struct WaitingCalls {
     refused: BTreeSet<SessionId>,
     longest_wait: Duration,
     next_expiry: Duration,
+    acknowledge_at: Option<Duration>,
 }
 
 impl WaitingCalls {
@@ -88,8 +94,12 @@ impl WaitingCalls {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        let (since, _) = self.by_arrival.values().next()?;
-        Some(self.next_expiry.max(*since + self.longest_wait))
+        let expiry = self
+            .by_arrival
+            .values()
+            .next()
+            .map(|(since, _)| self.next_expiry.max(*since + self.longest_wait));
+        expiry.into_iter().chain(self.acknowledge_at).min()
     }
 }
 
@@ -125,6 +135,14 @@ impl Tunnel {
         self.admission.must_wait || self.call_backlog().waiting > 0 || self.send_backlog() >= SEND_BACKLOG_MAX
     }
 
+    /// Whether a new Nr alone is not worth a change yet. An ICCN that the LAC has queued must not wait for the timer.
+    pub(super) fn defers_acknowledgement(&self) -> bool {
+        let Some(calls) = &self.unanswered else { return false };
+        let messages = self.connection.progress().received.wrapping_sub(self.proposed.received);
+        self.proposals.len() >= PENDING_CHANGES_MAX
+            || (calls.acknowledge_at.is_some() && self.waiting.is_empty() && messages < UNACKNOWLEDGED_MAX)
+    }
+
     pub(super) fn delay_call(&mut self, now: Now, icrq: Box<Icrq>) {
         let calls = self.unanswered.get_or_insert_with(|| {
             let wait_ms = WAIT_MS.start + self.entropy.next_u64() % (WAIT_MS.end - WAIT_MS.start);
@@ -136,6 +154,9 @@ impl Tunnel {
             false => calls.overdue(now.monotonic, Duration::ZERO).filter(|_| self.admission.is_queue_full),
         };
         calls.push(now.monotonic, icrq);
+        if calls.overdue(now.monotonic, ACK_DELAY).is_some() {
+            calls.acknowledge_at.get_or_insert(now.monotonic + ACK_DELAY);
+        }
         self.count(TunnelCounter::CallDelayed);
         if let Some(peer) = displaced {
             self.count(TunnelCounter::CallDisplaced);
@@ -156,6 +177,7 @@ impl Tunnel {
         self.expire_waiting_calls(now);
         let count = if self.send_backlog() < SEND_BACKLOG_IDLE { CALLS_PER_CHANGE } else { 0 };
         let Some(calls) = &mut self.unanswered else { return };
+        calls.acknowledge_at.take_if(|at| *at <= now.monotonic);
         for peer in std::iter::from_fn(|| calls.refused.pop_first()).take(count) {
             // The codes for a lack of resources would make a Cisco LAC avoid the LNS for a minute.
             let result =

@@ -19,7 +19,7 @@ const WAITING_MIN: u32 = 50;
 const HOLD_TICKS: u64 = 6;
 /// The login rate is the average of this time.
 const RATE_TICKS: usize = 5;
-/// The failure timeout of a cluster whose heartbeats wait for the CPU or the disk, and how long a node keeps asking for it.
+/// The failure timeout while heartbeats wait for the CPU or the disk, and how long a node keeps asking for it.
 const STRAINED_TIMEOUT: Duration = Duration::from_millis(1_500);
 const STRAINED_HOLD_TIME: Duration = Duration::from_secs(10);
 
@@ -135,7 +135,7 @@ impl MassRedialMonitor {
             .then(|| Topic::MassRedial.encode(own.fields().map(u32::to_be_bytes).as_flattened()))
     }
 
-    /// Records that a burst of calls uses up the CPU or the disk. That matters from the first time that it costs the lease.
+    /// Records that a burst of calls uses up the CPU or the disk. That matters once it has cost the lease.
     pub fn note_strain(&self, now: Duration, lacks_lease: bool) {
         let until = &mut self.0.lock().strained_until;
         if lacks_lease || now < *until {

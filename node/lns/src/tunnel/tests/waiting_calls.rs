@@ -142,3 +142,15 @@ fn a_full_send_queue_is_the_reason_for_a_failed_outgoing_call() {
     });
     assert_eq!(refused, Some(SEND_QUEUE_MESSAGES as u16 / 2 + 1));
 }
+
+#[test]
+fn icrqs_behind_a_long_queue_share_a_commit_unless_an_iccn_is_due() {
+    let mut lac = Overloaded::with_calls(1);
+    lac.run(1, 0);
+    [2, 3].into_iter().for_each(|id| lac.call(id));
+    assert_eq!(lac.run(0, 0), 0);
+    assert!(lac.tunnel.poll_timeout() < Some(lac.now.monotonic + Duration::from_millis(500)));
+    assert_eq!([lac.run(1, 0), lac.run(0, 1)], [1, 1]);
+    lac.call(4);
+    assert_eq!(lac.run(0, 0), 1);
+}
