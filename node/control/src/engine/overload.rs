@@ -12,6 +12,8 @@ use super::setup_window::{LoadSample, SLOW_ENTRY};
 use super::{ControlPlaneState, ShardContext, TunnelInput, session};
 
 const LOG_TARGET: &str = "holdfast::actors::overload";
+/// The history keeps fewer shed calls than this anyway.
+const SHED_RECORDS_PER_REPORT: u32 = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct OverloadState {
@@ -19,8 +21,16 @@ pub(super) struct OverloadState {
     /// The logins that have been found in the queue of a RADIUS server since the last report. Each looks once a second.
     pub(super) queued_logins: u32,
     /// The calls that have been shed since the last report.
-    pub(super) shed_calls: u32,
+    shed_calls: u32,
     next_report: Duration,
+}
+
+impl OverloadState {
+    /// Counts a shed call, and returns whether to log and record it.
+    pub(super) fn sample_shed_call(&mut self) -> bool {
+        self.shed_calls += 1;
+        self.shed_calls <= SHED_RECORDS_PER_REPORT
+    }
 }
 
 pub(super) fn admission(shard: &ShardContext) -> CallAdmission {

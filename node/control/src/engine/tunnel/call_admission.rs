@@ -8,9 +8,6 @@ use holdfast_telemetry::metrics::Counter;
 
 use super::TunnelEngine;
 
-/// The history keeps fewer shed calls than this anyway.
-const RECORDS_PER_SECOND: u32 = 64;
-
 impl TunnelEngine {
     pub(super) fn admit_calls(&mut self, calls: usize) {
         if !self.shard.is_paused() {
@@ -38,8 +35,7 @@ impl TunnelEngine {
     pub(super) fn on_call_shed(&self, call: Box<SessionRow>) {
         let (shared, reason) = (&self.shard.shared, reason::of(Why::CallRefused, OVERLOAD_NOT_ADMITTED));
         shared.metrics.count(Counter::CallsShed);
-        self.shard.overload.borrow_mut().shed_calls += 1;
-        if self.shard.overload.borrow().shed_calls > RECORDS_PER_SECOND {
+        if !self.shard.overload.borrow_mut().sample_shed_call() {
             return;
         }
         // The problem `mass_redial` stands for the log lines of all its calls.
