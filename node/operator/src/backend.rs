@@ -475,8 +475,8 @@ impl ApiBackend for NodeBackend {
         Ok(sessions)
     }
 
-    fn check_shutdown(&self) -> Result<(), ApiError> {
-        shutdown::check(&self.shared)
+    async fn check_shutdown(&self) -> Result<(), ApiError> {
+        shutdown::announce_and_check(&self.shared).await
     }
 
     async fn shutdown(&self, disconnect: bool) -> Result<u64, ApiError> {

@@ -183,8 +183,8 @@ pub trait ApiBackend: Send + Sync + 'static {
     }
 
     /// Fails if a shutdown that is meant to keep the sessions would lose them.
-    fn check_shutdown(&self) -> Result<(), ApiError> {
-        Ok(())
+    fn check_shutdown(&self) -> impl Future<Output = Result<(), ApiError>> + Send {
+        std::future::ready(Ok(()))
     }
 
     /// Records a command in the timeline. `failure` is its error.
@@ -280,8 +280,7 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
             return Ok(());
         }
         let oversized = line.len() as u64 == MAX_REQUEST && !line.ends_with(b"\n");
-        let outcome = match parse_request(&line, oversized).and_then(|request| admit(request, &line, backend))
-        {
+        let outcome = match admit(&line, oversized, backend).await {
             Ok(request) => {
                 audit::log_request(operator, &request);
                 if matches!(request, Request::Shutdown { .. }) {
@@ -306,11 +305,12 @@ async fn handle_connection<B: ApiBackend>(stream: UnixStream, backend: &B) -> io
     }
 }
 
-/// Refuses a harmful shutdown, before the audit log would report the node as stopped.
-fn admit(request: Request, line: &[u8], backend: &impl ApiBackend) -> Result<Request, ApiError> {
+/// Parses a request, and refuses a harmful shutdown before the audit log would report the node as stopped.
+async fn admit(line: &[u8], oversized: bool, backend: &impl ApiBackend) -> Result<Request, ApiError> {
+    let request = parse_request(line, oversized)?;
     let is_forced = || serde_json::from_slice(line).is_ok_and(|options: RequestOptions| options.force);
     if matches!(request, Request::Shutdown { disconnect: false }) && !is_forced() {
-        backend.check_shutdown()?;
+        backend.check_shutdown().await?;
     }
     Ok(request)
 }

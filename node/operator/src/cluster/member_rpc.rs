@@ -269,7 +269,7 @@ async fn handle_request(
                 backend.cluster(ClusterOperation::TakeTurn { node }).await?;
             }
             if !disconnect && !options.force {
-                backend.check_shutdown()?;
+                backend.check_shutdown().await?;
             }
             tokio::spawn(async move {
                 sleep(SHUTDOWN_DELAY).await;

@@ -1,11 +1,23 @@
 //! Keeps an operator from stopping a node that rides through. Such a node cannot hand its sessions over, and its next
 //! process would forward nothing without a quorum.
 
+use holdfast_io::clock;
 use holdfast_lns::ride_through::decision::RideThroughMode;
 use holdfast_management::api::{ApiError, ErrorCode};
 use holdfast_monitoring::watchers::ride_through_status;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::human;
+
+/// Like [`check`], but a frozen member first tells the others. Each of them could otherwise stop at the same moment,
+/// and rely on this one.
+pub async fn announce_and_check(common: &RuntimeHandles) -> Result<(), ApiError> {
+    check(common)?;
+    let frozen = common.members.as_ref().filter(|_| common.table.published().frozen().is_some());
+    let Some(members) = frozen else { return Ok(()) };
+    let wait = members.freeze_state().announce_restart(clock::since_boot());
+    tokio::time::sleep(wait).await;
+    check(common).inspect_err(|_| members.freeze_state().withdraw_restart())
+}
 
 /// Fails if the node must not stop unless the operator forces it to.
 pub fn check(common: &RuntimeHandles) -> Result<(), ApiError> {
@@ -25,7 +37,7 @@ pub fn check(common: &RuntimeHandles) -> Result<(), ApiError> {
         Some(_) if members.freeze_state().may_stop(|rank| members.frozen_view(published.me(), rank)) => {
             return Ok(());
         }
-        Some(_) => "Start the other members first",
+        Some(_) => "Start the other members first, or stop each with --in-turn",
         None => "Restore the quorum first, or see \"holdfast cluster promote\"",
     };
     let text = format!(

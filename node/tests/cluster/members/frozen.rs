@@ -162,6 +162,30 @@ fn all_members_freeze_and_are_restarted_one_by_one_without_the_bug() {
 }
 
 #[test]
+fn shutdown_of_all_frozen_members_at_once_leaves_one_that_keeps_the_tunnel() {
+    let cluster = &cluster_with_http("");
+    let _daemons = start_cluster(cluster, ["apply"; 3]);
+    let mut line = SingleCallLac::dial(cluster, 1, 1);
+    line.until_up();
+    cluster.until("ride-through is possible", || {
+        (1..=3).all(|node| cluster.status(node)["table_version"].as_u64() >= Some(12))
+    });
+    trigger(cluster, &[1, 2, 3]);
+    let has_status = |node, part| run(cluster, node, &["status"]).is_ok_and(|status| status.contains(part));
+    cluster.until("all ride through", || (1..=3).all(|node| has_status(node, "riding through")));
+
+    let stops = std::thread::scope(|scope| {
+        let stops = [1, 2, 3].map(|node| scope.spawn(move || run(cluster, node, &["shutdown"])));
+        stops.map(|stop| stop.join().expect("no panic"))
+    });
+    let (node, refusal) =
+        (1..).zip(stops).find_map(|(node, stop)| Some((node, stop.err()?))).expect("a refusal");
+    assert_contains(&refusal, "--in-turn");
+    line.route_to(cluster, node);
+    line.until_answered();
+}
+
+#[test]
 fn a_frozen_member_exits_when_the_others_forward() {
     let cluster = cluster_with_http("");
     let [_first, _second, third] = start_cluster(&cluster, ["nowhere", "nowhere", "apply"]);

@@ -129,21 +129,35 @@ impl FreezeState {
         self.restart == RestartRequestState::Taken || view.is_replaced() || view.check_forwarding().is_ok()
     }
 
-    /// Requests permission to be restarted.
-    ///
-    /// # Errors
-    /// The member must wait. The text gives the reason.
-    pub fn request_restart(&mut self, now: Duration) -> Result<(), String> {
+    /// Puts the wish to stop into this member's reports. Returns how much longer the others need to learn of it.
+    pub fn announce_restart(&mut self, now: Duration) -> Duration {
         self.last_request = now;
         match self.restart {
-            RestartRequestState::Taken => return Ok(()),
+            RestartRequestState::Taken => return Duration::ZERO,
             RestartRequestState::NotWanted => {
                 (self.restart, self.first_request) = (RestartRequestState::Wanted, now)
             }
             RestartRequestState::Wanted => {}
         }
+        (self.first_request + ANNOUNCE_TIME).saturating_sub(now)
+    }
+
+    /// Ends the announcement, so that the other members can rely on this one again.
+    pub fn withdraw_restart(&mut self) {
+        self.restart = RestartRequestState::NotWanted;
+    }
+
+    /// Requests permission to be restarted.
+    ///
+    /// # Errors
+    /// The member must wait. The text gives the reason.
+    pub fn request_restart(&mut self, now: Duration) -> Result<(), String> {
+        let wait = self.announce_restart(now);
+        if self.restart == RestartRequestState::Taken {
+            return Ok(());
+        }
         if !self.is_replaced_for(RESTART_AFTER, now) {
-            let view = self.inputs.as_ref().filter(|_| now >= self.first_request + ANNOUNCE_TIME);
+            let view = self.inputs.as_ref().filter(|_| wait.is_zero());
             let view = view.ok_or(
                 "this node is frozen, and is agreeing on the order of restarts with the other members",
             )?;
