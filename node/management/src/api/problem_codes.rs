@@ -93,6 +93,7 @@ codes! {
     TableVersionHeld => "table_version_held", "Members with an older release hold back the version of the session table.";
     FailureTimeout => "failure_timeout", "The failure timeout is too short for the distance between the members.";
     DrainUndone => "drain_undone", "A node was given tunnel groups while it was being drained.";
+    RebalanceIncomplete => "rebalance_incomplete", "A rebalance has left out a running member.";
     LacLoss => "lac_loss", "The lines of a LAC lose 1 % of their packets or more.";
     SiteDown => "site_down", "A site-to-site link is down.";
     PseudowireDown => "pseudowire_down", "An Ethernet pseudowire is down.";

@@ -19,7 +19,7 @@ use holdfast_runtime::members::placement::plan_moves;
 use holdfast_runtime::peers::revocation::Revocation;
 use holdfast_runtime::table::ProposalReplyTarget;
 use tokio::sync::oneshot;
-use tokio::time::{Duration, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{frozen_queries, handover, leader_commands, rolling_restart, status};
 use crate::backend::ProcessState;
@@ -28,6 +28,9 @@ use crate::recovery::promotion::PromotionCandidate;
 
 /// How long to wait for the table to accept or reject a move.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a rebalance waits for a running member that cannot own groups yet.
+const ELIGIBILITY_TIMEOUT: Duration = Duration::from_secs(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Executes a cluster command, and returns the resulting cluster status.
 pub async fn execute(
@@ -44,6 +47,7 @@ pub async fn execute(
     if !matches!(order, ClusterOperation::Show | ClusterOperation::TakeTurn { .. }) {
         frozen_queries::refuse_if_frozen(shared)?;
     }
+    let mut warnings = Vec::new();
     let groups_moved = match order {
         ClusterOperation::Show => 0,
         ClusterOperation::Promote { force } => {
@@ -59,7 +63,8 @@ pub async fn execute(
             }
             rolling_restart::acquire_lock(shared, members).await.map(|()| 0)?
         }
-        ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } | ClusterOperation::Rebalance => {
+        ClusterOperation::Rebalance => rebalance(shared, members, &mut warnings).await?,
+        ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } => {
             move_groups(shared, members, order).await?
         }
         ClusterOperation::Add { .. } | ClusterOperation::Remove { .. } => {
@@ -68,14 +73,51 @@ pub async fn execute(
     };
     let mut status = status::show(shared, members, process).await?;
     status.groups_moved = groups_moved;
-    if let Some(text) = handover::drain_undone_warning(&status, order) {
-        status.conditions.push(Condition {
-            since_unix_s: clock::unix().as_secs(),
-            ..ConditionCode::DrainUndone.with(&text)
-        });
-        status.warnings.push(text);
+    warnings.extend(
+        handover::drain_undone_warning(&status, order).map(|text| ConditionCode::DrainUndone.with(&text)),
+    );
+    for warning in warnings {
+        status.warnings.push(warning.text.clone());
+        status.conditions.push(Condition { since_unix_s: clock::unix().as_secs(), ..warning });
     }
     Ok(status)
+}
+
+/// Gives each running member its share, and adds a warning for each that cannot take it. A member that has just joined
+/// or paused is ineligible for a moment, here or on an owner, so one round of moves may leave it out.
+async fn rebalance(
+    shared: &NodeHandles,
+    members: &Members,
+    warnings: &mut Vec<Condition>,
+) -> Result<u32, ApiError> {
+    let (until, mut moved) = (Instant::now() + ELIGIBILITY_TIMEOUT, 0);
+    loop {
+        let (is_last, left_out) = (Instant::now() >= until, ineligible_members(shared, members));
+        // Moves without a member would take away the groups that it has.
+        if left_out.is_empty() || is_last {
+            let more = move_groups(shared, members, ClusterOperation::Rebalance).await?;
+            moved += more;
+            if more == 0 || is_last {
+                warnings.extend(left_out);
+                return Ok(moved);
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns a warning for each running voter that should own groups, but cannot now.
+fn ineligible_members(shared: &NodeHandles, members: &Members) -> Vec<Condition> {
+    let (me, connected) = (shared.table.published().me(), members.peers().connected());
+    let running = members.serving_voters().into_iter().filter(|node| *node == me || connected.contains(node));
+    let warning = |node: NodeId| {
+        let cause = eligible_owners(members, None, Some(node)).err()?.message;
+        Some(
+            ConditionCode::RebalanceIncomplete
+                .about(node, format!("the rebalance has left out node {node}: {cause}")),
+        )
+    };
+    running.filter_map(warning).collect()
 }
 
 /// Revokes a certificate on all members.

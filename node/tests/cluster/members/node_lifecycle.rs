@@ -193,10 +193,26 @@ fn node_that_lost_its_disk_can_be_replaced_as_its_log_advises() {
     cluster.configure(4, &members, POOL, "join = true");
     daemons.push(cluster.start(4));
     cluster.retry_on_leader(alive[0], &["add", "4"]);
-    cluster.until("it owns groups", || {
-        cluster.retry_on_leader(alive[0], &["rebalance"]);
-        member(&cluster.status(alive[0]), 4, "groups").as_u64() > Some(0)
-    });
+    cluster.retry_on_leader(alive[0], &["rebalance"]);
+    cluster.until("it owns groups", || member(&cluster.status(alive[0]), 4, "groups").as_u64() > Some(0));
     cluster.until_all_groups_owned(alive[1], &members);
     cluster.until("no warning is left", || cluster.status(alive[1])["warnings"] == serde_json::json!([]));
+}
+
+#[test]
+fn rebalance_waits_for_a_member_that_pauses_briefly() {
+    let cluster = TestCluster::new();
+    let daemons = cluster.start_three();
+    let leader = cluster.leader(1);
+    let paused = others(leader)[0];
+    let daemon = &daemons[usize::from(paused) - 1];
+    daemon.signal(Signal::SIGSTOP).expect("it runs");
+    cluster.until_all_groups_owned(leader, &others(paused));
+
+    let config = format!("{leader}.toml");
+    let rebalance = Process::start(&mut cluster.command(&["cluster", "rebalance", "--config", &config]));
+    cluster.until("the command has arrived", || cluster.log(leader).contains("rebalance"));
+    daemon.signal(Signal::SIGCONT).expect("it runs");
+    assert_eq!(rebalance.end(), Some(0));
+    cluster.until_balanced(leader, &[1, 2, 3]);
 }

@@ -92,7 +92,7 @@ pub const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "member_no_udp member_disagrees table_version_held failure_timeout drain_undone"),
     (Public, PersonalAddresses, "no_tun vrf_down no_route_to_lacs no_route_to_core not_announced ipsec"),
     (Personal, PersonalText, "trunk_down unknown_names wide_netmask lac_loss"),
-    (Public, Public, "mass_redial"),
+    (Public, Public, "mass_redial rebalance_incomplete"),
     (Public, PersonalText, "record_unanswered"),
     (Public, Foreign, "logins_unanswered logins_rejected"),
     (Profile, Foreign, "profile_outage pool_exhausted calls_refused switching_failing"),
