@@ -275,4 +275,6 @@ impl ConsistencyState {
 }
 
 #[cfg(test)]
+mod recorded;
+#[cfg(test)]
 mod tests;
