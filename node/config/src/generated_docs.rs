@@ -62,7 +62,8 @@ fn row(key: &KeyInfo) -> String {
     };
     let reload = if key.needs_restart { "restart" } else { "yes" };
     let KeyInfo { name, description, .. } = key;
-    format!("| `{name}` | {default} | {values} | {reload} | {description} |\n")
+    let scope = if key.is_per_node { " *Per node.*" } else { "" };
+    format!("| `{name}` | {default} | {values} | {reload} | {description}{scope} |\n")
 }
 
 /// The JSON schema of `config` in the chart's values. It checks only the form of a value; `holdfast check`

@@ -7,39 +7,32 @@
 //!         /// The first paragraph is the description in the manual and in the chart's schema.
 //!         ///
 //!         /// Further paragraphs are for programmers.
-//!         mru: u16 = number(576..=9000).default(1492),
+//!         mru: u16 = number(576..=9000).default(1492).public(),
 //!         /// IPv4 DNS servers for subscribers.
-//!         dns: Vec<Ipv4Addr> = list().example("192.0.2.53").default("").restart(),
+//!         dns: Vec<Ipv4Addr> = list().example("192.0.2.53").default("").restart().public(),
 //!     }
 //! }
 //! ```
 //!
 //! Each entry gives the public field, the key of the same name, its values and its default. [`key`] lists
-//! what can follow the `=`. A reload applies a key unless it is marked `restart()`. Rules that involve
-//! several keys are ordinary code in a function such as `ppp_rules`.
+//! what can follow the `=`. A reload applies a key unless it is marked `restart()`, and the members of a
+//! cluster compare it unless it is marked `per_node()`. Rules that involve several keys are ordinary code in a
+//! function such as `ppp_rules`.
 //!
 //! After a change, `cargo testbed chart-schema` regenerates `docs/configuration.md` and the chart's schema.
-//!
-//! Members report a key whose values differ between them, unless `PER_NODE` lists it as a per-node key.
-//!
-//! Members of a cluster compare digests of the `Debug` output of several of these structs, such as
-//! `LoginConfig` and `PolicyConfig`. Renaming such a struct, or renaming or reordering its fields, makes a
-//! node disagree with nodes of earlier releases.
 
 mod info;
 mod key;
 
-use std::any::Any;
 use std::fmt;
 
-pub use info::{KeyInfo, KeyValueType, MissingKeyBehaviour};
+pub use info::{Disclosure, KeyInfo, KeyValueType, MissingKeyBehaviour};
 pub use key::*;
 
 use crate::load::read::Section;
 
-/// A callback that receives a key's name and its value, as `Any` for downcasting and as `Debug` for
-/// formatting.
-pub type Visitor<'a> = &'a mut dyn FnMut(&'static str, &dyn Any, &dyn fmt::Debug);
+/// A callback that receives a key's name and the text that members compare, which may be a secret.
+pub type Visitor<'a> = &'a mut dyn FnMut(&'static str, &[u8]);
 
 /// The declaration of one key, or of all keys of a struct, whose value has the type `T`.
 pub trait KeyDeclaration<T>: Send + Sync {
@@ -51,7 +44,7 @@ pub trait KeyDeclaration<T>: Send + Sync {
     fn compare(&self, old: &T, new: &T, changes: &mut Vec<ChangedSetting>);
     /// Copies the values of the keys that need a restart from `running` to `new`.
     fn keep_running(&self, running: &T, new: &mut T);
-    /// Visits the value of each key.
+    /// Visits each value that must be equal on all members.
     fn visit(&self, value: &T, visitor: Visitor<'_>);
 }
 
@@ -168,6 +161,15 @@ macro_rules! choices {
         $crate::keys::choices!($name { $(Self::$variant => $word),* });
     };
     ($type:ty { $($value:expr => $word:literal),* }) => {
+        impl $crate::digest_text::DigestText for $type {
+            fn digest_text(&self) -> String {
+                $crate::digest_text::of_word(&$crate::load::read::Scalar::show(self).unwrap_or_default())
+            }
+        }
+
+        $crate::keys::choices!(@scalar $type { $($value => $word),* });
+    };
+    (@scalar $type:ty { $($value:expr => $word:literal),* }) => {
         impl $crate::load::read::Scalar for $type {
             const KIND: $crate::keys::KeyValueType = $crate::keys::KeyValueType::Choice(&[$($word),*]);
 

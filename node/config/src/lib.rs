@@ -13,6 +13,7 @@ mod check;
 mod cluster_wide;
 mod decisions;
 pub mod dev;
+pub mod digest_text;
 pub mod error;
 pub mod generated_docs;
 mod init_template;

@@ -15,12 +15,12 @@ use holdfast_cluster::NodeId;
 use holdfast_telemetry::redaction::{PersonalData, WITHHELD};
 use toml_edit::{Item, Table, TableLike, Value};
 
+use crate::keys::Disclosure;
 use crate::keys::{KeyInfo, KeyValueType};
 use crate::load::{key_of, overrides, read_text};
 use crate::sections::anycast::BIRD_SOCKET;
 use crate::sections::{SECTIONS, SectionInfo};
 use crate::{Config, LoadError, Location, NodeConfig, ReloadDiff, STANDARD_SOCKET, ValidationError, dev};
-use disclosure::Disclosure;
 
 /// The entries of one repeated section, and the errors, that are shown. The result says how many there are.
 const ENTRIES_MAX: usize = 1_000;
@@ -150,7 +150,7 @@ impl LenientConfig {
                 };
                 // The keys of a malformed section were not validated.
                 let is_valid = !invalid.contains(path.as_str()) && !invalid.contains(name);
-                let disclosure = Disclosure::of(name, key).unwrap_or(Disclosure::Secret);
+                let disclosure = key.disclosure.unwrap_or(Disclosure::Secret);
                 let value = disclosure.apply(key, &value, is_valid, personal);
                 lines.push(format!("{} = {value}{remark}", key.name));
             }

@@ -15,12 +15,25 @@ pub struct KeyInfo {
     pub examples: Vec<&'static str>,
     pub missing: MissingKeyBehaviour,
     pub needs_restart: bool,
+    /// The members of a cluster may have different values.
+    pub is_per_node: bool,
+    /// A key without this counts as a secret, and fails a test.
+    pub disclosure: Option<Disclosure>,
     /// The session table's format version in the first release that has the key; 0 if the key already existed
     /// at commit 05707f7.
     pub since: u32,
     /// The key that precedes this one in the "valid keys" list of an unknown-key error. `None` keeps the
     /// order of declaration.
     pub listed_after: Option<&'static str>,
+}
+
+/// What a support bundle shows of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disclosure {
+    Public,
+    PersonalAddresses,
+    Personal,
+    Secret,
 }
 
 /// The values that a key accepts.

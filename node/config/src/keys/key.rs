@@ -1,8 +1,9 @@
 //! The builder functions that declare a configuration key.
 //!
 //! A declaration starts with a function that selects the values, such as [`number`] or [`list`]. One method
-//! then specifies what a missing key means: `default`, `optional`, `unset` or `required`. The other methods
-//! are optional.
+//! then specifies what a missing key means: `default`, `optional`, `unset` or `required`. A key that takes
+//! more than fixed words also says what a support bundle shows: `public`, `personal`, `personal_addresses` or `withheld`.
+//! The other methods are optional.
 //!
 //! Defaults and examples are written as in an environment variable: without quotes, and with ", " between the
 //! items of a list.
@@ -12,8 +13,11 @@ use std::fmt::{Debug, Display};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use super::{ChangedSetting, KeyDeclaration, KeyInfo, KeyValueType, MissingKeyBehaviour, Visitor};
+use super::{
+    ChangedSetting, Disclosure, KeyDeclaration, KeyInfo, KeyValueType, MissingKeyBehaviour, Visitor,
+};
 use crate::Secret;
+use crate::digest_text::DigestText;
 use crate::load::read::{MISSING, Scalar, Section};
 use crate::values::BoundedName;
 
@@ -34,6 +38,7 @@ pub struct Key<T> {
     show: Box<dyn Fn(&T) -> String + Send + Sync>,
     /// The value of the field if the key is missing or invalid.
     fallback: Option<T>,
+    compared_as: Option<fn(&T) -> Vec<u8>>,
 }
 
 /// A single value that the field's type parses.
@@ -102,7 +107,7 @@ pub fn secret(file_key: &'static str, file_example: &'static str, what: &str) ->
         listed_after: Some(own_key),
         ..KeyInfo::default()
     });
-    key
+    key.withheld()
 }
 
 /// Several keys that make up one value. `combine` may record errors in the section.
@@ -117,8 +122,8 @@ pub fn combined<S: 'static, T: FieldValue>(
 }
 
 /// A field that no key sets. The section's rules function, which runs after all keys are read, fills it in.
-pub fn no_key<T: FieldValue + Default>() -> Key<T> {
-    Key { keys: Vec::new(), ..Key::new(KeyValueType::Text, |_, _| Some(T::default())) }
+pub fn no_key<T: FieldValue + Default>() -> Box<dyn KeyDeclaration<T>> {
+    Box::new(Key { keys: Vec::new(), ..Key::new(KeyValueType::Text, |_, _| Some(T::default())) })
 }
 
 impl<T: FieldValue> Key<T> {
@@ -183,6 +188,38 @@ impl<T: FieldValue> Key<T> {
         self
     }
 
+    /// Members do not compare the value, because it describes the host or its place in the network.
+    pub fn per_node(mut self) -> Self {
+        self.keys.iter_mut().for_each(|key| key.is_per_node = true);
+        self
+    }
+
+    /// Members compare only this part of the value.
+    pub fn compared_as(self, part: fn(&T) -> Vec<u8>) -> Self {
+        Self { compared_as: Some(part), ..self }
+    }
+
+    /// A support bundle shows the value.
+    pub fn public(self) -> Self {
+        self.disclosed(Disclosure::Public)
+    }
+
+    /// The value is personal data. A `[[lac]]` can describe one VPN client, and a site or a pseudowire one customer.
+    pub fn personal(self) -> Self {
+        self.disclosed(Disclosure::Personal)
+    }
+
+    /// The value is public, except for its addresses, which may be those of subscribers.
+    pub fn personal_addresses(self) -> Self {
+        self.disclosed(Disclosure::PersonalAddresses)
+    }
+
+    /// A support bundle never shows the value. Use this for the path of a secret too, because operators paste the
+    /// secret itself there, and for a URL, of which any part can be a credential.
+    pub fn withheld(self) -> Self {
+        self.disclosed(Disclosure::Secret)
+    }
+
     /// Records which release added the key, as that release's format version of the session table.
     /// `holdfast check` then lists the key as an obstacle to a rollback.
     pub fn since(mut self, version: u32) -> Self {
@@ -227,7 +264,12 @@ impl<T: FieldValue> Key<T> {
     }
 
     /// Completes the declaration with the name and the doc comment of its field. Only the macros call this.
-    pub fn for_field(mut self, field: &'static str, comment: &'static str) -> Box<dyn KeyDeclaration<T>> {
+    pub fn for_field(mut self, field: &'static str, comment: &'static str) -> Box<dyn KeyDeclaration<T>>
+    where
+        T: DigestText,
+    {
+        self.compared_as
+            .get_or_insert(|value| value.secret_text().unwrap_or_else(|| value.digest_text().into()));
         if let Some(key) = self.keys.first_mut().filter(|key| key.description.is_empty()) {
             let paragraph = comment.lines().map(str::trim).take_while(|line| !line.is_empty());
             key.description = paragraph.collect::<Vec<_>>().join(" ");
@@ -247,8 +289,15 @@ impl<T: FieldValue> Key<T> {
             read: Box::new(read),
             show: Box::new(|value| format!("{value:?}")),
             fallback: None,
+            compared_as: None,
         };
-        key.with(|key| key.kind = kind)
+        let has_fixed_words = matches!(kind, KeyValueType::Boolean | KeyValueType::Choice(_));
+        key.with(|key| (key.kind, key.disclosure) = (kind, has_fixed_words.then_some(Disclosure::Public)))
+    }
+
+    fn disclosed(mut self, disclosure: Disclosure) -> Self {
+        self.keys.iter_mut().for_each(|key| key.disclosure = Some(disclosure));
+        self
     }
 
     fn with(mut self, change: impl FnOnce(&mut KeyInfo)) -> Self {
@@ -280,8 +329,10 @@ impl<T: FieldValue> KeyDeclaration<T> for Key<T> {
     }
 
     fn visit(&self, value: &T, visitor: Visitor<'_>) {
-        if let Some(key) = self.keys.first() {
-            visitor(key.name, value, value);
+        if let Some((key, compared)) = self.keys.first().filter(|key| !key.is_per_node).zip(self.compared_as)
+        {
+            // A `Secret` erases the copy afterwards.
+            visitor(key.name, Secret::new(compared(value)).expose());
         }
     }
 

@@ -9,6 +9,8 @@ use super::Action;
 use super::dictionary::vendor::{CISCO, cisco};
 use super::dictionary::{self, attribute};
 use super::table::{self, AttributeGroup, INTERFACE_CONFIG, KnownAttribute};
+use crate::digest_format;
+use crate::digest_text::digest_texts;
 
 /// Keys are truncated to this length, because a RADIUS server chooses the key and it becomes a metric label.
 const KEY_CHARACTERS_MAX: usize = 64;
@@ -37,6 +39,10 @@ pub struct AttributeName {
     kind: Option<u8>,
     /// The key of a Cisco AV pair. Empty for other attributes.
     key: String,
+}
+
+digest_texts! {
+    AttributeName => |it| digest_format!("AttributeName {{ vendor: {}, kind: {}, key: {} }}", it.vendor, it.kind, it.key);
 }
 
 impl AttributeName {

@@ -7,20 +7,11 @@ fn redacted(text: &str, personal: PersonalData) -> String {
 }
 
 #[test]
-fn every_key_is_classified_once() {
-    let (mut unclassified, mut known) = (Vec::new(), BTreeSet::new());
+fn every_key_is_classified() {
     for section in SECTIONS {
         for key in (section.keys)() {
-            known.insert((section.name, key.name));
-            if Disclosure::of(section.name, key).is_none() {
-                unclassified.push((section.name, key.name));
-            }
-        }
-    }
-    assert_eq!(unclassified, [], "add these keys to redacted/disclosure.rs");
-    for (section, _, names) in disclosure::KEYS {
-        for name in names.split(' ') {
-            assert!(known.remove(&(section, name)), "{section}.{name} is unknown or repeated");
+            let remedy = "add public(), personal() or withheld() to its declaration";
+            assert!(key.disclosure.is_some(), "{} {}: {remedy}", section.header(), key.name);
         }
     }
 }

@@ -31,7 +31,7 @@ section! {
         /// RADIUS server groups, in the order in which they are tried. A `[[realm]]` or a `[[lac]]` can name
         /// other groups.
         radius: Vec<String> = list().example("default").example("").unset("all groups", Vec::new())
-            .formatted_with(|groups: &Vec<String>| groups.join(", ")),
+            .formatted_with(|groups: &Vec<String>| groups.join(", ")).public(),
         /// Whether `radius` is the operator's choice instead of the default.
         is_radius_set: bool = no_key(),
         /// When local users (`[[user]]`) are used. `only`: local users only. `first`: local users, then
@@ -41,14 +41,14 @@ section! {
             .unset("`\"never\"` with `[[radius]]`, otherwise `\"only\"`", LocalUse::Only),
         /// The NAS-Identifier in RADIUS requests. It must be the same on all members.
         nas_identifier: Option<String> = name::<253>().example("lns.isp.example")
-            .optional("the cluster ID, or the name of a standalone node"),
+            .optional("the cluster ID, or the name of a standalone node").public(),
         /// The NAS-IP-Address in RADIUS requests. It must be the same on all members.
         nas_ip_address: Option<Ipv4Addr> = value().example("192.0.2.1")
-            .optional("in a cluster, the first IPv4 address of `[anycast]`"),
+            .optional("in a cluster, the first IPv4 address of `[anycast]`").public(),
         /// The NAS-IPv6-Address in RADIUS requests. It must be the same on all members.
-        nas_ipv6_address: Option<Ipv6Addr> = value().example("2001:db8::1").optional("none"),
+        nas_ipv6_address: Option<Ipv6Addr> = value().example("2001:db8::1").optional("none").public(),
         /// Total timeout for authenticating one login, across all RADIUS servers and retransmissions.
-        patience: Duration = duration(2 * SECOND..=50 * SECOND).default("20s"),
+        patience: Duration = duration(2 * SECOND..=50 * SECOND).default("20s").public(),
         /// What happens when RADIUS names a policy or filter that is not in the configuration. `refuse`: the
         /// login is rejected. Any other value is the name of a `[[policy]]` to apply instead. `holdfast
         /// status` lists the unknown names.
@@ -56,15 +56,15 @@ section! {
         /// `None` stands for `refuse`.
         unknown_policy: Option<String> = name::<64>().example("fibre").default(REFUSE)
             .map(|name| (name != REFUSE).then_some(name))
-            .formatted_with(|name| name.as_deref().unwrap_or(REFUSE).to_owned()),
+            .formatted_with(|name| name.as_deref().unwrap_or(REFUSE).to_owned()).public(),
         /// The `[[policy]]` to apply when neither RADIUS nor the `[[user]]` names one. Rate limits and
         /// timeouts from RADIUS take precedence over it.
         default_policy: Option<String> = name::<253>().example("fibre").optional("none")
-            .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()),
+            .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()).public(),
         /// The `[[policy]]` whose rate limits and filters restrict a session that has used up its
         /// [quota](business-lines.md#quotas).
         quota_policy: Option<String> = name::<253>().example("fibre").optional("the session ends").since(14)
-            .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()),
+            .formatted_with(|name| name.as_deref().unwrap_or("none").to_owned()).public(),
         /// Exceptions to the table of RADIUS attributes.
         attributes: AttributeSettings = AttributeSettings::keys(),
     }
@@ -90,18 +90,18 @@ section! {
         label: String = no_key(),
         /// The server group that this server belongs to. `[aaa]`, `[[realm]]` and `[[lac]]` select groups by
         /// name.
-        group: String = name::<64>().example("gold").default("default"),
+        group: String = name::<64>().example("gold").default("default").public(),
         /// IPv4 or IPv6 address of the RADIUS server.
-        address: IpAddr = value().example("10.0.0.6").required_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        address: IpAddr = value().example("10.0.0.6").required_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)).public(),
         /// Port for authentication. With 0, the server is not used for authentication.
-        auth_port: u16 = number(0..=u16::MAX).unset("1812, or 2083 with TLS", 1812),
+        auth_port: u16 = number(0..=u16::MAX).unset("1812, or 2083 with TLS", 1812).public(),
         /// Port for accounting. With 0, the server is not used for accounting.
-        acct_port: u16 = number(0..=u16::MAX).unset("1813, or 2083 with TLS", 1813),
+        acct_port: u16 = number(0..=u16::MAX).unset("1813, or 2083 with TLS", 1813).public(),
         /// The RADIUS shared secret. With TLS, the default is `radsec`.
         secret: Secret = secret("secret_file", "radius", "shared secret")
             .example("another long random secret").unset("required without TLS", Secret::new(TLS_SECRET)),
         /// Priority of the server within its group. Lower values are tried first.
-        priority: u32 = number(0..=1_000_000).unset("the position in the file", 0),
+        priority: u32 = number(0..=1_000_000).unset("the position in the file", 0).public(),
         /// Whether replies to Access-Requests must have a Message-Authenticator. `yes`: required. `auto`:
         /// required once the server has sent one. `no`: optional. A Message-Authenticator that is present is
         /// always verified.
@@ -109,14 +109,14 @@ section! {
         /// Interval at which an unresponsive server is probed with Status-Server (RFC 5997), 6s to 1h. With
         /// `"0s"`, Holdfast probes the server with a real request instead.
         status_server: Duration = duration(Duration::ZERO..=HOUR).described_as_text().example("10s")
-            .default("0s"),
+            .default("0s").public(),
         /// Delay before the first retransmission of a request over UDP. The delay doubles with each
         /// retransmission. With TLS, Holdfast sends the request once and waits for `timeout` × `tries`.
-        timeout: Duration = duration(SECOND / 10..=16 * SECOND).default("2s"),
+        timeout: Duration = duration(SECOND / 10..=16 * SECOND).default("2s").public(),
         /// How many times a request is sent to this server before Holdfast tries the next server.
-        tries: u32 = number(1..=10).default(3),
+        tries: u32 = number(1..=10).default(3).public(),
         /// How long Holdfast avoids a server after declaring it dead.
-        dead_time: Duration = duration(SECOND..=HOUR).default("30s"),
+        dead_time: Duration = duration(SECOND..=HOUR).default("30s").public(),
         /// UDP, or TLS with its files.
         transport: Transport = combined(TransportKeys::keys(), transport),
     }
@@ -154,15 +154,16 @@ section! {
     pub struct TlsSettings {
         /// For RadSec: the CA certificates (PEM) that verify the server's certificate.
         ca: PathBuf = value().example("/etc/holdfast/radius-ca.pem")
-            .unset("required with TLS", PathBuf::new()),
+            .unset("required with TLS", PathBuf::new()).public().per_node(),
         /// For RadSec: Holdfast's client certificate (PEM).
         certificate: PathBuf = value().example("/etc/holdfast/radius.pem")
-            .unset("required with TLS", PathBuf::new()),
+            .unset("required with TLS", PathBuf::new()).public().per_node(),
         /// For RadSec: the private key (PEM) of the client certificate.
-        key: PathBuf = value().example("/etc/holdfast/radius.key").unset("required with TLS", PathBuf::new()),
+        key: PathBuf = value().example("/etc/holdfast/radius.key").unset("required with TLS", PathBuf::new())
+            .withheld().per_node(),
         /// For RadSec: the name that the server's certificate must contain.
         server_name: Option<String> = name::<253>().example("radius.example")
-            .optional("the server's address"),
+            .optional("the server's address").public(),
     }
 }
 
@@ -170,14 +171,14 @@ section! {
     /// `[[realm]]`. The name is stored in lower case.
     pub struct RealmConfig {
         /// The realm: the part of a user name after the last `@`. Letter case is ignored.
-        name: String = name::<253>().example("isp.example").required(),
+        name: String = name::<253>().example("isp.example").required().public(),
         /// RADIUS server groups for the users of this realm. `[]` selects the local users.
-        radius: Vec<String> = list().example("default").default(""),
+        radius: Vec<String> = list().example("default").default("").public(),
         /// The [VRF](vrfs.md) of this realm's users, unless RADIUS, a `[[user]]` or their own policy names one.
-        vrf: Option<String> = value().example("red").optional("none").since(15),
+        vrf: Option<String> = value().example("red").optional("none").since(15).public(),
         /// The only VRFs that this realm's users can get. Set it if the realm's RADIUS server belongs to a reseller.
         /// The default VRF is allowed only if the list has `"default"`.
-        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all").since(15),
+        allowed_vrfs: Option<Vec<String>> = list().example("red, default").optional("all").since(15).public(),
     }
 }
 

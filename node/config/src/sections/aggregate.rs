@@ -13,22 +13,22 @@ section! {
     /// `[[aggregate]]`. A rate that is not set is 0.
     pub struct AggregateConfig {
         /// Unique name of the aggregate.
-        name: String = name::<64>().example("carrier-a").required(),
+        name: String = name::<64>().example("carrier-a").required().public(),
         /// Limit on the sum of the uploads in the whole cluster, 1k to 400G bit/s.
-        rate_up: u64 = converted(|rate: Rate| rate.0).example("2G").unset("unlimited", 0),
+        rate_up: u64 = converted(|rate: Rate| rate.0).example("2G").unset("unlimited", 0).public(),
         /// Limit on the sum of the downloads in the whole cluster, 1k to 400G bit/s.
-        rate_down: u64 = converted(|rate: Rate| rate.0).example("10G").unset("unlimited", 0),
+        rate_down: u64 = converted(|rate: Rate| rate.0).example("10G").unset("unlimited", 0).public(),
         /// Bytes to count in addition to each IP packet, if the carrier charges for its headers.
-        overhead: u8 = number(0..=u8::MAX).default(0),
+        overhead: u8 = number(0..=u8::MAX).default(0).public(),
         /// Only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
-        lacs: Vec<String> = list().example("far").default(""),
+        lacs: Vec<String> = list().example("far").default("").public(),
         /// Only users whose name ends in `@` and one of these realms. `[]` matches all users.
-        realms: Vec<String> = list().example("shop.example").default(""),
+        realms: Vec<String> = list().example("shop.example").default("").public(),
         /// Only sessions with one of these `[[policy]]` sections. `[]` matches all sessions.
-        policies: Vec<String> = list().example("fibre").default(""),
+        policies: Vec<String> = list().example("fibre").default("").public(),
         /// Only sessions for which RADIUS has sent a Class that matches one of these patterns. `*` and `?`
         /// are wildcards, and letter case is ignored. `[]` matches all sessions.
-        classes: Vec<Pattern> = list().example("reseller-7*").default(""),
+        classes: Vec<Pattern> = list().example("reseller-7*").default("").personal(),
     }
 }
 

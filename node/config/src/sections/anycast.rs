@@ -23,43 +23,44 @@ section! {
         /// The anycast addresses that LACs dial. `[node] listen` must include each of them, or the wildcard
         /// address.
         addresses: Vec<IpAddr> = list().described_as_text().example("192.0.2.1, 2001:db8::1")
-            .required_elsewhere().restart(),
+            .required_elsewhere().restart().public(),
         /// The AS number of the nodes.
-        local_as: u32 = number(1..=u32::MAX - 1).default(65_001).restart(),
+        local_as: u32 = number(1..=u32::MAX - 1).default(65_001).restart().public().per_node(),
         /// The AS number of the routers. It must differ from `local_as`.
-        neighbour_as: u32 = number(1..=u32::MAX - 1).default(65_000).restart(),
+        neighbour_as: u32 = number(1..=u32::MAX - 1).default(65_000).restart().public().per_node(),
         /// Addresses of the routers (BGP neighbours).
-        neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").restart(),
+        neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").restart().public().per_node(),
         /// The `neighbours` that lead to the LACs. If all of them are down, the node is
         /// [degraded](cluster.md#degraded-nodes). Needed only if the routing table does not show this, for
         /// example because the core routers also announce the LAC routes.
-        lac_neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").restart(),
+        lac_neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").restart().public().per_node(),
         /// The `neighbours` that lead to the core. If all of them are down, the node is degraded. Needed only
         /// if the routing table does not show this, for example because the access routers also announce the
         /// core routes.
-        core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").restart(),
+        core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").restart().public().per_node(),
         /// The TCP MD5 password of the BGP sessions with `neighbours`.
         password: Option<Secret> = secret("password_file", "bgp", "BGP password").example("shared").optional("none")
-            .restart().since(15),
+            .restart().since(15).per_node(),
         /// The [BGP communities](routers.md#communities) of subscribers' routes, as entries `TAG=COMMUNITY`.
-        communities: Vec<TagCommunity> = list().example("5=65001:100").default("").restart().since(16),
+        communities: Vec<TagCommunity> = list().example("5=65001:100").default("").restart().since(16).public(),
         /// Interval between BFD packets. `"0s"` disables BFD.
-        bfd_interval: Duration = duration(Duration::ZERO..=10 * SECOND).default("50ms").restart(),
+        bfd_interval: Duration = duration(Duration::ZERO..=10 * SECOND).default("50ms").restart().public().per_node(),
         /// Number of lost BFD packets after which a router is declared down.
-        bfd_multiplier: u8 = number(2..=50).default(3).restart(),
+        bfd_multiplier: u8 = number(2..=50).default(3).restart().public().per_node(),
         /// The BGP router ID.
         router_id: Option<Ipv4Addr> = value().example("10.0.0.1").optional("chosen by BIRD").restart()
-            .listed_after("addresses"),
+            .listed_after("addresses").public().per_node(),
         /// BIRD's control socket, from which the node reads which routers are up. Debian's path is
         /// `/run/bird/bird.ctl`.
         bird_socket: Option<PathBuf> = value().example(BIRD_SOCKET)
-            .optional("Debian's path, if `neighbours` is set").restart().listed_after("addresses"),
+            .optional("Debian's path, if `neighbours` is set").restart().listed_after("addresses")
+            .public().per_node(),
         /// The kernel routing table in which Holdfast puts the routes for BIRD to announce. Nothing else may
         /// use this table.
         ///
         /// The kernel forwards by tables up to 255. The default is L2TP's port, which other programs are
         /// unlikely to use.
-        table: u32 = number(256..=u32::MAX).default(1701).restart().listed_after("addresses"),
+        table: u32 = number(256..=u32::MAX).default(1701).restart().listed_after("addresses").public().per_node(),
     }
 }
 

@@ -25,38 +25,38 @@ section! {
     /// `[cluster]`: the cluster's ID and timers, and this member's address and certificate.
     pub struct ClusterConfig {
         /// The cluster ID. It must be the same on all members and in their certificates.
-        id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart(),
+        id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart().public(),
         /// TCP and UDP address for traffic between the members. Only the other members need to reach it.
         listen: SocketAddr = converted(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:1710")
-            .required_or(PLACEHOLDER_ADDRESS).restart(),
+            .required_or(PLACEHOLDER_ADDRESS).restart().public().per_node(),
         /// The CA certificates (PEM) that verify the members' certificates.
-        ca: PathBuf = value().example("/etc/holdfast/other-ca.pem").required().restart(),
+        ca: PathBuf = value().example("/etc/holdfast/other-ca.pem").required().restart().public().per_node(),
         /// This node's certificate (PEM). `{id}` in the path is replaced with the node's ID. A reload picks
         /// up a new certificate in the same file.
-        certificate: PathBuf = value().example("/etc/holdfast/other.pem").required().restart(),
+        certificate: PathBuf = value().example("/etc/holdfast/other.pem").required().restart().public().per_node(),
         /// The private key (PEM) of this node's certificate. `{id}` in the path is replaced with the node's
         /// ID.
-        key: PathBuf = value().example("/etc/holdfast/other.key").required().restart(),
+        key: PathBuf = value().example("/etc/holdfast/other.key").required().restart().withheld().per_node(),
         /// With `true`, members are [added and removed automatically](cluster.md#automatic-membership)
         /// according to the `[[member]]` sections in all members' files, without `holdfast cluster` commands.
         automatic: bool = value().default(false).restart(),
         /// What a node with an empty data directory does. `true`: it waits until `holdfast cluster add` adds
         /// it to an existing cluster. `false`: it creates a new cluster. The key has no effect once the node
         /// has data.
-        join: bool = value().default(false).restart(),
+        join: bool = value().default(false).restart().per_node(),
         /// Seconds after which an [isolated node](failures.md#partitioned-nodes) stops forwarding traffic. It
         /// must be the same on all members.
         ///
         /// A failover must end long before this time. An address that is released while a member is absent is
         /// held down for the same time.
-        isolation_limit: Duration = seconds(60..=86_400).default(ISOLATION_LIMIT_S).restart(),
+        isolation_limit: Duration = seconds(60..=86_400).default(ISOLATION_LIMIT_S).restart().public(),
         /// Whether a node without a quorum [keeps established tunnels alive](ride-through.md) until
         /// `isolation_limit`. Switch it off if the carrier has a backup LNS that should take the calls instead.
         ride_through: bool = value().default(true).since(12),
         /// The shortest [failure timeout](cluster.md#failure-timeout). The cluster uses the longest value
         /// that any member has configured or needs for its round-trip times.
         failure_timeout: Duration = duration(Timers::TIMEOUT_MIN..=Timers::TIMEOUT_MAX)
-            .default(duration::format(Timers::TIMEOUT_MIN)),
+            .default(duration::format(Timers::TIMEOUT_MIN)).public().per_node(),
     }
 }
 
@@ -64,11 +64,12 @@ section! {
     /// `[[member]]`. An invalid key leaves a placeholder, which the checks between members skip.
     pub struct MemberConfig {
         /// The member's `[node] id`.
-        id: NodeId = number(1..=u64::from(u32::MAX)).map(NodeId::new).required_or(NodeId::NONE),
+        id: NodeId = number(1..=u64::from(u32::MAX)).map(NodeId::new).required_or(NodeId::NONE).public(),
         /// The address at which the other members reach this member. A DNS name, as in
         /// `lns-1.isp.example:1710`, is resolved for each new connection. A change of this node's own address
         /// needs a restart.
-        address: MemberAddress = value().example("10.0.0.9:1710").required_or(MemberAddress::At(PLACEHOLDER_ADDRESS)),
+        address: MemberAddress = value().example("10.0.0.9:1710").required_or(MemberAddress::At(PLACEHOLDER_ADDRESS))
+            .public(),
         /// A witness stores the session table and votes, but serves no subscribers. When a member becomes a
         /// witness, its tunnels move to other members; they move back when the key is `false` again.
         witness: bool = value().default(false),

@@ -22,7 +22,8 @@ section! {
     pub struct CoaConfig {
         /// UDP addresses on which the node accepts CoA-Requests and Disconnect-Requests. `[]` disables them.
         listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("0.0.0.0:3799")
-            .default("").restart(),
+            .default("").restart().public()
+            .compared_as(|addresses| vec![u8::from(addresses.is_empty())]),
         /// Which requests are accepted.
         policy: Policy = Policy::keys(),
     }
@@ -37,7 +38,7 @@ section! {
         /// this.
         ///
         /// RFC 5176 §6.3 recommends the default.
-        window: Duration = duration(SECOND..=HOUR).default("5m"),
+        window: Duration = duration(SECOND..=HOUR).default("5m").public(),
         /// Whether a request must have an Event-Timestamp. With `false`, an attacker can replay a captured
         /// request that has no timestamp.
         require_event_timestamp: bool = value().default(true),
@@ -63,7 +64,7 @@ section! {
         /// The prefix as text, which identifies the client.
         label: String = no_key(),
         /// Source address or prefix of the CoA client. If several clients match, the longest prefix applies.
-        net: IpNet = value().named("address").example("10.0.0.0/24").required(),
+        net: IpNet = value().named("address").example("10.0.0.0/24").required().public(),
         /// The secret shared with the CoA client.
         secret: Secret = secret("secret_file", "coa", "shared secret").example("another secret")
             .required_or(Secret::new("")),

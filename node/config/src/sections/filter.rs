@@ -8,6 +8,8 @@ use holdfast_dataplane::filter::portal::{LOCATION_MAX, Redirect};
 use holdfast_dataplane::filter::{Action, DenyReply, Direction, Filter, PacketFields, Rule};
 use holdfast_dataplane::ip::TCP;
 
+use crate::digest_format;
+use crate::digest_text::digest_texts;
 use crate::keys::{choices, list, name, section, value};
 use crate::load::read::{RawValue, Reader, Scalar, Section};
 use crate::model::Config;
@@ -21,14 +23,14 @@ section! {
     /// `[[filter]]`: a named list of rules for subscriber traffic.
     pub struct FilterConfig {
         /// Name of the filter. It must be unique among filters and policies.
-        name: String = name::<253>().example("garden").required(),
+        name: String = name::<253>().example("garden").required().public(),
         /// The filter rules in the order in which they are evaluated, at most 256. `[]` permits all traffic.
-        rules: Vec<Rule> = list().example("deny in tcp from any to any 25").required_elsewhere(),
+        rules: Vec<Rule> = list().example("deny in tcp from any to any 25").required_elsewhere().personal_addresses(),
         /// The response to a denied packet from the subscriber. `icmp`: ICMP "administratively prohibited".
         /// `none`: no response. This key cannot be combined with `portal`.
         answer: FilterAnswer = value().default(FilterAnswer::default().name()),
         /// The URL to which denied HTTP requests (port 80) are redirected. HTTPS requests are not redirected.
-        portal: Option<Portal> = value().example("http://192.0.2.80/").optional("none"),
+        portal: Option<Portal> = value().example("http://192.0.2.80/").optional("none").withheld(),
     }
 }
 
@@ -45,6 +47,10 @@ choices! {
 /// The URL of a captive portal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Portal(String);
+
+digest_texts! {
+    Portal => |it| digest_format!("Portal({})", it.0);
+}
 
 impl Portal {
     /// Returns the portal's address and port, if the URL's host is an IP address.

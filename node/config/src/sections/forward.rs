@@ -17,26 +17,27 @@ section! {
     /// `[[forward]]`. The realms are stored in lower case.
     pub struct ForwardConfig {
         /// Unique name of this section. It appears in the log and identifies the tunnels to the next LNS.
-        name: String = name::<64>().example("shops").required(),
+        name: String = name::<64>().example("shops").required().public(),
         /// Switch users whose name ends in `@` and one of these realms. If `realms` and `users` are both
         /// empty, every user name matches.
-        realms: Vec<String> = list().example("shop.example").default(""),
+        realms: Vec<String> = list().example("shop.example").default("").public(),
         /// Also switch users whose whole name matches one of these patterns. `*` and `?` are wildcards, and
         /// letter case is ignored.
-        users: Vec<Pattern> = list().example("*/shop@carrier.example").default("").listed_after("lacs"),
+        users: Vec<Pattern> = list().example("*/shop@carrier.example").default("").listed_after("lacs").personal(),
         /// Switch only sessions from these `[[lac]]` profiles. `[]` matches all profiles.
-        lacs: Vec<String> = list().example("far").default(""),
+        lacs: Vec<String> = list().example("far").default("").public(),
         /// Addresses or DNS names of 1 to 16 LNSs, tried in order until one accepts the session. The
         /// addresses of one DNS name share the load.
-        endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere(),
+        endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701").required_elsewhere()
+            .public(),
         /// The tunnel secret shared with the next LNS. Both ends authenticate each other with it.
         secret: Option<Secret> = secret("secret_file", "shops", "tunnel secret")
             .example("a long random secret").optional("none"),
         /// The Host Name AVP that Holdfast sends to the next LNS.
-        host_name: Option<String> = name::<64>().example("wholesale").optional("as in `[node]`"),
+        host_name: Option<String> = name::<64>().example("wholesale").optional("as in `[node]`").public(),
         /// Source address of the tunnels to the next LNS. The default comes from `[anycast] addresses`, or
         /// else from `[node] listen`.
-        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial").public(),
         /// With `"routed"`, new tunnels to the next LNS use only an [IPsec interface](ipsec.md#routed-mode).
         ipsec: PeerIpsec = value().default("off"),
         /// The details of a call that are sent to the next LNS.

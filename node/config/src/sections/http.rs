@@ -15,7 +15,7 @@ section! {
         /// TCP addresses of the HTTP endpoints. There is no authentication, so use an address in the
         /// management network.
         listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:9701")
-            .default(format!("127.0.0.1:{PORT}")).restart(),
+            .default(format!("127.0.0.1:{PORT}")).restart().public().per_node(),
         /// The files for HTTPS. With `None`, the endpoints use plain HTTP.
         tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).formatted_with(show_files),
     }
@@ -27,9 +27,10 @@ section! {
         /// For HTTPS: the server certificate (PEM), followed by its issuers' certificates. The file is read
         /// again every minute.
         certificate: PathBuf = value().example("/etc/holdfast/http2.pem").unset("none", PathBuf::new())
-            .restart(),
+            .restart().public().per_node(),
         /// For HTTPS: the private key (PEM) of the server certificate.
-        key: PathBuf = value().example("/etc/holdfast/http2.key").unset("none", PathBuf::new()).restart(),
+        key: PathBuf = value().example("/etc/holdfast/http2.key").unset("none", PathBuf::new()).restart()
+            .withheld().per_node(),
     }
 }
 

@@ -15,10 +15,10 @@ section! {
     pub struct IpsecConfig {
         /// Addresses of this LNS on which every LAC must use [IPsec in transport mode](ipsec.md#transport-mode).
         /// A cluster needs them for `ipsec = "required"`, and `[anycast] addresses` must list them too.
-        addresses: Vec<IpAddr> = list().described_as_text().example("192.0.2.1").default("").restart(),
+        addresses: Vec<IpAddr> = list().described_as_text().example("192.0.2.1").default("").restart().public(),
         /// Names of the interfaces that encrypt all their traffic, for `ipsec = "routed"`; `*` and `?` are
         /// wildcards. `[]` selects all XFRM and VTI interfaces.
-        interfaces: Vec<Pattern> = list().example("ipsec*").default(""),
+        interfaces: Vec<Pattern> = list().example("ipsec*").default("").public().per_node(),
     }
 }
 

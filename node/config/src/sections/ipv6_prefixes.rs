@@ -21,12 +21,12 @@ section! {
     pub struct PrefixPoolConfig {
         /// IPv6 prefixes from which each session gets a /64 for its link.
         link: Vec<Ipv6Net> = list().named("link_prefixes").example("2001:db8:100::/48").default("")
-            .listed_after("prefixes"),
+            .listed_after("prefixes").public(),
         /// IPv6 prefixes from which each session gets a prefix by DHCPv6 prefix delegation.
         delegated: Vec<Ipv6Net> = list().named("delegated_prefixes").example("2001:db8:200::/40").default("")
-            .listed_after("link_prefixes"),
+            .listed_after("link_prefixes").public(),
         /// The length of each delegated prefix.
-        delegated_length: u8 = number(48..=64).default(56).listed_after("delegated_prefixes"),
+        delegated_length: u8 = number(48..=64).default(56).listed_after("delegated_prefixes").public(),
     }
 }
 
@@ -36,12 +36,12 @@ section! {
         /// Whether the user gets IPv6.
         enabled: bool = value().named("ipv6").default(true),
         /// A fixed IPv6 /64 for the user's link.
-        link_prefix: Option<Ipv6Net> = value().example("2001:db8:100:a::/64").optional("from the pool"),
+        link_prefix: Option<Ipv6Net> = value().example("2001:db8:100:a::/64").optional("from the pool").personal(),
         /// A fixed delegated IPv6 prefix.
-        delegated_prefix: Option<Ipv6Net> = value().example("2001:db8:2aa::/56").optional("from the pool"),
+        delegated_prefix: Option<Ipv6Net> = value().example("2001:db8:2aa::/56").optional("from the pool").personal(),
         /// A fixed IPv6 interface identifier: the lower 64 bits of the CPE's address on the link.
         interface_id: Option<[u8; 8]> = converted(|id: InterfaceId| id.0).example("::a:0:0:1")
-            .optional("chosen by the CPE"),
+            .optional("chosen by the CPE").personal(),
     }
 }
 

@@ -15,13 +15,13 @@ section! {
     /// `[[lac]]`: a LAC profile, which selects LACs and gives them a secret, limits and defaults.
     pub struct LacConfig {
         /// Unique name of the LAC profile.
-        name: String = name::<64>().example("carrier").required(),
+        name: String = name::<64>().example("carrier").required().public(),
         /// Pattern that the LAC's Host Name AVP must match; `*` and `?` are wildcards. A profile must set
         /// `host_name`, `addresses` or both.
-        host_name: Pattern = value().example("bras-*").default("*"),
+        host_name: Pattern = value().example("bras-*").default("*").personal(),
         /// Addresses or prefixes that the LAC's source address must match. `[]` matches any address. The fast
         /// path also uses them to find the LAC-facing NICs at start-up.
-        addresses: Vec<IpNet> = list().example("192.0.2.0/24").default(""),
+        addresses: Vec<IpNet> = list().example("192.0.2.0/24").default("").personal(),
         /// With `false`, Holdfast refuses new tunnels from matching LACs and new calls in their existing
         /// tunnels. [Existing sessions stay up](migration.md#roll-back).
         allowed: bool = value().default(true).listed_after("require_challenge"),
@@ -36,7 +36,7 @@ section! {
         /// session ID.
         permissive: bool = value().default(false),
         /// The L2TP versions with which these LACs may open new tunnels. See [L2TPv3](l2tpv3.md).
-        versions: Vec<Version> = list().example("2, 3").default("2"),
+        versions: Vec<Version> = list().example("2, 3").default("2").public(),
         /// Whether these LACs must authenticate every control message with an L2TPv3 digest. This needs a secret and
         /// `versions = [3]`.
         require_digest: bool = value().default(false),
@@ -45,7 +45,7 @@ section! {
         previous_secret: Option<Secret> = secret("previous_secret_file", "carrier", "previous tunnel secret").example("old").optional("none"),
         /// In L2TPv3, the length of the cookie that these LACs must send in the data messages of new
         /// sessions: 0, 4 or 8 bytes.
-        cookie: Option<CookieLength> = value().example("8").optional("as long as the LAC's own cookie"),
+        cookie: Option<CookieLength> = value().example("8").optional("as long as the LAC's own cookie").public(),
         /// Whether these LACs must use [IPsec](ipsec.md): `"required"` for transport mode, `"routed"` for tunnel
         /// mode behind an interface. A change blocks their existing tunnels.
         ipsec: LacIpsec = value().default("off"),
@@ -56,37 +56,39 @@ section! {
         outgoing_calls: bool = value().default(true),
         /// Patterns, at most 1,024, of which the called number of an outgoing call must match one; `*` and `?` are
         /// wildcards. Incoming calls are not checked.
-        called_numbers: Vec<Pattern> = list().example("0800*").default("*"),
+        called_numbers: Vec<Pattern> = list().example("0800*").default("*").personal(),
         /// Authentication methods for the sessions of this profile. Overrides `[ppp] auth`.
-        auth: Option<Vec<AuthMethod>> = list().described_as_text().example("pap").optional("as in `[ppp]`"),
+        auth: Option<Vec<AuthMethod>> = list().described_as_text().example("pap").optional("as in `[ppp]`").public(),
         /// Whether to accept proxy LCP and proxy authentication from these LACs. Overrides `[ppp]
         /// accept_proxy`.
         accept_proxy: Option<bool> = value().optional("as in `[ppp]`"),
         /// RADIUS server groups for the sessions of this profile. Overrides `[aaa] radius`. `[]` selects the
         /// local users.
-        radius: Option<Vec<String>> = list().example("default").example("").optional("as in `[aaa]`"),
+        radius: Option<Vec<String>> = list().example("default").example("").optional("as in `[aaa]`").public(),
         /// Overrides the default pools of `[login]`.
         pools: DefaultPools = keys_of!(DefaultPools {
             /// The default IPv4 pool for the sessions of this profile. Overrides `[login] pool`.
-            ipv4: Option<String> = value().named("pool").example("business").optional("as in `[login]`"),
+            ipv4: Option<String> = value().named("pool").example("business").optional("as in `[login]`").public(),
             /// The default pool of IPv6 link prefixes for the sessions of this profile. Overrides `[login]
             /// link_pool`.
-            link: Option<String> = value().named("link_pool").example("business").optional("as in `[login]`"),
+            link: Option<String> = value().named("link_pool").example("business").optional("as in `[login]`")
+                .public(),
             /// The default pool of delegated prefixes for the sessions of this profile. Overrides `[login]
             /// delegated_pool`.
             delegated: Option<String> = value().named("delegated_pool").example("business")
-                .optional("as in `[login]`"),
+                .optional("as in `[login]`").public(),
         }),
         /// The time between the LCP echoes that [measure the lines](line-quality.md) of these LACs. Overrides
         /// `[quality] probe_interval`.
-        probe_interval: Option<Duration> = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s").optional("as in `[quality]`"),
+        probe_interval: Option<Duration> = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s").optional("as in `[quality]`")
+            .public(),
         /// Maximum number of concurrent tunnels of this profile.
-        max_tunnels: Option<usize> = number(1..=65_535).optional("none"),
+        max_tunnels: Option<usize> = number(1..=65_535).optional("none").public(),
         /// Maximum number of concurrent sessions of this profile.
-        max_sessions: Option<usize> = number(1..=10_000_000).optional("none"),
+        max_sessions: Option<usize> = number(1..=10_000_000).optional("none").public(),
         /// The path MTU to these LACs: the largest IP packet, in bytes, that the carrier's network carries. A
         /// new value also applies to existing sessions.
-        path_mtu: Option<u16> = number(576..=9216).optional("the MTU of the route to the LAC"),
+        path_mtu: Option<u16> = number(576..=9216).optional("the MTU of the route to the LAC").public().per_node(),
     }
 }
 

@@ -19,15 +19,15 @@ section! {
             /// The `[[pool]]` that supplies the IPv4 address when neither RADIUS nor the `[[user]]` assigns
             /// an address or a pool. A default pool is one with `default = true`.
             ipv4: Option<String> = value().named("pool").example("business")
-                .optional("the first default pool"),
+                .optional("the first default pool").public(),
             /// The `[[pool]]` that supplies the IPv6 /64 for the link when no prefix or pool is assigned.
             /// Without this key, a RADIUS subscriber gets a link prefix only if the Access-Accept asks for
             /// one.
-            link: Option<String> = value().named("link_pool").example("business").optional("none"),
+            link: Option<String> = value().named("link_pool").example("business").optional("none").public(),
             /// The `[[pool]]` that supplies the delegated IPv6 prefix when no prefix or pool is assigned.
             /// Without this key, a RADIUS subscriber gets a delegated prefix only if the Access-Accept asks
             /// for one.
-            delegated: Option<String> = value().named("delegated_pool").example("business").optional("none"),
+            delegated: Option<String> = value().named("delegated_pool").example("business").optional("none").public(),
         }),
         /// With `false`, no subscriber gets IPv4 addresses or routes, even if RADIUS assigns them.
         ipv4: bool = value().default(true),
@@ -38,17 +38,17 @@ section! {
         /// instant can both succeed, whatever the setting.
         duplicate: Duplicate = value().default("allow"),
         /// User names that are exempt from `duplicate`, at most 256.
-        shared_users: Vec<String> = list().example("guest").default(""),
+        shared_users: Vec<String> = list().example("guest").default("").personal(),
         /// Remove the first `@` and everything after it from the user name in Access-Requests. Accounting,
         /// `[[realm]]` and `[[forward]]` still use the whole name. MS-CHAPv2 fails if this changes the name.
         strip_realm: bool = value().default(false),
         /// The [realm of user names that have none](radius.md#default-realm). It is appended in Access-Requests, also
         /// after `strip_realm`, and counts wherever a realm does. An MS-CHAPv2 response covers the user name, so
         /// MS-CHAPv2 fails if `strip_realm` or `default_realm` changes the name.
-        default_realm: Option<String> = name::<253>().example("isp.example").optional("none"),
+        default_realm: Option<String> = name::<253>().example("isp.example").optional("none").public(),
         /// The IPv4 and IPv6 blocks from which RADIUS or a `[[user]]` assigns [fixed addresses, prefixes and
         /// routes](fixed-addresses.md). Each block is routed and announced whole, instead of one route per network.
-        fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default(""),
+        fixed_blocks: Vec<IpNet> = list().example("198.18.0.0/16, 2001:db8:8000::/33").default("").public(),
         /// Which [netmasks](fixed-addresses.md#netmasks) from RADIUS (Framed-IP-Netmask) route their network
         /// to the subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until
         /// two users are online in it, and causes a warning. Framed-Route is not affected.

@@ -26,33 +26,36 @@ section! {
     /// `[[policy]]`. A rate limit or burst size that is not set is 0.
     pub struct PolicyConfig {
         /// Name of the policy. It must be unique among policies and filters.
-        name: String = name::<253>().example("fibre-100").required(),
+        name: String = name::<253>().example("fibre-100").required().public(),
         /// The [VRF](vrfs.md) of the sessions that log in with this policy.
-        vrf: Option<String> = value().example("red").optional("none").since(15).listed_after("metric"),
+        vrf: Option<String> = value().example("red").optional("none").since(15).listed_after("metric").public(),
         /// Upload rate limit (from the subscriber), 1k to 400G bit/s.
-        rate_up: u64 = converted(|rate: Rate| rate.0).example("40M").unset("unlimited", 0),
+        rate_up: u64 = converted(|rate: Rate| rate.0).example("40M").unset("unlimited", 0).public(),
         /// Download rate limit (to the subscriber), 1k to 400G bit/s.
-        rate_down: u64 = converted(|rate: Rate| rate.0).example("100M").unset("unlimited", 0),
+        rate_down: u64 = converted(|rate: Rate| rate.0).example("100M").unset("unlimited", 0).public(),
         /// Upload burst size: how many bytes the subscriber may send faster than `rate_up`.
-        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 250 ms with `rate_mode = \"police\"`; 125 ms for an Ethernet pseudowire", 0),
+        burst_up: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 250 ms with `rate_mode = \"police\"`; 125 ms for an Ethernet pseudowire", 0)
+            .public(),
         /// Download burst size: how many bytes the subscriber may receive faster than `rate_down`.
-        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 250 ms with `rate_mode = \"police\"`; 125 ms for an Ethernet pseudowire", 0),
+        burst_down: u32 = number(BURST_MIN..=BURST_MAX).unset("10 ms at the rate limit; 250 ms with `rate_mode = \"police\"`; 125 ms for an Ethernet pseudowire", 0)
+            .public(),
         /// Names of the `[[filter]]` sections to apply to the sessions, at most 16.
-        filters: Vec<String> = list().example("no-mail").default("").listed_after("idle_timeout"),
+        filters: Vec<String> = list().example("no-mail").default("").listed_after("idle_timeout").public(),
         /// Maximum duration of a session. `"0s"` means no limit.
-        session_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
+        session_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s").public(),
         /// A session ends after this long without user traffic. `"0s"` means no limit.
-        idle_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s"),
+        idle_timeout: Duration = duration(Duration::ZERO..=YEAR).default("0s").public(),
         /// Also limits uploads to this percentage of the line's upstream speed, as the LAC reports it.
         /// Requires `rate_up`.
-        line_percent_up: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0),
+        line_percent_up: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0).public(),
         /// Also limits downloads to this percentage of the line's downstream speed. Requires `rate_down`.
-        line_percent_down: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0),
+        line_percent_down: u8 = number(1..=100).example("95").unset("the line's speed is not used", 0).public(),
         /// How the line carries packets, which decides their overhead. `"auto"` means ATM if the LAC says so,
         /// and otherwise PTM.
         line_type: LineType = value().default("auto"),
         /// Bytes that the line adds to each IP packet, without ATM's cell headers and PTM's 64/65 encoding.
-        line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies"),
+        line_overhead: Option<u8> = number(0..=OVERHEAD_MAX).example("30").optional("as `line_type` implies")
+            .public(),
         /// With `"backup"`, the [lines of one customer](business-lines.md#backup-lines) may have the same fixed address
         /// and prefixes. With `"bond"`, lines with the same metric also [share the
         /// downloads](business-lines.md#bonding), and `"bond-flows"` always keeps each flow on one line. Each line
@@ -60,10 +63,10 @@ section! {
         multi_line: MultiLineMode = value().default("off").since(14),
         /// With `multi_line`: the working line with the lowest metric gets the downloads. The value is also added to
         /// the metrics of the line's routes.
-        metric: u32 = number(0..=65_535).default(0).since(14),
+        metric: u32 = number(0..=65_535).default(0).since(14).public(),
         /// The sessions' share of a full `[[aggregate]]`, relative to other sessions. A reload applies it to
         /// existing sessions.
-        weight: u8 = number(1..=u8::MAX).default(1),
+        weight: u8 = number(1..=u8::MAX).default(1).public(),
         /// Whether traffic above the rate limit is queued or dropped. Policing needs far less CPU, but suits
         /// only lines that are much faster than the limit. A reload applies it to existing sessions.
         rate_mode: RateMode = value().default("shape"),

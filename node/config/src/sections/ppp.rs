@@ -16,26 +16,26 @@ section! {
         /// The MRU that Holdfast requests in LCP: the largest packet that a subscriber may send, in bytes. A
         /// lower [path MTU to the LAC](requirements.md#packet-sizes) does not change the MRU, but reduces the
         /// MTU in Router Advertisements and the TCP MSS.
-        mru: u16 = number(576..=9000).default(1492),
+        mru: u16 = number(576..=9000).default(1492).public(),
         /// The largest packet that Holdfast sends to a subscriber, in bytes. The subscriber's MRU or a lower
         /// [path MTU to the LAC](requirements.md#packet-sizes) reduces it.
-        mtu: u16 = number(576..=9000).default(1492),
+        mtu: u16 = number(576..=9000).default(1492).public(),
         /// Authentication methods, in the order in which Holdfast offers them. `chap-md5`: CHAP with MD5 (RFC
         /// 1994). `ms-chap-v2`: MS-CHAPv2 (RFC 2759). `pap`: PAP (RFC 1334).
         auth: Vec<AuthMethod> = list().default("chap-md5, ms-chap-v2, pap")
             .formatted_with(|methods| methods.iter().copied().map(AuthMethod::name).collect::<Vec<_>>().join(", ")),
         /// Holdfast sends an LCP Echo-Request when it has received nothing from a subscriber for this long.
         /// `"0s"` disables Echo-Requests.
-        echo_interval: Duration = duration(Duration::ZERO..=HOUR).default("30s"),
+        echo_interval: Duration = duration(Duration::ZERO..=HOUR).default("30s").public(),
         /// Number of unanswered LCP Echo-Requests after which the session ends.
-        echo_failures: u32 = number(1..=100).default(5),
+        echo_failures: u32 = number(1..=100).default(5).public(),
         /// Time allowed from the start of a call until the subscriber has an address.
-        setup_timeout: Duration = duration(5 * SECOND..=10 * MINUTE).default("60s"),
+        setup_timeout: Duration = duration(5 * SECOND..=10 * MINUTE).default("60s").public(),
         /// IPv4 DNS servers for subscribers, at most 2.
-        dns: Vec<Ipv4Addr> = list().example("192.0.2.53").default(""),
+        dns: Vec<Ipv4Addr> = list().example("192.0.2.53").default("").public(),
         /// IPv6 DNS servers for subscribers, at most 8. Holdfast sends them in Router Advertisements and by
         /// DHCPv6.
-        dns6: Vec<Ipv6Addr> = list().example("2001:db8::53").default(""),
+        dns6: Vec<Ipv6Addr> = list().example("2001:db8::53").default("").public(),
         /// Clamp the MSS of TCP connections to the session's MTU.
         mss_clamp: bool = value().default(true),
         /// Accept the LCP options and authentication that the LAC negotiated with the subscriber (proxy LCP

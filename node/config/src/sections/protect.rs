@@ -16,10 +16,10 @@ section! {
     /// `[protect]`: further networks that subscribers must not reach, and the exceptions.
     pub struct ProtectConfig {
         /// Further addresses and prefixes that subscribers must not reach, at most 1,024.
-        networks: Vec<IpNet> = list().example("10.99.0.0/16").default(""),
+        networks: Vec<IpNet> = list().example("10.99.0.0/16").default("").public(),
         /// Exceptions that let subscribers reach protected addresses, written as [filter
         /// rules](filters.md#rules); at most 256.
-        open: Vec<Rule> = list().example("permit in tcp from any to 10.99.0.7 443").default(""),
+        open: Vec<Rule> = list().example("permit in tcp from any to 10.99.0.7 443").default("").personal_addresses(),
     }
 }
 

@@ -41,42 +41,43 @@ section! {
     /// `[[pseudowire]]`: one Ethernet pseudowire, with its peer and its VLAN.
     pub struct PseudowireConfig {
         /// Name of the [Ethernet pseudowire](pseudowires.md). It must be unique.
-        name: String = name::<64>().example("acme").required(),
+        name: String = name::<64>().example("acme").required().personal(),
         /// The interface on which the pseudowire ends. Every node must have it, connected to the same switched network.
-        trunk: String = text(|name: InterfaceName| name.0).example("eth3").required(),
+        trunk: String = text(|name: InterfaceName| name.0).example("eth3").required().public(),
         /// The VLAN on the trunk.
-        vlan: Option<u16> = number(1..=4094).example("117").optional("the whole port"),
+        vlan: Option<u16> = number(1..=4094).example("117").optional("the whole port").public(),
         /// `"port"` carries frames without the tag of `vlan` (pseudowire type 5), and `"vlan"` with it (type 4).
         mode: PseudowireMode = value().default("port"),
         /// `"answer"` waits for the peer, and `"dial"` also calls it. `"static"` has no control connection, and nor has
         /// `"keyed"`, which is keyed IPv6 (RFC 8159).
         signalling: Signalling = value().default("answer"),
         /// With `"answer"` and `"dial"`: the `[[lac]]` that describes the peer and holds its secret.
-        lac: Option<String> = name::<64>().example("branch").optional("none"),
+        lac: Option<String> = name::<64>().example("branch").optional("none").public(),
         /// The peer's address. Only `"answer"` can do without it.
-        peer: Option<IpAddr> = value().example("198.51.100.7").optional("any address of `lac`"),
+        peer: Option<IpAddr> = value().example("198.51.100.7").optional("any address of `lac`").personal(),
         /// The peer's UDP port, unless the peer calls.
-        peer_port: u16 = number(1..=65535).default(1701),
+        peer_port: u16 = number(1..=65535).default(1701).public(),
         /// The local address, unless the peer calls. `"keyed"` needs it.
-        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial").public(),
         /// With `"dial"` and `"static"`: `"ip"` uses IP protocol 115 instead of UDP.
         transport: SiteTransport = value().default("udp"),
         /// The name of the circuit at both ends. A decimal number matches both 4 bytes and text.
-        remote_end_id: Option<String> = name::<253>().example("1234").optional("`name`"),
+        remote_end_id: Option<String> = name::<253>().example("1234").optional("`name`").personal(),
         /// With `"dial"`: whether a decimal `remote_end_id` is sent as text instead of as 4 bytes.
         remote_end_id_as_text: bool = value().default(false),
         /// With `"dial"`: the digest of control messages, as in `[[site]]`.
         digest: Option<Digest> = value().optional("`\"md5\"` with a secret, else `\"none\"`"),
         /// With `"answer"` and `"dial"`: the length of the cookie that the peer must send: 0, 4 or 8 bytes.
-        cookie: Option<CookieLength> = value().example("8").optional("as in `lac`"),
+        cookie: Option<CookieLength> = value().example("8").optional("as in `lac`").public(),
         /// Whether frames have sequence numbers. This includes the sublayer.
         sequencing: bool = value().default(false),
         /// With `"static"` and `"keyed"`: whether frames have the default L2-specific sublayer.
         sublayer: bool = value().default(false),
         /// With `"static"` and `"keyed"`: the Session ID that Holdfast sends.
-        send_session_id: Option<u32> = number(1..=u32::MAX).example("2").optional("4294967295 with `\"keyed\"`"),
+        send_session_id: Option<u32> = number(1..=u32::MAX).example("2").optional("4294967295 with `\"keyed\"`")
+            .public(),
         /// With `"static"`: the Session ID that the peer sends.
-        receive_session_id: Option<u32> = number(1..=u32::MAX).example("1").optional("none"),
+        receive_session_id: Option<u32> = number(1..=u32::MAX).example("1").optional("none").public(),
         /// With `"static"` and `"keyed"`: the cookie that Holdfast sends, as 8 or 16 hex digits.
         send_cookie: Option<Secret> = secret("send_cookie_file", "acme", "cookie").example("0102030405060708").optional("none"),
         /// With `"static"` and `"keyed"`: the cookie that the peer must send.
@@ -85,13 +86,13 @@ section! {
         previous_receive_cookie: Option<Secret> = secret("previous_receive_cookie_file", "acme", "cookie")
             .example("2122232425262728").optional("none"),
         /// The `[[policy]]` with the rate limits. It must have neither filters nor timeouts.
-        policy: Option<String> = value().example("fibre").optional("none"),
+        policy: Option<String> = value().example("fibre").optional("none").public(),
         /// The RADIUS server group that gets accounting records.
-        accounting: Option<String> = name::<64>().example("default").optional("none"),
+        accounting: Option<String> = name::<64>().example("default").optional("none").public(),
         /// Broadcast and multicast frames per second, in each direction. Further ones are dropped.
-        broadcast_rate: u32 = number(1..=100_000_000).default(1000),
+        broadcast_rate: u32 = number(1..=100_000_000).default(1000).public(),
         /// How many MAC addresses behind the peer are announced to the switch after a failover.
-        max_addresses: u32 = number(1..=4096).default(256),
+        max_addresses: u32 = number(1..=4096).default(256).public(),
         /// Whether STP, LACP, LLDP, 802.1X and CDP frames pass. They act on the switch behind the trunk.
         link_control: bool = value().default(false),
     }

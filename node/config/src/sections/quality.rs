@@ -18,17 +18,17 @@ section! {
         /// The time between the LCP echoes that [measure each line](line-quality.md), in whole seconds. `"0s"`
         /// disables them; throughput is still recorded.
         probe_interval: Duration = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s")
-            .unset("`\"1s\"`, or `\"0s\"` if `[ppp] echo_interval` is `\"0s\"`", SECOND),
+            .unset("`\"1s\"`, or `\"0s\"` if `[ppp] echo_interval` is `\"0s\"`", SECOND).public(),
         /// The CPU time that probing may use on this node, in percent of one core. Above it, the node probes
         /// less often.
-        cpu_percent: u32 = number(1..=6400).default(50),
+        cpu_percent: u32 = number(1..=6400).default(50).public().per_node(),
         /// How many hours the 100-second bins are kept. 0 keeps none.
-        hours: u32 = number(0..=744).example("48").unset("25, or 0 if `[history] days` is 0", 25),
+        hours: u32 = number(0..=744).example("48").unset("25, or 0 if `[history] days` is 0", 25).public(),
         /// How many days the hourly bins are kept. 0 keeps none.
-        days: u32 = number(0..=400).example("90").unset("30, or 0 if `[history] days` is 0", 30),
+        days: u32 = number(0..=400).example("90").unset("30, or 0 if `[history] days` is 0", 30).public(),
         /// Maximum size of these measurements in the data directory, in MiB. When it is reached, or when the volume
         /// [runs low on space](line-quality.md#storage), the oldest ones are deleted.
-        megabytes: u64 = number(1..=1_048_576).default(8192),
+        megabytes: u64 = number(1..=1_048_576).default(8192).public().per_node(),
     }
 }
 

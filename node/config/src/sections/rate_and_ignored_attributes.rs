@@ -14,7 +14,8 @@ section! {
         /// They have no effect, never cause a login to be rejected, and are not reported.
         ignored: Vec<AttributeName> = list().named("ignore_attributes")
             .example("ERX-Virtual-Router-Name, ip:vrf-id, 26.14988.19").default("")
-            .formatted_with(|names| format!("[{}]", names.iter().map(AttributeName::to_string).collect::<Vec<_>>().join(", "))),
+            .formatted_with(|names| format!("[{}]", names.iter().map(AttributeName::to_string).collect::<Vec<_>>().join(", ")))
+            .public(),
         /// The `[[rate_attribute]]` sections.
         rates: Vec<RateAttribute> = no_key(),
     }
@@ -26,12 +27,12 @@ section! {
     /// `[[rate_attribute]]`: a RADIUS attribute that carries a rate limit in a custom format.
     pub struct RateAttribute {
         /// Name or number of the RADIUS attribute, written as in `[aaa] ignore_attributes`.
-        name: AttributeName = value().example("Mikrotik-Rate-Limit").example("26.9999.7").required(),
+        name: AttributeName = value().example("Mikrotik-Rate-Limit").example("26.9999.7").required().public(),
         /// Which rate limit the attribute sets. `down`: download (to the subscriber). `up`: upload (from the
         /// subscriber). `both`: download and upload.
         direction: Option<Direction> = value().default("both"),
         /// The unit, in bit/s, of a value without a suffix. 1000 means that values are in kbit/s.
-        unit: u64 = number(1..=1_000_000_000).default(1000),
+        unit: u64 = number(1..=1_000_000_000).default(1000).public(),
     }
 }
 
@@ -73,4 +74,4 @@ impl Scalar for AttributeName {
     }
 }
 
-choices! { Option<Direction> { None => "both", Some(Direction::Down) => "down", Some(Direction::Up) => "up" } }
+choices! { @scalar Option<Direction> { None => "both", Some(Direction::Down) => "down", Some(Direction::Up) => "up" } }

@@ -25,37 +25,37 @@ section! {
     /// `[[site]]`: a remote site that Holdfast dials as LAC and PPP client.
     pub struct SiteConfig {
         /// Name of the site. It must be unique among `[[site]]` and `[[forward]]` sections.
-        name: String = name::<64>().example("berlin").required(),
+        name: String = name::<64>().example("berlin").required().personal(),
         /// 1 to 16 addresses or DNS names of the remote site.
         endpoints: Vec<LnsAddressOrHostname> = list().example("198.51.100.1, 198.51.100.2:1701")
-            .unset("required unless `lac` is set", Vec::new()),
+            .unset("required unless `lac` is set", Vec::new()).personal(),
         /// Reach the site by an [outgoing call](sites.md#call-a-site) to this number.
-        call_number: Option<String> = name::<64>().example("030123456").optional("none"),
+        call_number: Option<String> = name::<64>().example("030123456").optional("none").personal(),
         /// Place the outgoing call through a tunnel that a LAC of this `[[lac]]` has opened, instead of
         /// opening a tunnel to `endpoints`.
-        lac: Option<String> = name::<64>().example("far").optional("none"),
+        lac: Option<String> = name::<64>().example("far").optional("none").public(),
         /// The tunnel secret shared with the remote site. Both ends authenticate each other with it.
         secret: Option<Secret> = secret("secret_file", "berlin", "tunnel secret")
             .example("a long random secret").optional("none"),
         /// The Host Name AVP that Holdfast sends to the remote site.
-        host_name: Option<String> = name::<64>().example("munich").optional("as in `[node]`"),
+        host_name: Option<String> = name::<64>().example("munich").optional("as in `[node]`").personal(),
         /// Source address of the tunnel to the remote site. The default comes from `[anycast] addresses`, or
         /// else from `[node] listen`.
-        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial"),
+        source: Option<IpAddr> = value().example("192.0.2.1").optional("the first address that LACs dial").public(),
         /// The PPP user name with which Holdfast logs in at the remote site.
-        user: String = name::<253>().example("munich").required().listed_after("endpoints"),
+        user: String = name::<253>().example("munich").required().listed_after("endpoints").personal(),
         /// The PPP password with which Holdfast logs in at the remote site, at most 255 bytes.
         password: Secret = secret("password_file", "munich", "PPP password").example("a long password")
             .required_or(Secret::new("")).listed_after("user"),
         /// The user name with which the remote site logs in here, [if both ends
         /// dial](sites.md#if-both-ends-dial). It must differ from `user`.
-        peer_user: Option<String> = name::<253>().example("berlin").optional("none"),
+        peer_user: Option<String> = name::<253>().example("berlin").optional("none").personal(),
         /// A fixed local IPv4 address for the PPP link.
-        address: Option<Ipv4Addr> = value().example("10.0.0.2").optional("assigned by the remote site"),
+        address: Option<Ipv4Addr> = value().example("10.0.0.2").optional("assigned by the remote site").personal(),
         /// Networks behind the remote site, at most 64, each optionally followed by a space and a metric.
-        routes: Vec<Route> = list().example("10.20.0.0/16 1").default(""),
+        routes: Vec<Route> = list().example("10.20.0.0/16 1").default("").personal(),
         /// The `[[policy]]` for the traffic of this site.
-        policy: Option<String> = value().example("fibre").optional("none"),
+        policy: Option<String> = value().example("fibre").optional("none").public(),
         /// With `"routed"`, a new tunnel to the remote site uses only an [IPsec interface](ipsec.md#routed-mode).
         ipsec: PeerIpsec = value().default("off"),
         /// Whether the session to the remote site is encrypted with [MPPE](mppe.md#sites). The remote site must
@@ -63,7 +63,7 @@ section! {
         mppe: Mppe = value().default("off"),
         /// The L2TP version of new tunnels. With `[2, 3]`, Holdfast offers both, and the remote site chooses. See
         /// [L2TPv3](l2tpv3.md#dial-a-site).
-        versions: Vec<Version> = list().example("2, 3").default("2"),
+        versions: Vec<Version> = list().example("2, 3").default("2").public(),
         /// In L2TPv3, `"ip"` uses IP protocol 115 instead of UDP. This needs `CAP_NET_RAW`.
         transport: SiteTransport = value().default("udp"),
         /// In L2TPv3, the digest of control messages. Without a secret it is only a checksum. With a secret and
@@ -72,12 +72,12 @@ section! {
         /// In L2TPv3, the secret that `secret` replaces. Holdfast signs with both and accepts either.
         previous_secret: Option<Secret> = secret("previous_secret_file", "berlin", "previous tunnel secret").example("old").optional("none"),
         /// In L2TPv3, the length of the cookie that the remote site must send: 0, 4 or 8 bytes.
-        cookie: CookieLength = value().default(0),
+        cookie: CookieLength = value().default(0).public(),
         /// In L2TPv3, whether to ask for the default sublayer with sequence numbers.
         sequencing: bool = value().default(false),
         /// In L2TPv3, the name of the circuit. A decimal number is sent as 4 bytes, as Cisco expects, and
         /// anything else as text.
-        remote_end_id: Option<String> = name::<253>().example("1234").optional("`user`"),
+        remote_end_id: Option<String> = name::<253>().example("1234").optional("`user`").personal(),
         /// Whether the site-to-site tunnel carries IPv4.
         ipv4: bool = value().default(true),
         /// Whether the site-to-site tunnel carries IPv6.
@@ -86,7 +86,7 @@ section! {
         prefix: bool = value().default(false),
         /// Holdfast sends an LCP Echo-Request when it has received nothing from the remote site for this
         /// long. The site is declared down when nothing has arrived for four intervals.
-        keepalive: Duration = duration(SECOND..=10 * MINUTE).default("10s"),
+        keepalive: Duration = duration(SECOND..=10 * MINUTE).default("10s").public(),
     }
 }
 

@@ -14,30 +14,31 @@ section! {
     /// `[[user]]`: a subscriber who is authenticated without RADIUS.
     pub struct UserConfig {
         /// The unique PPP user name. Letter case is ignored, unless two users differ only in case.
-        name: String = name::<253>().example("ada@isp.example").required(),
+        name: String = name::<253>().example("ada@isp.example").required().personal(),
         /// The user's password in cleartext, which CHAP requires.
         password: Secret = secret("password_file", "ada", "password").example("a long password")
             .required_or(Secret::new("")),
         /// A fixed IPv4 address, inside or outside the pools. A user with a fixed address has one session, unless the
         /// policy has `multi_line`; with the default `[ppp] address_conflict`, a new login replaces the old session.
-        address: Option<Ipv4Addr> = value().example("203.0.113.7").optional("from the pool"),
+        address: Option<Ipv4Addr> = value().example("203.0.113.7").optional("from the pool").personal(),
         /// The `[[pool]]` that supplies this user's address.
-        pool: Option<String> = value().example("standard").optional("as in `[[lac]]` or `[login]`"),
+        pool: Option<String> = value().example("standard").optional("as in `[[lac]]` or `[login]`").public(),
         /// Maximum number of concurrent sessions of this user.
-        max_sessions: Option<u32> = number(1..=1_000_000).optional("none"),
+        max_sessions: Option<u32> = number(1..=1_000_000).optional("none").public(),
         /// The `[[policy]]` for this user's sessions.
-        policy: Option<String> = value().example("fibre").optional("none"),
+        policy: Option<String> = value().example("fibre").optional("none").public(),
         /// The [VRF](vrfs.md) of this user's sessions.
-        vrf: Option<String> = value().example("red").optional("as in the policy or the realm").since(15),
+        vrf: Option<String> = value().example("red").optional("as in the policy or the realm").since(15).public(),
         /// Users with the same line group are [lines of one customer](business-lines.md#backup-lines), and may have the
         /// same fixed address and prefixes. Their policies need `multi_line`.
-        line_group: Option<String> = name::<253>().example("acme").optional("the user's own sessions").since(14),
+        line_group: Option<String> = name::<253>().example("acme").optional("the user's own sessions").since(14)
+            .personal(),
         /// Networks routed to this user, at most 64, each optionally followed by a space and a metric
         /// (default 1). If two sessions have the same network, the session with the lower metric gets the
         /// traffic.
-        routes: Vec<Route> = list().example("203.0.113.16/28 1").default(""),
+        routes: Vec<Route> = list().example("203.0.113.16/28 1").default("").personal(),
         /// The tag of all `routes`, which selects their [BGP communities](routers.md#communities).
-        route_tag: Option<u32> = number(1..=TAG_MAX).optional("none").since(16),
+        route_tag: Option<u32> = number(1..=TAG_MAX).optional("none").since(16).public(),
         /// Whether this user's sessions are encrypted with [MPPE](mppe.md). Overrides `[[lac]] mppe`.
         mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
         /// Whether the user gets IPv4.

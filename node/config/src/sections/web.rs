@@ -41,16 +41,16 @@ section! {
         /// TCP addresses of the [HTTP API](api.md) and the [console](console.md). Any address but a loopback address
         /// requires `certificate` and `key`.
         listen: Vec<SocketAddr> = list_of(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:9702")
-            .default(format!("127.0.0.1:{PORT}")).restart(),
+            .default(format!("127.0.0.1:{PORT}")).restart().public().per_node(),
         /// The files for HTTPS.
         tls: Option<TlsFiles> = combined(TlsFiles::keys(), both_or_none).formatted_with(show_files),
         /// Requests per second that one account may send to one node. Twice as many may arrive at once.
-        requests_per_second: u32 = number(1..=10_000).default(100),
+        requests_per_second: u32 = number(1..=10_000).default(100).public(),
         /// How long a login to the console lasts.
-        login_duration: Duration = duration(MINUTE..=720 * HOUR).default("12h"),
+        login_duration: Duration = duration(MINUTE..=720 * HOUR).default("12h").public(),
         /// Addresses or prefixes of [reverse proxies](reverse-proxy.md). `X-Forwarded-For` and `X-Forwarded-Proto` are
         /// ignored from any other address.
-        trusted_proxies: Vec<IpNet> = list().example("10.0.0.8").unset("none", Vec::new()).since(13),
+        trusted_proxies: Vec<IpNet> = list().example("10.0.0.8").unset("none", Vec::new()).since(13).public(),
         /// Logins that a trusted proxy has checked.
         sso: SingleSignOn = SingleSignOn::keys(),
     }
@@ -60,7 +60,7 @@ section! {
     /// `[[account]]`: a person or program that may use the console and the HTTP API.
     pub struct AccountConfig {
         /// The unique name of the person or program. The audit log shows it.
-        name: String = name::<64>().example("helpdesk-1").required(),
+        name: String = name::<64>().example("helpdesk-1").required().personal(),
         /// [What the account may do](api.md#roles).
         role: Role = value().required_or(Role::Read),
         /// For the console: the hash of the password, as `holdfast account password` prints it.

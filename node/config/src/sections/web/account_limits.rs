@@ -5,6 +5,8 @@ use std::str::FromStr;
 use holdfast_telemetry::{dates, names};
 
 use super::{AccountConfig, TOKEN_SCHEME};
+use crate::digest_format;
+use crate::digest_text::digest_texts;
 use crate::keys::{default_from_keys, list_of, section, value};
 use crate::load::read::{RawValue, Scalar, Section};
 
@@ -17,12 +19,12 @@ section! {
     pub struct AccountLimits {
         /// When the account ends, with its token, logins, links and streams. A date means 00:00, and the default time
         /// zone is UTC.
-        expires: Option<Expiry> = value().example("2030-06-30T18:00Z").optional("never").since(13),
+        expires: Option<Expiry> = value().example("2030-06-30T18:00Z").optional("never").since(13).public(),
         /// The token can [only create graph links](api.md#limited-tokens).
         links_only: bool = value().default(false).since(13),
         /// The token sees [only the subscribers of these realms](api.md#limited-tokens).
         realms: Option<Vec<String>> = list_of(|realm: Realm| realm.0).example("reseller.example")
-            .optional("all subscribers").since(13),
+            .optional("all subscribers").since(13).public(),
     }
 }
 
@@ -77,6 +79,10 @@ impl FromStr for Expiry {
             unix_s.ok_or("must be a date or a time, such as \"2030-06-30\" or \"2030-06-30T18:00+02:00\"")?;
         Ok(Self { unix_s })
     }
+}
+
+digest_texts! {
+    Expiry => |it| digest_format!("Expiry {{ unix_s: {} }}", it.unix_s);
 }
 
 impl Scalar for Expiry {

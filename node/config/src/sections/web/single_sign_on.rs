@@ -18,11 +18,11 @@ section! {
         secret: Option<Secret> = secret("sso_secret_file", "sso", "proxy's secret").named("sso_secret")
             .example("OUTPUT-OF-openssl-rand-hex-32-GOES-HERE").optional("off").since(13),
         /// The proxy's groups whose users get the role `read`.
-        read_groups: Vec<String> = groups("sso_read_groups", "sales"),
+        read_groups: Vec<String> = groups("sso_read_groups", "sales").personal(),
         /// The proxy's groups whose users get the role `support`.
-        support_groups: Vec<String> = groups("sso_support_groups", "helpdesk"),
+        support_groups: Vec<String> = groups("sso_support_groups", "helpdesk").personal(),
         /// The proxy's groups whose users get the role `operate`.
-        operate_groups: Vec<String> = groups("sso_operate_groups", "noc"),
+        operate_groups: Vec<String> = groups("sso_operate_groups", "noc").personal(),
     }
 }
 

@@ -1,12 +1,18 @@
 //! Computes and encodes the configuration digests that members exchange.
+//!
+//! All releases compute these three digests, so the hashed texts are frozen, and a key that the first release lacks
+//! appears only if it is set. Members compare new keys through [`crate::members::config_diff`]. Only a key of `[[pool]]`
+//! whose difference must prevent a start belongs here.
 
 use std::fmt::Debug;
 
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
+use holdfast_config::digest_text::DigestText;
 use holdfast_config::{
-    Config, DefaultPools, LacConfig, LoginConfig, Mppe, PolicyConfig, PoolConfig, UserConfig, UserPrefixes,
-    Version,
+    AggregateConfig, Config, DefaultPools, FilterConfig, LacConfig, LoginConfig, MemberConfig, Mppe,
+    PolicyConfig, PoolConfig, UserConfig, UserPrefixes, Version, digest_format,
 };
+use holdfast_dataplane::ipsec::Mode;
 use ring::digest::{Context, SHA256};
 
 /// Length of one digest in bytes.
@@ -31,12 +37,11 @@ impl ConfigDigests {
     pub fn of(config: &Config) -> Self {
         let mut pools: Vec<_> = config.pools.iter().map(pool_text).collect();
         pools.sort_unstable();
-        let mut members: Vec<_> = config.members.iter().map(|member| format!("{member:?}")).collect();
+        let mut members: Vec<_> = config.members.iter().map(member_text).collect();
         members.sort_unstable();
         let limit = config.cluster.as_ref().map(|cluster| cluster.isolation_limit);
-        // Omit the default value, so that the digest matches that of a release without this key.
         if let Some(limit) = limit.filter(|limit| limit.as_secs() != ISOLATION_LIMIT_S) {
-            members.push(format!("{limit:?}"));
+            members.push(limit.digest_text());
         }
         let mut subscribers = DigestBuilder::new();
         for lac in &config.lacs {
@@ -50,29 +55,18 @@ impl ConfigDigests {
             subscribers.add(&user_text(user));
             subscribers.add_bytes(user.password.expose());
         }
-        // Include these keys only if they are set, so that the digest matches that of a release without them.
-        if config.login != LoginConfig::default() {
-            let mut login = config.login.clone();
-            login.fixed_blocks.sort();
-            // Remove unset keys that earlier releases do not have, so that the digests match.
-            let text = format!("{login:?}").replace(", netmask_routes: None", "");
-            subscribers.add(&text.replace(", fixed_blocks: [] }", " }"));
+        if login_text(&config.login) != login_text(&LoginConfig::default()) {
+            subscribers.add(&login_text(&config.login));
         }
         for lac in config.lacs.iter().filter(|lac| lac.pools != DefaultPools::default()) {
-            subscribers.add(&format!("{:?}", (&lac.name, &lac.pools)));
+            subscribers.add(&digest_format!("({}, {})", lac.name, lac.pools));
         }
         for pool in config.pools.iter().filter(|pool| !pool.default || pool.next.is_some()) {
-            subscribers.add(&format!("{:?}", (&pool.name, pool.default, &pool.next)));
+            subscribers.add(&digest_format!("({}, {}, {})", pool.name, pool.default, pool.next));
         }
-        for policy in &config.policies {
-            subscribers.add(&policy_text(policy));
-        }
-        for aggregate in &config.aggregates {
-            subscribers.add(&format!("{aggregate:?}"));
-        }
-        for filter in &config.filters {
-            subscribers.add(&format!("{filter:?}"));
-        }
+        config.policies.iter().for_each(|policy| subscribers.add(&policy_text(policy)));
+        config.aggregates.iter().for_each(|aggregate| subscribers.add(&aggregate_text(aggregate)));
+        config.filters.iter().for_each(|filter| subscribers.add(&filter_text(filter)));
         Self {
             pools: DigestBuilder::of(&pools),
             members: DigestBuilder::of(&members),
@@ -99,128 +93,100 @@ impl ConfigDigests {
     }
 }
 
-/// Returns the text that is hashed for a pool. It omits `drain`, which may be set on one node at a time. A
-/// pool without IPv6 has the same text as in releases without IPv6 support.
+fn when(is_set: bool, text: String) -> String {
+    if is_set { text } else { String::new() }
+}
+
+fn if_set(label: &str, value: &Option<impl DigestText>) -> String {
+    value.as_ref().map(|value| format!(" {label} {}", value.digest_text())).unwrap_or_default()
+}
+
+/// The text omits `drain`, which may be set on one node at a time.
 fn pool_text(pool: &PoolConfig) -> String {
+    // A new key does not compile until it is listed here.
     let PoolConfig { name, prefixes, gateway, default: _, next: _, drain: _, skip_0_and_255: _, vrf, ipv6 } =
         pool;
-    let ipv4 = format!("PoolConfig {{ name: {name:?}, prefixes: {prefixes:?}, gateway: {gateway} }}");
-    let ipv4 = vrf.iter().fold(ipv4, |text, vrf| format!("{text} vrf {vrf:?}"));
-    match ipv6.is_empty() {
-        true => ipv4,
-        false => format!("{ipv4} {ipv6:?}"),
-    }
-}
-
-/// Returns the text that is hashed for a policy. The keys from `line_percent_up` on are included only if they
-/// are set, to match releases without them.
-pub(super) fn policy_text(policy: &PolicyConfig) -> String {
-    let text = format!("{policy:?}").replace(", vrf: None", "");
-    if policy.line_metric().is_some() {
-        return text;
-    }
-    let text = text.replace(", multi_line: Off, metric: 0", "");
-    match text.rsplit_once(", line_percent_up: ") {
-        Some((earlier_keys, _)) if !policy.follows_line() && policy.weight == 1 && !policy.polices() => {
-            format!("{earlier_keys} }}")
-        }
-        _ => text,
-    }
-}
-
-/// Returns the text that is hashed for a LAC profile. It omits the secret, which `Debug` redacts, and the
-/// path settings, which may differ per node.
-pub(super) fn lac_text(lac: &LacConfig) -> String {
-    let LacConfig {
-        name,
-        host_name,
-        addresses,
-        allowed,
-        secret,
-        require_challenge,
-        permissive,
-        ipsec,
-        mppe,
-        versions,
-        require_digest,
-        previous_secret: _,
-        cookie: _,
-        outgoing_calls,
-        called_numbers,
-        auth,
-        accept_proxy,
-        radius,
-        pools: _,
-        max_tunnels,
-        max_sessions,
-        path_mtu: _,
-        probe_interval: _,
-    } = lac;
-    // Include these keys only if they are set, so that the digest matches that of a release without them.
-    let is_default = *outgoing_calls && called_numbers.iter().map(|pattern| pattern.as_str()).eq(["*"]);
-    let outgoing = match is_default {
-        true => String::new(),
-        false => format!(" outgoing {outgoing_calls} {called_numbers:?}"),
-    };
-    let ipsec = ipsec.mode().map_or_else(String::new, |mode| format!(" ipsec {mode:?}"));
-    let versions = match versions[..] {
-        [Version::V2] => String::new(),
-        _ => format!(" versions {versions:?} require_digest {require_digest}"),
-    };
-    let mppe = match mppe {
-        Mppe::Off => String::new(),
-        mppe => format!(" mppe {mppe:?}"),
-    };
-    format!(
-        "LacConfig {{ name: {name:?}, host_name: {host_name:?}, addresses: {addresses:?}, allowed: {allowed:?}, secret: {secret:?}, \
-         require_challenge: {require_challenge:?}, permissive: {permissive:?}, auth: {auth:?}, accept_proxy: {accept_proxy:?}, \
-         radius: {radius:?}, max_tunnels: {max_tunnels:?}, max_sessions: {max_sessions:?} }}{outgoing}{ipsec}{mppe}{versions}"
-    )
-}
-
-/// Returns the text that is hashed for a user, without the password, which `Debug` redacts. A user without
-/// newer keys has the same text as in earlier releases.
-fn user_text(user: &UserConfig) -> String {
-    let UserConfig {
-        name,
-        password,
-        address,
-        pool,
-        max_sessions,
-        policy,
-        vrf,
-        line_group,
-        routes,
-        route_tag,
-        mppe,
-        ipv4,
-        ipv6,
-    } = user;
-    let mut text = format!(
-        "UserConfig {{ name: {name:?}, password: {password:?}, address: {address:?}, pool: {pool:?}, max_sessions: {max_sessions:?} }}"
+    let prefix_pool = digest_format!(
+        " PrefixPoolConfig {{ link: {}, delegated: {}, delegated_length: {} }}",
+        ipv6.link,
+        ipv6.delegated,
+        ipv6.delegated_length
     );
-    if let Some(tag) = route_tag {
-        text += &format!(" route_tag {tag}");
-    }
-    if let Some(policy) = policy {
-        text += &format!(" policy {policy:?}");
-    }
-    if let Some(vrf) = vrf {
-        text += &format!(" vrf {vrf:?}");
-    }
-    if let Some(group) = line_group {
-        text += &format!(" line_group {group:?}");
-    }
-    if let Some(mppe) = mppe {
-        text += &format!(" mppe {mppe:?}");
-    }
-    if !routes.is_empty() {
-        text += &format!(" {routes:?}");
-    }
-    if !*ipv4 || *ipv6 != UserPrefixes::default() {
-        text += &format!(" {ipv4} {ipv6:?}");
-    }
-    text
+    digest_format!("PoolConfig {{ name: {}, prefixes: {}, gateway: {} }}", *name, *prefixes, *gateway)
+        + &if_set("vrf", vrf)
+        + &when(!ipv6.is_empty(), prefix_pool)
+}
+
+fn member_text(it: &MemberConfig) -> String {
+    digest_format!("MemberConfig {{ id: {}, address: {}, witness: {} }}", it.id, it.address, it.witness)
+}
+
+fn login_text(it: &LoginConfig) -> String {
+    let (mut blocks, netmask) = (it.fixed_blocks.clone(), it.netmask_routes);
+    blocks.sort();
+    digest_format!("LoginConfig {{ pools: {}, ipv4: {}, ipv6: {}", it.pools, it.ipv4, it.ipv6)
+        + &digest_format!(", duplicate: {}, shared_users: {}", it.duplicate, it.shared_users)
+        + &digest_format!(", strip_realm: {}, default_realm: {}", it.strip_realm, it.default_realm)
+        + &when(!blocks.is_empty() || netmask.is_some(), digest_format!(", fixed_blocks: {}", blocks))
+        + &when(netmask.is_some(), digest_format!(", netmask_routes: {}", netmask))
+        + " }"
+}
+
+pub(super) fn policy_text(it: &PolicyConfig) -> String {
+    let has_lines = it.line_metric().is_some() || it.metric != 0;
+    let later_keys = digest_format!(", line_percent_up: {}", it.line_percent_up)
+        + &digest_format!(", line_percent_down: {}", it.line_percent_down)
+        + &digest_format!(", line_type: {}, line_overhead: {}", it.line_type, it.line_overhead)
+        + &when(has_lines, digest_format!(", multi_line: {}, metric: {}", it.multi_line, it.metric))
+        + &digest_format!(", weight: {}, rate_mode: {}", it.weight, it.rate_mode);
+    digest_format!("PolicyConfig {{ name: {}", it.name)
+        + &when(it.vrf.is_some(), digest_format!(", vrf: {}", it.vrf))
+        + &digest_format!(", rate_up: {}, rate_down: {}, burst_up: {}", it.rate_up, it.rate_down, it.burst_up)
+        + &digest_format!(", burst_down: {}, filters: {}", it.burst_down, it.filters)
+        + &digest_format!(", session_timeout: {}, idle_timeout: {}", it.session_timeout, it.idle_timeout)
+        + &when(it.line_metric().is_some() || it.follows_line() || it.weight != 1 || it.polices(), later_keys)
+        + " }"
+}
+
+fn aggregate_text(it: &AggregateConfig) -> String {
+    digest_format!("AggregateConfig {{ name: {}, rate_up: {}", it.name, it.rate_up)
+        + &digest_format!(", rate_down: {}, overhead: {}, lacs: {}", it.rate_down, it.overhead, it.lacs)
+        + &digest_format!(", realms: {}, policies: {}, classes: {} }}", it.realms, it.policies, it.classes)
+}
+
+fn filter_text(it: &FilterConfig) -> String {
+    digest_format!("FilterConfig {{ name: {}, rules: {}", it.name, it.rules)
+        + &digest_format!(", answer: {}, portal: {} }}", it.answer, it.portal)
+}
+
+pub(super) fn lac_text(it: &LacConfig) -> String {
+    let calls_any = it.outgoing_calls && it.called_numbers.iter().map(|pattern| pattern.as_str()).eq(["*"]);
+    let ipsec = it.ipsec.mode().map_or("", |mode| match mode {
+        Mode::Transport => " ipsec Transport",
+        Mode::Routed => " ipsec Routed",
+    });
+    let versions = digest_format!(" versions {} require_digest {}", it.versions, it.require_digest);
+    digest_format!("LacConfig {{ name: {}, host_name: {}, addresses: {}", it.name, it.host_name, it.addresses)
+        + &digest_format!(", allowed: {}, secret: {}", it.allowed, it.secret)
+        + &digest_format!(", require_challenge: {}, permissive: {}", it.require_challenge, it.permissive)
+        + &digest_format!(", auth: {}, accept_proxy: {}, radius: {}", it.auth, it.accept_proxy, it.radius)
+        + &digest_format!(", max_tunnels: {}, max_sessions: {} }}", it.max_tunnels, it.max_sessions)
+        + &when(!calls_any, digest_format!(" outgoing {} {}", it.outgoing_calls, it.called_numbers))
+        + ipsec
+        + &when(it.mppe != Mppe::Off, digest_format!(" mppe {}", it.mppe))
+        + &when(it.versions != [Version::V2], versions)
+}
+
+fn user_text(it: &UserConfig) -> String {
+    digest_format!("UserConfig {{ name: {}, password: {}, address: {}", it.name, it.password, it.address)
+        + &digest_format!(", pool: {}, max_sessions: {} }}", it.pool, it.max_sessions)
+        + &if_set("route_tag", &it.route_tag)
+        + &if_set("policy", &it.policy)
+        + &if_set("vrf", &it.vrf)
+        + &if_set("line_group", &it.line_group)
+        + &if_set("mppe", &it.mppe)
+        + &when(!it.routes.is_empty(), digest_format!(" {}", it.routes))
+        + &when(!it.ipv4 || it.ipv6 != UserPrefixes::default(), digest_format!(" {} {}", it.ipv4, it.ipv6))
 }
 
 impl Debug for ConfigDigests {

@@ -1,7 +1,5 @@
 //! Tests of the comparison of the members' configurations.
 
-use holdfast_config::DefaultPools;
-
 use super::digests::{DIGEST_LEN, lac_text, policy_text};
 use super::*;
 
@@ -110,13 +108,9 @@ fn lac_digest_ignores_path_mtu_and_matches_earlier_releases() {
     let (plain, narrow) = (parse(""), parse("path_mtu = 1400\n"));
     assert_eq!(narrow.lacs[0].path_mtu, Some(1400));
     assert_eq!(ConfigDigests::of(&plain), ConfigDigests::of(&narrow));
-    let old_format = format!("{:?}", plain.lacs[0]).replace(", path_mtu: None", "");
-    let old_format = old_format.replace(", probe_interval: None", "");
-    let old_format = old_format.replace(
-        ", versions: [V2], require_digest: false, previous_secret: None, cookie: None, ipsec: Off, mppe: Off, outgoing_calls: true, called_numbers: [Pattern(\"*\")]",
-        "",
-    );
-    let old_format = old_format.replace(&format!(", pools: {:?}", DefaultPools::default()), "");
+    let old_format = "LacConfig { name: \"a\", host_name: Pattern(\"*\"), addresses: [], allowed: true, \
+        secret: Some(Secret(redacted)), require_challenge: true, permissive: false, auth: None, accept_proxy: None, \
+        radius: None, max_tunnels: None, max_sessions: None }";
     assert_eq!(lac_text(&plain.lacs[0]), old_format);
 }
 
