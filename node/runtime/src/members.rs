@@ -26,6 +26,8 @@ pub mod pending_handovers;
 pub mod placement;
 pub mod raft_datagrams;
 mod raft_transport;
+#[cfg(test)]
+pub(crate) mod recorded_messages;
 pub mod relay_codec;
 pub mod remote_session_commands;
 mod restart_lock;
