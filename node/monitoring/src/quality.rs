@@ -47,7 +47,7 @@ use self::probe_planner::ProbingPauseReason;
 pub use self::query::{BinWindow, QueryResult, SeriesKeyRange};
 pub use self::recorder::LineQualityTotals;
 pub use self::series::{TimeSeries, of_line};
-use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_runtime::peers::Frame;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::metrics::Counter;
@@ -173,26 +173,23 @@ impl LineQualityHandle {
     }
 }
 
-impl TopicListener for LineQualityHandle {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        let is_taken = match Message::parse(message) {
-            Some(Message::Claims(claims)) => {
+impl TopicHandler for LineQualityHandle {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
+        let is_taken = match Message::parse(message)? {
+            Message::Claims(claims) => {
                 self.claims.lock().receive(holdfast_io::clock::since_boot(), from, claims);
                 true
             }
-            Some(Message::Dropped(())) => {
+            Message::Dropped(()) => {
                 self.claims.lock().note_drops(holdfast_io::clock::since_boot(), from);
                 true
             }
-            Some(Message::Question(question)) => self.exchange.queue_query(from, question),
-            Some(Message::Answer(answer)) => self.exchange.deliver_reply(from, answer),
-            Some(Message::Chunk(chunk)) => self.events.try_send(writer::Event::Chunk(from, chunk)).is_ok(),
-            Some(Message::Receipt(receipt)) => {
-                self.events.try_send(writer::Event::Receipt(from, receipt)).is_ok()
-            }
-            // Ignore a message from a later release.
-            None => true,
+            Message::Question(question) => self.exchange.queue_query(from, question),
+            Message::Answer(answer) => self.exchange.deliver_reply(from, answer),
+            Message::Chunk(chunk) => self.events.try_send(writer::Event::Chunk(from, chunk)).is_ok(),
+            Message::Receipt(receipt) => self.events.try_send(writer::Event::Receipt(from, receipt)).is_ok(),
         };
         self.common.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
+        Some(())
     }
 }

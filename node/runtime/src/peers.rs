@@ -28,6 +28,7 @@ mod refusal;
 pub mod revocation;
 mod stale_relays;
 mod stream;
+pub mod tags;
 #[cfg(test)]
 mod tests;
 mod thread;

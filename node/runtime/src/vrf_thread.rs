@@ -14,6 +14,7 @@ use holdfast_io::tasks::Task;
 use holdfast_io::vrf::{HostVrf, VrfHost};
 
 use crate::members::Members;
+use crate::members::reports::state_of;
 use crate::members::topics::Topic;
 use crate::table::RuntimeHandles;
 use crate::vrfs::forwarding::Observations;
@@ -86,14 +87,7 @@ impl Poller {
         }
         let has_bgp = self.config.vrfs.iter().any(|vrf| !vrf.neighbours.is_empty());
         let members = self.common.members.as_deref();
-        let reports_of = |members: &Members| {
-            let group = members.group();
-            // A node that is joining does not know the members yet.
-            self.inbox.current(
-                |node| group.voters.is_empty() || group.contains(node),
-                |node| members.is_alive(node),
-            )
-        };
+        let reports_of = |members: &Members| self.inbox.current(|node| state_of(members, node));
         let seen = Observations {
             host: self.common.vrfs.host.load_full().unwrap_or_default(),
             connected: self

@@ -4,18 +4,19 @@
 //!
 //! This work has a dedicated thread because traffic exceeds the rate limit if a level is set late.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use holdfast_cluster::NodeId;
 use holdfast_config::AggregateConfig;
 use holdfast_dataplane::rate::{AGGREGATES_MAX, AggregateBytes, Direction, XdpAggregates};
 use holdfast_io::tasks::Task;
 use holdfast_management::api::{AggregateStatus, AggregateUse};
-use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::members::latest_by_member::Retention;
+use holdfast_runtime::members::reports::Report;
+use holdfast_runtime::members::topics::Topic;
 use holdfast_runtime::table::RuntimeHandles;
+use serde::{Deserialize, Serialize};
 
 use super::level_controller::{FairShareController, MeasuredLoad, PeerLoad};
 
@@ -23,24 +24,14 @@ use super::level_controller::{FairShareController, MeasuredLoad, PeerLoad};
 const STEP_INTERVAL: Duration = Duration::from_millis(25);
 /// The time between two steps while no aggregate is configured.
 const IDLE_STEP_INTERVAL: Duration = Duration::from_millis(100);
-/// A live member's report is used for this long after it arrives.
-const REPORT_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// A member's traffic by the name of the aggregate, upstream and downstream. Idle aggregates are left out.
-type LoadReport = HashMap<String, [MeasuredLoad; 2]>;
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct LoadReport(HashMap<String, [MeasuredLoad; 2]>);
 
-/// The arrival time of a report, and the encoded report.
-type ReceivedReport = (Instant, Arc<[u8]>);
-
-/// The last report of each member.
-#[derive(Debug, Default)]
-struct PeerLoadReports(Mutex<BTreeMap<NodeId, ReceivedReport>>);
-
-impl TopicListener for PeerLoadReports {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        let mut reports = self.0.lock().expect("the lock is not poisoned");
-        reports.insert(from, (Instant::now(), message.into()));
-    }
+impl Report for LoadReport {
+    const TOPIC: Topic = Topic::Aggregates;
+    const RETENTION: Retention = Retention::WhileAlive(Duration::from_secs(1));
 }
 
 /// One direction of an aggregate.
@@ -52,7 +43,6 @@ struct DirectionState {
 
 struct AggregateController {
     common: RuntimeHandles,
-    reports: Arc<PeerLoadReports>,
     xdp: Option<XdpAggregates>,
     /// The state of both directions, keyed by the aggregate's name and number.
     directions: HashMap<(String, u8), [DirectionState; 2]>,
@@ -69,13 +59,11 @@ pub struct ControlThread {
 /// Starts the thread. It must run before the node forwards packets, and until the node has stopped.
 pub fn start(common: RuntimeHandles) -> ControlThread {
     let (keep, kept) = mpsc::channel();
-    let reports = Arc::<PeerLoadReports>::default();
     if let Some(members) = &common.members {
-        members.topics().listen(Topic::Aggregates, reports.clone());
+        LoadReport::listen(members.topics());
     }
     let mut control = AggregateController {
         common,
-        reports,
         xdp: None,
         directions: HashMap::new(),
         last_bytes: vec![Default::default(); AGGREGATES_MAX + 1],
@@ -115,26 +103,25 @@ impl AggregateController {
         for ((_, number), _) in before {
             Direction::BOTH.into_iter().for_each(|direction| self.set_level(number, direction, 0, 0));
         }
-        let (mut report, mut status) = (LoadReport::new(), Vec::new());
+        let (mut report, mut status) = (LoadReport::default(), Vec::new());
         for ((aggregate, (name, number)), sides) in config.aggregates.iter().zip(keys).zip(kept) {
             let mut sides = sides.unwrap_or_else(|| self.init_aggregate(number, config.members.len()));
             let loads = Direction::BOTH.map(|direction| {
                 let others = others.as_ref().map_or(PeerLoad::CutOff, |reports| {
-                    let loads = reports.iter().filter_map(|report| report.get(&aggregate.name));
+                    let loads = reports.iter().filter_map(|report| report.0.get(&aggregate.name));
                     PeerLoad::Heard(loads.map(|loads| loads[direction as usize]).sum(), reports.len() + 1)
                 });
                 self.adjust((number, aggregate), direction, &mut sides[direction as usize], elapsed, others)
             });
             if loads.iter().any(|load| load.used > 0.0) {
-                report.insert(aggregate.name.clone(), loads);
+                report.0.insert(aggregate.name.clone(), loads);
             }
             status.push((number, status_of(aggregate, &sides, others.is_none())));
             self.directions.insert((name, number), sides);
         }
         directory.aggregates().publish(status);
         if let Some(members) = &self.common.members {
-            let report = serde_json::to_vec(&report).expect("a report is plain data");
-            members.peers().order_all(&Topic::Aggregates.encode(&report));
+            report.send(members);
         }
     }
 
@@ -190,11 +177,7 @@ impl AggregateController {
         if 2 * voters.iter().filter(|node| members.is_alive(**node)).count() <= voters.len() {
             return None;
         }
-        let reports = self.reports.0.lock().expect("the lock is not poisoned").clone();
-        let current = reports
-            .iter()
-            .filter(|(node, (at, _))| members.is_alive(**node) && at.elapsed() < REPORT_MAX_AGE);
-        Some(current.filter_map(|(_, (_, report))| serde_json::from_slice(report).ok()).collect())
+        Some(LoadReport::of_others(members).into_values().collect())
     }
 }
 

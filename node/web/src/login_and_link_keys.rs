@@ -15,7 +15,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use holdfast_cluster::NodeId;
 use holdfast_config::{AccountConfig, Config, Secret};
 use holdfast_io::tasks::Task;
-use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
 use parking_lot::{Mutex, MutexGuard};
@@ -133,11 +133,10 @@ impl Keyring {
     }
 }
 
-impl TopicListener for Keyring {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        if let Ok(theirs) = serde_json::from_slice(message) {
-            self.keys().merge(from.get(), theirs);
-        }
+impl TopicHandler for Keyring {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
+        self.keys().merge(from.get(), serde_json::from_slice(message).ok()?);
+        Some(())
     }
 }
 

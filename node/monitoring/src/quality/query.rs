@@ -1,6 +1,6 @@
 //! Reads the time series of line measurements from all cluster members and adds them up.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
+use holdfast_runtime::members::pending_replies::PendingReplies;
 use parking_lot::Mutex;
 use prost::encoding::{decode_varint, encode_varint};
 use tokio::sync::{Semaphore, mpsc};
@@ -59,7 +60,7 @@ pub struct QueryResult {
 /// members.
 #[derive(Debug)]
 pub struct PendingQueries {
-    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, SeriesReply)>>>,
+    open: PendingReplies<(NodeId, SeriesReply)>,
     questions: mpsc::Sender<(NodeId, SeriesQuery)>,
     inbox: Mutex<Option<mpsc::Receiver<(NodeId, SeriesQuery)>>>,
     reads: Semaphore,
@@ -69,7 +70,7 @@ impl PendingQueries {
     pub fn new() -> Self {
         let (questions, inbox) = mpsc::channel(QUEUED_QUERIES_MAX);
         Self {
-            open: Mutex::default(),
+            open: PendingReplies::default(),
             questions,
             inbox: Mutex::new(Some(inbox)),
             reads: Semaphore::new(READS_MAX),
@@ -84,16 +85,7 @@ impl PendingQueries {
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
     /// ignored and returns `true`.
     pub fn deliver_reply(&self, from: NodeId, answer: SeriesReply) -> bool {
-        let waiting = self.open.lock().get(&answer.number).filter(|it| !it.is_closed()).cloned();
-        waiting.is_none_or(|waiting| waiting.try_send((from, answer)).is_ok())
-    }
-
-    fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, SeriesReply)> {
-        let (sender, answers) = mpsc::channel(QUEUED_CHUNKS_MAX);
-        let mut open = self.open.lock();
-        open.retain(|_, sender| !sender.is_closed());
-        open.insert(number, sender);
-        answers
+        self.open.deliver(answer.number, (from, answer))
     }
 }
 
@@ -146,7 +138,7 @@ impl LineQualityHandle {
 
     async fn ask_all(self: &Arc<Self>, question: SeriesQuery, width: BinWidth) -> QueryResult {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
-        let mut pieces = self.exchange.expect(question.number);
+        let mut pieces = self.exchange.open.expect(question.number, QUEUED_CHUNKS_MAX);
         let mut requests: BTreeMap<NodeId, Vec<u8>> =
             self.claims.lock().senders(clock::since_boot()).map(|node| (node, Vec::new())).collect();
         requests.retain(|node, _| self.send(*node, &Message::Question(question.clone())));

@@ -4,7 +4,6 @@
 //! A message consists of one byte for its kind, the request ID, and JSON. A member of an older release
 //! ignores it.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,17 +12,17 @@ use holdfast_io::clock;
 use holdfast_management::api::{
     ApiBackend, ApiError, ClusterOperation, ErrorCode, RequestOptions, WorstLine,
 };
-use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::members::pending_replies::PendingReplies;
+use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_runtime::peers::Frame;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::redaction::PersonalData;
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -75,7 +74,7 @@ pub struct MemberRpc {
     runtime: Handle,
     answering: Arc<Semaphore>,
     /// This node's requests that are waiting for reply chunks, by request ID.
-    open: Mutex<HashMap<u64, mpsc::Sender<ReplyChunk>>>,
+    open: PendingReplies<ReplyChunk>,
 }
 
 /// One chunk of a reply: whether it is the last one, and its bytes.
@@ -88,7 +87,7 @@ impl MemberRpc {
             backend: Arc::new(backend),
             runtime: Handle::current(),
             answering: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)),
-            open: Mutex::default(),
+            open: PendingReplies::default(),
         });
         if let Some(members) = &all.backend.shared.members {
             members.topics().listen(Topic::Management, all.clone());
@@ -165,9 +164,8 @@ impl MemberRpc {
         let members = shared.members.as_ref().filter(|_| shared.config.load().has_member(node));
         let members = members
             .ok_or_else(|| ApiError::new(ErrorCode::NotFound, format!("node {node} is not a member")))?;
-        let (number, (sender, mut pieces)) = (rand::random(), mpsc::channel(QUEUED_CHUNKS_MAX));
-        self.open.lock().retain(|_, sender| !sender.is_closed());
-        self.open.lock().insert(number, sender);
+        let number = rand::random();
+        let mut pieces = self.open.expect(number, QUEUED_CHUNKS_MAX);
         let order = message(KIND_REQUEST, number, &encode_request(question, options));
         let answer = async {
             members.peers().send(node, Frame::Order(order)).then_some(())?;
@@ -218,28 +216,24 @@ impl MemberRpc {
     }
 }
 
-impl TopicListener for MemberRpc {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        let Some(([kind, number @ ..], body)) = message.split_first_chunk::<9>() else {
-            return;
-        };
+impl TopicHandler for MemberRpc {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
+        let ([kind, number @ ..], body) = message.split_first_chunk::<9>()?;
         let number = u64::from_be_bytes(*number);
-        match *kind {
+        let has_room = match *kind {
             KIND_PROBLEMS => {
-                if let Ok(problems) = serde_json::from_slice(body) {
-                    self.backend.process.problems.note_report(clock::since_boot(), from, problems);
-                }
+                let problems = serde_json::from_slice(body).ok()?;
+                self.backend.process.problems.note_report(clock::since_boot(), from, problems);
+                true
             }
-            KIND_REQUEST if self.spawn_request_handler(from, number, body).is_none() => {
-                self.backend.shared.metrics.count(Counter::OrdersDropped);
-            }
+            KIND_REQUEST => self.spawn_request_handler(from, number, body).is_some(),
             KIND_REPLY_CHUNK | KIND_REPLY_END => {
-                // The client may have stopped waiting.
-                let waiting = self.open.lock().get(&number).cloned();
-                let _ = waiting.map(|waiting| waiting.try_send((*kind == KIND_REPLY_END, body.to_vec())));
+                self.open.deliver(number, (*kind == KIND_REPLY_END, body.to_vec()))
             }
-            _ => {}
-        }
+            _ => return None,
+        };
+        self.backend.shared.metrics.add(Counter::OrdersDropped, u64::from(!has_room));
+        Some(())
     }
 }
 

@@ -1,7 +1,6 @@
 //! The problems of the whole cluster: lists them, dismisses them, and exports them as metrics.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use holdfast_management::api::{
 };
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::timeline::ProblemRecorder;
+use holdfast_runtime::members::latest_by_member::{LatestByMember, MemberState, Retention};
 use holdfast_telemetry::names;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -31,34 +31,28 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(60);
 /// The problems that a query cannot work out on the spot.
 #[derive(Debug, Default)]
 pub struct ProblemCache {
-    /// Each other member's last report, and since when a newer one has been expected.
-    reports: Mutex<BTreeMap<NodeId, (Duration, Vec<Condition>)>>,
+    reports: Mutex<LatestByMember<Vec<Condition>>>,
     /// The result of the last check, so that a scrape waits for no member.
     latest: watch::Sender<Vec<Condition>>,
 }
 
 impl ProblemCache {
     pub(crate) fn note_report(&self, now: Duration, from: NodeId, problems: Vec<Condition>) {
-        self.reports.lock().insert(from, (now, problems));
+        self.reports.lock().insert(now, from, problems);
     }
 
     /// Returns the other members' problems. Those of an unresponsive member stay until it reports or is removed.
     fn reported(&self, now: Duration, members: &[NodeStatus]) -> Vec<Condition> {
-        let mut all = Vec::new();
-        self.reports.lock().retain(|id, (since, problems)| {
-            let remark = match members.iter().find(|member| member.id == *id) {
-                Some(member) if member.state != "alive" && member.membership != "none" => {
-                    *since = now;
-                    " (the last report of this node)"
-                }
-                Some(member) if member.state == "alive" && now < *since + REPORT_LIFETIME => "",
-                _ => return false,
-            };
-            all.extend(
-                problems.iter().map(|it| Condition { text: format!("{}{remark}", it.text), ..it.clone() }),
-            );
-            true
-        });
+        let state = |id| match members.iter().find(|member| member.id == id) {
+            Some(member) if member.state == "alive" => MemberState::Alive,
+            Some(member) if member.membership != "none" => MemberState::Dead,
+            _ => MemberState::Removed,
+        };
+        let (mut all, mut reports) = (Vec::new(), self.reports.lock());
+        for (id, problems) in reports.prune(now, Retention::UntilRemoved(REPORT_LIFETIME), state).iter_mut() {
+            let remark = if state(id) == MemberState::Dead { " (the last report of this node)" } else { "" };
+            all.extend(problems.iter().map(|it| Condition { text: it.text.clone() + remark, ..it.clone() }));
+        }
         all
     }
 }
@@ -134,7 +128,7 @@ pub(crate) async fn dismiss(
     code: Option<&str>,
 ) -> Result<Vec<Condition>, ApiError> {
     let problems = select(backend.current_problems().await?, subject, code)?;
-    for (_, reported) in backend.process.problems.reports.lock().values_mut() {
+    for (_, reported) in backend.process.problems.reports.lock().iter_mut() {
         reported.retain(|it| problems.iter().all(|dismissed| dismissed.identity() != it.identity()));
     }
     let monitor = backend.process.history.outages().clone();

@@ -19,7 +19,7 @@ use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_management::api::{Condition, ConditionCode};
-use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_service::human;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -36,11 +36,10 @@ const INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug, Default)]
 struct AnnouncedHoldDownEnd(AtomicU64);
 
-impl TopicListener for AnnouncedHoldDownEnd {
-    fn on_message(&self, _from: NodeId, message: &[u8]) {
-        if let Some(end_ms) = message.first_chunk() {
-            self.0.fetch_max(u64::from_be_bytes(*end_ms), Relaxed);
-        }
+impl TopicHandler for AnnouncedHoldDownEnd {
+    fn handle(&self, _: NodeId, message: &[u8]) -> Option<()> {
+        self.0.fetch_max(u64::from_be_bytes(*message.first_chunk()?), Relaxed);
+        Some(())
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use super::{AccountingOutcome, DirectAccountingClient};
 use crate::members::Members;
-use crate::members::topics::{Topic, TopicListener};
+use crate::members::topics::{Topic, TopicHandler};
 use crate::peers::Frame;
 use crate::table::delivery_state::SharedDeliveryState;
 
@@ -159,8 +159,8 @@ impl AccountingRelay {
     }
 }
 
-impl TopicListener for AccountingRelay {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
+impl TopicHandler for AccountingRelay {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         match serde_json::from_slice(message) {
             Ok(RelayMessage::Send { id, group, packet, is_ignored }) => {
                 self.send_for(from, id, &group, &packet, is_ignored)
@@ -179,8 +179,10 @@ impl TopicListener for AccountingRelay {
                 notices.into_iter().for_each(|notice| state.received.push(notice));
             }
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a relayed accounting message")
+                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a relayed accounting message");
+                return None;
             }
         }
+        Some(())
     }
 }

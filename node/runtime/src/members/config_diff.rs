@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Members;
 use super::config_consistency::ConfigConsistencyChecker;
-use super::topics::{Topic, TopicListener};
+use super::topics::{Topic, TopicHandler};
 
 const LOG_TARGET: &str = "holdfast::members::settings";
 
@@ -64,17 +64,15 @@ impl fmt::Debug for SettingDigests {
     }
 }
 
-impl TopicListener for ConfigConsistencyChecker {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
+impl TopicHandler for ConfigConsistencyChecker {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         // The parser's error is not logged, because it could quote a digest.
-        match serde_json::from_slice(message) {
-            Ok(settings) => self.set_settings_of(from, settings),
-            Err(_) => tracing::debug!(
-                target: LOG_TARGET,
-                from = from.get(),
-                "cannot decode a member's configuration digests"
-            ),
-        }
+        let Ok(settings) = serde_json::from_slice(message) else {
+            tracing::debug!(target: LOG_TARGET, from = from.get(), "cannot decode a member's configuration digests");
+            return None;
+        };
+        self.set_settings_of(from, settings);
+        Some(())
     }
 }
 

@@ -10,7 +10,7 @@ use holdfast_telemetry::metrics::{Counter, Metrics};
 use tokio::sync::Notify;
 
 use super::Members;
-use super::topics::{Topic, TopicListener};
+use super::topics::{Topic, TopicHandler};
 use crate::peers::{Frame, PeerStatus, PeersHandle};
 use crate::traffic::exchange::{
     CounterExchange, CounterExchangePeer, QUERY_TIMEOUT, ReportRecipients, ReportScope, SUPPORTED_FROM,
@@ -37,10 +37,11 @@ pub(crate) struct CounterMessageListener {
     received: Notify,
 }
 
-impl TopicListener for CounterMessageListener {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
+impl TopicHandler for CounterMessageListener {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         let Some(handled) = self.exchange.handle_message(clock::since_boot(), from, message) else {
-            return tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
+            tracing::debug!(target: LOG_TARGET, from = from.get(), "ignoring a malformed traffic report");
+            return None;
         };
         if let Some(metrics) = self.metrics.get() {
             metrics.add(Counter::ReportsRefused, handled.refused);
@@ -50,6 +51,7 @@ impl TopicListener for CounterMessageListener {
             let _ = handled.replies.iter().all(|reply| peers.send(from, frame(reply)));
         }
         self.received.notify_waiters();
+        Some(())
     }
 }
 

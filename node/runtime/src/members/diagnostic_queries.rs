@@ -4,8 +4,6 @@
 //! owner; neither is in the table. A member of an older release ignores the query, and is reported as not
 //! having answered.
 
-use std::collections::HashMap;
-
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use holdfast_management::api::TunnelIpsec;
@@ -13,8 +11,8 @@ use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
 
-const QUERY_TAG: u8 = 0xe0;
-const REPLY_TAG: u8 = 0xe1;
+use super::pending_replies::PendingReplies;
+use crate::peers::tags;
 
 /// Maximum queued queries from other members. Further queries are dropped and counted in
 /// `orders_dropped_total`.
@@ -145,7 +143,7 @@ pub type ReceivedQuery = (NodeId, u64, DiagnosticQuery);
 /// This node's queries that await replies, and the queue of other members' queries.
 #[derive(Debug)]
 pub struct DiagnosticQueries {
-    open: Mutex<HashMap<u64, mpsc::Sender<(NodeId, DiagnosticReply)>>>,
+    open: PendingReplies<(NodeId, DiagnosticReply)>,
     questions: mpsc::Sender<ReceivedQuery>,
     inbox: Mutex<Option<mpsc::Receiver<ReceivedQuery>>>,
 }
@@ -153,21 +151,21 @@ pub struct DiagnosticQueries {
 impl Default for DiagnosticQueries {
     fn default() -> Self {
         let (questions, inbox) = mpsc::channel(QUERIES_MAX);
-        Self { open: Mutex::default(), questions, inbox: Mutex::new(Some(inbox)) }
+        Self { open: PendingReplies::default(), questions, inbox: Mutex::new(Some(inbox)) }
     }
 }
 
 impl DiagnosticQuery {
     /// Encodes the query with the ID `number`.
     pub fn encode_as(&self, number: u64) -> Vec<u8> {
-        [&[QUERY_TAG], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+        [&[tags::QUERY], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
     }
 }
 
 impl DiagnosticReply {
     /// Encodes the reply to the query with the ID `number`.
     pub fn encode_as(&self, number: u64) -> Vec<u8> {
-        [&[REPLY_TAG], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
+        [&[tags::QUERY_REPLY], &number.to_be_bytes()[..], &self.encode_to_vec()].concat()
     }
 }
 
@@ -175,11 +173,7 @@ impl DiagnosticQueries {
     /// Registers the query `number`, and returns a channel that gets its replies until the receiver is
     /// dropped.
     pub fn expect(&self, number: u64) -> mpsc::Receiver<(NodeId, DiagnosticReply)> {
-        let (sender, answers) = mpsc::channel(REPLIES_MAX);
-        let mut open = self.open.lock();
-        open.retain(|_, sender| !sender.is_closed());
-        open.insert(number, sender);
-        answers
+        self.open.expect(number, REPLIES_MAX)
     }
 
     /// Handles a message from another member. Returns `None` if it is neither a query nor a reply, and
@@ -189,16 +183,10 @@ impl DiagnosticQueries {
         let (number, body) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
         match *kind {
-            QUERY_TAG => {
+            tags::QUERY => {
                 Some(self.questions.try_send((from, number, DiagnosticQuery::decode(body).ok()?)).is_ok())
             }
-            REPLY_TAG => {
-                if let Some(waiting) = self.open.lock().get(&number) {
-                    // The operator may have stopped waiting.
-                    let _ = waiting.try_send((from, DiagnosticReply::decode(body).ok()?));
-                }
-                Some(true)
-            }
+            tags::QUERY_REPLY => Some(self.open.deliver(number, (from, DiagnosticReply::decode(body).ok()?))),
             _ => None,
         }
     }

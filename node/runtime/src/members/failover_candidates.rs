@@ -3,7 +3,6 @@
 //! The peers thread records these members, so the list stays current even if the table thread, which runs the
 //! failure detector, hangs.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
@@ -11,18 +10,20 @@ use holdfast_cluster::liveness::{Health, Report};
 use holdfast_cluster::ways::Extent;
 use parking_lot::Mutex;
 
+use super::latest_by_member::LatestByMember;
+
 /// How long a report is valid. It covers the election of a new leader.
 const REPORT_LIFETIME: Duration = Duration::from_secs(3);
 
-/// The latest health report of each member, with its time of arrival.
+/// The latest health report of each member.
 #[derive(Debug, Default)]
-pub struct FailoverCandidates(Mutex<BTreeMap<NodeId, (Duration, Report)>>);
+pub struct FailoverCandidates(Mutex<LatestByMember<Report>>);
 
 impl FailoverCandidates {
     /// Records the report in a heartbeat or its acknowledgement.
     pub fn note(&self, now: Duration, from: NodeId, octets: &[u8]) {
         if let Some(report) = Report::of_probe(octets) {
-            self.0.lock().insert(from, (now, report));
+            self.0.lock().insert(now, from, report);
         }
     }
 
@@ -43,8 +44,6 @@ impl FailoverCandidates {
 
     /// Returns the unexpired reports.
     pub fn reports(&self, now: Duration) -> Vec<(NodeId, Report)> {
-        let mut reports = self.0.lock();
-        reports.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
-        reports.iter().map(|(node, (_, report))| (*node, *report)).collect()
+        self.0.lock().recent(now, REPORT_LIFETIME).map(|(node, report)| (node, *report)).collect()
     }
 }

@@ -21,7 +21,7 @@ use holdfast_io::clock;
 
 use super::Members;
 use super::config_consistency::MemberMismatch;
-use super::topics::{Topic, TopicListener};
+use super::topics::{Topic, TopicHandler};
 
 const LOG_TARGET: &str = "holdfast::members::fitness";
 
@@ -35,14 +35,16 @@ impl SharedFitnessAssessor {
     }
 }
 
-impl TopicListener for SharedFitnessAssessor {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
+impl TopicHandler for SharedFitnessAssessor {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         match serde_json::from_slice(message) {
             Ok(note) => self.lock().handle_report(clock::since_boot(), from, note),
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a member's fitness report")
+                tracing::debug!(target: LOG_TARGET, from = from.get(), %error, "cannot decode a member's fitness report");
+                return None;
             }
         }
+        Some(())
     }
 }
 

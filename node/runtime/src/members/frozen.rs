@@ -21,7 +21,9 @@ use holdfast_io::clock;
 use holdfast_management::api::TableFailure;
 
 use super::Members;
-use super::topics::{Topic, TopicListener};
+use super::latest_by_member::{LatestByMember, MemberState, Retention};
+use super::reports::Report;
+use super::topics::Topic;
 
 /// Interval between a member's reports.
 pub const FREEZE_REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,52 +51,42 @@ impl FreezeReport {
     }
 }
 
-/// The latest report and heartbeat of each member, and this node's own freeze state.
+impl Report for FreezeReport {
+    const TOPIC: Topic = Topic::Frozen;
+    const RETENTION: Retention = Retention::For(REPORT_LIFETIME);
+}
+
+/// The latest heartbeat of each member, and this node's own freeze state.
 #[derive(Debug, Default)]
-pub(crate) struct FreezeReports {
-    notes: Mutex<BTreeMap<NodeId, (Duration, FreezeReport)>>,
-    probes: Mutex<BTreeMap<NodeId, Duration>>,
+pub(crate) struct FreezeTracker {
+    heartbeats: Mutex<LatestByMember<()>>,
     own: Mutex<FreezeState>,
 }
 
-impl FreezeReports {
+impl FreezeTracker {
     pub(crate) fn record_heartbeat(&self, now: Duration, from: NodeId) {
-        lock(&self.probes).insert(from, now);
-    }
-
-    /// Discards a member's report, because a new process of that member has connected.
-    pub(super) fn forget(&self, node: NodeId) {
-        lock(&self.notes).remove(&node);
-    }
-
-    fn current(&self) -> BTreeMap<NodeId, FreezeReport> {
-        let (now, mut notes) = (clock::since_boot(), lock(&self.notes));
-        notes.retain(|_, (at, _)| now < *at + REPORT_LIFETIME);
-        notes.iter().map(|(node, (_, note))| (*node, note.clone())).collect()
-    }
-}
-
-impl TopicListener for FreezeReports {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        if let Ok(note) = serde_json::from_slice(message) {
-            lock(&self.notes).insert(from, (clock::since_boot(), note));
-        }
+        lock(&self.heartbeats).insert(now, from, ());
     }
 }
 
 impl Members {
     /// The other members that are frozen, and why.
     pub fn frozen(&self) -> BTreeMap<NodeId, TableFailure> {
-        let notes = self.peer_state.frozen.current().into_iter();
-        notes.filter_map(|(node, note)| Some((node, note.failure?))).collect()
+        let reports = FreezeReport::of_others(self).into_iter();
+        reports.filter_map(|(node, report)| Some((node, report.failure?))).collect()
     }
 
     /// The other members whose session tables run.
     pub fn running(&self) -> BTreeSet<NodeId> {
         let (now, frozen) = (clock::since_boot(), self.frozen());
-        let mut probes = lock(&self.peer_state.frozen.probes);
-        probes.retain(|node, at| now < *at + REPORT_LIFETIME && !frozen.contains_key(node));
-        probes.keys().copied().collect()
+        let mut heartbeats = lock(&self.peer_state.frozen.heartbeats);
+        heartbeats.prune(now, Retention::WhileAlive(REPORT_LIFETIME), |node| {
+            match frozen.contains_key(&node) {
+                true => MemberState::Dead,
+                false => MemberState::Alive,
+            }
+        });
+        heartbeats.iter_mut().map(|(node, ())| node).collect()
     }
 
     /// Whether this node's table runs, but there can be no quorum before a frozen member has been restarted.
@@ -105,9 +97,8 @@ impl Members {
     }
 
     /// Sends this node's report to all connected members.
-    pub fn send_freeze_report(&self, note: &FreezeReport) {
-        let message = serde_json::to_vec(note).expect("serializes to JSON");
-        self.peers.order_all(&Topic::Frozen.encode(&message));
+    pub fn send_freeze_report(&self, report: &FreezeReport) {
+        report.send(self);
     }
 
     /// Locks the state machine that decides when this frozen node exits or may restart.
@@ -117,13 +108,13 @@ impl Members {
 
     /// The cluster as this frozen node sees it.
     pub fn frozen_view(&self, me: NodeId, rank: ForwardingAbility) -> FrozenRestartInputs {
-        let (group, notes, running) = (self.group(), self.peer_state.frozen.current(), self.running());
+        let (group, reports, running) = (self.group(), FreezeReport::of_others(self), self.running());
         let (connected, stopping) = (self.peers.connected(), self.peer_state.stopping.load());
-        let other = |node| match notes.get(&node) {
+        let other = |node| match reports.get(&node) {
             _ if stopping.contains(&node) || !connected.contains(&node) => OtherMemberStatus::Absent,
-            Some(note) if note.failure.is_some() => OtherMemberStatus::Frozen(note.rank, note.turn),
+            Some(report) if report.failure.is_some() => OtherMemberStatus::Frozen(report.rank, report.turn),
             _ if !running.contains(&node) => OtherMemberStatus::Absent,
-            Some(note) => OtherMemberStatus::Running(note.rank),
+            Some(report) => OtherMemberStatus::Running(report.rank),
             None => OtherMemberStatus::Running(self.rank_of_older_release(node).unwrap_or_default()),
         };
         let others: BTreeSet<NodeId> = group.all().into_iter().filter(|node| *node != me).collect();

@@ -7,8 +7,7 @@ use std::sync::Mutex;
 use holdfast_cluster::NodeId;
 use ipnet::IpNet;
 
-/// The message's type octet. See [`super::pending_handovers`] for other types.
-const HOST_NETWORKS_TAG: u8 = 0xd4;
+use crate::peers::tags;
 
 /// Maximum networks per member; a typical host has a few dozen. The sender truncates a longer list, and the
 /// receiver rejects one.
@@ -37,7 +36,7 @@ impl MemberHostNetworks {
 /// Encodes each network as prefix length, address length and address. Releases that do not support the
 /// message ignore it.
 pub fn encode(networks: &[IpNet]) -> Vec<u8> {
-    let mut octets = vec![HOST_NETWORKS_TAG];
+    let mut octets = vec![tags::HOST_NETWORKS];
     for net in networks.iter().take(HOST_NETWORKS_MAX) {
         octets.push(net.prefix_len());
         match net {
@@ -56,7 +55,7 @@ pub fn encode(networks: &[IpNet]) -> Vec<u8> {
 
 /// Decodes a message. Returns `None` if it is malformed or of another type.
 pub fn decode(octets: &[u8]) -> Option<Vec<IpNet>> {
-    let mut rest = octets.strip_prefix(&[HOST_NETWORKS_TAG])?;
+    let mut rest = octets.strip_prefix(&[tags::HOST_NETWORKS])?;
     let mut networks = Vec::new();
     while let Some((&[length, size], more)) = rest.split_first_chunk() {
         let (address, more) = more.split_at_checked(size.into())?;
@@ -93,8 +92,12 @@ mod tests {
         for length in 0..octets.len() {
             assert!(decode(&octets[..length]).is_none_or(|some| some.len() < 3), "{length}");
         }
-        assert_eq!(decode(&[HOST_NETWORKS_TAG, 33, 4, 10, 0, 0, 7]), None, "the prefix length is too large");
-        assert_eq!(decode(&[HOST_NETWORKS_TAG, 8, 5, 10, 0, 0, 7, 1]), None);
+        assert_eq!(
+            decode(&[tags::HOST_NETWORKS, 33, 4, 10, 0, 0, 7]),
+            None,
+            "the prefix length is too large"
+        );
+        assert_eq!(decode(&[tags::HOST_NETWORKS, 8, 5, 10, 0, 0, 7, 1]), None);
         let many = vec![networks[0]; HOST_NETWORKS_MAX + 1];
         assert_eq!(decode(&encode(&many)).map(|some| some.len()), Some(HOST_NETWORKS_MAX));
     }

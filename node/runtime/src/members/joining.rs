@@ -5,13 +5,15 @@
 //! that an operator would, one at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use holdfast_io::clock;
+use parking_lot::Mutex;
 
-/// The message's type octet. See [`super::pending_handovers`] for other types.
-const JOIN_REQUEST_TAG: u8 = 0xd6;
+use super::latest_by_member::LatestByMember;
+use crate::peers::tags;
+
 /// How long a join request is valid. A node that is still waiting repeats its request.
 pub const JOIN_REQUEST_LIFETIME: Duration = Duration::from_secs(5);
 
@@ -28,14 +30,14 @@ pub struct JoinRequest {
 impl JoinRequest {
     /// Encodes the request. Releases that do not support it ignore it.
     pub fn encode(self) -> Vec<u8> {
-        let mut octets = vec![JOIN_REQUEST_TAG, u8::from(self.has_lost)];
+        let mut octets = vec![tags::JOIN_REQUEST, u8::from(self.has_lost)];
         octets.extend(self.boot.to_be_bytes());
         octets
     }
 
     /// Decodes a request. Returns `None` for other messages.
     pub fn decode(octets: &[u8]) -> Option<Self> {
-        let [JOIN_REQUEST_TAG, lost, boot @ ..] = octets else {
+        let [tags::JOIN_REQUEST, lost, boot @ ..] = octets else {
             return None;
         };
         Some(Self { boot: u64::from_be_bytes(boot.try_into().ok()?), has_lost: *lost != 0 })
@@ -44,22 +46,19 @@ impl JoinRequest {
 
 /// The most recent join request of each node.
 #[derive(Debug, Default)]
-pub struct JoinRequests(Mutex<BTreeMap<NodeId, (JoinRequest, Instant)>>);
+pub struct JoinRequests(Mutex<LatestByMember<JoinRequest>>);
 
 impl JoinRequests {
     pub(crate) fn record(&self, from: NodeId, request: JoinRequest) {
-        let mut all = self.0.lock().expect("not poisoned");
-        all.insert(from, (request, Instant::now()));
+        self.0.lock().insert(clock::since_boot(), from, request);
     }
 
     /// Returns the unexpired requests of currently connected processes. `boot` returns a node's current boot
     /// ID.
     pub fn waiting(&self, boot: impl Fn(NodeId) -> Option<u64>) -> BTreeMap<NodeId, JoinRequest> {
-        let mut all = self.0.lock().expect("not poisoned");
-        all.retain(|_, (_, at)| at.elapsed() < JOIN_REQUEST_LIFETIME);
-        let is_current =
-            |(node, (request, _)): &(&NodeId, &(JoinRequest, Instant))| boot(**node) == Some(request.boot);
-        all.iter().filter(is_current).map(|(node, (request, _))| (*node, *request)).collect()
+        let mut all = self.0.lock();
+        let recent = all.recent(clock::since_boot(), JOIN_REQUEST_LIFETIME).map(|(node, it)| (node, *it));
+        recent.filter(|(node, request)| boot(*node) == Some(request.boot)).collect()
     }
 }
 

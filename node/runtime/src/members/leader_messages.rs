@@ -15,6 +15,8 @@ use holdfast_management::api::{ApiError, ClusterOperation};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::peers::tags;
+
 /// Maximum queued commands from other nodes. Further commands are dropped and counted.
 const COMMANDS_MAX: usize = 16;
 
@@ -26,10 +28,6 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// How long a notice that this node is not a member is valid. The notice is repeated every second.
 const NOT_MEMBER_LIFETIME: Duration = Duration::from_secs(5);
-
-const REQUEST_TAG: u8 = 2;
-const REPLY_TAG: u8 = 3;
-const NOT_MEMBER_TAG: u8 = 4;
 
 /// The result of a command that the leader executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,9 +99,9 @@ impl LeaderRequest {
 impl LeaderMessage {
     pub fn encode(&self) -> Vec<u8> {
         let (tag, text) = match self {
-            Self::Ask(request) => (REQUEST_TAG, serde_json::to_vec(request)),
-            Self::Answered(answered) => (REPLY_TAG, serde_json::to_vec(answered)),
-            Self::NoMember => (NOT_MEMBER_TAG, Ok(Vec::new())),
+            Self::Ask(request) => (tags::LEADER_REQUEST, serde_json::to_vec(request)),
+            Self::Answered(answered) => (tags::LEADER_REPLY, serde_json::to_vec(answered)),
+            Self::NoMember => (tags::NOT_MEMBER, Ok(Vec::new())),
         };
         let mut octets = vec![tag];
         octets.extend(text.expect("serializes to JSON"));
@@ -114,9 +112,9 @@ impl LeaderMessage {
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (tag, text) = octets.split_first()?;
         match *tag {
-            REQUEST_TAG => serde_json::from_slice(text).ok().map(Self::Ask),
-            REPLY_TAG => serde_json::from_slice(text).ok().map(Self::Answered),
-            NOT_MEMBER_TAG if text.is_empty() => Some(Self::NoMember),
+            tags::LEADER_REQUEST => serde_json::from_slice(text).ok().map(Self::Ask),
+            tags::LEADER_REPLY => serde_json::from_slice(text).ok().map(Self::Answered),
+            tags::NOT_MEMBER if text.is_empty() => Some(Self::NoMember),
             _ => None,
         }
     }
@@ -241,7 +239,7 @@ mod tests {
     fn queued_request_expires_with_the_requesters_timeout() {
         let remaining = |more: &str| {
             let text = format!("{{\"token\":7,\"order\":{{\"add\":{{\"node\":4}}}}{more}}}");
-            let octets = [&[REQUEST_TAG], text.as_bytes()].concat();
+            let octets = [&[tags::LEADER_REQUEST], text.as_bytes()].concat();
             match LeaderMessage::decode(&octets) {
                 Some(LeaderMessage::Ask(request)) => request.remaining(),
                 other => panic!("{text}: {other:?}"),

@@ -14,13 +14,14 @@ use super::counter_transport::CounterMessageListener;
 use super::diagnostic_queries::DiagnosticQueries;
 use super::failover_candidates::FailoverCandidates;
 use super::fitness::SharedFitnessAssessor;
-use super::frozen::FreezeReports;
+use super::frozen::{FreezeReport, FreezeTracker};
 use super::heartbeat_transports::HeartbeatArrivalTimes;
 use super::host_addresses::MemberHostNetworks;
 use super::joining::JoinRequests;
 use super::leader_messages::LeaderCommandQueues;
 use super::pending_handovers::HandoverRequest;
 use super::remote_session_commands::RemoteCommandQueue;
+use super::reports::Report;
 use super::restart_lock::RestartLock;
 use super::topics::{Topic, TopicListeners};
 
@@ -56,7 +57,7 @@ pub struct SharedPeerState {
     pub(crate) join_requests: JoinRequests,
     pub(crate) trunks: super::trunk_reports::TrunkReports,
     pub(crate) topics: TopicListeners,
-    pub(crate) frozen: Arc<FreezeReports>,
+    pub(crate) frozen: FreezeTracker,
     /// Set when a member connects, because it may have missed earlier reports.
     pub(crate) peer_connected: AtomicBool,
     /// An operator has drained this node.
@@ -80,11 +81,11 @@ pub struct SharedPeerState {
 impl SharedPeerState {
     pub fn new(consistency: ConfigConsistencyChecker) -> Self {
         let (handovers, ordered) = mpsc::channel(HAND_OVERS_MAX);
-        let (topics, frozen) = (TopicListeners::default(), Arc::<FreezeReports>::default());
+        let topics = TopicListeners::default();
         let (consistency, fitness) = (Arc::new(consistency), Arc::<SharedFitnessAssessor>::default());
         topics.listen(Topic::Settings, consistency.clone());
         topics.listen(Topic::Fitness, fitness.clone());
-        topics.listen(Topic::Frozen, frozen.clone());
+        FreezeReport::listen(&topics);
         let counters = Arc::<CounterMessageListener>::default();
         topics.listen(Topic::Counters, counters.clone());
         Self {
@@ -105,7 +106,7 @@ impl SharedPeerState {
             join_requests: JoinRequests::default(),
             trunks: Default::default(),
             topics,
-            frozen,
+            frozen: FreezeTracker::default(),
             peer_connected: AtomicBool::new(false),
             drained: AtomicBool::new(false),
             resets_links: AtomicBool::new(false),
@@ -119,7 +120,7 @@ impl SharedPeerState {
         let mut boots = self.boots.lock().expect("not poisoned");
         if boots.insert(node, boot) != Some(boot) {
             self.set_stopping(node, false);
-            self.frozen.forget(node);
+            FreezeReport::listen(&self.topics).0.lock().remove(node);
         }
     }
 

@@ -12,6 +12,8 @@ use holdfast_cluster::NodeId;
 use holdfast_lns::handover_timing::HandoverPhase;
 use holdfast_protocol::Group;
 
+use crate::peers::tags;
+
 /// For each group, the handover phase and the number of tunnels with work in progress.
 #[derive(Debug)]
 pub struct GroupHandovers {
@@ -132,27 +134,21 @@ pub struct HandoverRequest {
     pub lead: bool,
 }
 
-/// The type octets of the messages. They cannot be confused with a configuration digest, which uses the same
-/// frame type but starts with its version, 1, and has a different length.
-const HAND_OVER: u8 = 0xd0;
-const STOPPING: u8 = 0xd1;
-const DRAINED: u8 = 0xdf;
-
 /// Length of the group bitmap, which has one bit per group, lowest group first.
 const GROUP_OCTETS: usize = 32;
 
 impl HandoverMessage {
     pub fn encode(&self) -> Vec<u8> {
         let order = match self {
-            Self::Stopping => return vec![STOPPING],
-            Self::Drained => return vec![DRAINED],
+            Self::Stopping => return vec![tags::STOPPING],
+            Self::Drained => return vec![tags::DRAINED],
             Self::HandOver(order) => order,
         };
         let mut groups = [0; GROUP_OCTETS];
         for group in &order.groups {
             groups[group.index() / 8] |= 1 << (group.index() % 8);
         }
-        let mut octets = vec![HAND_OVER, u8::from(order.lead)];
+        let mut octets = vec![tags::HAND_OVER, u8::from(order.lead)];
         octets.extend_from_slice(&order.to.get().to_be_bytes());
         octets.extend_from_slice(&groups);
         octets
@@ -161,9 +157,9 @@ impl HandoverMessage {
     /// Decodes a message. Returns `None` if it is malformed or of another type.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         match octets {
-            [STOPPING] => Some(Self::Stopping),
-            [DRAINED] => Some(Self::Drained),
-            [HAND_OVER, lead @ (0 | 1), rest @ ..] => {
+            [tags::STOPPING] => Some(Self::Stopping),
+            [tags::DRAINED] => Some(Self::Drained),
+            [tags::HAND_OVER, lead @ (0 | 1), rest @ ..] => {
                 let (to, groups) = rest.split_first_chunk::<8>()?;
                 let groups: &[u8; GROUP_OCTETS] = groups.try_into().ok()?;
                 let is_in = |group: &Group| groups[group.index() / 8] >> (group.index() % 8) & 1 == 1;

@@ -13,7 +13,7 @@ use super::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use super::topics::Topic::*;
 use super::{call_history_messages, host_addresses, relay_codec, trace_messages, trunk_reports};
 
-fn messages() -> Vec<Vec<u8>> {
+pub(crate) fn messages() -> Vec<Vec<u8>> {
     let ids = TunnelId::new(0x102).zip(SessionId::new(0x304)).expect("not 0");
     let order = ClusterOperation::Add { node: NodeId::new(4) };
     let answer = Ok(LeaderCommandOutcome::Done { groups_moved: 3 });

@@ -13,11 +13,11 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use crate::peers::tags;
+
 /// Maximum queued commands from other nodes. Further commands are dropped and counted, and their senders
 /// repeat them.
 const COMMANDS_MAX: usize = 256;
-
-const TAG: u8 = 0xd2;
 
 /// A command to a session's owner to change, end or check the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,19 +42,16 @@ pub struct RemoteSessionCommand {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EchoReplyNotice(pub SessionIds);
 
-/// The message's type octet, which the tunnel ID and the session ID follow.
-const ECHO_ANSWERED_TAG: u8 = 0xd3;
-
 impl EchoReplyNotice {
     pub fn encode(self) -> Vec<u8> {
         let (tunnel, session) = self.0;
         let ([a, b], [c, d]) = (tunnel.get().to_be_bytes(), session.get().to_be_bytes());
-        vec![ECHO_ANSWERED_TAG, a, b, c, d]
+        vec![tags::ECHO_REPLY, a, b, c, d]
     }
 
     /// Decodes the message. Returns `None` for other messages.
     pub fn decode(octets: &[u8]) -> Option<Self> {
-        let [ECHO_ANSWERED_TAG, a, b, c, d] = *octets else {
+        let [tags::ECHO_REPLY, a, b, c, d] = *octets else {
             return None;
         };
         let tunnel = TunnelId::new(u16::from_be_bytes([a, b]))?;
@@ -112,7 +109,7 @@ impl RemoteSessionCommand {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut octets = vec![TAG];
+        let mut octets = vec![tags::SESSION_COMMAND];
         octets.extend(serde_json::to_vec(self).expect("serializes to JSON"));
         octets
     }
@@ -121,7 +118,7 @@ impl RemoteSessionCommand {
     /// newer release.
     pub fn decode(octets: &[u8]) -> Option<Self> {
         let (tag, text) = octets.split_first()?;
-        serde_json::from_slice(text).ok().filter(|_| *tag == TAG)
+        serde_json::from_slice(text).ok().filter(|_| *tag == tags::SESSION_COMMAND)
     }
 }
 

@@ -5,28 +5,26 @@ use holdfast_cluster::NodeId;
 use holdfast_management::support::{TraceEvent, Tracer};
 use prost::Message;
 
-const TRACE_REQUEST_TAG: u8 = 0xd9;
-const TRACE_EVENT_TAG: u8 = 0xda;
-const TRACE_PACKETS_TAG: u8 = 0xdb;
+use crate::peers::tags;
 
 /// Encodes a request to trace the subscribers that match `query`.
 pub fn encode_trace(number: u64, query: &str) -> Vec<u8> {
-    [&[TRACE_REQUEST_TAG], &number.to_be_bytes()[..], query.as_bytes()].concat()
+    [&[tags::TRACE_REQUEST], &number.to_be_bytes()[..], query.as_bytes()].concat()
 }
 
 /// Encodes a request to include packets in the trace `number`. Older releases ignore it.
 pub fn encode_packets(number: u64) -> Vec<u8> {
-    [&[TRACE_PACKETS_TAG], &number.to_be_bytes()[..]].concat()
+    [&[tags::TRACE_PACKETS], &number.to_be_bytes()[..]].concat()
 }
 
 /// Encodes one event of the trace `number`.
 pub fn encode_event(number: u64, line: &TraceEvent) -> Vec<u8> {
-    [&[TRACE_EVENT_TAG], &number.to_be_bytes()[..], &line.encode_to_vec()].concat()
+    [&[tags::TRACE_EVENT], &number.to_be_bytes()[..], &line.encode_to_vec()].concat()
 }
 
 /// Handles a trace request or event. Returns `false` for other messages.
 pub fn handle_message(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
-    let [kind @ (TRACE_REQUEST_TAG | TRACE_EVENT_TAG | TRACE_PACKETS_TAG), rest @ ..] = octets else {
+    let [kind @ (tags::TRACE_REQUEST | tags::TRACE_EVENT | tags::TRACE_PACKETS), rest @ ..] = octets else {
         return false;
     };
     let Some((number, body)) = rest.split_first_chunk::<8>() else {
@@ -34,11 +32,11 @@ pub fn handle_message(tracer: &Tracer, from: NodeId, octets: &[u8]) -> bool {
     };
     let number = u64::from_be_bytes(*number);
     match *kind {
-        TRACE_REQUEST_TAG => {
+        tags::TRACE_REQUEST => {
             let query = std::str::from_utf8(body).ok().and_then(|query| query.parse().ok());
             query.into_iter().for_each(|query| tracer.begin_for(from, number, query));
         }
-        TRACE_PACKETS_TAG => tracer.add_packets(number),
+        tags::TRACE_PACKETS => tracer.add_packets(number),
         _ => TraceEvent::decode(body).into_iter().for_each(|line| tracer.deliver(number, line)),
     }
     true

@@ -11,6 +11,7 @@ use holdfast_dataplane::ethernet::{Mac, TrunkAttachment};
 use prost::Message;
 
 use crate::peers::proto::{Hosts, Trunk, TrunkReport};
+use crate::peers::tags;
 
 /// Which VLANs of its trunks a node cannot use, and why.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,8 +30,6 @@ impl TrunkFaults {
         faults.get(&Self::ALL).or_else(of_vlan).map(String::as_str)
     }
 }
-
-const TAG: u8 = 0xe2;
 
 /// A report is split after about this many bytes of addresses, so that it does not delay Raft.
 const REPORT_BYTES: usize = 16 * 1024;
@@ -63,13 +62,13 @@ pub fn encode(faults: &TrunkFaults, hosts: Vec<(String, Vec<Mac>)>) -> Vec<Vec<u
         bytes += pseudowire.len() + addresses.len();
         reports.last_mut().expect("not empty").hosts.push(Hosts { pseudowire, addresses });
     }
-    reports.iter().map(|report| [vec![TAG], report.encode_to_vec()].concat()).collect()
+    reports.iter().map(|report| [vec![tags::TRUNK_REPORT], report.encode_to_vec()].concat()).collect()
 }
 
 impl TrunkReports {
     /// Stores a member's report. Returns `false` for other messages.
     pub fn take(&self, from: NodeId, order: &[u8]) -> bool {
-        let Some(Ok(report)) = order.strip_prefix(&[TAG]).map(TrunkReport::decode) else {
+        let Some(Ok(report)) = order.strip_prefix(&[tags::TRUNK_REPORT]).map(TrunkReport::decode) else {
             return false;
         };
         let faults = |trunk: Trunk| {
@@ -114,6 +113,6 @@ mod tests {
         assert!(messages.iter().all(|order| received.take(node, order)));
         assert_eq!(received.faults(), [(node, faults)].into());
         assert_eq!(received.take_hosts(), hosts.into_iter().collect());
-        assert!(received.take_hosts().is_empty() && !received.take(node, &[TAG + 1]));
+        assert!(received.take_hosts().is_empty() && !received.take(node, &[tags::TRUNK_REPORT + 1]));
     }
 }

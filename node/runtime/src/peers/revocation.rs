@@ -20,14 +20,12 @@ use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use super::refusal::ConnectionRefusal;
+use crate::peers::tags;
 
 /// Maximum number of revoked certificates. The list never shrinks, but even one entry per year would be a
 /// lot.
 pub const REVOKED_MAX: usize = 1_024;
 
-/// The type octet of a revocation message. Releases that do not support it ignore it. See `members` for other
-/// types.
-const REVOCATION_TAG: u8 = 0xd5;
 const INVALID_FINGERPRINT: &str = "a fingerprint has 64 hexadecimal digits";
 /// Length of one encoded revocation.
 const REVOCATION_OCTETS: usize = 32 + 8 + 8;
@@ -194,7 +192,7 @@ fn parse_line(line: &str) -> Option<(Fingerprint, Revocation)> {
 
 /// Encodes revocations for another member.
 pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
-    let mut octets = vec![REVOCATION_TAG];
+    let mut octets = vec![tags::REVOCATIONS];
     for revocation in revocations {
         octets.extend(revocation.certificate.0);
         octets.extend(revocation.node.get().to_be_bytes());
@@ -205,7 +203,8 @@ pub(super) fn encode(revocations: &[Revocation]) -> Vec<u8> {
 
 /// Decodes a message. Returns `None` if it is malformed or of another type.
 pub(super) fn decode(octets: &[u8]) -> Option<Vec<Revocation>> {
-    let (revocations, []) = octets.strip_prefix(&[REVOCATION_TAG])?.as_chunks::<REVOCATION_OCTETS>() else {
+    let (revocations, []) = octets.strip_prefix(&[tags::REVOCATIONS])?.as_chunks::<REVOCATION_OCTETS>()
+    else {
         return None;
     };
     let number = |octets: &[u8]| u64::from_be_bytes(octets.try_into().expect("eight octets"));

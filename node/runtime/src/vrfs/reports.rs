@@ -12,12 +12,13 @@ use holdfast_io::clock;
 use parking_lot::Mutex;
 use prost::Message;
 
-use crate::members::topics::{Topic, TopicListener};
+use crate::members::latest_by_member::{LatestByMember, MemberState, Retention};
+use crate::members::topics::{Topic, TopicHandler};
 
 /// A member repeats its reports this often, and sends a change at once.
 pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// After this time without a report, a live member no longer has the VRF.
-const REPORT_LIFETIME: Duration = Duration::from_secs(5);
+/// The host of a dead member may still have its addresses.
+const RETENTION: Retention = Retention::UntilRemoved(Duration::from_secs(5));
 const REPORTS_PER_MESSAGE: usize = 32;
 
 pub(crate) type MemberReports = BTreeMap<(VrfId, NodeId), VrfReport>;
@@ -42,9 +43,9 @@ struct Reports {
     vrfs: Vec<VrfReport>,
 }
 
-/// The latest reports of the other members, each with its time of arrival.
+/// The latest reports of the other members.
 #[derive(Debug, Default)]
-pub(crate) struct Inbox(Mutex<BTreeMap<(VrfId, NodeId), (Duration, VrfReport)>>);
+pub(crate) struct Inbox(Mutex<BTreeMap<VrfId, LatestByMember<VrfReport>>>);
 
 impl VrfReport {
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -59,28 +60,29 @@ pub(crate) fn encode(reports: &[VrfReport]) -> impl Iterator<Item = Vec<u8>> {
 }
 
 impl Inbox {
-    /// The reports of a dead member stay, because its host may still have the addresses. They go when the member is
-    /// removed from the cluster.
-    pub fn current(
-        &self,
-        is_member: impl Fn(NodeId) -> bool,
-        is_alive: impl Fn(NodeId) -> bool,
-    ) -> MemberReports {
-        let (mut reports, now) = (self.0.lock(), clock::since_boot());
-        for (_, (at, report)) in reports.iter_mut().filter(|((_, node), _)| !is_alive(*node)) {
-            (*at, report.is_up) = (now, false);
+    pub fn current(&self, state: impl Fn(NodeId) -> MemberState) -> MemberReports {
+        let (mut current, now) = (MemberReports::new(), clock::since_boot());
+        for (vrf, reports) in &mut *self.0.lock() {
+            for (node, report) in reports.prune(now, RETENTION, &state).iter_mut() {
+                report.is_up &= state(node) == MemberState::Alive;
+                current.insert((*vrf, node), report.clone());
+            }
         }
-        reports.retain(|(_, node), (at, _)| is_member(*node) && now < *at + REPORT_LIFETIME);
-        reports.iter().map(|(key, (_, report))| (*key, report.clone())).collect()
+        current
     }
 }
 
-impl TopicListener for Inbox {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        let vrfs = Reports::decode(message).unwrap_or_default().vrfs.into_iter();
-        let valid = vrfs.filter(|report| (1..=VRF_ID_MAX.into()).contains(&report.id));
-        let mut reports = self.0.lock();
-        reports.extend(valid.map(|report| ((VrfId(report.id as u16), from), (clock::since_boot(), report))));
+impl TopicHandler for Inbox {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
+        let vrfs = Reports::decode(message).ok()?.vrfs.into_iter();
+        for report in vrfs.filter(|report| (1..=VRF_ID_MAX.into()).contains(&report.id)) {
+            self.0.lock().entry(VrfId(report.id as u16)).or_default().insert(
+                clock::since_boot(),
+                from,
+                report,
+            );
+        }
+        Some(())
     }
 }
 
@@ -92,11 +94,9 @@ mod tests {
     fn a_dead_member_keeps_its_report_until_it_is_removed() {
         let inbox = Inbox::default();
         let report = VrfReport { id: 1, is_up: true, ..VrfReport::default() };
-        inbox.on_message(NodeId::new(2), &Reports { vrfs: vec![report] }.encode_to_vec());
-        let while_dead = |is_member| {
-            Vec::from_iter(inbox.current(|_| is_member, |_| false).values().map(|report| report.is_up))
-        };
-        assert_eq!(while_dead(true), [false]);
-        assert!(while_dead(false).is_empty());
+        inbox.handle(NodeId::new(2), &Reports { vrfs: vec![report] }.encode_to_vec());
+        let is_up = |state| Vec::from_iter(inbox.current(|_| state).values().map(|report| report.is_up));
+        assert_eq!(is_up(MemberState::Dead), [false]);
+        assert!(is_up(MemberState::Removed).is_empty());
     }
 }

@@ -303,6 +303,8 @@ counters! {
         "Packets of sequenced sessions from another node that were dropped because the packet thread's queue \
          was full or the thread had not started.";
     OrdersDropped => "orders_dropped_total", "Commands from other nodes dropped because the queue was full.";
+    MemberMessagesIgnored => "member_messages_ignored_total",
+        "Messages from other members that this node cannot decode. They are expected only while a member runs a newer release.";
     SupportBundlesLimited => "support_bundles_limited_total",
         "Support bundles that lack files of this node, because they exceeded 3 MiB or 4 collections were running.";
     OrdersLate => "orders_late_total",

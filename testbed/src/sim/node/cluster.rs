@@ -13,6 +13,7 @@ use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::v3::Transport;
 use holdfast_runtime::members::remote_session_commands::{EchoReplyNotice, RemoteSessionCommand};
 use holdfast_runtime::members::{ClusterView, PeerNotification, has_applied, raft_datagrams, relay_codec};
+use holdfast_runtime::peers::tags::{MessageKind, classify};
 use holdfast_runtime::peers::{Frame, RelayedControlMessage, StreamPauseTracker};
 use holdfast_runtime::table::ProposalReplyTarget;
 use holdfast_runtime::table::thread::failure_detector::LocalStatus;
@@ -179,21 +180,29 @@ impl Process {
             }
             NodeMessage::Relay(relay) => self.on_relay(relay),
             NodeMessage::Passed(passed) => self.runtime.handle_passed(passed),
-            NodeMessage::Order(order) if self.topics.take(NodeId::new(from), &order) => {}
             NodeMessage::Order(order) => {
-                match (RemoteSessionCommand::decode(&order), EchoReplyNotice::decode(&order)) {
-                    (Some(order), _) => session_commands::execute(&self.runtime.shared, &order),
-                    (None, Some(EchoReplyNotice(ids))) => {
-                        self.runtime.shared.table.published().signs.note(ids)
-                    }
-                    (None, None) => panic!("unknown command: {order:?}"),
-                }
+                self.on_member_message(NodeId::new(from), &order).expect("a valid message")
             }
             NodeMessage::Tallies(message) => self.on_tallies(NodeId::new(from), &message),
             NodeMessage::Connected => self.counters.exchange.resynchronize(NodeId::new(from)),
             NodeMessage::Counters(report) => self.counters.take_report(from, &report),
         }
         self.drain();
+    }
+
+    fn on_member_message(&self, from: NodeId, message: &[u8]) -> Option<()> {
+        let shared = &self.runtime.shared;
+        match classify(message)? {
+            MessageKind::Topic(_) => self.topics.take(from, message).then_some(())?,
+            MessageKind::SessionCommand => {
+                session_commands::execute(shared, &RemoteSessionCommand::decode(message)?)
+            }
+            MessageKind::EchoReply => {
+                shared.table.published().signs.note(EchoReplyNotice::decode(message)?.0)
+            }
+            kind => panic!("the simulation does not handle {kind:?}"),
+        }
+        Some(())
     }
 
     fn on_relay(&mut self, relay: RelayedControlMessage) {

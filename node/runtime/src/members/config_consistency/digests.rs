@@ -15,12 +15,10 @@ use holdfast_config::{
 use holdfast_dataplane::ipsec::Mode;
 use ring::digest::{Context, SHA256};
 
+use crate::peers::tags;
+
 /// Length of one digest in bytes.
 pub(super) const DIGEST_LEN: usize = 16;
-
-/// The format version of the encoded digests. Digests in another format are ignored, and the newer release
-/// must do the comparison.
-const VERSION: u8 = 1;
 
 /// Digests of the parts of a configuration. They are sent only to authenticated members, and are never
 /// logged.
@@ -76,7 +74,7 @@ impl ConfigDigests {
 
     /// Encodes the digests for other members.
     pub fn encode(&self) -> Vec<u8> {
-        let mut octets = vec![VERSION];
+        let mut octets = vec![tags::CONFIG_DIGESTS];
         for digest in [&self.pools, &self.members, &self.subscribers] {
             octets.extend_from_slice(digest);
         }
@@ -89,7 +87,11 @@ impl ConfigDigests {
         let ([pools, members, subscribers], []) = digests.as_chunks::<DIGEST_LEN>() else {
             return None;
         };
-        (*version == VERSION).then_some(Self { pools: *pools, members: *members, subscribers: *subscribers })
+        (*version == tags::CONFIG_DIGESTS).then_some(Self {
+            pools: *pools,
+            members: *members,
+            subscribers: *subscribers,
+        })
     }
 }
 

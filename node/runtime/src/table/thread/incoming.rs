@@ -21,6 +21,7 @@ use crate::members::{
     PeerNotification, SharedPeerState, call_history_messages, host_addresses, pending_handovers, relay_codec,
     trace_messages,
 };
+use crate::peers::tags::{MessageKind, classify};
 use crate::peers::{Frame, Hello, PeerEventHandler, TcpForwardedPacket};
 use crate::table::TableHandle;
 use crate::table::ended_calls::HistoryEvent;
@@ -63,62 +64,45 @@ impl PeerDispatcher {
         self.seen.lock().expect("the lock is not poisoned")
     }
 
-    fn on_member_message(&self, from: NodeId, order: &[u8]) {
-        // Check this first: a disconnect command starts with a tunnel ID, which can look like any other
-        // message's tag.
-        if let Some(packet) = relay_codec::decode_disconnect(order) {
-            return self.deliver(Some(packet), 0);
+    fn on_member_message(&self, from: NodeId, message: &[u8]) {
+        let kind = classify(message);
+        if kind.and_then(|kind| self.dispatch(from, kind, message)).is_none() {
+            self.metrics.count(Counter::MemberMessagesIgnored);
+            tracing::debug!(target: LOG_TARGET, from = from.get(), ?kind, "ignoring an unknown command from a member with a newer version");
         }
-        if self.peer_state.topics.take(from, order) {
-            return;
-        }
-        if let Some(agreement) = ConfigDigests::decode(order) {
-            return self.peer_state.consistency.changed(from, agreement);
-        }
-        if let Some(order) = pending_handovers::HandoverMessage::decode(order) {
-            return self.on_hand_over(from, order);
-        }
-        if let Some(message) = LeaderMessage::decode(order) {
-            if !self.peer_state.leader_commands.take(from, message) {
-                self.metrics.count(Counter::OrdersDropped);
+    }
+
+    /// Returns `None` if the message cannot be decoded.
+    fn dispatch(&self, from: NodeId, kind: MessageKind, message: &[u8]) -> Option<()> {
+        use MessageKind as Kind;
+        let (state, published) = (&self.peer_state, self.table.published());
+        let queued = |has_room: bool| self.metrics.add(Counter::OrdersDropped, u64::from(!has_room));
+        let record = |event| published.calls_over.note(&self.metrics, event);
+        match kind {
+            Kind::Disconnect => self.deliver(Some(relay_codec::decode_disconnect(message)?), 0),
+            Kind::Topic(topic) => state.topics.deliver(topic, from, message).then_some(())?,
+            Kind::ConfigDigests => state.consistency.changed(from, ConfigDigests::decode(message)?),
+            Kind::Leader => queued(state.leader_commands.take(from, LeaderMessage::decode(message)?)),
+            Kind::Handover => self.on_hand_over(from, pending_handovers::HandoverMessage::decode(message)?),
+            Kind::SessionCommand => {
+                queued(state.remote_commands.take(RemoteSessionCommand::decode(message)?))
             }
-            return;
-        }
-        if let Some(order) = RemoteSessionCommand::decode(order) {
-            if !self.peer_state.remote_commands.take(order) {
-                self.metrics.count(Counter::OrdersDropped);
+            Kind::EchoReply => published.signs.note(EchoReplyNotice::decode(message)?.0),
+            Kind::HostNetworks => state.hosts.set(from, host_addresses::decode(message)?),
+            // The transport has taken the valid ones.
+            Kind::Revocations => return None,
+            Kind::JoinRequest => state.join_requests.record(from, JoinRequest::decode(message)?),
+            Kind::HistoryRecord => {
+                record(HistoryEvent::Told(call_history_messages::decode(message)?.to_vec()))
             }
-            return;
+            Kind::ForgetUser => {
+                record(HistoryEvent::Forget(call_history_messages::decode_forget(message)?.to_vec(), None))
+            }
+            Kind::Trace => trace_messages::handle_message(&published.tracer, from, message).then_some(())?,
+            Kind::Diagnostics => queued(state.queries.take(from, message)?),
+            Kind::TrunkReport => state.trunks.take(from, message).then_some(())?,
         }
-        if let Some(EchoReplyNotice(ids)) = EchoReplyNotice::decode(order) {
-            return self.table.published().signs.note(ids);
-        }
-        if let Some(networks) = host_addresses::decode(order) {
-            return self.peer_state.hosts.set(from, networks);
-        }
-        if let Some(join) = JoinRequest::decode(order) {
-            return self.peer_state.join_requests.record(from, join);
-        }
-        if let Some(is_taken) = self.peer_state.queries.take(from, order) {
-            return self.metrics.add(Counter::OrdersDropped, u64::from(!is_taken));
-        }
-        if trace_messages::handle_message(&self.table.published().tracer, from, order)
-            || self.peer_state.trunks.take(from, order)
-        {
-            return;
-        }
-        let told = call_history_messages::decode(order).map(|record| HistoryEvent::Told(record.to_vec()));
-        let told = told.or_else(|| {
-            Some(HistoryEvent::Forget(call_history_messages::decode_forget(order)?.to_vec(), None))
-        });
-        if let Some(event) = told {
-            return self.table.published().calls_over.note(&self.metrics, event);
-        }
-        tracing::debug!(
-            target: LOG_TARGET,
-            from = from.get(),
-            "ignoring an unknown command from a member with a newer version"
-        );
+        Some(())
     }
 
     fn on_totals(&self, from: NodeId, report: &[u8]) {
@@ -253,14 +237,33 @@ mod tests {
     use crate::members::config_consistency::ConfigConsistencyChecker;
     use crate::table::handle;
 
-    #[test]
-    fn disconnect_command_is_never_confused_with_other_messages() {
+    fn dispatcher() -> (PeerDispatcher, mpsc::Receiver<InboundMessage>) {
         let metrics = Arc::new(Metrics::default());
         let (table, _end) = handle::channel(NodeId::new(1), metrics.clone());
-        let (shard, mut delivered) = mpsc::channel(1);
+        let (shard, delivered) = mpsc::channel(1);
         let own = ConfigDigests::decode(&[&[1_u8][..], &[0; 48]].concat()).expect("three digests");
         let peer_state = Arc::new(SharedPeerState::new(ConfigConsistencyChecker::new(own, (1, 1))));
-        let incoming = PeerDispatcher::new(table, vec![shard], peer_state, metrics);
+        (PeerDispatcher::new(table, vec![shard], peer_state, metrics), delivered)
+    }
+
+    #[test]
+    fn only_unknown_and_malformed_messages_are_counted_as_ignored() {
+        let (incoming, _delivered) = dispatcher();
+        let total_after = |message: &[u8]| {
+            incoming.on_member_message(NodeId::new(2), message);
+            incoming.metrics.get(Counter::MemberMessagesIgnored)
+        };
+        let mut valid = crate::members::recorded_messages::messages();
+        valid.retain(|message| !matches!(classify(message), Some(MessageKind::Topic(_))));
+        valid.push(Topic::Frozen.encode(b"{}"));
+        valid.iter().for_each(|message| assert_eq!(total_after(message), 0, "{message:?}"));
+        let invalid: [&[u8]; 5] = [&[], &[0x77; 9], &[0xec], &valid[1][..9], &Topic::Frozen.encode(b"{")];
+        assert_eq!(invalid.map(total_after), [1, 2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn disconnect_command_is_never_confused_with_other_messages() {
+        let (incoming, mut delivered) = dispatcher();
         let told = |order| incoming.on_frame(NodeId::new(2), Frame::Order(order));
         for tunnel in (1..=u16::MAX).filter_map(TunnelId::new) {
             told(relay_codec::encode_disconnect(tunnel, None));
