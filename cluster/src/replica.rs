@@ -52,6 +52,7 @@ use std::time::Duration;
 
 use prost::Message;
 
+use crate::extensions::Extensions;
 use crate::ids::NodeId;
 
 pub use batcher::{Batcher, ProposeError};
@@ -96,6 +97,17 @@ impl ReplicaConfig {
     pub fn single(node_id: NodeId, boot: u64) -> Self {
         Self { node_id, members: vec![node_id], boot }
     }
+}
+
+/// An [`Output`], with the state that its type has no field for.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ExtendedOutput {
+    /// The event.
+    pub output: Output,
+    /// The list of the effect's tunnel or session right after its command, or the last list of a removed session. It is
+    /// empty for other outputs.
+    pub extensions: Extensions,
 }
 
 /// An event from the replica. Events are ordered: the table changes (effects) of a batch come before the
@@ -208,6 +220,8 @@ pub struct Replica {
     /// Committed, and not applied yet.
     unapplied: VecDeque<Committed>,
     outputs: VecDeque<Output>,
+    /// One list for each effect in `outputs`.
+    effect_extensions: VecDeque<Extensions>,
     /// The applied index at the last time that `outputs` was empty.
     delivered: u64,
     /// The nodes that lost their tunnel groups through a failover; see [`Self::take_fenced`].
@@ -300,6 +314,7 @@ impl Replica {
             sequence: 0,
             unapplied: committed.into(),
             outputs: VecDeque::new(),
+            effect_extensions: VecDeque::new(),
             delivered: 0,
             fenced: Vec::new(),
             needed_timeout: Duration::ZERO,
@@ -313,7 +328,7 @@ impl Replica {
         while replica.apply_next()? {
             // The caller starts from the finished table. Keeping the effects would hold every replaced row in
             // memory.
-            replica.outputs.clear();
+            while replica.poll_output().is_some() {}
         }
         Ok((replica, recovery))
     }
@@ -411,6 +426,7 @@ impl Replica {
                 self.table = *table;
                 self.table.leave_addresses_unchecked(unchecked);
                 self.outputs.push_back(Output::Effect(Effect::TableReplaced));
+                self.effect_extensions.push_back(Extensions::default());
             }
             Some(Committed::Members(members)) => self.outputs.push_back(Output::Members(members)),
         }
@@ -446,7 +462,14 @@ impl Replica {
 
     /// The next output.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.poll_extended_output().map(|next| next.output)
+    }
+
+    /// Like [`Self::poll_output`], with the extensions of the row that an effect concerns.
+    pub fn poll_extended_output(&mut self) -> Option<ExtendedOutput> {
+        let output = self.outputs.pop_front()?;
+        let list = self.effect_extensions.pop_front_if(|_| matches!(output, Output::Effect(_)));
+        Some(ExtendedOutput { output, extensions: list.unwrap_or_default() })
     }
 
     /// Disables the table's check for address conflicts. The simulation must detect this planted bug.
@@ -562,7 +585,9 @@ impl Replica {
             _ => None,
         };
         let assigns: Vec<_> = batch.commands.iter().enumerate().filter_map(declared_down).collect();
-        let verdicts = self.table.apply_extended(index, batch, &mut effects);
+        let verdicts = self.table.apply_observed(index, batch, &mut effects, |table, effects| {
+            self.effect_extensions.extend(effects.iter().map(|effect| table.extensions_of(effect)));
+        });
         let accepted = assigns.into_iter().filter(|(at, _)| verdicts[*at].is_accepted());
         self.fenced = accepted.map(|(_, node)| node).collect();
         self.outputs.extend(effects.into_iter().map(Output::Effect));

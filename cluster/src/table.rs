@@ -48,7 +48,7 @@ pub use snapshot_restore::{Restore, RestoreError};
 use crate::extensions::Extensions;
 use crate::failure_timeout_and_lease::Timers;
 use crate::ids::{Epoch, Life, NodeId};
-use crate::records::{Prefix, SessionRow, TunnelRow, Vrf};
+use crate::records::{Prefix, SessionRow, TunnelRow};
 use vrf_addresses::{DEFAULT_VRF, VrfAddresses};
 
 /// The owner of a tunnel group.
@@ -106,8 +106,8 @@ pub struct Table {
     outbox: accounting_outbox::Outbox,
     /// The address index. Except for released addresses, it is derived from the rows.
     addresses: VrfAddresses,
-    /// See [`Self::session_vrf`]. Snapshots do not contain it.
-    vrfs_of_removed: BTreeMap<(TunnelId, SessionId), Vrf>,
+    /// The extension lists of the sessions that the last log entry has removed. Snapshots do not contain them.
+    just_removed: BTreeMap<(TunnelId, SessionId), Extensions>,
     /// Index of the half-open tunnels, derived from the rows.
     half_open: BTreeMap<PeerTunnelKey, TunnelId>,
     /// Derived from the rows.
@@ -138,7 +138,7 @@ impl Table {
             hold_down: BTreeMap::new(),
             outbox: accounting_outbox::Outbox::default(),
             addresses: VrfAddresses::default(),
-            vrfs_of_removed: BTreeMap::new(),
+            just_removed: BTreeMap::new(),
             half_open: BTreeMap::new(),
             session_count: 0,
         }

@@ -261,3 +261,47 @@ fn compaction_erases_data_that_is_not_in_the_table() {
     drop(replica);
     assert_eq!(single(2, log()).table().tunnel_count(), 1);
 }
+
+#[test]
+fn each_effect_of_one_log_entry_has_the_extensions_of_its_own_command() {
+    use crate::commands::{
+        ChangeTunnel, ExtendedCommand, ExtensionChange, PutSession, Raise, RemoveSession, TunnelUpdate,
+    };
+    use crate::records::{Expiry, TunnelState};
+
+    let mut replica = single(1, MemoryLog::new());
+    for command in [
+        take(0..256, 1, 1).into(),
+        Raise { version: crate::limits::COMMAND_VERSION }.into(),
+        create(0x0301).into(),
+    ] {
+        replica.propose(0, command).expect("room");
+        replica.advance().expect("advances");
+    }
+    drain(&mut replica);
+    let (row, before) = (open(1, "ada", address(1)), replica.table().applied());
+    let session = row.id().expect("not 0");
+    let put = PutSession { row: Some(row), replaces: None };
+    let remove = RemoveSession { session_id: 1, ..Default::default() };
+    for (revision, sessions) in (2..).zip([vec![put.into()], vec![], vec![remove.into()]]) {
+        let update =
+            Some(TunnelUpdate { state: Some(TunnelState::Established as i32), ..Default::default() });
+        let change = ChangeTunnel {
+            tunnel_id: 0x0301,
+            life: crate::testing::first_life(1),
+            revision,
+            update,
+            sessions,
+            ..Default::default()
+        };
+        let expiry = ExtensionChange::set(&Expiry::new(revision)).of_session(session);
+        replica
+            .propose_extended(revision, ExtendedCommand::from(change).with_extensions(vec![expiry]))
+            .expect("room");
+    }
+    replica.advance().expect("advances");
+    assert_eq!(replica.table().applied(), before + 1);
+    let outputs = std::iter::from_fn(|| replica.poll_extended_output());
+    let dates = outputs.filter_map(|output| Some(output.extensions.get::<Expiry>()?.unix_s));
+    assert_eq!(Vec::from_iter(dates), [2, 3, 3]);
+}

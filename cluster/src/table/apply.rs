@@ -39,7 +39,31 @@ impl Table {
         batch: ExtendedBatch,
         effects: &mut Vec<Effect>,
     ) -> Vec<Verdict> {
-        self.vrfs_of_removed.clear();
+        self.apply_observed(index, batch, effects, |_, _| {})
+    }
+
+    /// The current extension list of the tunnel or session that an effect of the last log entry concerns. A later
+    /// command of that entry may have changed it; [`crate::Replica::poll_extended_output`] has the list at the effect.
+    pub fn extensions_of(&self, effect: &Effect) -> Extensions {
+        let list = match effect {
+            Effect::TunnelChanged { tunnel, .. } => self.tunnel(*tunnel).map(|tunnel| tunnel.extensions()),
+            Effect::SessionChanged { tunnel, session, .. }
+            | Effect::SessionReplaced { tunnel, session, .. }
+            | Effect::SessionRemoved { tunnel, session, .. } => self.last_extensions(*tunnel, *session),
+            _ => None,
+        };
+        list.cloned().unwrap_or_default()
+    }
+
+    /// Calls `observe` after each command, with the effects of that command.
+    pub(crate) fn apply_observed(
+        &mut self,
+        index: u64,
+        batch: ExtendedBatch,
+        effects: &mut Vec<Effect>,
+        mut observe: impl FnMut(&Self, &[Effect]),
+    ) -> Vec<Verdict> {
+        self.just_removed.clear();
         let origin = batch.origin;
         panics::note_entry(effects.len());
         let verdicts = batch
@@ -50,6 +74,7 @@ impl Table {
                 panics::note_command(index, &command, first);
                 let result = self.apply_command(origin, command, effects);
                 table_panic::strike("apply", effects[first..].iter().filter_map(changed_user));
+                observe(self, &effects[first..]);
                 result.map_or_else(Verdict::Refused, |()| Verdict::Accepted { index })
             })
             .collect();

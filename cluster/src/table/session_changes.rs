@@ -40,7 +40,7 @@ pub(super) struct StagedChanges {
     overlay: ChangedSessions,
     events: Vec<(TunnelId, AccountingEvent)>,
     effects: Vec<Effect>,
-    vrfs_of_removed: Vec<((TunnelId, SessionId), Vrf)>,
+    removed: Vec<((TunnelId, SessionId), Extensions)>,
 }
 
 /// Validates and stages the session changes of one command.
@@ -67,7 +67,7 @@ impl<'a> SessionTransaction<'a> {
             overlay: ChangedSessions::new(),
             events: Vec::new(),
             effects: Vec::new(),
-            vrfs_of_removed: Vec::new(),
+            removed: Vec::new(),
         };
         Self { table, tunnel, row, extensions, vrfs: BTreeMap::new(), added: 0, staged }
     }
@@ -190,8 +190,11 @@ impl<'a> SessionTransaction<'a> {
         let released = self.move_addresses(id, Some(&before.row), None);
         debug_assert!(released.is_ok(), "releasing never fails");
         self.queue_accounting_stop(self.tunnel, before.accounted, terminate_cause);
-        let vrf = self.vrf(id).map(|vrf| ((self.tunnel, id), vrf));
-        self.staged.vrfs_of_removed.extend(vrf);
+        // The same command may have given the session its VRF. That entry matters most, should the list be full.
+        let with_vrf = self.vrfs.get(&id).map(ExtensionChange::set).and_then(|vrf| {
+            before.extensions.after(&vrf).or_else(|_| Extensions::default().after(&vrf)).ok()
+        });
+        self.staged.removed.push(((self.tunnel, id), with_vrf.unwrap_or(before.extensions)));
         let row = before.row;
         self.staged.effects.push(Effect::SessionRemoved { tunnel: self.tunnel, session: id, row, reason });
         self.staged.overlay.insert((self.tunnel, id), None);
@@ -376,7 +379,7 @@ impl Table {
     ) {
         let now_ms = self.now_ms;
         self.addresses.commit();
-        self.vrfs_of_removed.extend(staged.vrfs_of_removed);
+        self.just_removed.extend(staged.removed);
         let changed = self.tunnel_mut(id);
         (changed.row, changed.extensions) = (row, extensions);
         let list_of = |(tunnel, event): &(TunnelId, AccountingEvent)| {

@@ -75,10 +75,12 @@ impl Table {
     /// Returns a session's VRF, or `None` for the default VRF. It also knows the sessions that the last log entry has
     /// removed, because the effects of that entry contain their addresses.
     pub fn session_vrf(&self, tunnel: TunnelId, session: SessionId) -> Option<Vrf> {
-        match self.tunnel(tunnel).and_then(|tunnel| tunnel.session_extensions(session)) {
-            Some(list) => list.get(),
-            None => self.vrfs_of_removed.get(&(tunnel, session)).cloned(),
-        }
+        self.last_extensions(tunnel, session)?.get()
+    }
+
+    pub(super) fn last_extensions(&self, tunnel: TunnelId, session: SessionId) -> Option<&Extensions> {
+        let current = self.tunnel(tunnel).and_then(|tunnel| tunnel.session_extensions(session));
+        current.or_else(|| self.just_removed.get(&(tunnel, session)))
     }
 
     /// Like [`Self::released`], for the addresses and prefixes of the VRF with this ID. 0 is the default VRF.

@@ -23,7 +23,10 @@ impl Table {
         let tunnel = &self.tunnels[&id];
         let (list, vrf) = match changed.get(&(id, session)) {
             Some(Some(after)) => (Some(&after.extensions), after.extensions.get::<Vrf>()),
-            _ => (tunnel.session_extensions(session), self.vrfs_of_removed.get(&(id, session)).cloned()),
+            _ => (
+                tunnel.session_extensions(session),
+                self.just_removed.get(&(id, session)).and_then(Extensions::get),
+            ),
         };
         let nas = list.into_iter().chain([&tunnel.extensions]).find_map(Extensions::only::<NasAttributes>);
         let nas = nas.unwrap_or_default();

@@ -343,7 +343,7 @@ async fn execute_request(
     if let [(ids, _)] = found[..] {
         line_settings::check(shared, ids, &line, &change.2)?;
         if !request.is_disconnect() {
-            route_tags::check(shared, ids, &change.2).await?;
+            route_tags::check(shared, ids, &change.2)?;
         }
     }
     let (found, change) = plan(shared, request, found, change)?;

@@ -83,11 +83,8 @@ pub(crate) async fn add_to_sessions(
     let ids = |info: &SessionInfo| local_diagnosis::pack_ids(info.tunnel_id, info.session_id);
     let question =
         DiagnosticQuery { sessions: sessions.iter().map(ids).collect(), ..DiagnosticQuery::default() };
-    let (answers, mut lines, mut sources) = tokio::join!(
-        query_all_nodes(shared, &question),
-        measure(shared, process, sessions),
-        service_sources::read(shared, &question.sessions)
-    );
+    let (answers, mut lines) =
+        tokio::join!(query_all_nodes(shared, &question), measure(shared, process, sessions));
     for (info, ids) in sessions.iter_mut().zip(question.sessions) {
         let observed: Vec<_> = answers.observations.iter().filter(|one| one.session == ids).collect();
         if let Some(named) = observed.iter().find(|one| !one.user.is_empty()) {
@@ -105,8 +102,7 @@ pub(crate) async fn add_to_sessions(
         diagnosis.is_ipcp_down =
             info.address.is_some() && facts.is_some_and(|facts| !rows::is_ncp_open(&facts.row, Ncp::Ipcp));
         if let Some(own) = own {
-            diagnosis.sources =
-                service_sources::report(shared, own, info, sources.remove(&own).unwrap_or_default());
+            diagnosis.sources = service_sources::report(shared, own, info);
         }
         info.drops = diagnosis.dropped.iter().map(|count| count.packets).sum();
         info.diagnosis = Some(diagnosis);

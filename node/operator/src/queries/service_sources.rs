@@ -1,8 +1,5 @@
 //! Reports where the rate limits and filters of a session come from.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use holdfast_aaa::filter_names::FilterScope;
 use holdfast_cluster::records::{Quota, Service};
 use holdfast_config::PolicyConfig;
@@ -11,32 +8,13 @@ use holdfast_lns::rows::service_sources::{self, Origin, Setting, Source};
 use holdfast_management::api::{LineLimit, SessionInfo, SessionSources, SettingOrigin, SettingSource};
 use holdfast_protocol::SessionIds;
 
-use super::local_diagnosis::unpack_ids;
-
-/// How long the table thread may take. `why` must also answer while that thread hangs.
-const TABLE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Reads the stored sources of the sessions with these packed IDs.
-pub(super) async fn read(shared: &NodeHandles, sessions: &[u32]) -> BTreeMap<SessionIds, Vec<Source>> {
-    let sessions = Vec::from_iter(sessions.iter().copied().filter_map(unpack_ids));
-    let read = shared.table.peek(move |table| {
-        let entry = |ids: SessionIds| table.tunnel(ids.0)?.session_extensions(ids.1)?.get();
-        sessions.into_iter().filter_map(|ids| Some((ids, service_sources::of_entry(entry(ids)?)))).collect()
-    });
-    tokio::time::timeout(TABLE_TIMEOUT, read).await.ok().flatten().unwrap_or_default()
-}
-
-pub(super) fn report(
-    shared: &NodeHandles,
-    ids: SessionIds,
-    info: &SessionInfo,
-    stored: Vec<Source>,
-) -> SessionSources {
+pub(super) fn report(shared: &NodeHandles, ids: SessionIds, info: &SessionInfo) -> SessionSources {
     let row = shared.directory.session(ids.0, ids.1).map(|entry| entry.row).unwrap_or_default();
     let Some(service) = row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) else {
         return SessionSources::default();
     };
     let (config, quota) = (shared.config.load(), shared.directory.quotas().get(ids));
+    let stored = shared.directory.extension(ids).map(service_sources::of_entry).unwrap_or_default();
     let policy = config.policies.iter().find(|policy| policy.name == service.policy);
     Evidence { service, stored, quota: quota.as_deref(), policy, is_pseudowire: row.is_ethernet() }
         .report(info)

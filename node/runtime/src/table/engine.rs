@@ -15,8 +15,10 @@ use std::time::Duration;
 
 use holdfast_cluster::commands::ExtendedCommand;
 use holdfast_cluster::commands::extended_command::Kind;
+use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::limits::SESSIONS_MAX;
-use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_cluster::records::{Reason, SessionRow, Vrf, Why};
+use holdfast_cluster::replica::ExtendedOutput;
 use holdfast_cluster::replica::{Output, ProposeError, Replica, ReplicaError};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{Effect, Epoch, NodeId, Verdict, panics};
@@ -189,8 +191,8 @@ impl TableEngine {
     /// An entry cannot be applied. The node must stop.
     pub fn step(&mut self, now: Duration) -> Result<EngineStepResult, ReplicaError> {
         self.start_sequencing();
-        if let Some(output) = self.replica.poll_output() {
-            self.on_output(now, &output);
+        if let Some(ExtendedOutput { output, extensions, .. }) = self.replica.poll_extended_output() {
+            self.on_output(now, &output, &extensions);
             return Ok(EngineStepResult::Output(output));
         }
         self.handed_out = self.replica.table().applied();
@@ -270,11 +272,11 @@ impl TableEngine {
         }
     }
 
-    fn on_output(&mut self, now: Duration, output: &Output) {
+    fn on_output(&mut self, now: Duration, output: &Output, list: &Extensions) {
         match output {
             Output::Effect(effect) => {
                 panics::note_effect(effect);
-                self.on_effect(now, effect);
+                self.on_effect(now, effect, list);
                 panics::note_done();
             }
             Output::Verdict { token, verdict } => self.on_proposal_result(*token, verdict),
@@ -331,7 +333,7 @@ impl TableEngine {
         }
     }
 
-    fn on_effect(&mut self, now: Duration, effect: &Effect) {
+    fn on_effect(&mut self, now: Duration, effect: &Effect, list: &Extensions) {
         if let Effect::GroupTaken { group, owner, epoch } = effect {
             self.on_group_taken(*group, *owner, *epoch);
         }
@@ -342,7 +344,7 @@ impl TableEngine {
         self.note_stop_time(effect);
         self.published.accounting.pending_stops.apply_effect(self.replica.table(), effect);
         let created = self.created_tunnel(effect);
-        self.forwarding.check_and_apply(now, effect, self.replica.table());
+        self.forwarding.apply_extended(now, effect, list, self.replica.table());
         // Start the actor here, and not on the proposal's result, which never arrives if the commit outlasts
         // the replica's timeout.
         if let Some(tunnel) = created.filter(|_| self.published.restores_enabled.load(Relaxed)) {
@@ -353,7 +355,7 @@ impl TableEngine {
         if let Effect::SessionRemoved { tunnel, row, reason, .. } = effect {
             self.metrics.count(Counter::SessionsClosed);
             if SessionKind::of(row).is_listed() {
-                self.record_ended_call(*tunnel, row, reason.clone());
+                self.record_ended_call(*tunnel, row, list, reason.clone());
             }
         }
         if let Effect::SessionChanged { tunnel, session, row, before_open: false, after_open: true } = effect
@@ -363,7 +365,7 @@ impl TableEngine {
         if let Effect::SessionReplaced { tunnel, session, row } = effect {
             self.metrics.count(Counter::SessionsReplaced);
             let reason = reason::of(Why::Replaced, "");
-            self.record_ended_call(*tunnel, row, Some(Arc::new(reason)));
+            self.record_ended_call(*tunnel, row, list, Some(Arc::new(reason)));
             let input = ShardInput::Replaced { tunnel: *tunnel, session: *session };
             self.shard_of(*tunnel).send(input);
         }
@@ -399,12 +401,17 @@ impl TableEngine {
         }
     }
 
-    fn record_ended_call(&self, tunnel: TunnelId, row: &Arc<SessionRow>, reason: Option<Arc<Reason>>) {
+    fn record_ended_call(
+        &self,
+        tunnel: TunnelId,
+        row: &Arc<SessionRow>,
+        list: &Extensions,
+        reason: Option<Arc<Reason>>,
+    ) {
         let table = self.replica.table();
         let lac = self.forwarding.directory().tunnel(tunnel);
-        let vrf = row.id().and_then(|session| table.session_vrf(tunnel, session));
         let over = EndedCall {
-            vrf: vrf.map(|vrf| vrf.name).unwrap_or_default(),
+            vrf: list.get().map(|vrf: Vrf| vrf.name).unwrap_or_default(),
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
             row: self.forwarding.directory().netmasks().effective(row),

@@ -4,17 +4,18 @@
 mod decoding;
 pub(super) mod dns_servers;
 mod ethernet;
+mod extension_indexes;
 pub mod filter_sets;
 pub mod implied_table;
 pub mod inter_node;
 pub mod ipsec_transport_node;
 pub(super) mod isolation_limit;
-mod line_states;
 mod netmask_routes;
 pub mod packet_path;
 pub mod path_mtu_lookup;
 mod rebuild;
 pub mod route_sync;
+mod shared_addresses;
 pub(super) mod trunk_ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +26,9 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_aaa::prefixes::{SessionPrefixes, prefixes_of_row};
 use holdfast_aaa::{Filters, Pools, PrefixAllocator};
+use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::{Reason, SessionRow, TunnelRow, TunnelState};
-use holdfast_cluster::{Effect, Initiator};
+use holdfast_cluster::{Effect, Initiator, Table};
 use holdfast_config::Config;
 use holdfast_dataplane::ipsec::{InterfaceIndex, Mode};
 use holdfast_dataplane::ledger::SharedMemoryCounters;
@@ -105,8 +107,6 @@ pub struct ForwardingUpdater {
     /// The sessions whose data messages carry sequence numbers, whichever node owns them.
     sequenced: BTreeMap<SessionIds, Arc<SharedSessionState>>,
     trunk_owners: TrunkOwnership,
-    /// The sessions that have `multi_line` or are silent.
-    line_states: BTreeMap<SessionIds, LineState>,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
 }
@@ -135,7 +135,6 @@ impl ForwardingUpdater {
             combinations,
             dns_servers: DnsServerLists::default(),
             undecodable: 0,
-            line_states: BTreeMap::new(),
             applied: 0,
             now: Duration::ZERO,
             established: Vec::new(),
@@ -202,7 +201,7 @@ impl ForwardingUpdater {
     pub fn regroup(&mut self, sessions: &[SessionIds]) {
         for (tunnel, session) in sessions {
             if let Some(facts) = self.directory.session(*tunnel, *session) {
-                self.put_session(*tunnel, *session, &facts.row);
+                self.put_session((*tunnel, *session), &facts.row, &facts.extensions);
             }
         }
     }
@@ -212,7 +211,33 @@ impl ForwardingUpdater {
         &self.directory
     }
 
-    /// Applies one change of the table. `applied` is the table's applied log index.
+    /// Applies one change of the table. `list` has the extensions of the changed row.
+    pub(super) fn apply_extended(
+        &mut self,
+        now: Duration,
+        effect: &Effect,
+        list: &Extensions,
+        table: &Table,
+    ) {
+        (self.now, self.applied) = (now, table.applied());
+        match effect {
+            Effect::TunnelChanged { tunnel, row } => self.prepare_tunnel(*tunnel, row, list, table),
+            Effect::SessionChanged { tunnel, session, row, .. } => {
+                self.prepare_session((*tunnel, *session), row, list);
+                return self.put_session((*tunnel, *session), row, list);
+            }
+            Effect::AccountingOwed { sequence } => self.directory.nas().put_record(table, *sequence),
+            _ => {}
+        }
+        self.apply(now, effect, table.applied());
+    }
+
+    /// Applies one change of the table, with the extensions that the row has at the end of the log entry.
+    pub fn check_and_apply(&mut self, now: Duration, effect: &Effect, table: &Table) {
+        self.apply_extended(now, effect, &table.extensions_of(effect), table);
+    }
+
+    /// Applies a change that leaves the extensions as they are. `applied` is the table's applied log index.
     pub fn apply(&mut self, now: Duration, effect: &Effect, applied: u64) {
         (self.now, self.applied) = (now, applied);
         match effect {
@@ -221,7 +246,10 @@ impl ForwardingUpdater {
             }
             Effect::TunnelChanged { tunnel, row } => self.put_tunnel(*tunnel, row),
             Effect::TunnelRemoved { tunnel, free_from_ms } => self.remove_tunnel(*tunnel, *free_from_ms),
-            Effect::SessionChanged { tunnel, session, row, .. } => self.put_session(*tunnel, *session, row),
+            Effect::SessionChanged { tunnel, session, row, .. } => {
+                let known = self.directory.session(*tunnel, *session).map(|entry| entry.extensions);
+                self.put_session((*tunnel, *session), row, &known.unwrap_or_default());
+            }
             Effect::SessionRemoved { tunnel, session, row, reason } => {
                 self.record_site_session_end((*tunnel, *session), row, reason.as_ref());
                 self.directory.circuits().remove((*tunnel, *session), row, reason.clone());
@@ -242,6 +270,16 @@ impl ForwardingUpdater {
             | Effect::AccountingLost { .. }
             | Effect::TableReplaced => {}
         }
+    }
+
+    fn prepare_tunnel(&mut self, id: TunnelId, row: &TunnelRow, list: &Extensions, table: &Table) {
+        self.directory.nas().put((id, None), list);
+        self.check_tunnel(id, row, list, table);
+    }
+
+    fn prepare_session(&mut self, ids: SessionIds, row: &SessionRow, list: &Extensions) {
+        self.index_extensions(ids, row, list);
+        self.check_row((ids.0, Some(ids.1)), row.check_encoding(), list);
     }
 
     fn remove_tunnel(&mut self, tunnel: TunnelId, free_from_ms: u64) {
@@ -272,11 +310,8 @@ impl ForwardingUpdater {
             let mut pools = self.pools.pools.lock().expect("the lock is not poisoned");
             pools.of(vrf).release(self.now, self.applied, address, ids);
         }
-        self.routes.set_offsets(ids, None);
+        self.unindex_extensions(ids);
         self.routes.set_row(vrf, ids, None);
-        self.directory.vrfs().remove(ids);
-        self.directory.nas().remove((tunnel, Some(session)));
-        self.line_states.remove(&ids);
         self.directory.customer_lines().remove(ids);
         self.dataplane.update(TableUpdate::RemoveSession(tunnel, session));
     }
@@ -345,8 +380,8 @@ impl ForwardingUpdater {
         }
     }
 
-    fn put_session(&mut self, tunnel: TunnelId, session: SessionId, row: &Arc<SessionRow>) {
-        let ids = (tunnel, session);
+    fn put_session(&mut self, ids: SessionIds, row: &Arc<SessionRow>, list: &Extensions) {
+        let (tunnel, session) = ids;
         self.update_outbound_leg(ids, row);
         let vrf = self.directory.vrfs().id(ids);
         let is_served =
@@ -397,6 +432,7 @@ impl ForwardingUpdater {
             terms: CallBloomFilters::of_call(&super::indexes::search_fields::of_session(row)),
             is_connecting: holdfast_lns::rows::session_kind::is_connecting(row),
             row: row.clone(),
+            extensions: list.clone(),
         };
         let now_held = facts.address;
         let before = self.directory.put_session(ids, facts);
@@ -404,13 +440,15 @@ impl ForwardingUpdater {
         let is_same = |before: &SessionIndexEntry| {
             is_plain_call(&before.row)
                 && before.is_served
+                && before.extensions == *list
                 && (before.encapsulation, before.membership) == (encapsulation, membership)
         };
         if is_plain_call(row) && before.as_ref().is_some_and(is_same) {
             return;
         }
-        self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some(row));
-        let (row, line) = (&self.directory.netmasks().effective(row), self.line_state(ids));
+        let line = LineState::of(list);
+        self.track_netmask(ids, before.as_ref().map(|before| &*before.row), Some((row, &line)));
+        let row = &self.directory.netmasks().effective(row);
         if let Some(before) = &before {
             self.pass_on_shared_addresses(ids, vrf, &before.row);
         }
@@ -439,7 +477,7 @@ impl ForwardingUpdater {
         // Add the entry from the ICRQ on, because the subscriber's first frames may arrive before the ICCN is
         // accepted.
         let name_servers = self.dns_servers.of(row);
-        let entry = self.entry(tunnel, session, encapsulation, row, shared);
+        let entry = self.entry(ids, encapsulation, row, &line, shared);
         let limits = match row.ppp.as_ref().and_then(|ppp| ppp.service.as_ref()) {
             Some(service) if is_policed => entry.limits.policing([service.burst_up, service.burst_down]),
             _ => entry.limits,
@@ -562,14 +600,14 @@ impl ForwardingUpdater {
 
     fn entry(
         &self,
-        tunnel: TunnelId,
-        session: SessionId,
+        (tunnel, session): SessionIds,
         encapsulation: Encapsulation,
         row: &SessionRow,
+        line: &LineState,
         shared: Arc<SharedSessionState>,
     ) -> SessionEntry {
         let ppp = row.ppp.as_ref();
-        let (config, line) = (self.config.load(), self.line_state((tunnel, session)));
+        let config = self.config.load();
         let (address, route) = route_sync::address_route(row, line.preference()).unzip();
         SessionEntry {
             tunnel,

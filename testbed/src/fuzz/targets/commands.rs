@@ -83,6 +83,26 @@ fn now(table: &Table) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
+    use super::{SAME_ENTRY, SNAPSHOT};
+
+    /// Mostly logins, changes of extensions, removals, and the ticks after which an ID can be reused.
+    fn step() -> impl Strategy<Value = [u8; 4]> {
+        let operation = prop::sample::select(&[2_u8, 4, 4, 5, 6, 7, 7, 7, 11, 12][..]);
+        let flags = prop::sample::select(&[0, SAME_ENTRY, SAME_ENTRY, SNAPSHOT][..]);
+        (operation, flags, 0..3_u8, any::<[u8; 2]>())
+            .prop_map(|(operation, flags, session, [a, b])| [operation | flags, session, a, b])
+    }
+
+    proptest! {
+        #[test]
+        fn incremental_state_equals_rebuilt_state(steps in prop::collection::vec(step(), 1..40)) {
+            let established_tunnel = [0, 0, 0, 0, 1, 0, 1, 0];
+            super::run(&[&established_tunnel, steps.as_flattened()].concat());
+        }
+    }
+
     /// Checks that fuzz input can produce commands which the table accepts. If it refused them all, fuzzing
     /// would never reach the code that applies them.
     #[test]

@@ -3,7 +3,6 @@
 use holdfast_aaa::coa::{ErrorCause, NakReason};
 use holdfast_aaa::radius::classification::ClassifiedAttribute;
 use holdfast_aaa::radius::reply::routes::{route4, route6, tag};
-use holdfast_cluster::Table;
 use holdfast_cluster::records::{Prefix, RouteTags};
 use holdfast_config::radius_attributes::{Action, AddressingAttribute};
 use holdfast_control::actors::context::NodeHandles;
@@ -11,7 +10,7 @@ use holdfast_lns::rows::grant_row;
 use holdfast_protocol::SessionIds;
 
 /// `repeated` are the request's unchangeable attributes. A route without a tag matches, as in accounting records.
-pub(super) async fn check(
+pub(super) fn check(
     shared: &NodeHandles,
     ids: SessionIds,
     repeated: &[ClassifiedAttribute<'_>],
@@ -20,9 +19,7 @@ pub(super) async fn check(
     let has_community = |tag| config.anycast.iter().any(|anycast| anycast.metric_offset(tag).is_some());
     let wanted =
         Vec::from_iter(repeated.iter().filter_map(tagged_route).filter(|(_, tag)| has_community(*tag)));
-    if wanted.is_empty()
-        || shared.table.ask(move |table: &Table| has_all(table, ids, &wanted)).await == Some(Some(true))
-    {
+    if wanted.is_empty() || has_all(shared, ids, &wanted) == Some(true) {
         return Ok(());
     }
     let why = "the tag of an active session's route cannot change; disconnect the session instead";
@@ -38,9 +35,9 @@ fn tagged_route(item: &ClassifiedAttribute<'_>) -> Option<(Prefix, u32)> {
     Some((grant_row::prefix(route.net), tag(&item.value)?))
 }
 
-fn has_all(table: &Table, (tunnel, session): SessionIds, wanted: &[(Prefix, u32)]) -> Option<bool> {
-    let tunnel = table.tunnel(tunnel)?;
-    let stored: RouteTags = tunnel.session_extensions(session)?.get()?;
-    let own = tunnel.session(session)?.ppp.as_ref()?.routes.iter().zip(&stored.tags);
+fn has_all(shared: &NodeHandles, (tunnel, session): SessionIds, wanted: &[(Prefix, u32)]) -> Option<bool> {
+    let entry = shared.directory.session(tunnel, session)?;
+    let stored: RouteTags = entry.extensions.get()?;
+    let own = entry.row.ppp.as_ref()?.routes.iter().zip(&stored.tags);
     Some(wanted.iter().all(|(net, tag)| own.clone().any(|route| route == (net, tag))))
 }

@@ -37,7 +37,7 @@ impl ForwardingUpdater {
         &self,
         ids: SessionIds,
         before: Option<&SessionRow>,
-        after: Option<&SessionRow>,
+        after: Option<(&SessionRow, &LineState)>,
     ) {
         if !self.directory.vrfs().id(ids).is_default() {
             return;
@@ -45,8 +45,8 @@ impl ForwardingUpdater {
         let config = self.config.load();
         // The index still has the state that belongs to `before`.
         let known = self.directory.customer_lines().get(ids).map(|line| line.state.clone());
-        let both = [(before, known.unwrap_or_default()), (after, self.line_state(ids))];
-        let [before, after] = both.map(|(row, line)| subscriber(&config.login, row?, line));
+        let before = before.and_then(|row| subscriber(&config.login, row, known.unwrap_or_default()));
+        let after = after.and_then(|(row, line)| subscriber(&config.login, row, line.clone()));
         let found = self.directory.netmasks().replace(ids, before, after);
         for network in found {
             throttled!(warn, target: LOG_TARGET, %network, "two users are online inside the network of a Framed-IP-Netmask, so that \

@@ -9,6 +9,7 @@ use holdfast_cluster::records::TunnelState;
 use holdfast_cluster::{Initiator, Table, panics};
 use holdfast_dataplane::TableUpdate;
 use holdfast_lns::rows;
+use holdfast_lns::rows::multi_line::LineState;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_protocol::{Group, SessionIds, TunnelId};
 
@@ -30,7 +31,7 @@ impl ForwardingUpdater {
         }
         for (id, tunnel) in table.tunnels() {
             panics::note_rebuild(Some(id));
-            self.check_tunnel(id, tunnel.row(), table);
+            self.prepare_tunnel(id, tunnel.row(), tunnel.extensions(), table);
             self.put_tunnel(id, tunnel.row());
         }
         table.outbox().for_each(|record| self.directory.nas().put_record(table, record.sequence));
@@ -114,19 +115,18 @@ impl ForwardingUpdater {
             rows::prefetch(batch.iter().map(|(_, row, _)| *row));
             for &(ids, row, list) in batch {
                 panics::note_rebuild(Some(ids.0));
-                self.read_vrf(ids, list.get());
-                let has_changed = self.check_session(ids, row, Some(list));
+                self.prepare_session(ids, row, list);
                 // A snapshot leaves most sessions as they were.
                 match SessionKind::of(row) {
                     SessionKind::Terminated
-                        if !has_changed && !self.has_other_vrf(ids) && self.directory.share_row(ids, row) =>
+                        if !self.has_other_vrf(ids) && self.directory.share_row(ids, row, list) =>
                     {
                         let vrf = self.directory.vrfs().id(ids);
-                        let (row, line) = (self.directory.netmasks().effective(row), self.line_state(ids));
+                        let (row, line) = (self.directory.netmasks().effective(row), LineState::of(list));
                         self.directory.customer_lines().put(ids, vrf, &row, &line);
                         self.routes.set_row(vrf, ids, Some((&row, line.preference())));
                     }
-                    _ => self.put_session(ids.0, ids.1, row),
+                    _ => self.put_session(ids, row, list),
                 }
             }
         }

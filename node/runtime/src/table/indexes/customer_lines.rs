@@ -187,7 +187,7 @@ impl CustomerLines {
     }
 
     /// The other sessions that hold an address or a prefix of this row. The session itself may be missing from this
-    /// index: if one log entry opens and removes it, its `multi_line` is never seen.
+    /// index: if one command opens and removes it, its `multi_line` is never seen.
     pub fn other_holders(&self, ids: SessionIds, vrf: VrfId, row: &SessionRow) -> BTreeSet<SessionIds> {
         let held = row.ppp.iter().flat_map(|ppp| &ppp.addresses);
         held.filter_map(route_sync::net)

@@ -18,7 +18,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
-use holdfast_cluster::records::{SessionRow, TunnelState};
+use holdfast_cluster::extensions::{Extension, Extensions};
+use holdfast_cluster::records::{Expiry, SessionRow, TunnelState};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
@@ -139,6 +140,8 @@ pub struct SessionIndexEntry {
     pub is_probed: bool,
     /// The current row, shared with the table and the session's actor.
     pub row: Arc<SessionRow>,
+    /// The extension list of `row`, shared with the table.
+    pub extensions: Extensions,
     /// Whether the packet threads have the session; see [`UndecodableRows`].
     pub is_served: bool,
 }
@@ -185,8 +188,6 @@ pub struct TunnelSessionIndex {
     quotas: QuotaIndex,
     vrfs: VrfIndex,
     nas: NasIndex,
-    /// The expiry dates of the sessions that have one, in seconds since 1970.
-    expiries: DashMap<SessionIds, u64, BuildTrustedKeyHasher>,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
     unreported: DashMap<String, EndedSessionCounters>,
@@ -239,7 +240,6 @@ impl TunnelSessionIndex {
             quotas: QuotaIndex::default(),
             vrfs: VrfIndex::default(),
             nas: NasIndex::default(),
-            expiries: DashMap::default(),
             missing_filters: Default::default(),
             unreported: DashMap::new(),
         }
@@ -555,7 +555,12 @@ impl TunnelSessionIndex {
 
     /// The expiry date of a session, in seconds since 1970.
     pub fn expiry(&self, session: SessionIds) -> Option<u64> {
-        self.expiries.get(&session).map(|unix_s| *unix_s)
+        self.extension(session).map(|expiry: Expiry| expiry.unix_s)
+    }
+
+    /// Decodes one entry of a session's extension list.
+    pub fn extension<E: Extension>(&self, session: SessionIds) -> Option<E> {
+        self.sessions.get(&session)?.extensions.get()
     }
 
     /// The numbers of sessions by tunnel and state.

@@ -91,6 +91,7 @@ impl Node {
             format!("half-open {}", self.shared.gate.admission.lock().expect("not poisoned").half_open()),
             format!("shared {:?}", directory.customer_lines().shared()),
             format!("VRFs {:?}", directory.vrfs().in_use()),
+            format!("quotas {:?}", directory.quotas().sessions()),
             format!("forwarded {:?}", packets.sizes()),
             format!("unserved {}", directory.undecodable().unserved()),
         ]);
@@ -111,6 +112,14 @@ impl Node {
             let entry = packets.tunnel(id.get()).map(|item| item.peer);
             lines.insert(format!("{id} {facts:?} {entry:?}"));
             lines.extend(tunnel.sessions().map(|(session, _)| forwarded(packets, tunnel, (id, session))));
+            for (session, _, list) in tunnel.extended_sessions() {
+                let ids = (id, session);
+                let is_current = directory.session(id, session).map(|entry| entry.extensions == *list);
+                assert_ne!(is_current, Some(false), "{ids:?} has outdated extensions");
+                let line = directory.customer_lines().get(ids).map(|line| line.state.clone());
+                let indexed = (directory.vrfs().of(ids), directory.quotas().get(ids), directory.expiry(ids));
+                lines.insert(format!("{ids:?} {indexed:?} {line:?}"));
+            }
         }
         lines
     }

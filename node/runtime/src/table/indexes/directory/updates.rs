@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use holdfast_aaa::coa::session_match;
 use holdfast_cluster::Initiator;
+use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
 use holdfast_lns::ride_through::{peer_habits, responder};
@@ -180,10 +181,16 @@ impl TunnelSessionIndex {
         }
     }
 
-    /// Replaces a session's row by an equal one, so that only one copy stays in memory. Returns whether it was equal.
-    pub(in crate::table) fn share_row(&self, session: SessionIds, row: &Arc<SessionRow>) -> bool {
-        let facts = self.sessions.get_mut(&session).filter(|facts| facts.row == *row);
-        facts.map(|mut facts| facts.row = row.clone()).is_some()
+    /// Replaces a session's row and extensions by equal ones, so that only one copy stays in memory. Returns whether
+    /// they were equal.
+    pub(in crate::table) fn share_row(
+        &self,
+        session: SessionIds,
+        row: &Arc<SessionRow>,
+        list: &Extensions,
+    ) -> bool {
+        let entry = self.sessions.get_mut(&session).filter(|it| it.row == *row && it.extensions == *list);
+        entry.map(|mut it| (it.row, it.extensions) = (row.clone(), list.clone())).is_some()
     }
 
     /// Adds or updates a session, and returns its previous entry.
@@ -210,13 +217,6 @@ impl TunnelSessionIndex {
             self.session_count_changed(session.0, &row, true);
         }
         before.map(|facts| *facts)
-    }
-
-    pub(in crate::table) fn set_expiry(&self, session: SessionIds, unix_s: Option<u64>) {
-        match unix_s {
-            Some(unix_s) => _ = self.expiries.insert(session, unix_s),
-            None => _ = self.expiries.remove(&session),
-        }
     }
 
     fn session_count_changed(&self, tunnel: TunnelId, row: &SessionRow, more: bool) {
@@ -249,7 +249,6 @@ impl TunnelSessionIndex {
         let removed = self.sessions.remove(&session);
         self.undecodable.set((session.0, Some(session.1)), None);
         self.quotas.end(session, removed.as_ref().and_then(|(_, entry)| entry.row.user()));
-        self.set_expiry(session, None);
         let (_, before) = removed?;
         self.session_count_changed(session.0, &before.row, false);
         self.counts.replace(session.0, Some(&before.row), None);
