@@ -174,3 +174,9 @@ pub trait LogStore: fmt::Debug + Send {
     /// Returns the sizes of the log and the snapshot.
     fn sizes(&self) -> LogSizes;
 }
+
+/// Makes the commit index durable, which is otherwise written only with the next entry.
+pub(crate) fn sync_commit_index(log: &mut dyn LogStore) -> Result<(), LogError> {
+    log.append(&[])?;
+    log.sync()
+}

@@ -62,9 +62,7 @@ impl Replica {
     /// again. Returns whether that succeeded.
     pub fn sync_log(&mut self) -> bool {
         if self.sync_error.is_none() {
-            // A new commit index is written only with the next append.
-            let log = self.consensus.log_mut();
-            self.sync_error = log.append(&[]).and_then(|()| log.sync()).err();
+            self.sync_error = crate::log::sync_commit_index(self.consensus.log_mut()).err();
         }
         self.sync_error.is_none()
     }

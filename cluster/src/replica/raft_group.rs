@@ -318,12 +318,10 @@ impl Consensus for RaftGroup {
         while self.node.has_ready() || self.request_read_index() {
             self.handle_ready(committed)?;
         }
-        // A new commit index is written only with the next append. Without it, a restarted node would have the former
+        // Without the new commit index, a restarted node would have the former
         // membership, and could wait forever for the vote of a removed member.
         if committed[first..].iter().any(|it| matches!(it, Committed::Members(_))) {
-            let log = self.log_mut();
-            log.append(&[])?;
-            log.sync()?;
+            crate::log::sync_commit_index(self.log_mut())?;
         }
         Ok(())
     }

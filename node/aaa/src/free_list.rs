@@ -5,12 +5,33 @@
 //! Every query is a lookup in sorted maps. None scans the numbers, however large or full the pool is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::time::Duration;
 
 use holdfast_config::pool_slices::PoolPartition;
 use holdfast_protocol::Group;
 
-use super::pool::AllocationRequest;
+/// The context in which an address or prefix is allocated for a session.
+#[derive(Clone, Copy)]
+pub struct AllocationRequest<'a> {
+    /// The session's tunnel group.
+    pub group: Group,
+    /// Returns whether this node owns a tunnel group. Other nodes rarely allocate from the slices (address
+    /// blocks) that belong to such a group.
+    pub is_own: &'a dyn Fn(Group) -> bool,
+    /// The last Raft log index that every node that may still forward has applied. No node still forwards to
+    /// the previous user of an address released up to this index. `u64::MAX` on a standalone node.
+    pub horizon: u64,
+}
+
+impl fmt::Debug for AllocationRequest<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AllocationRequest")
+            .field("group", &self.group)
+            .field("horizon", &self.horizon)
+            .finish_non_exhaustive()
+    }
+}
 
 /// The conditions under which a released address or prefix may be assigned to another user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

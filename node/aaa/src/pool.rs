@@ -21,7 +21,6 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fmt;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -30,11 +29,12 @@ use compact_str::CompactString;
 use holdfast_config::{PoolConfig, UserConfig, ends_in_0_or_255, is_host};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_management::api::PoolStatus;
-use holdfast_protocol::{Group, SessionIds};
+use holdfast_protocol::SessionIds;
 use ipnet::Ipv4Net;
 
 use self::free_addresses::FreeAddresses;
 use super::address_conflict::{ConflictingSession, DisplacedSession, FixedAddressClaim, UserNameMatcher};
+pub use super::free_list::AllocationRequest;
 use super::free_list::HoldDown;
 pub use super::hold_down::HOLD_DOWN_TIME;
 use super::hold_down::{HoldDownEntry, HoldDownTracker};
@@ -83,28 +83,6 @@ struct Pool {
     exhausted: u64,
     /// The pool's prefixes in earlier configurations, including those that a reload has removed.
     former: Vec<Ipv4Net>,
-}
-
-/// The context in which an address or prefix is allocated for a session.
-#[derive(Clone, Copy)]
-pub struct AllocationRequest<'a> {
-    /// The session's tunnel group.
-    pub group: Group,
-    /// Returns whether this node owns a tunnel group. Other nodes rarely allocate from the slices (address
-    /// blocks) that belong to such a group.
-    pub is_own: &'a dyn Fn(Group) -> bool,
-    /// The last Raft log index that every node that may still forward has applied. No node still forwards to
-    /// the previous user of an address released up to this index. `u64::MAX` on a standalone node.
-    pub horizon: u64,
-}
-
-impl fmt::Debug for AllocationRequest<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AllocationRequest")
-            .field("group", &self.group)
-            .field("horizon", &self.horizon)
-            .finish_non_exhaustive()
-    }
 }
 
 #[derive(Debug)]

@@ -10,6 +10,7 @@ pub mod access_line;
 pub mod attribute_results;
 pub mod attributes;
 pub mod authenticator;
+mod builder;
 mod cisco_acl;
 pub mod classification;
 pub mod client;
@@ -25,8 +26,9 @@ mod tunnel_attributes;
 pub(crate) mod unsupported;
 pub mod vrf_names;
 
-pub use attributes::{Attribute, Builder};
+pub use attributes::Attribute;
 pub use authenticator::{verify_reply, verify_request};
+pub use builder::Builder;
 pub use dictionary::Code;
 pub use error::{AttributeTooLong, AttributeValueError, PacketParseError, VerifyError};
 pub use holdfast_config::radius_attributes::dictionary;

@@ -164,8 +164,9 @@ pub mod radius {
         pub use holdfast_aaa::radius::attribute_results::{AttributeResult, Outcome};
     }
     pub mod attributes {
+        pub use holdfast_aaa::radius::Builder;
         pub use holdfast_aaa::radius::attributes::{
-            Attribute, Builder, MAX_VALUE_LEN, MAX_VALUE_LEN as LONGEST_VALUE,
+            Attribute, MAX_VALUE_LEN, MAX_VALUE_LEN as LONGEST_VALUE,
         };
     }
     pub mod authenticator {

@@ -4,7 +4,7 @@
 use holdfast_cluster::records::LineAttribute;
 use holdfast_config::radius_attributes::dictionary::vendor::ADSL_FORUM;
 
-use super::attributes::Builder;
+use super::builder::Builder;
 
 /// Attribute numbers of Access-Loop-Encapsulation and IWF-Session.
 const ENCAPSULATION: u32 = 144;

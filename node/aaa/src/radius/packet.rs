@@ -9,6 +9,7 @@
 
 use holdfast_config::radius_attributes::dictionary::Code;
 
+pub use super::attributes::ATTRIBUTE_HEADER;
 use super::attributes::Attribute;
 use super::error::PacketParseError;
 
@@ -16,8 +17,6 @@ use super::error::PacketParseError;
 pub const HEADER: usize = 20;
 /// Maximum packet length in octets.
 pub const MAX_PACKET_LEN: usize = 4096;
-/// Size of an attribute's Type and Length fields.
-pub const ATTRIBUTE_HEADER: usize = 2;
 
 /// A RADIUS packet whose lengths are valid. It has not necessarily been authenticated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use holdfast_config::radius_attributes::dictionary::vendor::{self, microsoft};
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_ppp::{AuthRequest, Credential, Secret};
 
-use super::attributes::Builder;
 use super::authenticator;
+use super::builder::Builder;
 use super::error::AttributeTooLong;
 pub use attempt_log::AttemptLog;
 pub use nas_and_session_attributes::{NasIdentity, ReportedSessionInfo, nas_attributes, session_attributes};

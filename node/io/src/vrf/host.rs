@@ -15,7 +15,7 @@ use nix::net::if_::if_nametoindex;
 use super::host_check::HostState;
 use super::{TapQueue, drop_rules, interface_name, tap_name};
 use crate::netlink::{Link, Netlink, VrfIcmpFilter};
-use crate::xdp::driver_features::strips_tags;
+use crate::xdp::driver_features::may_hide_tags;
 use crate::{Dataplane, tun};
 
 const LOG_TARGET: &str = "holdfast::vrf";
@@ -232,10 +232,7 @@ fn fast_path_vlans(
         Some(host.with_members(link.below?).into_iter().map(move |nic| (VrfVlan { nic, mac, id }, index)))
     };
     let all = uplinks.iter().filter_map(of_link).flatten();
-    all.filter(|(vlan, _)| {
-        *shows_tags.entry(vlan.nic).or_insert_with(|| strips_tags(vlan.nic) == Some(false))
-    })
-    .collect()
+    all.filter(|(vlan, _)| *shows_tags.entry(vlan.nic).or_insert_with(|| !may_hide_tags(vlan.nic))).collect()
 }
 
 /// Ignores the errors that `disable_ipv6` and an MTU below 1280 cause.

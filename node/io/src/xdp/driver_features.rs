@@ -37,6 +37,15 @@ pub fn sends_redirected(interface: u32) -> Option<bool> {
     features(interface).map(|features| features & SENDS_REDIRECTED != 0)
 }
 
+/// Whether the XDP program may miss the VLAN tags of this interface. A driver that does not tell counts too.
+pub(crate) fn may_hide_tags(interface: u32) -> bool {
+    strips_tags(interface) != Some(false)
+}
+
+pub(super) fn show_tags_remedy(nic: &str) -> String {
+    format!("run: ethtool -K {nic} rxvlan off rx-vlan-stag-hw-parse off")
+}
+
 /// Returns whether an interface strips VLAN tags before an XDP program sees the frame, or `None` if the
 /// kernel does not report it.
 pub fn strips_tags(interface: u32) -> Option<bool> {

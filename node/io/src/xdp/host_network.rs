@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use super::active_addresses::ActiveAddresses;
 use super::arp_probe::ArpRequest;
 use super::configured_addresses::ConfiguredAddresses;
-use super::driver_features::strips_tags;
+use super::driver_features::{may_hide_tags, show_tags_remedy};
 use super::neighbours::NextHop;
 use super::nic_selection::{EgressInterface, LacOrInternetRoutes, ingress_interfaces};
 use crate::netlink::{Hop, INTERNET, INTERNET6, InterfaceAddress, Link, Neighbour, Netlink};
@@ -125,10 +125,10 @@ impl HostNetwork {
         let parents =
             BTreeSet::from_iter(self.vrf_vlans.values()).into_iter().filter_map(|index| self.link(*index));
         let mut nics = parents.flat_map(|nic| ingress_interfaces(nic, &self.links));
-        let name = &self.link(nics.find(|nic| strips_tags(*nic) != Some(false))?)?.name;
+        let name = &self.link(nics.find(|nic| may_hide_tags(*nic))?)?.name;
         Some(format!(
-            "{name} strips VLAN tags, so downloads in VRFs take the slow path; \
-             run: ethtool -K {name} rxvlan off rx-vlan-stag-hw-parse off"
+            "{name} strips VLAN tags, so downloads in VRFs take the slow path; {}",
+            show_tags_remedy(name)
         ))
     }
 

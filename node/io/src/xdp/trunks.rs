@@ -73,14 +73,10 @@ impl TrunkBpfMaps {
             number.zip(usable).ok_or("the trunk has a fault; see \"holdfast pseudowires\"")?;
         let ingress = nic_selection::ingress_interfaces(nic, links);
         // With tag stripping, the program would treat a customer's inner tag as the trunk's tag.
-        if ingress
-            .iter()
-            .chain([&nic.index])
-            .any(|ifindex| driver_features::strips_tags(*ifindex) != Some(false))
-        {
+        if ingress.iter().chain([&nic.index]).any(|ifindex| driver_features::may_hide_tags(*ifindex)) {
             return Err(format!(
-                "the NIC hides VLAN tags from the XDP program; run: ethtool -K {} rxvlan off rx-vlan-stag-hw-parse off",
-                nic.name
+                "the NIC hides VLAN tags from the XDP program; {}",
+                driver_features::show_tags_remedy(&nic.name)
             ));
         }
         let wanted = ([number as u32, nic.index, nic.mtu, usable.is_whole.into(), cpus], ingress);

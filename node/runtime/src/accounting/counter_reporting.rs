@@ -317,7 +317,10 @@ impl CounterCheckpoint {
         loop {
             let next = clock::since_boot() + self.interval();
             self.write_within(self.disk_timeout()).await;
-            self.sample_rates();
+            // A standalone node samples whenever it publishes.
+            if self.common.members.is_some() {
+                self.sample_rates();
+            }
             let pause = EARLY_REPORT_PAUSE.max(self.shortest_interval() / 2);
             sleep(pause).await;
             while clock::since_boot() + pause < next {

@@ -12,7 +12,8 @@ use holdfast_config::radius_attributes::dictionary::{
 use holdfast_protocol::TunnelId;
 
 use crate::radius::access_line;
-use crate::radius::attributes::{Builder, MAX_VALUE_LEN};
+use crate::radius::attributes::MAX_VALUE_LEN;
+use crate::radius::builder::Builder;
 
 /// The attributes of a session's inbound tunnel are untagged (RFC 2868 §3).
 const NO_TAG: u8 = 0;
