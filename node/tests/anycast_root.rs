@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::process::Process;
+use holdfast_host::wait::until;
 use nix::sys::ptrace;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
@@ -76,15 +77,6 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-#[track_caller]
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out: {what}");
-        sleep(POLL_INTERVAL);
-    }
-}
-
 /// A running node, which is killed on drop.
 struct Node {
     parent: Process,
@@ -116,7 +108,7 @@ impl Node {
         command.args(["run", "--config"]).arg(file).stdin(Stdio::null());
         let parent = Process::spawn(&mut command).expect("the built program");
         let node = Self { parent, dir };
-        wait_until("announced", || announced(namespace));
+        until("announced", || announced(namespace));
         node
     }
 
@@ -156,10 +148,10 @@ fn tun_link_goes_down_on_sigstop_and_comes_back_on_sigcont() {
     assert!(namespace.link_is_up());
     for _ in 0..2 {
         kill(child, Signal::SIGSTOP).expect("the child is running");
-        wait_until("the link is down", || !namespace.link_is_up());
+        until("the link is down", || !namespace.link_is_up());
         assert!(namespace.has_device() && !announced(&namespace));
         kill(child, Signal::SIGCONT).expect("the child is running");
-        wait_until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
+        until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
         let addresses = namespace.ip(&format!("addr show dev {TUN}"));
         for address in ["100.64.0.1/32", "192.0.2.1/32", "2001:db8::1/128"] {
             assert!(addresses.contains(address), "{address} in {addresses}");
@@ -211,14 +203,14 @@ fn heartbeats_continue_while_either_of_their_threads_is_stalled() {
     let node = Node::start(&namespace, "");
     for name in ["heart\n", "heart-backup"] {
         let mut stalled = None;
-        wait_until("the thread is stopped between two heartbeats", || {
+        until("the thread is stopped between two heartbeats", || {
             stalled = Some(StoppedThread::new(node.child(), name)).filter(StoppedThread::was_parked);
             stalled.is_some()
         });
         let packets = StoppedThread::new(node.child(), "packets-0");
-        wait_until("the link is down", || !namespace.link_is_up());
+        until("the link is down", || !namespace.link_is_up());
         drop(packets);
-        wait_until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
+        until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
     }
 }
 
@@ -233,9 +225,9 @@ fn tun_link_goes_down_for_a_hung_packet_thread_but_not_an_idle_one() {
         assert!(namespace.link_is_up(), "idle");
     }
     let held = StoppedThread::new(node.child(), "packets-0");
-    wait_until("the link is down", || !namespace.link_is_up());
+    until("the link is down", || !namespace.link_is_up());
     drop(held);
-    wait_until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
+    until("the link is up and announced", || namespace.link_is_up() && announced(&namespace));
 }
 
 #[test]
@@ -249,10 +241,10 @@ fn hung_control_thread_demotes_the_nodes_routes_to_last_resort() {
         assert!(!is_last_resort(), "idle");
     }
     let held = StoppedThread::new(node.child(), "actix-rt|system");
-    wait_until("the routes are those of last resort", is_last_resort);
+    until("the routes are those of last resort", is_last_resort);
     assert!(namespace.link_is_up() && announced(&namespace));
     drop(held);
-    wait_until("the routes are preferred again", || !is_last_resort() && announced(&namespace));
+    until("the routes are preferred again", || !is_last_resort() && announced(&namespace));
 }
 
 #[test]
@@ -285,7 +277,7 @@ fn link_goes_down_before_a_killed_daemon_has_closed_its_descriptors() {
         let logged = |text: &str| fs::read_to_string(&log).expect("a log").matches(text).count();
         let watch = kills_parent.then(|| start(&["anycast", "watch"]));
         let mut node = Node { parent: start(&["run"]), dir: directory };
-        wait_until("announced and watched", || {
+        until("announced and watched", || {
             announced(&namespace) && (!kills_parent || logged("receiving heartbeats") > 0)
         });
         // A thread that stops in its exit keeps the descriptors of the whole process open.
@@ -295,7 +287,7 @@ fn link_goes_down_before_a_killed_daemon_has_closed_its_descriptors() {
         kill(if kills_parent { node.parent() } else { node.child() }, Signal::SIGKILL)
             .expect("the process is running");
         waitpid(exiting.0, Some(WaitPidFlag::__WALL)).expect("it stops");
-        wait_until("the link is down", || !namespace.link_is_up());
+        until("the link is down", || !namespace.link_is_up());
         assert!(namespace.has_device() && !announced(&namespace));
         drop(exiting);
         node.wait();
@@ -312,8 +304,8 @@ fn a_server_dies_with_its_parent() {
     let child = node.child();
     kill(node.parent(), Signal::SIGKILL).expect("the child is running");
     node.wait();
-    wait_until("the child is gone", || !is_running(child));
-    wait_until("its device is gone", || !namespace.has_device());
+    until("the child is gone", || !is_running(child));
+    until("its device is gone", || !namespace.has_device());
 }
 
 #[test]
@@ -323,7 +315,7 @@ fn parent_process_exits_with_the_servers_exit_code() {
     let mut node = Node::start(&namespace, "");
     kill(node.child(), Signal::SIGKILL).expect("the child is running");
     assert_eq!(node.wait().code(), Some(128 + 9));
-    wait_until("its device is gone", || !namespace.has_device());
+    until("its device is gone", || !namespace.has_device());
     // A server that cannot start, because its data directory is a file.
     let dir = &node.dir;
     fs::remove_dir_all(dir.path().join("data")).expect("the data directory");
@@ -365,7 +357,7 @@ impl Bird {
         command.args(["-f", "-c"]).arg(&file).arg("-s").arg(&socket);
         let _process = Process::spawn(&mut command).expect("bird2 is installed");
         let bird = Self { _process, socket };
-        wait_until("BIRD answers", || bird.birdc("show status").contains("up and running"));
+        until("BIRD answers", || bird.birdc("show status").contains("up and running"));
         bird
     }
 
@@ -421,35 +413,35 @@ fn router_has_the_nodes_routes_only_while_it_is_ready() {
     let local_bird = Bird::start(&namespace, dir, "node", &bird_configuration(dir));
     let far = Bird::start(&router, dir, "router", ROUTER_BIRD_CONFIG);
     let has_route = |net: &str| far.birdc(&format!("show route {net}")).contains(net);
-    wait_until("the router learns all routes", || {
+    until("the router learns all routes", || {
         ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"].into_iter().all(has_route)
     });
     assert!(!has_route("10.1.1.0/24"), "foreign routes are not announced");
 
     // Add a route for one /24 of the pool, then a last-resort route (metric 200), as the daemon would.
     namespace.ip(&format!("route add 100.64.3.0/24 dev {TUN} table 1701 proto 171 metric 100"));
-    wait_until("the slice", || has_route("100.64.3.0/24"));
+    until("the slice", || has_route("100.64.3.0/24"));
     namespace.ip("route del 100.64.3.0/24 table 1701 metric 100");
-    wait_until("the slice is withdrawn", || !has_route("100.64.3.0/24"));
+    until("the slice is withdrawn", || !has_route("100.64.3.0/24"));
     let path = || far.birdc("show route all 100.64.4.0/24");
     namespace.ip(&format!("route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 200"));
-    wait_until("the long path", || path().contains("65001 65001 65001 65001"));
+    until("the long path", || path().contains("65001 65001 65001 65001"));
     namespace.ip(&format!("route add 100.64.4.0/24 dev {TUN} table 1701 proto 171 metric 100"));
-    wait_until("the short path", || path().contains("65001") && !path().contains("65001 65001"));
+    until("the short path", || path().contains("65001") && !path().contains("65001 65001"));
     namespace.ip("route del 100.64.4.0/24 table 1701 metric 100");
-    wait_until("the long path again", || path().contains("65001 65001 65001 65001"));
+    until("the long path again", || path().contains("65001 65001 65001 65001"));
 
     // Suspend, resume and kill the server.
     let child = node.child();
     kill(child, Signal::SIGSTOP).expect("the child is running");
     let all_withdrawn =
         || ["192.0.2.1/32", "100.64.0.0/16", "2001:db8::1/128"].into_iter().all(|net| !has_route(net));
-    wait_until("withdrawn by the parent", all_withdrawn);
+    until("withdrawn by the parent", all_withdrawn);
     kill(child, Signal::SIGCONT).expect("the child is running");
-    wait_until("heard again", || has_route("192.0.2.1/32") && has_route("2001:db8::1/128"));
+    until("heard again", || has_route("192.0.2.1/32") && has_route("2001:db8::1/128"));
     kill(child, Signal::SIGKILL).expect("the child is running");
     node.wait();
-    wait_until("withdrawn by the kernel", all_withdrawn);
+    until("withdrawn by the kernel", all_withdrawn);
     assert!(local_bird.birdc("show protocols").contains("holdfast_router1"), "BIRD keeps running");
-    wait_until("late packets go nowhere", || namespace.shows("route show", "blackhole 192.0.2.1"));
+    until("late packets go nowhere", || namespace.shows("route show", "blackhole 192.0.2.1"));
 }

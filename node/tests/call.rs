@@ -6,10 +6,10 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output, Stdio};
-use std::time::Instant;
 
 use holdfast_host::port::unused_port;
-use holdfast_host::process::{Process, WAIT_TIMEOUT};
+use holdfast_host::process::Process;
+use holdfast_host::wait;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -78,11 +78,7 @@ impl Lns {
     }
 
     fn wait_until(&self, what: &str, done: impl Fn(&Self) -> bool) {
-        let started = Instant::now();
-        while !done(self) {
-            assert!(started.elapsed() < WAIT_TIMEOUT, "timed out: {what}");
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+        wait::until(what, || done(self));
     }
 
     fn call(&self, password: &str, secret: &str, more: &[&str]) -> Command {

@@ -7,10 +7,11 @@ use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::port::unused_port;
 use holdfast_host::process::{Process, WAIT_TIMEOUT};
+use holdfast_host::wait::until;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -55,7 +56,8 @@ impl TestNode {
     }
 
     fn holdfast(&self, args: &[&str]) -> Output {
-        self.command(args).output().expect("the program runs")
+        holdfast_host::wait::show_log(&self.path("log"));
+        holdfast_host::command::output(&mut self.command(args)).expect("the program runs")
     }
 
     fn start(&self) -> Process {
@@ -98,14 +100,6 @@ impl TestNode {
         let mut rows = status["counters"].as_array().expect("counters").iter();
         let row = rows.find(|row| row["name"] == name && wanted(row)).expect("the counter");
         row["value"].as_u64().expect("a number")
-    }
-}
-
-fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !done() {
-        assert!(started.elapsed() < WAIT_TIMEOUT, "timed out: {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 use holdfast_config::{ClusterConfig, MemberConfig};
+use holdfast_host::wait::until;
 use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
 use holdfast_runtime::peers::{
     Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StoredMembership,
@@ -85,14 +85,6 @@ fn ip(args: &str) {
     assert!(status.success(), "ip {args}");
 }
 
-fn wait(what: &str, mut done: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !done() {
-        assert!(began.elapsed() < Duration::from_secs(30), "timed out: {what}");
-        thread::sleep(Duration::from_millis(5));
-    }
-}
-
 /// Without a FIN or a reset, the connection times out, is not reported as refused, and is later
 /// re-established.
 #[test]
@@ -113,13 +105,13 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
         let (first, downs) = start(dir.path(), &authority, &members, 1);
         let (second, _) = start(dir.path(), &authority, &members, 2);
         let up = || first.connected() == [NodeId::new(2)] && second.connected() == [NodeId::new(1)];
-        wait("up", up);
+        until("up", up);
         downs.0.lock().expect("the lock is not poisoned").clear();
         ip("link set lo down");
-        wait("noticed", || first.connected().is_empty() && second.connected().is_empty());
+        until("noticed", || first.connected().is_empty() && second.connected().is_empty());
         assert!(downs.0.lock().expect("the lock is not poisoned").iter().all(|refused| !refused));
         ip("link set lo up");
-        wait("up again", up);
+        until("up again", up);
         first.stop();
         second.stop();
     });

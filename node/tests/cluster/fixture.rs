@@ -3,15 +3,15 @@
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::time::{Duration, Instant};
 
 use holdfast_cluster::limits::COMMAND_VERSION;
-use holdfast_host::process::{Process, WAIT_TIMEOUT};
-use holdfast_management::api::{Client, ClientError, InjectedFault, Request};
+use holdfast_host::process::Process;
+use holdfast_host::wait;
+use holdfast_lab::node_handle::NodeHandle;
+use holdfast_management::api::InjectedFault;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
@@ -58,6 +58,11 @@ impl TestCluster {
         cluster
     }
 
+    pub fn node(&self, node: u8) -> NodeHandle {
+        let [config, log] = ["toml", "log"].map(|extension| self.path(&format!("{node}.{extension}")));
+        NodeHandle::new(env!("CARGO_BIN_EXE_holdfast").as_ref(), &config, &log)
+    }
+
     pub fn address(&self, node: u8) -> String {
         let ([a, b, c], first) = self.addresses;
         format!("{a}.{b}.{c}.{}", first + node)
@@ -87,9 +92,7 @@ impl TestCluster {
              [ppp]\nauth = [\"pap\"]\n{}",
             users()
         );
-        let file = self.path(&format!("{node}.toml"));
-        fs::write(&file, text).expect("written");
-        fs::set_permissions(file, fs::Permissions::from_mode(0o600)).expect("private");
+        holdfast_lab::node_config::write(&self.node(node).config_file(), &text).expect("written");
     }
 
     /// Returns the `[[user]]` sections that all nodes have.
@@ -99,11 +102,7 @@ impl TestCluster {
 
     /// Edits a node's configuration file and reloads it.
     pub fn edit(&self, node: u8, change: impl Fn(&str) -> String) {
-        let file = self.path(&format!("{node}.toml"));
-        let text = fs::read_to_string(&file).expect("written");
-        fs::write(&file, change(&text)).expect("written");
-        let reload = self.holdfast(&["reload", "--config", &format!("{node}.toml")]);
-        assert!(reload.status.success(), "{}", self::text(&reload.stderr));
+        self.node(node).reload(|text| change(&text)).expect("the reload succeeds");
     }
 
     pub fn command(&self, args: &[&str]) -> Command {
@@ -113,7 +112,7 @@ impl TestCluster {
     }
 
     pub fn holdfast(&self, args: &[&str]) -> Output {
-        self.command(args).output().expect("the program runs")
+        holdfast_host::command::output(&mut self.command(args)).expect("the program runs")
     }
 
     /// Runs a `holdfast cluster` subcommand on a node.
@@ -176,10 +175,7 @@ impl TestCluster {
 
     /// Injects a fault that makes a node treat a used address as free.
     pub fn forget_address(&self, node: u8, address: Ipv4Addr) {
-        let fault = InjectedFault::ForgetAddress(address);
-        let mut api = Client::connect(&self.path(&format!("{node}.sock"))).expect("the node runs");
-        let asked = api.request::<ClientError>(Request::Inject { fault }, |_| Ok(()));
-        asked.expect("faults may be injected");
+        self.node(node).inject(InjectedFault::ForgetAddress(address)).expect("faults may be injected");
     }
 
     pub fn start_three(&self) -> [Process; 3] {
@@ -209,7 +205,7 @@ impl TestCluster {
     }
 
     pub fn log(&self, node: u8) -> String {
-        fs::read_to_string(self.path(&format!("{node}.log"))).unwrap_or_default()
+        self.node(node).log()
     }
 
     /// Waits until `node` sees a leader, and all tunnel groups belong to `owners`, which are all alive.
@@ -235,25 +231,12 @@ impl TestCluster {
 
     /// Repeats a cluster command on the current leader until it succeeds.
     pub fn retry_on_leader(&self, asked: u8, order: &[&str]) {
-        let mut output = String::new();
-        let started = Instant::now();
-        while started.elapsed() < WAIT_TIMEOUT {
-            let done = self.cluster(self.leader(asked), order);
-            if done.status.success() {
-                return;
-            }
-            output = text(&done.stderr);
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        panic!("in vain: {order:?}: {output}\n{}", self.logs());
+        self.until(&order.join(" "), || self.cluster(self.leader(asked), order).status.success());
     }
 
-    pub fn until(&self, what: &str, mut done: impl FnMut() -> bool) {
-        let started = Instant::now();
-        while !done() {
-            assert!(started.elapsed() < WAIT_TIMEOUT, "in vain: {what}\n{}", self.logs());
-            std::thread::sleep(Duration::from_millis(50));
-        }
+    #[track_caller]
+    pub fn until(&self, what: &str, done: impl FnMut() -> bool) {
+        wait::until(what, done);
     }
 
     pub fn logs(&self) -> String {

@@ -53,8 +53,12 @@ impl ReceivedAccountingRequest {
     }
 }
 
-#[derive(Debug, Default)]
+type ReplyWriter = dyn Fn(&mut Builder) + Send + Sync;
+
+#[derive(Default)]
 struct ServerState {
+    /// If set, it writes the attributes of every Access-Accept.
+    accept_with: Option<Box<ReplyWriter>>,
     received: Mutex<Vec<ReceivedAccountingRequest>>,
     /// The user names of Access-Requests.
     users: Mutex<Vec<Vec<u8>>>,
@@ -75,7 +79,16 @@ pub struct MockRadius {
 
 impl MockRadius {
     pub fn start(address: &str) -> Self {
-        let shared = Arc::new(ServerState::default());
+        Self::with_state(address, ServerState::default())
+    }
+
+    /// Starts a server that accepts every login with the attributes that `fill` writes.
+    pub fn accepting_all(address: &str, fill: impl Fn(&mut Builder) + Send + Sync + 'static) -> Self {
+        Self::with_state(address, ServerState { accept_with: Some(Box::new(fill)), ..ServerState::default() })
+    }
+
+    fn with_state(address: &str, state: ServerState) -> Self {
+        let shared = Arc::new(state);
         let mut threads = Vec::new();
         let [access, accounting] = [(); 2].map(|()| {
             let socket = UdpSocket::bind((address, 0)).expect("a loopback address");
@@ -136,6 +149,11 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
         };
         let packet = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the secret is right");
         let reply = match packet.code() {
+            Code::ACCESS_REQUEST if let Some(fill) = &shared.accept_with => {
+                let mut reply = Builder::new(Code::ACCESS_ACCEPT, packet.id());
+                fill(reply.message_authenticator());
+                reply
+            }
             Code::ACCESS_REQUEST => {
                 let name = packet.first(attribute::USER_NAME).expect("the attribute exists").value;
                 shared.users.lock().expect("the lock is not poisoned").push(name.to_vec());

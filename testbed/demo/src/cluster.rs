@@ -10,6 +10,7 @@ use std::sync::Mutex;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use holdfast_host::wait;
 use holdfast_lab::cluster::{
     self, ANYCAST, CORE, ChaosFixture, ChaosLab, Error, MedianAndMax, ParsedClusterStatus, Result,
     ScenarioResult,
@@ -285,18 +286,9 @@ fn wait_settled(
     view: &Mutex<ParsedClusterStatus>,
     wanted: impl Fn(&ParsedClusterStatus) -> bool,
 ) -> Result<()> {
-    let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
-    while !(refresh(bed, view) && wanted(&lock(view))) {
-        if Instant::now() > deadline {
-            let last = lock(view).clone();
-            return Err(Error::Unmet(format!(
-                "the cluster did not converge within {} s: {last:?}",
-                CONVERGENCE_TIMEOUT.as_secs()
-            )));
-        }
-        sleep(STATUS_POLL_INTERVAL);
-    }
-    Ok(())
+    wait::wait_until("the cluster converges", CONVERGENCE_TIMEOUT, || {
+        Ok(refresh(bed, view) && wanted(&lock(view)))
+    })
 }
 
 /// Updates the cluster status and returns whether the cluster has settled. Without a quorum, the old status

@@ -1,21 +1,30 @@
 //! Runs commands to completion and locates executables.
 
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use crate::{Error, Result};
 
 /// Runs a command to completion and returns its standard output.
 pub fn run(command: &mut Command) -> Result<String> {
-    let line = describe(command);
-    let output =
-        command.stdin(Stdio::null()).output().map_err(|source| Error::Io { what: line.clone(), source })?;
+    let (line, output) = (describe(command), output(command)?);
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if output.status.success() {
         return Ok(stdout);
     }
     let output_text = format!("{stdout}{}", String::from_utf8_lossy(&output.stderr));
     Err(Error::Command { command: line, status: output.status, output: output_text })
+}
+
+/// Runs a command to completion, whatever its exit status.
+pub fn output(command: &mut Command) -> Result<Output> {
+    let output =
+        command.stdin(Stdio::null()).output().map_err(|source| Error::io(describe(command), source))?;
+    let text = String::from_utf8_lossy;
+    crate::wait::show_reply(|| {
+        format!("$ {}\n{}{}", describe(command), text(&output.stdout), text(&output.stderr))
+    });
+    Ok(output)
 }
 
 /// Formats a command line for error messages.

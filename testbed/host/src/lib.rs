@@ -10,5 +10,6 @@ mod error;
 pub mod port;
 pub mod process;
 pub mod toolchain;
+pub mod wait;
 
 pub use error::{Error, Result};

@@ -14,8 +14,9 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use nix::sys::signal::Signal;
 
@@ -40,7 +41,6 @@ const READY: &str = "Ready to process requests";
 /// For authentication and for accounting.
 const STANDARD_PORTS: (u16, u16) = (1812, 1813);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An accounting record as attribute names and values. A repeated attribute keeps its last value.
 pub type AccountingRecord = BTreeMap<String, String>;
@@ -164,20 +164,11 @@ impl FreeRadius {
     }
 
     fn wait_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            let printed = self.log();
-            if printed.contains(READY) {
-                return Ok(());
-            }
-            if let Some(status) = self.process.status() {
-                return Err(Error::unmet(format!("FreeRADIUS: {status}\n{printed}")));
-            }
-            if Instant::now() > deadline {
-                return Err(Error::unmet(format!("FreeRADIUS does not become ready:\n{printed}")));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let log = || match self.process.status() {
+            Some(status) => Err(Error::unmet(format!("FreeRADIUS: {status}\n{}", self.log()))),
+            None => Ok(self.log()),
+        };
+        wait::wait_for("FreeRADIUS is ready", START_TIMEOUT, log, |log| log.contains(READY)).map(drop)
     }
 
     pub fn signal(&self, signal: Signal) -> Result<()> {

@@ -7,13 +7,14 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 
 use super::apt::{DebianRelease, library_path};
 use super::namespace::Namespace;
-use super::process::{POLL, ProcessGroup};
+use super::process::ProcessGroup;
 use crate::cleanup;
 
 const PACKAGE: &str = "l2tpns";
@@ -66,20 +67,11 @@ impl L2tpns {
     }
 
     fn wait_master(&mut self) -> Result<()> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            let printed = self.log();
-            if printed.contains(MASTER_LOG_LINE) {
-                return Ok(());
-            }
-            if let Some(status) = self.process.status() {
-                return Err(Error::unmet(format!("l2tpns: {status}\n{printed}")));
-            }
-            if Instant::now() > deadline {
-                return Err(Error::unmet(format!("l2tpns still does not respond:\n{printed}")));
-            }
-            std::thread::sleep(POLL);
-        }
+        let log = || match self.process.status() {
+            Some(status) => Err(Error::unmet(format!("l2tpns: {status}\n{}", self.log()))),
+            None => Ok(self.log()),
+        };
+        wait::wait_for("l2tpns is ready", START_TIMEOUT, log, |log| log.contains(MASTER_LOG_LINE)).map(drop)
     }
 }
 

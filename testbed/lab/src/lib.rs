@@ -37,6 +37,7 @@ pub mod namespace;
 pub mod next_lns;
 pub mod node_api;
 pub mod node_config;
+pub mod node_handle;
 pub mod node_program;
 pub mod process;
 pub mod qemu_machine;

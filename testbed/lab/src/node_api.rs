@@ -16,6 +16,7 @@ pub fn send_request(socket: &Path, request: Request) -> Result<Vec<Reply>, Clien
         replies.push(reply);
         Ok(())
     })?;
+    holdfast_host::wait::show_reply(|| format!("{}: {replies:?}", socket.display()));
     Ok(replies)
 }
 

@@ -3,17 +3,16 @@
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::{fs, io};
 
 use holdfast_config::L2tpConfig;
-use holdfast_host::command::run;
 use holdfast_host::port::unused_port;
 use holdfast_host::{Error, Result};
 
 use crate::cleanup;
 use crate::daemon::Daemon;
 use crate::error::expect_that;
+use crate::node_handle::NodeHandle;
 
 /// Name and password of the one user.
 pub const USER: &str = "bench";
@@ -22,8 +21,7 @@ pub const USER: &str = "bench";
 #[derive(Debug)]
 pub struct NodeUnderTest {
     pub daemon: Daemon,
-    /// The binary for operator commands.
-    pub program: PathBuf,
+    handle: NodeHandle,
     /// Holds the data, log and configuration. Removed on drop.
     dir: tempfile::TempDir,
     data_dir: PathBuf,
@@ -96,6 +94,14 @@ impl Settings {
     }
 }
 
+impl std::ops::Deref for NodeUnderTest {
+    type Target = NodeHandle;
+
+    fn deref(&self) -> &NodeHandle {
+        &self.handle
+    }
+}
+
 impl NodeUnderTest {
     /// Writes the configuration; starts nothing yet.
     pub fn new(program: &Path) -> io::Result<Self> {
@@ -114,7 +120,7 @@ impl NodeUnderTest {
         write(&file, &config(dir.path(), &data_dir, address, settings))?;
         Ok(Self {
             daemon: Daemon::with_config(settings.launcher.clone(), program, &file, address),
-            program: program.to_owned(),
+            handle: NodeHandle::new(program, &file, &file.with_file_name("log")),
             dir,
             data_dir,
         })
@@ -145,23 +151,6 @@ impl NodeUnderTest {
         expect_that(status.success(), || format!("the node ended with {status}"))
     }
 
-    /// Runs a `holdfast` command against the node's control socket, and returns its output.
-    pub fn ask(&self, arguments: &[&str]) -> Result<String> {
-        let mut command = Command::new(&self.program);
-        run(command.args(arguments).arg("--socket").arg(self.socket()))
-    }
-
-    /// Changes the text of a node's configuration, and reloads it.
-    pub fn reload(&self, change: impl FnOnce(String) -> String) -> Result<()> {
-        let text = fs::read_to_string(self.config_file()).map_err(Error::unmet)?;
-        fs::write(self.config_file(), change(text)).map_err(Error::unmet)?;
-        self.ask(&["reload"]).map(drop)
-    }
-
-    pub fn config_file(&self) -> PathBuf {
-        self.directory().join("holdfast.toml")
-    }
-
     pub fn directory(&self) -> &Path {
         self.dir.path()
     }
@@ -169,11 +158,6 @@ impl NodeUnderTest {
     /// Returns the node's data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
-    }
-
-    /// Returns the path of the control socket.
-    pub fn socket(&self) -> PathBuf {
-        self.dir.path().join("holdfast.sock")
     }
 
     /// Kills the node and preserves its data, log and configuration for debugging. Returns their directory.

@@ -1,21 +1,23 @@
 //! Configures, starts, stops and queries the Holdfast daemon in the lab's LNS namespace.
 
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs::File;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use holdfast_host::command::{current_executable, run};
+use holdfast_host::command::current_executable;
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use holdfast_management::api::types::SessionInfo;
 use nix::sys::signal::Signal;
-use serde_json::Value;
 
-use super::process::{POLL, ProcessGroup};
+use super::node_handle::NodeHandle;
+use super::process::ProcessGroup;
 use super::{LNS_ADDRESS, Lab};
 
+const LOG: &str = "holdfast.log";
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -77,7 +79,15 @@ impl Default for Settings {
 pub struct Server<'a> {
     lab: &'a Lab,
     process: Option<ProcessGroup>,
-    log: PathBuf,
+    handle: NodeHandle,
+}
+
+impl std::ops::Deref for Server<'_> {
+    type Target = NodeHandle;
+
+    fn deref(&self) -> &NodeHandle {
+        &self.handle
+    }
 }
 
 impl<'a> Server<'a> {
@@ -86,35 +96,27 @@ impl<'a> Server<'a> {
         let path = configuration_path(lab);
         crate::node_config::write(&path, &configuration(lab, settings))
             .map_err(|source| Error::io(&path, source))?;
-        let mut server = Self { lab, process: None, log: lab.directory().join("holdfast.log") };
+        let mut handle = NodeHandle::new(&program(), &path, &lab.directory().join(LOG));
+        handle.launcher = lab.lns.launcher();
+        let mut server = Self { lab, process: None, handle };
         server.resume()?;
         Ok(server)
     }
 
     /// Starts the daemon with its existing data directory.
     pub fn resume(&mut self) -> Result<()> {
-        let failed = |source| Error::io(&self.log, source);
-        let log = File::options().create(true).append(true).open(&self.log).map_err(failed)?;
-        let mut command = self.lab.lns.command(program());
-        command.args(["run", "--config"]).arg(configuration_path(self.lab));
+        let path = self.lab.directory().join(LOG);
+        let failed = |source| Error::io(&path, source);
+        let log = File::options().create(true).append(true).open(&path).map_err(failed)?;
+        let mut command = self.command(&["run"]);
         command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
-        self.process = Some(ProcessGroup::spawn(&mut command)?);
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            if let Some(status) = self.process.as_mut().and_then(|group| group.status()) {
-                return Err(Error::unmet(format!(
-                    "holdfast ended with {status} at its start\n{}",
-                    self.log()
-                )));
+        let process = self.process.insert(ProcessGroup::spawn(&mut command)?);
+        wait::wait_until("holdfast answers", START_TIMEOUT, || match process.status() {
+            Some(status) => {
+                Err(Error::unmet(format!("holdfast ended with {status} at its start\n{}", self.handle.log())))
             }
-            match self.run_json(&["status", "--json"]) {
-                Ok(_) => return Ok(()),
-                Err(error) if Instant::now() >= deadline => {
-                    return Err(Error::unmet(format!("holdfast does not answer: {error}\n{}", self.log())));
-                }
-                Err(_) => std::thread::sleep(POLL),
-            }
-        }
+            None => Ok(self.handle.status().is_ok()),
+        })
     }
 
     /// Kills the daemon with SIGKILL.
@@ -131,24 +133,9 @@ impl<'a> Server<'a> {
         process.wait(STOP_TIMEOUT).map_err(|error| Error::unmet(format!("{error}\n{}", self.log())))
     }
 
-    /// Runs a `holdfast` command and parses its output. `arguments` must include `--json`.
-    pub fn run_json(&self, arguments: &[&str]) -> Result<Value> {
-        let mut command = self.lab.lns.command(program());
-        let text = run(command.args(arguments).arg("--config").arg(configuration_path(self.lab)))?;
-        serde_json::from_str(&text)
-            .map_err(|error| Error::unmet(format!("`holdfast {}`: {error} in {text:?}", arguments.join(" "))))
-    }
-
     /// Returns the sessions that `holdfast sessions --json` lists.
     pub fn sessions(&self) -> Result<Vec<SessionInfo>> {
-        let answer = self.run_json(&["sessions", "--json"])?;
-        serde_json::from_value(answer.clone())
-            .map_err(|error| Error::unmet(format!("`holdfast sessions --json`: {error} in {answer}")))
-    }
-
-    /// Returns the daemon's log across all restarts.
-    pub fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.json(&["sessions"])
     }
 }
 

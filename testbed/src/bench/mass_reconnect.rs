@@ -321,6 +321,6 @@ fn failures(reports: &[SimulatorReport]) -> BTreeMap<String, u64> {
 
 /// Returns the node's non-zero counters of drops, rejections and reached limits.
 fn error_counters(node: &NodeUnderTest) -> Result<BTreeMap<String, u64>, Error> {
-    let status = node_api::status(&node.socket()).map_err(std::io::Error::other)?;
+    let status = node.status().map_err(std::io::Error::other)?;
     Ok(node_api::error_counters(&status))
 }

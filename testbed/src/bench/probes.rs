@@ -110,6 +110,6 @@ fn measure(node: &NodeUnderTest, time: Duration) -> Result<ProbeCostMeasurement,
 }
 
 fn probes_sent(node: &NodeUnderTest) -> io::Result<u64> {
-    let status = node_api::status(&node.socket()).map_err(io::Error::other)?;
+    let status = node.status().map_err(io::Error::other)?;
     Ok(node_api::counter(&status, "shard_probes_total"))
 }

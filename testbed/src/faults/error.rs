@@ -19,6 +19,8 @@ pub enum Error {
     #[error("{0}")]
     Violation(String),
     #[error(transparent)]
+    Lab(#[from] holdfast_host::Error),
+    #[error(transparent)]
     Daemon(#[from] daemon::Error),
     #[error(transparent)]
     Simulator(#[from] load_generator::Error),

@@ -1,8 +1,9 @@
 //! The test fixture of the fault scenarios: one node with simulated subscribers.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
@@ -17,7 +18,6 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the node may take to react.
 pub const REACTION_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A node under test, with methods to dial in and to query it.
 #[derive(Debug)]
@@ -86,15 +86,9 @@ impl NodeFixture {
 
     /// Returns the node's status, waiting for the control socket if necessary.
     pub fn status(&self) -> Result<StatusReport, Error> {
-        let deadline = Instant::now() + REACTION_TIMEOUT;
-        loop {
-            match node_api::status(&self.socket()) {
-                Ok(status) => return Ok(status),
-                // The node binds its L2TP port before its control socket.
-                Err(error) if Instant::now() > deadline => return Err(error.into()),
-                Err(_) => std::thread::sleep(POLL_INTERVAL),
-            }
-        }
+        // The node binds its L2TP port before its control socket.
+        let status = || Ok::<_, Error>(node_api::status(&self.socket()));
+        Ok(wait::wait_for("the node answers", REACTION_TIMEOUT, status, Result::is_ok)??)
     }
 
     /// The counter, summed over its labels.
@@ -104,17 +98,7 @@ impl NodeFixture {
 
     /// Waits until the node's status satisfies `done`.
     pub fn wait(&self, what: &str, done: impl Fn(&StatusReport) -> bool) -> Result<StatusReport, Error> {
-        let deadline = Instant::now() + REACTION_TIMEOUT;
-        loop {
-            let status = self.status()?;
-            if done(&status) {
-                return Ok(status);
-            }
-            ensure(Instant::now() < deadline, || {
-                format!("timed out after {} s: {what}", REACTION_TIMEOUT.as_secs())
-            })?;
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        wait::wait_for(what, REACTION_TIMEOUT, || self.status(), done)
     }
 
     /// Everything that the node has printed.

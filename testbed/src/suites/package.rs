@@ -7,10 +7,11 @@ mod rolling_restart;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::thread::{scope, sleep};
-use std::time::{Duration, Instant};
+use std::thread::scope;
+use std::time::Duration;
 
 use holdfast_dist::package;
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use holdfast_lab::debian::GUEST_COMMAND_TIMEOUT;
 use holdfast_lab::guest::Guest;
@@ -88,14 +89,7 @@ fn wait_for_new_binary(host: &Guest) -> Result<()> {
 }
 
 fn wait_for(guest: &Guest, what: &str, script: &str) -> Result<()> {
-    let until = Instant::now() + GUEST_COMMAND_TIMEOUT;
-    while guest.run(script)?.status != 0 {
-        if Instant::now() > until {
-            return Err(Error::Timeout { what: what.to_owned(), after: GUEST_COMMAND_TIMEOUT });
-        }
-        sleep(POLL_INTERVAL);
-    }
-    Ok(())
+    wait::wait_until(what, GUEST_COMMAND_TIMEOUT, || Ok(guest.run(script)?.status == 0))
 }
 
 fn with_log(host: &Guest, error: &dyn Display) -> Error {

@@ -12,7 +12,8 @@ use time::{Duration, OffsetDateTime};
 
 use crate::fixture::TestCluster;
 use crate::mock_radius::SECRET;
-use crate::switching::mocks::{AcceptAllRadius, MockLns};
+use crate::mock_radius::MockRadius;
+use crate::switching::mocks::MockLns;
 use crate::switching::next_lns::{self, lac, request, until_why_contains};
 use crate::switching::sessions;
 
@@ -23,13 +24,13 @@ fn start(
     cluster: &TestCluster,
     sections: &str,
     reply: impl Fn(&mut Builder) + Send + 'static,
-) -> (AcceptAllRadius, Process) {
+) -> (MockRadius, Process) {
     let (ip, own) = (cluster.address(0), cluster.address(4));
-    let radius = AcceptAllRadius::start(&ip, reply);
+    let radius = MockRadius::accepting_all(&ip, reply);
     let sections = format!(
         "{sections}\n[[radius]]\naddress = '{ip}'\nauth_port = {}\nacct_port = 0\nsecret = '{SECRET}'\n\
          [coa]\nlisten = ['{own}:3799']\n[[coa_client]]\naddress = '{ip}'\nsecret = '{SECRET}'\n",
-        radius.port
+        radius.access.port()
     );
     (radius, next_lns::start(cluster, &sections))
 }

@@ -1,18 +1,13 @@
-//! A mock LNS that accepts calls but runs no PPP, and a mock RADIUS server that gives the same reply to every
-//! user. Each runs on a thread.
+//! A mock LNS that accepts calls but runs no PPP. It runs on a thread.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use holdfast_aaa::radius::{Builder, verify_request};
-use holdfast_config::radius_attributes::dictionary::Code;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::message::Message;
 use holdfast_protocol::{Connection, Event, Secret, Settings, TunnelId};
-
-use crate::mock_radius::SECRET;
 
 const POLL: Duration = Duration::from_millis(2);
 
@@ -109,35 +104,5 @@ impl MockLnsState {
                 let _ = socket.send_to(&datagram, *peer);
             }
         }
-    }
-}
-
-/// A mock RADIUS server that accepts every login. Its thread ends on drop.
-pub struct AcceptAllRadius {
-    pub port: u16,
-    _alive: Arc<()>,
-}
-
-impl AcceptAllRadius {
-    pub fn start(ip: &str, fill: impl Fn(&mut Builder) + Send + 'static) -> Self {
-        let socket = UdpSocket::bind((ip, 0)).expect("a loopback address");
-        socket.set_read_timeout(Some(10 * POLL)).expect("a timeout");
-        let (port, alive) = (socket.local_addr().expect("it is bound").port(), Arc::new(()));
-        let is_alive = Arc::downgrade(&alive);
-        std::thread::spawn(move || {
-            let mut buffer = [0; 4096];
-            while is_alive.strong_count() > 0 {
-                let Ok((length, from)) = socket.recv_from(&mut buffer) else {
-                    continue;
-                };
-                let request = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the right secret");
-                let mut reply = Builder::new(Code::ACCESS_ACCEPT, request.id());
-                fill(reply.message_authenticator());
-                let reply = reply.finish_reply(SECRET.as_bytes(), &request.authenticator());
-                // The node may be gone.
-                let _ = socket.send_to(&reply.expect("it fits"), from);
-            }
-        });
-        Self { port, _alive: alive }
     }
 }

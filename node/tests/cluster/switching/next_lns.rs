@@ -15,7 +15,7 @@ use holdfast_lns::terminate_cause;
 use holdfast_protocol::Secret;
 use nix::sys::signal::Signal;
 
-use super::mocks::{AcceptAllRadius, MockLns};
+use super::mocks::MockLns;
 use super::sessions;
 use crate::fixture::{POOL, SECRET, TestCluster, text};
 use crate::mock_radius::{MockRadius, SECRET as RADIUS_SECRET, START, STOP};
@@ -53,32 +53,30 @@ pub fn lac(cluster: &TestCluster) -> ConnectedLac {
 
 /// A node whose RADIUS server switches every user to `endpoints`.
 struct TunnelSwitchWithRadius {
-    accounting: MockRadius,
-    _access: AcceptAllRadius,
+    radius: MockRadius,
     daemon: Process,
 }
 
 impl TunnelSwitchWithRadius {
     fn start(cluster: &TestCluster, endpoints: String, more: fn(&mut Builder)) -> Self {
         let (ip, own) = (cluster.address(0), cluster.address(4));
-        let accounting = MockRadius::start(&ip);
-        let access = AcceptAllRadius::start(&ip, move |reply| {
+        let radius = MockRadius::accepting_all(&ip, move |reply| {
             more(reply.tagged_octets(attribute::TUNNEL_SERVER_ENDPOINT, 1, endpoints.as_bytes()));
         });
         let sections = format!(
             "[aaa]\nforward = true\n\
              [[radius]]\naddress = \"{ip}\"\nauth_port = {}\nacct_port = {}\nsecret = \"{RADIUS_SECRET}\"\n\
              [coa]\nlisten = [\"{own}:3799\"]\n[[coa_client]]\naddress = \"{ip}\"\nsecret = \"{RADIUS_SECRET}\"\n",
-            access.port,
-            accounting.accounting.port()
+            radius.access.port(),
+            radius.accounting.port()
         );
-        Self { accounting, _access: access, daemon: start(cluster, &sections) }
+        Self { radius, daemon: start(cluster, &sections) }
     }
 
     /// Waits for the Stop of the first session.
     fn terminate_cause(&self, caller: &mut ConnectedLac) -> Option<u32> {
-        caller.until("the Stop is sent", |_| !self.accounting.records(STOP).is_empty());
-        self.accounting.records(STOP)[0].number(attribute::ACCT_TERMINATE_CAUSE)
+        caller.until("the Stop is sent", |_| !self.radius.records(STOP).is_empty());
+        self.radius.records(STOP)[0].number(attribute::ACCT_TERMINATE_CAUSE)
     }
 }
 
@@ -236,7 +234,7 @@ fn coa_sets_a_persistent_timeout_but_no_rate_on_a_switched_session() {
     let mut node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
     let mut caller = lac(&cluster);
     caller.place_call(1);
-    caller.until("the Start is sent", |_| !node.accounting.records(START).is_empty());
+    caller.until("the Start is sent", |_| !node.radius.records(START).is_empty());
     let rate_limit = request(&cluster, Code::COA_REQUEST, |request| {
         request.vendor(MIKROTIK, MIKROTIK_RATE_LIMIT, b"1M/1M")
     });
@@ -256,7 +254,7 @@ fn a_disconnect_request_ends_both_calls_as_an_admin_reset() {
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
     let mut caller = lac(&cluster);
     let call = caller.place_call(1);
-    caller.until("the Start is sent", |_| !node.accounting.records(START).is_empty());
+    caller.until("the Start is sent", |_| !node.radius.records(START).is_empty());
     let answer = request(&cluster, Code::DISCONNECT_REQUEST, |request| request);
     assert_eq!(answer, (Code::DISCONNECT_ACK, None));
     assert_eq!(node.terminate_cause(&mut caller), Some(terminate_cause::ADMIN_RESET));
@@ -274,7 +272,7 @@ fn a_subscriber_who_hangs_up_is_accounted_as_a_user_request() {
     let node = TunnelSwitchWithRadius::start(&cluster, lns.address.to_string(), |_| {});
     let mut caller = lac(&cluster);
     let call = caller.place_call(1);
-    caller.until("the Start is sent", |_| !node.accounting.records(START).is_empty());
+    caller.until("the Start is sent", |_| !node.radius.records(START).is_empty());
     let before = cluster.counter(4, "control_received_total");
     let terminate_request = vec![0xff, 0x03, 0xc0, 0x21, 5, 1, 0, 4];
     let subscriber = caller.lac.line.calls.get_mut(&call).expect("it was placed");

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use holdfast_host::command::current_executable;
+use holdfast_host::wait;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -490,25 +491,10 @@ impl ChaosFixture {
 
     /// Waits until the cluster is settled; see [`ParsedClusterStatus::is_settled`].
     pub fn wait_settled(&self) -> Result<()> {
-        if !self.is_cluster() {
-            return Ok(());
-        }
-        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
-        loop {
-            let view = self.bed.cluster_view();
-            let whole =
-                |view: &ParsedClusterStatus| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
-            if view.as_ref().is_ok_and(whole) {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                return Err(Error::Unmet(format!(
-                    "the cluster does not agree within {} s: {view:?}",
-                    CONVERGENCE_TIMEOUT.as_secs()
-                )));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let whole = |view: ParsedClusterStatus| view.nodes.len() == self.bed.nodes.len() && view.is_settled();
+        wait::wait_until("the cluster agrees", CONVERGENCE_TIMEOUT, || {
+            Ok(!self.is_cluster() || self.bed.cluster_view().is_ok_and(whole))
+        })
     }
 
     /// Checks all sessions, tunnels and logs, and returns the scenario's result.

@@ -4,9 +4,10 @@ use std::fs::{self, File};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::command::run;
+use holdfast_host::wait;
 use holdfast_management::api::types::SessionInfo;
 use holdfast_planted_bugs::table_panic;
 use nix::sys::signal::{Signal, kill};
@@ -23,6 +24,7 @@ use crate::daemon::Daemon;
 use crate::http::get;
 use crate::namespace::Namespace;
 use crate::node_config::{self, Settings};
+use crate::node_handle::NodeHandle;
 use crate::process::ProcessGroup;
 use crate::server::{DELEGATED_POOL, LINK_POOL};
 
@@ -34,7 +36,6 @@ const ALIVE: &str = "alive";
 const MAX_BEHIND: u64 = 500;
 /// How long a killed daemon and its parent process may take to exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A subscriber with a fixed address and a network behind it. Both are routed and announced only while its
 /// session is up.
@@ -124,7 +125,7 @@ pub struct Node {
     /// `holdfast anycast watch`, which starts and stops with BIRD, not with the daemon.
     watch: Option<ProcessGroup>,
     template: NodeTemplate,
-    config: PathBuf,
+    handle: NodeHandle,
     /// The directory whose files activate this node's [`process_faults`].
     fault_dir: PathBuf,
     pub namespace: Namespace,
@@ -200,6 +201,14 @@ impl ParsedClusterStatus {
     }
 }
 
+impl std::ops::Deref for Node {
+    type Target = NodeHandle;
+
+    fn deref(&self) -> &NodeHandle {
+        &self.handle
+    }
+}
+
 impl Node {
     /// Writes the configuration, with the cluster's `sections`, but starts nothing.
     ///
@@ -232,7 +241,7 @@ impl Node {
             speaker: None,
             watch: None,
             template: common.clone(),
-            config,
+            handle: NodeHandle::new(&common.program, &config, &dir.join("log")),
             fault_dir,
             namespace,
         };
@@ -242,7 +251,7 @@ impl Node {
 
     /// Sets the binary for the next start.
     pub fn set_program(&mut self, program: &Path) {
-        self.template.program = program.to_owned();
+        self.handle.program = program.to_owned();
         self.daemon.set_program(program);
     }
 
@@ -295,18 +304,12 @@ impl Node {
             self.template.starts_with_0_1 && UNKNOWN_IN_0_1.iter().any(|key| line.starts_with(key))
         };
         let known: String = text.split_inclusive('\n').filter(|line| !is_unknown(line)).collect();
-        Ok(node_config::write(&self.config, &known)?)
+        Ok(node_config::write(&self.config_file(), &known)?)
     }
 
     /// Changes the text of the configuration, and reloads it.
     pub fn reconfigure(&self, change: impl FnOnce(String) -> String) -> Result<()> {
-        self.edit_configuration(change)?;
-        self.run_cli(&["reload"]).map(drop)
-    }
-
-    /// Changes the text of the configuration for the next start.
-    pub fn edit_configuration(&self, change: impl FnOnce(String) -> String) -> Result<()> {
-        Ok(fs::write(&self.config, change(fs::read_to_string(&self.config)?))?)
+        Ok(self.reload(change)?)
     }
 
     /// Starts the process and waits until it answers; BIRD too, if it does not run.
@@ -326,22 +329,10 @@ impl Node {
         self.template.faults.set_process(self.id, pid, self.fault_dir.clone());
     }
 
-    /// The control socket.
-    pub fn socket(&self) -> PathBuf {
-        self.config.with_file_name("holdfast.sock")
-    }
-
     /// Waits until the daemon answers on its control socket.
     pub fn wait_ready(&mut self) -> Result<()> {
         self.daemon.wait_listening()?;
-        let deadline = Instant::now() + START_TIMEOUT;
-        while let Err(error) = self.run_cli(&["status"]) {
-            if Instant::now() > deadline {
-                return Err(Error::Unmet(format!("{error}\n{}", self.daemon.tail())));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+        wait::wait_until("the node answers", START_TIMEOUT, || Ok(self.run_cli(&["status"]).is_ok()))
     }
 
     pub fn start_speaker(&mut self) -> Result<()> {
@@ -366,10 +357,10 @@ impl Node {
     fn start_watch(&self) -> Result<ProcessGroup> {
         let log = self.template.dir.join(format!("n{}.watch.log", self.id));
         let log = File::options().create(true).append(true).open(log)?;
-        let mut command = self.namespace.command(&self.template.program);
+        let mut command = self.namespace.command(&self.program);
         command
             .args(["anycast", "watch", "--config"])
-            .arg(&self.config)
+            .arg(self.config_file())
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
@@ -377,9 +368,7 @@ impl Node {
     }
 
     fn speaker_configuration(&self) -> Result<String> {
-        let mut command = std::process::Command::new(&self.template.program);
-        command.args(["anycast", "bird-config", "--config"]).arg(&self.config);
-        Ok(run(&mut command)?)
+        Ok(run(&mut self.command(&["anycast", "bird-config"]))?)
     }
 
     /// Kills BIRD and the watch process without a BGP shutdown.
@@ -422,7 +411,7 @@ impl Node {
 
     /// Deletes the data directory, to simulate a lost disk.
     pub fn lose_data(&self) -> Result<()> {
-        Ok(fs::remove_dir_all(self.config.with_file_name("data"))?)
+        Ok(fs::remove_dir_all(self.config_file().with_file_name("data"))?)
     }
 
     /// Waits for a process that was killed.
@@ -502,33 +491,24 @@ impl Node {
 
     /// Runs a `holdfast` command with `--json` and returns the parsed output.
     pub fn run_cli(&self, arguments: &[&str]) -> Result<serde_json::Value> {
-        let mut command = std::process::Command::new(&self.template.program);
-        command.args(arguments).arg("--json").arg("--config").arg(&self.config);
-        let text = run(&mut command)?;
-        serde_json::from_str(&text)
-            .map_err(|error| Error::Unmet(format!("{arguments:?}: {error} in {text:?}")))
+        Ok(self.json(arguments)?)
     }
 
     /// Waits for this node's turn in a rolling restart.
     pub fn wait_for_turn(&self) -> Result<()> {
-        let mut command = std::process::Command::new(&self.template.program);
-        run(command.args(["cluster", "turn", "--config"]).arg(&self.config))?;
-        Ok(())
+        Ok(run(&mut self.command(&["cluster", "turn"])).map(drop)?)
     }
 
     /// The tunnels that this node owns.
     pub fn tunnels(&self) -> Result<Vec<TunnelInfo>> {
-        let value = self.run_cli(&["tunnels"])?;
-        let tunnels: Vec<TunnelInfo> =
-            serde_json::from_value(value).map_err(|error| Error::Unmet(format!("tunnels: {error}")))?;
+        let tunnels: Vec<TunnelInfo> = self.json(&["tunnels"])?;
         let own = |tunnel: &TunnelInfo| tunnel.owner == 0 || tunnel.owner == u64::from(self.id);
         Ok(tunnels.into_iter().filter(own).collect())
     }
 
     /// Returns all sessions in this node's table, regardless of owner.
     pub fn sessions(&self) -> Result<Vec<SessionInfo>> {
-        let value = self.run_cli(&["sessions"])?;
-        serde_json::from_value(value).map_err(|error| Error::Unmet(format!("sessions: {error}")))
+        Ok(self.json(&["sessions"])?)
     }
 
     /// The node's own routes for `prefix` in the kernel, as `ip` prints them.
@@ -547,8 +527,7 @@ impl Node {
 
     /// Returns this node's cluster status.
     pub fn cluster_view(&self) -> Result<ParsedClusterStatus> {
-        let value = self.run_cli(&["cluster", "status"])?;
-        serde_json::from_value(value).map_err(|error| Error::Unmet(format!("cluster status: {error}")))
+        Ok(self.json(&["cluster", "status"])?)
     }
 }
 

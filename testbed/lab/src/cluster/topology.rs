@@ -19,7 +19,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use holdfast_host::wait;
 
 use self::foreign_node::NonMemberHost;
 use self::network::{connect, host, link_routers, prepare_ipv6};
@@ -265,14 +267,9 @@ impl ChaosLab {
     /// Waits until the nodes of a new cluster own equally many tunnel groups, so that no rebalancing happens
     /// during a scenario.
     fn wait_balanced(&self) -> Result<()> {
-        let deadline = Instant::now() + CONVERGENCE_TIMEOUT;
-        while self.nodes.len() > 1 && !self.cluster_view()?.is_balanced() {
-            if Instant::now() > deadline {
-                return Err(Error::Unmet(format!("the shares are uneven: {:?}", self.cluster_view()?)));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+        wait::wait_until("the shares are even", CONVERGENCE_TIMEOUT, || {
+            Ok(self.nodes.len() <= 1 || self.cluster_view()?.is_balanced())
+        })
     }
 
     /// Returns a node's cluster configuration for the given members.

@@ -8,6 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
+use holdfast_host::wait;
+
 use serde::Serialize;
 
 use self::customer::{Customer, Downloads, address};
@@ -190,15 +192,8 @@ fn wait_for_lines(customer: &Customer<'_>, state: &str, lines: usize) -> Result<
     waited.map_err(|error| format!("{error}\n{text}").into())
 }
 
-fn wait_for(what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
-    let start = Instant::now();
-    while !is_done()? {
-        if start.elapsed() > TIMEOUT {
-            return Err(format!("timed out: {what}").into());
-        }
-        thread::sleep(Duration::from_millis(100));
-    }
-    Ok(())
+fn wait_for(what: &str, is_done: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait::wait_until(what, TIMEOUT, is_done)
 }
 
 impl fmt::Display for Case {

@@ -6,7 +6,6 @@ use std::net::Ipv6Addr;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::node_api;
 use holdfast_lab::node_config::NodeUnderTest;
 use ipnet::Ipv6Net;
 
@@ -54,7 +53,7 @@ pub fn move_to_ipv6<'a>(
     members: impl IntoIterator<Item = &'a mut LoopSubscriber>,
     node: &NodeUnderTest,
 ) -> Result<()> {
-    let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
+    let sessions = node.sessions()?;
     let prefixes = sessions.iter().filter_map(|session| {
         let prefix: Ipv6Net = session.link_prefix.as_ref()?.parse().ok()?;
         Some(((session.tunnel_id, session.session_id), prefix))
@@ -77,7 +76,7 @@ pub fn fast_path_packets(server: &Server) -> Result<Option<u64>> {
     let Server::Holdfast(node) = server else {
         return Ok(None);
     };
-    let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
+    let status = node.status()?;
     let Some(fast) = status.fast_path else {
         return Ok(None);
     };

@@ -118,7 +118,7 @@ impl Run {
             return Err(format!("`why` does not name the nodes:\n{why}").into());
         }
         for member in &self.bed.members {
-            let status = node_api::status(&member.node.socket())?;
+            let status = member.node.status()?;
             let counted =
                 ["rates_divided_total", "fast_path_total"].map(|name| node_api::counter(&status, name) > 0);
             if counted != [true, has_fast_path] {

@@ -80,7 +80,7 @@ impl ServerUnderTest {
     /// The texts of the problems that the first running node reports.
     pub fn problems(&self) -> Result<Vec<String>> {
         let node = self.bed.nodes.values().find(|node| node.pid().is_some()).ok_or("no node runs")?;
-        let status = holdfast_lab::node_api::status(&node.socket())?;
+        let status = node.status()?;
         Ok(status.conditions.into_iter().filter(|it| it.code != "unsupervised").map(|it| it.text).collect())
     }
 

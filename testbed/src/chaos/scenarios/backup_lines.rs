@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_host::apt::install_missing;
 use holdfast_host::command::{current_executable, run};
+use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, CORE};
@@ -26,7 +27,6 @@ const CUSTOMERS: u32 = 5_000;
 /// Longer than a line may be quiet.
 const OBSERVATION_TIME: Duration = Duration::from_secs(15);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// One second of a download.
 const PROGRESS_BYTES: u64 = 125_000;
 
@@ -240,13 +240,6 @@ fn wait(
     mut holds: impl FnMut(&ChaosFixture) -> Result<bool>,
 ) -> Result<Duration> {
     let began = Instant::now();
-    loop {
-        match holds(fixture) {
-            Ok(true) => return Ok(began.elapsed()),
-            last if began.elapsed() > WAIT_TIMEOUT => {
-                return Err(Error::Unmet(format!("timed out: {what}: {last:?}")));
-            }
-            _ => std::thread::sleep(POLL_INTERVAL),
-        }
-    }
+    wait::wait_for(what, WAIT_TIMEOUT, || Ok(holds(fixture)), |last| matches!(last, Ok(true)))
+        .map(|_| began.elapsed())
 }

@@ -1,8 +1,9 @@
 //! Scenarios with a degraded node: one that has lost its link to the core or the LACs, or is frozen with
 //! SIGSTOP. The routers have no direct link, so they cannot route around the failure.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::topology::{ANYCAST, ChaosLab, POOL};
@@ -21,7 +22,6 @@ const BEYOND_LAC_TIMEOUT: Duration = Duration::from_secs(40);
 const LINK_DOWN_DELAY: Duration = Duration::from_secs(1);
 /// How long a node may take to report that its reachability is restored.
 const REACHABILITY_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The node that owns the most groups (sets of tunnels that move together) loses its link to the core. Then
 /// all nodes do, because the core router restarts.
@@ -167,18 +167,11 @@ pub(super) fn undrain_when_reachable(fixture: &mut ChaosFixture, victim: u8) -> 
 }
 
 fn wait_reachable(bed: &ChaosLab, victim: u8) -> Result<()> {
-    let deadline = Instant::now() + REACHABILITY_TIMEOUT;
-    loop {
-        let member = member(bed, victim)?;
-        if !member.no_way_to_lacs && !member.no_way_to_core {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            return Err(Error::Unmet(format!(
-                "its links are back, and {} s later: {member:?}",
-                REACHABILITY_TIMEOUT.as_secs()
-            )));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    wait::wait_for(
+        "the node notices that its links are back",
+        REACHABILITY_TIMEOUT,
+        || member(bed, victim),
+        |it| !it.no_way_to_lacs && !it.no_way_to_core,
+    )
+    .map(drop)
 }

@@ -7,7 +7,8 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_host::wait;
+use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::Node;
@@ -25,7 +26,6 @@ const ROUND: Duration = Duration::from_secs(2);
 /// Allows for the audit after an outage, which uses LCP echoes to find the calls that were cleared meanwhile.
 /// With the default keepalives it takes three minutes.
 const TIMEOUT: Duration = Duration::from_secs(260);
-const POLL: Duration = Duration::from_millis(200);
 const FAST_AUDIT: &str = "\n[ppp]\necho_interval = \"2s\"\n";
 const SHORT_ISOLATION: &str = "[cluster]\nisolation_limit = 60\n";
 
@@ -244,14 +244,7 @@ fn wait_for(
     what: &str,
     mut holds: impl FnMut(&mut ChaosFixture) -> Result<bool>,
 ) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while !holds(fixture)? {
-        if Instant::now() > deadline {
-            return Err(Error::Unmet(format!("timed out waiting for {what}")));
-        }
-        sleep(POLL);
-    }
-    Ok(())
+    wait::wait_until(what, TIMEOUT, || holds(fixture))
 }
 
 fn unix_s() -> i64 {

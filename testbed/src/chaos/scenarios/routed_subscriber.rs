@@ -1,8 +1,9 @@
 //! Scenario: a subscriber (the "site") with a fixed address and a routed network, both outside all pools.
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 
@@ -13,7 +14,6 @@ const BLOCKS: [&str; 2] = ["203.0.113.0/24", "198.51.100.0/24"];
 /// A host of the site.
 const HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);
 const ROUTES_TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub fn routed_network(fixture: &mut ChaosFixture) -> Result<()> {
     let client = fixture.redial_as(SITE, &[])?;
@@ -87,19 +87,8 @@ fn wait_for_routes(
     what: &str,
     fits: impl Fn(&[u8]) -> bool,
 ) -> Result<Vec<u8>> {
-    let deadline = Instant::now() + ROUTES_TIMEOUT;
-    loop {
-        let hops = networks.map(|network| fixture.bed.nodes_for(network));
-        let [first, second] = hops;
-        let (first, second) = (first?, second?);
-        if fits(&first) && fits(&second) {
-            return Ok(first);
-        }
-        if Instant::now() > deadline {
-            return Err(Error::Unmet(format!("timed out waiting for {what}: {first:?} and {second:?}")));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    let hops = || Ok([fixture.bed.nodes_for(networks[0])?, fixture.bed.nodes_for(networks[1])?]);
+    wait::wait_for(what, ROUTES_TIMEOUT, hops, |hops| hops.iter().all(|it| fits(it))).map(|[first, _]| first)
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {

@@ -4,9 +4,10 @@
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_cluster::Timers;
+use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::excuses::Excuse;
 use holdfast_lab::cluster::fixture::ChaosFixture;
@@ -32,7 +33,6 @@ const LONG_PAUSES: (u64, u64) = (2_000, 4_000);
 const ROUND_TRIP: Duration = Duration::from_millis(150);
 /// The cluster may take this long to react or to recover.
 const REACTION_TIMEOUT: Duration = Duration::from_secs(300);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Throttles a follower, then the leader. Each must lose its tunnel groups and its traffic, and get them back
 /// after recovering.
@@ -271,15 +271,5 @@ fn wait_for(
     what: &str,
     condition: impl Fn(&ParsedClusterStatus) -> bool,
 ) -> Result<()> {
-    let deadline = Instant::now() + REACTION_TIMEOUT;
-    loop {
-        let view = fixture.bed.cluster_view();
-        if view.as_ref().is_ok_and(&condition) {
-            return Ok(());
-        }
-        if Instant::now() > deadline {
-            return Err(Error::Unmet(format!("timed out waiting for {what}: {view:?}")));
-        }
-        sleep(POLL_INTERVAL);
-    }
+    wait::wait_until(what, REACTION_TIMEOUT, || Ok(fixture.bed.cluster_view().as_ref().is_ok_and(&condition)))
 }

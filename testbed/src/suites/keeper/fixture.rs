@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::Path;
-use std::thread::{scope, sleep};
+use std::thread::scope;
 use std::time::{Duration, Instant};
 
 use holdfast_host::command::run;
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_api;
@@ -61,13 +62,8 @@ pub fn wait_for(what: &str, condition: impl FnMut() -> Result<bool>) -> Result<(
     wait_within(TIMEOUT, what, condition)
 }
 
-pub fn wait_within(limit: Duration, what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> {
-    let until = Instant::now() + limit;
-    while !condition()? {
-        expect_that(Instant::now() < until, || format!("timed out waiting for {what}"))?;
-        sleep(Duration::from_millis(20));
-    }
-    Ok(())
+pub fn wait_within(limit: Duration, what: &str, condition: impl FnMut() -> Result<bool>) -> Result<()> {
+    wait::wait_until(what, limit, condition)
 }
 
 impl<'a> Node<'a> {
@@ -86,7 +82,7 @@ impl<'a> Node<'a> {
 
     pub fn wait_for_keeper(&self) -> Result<()> {
         wait_for("two NICs and a keeper", || {
-            let fast = node_api::status(&self.inner.socket()).ok().and_then(|status| status.fast_path);
+            let fast = self.inner.status().ok().and_then(|status| status.fast_path);
             Ok(fast.is_some_and(|fast| fast.interfaces.len() == 2 && fast.linger_s > 0))
         })
     }
@@ -132,7 +128,7 @@ impl<'a> Node<'a> {
 
     /// Returns the number of packets that this process has dropped for `reason`.
     pub fn drops(&self, reason: &str) -> Result<u64> {
-        let status = node_api::status(&self.inner.socket()).map_err(Error::unmet)?;
+        let status = self.inner.status()?;
         Ok(node_api::drops(&status, reason))
     }
 }
@@ -205,7 +201,7 @@ impl<'a> KeeperFixture<'a> {
     pub fn expect_exact_counters(&mut self) -> Result<()> {
         let lost = self.sessions.lost()?;
         expect_that(lost == 0, || format!("{lost} sessions were lost"))?;
-        let listed = node_api::sessions(&self.node.inner.socket()).map_err(Error::unmet)?;
+        let listed = self.node.inner.sessions()?;
         let counted = listed.iter().map(|one| {
             let counts = [one.rx_packets, one.rx_octets, one.tx_packets, one.tx_octets];
             ((one.tunnel_id, one.session_id), counts)
@@ -225,7 +221,7 @@ impl<'a> KeeperFixture<'a> {
 }
 
 fn dial(node: &Node<'_>, count: u32) -> Result<EstablishedSessions> {
-    wait_for("the node to start", || Ok(node_api::sessions(&node.inner.socket()).is_ok()))?;
+    wait_for("the node to start", || Ok(node.inner.sessions().is_ok()))?;
     let layout = SessionLayout { is_v3: false, lacs: LACS, tunnels: 100, sessions: count, ipv6: false };
     let mut sessions = EstablishedSessions::prepare(node.bed, layout)?;
     sessions.dial(count).map(|()| sessions)

@@ -6,9 +6,9 @@ use std::process::Command;
 
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
+use holdfast_lab::cleanup;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::node_config::Settings;
-use holdfast_lab::{cleanup, node_api};
 use tempfile::TempDir;
 
 use super::FEW_SESSIONS;
@@ -63,7 +63,7 @@ pub fn removed(program: &Path) -> Result<()> {
             let mut before = None;
             wait_for("packets to take the slow path", || {
                 fixture.stream.round();
-                let status = node_api::status(&fixture.node.inner.socket()).map_err(Error::unmet)?;
+                let status = fixture.node.inner.status()?;
                 let now = status.fast_path.map(|fast| fast.packets);
                 Ok(std::mem::replace(&mut before, now) == now)
             })?;

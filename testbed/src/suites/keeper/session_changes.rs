@@ -4,11 +4,11 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use holdfast_host::{Error, Result};
+use holdfast_host::Result;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::SECRET;
 use holdfast_lab::node_config::Settings;
-use holdfast_lab::{node_api, radclient};
+use holdfast_lab::radclient;
 
 use super::FEW_SESSIONS;
 use super::fixture::{KeeperFixture, Node, build_topology, settings};
@@ -33,7 +33,7 @@ pub fn under_load(program: &Path) -> Result<()> {
                 RATES.iter().flat_map(|rate| addresses.iter().map(move |address| (*address, *rate)));
             requests.try_for_each(|(address, rate)| set_rate(node, address, rate))
         })?;
-        let listed = node_api::sessions(&fixture.node.inner.socket()).map_err(Error::unmet)?;
+        let listed = fixture.node.inner.sessions()?;
         let changed = listed.iter().filter(|one| one.rate_down_bits_per_second == RATES[1]).count();
         expect_that(changed == CHANGED, || format!("{changed} sessions have their new rate limit"))?;
         fixture.without_loss("a packet trace of one subscriber", |node| {

@@ -116,7 +116,7 @@ impl ScriptedV3Lac {
     fn wait_for_circuit(&mut self, node: &NodeUnderTest, is_active: bool) -> Result<()> {
         retry(|| {
             self.exchange();
-            let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
+            let sessions = node.sessions()?;
             let open = sessions.iter().filter(|session| session.state == "open");
             let shown: Vec<_> =
                 open.filter_map(|session| Some(session.pseudowire.as_ref()?.circuit_active)).collect();
@@ -158,7 +158,7 @@ pub fn across_a_restart(program: &Path) -> Result<()> {
     peer.wait_for_circuit(&node, false)?;
     retry(|| {
         let is_answered = peer.gets_echo();
-        let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
+        let status = node.status()?;
         expect_that(!is_answered && node_api::drops(&status, "circuit_down") > 0, || {
             "V-40: frames are not held back".to_owned()
         })

@@ -104,7 +104,7 @@ fn ping(bed: &NamespacePair, from: usize, site: usize, options: &str) -> Result<
 }
 
 fn sessions(node: &NodeUnderTest) -> Result<Vec<(u16, u16, u32)>> {
-    let sessions = node_api::sessions(&node.socket()).map_err(Error::unmet)?;
+    let sessions = node.sessions()?;
     let mut ids: Vec<_> =
         sessions.iter().map(|info| (info.tunnel_id, info.session_id, info.peer_session_id)).collect();
     ids.sort_unstable();
@@ -112,7 +112,7 @@ fn sessions(node: &NodeUnderTest) -> Result<Vec<(u16, u16, u32)>> {
 }
 
 fn expect_tunnels(node: &NodeUnderTest) -> Result<()> {
-    let tunnels = node_api::tunnels(&node.socket()).map_err(Error::unmet)?;
+    let tunnels = node.tunnels()?;
     let tunnels = tunnels.iter().filter(|info| info.version == 3);
     let mut found: Vec<_> = tunnels
         .map(|info| format!("{} {}", info.transport, info.digest.as_deref().unwrap_or("none")))
@@ -126,9 +126,7 @@ fn expect_tunnels(node: &NodeUnderTest) -> Result<()> {
 /// Waits for further control messages, of which neither node may refuse any.
 fn expect_accepted_messages(nodes: &[NodeUnderTest; 2]) -> Result<()> {
     let count = |name| -> Result<u64> {
-        let of = |node: &NodeUnderTest| {
-            Ok(node_api::counter(&node_api::status(&node.socket()).map_err(Error::unmet)?, name))
-        };
+        let of = |node: &NodeUnderTest| node.counter(name);
         nodes.iter().map(of).sum()
     };
     let wanted = count("control_received_total")? + 2 * SITES.len() as u64;
@@ -143,7 +141,7 @@ pub fn wrong_secret(program: &Path) -> Result<()> {
     // A raw socket on the node's own host also gets its own packets.
     run(&mut bed.call_from(&bed.far, SECRET, "--versions 3 --transport ip"))?;
     let output = printed(bed.call("a wrong one", "--versions 3 --timeout 2s"))?;
-    let status = node_api::status(&node.socket()).map_err(Error::unmet)?;
+    let status = node.status()?;
     let (refused, log) = (node_api::counter(&status, "control_digest_refused_total"), node.daemon.tail());
     expect_that(
         refused > 0 && log.contains("configure the same secret") && !output.contains("established"),

@@ -8,7 +8,6 @@ use std::time::Duration;
 use holdfast_host::command::run;
 use holdfast_host::{Error, Result};
 use holdfast_lab::namespace::Namespace;
-use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::FastPathStatus;
 use serde_json::Value;
@@ -66,7 +65,7 @@ impl Member {
 
     /// Returns the fast path status, or the default value if the node does not respond.
     pub fn fast_path(&self) -> FastPathStatus {
-        let status = node_api::status(&self.node.socket()).ok();
+        let status = self.node.status().ok();
         status.and_then(|status| status.fast_path).unwrap_or_default()
     }
 

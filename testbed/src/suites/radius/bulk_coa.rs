@@ -13,7 +13,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::load_generator::{
     AllowedAuthMethods, Command, LoadGeneratorConfig, SessionState, Simulator,
 };
-use holdfast_lab::{freeradius, node_api, radclient};
+use holdfast_lab::{freeradius, radclient};
 use holdfast_management::api::SessionInfo;
 
 use super::Test;
@@ -160,7 +160,7 @@ fn connect_subscribers(fixture: &RadiusFixture, subscribers: u32) -> Result<Simu
 }
 
 fn sessions(fixture: &RadiusFixture) -> Result<Vec<SessionInfo>> {
-    node_api::sessions(&fixture.node.socket()).map_err(Error::unmet)
+    fixture.node.sessions()
 }
 
 /// Returns the unique downstream rate of a `lineN` user in bit/s, or `None` for other users.

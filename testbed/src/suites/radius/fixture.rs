@@ -9,7 +9,6 @@ use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{
     AllowedAuthMethods, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
 };
-use holdfast_lab::node_api;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::StatusReport;
 
@@ -116,7 +115,7 @@ impl RadiusFixture {
     }
 
     pub(super) fn status(&self) -> Result<StatusReport> {
-        node_api::status(&self.node.socket()).map_err(Error::unmet)
+        self.node.status()
     }
 
     /// Waits for a line in the node's log that contains all `parts`.

@@ -1,12 +1,12 @@
 //! Tests a prepaid data volume whose balance FreeRADIUS keeps with `sqlcounter`.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::load_generator::Command;
-use holdfast_lab::node_api;
 
 use super::Test;
 use super::accounting::{PING_OCTETS, hang_up, octets_of, ping, wait_for_record};
@@ -52,16 +52,12 @@ fn use_up(fixture: &RadiusFixture, radius: &FreeRadius) -> Result<()> {
 
 /// Waits until the server has confirmed the Start and Stop of this many sessions.
 fn wait_for_accounting(fixture: &RadiusFixture, sessions: u64) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while fixture.counter("accounting_delivered_total")? < 2 * sessions {
-        fixture.expect(Instant::now() < deadline, || "the Stop is confirmed".into())?;
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    Ok(())
+    let delivered = || fixture.counter("accounting_delivered_total");
+    wait::wait_for("the Stop is confirmed", TIMEOUT, delivered, |count| *count >= 2 * sessions).map(drop)
 }
 
 fn expect_limit(fixture: &RadiusFixture, bytes: u64) -> Result<()> {
-    let sessions = node_api::sessions(&fixture.node.socket()).map_err(Error::unmet)?;
+    let sessions = fixture.node.sessions()?;
     let quotas = sessions.iter().filter_map(|session| session.quota.as_ref());
     let limits = Vec::from_iter(quotas.map(|quota| quota.limits[0].limit_bytes));
     fixture.expect(limits == [bytes], || format!("a quota of {bytes} bytes: {sessions:?}"))

@@ -1,13 +1,13 @@
 //! Tests PPP authentication and tunnel authentication with a real client.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use holdfast_lab::Lab;
 use holdfast_lab::dialup::Xl2tpdClient;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
-use holdfast_lab::process::POLL;
 use holdfast_lab::server::{Server, Settings};
 
 use super::{connect, ping_host_behind, subscriber, with_daemon_log};
@@ -40,7 +40,7 @@ fn authenticated_by(image: &Image, auth: &'static [&'static str], in_log: &str) 
     with_daemon_log(&server, ping_host_behind(&guest))?;
     wait_until("pppd has answered a probe", || {
         let session = server.sessions().unwrap_or_default().pop().unwrap_or_default();
-        let shown = server.run_json(&["session", &session.user, "--json"]).unwrap_or_default();
+        let shown = server.json::<serde_json::Value>(&["session", &session.user]).unwrap_or_default();
         shown["diagnosis"]["quality"]["recent"]["replies"].as_u64() > Some(0)
     })
 }
@@ -103,12 +103,5 @@ fn wait_for_log(client: &Xl2tpdClient, file: &str, text: &str) -> Result<()> {
 
 /// Waits for a condition.
 fn wait_until(what: &str, holds: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + REFUSAL_TIMEOUT;
-    while !holds() {
-        if Instant::now() >= deadline {
-            return Err(Error::Timeout { what: what.to_owned(), after: REFUSAL_TIMEOUT });
-        }
-        std::thread::sleep(POLL);
-    }
-    Ok(())
+    wait::wait_until(what, REFUSAL_TIMEOUT, || Ok(holds()))
 }

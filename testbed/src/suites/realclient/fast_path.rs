@@ -1,9 +1,9 @@
 //! Tests the XDP fast path with a real client that has a filter and a high rate limit.
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::Result;
+use holdfast_host::wait;
 use holdfast_lab::capture::retry;
 use holdfast_lab::dialup::DialupSettings;
 use holdfast_lab::error::expect_that;
@@ -56,7 +56,7 @@ pub fn forwards_traffic(image: &Image) -> Result<()> {
     with_daemon_log(&server, ping_host_behind(&guest))?;
     wait_for_nics(&server)?;
     expect_transfers(&lab, &server, &guest, TRANSFER_BYTES)?;
-    let status = server.run_json(&["status", "--json", "--counters"])?;
+    let status = server.json::<serde_json::Value>(&["status", "--counters"])?;
     let fast = &status["fast_path"];
     let packets = fast["packets"].as_u64().unwrap_or_default();
     expect_that(fast["on"] == true && packets > MIN_FAST_PATH_PACKETS, || {
@@ -75,7 +75,7 @@ fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
     for direction in ["in", "out"] {
         lab.lns.ip(&format!("xfrm policy add {policy} dir {direction} action block"))?;
         retry(|| {
-            let fast = server.run_json(&["status", "--json"])?["fast_path"].to_string();
+            let fast = server.json::<serde_json::Value>(&["status"])?["fast_path"].to_string();
             expect_that(fast.contains("IPsec policies"), || fast.clone())
         })?;
         lab.lns.ip(&format!("xfrm policy delete {policy} dir {direction}"))?;
@@ -86,14 +86,9 @@ fn follow_ipsec_policies(lab: &Lab, server: &Server) -> Result<()> {
 
 /// Waits until the daemon has discovered both NICs, which are not configured explicitly.
 fn wait_for_nics(server: &Server) -> Result<()> {
-    let until = Instant::now() + NIC_TIMEOUT;
-    loop {
-        let status = server.run_json(&["status", "--json"])?;
-        let fast = &status["fast_path"];
-        if fast["interfaces"].as_array().is_some_and(|nics| nics.len() == 2) {
-            return Ok(());
-        }
-        expect_that(Instant::now() < until, || format!("{fast}\n{}", server.log()))?;
-        sleep(Duration::from_millis(200));
-    }
+    let fast_path = || Ok(server.json::<serde_json::Value>(&["status"])?["fast_path"].take());
+    wait::wait_for("the fast path has both NICs", NIC_TIMEOUT, fast_path, |it| {
+        it["interfaces"].as_array().is_some_and(|nics| nics.len() == 2)
+    })
+    .map(drop)
 }

@@ -95,7 +95,7 @@ pub fn host_of_the_lns(image: &Image) -> Result<()> {
     expect_that(ping.status != 0, || format!("the host's own address answers: {ping:?}"))?;
     with_daemon_log(&server, is_reached_from_the_host(&lab, image, &guest, interface.local))?;
     with_daemon_log(&server, guest.check(&format!("ping -c 2 -i 0.2 -W 2 {CORE_HOST_ADDRESS}")))?;
-    let status = server.run_json(&["status", "--counters", "--json"])?;
+    let status = server.json::<serde_json::Value>(&["status", "--counters"])?;
     let counters = status["counters"].as_array().into_iter().flatten();
     let counted =
         counters.filter(|row| row["labels"]["reason"] == "protected").filter_map(|row| row["value"].as_u64());

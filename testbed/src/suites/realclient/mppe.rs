@@ -118,7 +118,7 @@ fn expect_refusal(server: &Server, guest: &Guest, dialup: &DialupSettings, why: 
     let mut client = Xl2tpdClient::start(guest, dialup)?;
     client.dial()?;
     let result = retry(|| {
-        let history = server.run_json(&["why", &dialup.user, "--json"])?.to_string();
+        let history = server.json::<serde_json::Value>(&["why", &dialup.user])?.to_string();
         expect_that(history.contains(why), || format!("{why:?} is not in {history}\n{}", client.logs()))
     });
     with_daemon_log(server, result)?;

@@ -3,9 +3,10 @@
 
 use std::net::Ipv4Addr;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::command::current_executable;
+use holdfast_host::wait;
 use holdfast_host::{Error, Result};
 use holdfast_lab::capture::retry;
 use holdfast_lab::error::expect_that;
@@ -49,22 +50,10 @@ fn site(endpoint: Ipv4Addr, more: &str) -> Settings {
 
 /// Waits until the site is up, and returns its status.
 fn wait_up(server: &Server) -> Result<SiteInfo> {
-    let deadline = Instant::now() + UP_TIMEOUT;
-    loop {
-        let answer = server.run_json(&["sites", "--json"])?;
-        let sites: Vec<SiteInfo> = serde_json::from_value(answer.clone())
-            .map_err(|error| Error::unmet(format!("`holdfast sites --json`: {error} in {answer}")))?;
-        match sites.into_iter().next() {
-            Some(site) if site.state == "up" && !site.address.is_empty() => return Ok(site),
-            _ if Instant::now() > deadline => {
-                let log = server.log();
-                return Err(Error::unmet(format!(
-                    "the site-to-site tunnel does not come up: {answer}\n{log}"
-                )));
-            }
-            _ => thread::sleep(Duration::from_millis(100)),
-        }
-    }
+    let is_up = |sites: &Vec<SiteInfo>| {
+        sites.first().is_some_and(|site| site.state == "up" && !site.address.is_empty())
+    };
+    Ok(wait::wait_for("the site is up", UP_TIMEOUT, || server.json(&["sites"]), is_up)?.remove(0))
 }
 
 pub fn to_l2tpns(image: &Image) -> Result<()> {

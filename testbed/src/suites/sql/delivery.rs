@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use holdfast_host::Result;
-use holdfast_lab::node_api;
 
 use super::Test;
 use super::fixture::Row::{Closed, Open};
@@ -56,7 +55,7 @@ fn redials_and_failover(isp: &mut Isp) -> Result<()> {
     isp.expect_rows("%", &[Closed(bytes), Closed(0), Closed(last), Open, Closed(used), Open])?;
     isp.expect_leases(2)?;
     isp.until("the remaining volume", Some(VOLUME - used), |isp| {
-        let sessions = node_api::sessions(&isp.nodes[survivor].socket()).unwrap_or_default();
+        let sessions = isp.nodes[survivor].sessions().unwrap_or_default();
         Ok(sessions.iter().find_map(|session| Some(session.quota.as_ref()?.limits[0].limit_bytes)))
     })
 }

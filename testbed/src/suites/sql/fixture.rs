@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use holdfast_host::command::run;
 use holdfast_host::process::WAIT_TIMEOUT;
 use holdfast_host::{Error, Result};
+use holdfast_lab::cleanup;
 use holdfast_lab::freeradius::{ConfigEdit, FreeRadius, SECRET};
 use holdfast_lab::mariadb::MariaDb;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
-use holdfast_lab::{cleanup, node_api};
 use holdfast_management::api::StatusReport;
 
 use super::subscribers::{Carrier, PASSWORD};
@@ -137,7 +137,7 @@ impl Isp {
     /// Kills the node that owns a LAC's tunnel, and routes that node's packets to another one, which it returns.
     pub fn kill_owner(&mut self, carrier: usize) -> Result<usize> {
         let id = self.carriers[carrier].lac.lac.line.connection.peer().tunnel.expect("established").get();
-        let tunnels = node_api::tunnels(&self.nodes[carrier].socket()).map_err(Error::unmet)?;
+        let tunnels = self.nodes[carrier].tunnels()?;
         let owner =
             tunnels.iter().find(|tunnel| tunnel.tunnel_id == id).expect("listed").owner.get() as usize - 1;
         let survivor = (owner + 1) % self.nodes.len();
@@ -146,7 +146,7 @@ impl Isp {
     }
 
     pub fn status(&self, node: usize) -> Result<StatusReport> {
-        node_api::status(&self.nodes[node].socket()).map_err(Error::unmet)
+        self.nodes[node].status()
     }
 
     /// Whether any node has logged this text.

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::error::expect_that;
-use holdfast_lab::node_api;
 use holdfast_management::api::VrfStatus;
 
 use super::host_faults;
@@ -234,7 +233,7 @@ fn follow_check(member: &Member) -> Result<()> {
 }
 
 fn vrfs(member: &Member) -> Vec<VrfStatus> {
-    node_api::status(&member.node.socket()).map(|status| status.vrfs).unwrap_or_default()
+    member.node.status().map(|status| status.vrfs).unwrap_or_default()
 }
 
 pub fn wait_for_red(member: &Member, state: &str, has_state: fn(&VrfStatus) -> bool) -> Result<()> {
