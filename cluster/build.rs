@@ -18,28 +18,16 @@ const EXTENSIBLE: &[&str] = &[
     "commands.ExtensionChange",
     "commands.ExtensionChange.action",
     "commands.TunnelAnswer",
-    "records.AuditDue",
     "records.ControlRow",
     "records.EthernetRow",
-    "records.Expiry",
-    "records.ExtensionEntry",
     "records.FormatRow",
     "records.LineRateRow",
     "records.LineRatesRow",
-    "records.MultiLine",
-    "records.NasAttributes",
-    "records.NasSource",
-    "records.Vrf",
-    "records.RouteTags",
     "records.PseudowireRow",
     "records.Quota",
-    "records.ServiceSource",
-    "records.ServiceSources",
-    "records.GapCopies",
-    "records.Silence",
-    "records.TimersRow",
-    "records.UnequalDelays",
 ];
+/// This message of `records.proto` and all later ones are extensible too.
+const FIRST_EXTENSIBLE_RECORD: &str = "TimersRow";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto");
@@ -58,7 +46,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     let files = protox::compile(sources, dirs)?;
     let mut config = prost_build::Config::new();
-    for name in EXTENSIBLE {
+    let records =
+        files.file.iter().filter(|file| file.name() == "records.proto").flat_map(|file| &file.message_type);
+    let later = records.map(|message| message.name()).skip_while(|name| *name != FIRST_EXTENSIBLE_RECORD);
+    for name in
+        later.map(|name| format!("records.{name}")).chain(EXTENSIBLE.iter().copied().map(String::from))
+    {
         config.type_attribute(name, "#[non_exhaustive]");
     }
     config

@@ -6,8 +6,7 @@
 //! that it does not know. `apply` decodes only the values that its table version defines, so members that know
 //! different tags still hold the same table.
 //!
-//! To add an entry, define a message in `proto/records.proto`, list it in `build.rs`, and give it a tag in
-//! `known!`.
+//! To add an entry, append a message to `proto/records.proto`, and give it a tag in `known!`.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use holdfast_protocol::SessionId;
 use prost::Message;
 
 use crate::commands::{ExtensionChange, extension_change::Action};
-use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX};
+use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX, SERVICE_SOURCES_FROM};
 use crate::records::{
     AuditDue, Expiry, ExtensionEntry, GapCopies, MultiLine, NasAttributes, Quota, RouteTags, ServiceSource,
     ServiceSources, Silence, UnequalDelays, Vrf,
@@ -52,7 +51,10 @@ pub enum Undecodable {
 }
 
 macro_rules! known {
-    ($($tag:literal => $name:ident, mandatory: $mandatory:literal;)*) => {
+    ($($tag:literal => $name:ident, mandatory: $mandatory:literal $(, from_login_since: $since:expr)?;)*) => {
+        /// The tags of the optional entries that each login replaces, with the table version that can store them.
+        pub const FROM_LOGIN: &[(u32, u32)] = &[$($(($tag, $since),)?)*];
+
         $(impl Extension for $name {
             const TAG: u32 = $tag;
             const MANDATORY: bool = $mandatory;
@@ -79,7 +81,7 @@ known! {
     7 => Vrf, mandatory: true;
     8 => RouteTags, mandatory: false;
     9 => NasAttributes, mandatory: false;
-    10 => ServiceSources, mandatory: false;
+    10 => ServiceSources, mandatory: false, from_login_since: SERVICE_SOURCES_FROM;
     11 => GapCopies, mandatory: false;
 }
 

@@ -5,6 +5,7 @@ pub mod expiry;
 pub mod extension_changes;
 pub mod grant_row;
 pub mod ipsec;
+pub mod login_extensions;
 pub mod mppe;
 pub mod multi_line;
 pub mod netmask;

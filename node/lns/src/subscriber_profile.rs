@@ -42,8 +42,8 @@ pub struct SubscriberProfile {
     pub dns6: Vec<Ipv6Addr>,
     /// Rate limits, filters and MTU.
     pub service: ServiceSettings,
-    /// Where the values in `service` come from. Empty while the session table cannot store that.
-    pub sources: Vec<crate::rows::service_sources::Source>,
+    /// Further values to store with the session.
+    pub extensions: crate::rows::login_extensions::LoginExtensions,
     /// Session timeout in seconds, or 0 for none.
     pub session_timeout_s: u32,
     /// When the session ends at the latest, in seconds since 1970.

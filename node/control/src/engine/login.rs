@@ -3,6 +3,7 @@
 pub(super) mod authentication;
 pub mod authorization;
 pub(super) mod duplicate_logins;
+pub(super) mod extensions;
 pub(super) mod failed_logins;
 pub mod ignored_attribute_log;
 pub mod ipv6_prefixes;
@@ -10,7 +11,6 @@ pub(super) mod mppe;
 pub mod profile_and_network_checks;
 pub(super) mod renegotiation;
 mod route_tags;
-pub(super) mod service_sources;
 pub mod sessions_per_user;
 pub(super) mod shared_addresses;
 pub mod stale_session_and_stop_wait;

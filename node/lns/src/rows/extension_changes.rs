@@ -2,7 +2,8 @@
 
 use holdfast_cluster::records::{Expiry, MultiLine, Quota, RouteTags, Vrf};
 
-use super::service_sources::SourcesChange;
+use super::login_extensions::LoginExtensions;
+use super::service_sources::Source;
 use crate::session_change::SessionSettingsChange;
 use crate::subscriber_profile::SubscriberProfile;
 
@@ -27,7 +28,10 @@ impl<E> EntryChange<E> {
 pub struct ExtensionChanges {
     pub expiry: EntryChange<Expiry>,
     pub quota: EntryChange<Quota>,
-    pub sources: SourcesChange,
+    /// The sources of the settings that a CoA-Request has changed.
+    pub sources: Option<Vec<Source>>,
+    /// The values of a login, and whether the call has had an earlier one.
+    pub of_login: Option<(LoginExtensions, bool)>,
     pub multi_line: EntryChange<MultiLine>,
     pub vrf: EntryChange<Vrf>,
     pub route_tags: EntryChange<RouteTags>,
@@ -39,10 +43,8 @@ impl ExtensionChanges {
         Self {
             expiry: EntryChange::new(expiry(profile.expires_unix_s), had_login),
             quota: EntryChange::new(profile.quota.clone(), had_login),
-            sources: match had_login || !profile.sources.is_empty() {
-                true => SourcesChange::Replace(profile.sources.clone()),
-                false => SourcesChange::Keep,
-            },
+            sources: None,
+            of_login: Some((profile.extensions.clone(), had_login)),
             multi_line: EntryChange::new(profile.line.granted.clone(), had_login),
             vrf: EntryChange::new(profile.vrf.granted.clone(), had_login),
             route_tags: EntryChange::new(route_tags(profile), had_login),
@@ -60,10 +62,7 @@ impl ExtensionChanges {
 
     /// Like [`Self::of_coa`], with the sources of the new rates and filters.
     pub fn of_change(change: &SessionSettingsChange, quota: EntryChange<Quota>) -> Self {
-        Self {
-            sources: SourcesChange::Merge(change.sources.clone()),
-            ..Self::of_coa(change.expires_unix_s, quota)
-        }
+        Self { sources: Some(change.sources.clone()), ..Self::of_coa(change.expires_unix_s, quota) }
     }
 
     /// A CoA-Request without an expiry date keeps the current one.

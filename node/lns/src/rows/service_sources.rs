@@ -43,24 +43,18 @@ pub struct Source {
     pub policy: String,
 }
 
-/// What a new row does to the stored sources.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum SourcesChange {
-    #[default]
-    Keep,
-    /// A login sets everything.
-    Replace(Vec<Source>),
-    /// A CoA-Request leaves the other settings as they are.
-    Merge(Vec<Source>),
-}
-
-/// Returns the entry for `row`, with the first of the `sources` of each setting.
-pub fn to_entry(mut sources: Vec<Source>, row: &SessionRow) -> Option<ServiceSources> {
+/// Returns the entry for `row`, without the sources of filters that it no longer has.
+pub fn to_entry_for(mut sources: Vec<Source>, row: &SessionRow) -> Option<ServiceSources> {
     let filters = &row.ppp.as_ref()?.service.as_ref()?.filters;
     sources.retain(|source| match &source.setting {
         Setting::Filter(name) => filters.iter().any(|with_suffix| with_suffix.starts_with(name)),
         _ => true,
     });
+    to_entry(sources)
+}
+
+/// Returns the entry with the first of the `sources` of each setting.
+pub fn to_entry(mut sources: Vec<Source>) -> Option<ServiceSources> {
     sources.sort_by(|a, b| a.setting.cmp(&b.setting));
     sources.dedup_by(|a, b| a.setting == b.setting);
     (!sources.is_empty())

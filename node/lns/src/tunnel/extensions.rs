@@ -13,7 +13,7 @@ use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::proposals::InFlightProposal;
 use crate::reason::{self, SessionEndCause};
 use crate::rows::extension_changes::{EntryChange, ExtensionChanges};
-use crate::rows::service_sources::{self, SourcesChange};
+use crate::rows::service_sources;
 use crate::{Now, terminate_cause};
 
 /// The extension lists of a tunnel (under `None`) and of its sessions. Empty lists may be absent.
@@ -28,13 +28,16 @@ impl Tunnel {
     /// Returns an extension of a session or of the tunnel itself, including changes that are not accepted
     /// yet.
     pub fn extension<E: Extension>(&self, session: Option<SessionId>) -> Option<E> {
+        self.extension_list(session).get()
+    }
+
+    fn extension_list(&self, session: Option<SessionId>) -> Extensions {
         let stored = self.extensions.get(&session).cloned().unwrap_or_default();
         let proposed = self.proposals.pending().flat_map(|release| &release.extensions);
         proposed
             .chain(&self.extension_changes)
             .filter(|change| change.session() == session)
             .fold(stored, |list, change| list.after(change).unwrap_or(list))
-            .get()
     }
 
     /// Adds a change to the next proposal, so that it is committed together with the current or next input. The table
@@ -66,24 +69,19 @@ impl Tunnel {
     ) {
         self.change_entry(session, changes.expiry);
         self.change_entry(session, changes.quota);
-        self.change_sources(session, row, changes.sources);
+        if let Some((values, had_login)) = changes.of_login {
+            let stored = if had_login { self.extension_list(Some(session)) } else { Extensions::default() };
+            self.extension_changes
+                .extend(values.into_changes(&stored).map(|change| change.of_session(session)));
+        }
+        if let Some(mut sources) = changes.sources {
+            sources.extend(service_sources::of_entry(self.extension(Some(session)).unwrap_or_default()));
+            let entry = service_sources::to_entry_for(sources, row).map(Box::new);
+            self.change_entry(session, EntryChange::Replace(entry));
+        }
         self.change_entry(session, changes.multi_line);
         self.change_entry(session, changes.vrf);
         self.change_entry(session, changes.route_tags);
-    }
-
-    fn change_sources(&mut self, session: SessionId, row: &SessionRow, change: SourcesChange) {
-        let sources = match change {
-            SourcesChange::Keep => return,
-            SourcesChange::Replace(all) => all,
-            SourcesChange::Merge(new) => {
-                [new, service_sources::of_entry(self.extension(Some(session)).unwrap_or_default())].concat()
-            }
-        };
-        self.change_entry(
-            session,
-            EntryChange::Replace(service_sources::to_entry(sources, row).map(Box::new)),
-        );
     }
 
     fn change_entry<E: Extension>(&mut self, session: SessionId, change: EntryChange<E>) {

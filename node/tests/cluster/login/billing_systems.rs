@@ -11,8 +11,8 @@ use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
 use crate::fixture::TestCluster;
-use crate::mock_radius::SECRET;
 use crate::mock_radius::MockRadius;
+use crate::mock_radius::SECRET;
 use crate::switching::mocks::MockLns;
 use crate::switching::next_lns::{self, lac, request, until_why_contains};
 use crate::switching::sessions;

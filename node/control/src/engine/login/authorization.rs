@@ -128,7 +128,7 @@ fn apply_policies(
     span: &impl Fn() -> EnteredSpan,
 ) -> Result<(), LoginDenial> {
     let count = |unknown: &str| super::ignored_attribute_log::count_unknown_name(shared, unknown);
-    super::service_sources::record(shared, granted, Origin::User);
+    super::extensions::complete(shared, granted, Origin::User);
     let completed = shared.subscribers.policies.load().complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);

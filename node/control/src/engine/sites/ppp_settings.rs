@@ -57,7 +57,7 @@ pub fn grant(shared: &ControlPlaneState, name: &str) -> Result<AuthorizedLogin, 
         },
         ..SubscriberProfile::default()
     };
-    crate::engine::login::service_sources::record(shared, &mut profile, Origin::Site);
+    crate::engine::login::extensions::complete(shared, &mut profile, Origin::Site);
     let completed = shared.subscribers.policies.load().complete(&mut profile);
     let unknown = |error: holdfast_aaa::policy::UnknownPolicy| {
         LoginDenial::new("", Why::Misconfigured, error.to_string())
