@@ -1,5 +1,5 @@
-//! Compares the section "Code map" of ARCHITECTURE.md with the manifests: each crate has a row, and the row
-//! names exactly the crates of this workspace that the crate depends on. The compiler enforces the manifests.
+//! Compares the section "Code map" of ARCHITECTURE.md with the manifests: each crate has a row, and uses only
+//! crates that the diagram shows on lower lines. The compiler enforces the manifests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -39,30 +39,31 @@ struct Dependency {
 /// The differences between the page and the manifests.
 pub fn differences(workspace: &Path) -> Result<Vec<String>, String> {
     let page = fs::read_to_string(workspace.join(PAGE)).map_err(|error| format!("{PAGE}: {error}"))?;
-    Ok(compare(&documented(&page), &actual(workspace)?))
+    Ok(compare(&page, &actual(workspace)?))
 }
 
-fn compare(documented: &CrateDependencyMap, actual: &CrateDependencyMap) -> Vec<String> {
-    let directories: BTreeSet<&String> = documented.keys().chain(actual.keys()).collect();
-    let difference = |directory: &String| match (documented.get(directory), actual.get(directory)) {
-        (None, _) => Some(format!("{PAGE} has no row for the crate {directory}")),
-        (_, None) => Some(format!("{PAGE} has a row for {directory}, which is not a crate")),
-        (Some(row), Some(uses)) => {
-            (row != uses).then(|| format!("{directory} uses {uses:?}, but {PAGE} lists {row:?}"))
+fn compare(page: &str, actual: &CrateDependencyMap) -> Vec<String> {
+    let section = page.split("\n## ").find(|section| section.starts_with("Code map")).unwrap_or_default();
+    let rows =
+        BTreeSet::from_iter(section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()));
+    let layers =
+        Vec::from_iter(section.lines().filter_map(|line| Some(line.strip_prefix(' ')?.split_once('|')?.1)));
+    let depth = |path: &str| {
+        layers.iter().position(|layer| layer.split_whitespace().any(|name| Path::new(path).ends_with(name)))
+    };
+    let stale = rows.iter().filter(|row| !actual.contains_key(**row));
+    let mut found =
+        Vec::from_iter(stale.map(|row| format!("{PAGE} has a row for {row}, which is not a crate")));
+    for (directory, uses) in actual {
+        if !rows.contains(directory.as_str()) || depth(directory).is_none() {
+            found.push(format!("{PAGE} needs a row and a layer for the crate {directory}"));
         }
-    };
-    directories.into_iter().filter_map(difference).collect()
-}
-
-fn documented(page: &str) -> CrateDependencyMap {
-    let quoted =
-        |cell: &str| -> BTreeSet<String> { cell.split('`').skip(1).step_by(2).map(str::to_owned).collect() };
-    let row = |line: &str| match line.split(" | ").collect::<Vec<_>>()[..] {
-        [directory, _, uses] => Some((quoted(directory).pop_first()?, quoted(uses))),
-        _ => None,
-    };
-    let section = page.split("\n## ").find(|section| section.starts_with("Code map"));
-    section.into_iter().flat_map(str::lines).filter_map(row).collect()
+        let forbidden = uses.iter().filter(|used| depth(used) <= depth(directory));
+        found.extend(
+            forbidden.map(|used| format!("{directory} uses {used}, which {PAGE} does not show below it")),
+        );
+    }
+    found
 }
 
 fn actual(workspace: &Path) -> Result<CrateDependencyMap, String> {
@@ -83,8 +84,8 @@ fn actual(workspace: &Path) -> Result<CrateDependencyMap, String> {
 mod tests {
     use super::*;
 
-    const TEXT: &str = "# A\n## Code map\n\n| Crate | Contents | Uses |\n|---|---|---|\n| `ppp` | frames | nothing |\n\
-                        | `node/lns` | tunnels, `pure` | `ppp` |\n\n## Next\n| `a` | b | `c` |\n";
+    const TEXT: &str = "# A\n## Code map\n daemon | lns\n | ppp\n\n| Crate | Contents |\n|---|---|\n| `ppp` | frames |\n\
+                        | `node/lns` | tunnels, `pure` |\n\n## Next\n| `a` | b |\n";
 
     fn map(rows: &[(&str, &[&str])]) -> CrateDependencyMap {
         let names = |uses: &[&str]| uses.iter().map(|name| (*name).to_owned()).collect();
@@ -93,9 +94,9 @@ mod tests {
 
     #[test]
     fn undocumented_or_stale_crates_and_dependencies_are_reported() {
-        let count = |actual: &[(&str, &[&str])]| compare(&documented(TEXT), &map(actual)).len();
+        let count = |actual: &[(&str, &[&str])]| compare(TEXT, &map(actual)).len();
         assert_eq!(count(&[("ppp", &[]), ("node/lns", &["ppp"])]), 0);
-        assert_eq!(count(&[("ppp", &["lns"]), ("node/lns", &[])]), 2);
+        assert_eq!(count(&[("ppp", &["lns"]), ("node/lns", &["unlisted"])]), 2);
         assert_eq!(count(&[("ppp", &[])]), 1);
         assert_eq!(count(&[("ppp", &[]), ("node/lns", &["ppp"]), ("new", &[])]), 1);
     }
