@@ -21,7 +21,7 @@ pub const USER: &str = "bench";
 #[derive(Debug)]
 pub struct NodeUnderTest {
     pub daemon: Daemon,
-    handle: NodeHandle,
+    handle: Box<NodeHandle>,
     /// Holds the data, log and configuration. Removed on drop.
     dir: tempfile::TempDir,
     data_dir: PathBuf,
@@ -120,7 +120,7 @@ impl NodeUnderTest {
         write(&file, &config(dir.path(), &data_dir, address, settings))?;
         Ok(Self {
             daemon: Daemon::with_config(settings.launcher.clone(), program, &file, address),
-            handle: NodeHandle::new(program, &file, &file.with_file_name("log")),
+            handle: NodeHandle::new(program, &file, &file.with_file_name("log")).into(),
             dir,
             data_dir,
         })

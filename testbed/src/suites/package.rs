@@ -24,7 +24,6 @@ const FIRST: &str = "1.0";
 const NEXT: &str = "1.1";
 const ROLLBACK: &str = "an upgrade is rolled back, repeated and finalized";
 const LATER_RELEASE: &str = "an upgrade to a later release";
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     context.with_node(|node| {

@@ -3,6 +3,7 @@
 mod reconfiguration;
 
 use holdfast_config::{AddressConflict, PrefixPoolConfig, Secret, UserPrefixes};
+use holdfast_protocol::Group;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use super::*;

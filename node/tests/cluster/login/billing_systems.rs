@@ -11,8 +11,7 @@ use holdfast_protocol::SessionId;
 use time::{Duration, OffsetDateTime};
 
 use crate::fixture::TestCluster;
-use crate::mock_radius::MockRadius;
-use crate::mock_radius::SECRET;
+use crate::mock_radius::{MockRadius, SECRET};
 use crate::switching::mocks::MockLns;
 use crate::switching::next_lns::{self, lac, request, until_why_contains};
 use crate::switching::sessions;
@@ -23,7 +22,7 @@ const DAY_S: u64 = 86_400;
 fn start(
     cluster: &TestCluster,
     sections: &str,
-    reply: impl Fn(&mut Builder) + Send + 'static,
+    reply: impl Fn(&mut Builder) + Send + Sync + 'static,
 ) -> (MockRadius, Process) {
     let (ip, own) = (cluster.address(0), cluster.address(4));
     let radius = MockRadius::accepting_all(&ip, reply);
