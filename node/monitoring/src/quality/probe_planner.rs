@@ -33,6 +33,7 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// [`REDIAL_PAUSE`], to leave CPU time and socket buffers to the calls.
 const REDIAL_SESSIONS: usize = 100;
 const REDIAL_PAUSE: Duration = Duration::from_secs(5);
+const REDIAL_SAMPLE_PERIOD_S: u64 = 30;
 
 /// Why probing is paused. It waits until all live members support it, because an older release would relay
 /// every probe reply that it receives to the session's actor.
@@ -89,7 +90,7 @@ impl ProbePlanner {
         self.monitor.update(quality, now, tunnels, candidates.as_deref().unwrap_or_default());
         let is_isolated = members.is_some_and(Members::is_lonely);
         let keepalive_s = (config.ppp.echo_interval.as_secs_f64() * 2.0 / 3.0).ceil() as u8;
-        if published.mass_redial.current().is_some() {
+        if published.mass_redial.current().is_some() || !published.mass_redial.needed_timeout(now).is_zero() {
             self.redial_until = now + REDIAL_PAUSE;
         }
         let may_probe = !self.is_mass_redial(now, common.directory.sessions()) && status.pause.is_none();
@@ -118,7 +119,7 @@ impl ProbePlanner {
 
     /// The shortest time between two reads of all sessions, in seconds. It is longer during a mass redial.
     pub fn sample_period_min_s(&self, now: Duration) -> u64 {
-        if now < self.redial_until { REDIAL_PAUSE.as_secs() } else { 1 }
+        if now < self.redial_until { REDIAL_SAMPLE_PERIOD_S } else { 1 }
     }
 
     fn is_mass_redial(&mut self, now: Duration, sessions: usize) -> bool {
@@ -212,7 +213,7 @@ mod tests {
     #[test]
     fn sessions_are_read_less_often_during_a_mass_redial() {
         let mut planner = ProbePlanner::default();
-        for (second, sessions, period_s) in [(1, 0, 1), (2, 99, 1), (3, 199, 5), (7, 199, 5), (8, 199, 1)] {
+        for (second, sessions, period_s) in [(1, 0, 1), (2, 99, 1), (3, 199, 30), (7, 199, 30), (8, 199, 1)] {
             let now = Duration::from_secs(second);
             planner.is_mass_redial(now, sessions);
             assert_eq!(planner.sample_period_min_s(now), period_s, "at {second} s");

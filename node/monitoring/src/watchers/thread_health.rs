@@ -108,7 +108,13 @@ impl HealthCheckState {
         if health != before {
             log_change(before, health, late.map(|(thread, _)| thread));
         }
-        let is_indispensable = common.members.as_ref().is_some_and(|members| members.is_indispensable());
+        // A node that pauses under a burst of calls would only pass its load to the others, which apply the same changes.
+        let is_busy =
+            health != Health::Hung && !common.table.published().mass_redial.needed_timeout(now).is_zero();
+        let is_indispensable = common
+            .members
+            .as_ref()
+            .is_some_and(|members| members.is_indispensable() || (is_busy && !members.is_lonely()));
         pulses.set_condition(HealthAssessment { health, is_indispensable });
         ride_through_status::check(&mut self.ride_through, common, health);
         let warning = missing_watch_warning(pulses);
