@@ -14,6 +14,7 @@ use holdfast_io::clock;
 use holdfast_management::api::{
     ApiError, ClusterOperation, ClusterStatus, Condition, ConditionCode, ErrorCode,
 };
+use holdfast_protocol::Group;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::members::placement::plan_moves;
 use holdfast_runtime::peers::revocation::Revocation;
@@ -31,6 +32,8 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a rebalance waits for a running member that cannot own groups yet.
 const ELIGIBILITY_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The time for the members to agree on who is eligible, before a rebalance moves groups again.
+const ROUND_PAUSE: Duration = Duration::from_secs(3);
 
 /// Executes a cluster command, and returns the resulting cluster status.
 pub async fn execute(
@@ -90,34 +93,37 @@ async fn rebalance(
     members: &Members,
     warnings: &mut Vec<Condition>,
 ) -> Result<u32, ApiError> {
-    let (until, mut moved) = (Instant::now() + ELIGIBILITY_TIMEOUT, 0);
+    let owners = || Group::all().map(|group| shared.table.published().owner(group));
+    let (until, before) = (Instant::now() + ELIGIBILITY_TIMEOUT, Vec::from_iter(owners()));
     loop {
-        let (is_last, left_out) = (Instant::now() >= until, ineligible_members(shared, members));
         // Moves without a member would take away the groups that it has.
-        if left_out.is_empty() || is_last {
-            let more = move_groups(shared, members, ClusterOperation::Rebalance).await?;
-            moved += more;
-            if more == 0 || is_last {
-                warnings.extend(left_out);
-                return Ok(moved);
-            }
+        while !ineligible_members(shared, members).is_empty() && Instant::now() < until {
+            sleep(POLL_INTERVAL).await;
         }
-        sleep(POLL_INTERVAL).await;
+        move_groups(shared, members, ClusterOperation::Rebalance).await?;
+        let short = plan(shared, members, ClusterOperation::Rebalance)?.into_keys();
+        *warnings = ineligible_members(shared, members);
+        warnings.extend(
+            short.map(|node| left_out(node, "the owners have chosen other nodes; run the command again")),
+        );
+        if warnings.is_empty() || Instant::now() >= until {
+            return Ok(owners().zip(before).filter(|(now, before)| now != before).count() as u32);
+        }
+        sleep(ROUND_PAUSE).await;
     }
+}
+
+fn left_out(node: NodeId, cause: &str) -> Condition {
+    ConditionCode::RebalanceIncomplete.about(node, format!("node {node} has not got its share: {cause}"))
 }
 
 /// Returns a warning for each running voter that should own groups, but cannot now.
 fn ineligible_members(shared: &NodeHandles, members: &Members) -> Vec<Condition> {
     let (me, connected) = (shared.table.published().me(), members.peers().connected());
     let running = members.serving_voters().into_iter().filter(|node| *node == me || connected.contains(node));
-    let warning = |node: NodeId| {
-        let cause = eligible_owners(members, None, Some(node)).err()?.message;
-        Some(
-            ConditionCode::RebalanceIncomplete
-                .about(node, format!("the rebalance has left out node {node}: {cause}")),
-        )
-    };
-    running.filter_map(warning).collect()
+    running
+        .filter_map(|node| Some(left_out(node, &eligible_owners(members, None, Some(node)).err()?.message)))
+        .collect()
 }
 
 /// Revokes a certificate on all members.
