@@ -13,7 +13,7 @@ use holdfast_dataplane::bond::BondMode;
 use holdfast_lns::bonding::are_delays_unequal;
 use holdfast_lns::rows::multi_line::configured_bond;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::members::topics::{Topic, TopicListener};
+use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_runtime::messages::TunnelCommand;
 use holdfast_telemetry::metrics::Counter;
 use parking_lot::Mutex;
@@ -45,7 +45,7 @@ impl BondDelays {
             Some([a, b, c, d, line.take_round_trip_ms()?])
         }));
         for part in records.chunks(RECORDS_PER_MESSAGE).map(<[Record]>::as_flattened) {
-            self.on_message(node.table.published().me(), part);
+            self.handle(node.table.published().me(), part);
             if let Some(members) = &node.members {
                 members.peers().order_all(&Topic::BondDelays.encode(part));
             }
@@ -93,12 +93,14 @@ fn new_mark(node: &NodeHandles, list: &WatchList, ids: SessionIds) -> Option<boo
         .filter(|new| *new != state.has_unequal_delays)
 }
 
-impl TopicListener for BondDelays {
-    fn on_message(&self, _: NodeId, message: &[u8]) {
+impl TopicHandler for BondDelays {
+    fn handle(&self, _: NodeId, message: &[u8]) -> Option<()> {
+        let (new, rest) = message.as_chunks();
         let mut records = self.0.lock();
         // Only the records of several rounds can be more.
         if records.len() < SESSIONS_MAX {
-            records.extend_from_slice(message.as_chunks().0);
+            records.extend_from_slice(new);
         }
+        rest.is_empty().then_some(())
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_cluster::NodeId;
 use holdfast_cluster::limits::SESSIONS_MAX;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use holdfast_runtime::members::topics::TopicListener;
+use holdfast_runtime::members::topics::TopicHandler;
 use parking_lot::Mutex;
 
 /// A message with this many lines fits into one frame.
@@ -52,11 +52,9 @@ impl Inbox {
     }
 }
 
-impl TopicListener for Inbox {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
-        let Some((flags, lines)) = message.split_first() else {
-            return;
-        };
+impl TopicHandler for Inbox {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
+        let (flags, lines) = message.split_first()?;
         let ids = |&[a, b, c, d]: &[u8; 4]| {
             TunnelId::new(u16::from_be_bytes([a, b])).zip(SessionId::new(u16::from_be_bytes([c, d])))
         };
@@ -67,6 +65,7 @@ impl TopicListener for Inbox {
         if report.heard.len() < SESSIONS_MAX {
             report.heard.extend(lines.as_chunks().0.iter().filter_map(ids));
         }
+        Some(())
     }
 }
 
@@ -103,7 +102,7 @@ mod tests {
             let ids = |number| TunnelId::new(number % 7 + 1).zip(SessionId::new(number));
             let heard = (1..=lines).filter_map(ids).collect();
             let (report, inbox) = (Report { has_dropped: lines == 1, heard }, Inbox::default());
-            report.encode().for_each(|message| inbox.on_message(NodeId::new(2), &message));
+            report.encode().for_each(|message| _ = inbox.handle(NodeId::new(2), &message));
             assert_eq!(inbox.take(), [(NodeId::new(2), report)].into());
         }
     }

@@ -160,6 +160,7 @@ pub fn encode(message: &Message) -> Vec<u8> {
 fn receive(timeline: &Timeline, exchange: &mut Exchange, bytes: &[u8]) -> Vec<Message> {
     // Ignore a message from a later release.
     let Ok(message) = serde_json::from_slice(bytes) else {
+        timeline.common.metrics.count(Counter::MemberMessagesIgnored);
         return Vec::new();
     };
     let entries = match &message {

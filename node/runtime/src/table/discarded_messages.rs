@@ -10,7 +10,7 @@ use holdfast_protocol::TunnelId;
 use parking_lot::Mutex;
 
 use super::indexes::directory::{TunnelIndexEntry, TunnelSessionIndex};
-use crate::members::topics::{Topic, TopicListener};
+use crate::members::topics::{Topic, TopicHandler};
 
 /// A tunnel's ID, the two ends of its range, and its creation time.
 const ENTRY_BYTES: usize = 3 * 2 + 8;
@@ -70,14 +70,15 @@ fn is_pending(
     directory.read_tunnel(tunnel, waits) == Some(true)
 }
 
-impl TopicListener for DiscardedMessages {
-    fn on_message(&self, _: NodeId, message: &[u8]) {
+impl TopicHandler for DiscardedMessages {
+    fn handle(&self, _: NodeId, message: &[u8]) -> Option<()> {
         for entry in message.as_chunks::<ENTRY_BYTES>().0 {
             let [tunnel, first, next] = [0, 2, 4].map(|at| u16::from_be_bytes([entry[at], entry[at + 1]]));
             if let Some((tunnel, created_ms)) = TunnelId::new(tunnel).zip(entry.last_chunk()) {
                 self.note(tunnel, u64::from_be_bytes(*created_ms), DiscardedRange { first, next });
             }
         }
+        message.len().is_multiple_of(ENTRY_BYTES).then_some(())
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::NodeId;
 use parking_lot::Mutex;
 
-use crate::members::topics::{Topic, TopicListener};
+use crate::members::topics::{Topic, TopicHandler};
 
 /// How often shards and members report. The other times are counted in these ticks.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -158,12 +158,13 @@ impl MassRedialMonitor {
     }
 }
 
-impl TopicListener for MassRedialMonitor {
-    fn on_message(&self, from: NodeId, message: &[u8]) {
+impl TopicHandler for MassRedialMonitor {
+    fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
         let report =
             MassRedial::default().plus(message.as_chunks().0.iter().copied().map(u32::from_be_bytes));
         let reports = &mut *self.0.lock();
         reports.members.insert(from, (reports.ticks, report));
+        message.len().is_multiple_of(size_of::<u32>()).then_some(())
     }
 }
 

@@ -15,7 +15,7 @@ use holdfast_lns::Now;
 use holdfast_lns::ride_through::liveness_audit::has_outlived;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::members::topics::{Topic, TopicListener};
+use crate::members::topics::{Topic, TopicHandler};
 
 /// An entry is kept for at least this long, which covers the Stops of a mass disconnect.
 const RETENTION: Duration = Duration::from_secs(300);
@@ -102,13 +102,15 @@ pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>
     messages.map(|lines| Topic::LastHeard.encode(lines.concat().as_bytes())).collect()
 }
 
-impl TopicListener for AccountingStopTimes {
-    fn on_message(&self, _: NodeId, message: &[u8]) {
+impl TopicHandler for AccountingStopTimes {
+    fn handle(&self, _: NodeId, message: &[u8]) -> Option<()> {
         let (text, mut state) = (String::from_utf8_lossy(message), self.state());
-        for (last_rx_ms, name) in text.lines().filter_map(|line| line.split_once(' ')) {
+        for line in text.lines() {
+            let (last_rx_ms, name) = line.split_once(' ')?;
             let known = &mut state.sessions.entry(name.to_owned()).or_default().remote_rx_ms;
             *known = last_rx_ms.parse().unwrap_or(0).max(*known);
         }
+        Some(())
     }
 }
 
