@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use holdfast_host::process::Process;
-use holdfast_host::wait::until;
+use holdfast_host::wait::wait_until;
 use nix::sys::ptrace;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitPidFlag, waitpid};
@@ -444,4 +444,11 @@ fn router_has_the_nodes_routes_only_while_it_is_ready() {
     until("withdrawn by the kernel", all_withdrawn);
     assert!(local_bird.birdc("show protocols").contains("holdfast_router1"), "BIRD keeps running");
     until("late packets go nowhere", || namespace.shows("route show", "blackhole 192.0.2.1"));
+}
+
+/// The limit is below the daemon's slower ways to notice a fault, so that those cannot make a test pass.
+#[track_caller]
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_until::<holdfast_host::Error>(what, WAIT_TIMEOUT, || Ok(holds()))
+        .unwrap_or_else(|error| panic!("{error}"));
 }

@@ -5,10 +5,11 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_config::{ClusterConfig, MemberConfig};
-use holdfast_host::wait::until;
+use holdfast_host::wait::wait_until;
 use holdfast_runtime::peers::certificate_authority::{CertificateAuthority, Validity};
 use holdfast_runtime::peers::{
     Frame, Hello, PeerEventHandler, PeerTransport, PeersConfig, PeersHandle, StoredMembership,
@@ -116,4 +117,11 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
         second.stop();
     });
     test.join().expect("no failure");
+}
+
+/// The limit is below the daemon's slower ways to notice a fault, so that those cannot make a test pass.
+#[track_caller]
+fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_until::<holdfast_host::Error>(what, Duration::from_secs(30), || Ok(holds()))
+        .unwrap_or_else(|error| panic!("{error}"));
 }

@@ -8,7 +8,6 @@ mod rolling_restart;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::thread::scope;
-use std::time::Duration;
 
 use holdfast_dist::package;
 use holdfast_host::wait;
