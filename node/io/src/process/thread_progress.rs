@@ -40,8 +40,8 @@ pub struct ThreadProgressRegistry {
 pub struct HealthAssessment {
     /// Health of this node's threads.
     pub health: Health,
-    /// This member can forward, and no other member is known to be healthier. Withdrawing its routes would
-    /// help no subscriber.
+    /// This member can forward, and is merely busy with calls, or no other member is known to be healthier. Withdrawing
+    /// its routes would help no subscriber.
     pub is_indispensable: bool,
 }
 
