@@ -1,7 +1,7 @@
 //! The text of a value, from which the members of a cluster compute the digests that they compare.
 //!
-//! Members of different releases must get the same text, so an existing text never changes. It resembles `Debug` output,
-//! but all its names are string literals, which stay when a type or a field is renamed.
+//! Members of different releases must get the same text, so an existing text never changes. It resembles `Debug`
+//! output, but all its names are string literals, which stay when a type or a field is renamed.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;

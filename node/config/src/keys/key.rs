@@ -2,8 +2,8 @@
 //!
 //! A declaration starts with a function that selects the values, such as [`number`] or [`list`]. One method
 //! then specifies what a missing key means: `default`, `optional`, `unset` or `required`. A key that takes
-//! more than fixed words also says what a support bundle shows: `public`, `personal`, `personal_addresses` or `withheld`.
-//! The other methods are optional.
+//! more than fixed words also says what a support bundle shows: `public`, `personal`, `personal_addresses` or
+//! `withheld`. The other methods are optional.
 //!
 //! Defaults and examples are written as in an environment variable: without quotes, and with ", " between the
 //! items of a list.

@@ -108,7 +108,7 @@ impl HealthCheckState {
         if health != before {
             log_change(before, health, late.map(|(thread, _)| thread));
         }
-        // A node that pauses under a burst of calls would only pass its load to the others, which apply the same changes.
+        // Withdrawing a node that pauses under a burst of calls would only pass its load to equally busy nodes.
         let is_busy =
             health != Health::Hung && !common.table.published().mass_redial.needed_timeout(now).is_zero();
         let is_indispensable = common

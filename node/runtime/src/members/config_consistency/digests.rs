@@ -1,8 +1,8 @@
 //! Computes and encodes the configuration digests that members exchange.
 //!
 //! All releases compute these three digests, so the hashed texts are frozen, and a key that the first release lacks
-//! appears only if it is set. Members compare new keys through [`crate::members::config_diff`]. Only a key of `[[pool]]`
-//! whose difference must prevent a start belongs here.
+//! appears only if it is set. Members compare new keys through [`crate::members::config_diff`]. Only a key of
+//! `[[pool]]` whose difference must prevent a start belongs here.
 
 use std::fmt::Debug;
 

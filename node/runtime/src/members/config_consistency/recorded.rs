@@ -1,6 +1,6 @@
 //! Members of different releases compare digests, so the digests of a configuration must never change.
 //!
-//! Each line of `recorded/digests.tsv` sets one key in `recorded/base.toml`. Its columns are the section, the index among
+//! Each line of `recorded/digests.tsv` sets one key in `recorded/base.toml`. It has the section, its index among
 //! the sections of that name, the setting, and the result of [`fingerprint`]. Add a line for a new type of value.
 
 use holdfast_config::Config;
