@@ -161,9 +161,12 @@ impl SessionEngine {
         }
     }
 
-    /// The time in the queue is no sign of an outage.
+    /// The time in the queue is no sign of an outage, nor is the time before the server's last reply.
     pub(super) fn on_radius_queued(&mut self, number: u64) {
-        if let Some(login) = self.take_login(number) {
+        if let Some(mut login) = self.take_login(number) {
+            if let LoginState::AtRadius { waited, .. } = &mut login.state {
+                *waited = Duration::ZERO;
+            }
             self.shard.overload.borrow_mut().queued_logins += 1;
             self.wait_for_radius((number, login.serial), login.state);
             self.run(|core, _| {
