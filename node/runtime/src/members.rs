@@ -33,6 +33,7 @@ pub(crate) mod recorded_messages;
 pub mod relay_codec;
 pub mod remote_session_commands;
 pub mod reports;
+pub mod request_queue;
 mod restart_lock;
 pub mod ride_through_inputs;
 pub mod topics;
@@ -439,8 +440,7 @@ impl Members {
 
     /// Takes the receiver for other members' handover requests. Later calls return `None`.
     pub fn hand_overs(&self) -> Option<mpsc::Receiver<HandoverRequest>> {
-        let ordered = &self.peer_state.handover_rx;
-        ordered.lock().expect("not poisoned").take()
+        self.peer_state.handovers.take_receiver()
     }
 
     /// Returns the pending join requests of other nodes.

@@ -18,7 +18,7 @@ use holdfast_io::tasks::Task;
 use holdfast_runtime::members::topics::{Topic, TopicHandler};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::hmac;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -78,7 +78,7 @@ impl Keyring {
     /// or token changes, and when the account expires.
     pub fn sign<T: SignableClaim>(&self, account: &AccountConfig, expires_unix_s: u64, claim: &T) -> String {
         let signer = self.common.config.load().node.id.get();
-        self.keys().sign(signer, account, expires_unix_s, claim)
+        self.keys.lock().sign(signer, account, expires_unix_s, claim)
     }
 
     /// Returns the account and the claim in `text`, if a member has signed it and it has not expired.
@@ -87,17 +87,17 @@ impl Keyring {
         config: &'c Config,
         text: &str,
     ) -> Option<(&'c AccountConfig, T)> {
-        self.keys().verify(config, super::now_unix_s(), text)
+        self.keys.lock().verify(config, super::now_unix_s(), text)
     }
 
     pub fn logouts(&self, account: &str) -> u64 {
-        self.keys().logouts.get(account).copied().unwrap_or(0)
+        self.keys.lock().logouts.get(account).copied().unwrap_or(0)
     }
 
     /// Ends all logins of an account, on all members. `login` is the logout count in the caller's login
     /// cookie.
     pub fn log_out(&self, account: &str, login: u64) {
-        self.keys().note_logouts(account, login + 1);
+        self.keys.lock().note_logouts(account, login + 1);
         self.changed.notify_one();
     }
 
@@ -105,7 +105,7 @@ impl Keyring {
         loop {
             let config = self.common.config.load_full();
             let keys = {
-                let mut keys = self.keys();
+                let mut keys = self.keys.lock();
                 keys.logouts.retain(|name, _| config.account(name).is_some());
                 keys.clone()
             };
@@ -127,15 +127,11 @@ impl Keyring {
             let _ = tokio::time::timeout(SHARE_INTERVAL, self.changed.notified()).await;
         }
     }
-
-    fn keys(&self) -> MutexGuard<'_, KeyringContents> {
-        self.keys.lock()
-    }
 }
 
 impl TopicHandler for Keyring {
     fn handle(&self, from: NodeId, message: &[u8]) -> Option<()> {
-        self.keys().merge(from.get(), serde_json::from_slice(message).ok()?);
+        self.keys.lock().merge(from.get(), serde_json::from_slice(message).ok()?);
         Some(())
     }
 }

@@ -21,7 +21,7 @@ use holdfast_cluster::replica::Replica;
 use holdfast_io::{atomic_file, clock, tasks};
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_telemetry::throttled;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -102,7 +102,7 @@ impl CompactionScheduler {
 
     /// Starts a round that erases `user`. Blocks until the request is on disk, so that it survives a restart.
     pub(super) fn forget(&self, user: &[u8]) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let round = state.start_round();
         match round.names.len() < NAMES_MAX {
             true => drop(Arc::make_mut(&mut round.names).insert(user.to_ascii_lowercase())),
@@ -133,7 +133,7 @@ impl CompactionScheduler {
     /// Returns the round in progress and its number. Starts a round if one is due, or if the clock was set
     /// back.
     fn current(&self, now: Duration) -> Option<(u64, CompactionRound)> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if now >= state.due || state.due > now + 2 * INTERVAL {
             let overdue = now.saturating_sub(state.due);
             state.due = now + INTERVAL;
@@ -145,7 +145,7 @@ impl CompactionScheduler {
 
     /// Records the progress of a round, unless `forget` has started another meanwhile.
     fn record_progress(&self, number: u64, phase: CompactionPhase) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.started != number {
             return;
         }
@@ -156,10 +156,6 @@ impl CompactionScheduler {
         } else if let Some(round) = &mut state.round {
             round.phase = phase;
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, CompactionState> {
-        self.state.lock()
     }
 }
 
@@ -281,7 +277,7 @@ mod tests {
     fn file_of_release_05707f7_is_read() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         fs::write(dir.path().join("compaction-due"), "1798641405\n").expect("written");
-        let due = CompactionScheduler::load(dir.path(), NOW).state().due;
+        let due = CompactionScheduler::load(dir.path(), NOW).state.lock().due;
         assert_eq!(due, Duration::from_secs(1_798_641_405));
     }
 }

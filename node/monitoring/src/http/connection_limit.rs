@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_telemetry::metrics::{Limit, Metrics};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
@@ -77,7 +77,7 @@ impl ConnectionSlots {
                 break permit;
             }
         };
-        let (mut open, eviction) = (self.open(), Arc::new(Notify::new()));
+        let (mut open, eviction) = (self.open.lock(), Arc::new(Notify::new()));
         let connection =
             Connection { client, accepted: Instant::now(), is_protected: false, eviction: eviction.clone() };
         let number = open.next_number;
@@ -90,7 +90,7 @@ impl ConnectionSlots {
     /// Signals one connection to close, unless all candidates are in their grace period. Returns when to try
     /// again if no slot has become free.
     fn evict(&self, now: Instant) -> Instant {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         match open.victim(now) {
             Ok(number) => {
                 if let Some(victim) = open.connections.remove(&number) {
@@ -106,10 +106,6 @@ impl ConnectionSlots {
     fn publish(&self, open: &OpenConnections) {
         let count = open.connections.len() as u64;
         self.metrics.set_current(self.limit, count);
-    }
-
-    fn open(&self) -> MutexGuard<'_, OpenConnections> {
-        self.open.lock()
     }
 }
 
@@ -147,7 +143,7 @@ impl ConnectionSlot {
     /// connections are evicted before this one.
     pub async fn protecting<T>(&self, answer: impl Future<Output = T>) -> T {
         let set = |is_protected| {
-            if let Some(connection) = self.slots.open().connections.get_mut(&self.number) {
+            if let Some(connection) = self.slots.open.lock().connections.get_mut(&self.number) {
                 connection.is_protected = is_protected;
             }
         };
@@ -159,13 +155,13 @@ impl ConnectionSlot {
 
     /// Whether the connection may stay open for another request.
     pub(super) fn may_keep_alive(&self) -> bool {
-        self.slots.open().connections.len() <= MAX_KEEP_ALIVE
+        self.slots.open.lock().connections.len() <= MAX_KEEP_ALIVE
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut open = self.slots.open();
+        let mut open = self.slots.open.lock();
         open.connections.remove(&self.number);
         self.slots.publish(&open);
     }

@@ -9,7 +9,7 @@ use holdfast_cluster::NodeId;
 use holdfast_io::clock;
 use holdfast_io::tasks::Task;
 use holdfast_runtime::members::pending_replies::PendingReplies;
-use parking_lot::Mutex;
+use holdfast_runtime::members::request_queue::RequestQueue;
 use prost::encoding::{decode_varint, encode_varint};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout_at};
@@ -61,25 +61,18 @@ pub struct QueryResult {
 #[derive(Debug)]
 pub struct PendingQueries {
     open: PendingReplies<(NodeId, SeriesReply)>,
-    questions: mpsc::Sender<(NodeId, SeriesQuery)>,
-    inbox: Mutex<Option<mpsc::Receiver<(NodeId, SeriesQuery)>>>,
+    requests: RequestQueue<(NodeId, SeriesQuery), QUEUED_QUERIES_MAX>,
     reads: Semaphore,
 }
 
 impl PendingQueries {
     pub fn new() -> Self {
-        let (questions, inbox) = mpsc::channel(QUEUED_QUERIES_MAX);
-        Self {
-            open: PendingReplies::default(),
-            questions,
-            inbox: Mutex::new(Some(inbox)),
-            reads: Semaphore::new(READS_MAX),
-        }
+        Self { open: Default::default(), requests: Default::default(), reads: Semaphore::new(READS_MAX) }
     }
 
     /// Queues another member's query. Returns `false` if the queue is full.
     pub fn queue_query(&self, from: NodeId, question: SeriesQuery) -> bool {
-        self.questions.try_send((from, question)).is_ok()
+        self.requests.push((from, question))
     }
 
     /// Passes a reply chunk to the waiting query. Returns `false` if its queue is full. A late reply is
@@ -181,7 +174,7 @@ impl LineQualityHandle {
 
 /// Handles the queries of other members. Spawn it as a task.
 pub async fn serve(quality: Arc<LineQualityHandle>) {
-    let Some(mut inbox) = quality.exchange.inbox.lock().take() else {
+    let Some(mut inbox) = quality.exchange.requests.take_receiver() else {
         return;
     };
     while Task::optional("quality-queries").must_restart(answer_queries(&quality, &mut inbox)).await {}

@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdfast_aaa::accounting::sender::DeliveryNotice;
 use holdfast_aaa::radius::request::{AttemptLog, RequestContent};
 use holdfast_cluster::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
@@ -90,7 +90,7 @@ struct CancelRequestOnDrop<'a>(&'a AccountingRelay, NodeId, u64);
 impl Drop for CancelRequestOnDrop<'_> {
     fn drop(&mut self) {
         let Self(relay, node, id) = *self;
-        if relay.requests().own.remove(&(node, id)).is_some() {
+        if relay.requests.lock().own.remove(&(node, id)).is_some() {
             relay.send_message(node, &RelayMessage::Cancel { id });
         }
     }
@@ -122,7 +122,7 @@ impl AccountingRelay {
         // Random, so that a reply to an earlier process confirms nothing.
         let id = rand::random();
         let (reply, replied) = oneshot::channel();
-        self.requests().own.insert((node, id), (reply, log.clone()));
+        self.requests.lock().own.insert((node, id), (reply, log.clone()));
         let _pending = CancelRequestOnDrop(self, node, id);
         let (group, is_ignored) = (group.to_owned(), log.is_ignored());
         self.send_message(node, &RelayMessage::Send { id, group, packet, is_ignored })
@@ -136,7 +136,7 @@ impl AccountingRelay {
         }
         let (relay, attempts) = (self.clone(), log.clone());
         let done = move |outcome| {
-            relay.requests().foreign.remove(&(from, id));
+            relay.requests.lock().foreign.remove(&(from, id));
             let is_confirmed = outcome == AccountingOutcome::Confirmed;
             let has_unanswered_attempt = attempts.has_unanswered_attempt(is_confirmed);
             relay.send_message(from, &RelayMessage::Done { id, is_confirmed, has_unanswered_attempt });
@@ -144,7 +144,7 @@ impl AccountingRelay {
         let Some(content) = RequestContent::from_accounting_packet(packet) else {
             return done(AccountingOutcome::Unanswered);
         };
-        let wanted = Arc::downgrade(self.requests().foreign.entry((from, id)).or_default());
+        let wanted = Arc::downgrade(self.requests.lock().foreign.entry((from, id)).or_default());
         self.servers.send_request(group, content.with_log(log), TIMEOUT, wanted, done);
     }
 
@@ -152,10 +152,6 @@ impl AccountingRelay {
         self.members
             .upgrade()
             .is_some_and(|members| members.peers().send(node, Frame::Order(message.encode())))
-    }
-
-    fn requests(&self) -> MutexGuard<'_, RelayedRequests> {
-        self.requests.lock()
     }
 }
 
@@ -165,9 +161,9 @@ impl TopicHandler for AccountingRelay {
             Ok(RelayMessage::Send { id, group, packet, is_ignored }) => {
                 self.send_for(from, id, &group, &packet, is_ignored)
             }
-            Ok(RelayMessage::Cancel { id }) => drop(self.requests().foreign.remove(&(from, id))),
+            Ok(RelayMessage::Cancel { id }) => drop(self.requests.lock().foreign.remove(&(from, id))),
             Ok(RelayMessage::Done { id, is_confirmed, has_unanswered_attempt }) => {
-                if let Some((reply, log)) = self.requests().own.remove(&(from, id)) {
+                if let Some((reply, log)) = self.requests.lock().own.remove(&(from, id)) {
                     if has_unanswered_attempt {
                         log.add_attempt();
                     }

@@ -16,7 +16,7 @@ use holdfast_dataplane::ledger::{self, CounterMemoryLayout, SharedMemoryCounters
 use holdfast_io::shared_memory::{self, SharedMapping};
 use holdfast_io::tasks::Task;
 use holdfast_io::{Dataplane, SocketGroup, Tun, TunInterfaceHandle, clock};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::claim::{self, InheritedResources};
 use super::connection::{DONE, END, KEEP, KeeperConnection, NAME};
@@ -188,7 +188,7 @@ impl KeeperDescriptorSync {
     /// # Errors
     /// The process is out of file descriptors or memory.
     pub fn take_over(&self) -> io::Result<()> {
-        if !self.state().as_ref().is_some_and(DescriptorSyncState::is_taking_over) {
+        if !self.state.lock().as_ref().is_some_and(DescriptorSyncState::is_taking_over) {
             return Ok(());
         }
         if let Some(fast) = self.dataplane.fast() {
@@ -197,7 +197,7 @@ impl KeeperDescriptorSync {
             self.sync_with_keeper();
             fast.take_over();
         }
-        if let Some(state) = &mut *self.state() {
+        if let Some(state) = &mut *self.state.lock() {
             claim::close(&state.earlier);
             state.earlier = state.own.snapshot_counter_files()?;
         }
@@ -223,7 +223,7 @@ impl KeeperDescriptorSync {
         if let Some(fast) = self.dataplane.fast() {
             fast.suspend(true);
         }
-        let Some(mut state) = self.state().take() else {
+        let Some(mut state) = self.state.lock().take() else {
             return;
         };
         let mut links = state.with_fast_path(&self.dataplane).links();
@@ -240,7 +240,7 @@ impl KeeperDescriptorSync {
     }
 
     fn sync_with_keeper(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(state) = state.as_mut().filter(|state| clock::since_boot() >= state.retry_at) else {
             return;
         };
@@ -255,10 +255,6 @@ impl KeeperDescriptorSync {
         if *self.after_exit.swap(Arc::new(now.clone())) != now && now != ForwardingAfterExit::Idle {
             tracing::info!(target: LOG_TARGET, "keeper: {now}");
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, Option<DescriptorSyncState>> {
-        self.state.lock()
     }
 }
 

@@ -7,11 +7,11 @@
 use holdfast_cluster::NodeId;
 use holdfast_cluster::records::Reason;
 use holdfast_management::api::TunnelIpsec;
-use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
 
 use super::pending_replies::PendingReplies;
+use super::request_queue::RequestQueue;
 use crate::peers::tags;
 
 /// Maximum queued queries from other members. Further queries are dropped and counted in
@@ -141,18 +141,10 @@ pub struct DroppedPacketCount {
 pub type ReceivedQuery = (NodeId, u64, DiagnosticQuery);
 
 /// This node's queries that await replies, and the queue of other members' queries.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct DiagnosticQueries {
     open: PendingReplies<(NodeId, DiagnosticReply)>,
-    questions: mpsc::Sender<ReceivedQuery>,
-    inbox: Mutex<Option<mpsc::Receiver<ReceivedQuery>>>,
-}
-
-impl Default for DiagnosticQueries {
-    fn default() -> Self {
-        let (questions, inbox) = mpsc::channel(QUERIES_MAX);
-        Self { open: PendingReplies::default(), questions, inbox: Mutex::new(Some(inbox)) }
-    }
+    requests: RequestQueue<ReceivedQuery, QUERIES_MAX>,
 }
 
 impl DiagnosticQuery {
@@ -183,9 +175,7 @@ impl DiagnosticQueries {
         let (number, body) = rest.split_first_chunk()?;
         let number = u64::from_be_bytes(*number);
         match *kind {
-            tags::QUERY => {
-                Some(self.questions.try_send((from, number, DiagnosticQuery::decode(body).ok()?)).is_ok())
-            }
+            tags::QUERY => Some(self.requests.push((from, number, DiagnosticQuery::decode(body).ok()?))),
             tags::QUERY_REPLY => Some(self.open.deliver(number, (from, DiagnosticReply::decode(body).ok()?))),
             _ => None,
         }
@@ -193,7 +183,7 @@ impl DiagnosticQueries {
 
     /// Takes the receiver of other members' queries. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<ReceivedQuery>> {
-        self.inbox.lock().take()
+        self.requests.take_receiver()
     }
 }
 

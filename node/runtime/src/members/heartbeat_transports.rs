@@ -3,11 +3,11 @@
 //! packet loss.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{Condition, ConditionCode};
+use parking_lot::Mutex;
 
 const LOG_TARGET: &str = "holdfast::members::probe_ways";
 
@@ -30,7 +30,7 @@ struct LastHeartbeats {
 impl HeartbeatArrivalTimes {
     /// Records a heartbeat that arrived over UDP.
     pub fn record_udp(&self, now: Duration, from: NodeId) {
-        let mut members = self.lock();
+        let mut members = self.0.lock();
         let Some(arrivals) = members.get_mut(&from) else {
             return;
         };
@@ -42,7 +42,7 @@ impl HeartbeatArrivalTimes {
 
     /// Records a heartbeat that arrived over TCP.
     pub fn record_tcp(&self, now: Duration, from: NodeId) {
-        let mut members = self.lock();
+        let mut members = self.0.lock();
         let arrivals =
             members.entry(from).or_insert(LastHeartbeats { datagram: now, stream: now, is_missed: false });
         // Restart the timeout if TCP heartbeats were missing too.
@@ -58,13 +58,9 @@ impl HeartbeatArrivalTimes {
 
     /// Returns a warning for each member whose UDP heartbeats are missing.
     pub fn warnings(&self) -> Vec<Condition> {
-        let members = self.lock();
+        let members = self.0.lock();
         let missed = members.iter().filter(|(_, arrivals)| arrivals.is_missed);
         missed.map(|(node, _)| ConditionCode::MemberNoUdp.about(node, warning_text(*node))).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, LastHeartbeats>> {
-        self.0.lock().expect("not poisoned")
     }
 }
 

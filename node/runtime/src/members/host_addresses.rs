@@ -2,10 +2,10 @@
 //! every node blocks subscribers' packets to them.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use holdfast_cluster::NodeId;
 use ipnet::IpNet;
+use parking_lot::Mutex;
 
 use crate::peers::tags;
 
@@ -20,16 +20,12 @@ pub struct MemberHostNetworks(Mutex<BTreeMap<NodeId, Vec<IpNet>>>);
 impl MemberHostNetworks {
     /// Stores a member's report.
     pub(crate) fn set(&self, node: NodeId, networks: Vec<IpNet>) {
-        self.lock().insert(node, networks);
+        self.0.lock().insert(node, networks);
     }
 
     /// Returns the networks that a member last reported, even if it is unreachable now.
     pub fn of(&self, node: NodeId) -> Vec<IpNet> {
-        self.lock().get(&node).cloned().unwrap_or_default()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Vec<IpNet>>> {
-        self.0.lock().expect("not poisoned")
+        self.0.lock().get(&node).cloned().unwrap_or_default()
     }
 }
 

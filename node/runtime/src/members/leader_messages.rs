@@ -7,14 +7,15 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{ApiError, ClusterOperation};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
+use super::request_queue::RequestQueue;
 use crate::peers::tags;
 
 /// Maximum queued commands from other nodes. Further commands are dropped and counted.
@@ -121,27 +122,13 @@ impl LeaderMessage {
 }
 
 /// This node's requests that await the leader's reply, and the queue of other nodes' requests.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct LeaderCommandQueues {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<LeaderResult>>>,
-    requests: mpsc::Sender<QueuedRequest>,
-    inbox: Mutex<Option<mpsc::Receiver<QueuedRequest>>>,
+    requests: RequestQueue<QueuedRequest, COMMANDS_MAX>,
     /// The sender and the time of the last notice that this node is not a member.
     removal_notice: Mutex<Option<(NodeId, Instant)>>,
-}
-
-impl Default for LeaderCommandQueues {
-    fn default() -> Self {
-        let (requests, inbox) = mpsc::channel(COMMANDS_MAX);
-        Self {
-            next: AtomicU64::new(1),
-            waiting: Mutex::default(),
-            requests,
-            inbox: Mutex::new(Some(inbox)),
-            removal_notice: Mutex::default(),
-        }
-    }
 }
 
 impl LeaderCommandQueues {
@@ -151,16 +138,16 @@ impl LeaderCommandQueues {
         match message {
             LeaderMessage::Ask(request) => {
                 let until = Instant::now() + request.remaining();
-                return self.requests.try_send(QueuedRequest { from, asked: request, until }).is_ok();
+                return self.requests.push(QueuedRequest { from, asked: request, until });
             }
             LeaderMessage::Answered(LeaderReply { token, answer }) => {
-                if let Some(waiter) = self.waiting().remove(&token) {
+                if let Some(waiter) = self.waiting.lock().remove(&token) {
                     // The requester may have timed out.
                     let _ = waiter.send(answer);
                 }
             }
             LeaderMessage::NoMember => {
-                *self.removal_notice.lock().expect("not poisoned") = Some((from, Instant::now()));
+                *self.removal_notice.lock() = Some((from, Instant::now()));
             }
         }
         true
@@ -168,14 +155,14 @@ impl LeaderCommandQueues {
 
     /// Takes the receiver of other nodes' requests. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<QueuedRequest>> {
-        self.inbox.lock().expect("not poisoned").take()
+        self.requests.take_receiver()
     }
 
     /// Registers a request, and returns its token and the channel for its reply.
     pub fn expect(&self) -> (u64, oneshot::Receiver<LeaderResult>) {
-        let token = self.next.fetch_add(1, Relaxed);
+        let token = self.next.fetch_add(1, Relaxed) + 1;
         let (waiter, answer) = oneshot::channel();
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         // Remove the requests that have timed out.
         waiting.retain(|_, waiter| !waiter.is_closed());
         waiting.insert(token, waiter);
@@ -184,12 +171,8 @@ impl LeaderCommandQueues {
 
     /// Returns the node that recently reported that this node is not a member.
     pub fn no_member_says(&self) -> Option<NodeId> {
-        let reported = *self.removal_notice.lock().expect("not poisoned");
+        let reported = *self.removal_notice.lock();
         reported.filter(|(_, at)| at.elapsed() < NOT_MEMBER_LIFETIME).map(|(node, _)| node)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<LeaderResult>>> {
-        self.waiting.lock().expect("not poisoned")
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, OnceLock};
 use arc_swap::ArcSwap;
 use holdfast_cluster::NodeId;
 use holdfast_io::TlsPacketSink;
-use tokio::sync::mpsc;
 
 use super::config_consistency::ConfigConsistencyChecker;
 use super::counter_transport::CounterMessageListener;
@@ -22,6 +21,7 @@ use super::leader_messages::LeaderCommandQueues;
 use super::pending_handovers::HandoverRequest;
 use super::remote_session_commands::RemoteCommandQueue;
 use super::reports::Report;
+use super::request_queue::RequestQueue;
 use super::restart_lock::RestartLock;
 use super::topics::{Topic, TopicListeners};
 
@@ -70,9 +70,7 @@ pub struct SharedPeerState {
     pub(crate) restart_lock: Mutex<RestartLock>,
     /// The boot ID of each member's most recently connected process.
     boots: Mutex<BTreeMap<NodeId, u64>>,
-    pub(crate) handovers: mpsc::Sender<HandoverRequest>,
-    /// The receiver of handover requests, until the server takes it.
-    pub(crate) handover_rx: Mutex<Option<mpsc::Receiver<HandoverRequest>>>,
+    pub(crate) handovers: RequestQueue<HandoverRequest, HAND_OVERS_MAX>,
     /// Passes packets that other members relay over TLS to the packet threads. It is set later, because those
     /// threads start after the peer connections.
     pub(crate) packet_sink: OnceLock<TlsPacketSink>,
@@ -80,7 +78,6 @@ pub struct SharedPeerState {
 
 impl SharedPeerState {
     pub fn new(consistency: ConfigConsistencyChecker) -> Self {
-        let (handovers, ordered) = mpsc::channel(HAND_OVERS_MAX);
         let topics = TopicListeners::default();
         let (consistency, fitness) = (Arc::new(consistency), Arc::<SharedFitnessAssessor>::default());
         topics.listen(Topic::Settings, consistency.clone());
@@ -92,8 +89,7 @@ impl SharedPeerState {
             stopping: ArcSwap::default(),
             restart_lock: Mutex::default(),
             boots: Mutex::default(),
-            handovers,
-            handover_rx: Mutex::new(Some(ordered)),
+            handovers: RequestQueue::default(),
             consistency,
             fitness,
             counters,

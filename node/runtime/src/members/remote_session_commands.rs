@@ -4,8 +4,6 @@
 //! is done, and repeats it until then, to the new owner if the group has moved. Commands are idempotent. Each
 //! is a tag followed by JSON, and a node ignores unknown tags.
 
-use std::sync::Mutex;
-
 use holdfast_cluster::records::SessionRow;
 use holdfast_lns::rows::terminating;
 use holdfast_lns::session_change::SessionSettingsChange;
@@ -13,6 +11,7 @@ use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::request_queue::RequestQueue;
 use crate::peers::tags;
 
 /// Maximum queued commands from other nodes. Further commands are dropped and counted, and their senders
@@ -134,28 +133,20 @@ pub enum RemoteCommandOutcome {
 }
 
 /// The queue of commands from other nodes.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RemoteCommandQueue {
-    sender: mpsc::Sender<RemoteSessionCommand>,
-    inbox: Mutex<Option<mpsc::Receiver<RemoteSessionCommand>>>,
-}
-
-impl Default for RemoteCommandQueue {
-    fn default() -> Self {
-        let (sender, inbox) = mpsc::channel(COMMANDS_MAX);
-        Self { sender, inbox: Mutex::new(Some(inbox)) }
-    }
+    requests: RequestQueue<RemoteSessionCommand, COMMANDS_MAX>,
 }
 
 impl RemoteCommandQueue {
     /// Queues a command. Returns `false` if it was dropped because the queue is full.
     pub fn take(&self, act: RemoteSessionCommand) -> bool {
-        self.sender.try_send(act).is_ok()
+        self.requests.push(act)
     }
 
     /// Takes the queue's receiver. Later calls return `None`.
     pub fn inbox(&self) -> Option<mpsc::Receiver<RemoteSessionCommand>> {
-        self.inbox.lock().expect("not poisoned").take()
+        self.requests.take_receiver()
     }
 }
 

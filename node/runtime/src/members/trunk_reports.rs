@@ -3,11 +3,12 @@
 //! they own.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use holdfast_cluster::NodeId;
 use holdfast_config::PSEUDOWIRES_MAX;
 use holdfast_dataplane::ethernet::{Mac, TrunkAttachment};
+use parking_lot::Mutex;
 use prost::Message;
 
 use crate::peers::proto::{Hosts, Trunk, TrunkReport};
@@ -75,7 +76,7 @@ impl TrunkReports {
             let faults = trunk.faults.into_iter().map(|(vlan, why)| (vlan as u16, why));
             (trunk.name.into(), faults.collect())
         };
-        let mut received = self.lock();
+        let mut received = self.0.lock();
         received.faults.insert(from, TrunkFaults(report.trunks.into_iter().map(faults).collect()));
         let free = PSEUDOWIRES_MAX.saturating_sub(received.hosts.len());
         let hosts = report.hosts.into_iter().take(free);
@@ -85,16 +86,12 @@ impl TrunkReports {
 
     /// Returns the trunk faults of each member that has sent a report.
     pub fn faults(&self) -> BTreeMap<NodeId, TrunkFaults> {
-        self.lock().faults.clone()
+        self.0.lock().faults.clone()
     }
 
     /// The hosts that have been reported since the last call, by pseudowire.
     pub fn take_hosts(&self) -> BTreeMap<String, Vec<Mac>> {
-        std::mem::take(&mut self.lock().hosts)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ReceivedTrunkReports> {
-        self.0.lock().expect("not poisoned")
+        std::mem::take(&mut self.0.lock().hosts)
     }
 }
 

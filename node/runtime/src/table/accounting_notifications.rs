@@ -54,7 +54,7 @@ impl AccountingSchedule {
                 self.processed_before.store(sequence + 1, Relaxed);
                 self.changed.notify_one();
             }
-            Effect::AccountingLost { sequence } => self.lost().push(*sequence),
+            Effect::AccountingLost { sequence } => self.lost.lock().push(*sequence),
             Effect::TableReplaced => self.rebuild(table),
             Effect::SessionChanged { .. }
             | Effect::SessionReplaced { .. }
@@ -137,7 +137,7 @@ impl AccountingSchedule {
 
     /// Returns the records that the table has dropped undelivered since the last call.
     pub fn take_lost(&self) -> Vec<u64> {
-        std::mem::take(&mut *self.lost())
+        std::mem::take(&mut *self.lost.lock())
     }
 
     /// Waits until a new accounting record has become pending since the last call.
@@ -154,10 +154,6 @@ impl AccountingSchedule {
     /// See [`Self::closed_before`].
     pub fn set_closed_before(&self, sequence: u64) {
         self.closed_before.store(sequence, Relaxed);
-    }
-
-    fn lost(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.lost.lock()
     }
 
     fn interims(&self) -> MutexGuard<'_, InterimScheduler> {

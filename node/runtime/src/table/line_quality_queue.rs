@@ -1,6 +1,6 @@
 //! Queues ended sessions until their final traffic has been added to the line quality time series.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::indexes::directory::{SessionIndexEntry, TunnelIndexEntry};
 
@@ -22,20 +22,16 @@ pub struct EndedSessionBatch {
 impl EndedSessionQueue {
     /// Drains the queue. Sessions are queued only after the first call.
     pub fn take(&self) -> EndedSessionBatch {
-        self.lock().replace(EndedSessionBatch::default()).unwrap_or_default()
+        self.0.lock().replace(EndedSessionBatch::default()).unwrap_or_default()
     }
 
     pub(super) fn push(&self, tunnel: TunnelIndexEntry, session: &SessionIndexEntry) {
-        match &mut *self.lock() {
+        match &mut *self.0.lock() {
             Some(ended) if ended.sessions.len() < WAITING_MAX => {
                 ended.sessions.push((tunnel, session.clone()))
             }
             Some(ended) => ended.dropped += 1,
             None => {}
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<EndedSessionBatch>> {
-        self.0.lock()
     }
 }

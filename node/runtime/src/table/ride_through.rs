@@ -11,7 +11,7 @@ use holdfast_cluster::records::AuditDue;
 use holdfast_lns::ride_through::decision::{DELAY, RideThroughDecision, RideThroughMode};
 use holdfast_lns::ride_through::liveness_audit;
 use holdfast_protocol::TunnelId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::discarded_messages::DiscardedMessages;
 
@@ -38,18 +38,18 @@ struct RideThroughState {
 impl SharedRideThroughState {
     /// Publishes a decision, and returns the previous mode.
     pub fn decide(&self, decision: RideThroughDecision) -> RideThroughMode {
-        std::mem::replace(&mut self.state().decision, decision).mode
+        std::mem::replace(&mut self.state.lock().decision, decision).mode
     }
 
     /// The latest decision.
     pub fn decision(&self) -> RideThroughDecision {
-        self.state().decision.clone()
+        self.state.lock().decision.clone()
     }
 
     /// Returns the audit that a recent outage of the whole cluster requires. `elapsed_ms` is the current time
     /// on the table's clock that includes outages.
     pub fn recent_outage(&self, elapsed_ms: u64) -> Option<AuditDue> {
-        let state = self.state();
+        let state = self.state.lock();
         let is_recent = |outage: &AuditDue| elapsed_ms < outage.begun_ms + MARKING_TIME.as_millis() as u64;
         state.outage.filter(|outage| state.decision.is_enabled && is_recent(outage))
     }
@@ -62,15 +62,11 @@ impl SharedRideThroughState {
 
     /// Detects an outage from the table's clocks, so that nodes which were down learn of it too.
     pub(super) fn detect_outage(&self, table: &Table) {
-        let (mut state, elapsed_ms) = (self.state(), table.elapsed_ms());
+        let (mut state, elapsed_ms) = (self.state.lock(), table.elapsed_ms());
         let missed_ms = elapsed_ms.saturating_sub(table.now_ms());
         let outage_ms = missed_ms.saturating_sub(state.missed_ms.replace(missed_ms).unwrap_or(missed_ms));
         if Duration::from_millis(outage_ms) >= DELAY {
             state.outage = Some(AuditDue::new(elapsed_ms - outage_ms, elapsed_ms));
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, RideThroughState> {
-        self.state.lock()
     }
 }

@@ -13,7 +13,7 @@ use holdfast_cluster::NodeId;
 use holdfast_cluster::records::AuditDue;
 use holdfast_lns::Now;
 use holdfast_lns::ride_through::liveness_audit::has_outlived;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::members::topics::{Topic, TopicHandler};
 
@@ -57,7 +57,7 @@ impl AccountingStopTimes {
         reported_ms: u64,
         local_rx: Option<Duration>,
     ) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let removed = state.sessions.entry(name.to_owned()).or_default();
         if removed.audit.is_none() {
             (removed.audit, removed.reported_ms, removed.local_rx) = (Some(audit), reported_ms, local_rx);
@@ -67,13 +67,13 @@ impl AccountingStopTimes {
     /// Builds the messages that report to the other members when this node last received packets of these
     /// sessions.
     pub fn reports<'a>(&self, now: Now, names: impl Iterator<Item = &'a str>) -> Vec<Vec<u8>> {
-        let state = self.state();
+        let state = self.0.lock();
         encode(names.filter_map(|name| Some((name, now.elapsed_ms_at(state.sessions.get(name)?.local_rx?)))))
     }
 
     /// The table's elapsed time at which a session really ended; `None` if it ended when it was removed.
     pub fn end_ms(&self, now: Now, name: &str) -> Option<u64> {
-        let state = self.state();
+        let state = self.0.lock();
         let removed = state.sessions.get(name)?;
         let last_rx_ms = removed.local_rx.map_or(0, |at| now.elapsed_ms_at(at)).max(removed.remote_rx_ms);
         let audit = removed.audit.filter(|audit| !has_outlived(*audit, last_rx_ms))?;
@@ -82,16 +82,12 @@ impl AccountingStopTimes {
 
     /// Forgets old entries. Call it regularly.
     pub fn expire(&self, now: Duration) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if now >= state.expired_at + RETENTION {
             state.expired_at = now;
             state.sessions.retain(|_, removed| !std::mem::replace(&mut removed.is_old, true));
             state.sessions.shrink_to_fit();
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, StopTimesState> {
-        self.0.lock()
     }
 }
 
@@ -104,7 +100,7 @@ pub fn encode<'a>(sessions: impl Iterator<Item = (&'a str, u64)>) -> Vec<Vec<u8>
 
 impl TopicHandler for AccountingStopTimes {
     fn handle(&self, _: NodeId, message: &[u8]) -> Option<()> {
-        let (text, mut state) = (String::from_utf8_lossy(message), self.state());
+        let (text, mut state) = (String::from_utf8_lossy(message), self.0.lock());
         for line in text.lines() {
             let (last_rx_ms, name) = line.split_once(' ')?;
             let known = &mut state.sessions.entry(name.to_owned()).or_default().remote_rx_ms;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::counter_store::ReportOutcome;
@@ -110,7 +110,7 @@ struct CounterExchangeState {
 impl CounterExchange {
     /// Schedules a full report for a member that may have missed messages.
     pub fn resynchronize(&self, node: NodeId) {
-        self.state().in_sync.remove(&node);
+        self.state.lock().in_sync.remove(&node);
     }
 
     /// Handles a report, a query or a reply. Returns `None` if the message is malformed.
@@ -121,7 +121,7 @@ impl CounterExchange {
         if message.query != 0 {
             handled.replies = self.reply(&message);
         }
-        if let Some(replies) = self.state().replies.get_mut(&message.reply_to) {
+        if let Some(replies) = self.state.lock().replies.get_mut(&message.reply_to) {
             replies.insert(from, !message.is_starting);
         }
         if let Some(end) = message.end {
@@ -144,7 +144,7 @@ impl CounterExchange {
 
     /// Begins a periodic report. It must be called before the sums are taken, because it states how recent they are.
     pub fn plan(&self, now: Duration, peers: &[CounterExchangePeer]) -> ReportRecipients {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let connected = peers.iter().filter(|peer| peer.is_connected);
         let recipients: Vec<_> = connected.map(|peer| (*peer, state.scope(peer.node))).collect();
         state.in_sync = recipients.iter().map(|(peer, _)| peer.node).collect();
@@ -193,7 +193,7 @@ impl CounterExchange {
     /// Returns whether all members were connected and in sync since the last call. No member then has newer
     /// counters of an ended process, so the tallies can be compacted.
     pub fn take_settled(&self) -> bool {
-        std::mem::replace(&mut self.state().is_settled, true)
+        std::mem::replace(&mut self.state.lock().is_settled, true)
     }
 
     /// Begins a query about these sessions, and returns the messages for its recipients.
@@ -203,7 +203,7 @@ impl CounterExchange {
         ids: impl Iterator<Item = &'a str>,
     ) -> (PendingCounterQuery, Vec<Vec<u8>>) {
         let mut messages: Vec<_> = split(ids.map(|id| self.reports.encoded(id))).collect();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // Query numbers start from this process's incarnation (start count), so that a late reply to this
         // node's previous process cannot match.
         let first = state.last_query.max(self.reports.identity().1.number << 32) + 1;
@@ -218,7 +218,7 @@ impl CounterExchange {
 
     /// Whether all recipients have replied.
     pub fn is_answered(&self, query: &PendingCounterQuery) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let mut replies = state.replies.range(query.numbers.clone());
         replies.all(|(_, replies)| query.recipients().all(|node| replies.contains_key(&node)))
     }
@@ -226,7 +226,7 @@ impl CounterExchange {
     /// Ends a query. Returns whether a majority of the voters has taken part, including this node. A member
     /// of the previous release cannot reply, and is counted while it is connected.
     pub fn finish(&self, query: PendingCounterQuery) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let replies: Vec<_> = query.numbers.filter_map(|number| state.replies.remove(&number)).collect();
         let voters = || query.peers.iter().filter(|peer| peer.votes);
         let present = voters().filter(|peer| match peer.is_legacy {
@@ -250,17 +250,13 @@ impl CounterExchange {
         for RelayedReport { node, age_ms } in end.relayed {
             self.freshness.note_relayed(now.saturating_sub(Duration::from_millis(age_ms)), NodeId::new(node));
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let before = state.missing.insert(from, end.missing.clone()).unwrap_or_default();
         // The sender has lost its connection to a third member, whose last report may have reached only this
         // node. So the sender gets a full report.
         if end.missing.iter().any(|node| !before.contains(node)) {
             state.in_sync.remove(&from);
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, CounterExchangeState> {
-        self.state.lock()
     }
 }
 

@@ -11,7 +11,7 @@ use holdfast_management::api::ErrorCode;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
 use holdfast_telemetry::throttled;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::cookie;
@@ -60,7 +60,7 @@ impl WebState {
             has_account: account.is_some(),
             is_known_browser: self.last_account_of_browser(headers).as_deref() == Some(name),
         };
-        let admission = checks.failures().admit(clock::since_boot(), attempt);
+        let admission = checks.failures.lock().admit(clock::since_boot(), attempt);
         let admission = admission.map_err(|wait| self.too_many_failures(wait))?;
         let is_right = match account.as_ref().and_then(|it| it.password_hash.clone()) {
             None if admission.address_wait.is_some() => checks.pretend().await,
@@ -69,7 +69,7 @@ impl WebState {
         let refusal = |text| RequestFailure::new(ErrorCode::Unauthenticated, text);
         let failure = match (account.filter(|_| is_right), admission.address_wait) {
             (Some(account), _) if now_unix_s() < account.limits.end_unix_s() => {
-                checks.failures().succeed(attempt, &admission);
+                checks.failures.lock().succeed(attempt, &admission);
                 audit::logged_in(name, connection);
                 return Ok(account);
             }
@@ -132,9 +132,5 @@ impl PasswordChecks {
     async fn pretend(&self) -> bool {
         tokio::time::sleep(Duration::from_micros(self.last_duration_us.load(Relaxed))).await;
         false
-    }
-
-    fn failures(&self) -> MutexGuard<'_, FailedLogins> {
-        self.failures.lock()
     }
 }

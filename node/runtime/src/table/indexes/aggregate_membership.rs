@@ -22,6 +22,12 @@ pub struct AggregateState {
     names: Mutex<Vec<String>>,
 }
 
+impl Default for AggregateState {
+    fn default() -> Self {
+        Self::new(1)
+    }
+}
+
 impl AggregateState {
     pub(crate) fn new(shards: usize) -> Self {
         Self {

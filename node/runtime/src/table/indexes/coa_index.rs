@@ -7,7 +7,7 @@ use std::mem;
 use dashmap::DashMap;
 use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The smallest IDs, as the lower bound of range queries.
 const LOWEST_IDS: SessionIds = (TunnelId::new(1).expect("not zero"), SessionId::new(1).expect("not zero"));
@@ -34,7 +34,7 @@ impl CoaIndex {
         if before == after {
             return;
         }
-        let mut others = self.others();
+        let mut others = self.others.lock();
         for name in before.iter().filter(|name| !after.contains(name)) {
             if self.first.remove_if(name, |_, first| *first == session).is_none() {
                 others.remove(&(*name, session));
@@ -51,7 +51,7 @@ impl CoaIndex {
     /// them. Thousands of sessions may share an identifier, so the lists are read in lockstep until the
     /// shortest ends.
     pub(crate) fn rarest(&self, names: &[IdentifierHash]) -> Vec<SessionIds> {
-        let others = self.others();
+        let others = self.others.lock();
         let named = |name: IdentifierHash| {
             let first = self.first.get(&name).map(|first| *first);
             let others = others
@@ -69,10 +69,6 @@ impl CoaIndex {
             }
         }
         Vec::new()
-    }
-
-    fn others(&self) -> MutexGuard<'_, BTreeSet<(IdentifierHash, SessionIds)>> {
-        self.others.lock()
     }
 }
 
@@ -122,6 +118,6 @@ mod tests {
         sessions.replace(ids(1, 1), &late, &[]);
         assert_eq!(sessions.rarest(&late), [ids(1, 2)]);
         sessions.replace(ids(1, 2), &late, &[]);
-        assert!(sessions.first.is_empty() && sessions.others().is_empty());
+        assert!(sessions.first.is_empty() && sessions.others.lock().is_empty());
     }
 }

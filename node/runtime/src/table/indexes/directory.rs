@@ -153,7 +153,7 @@ impl SessionIndexEntry {
 }
 
 /// Thread-safe indexes of all tunnels and sessions in the table.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TunnelSessionIndex {
     peers: DashMap<PeerAddressAndTunnelId, ExistingPeerTunnel>,
     tunnels: DashMap<TunnelId, TunnelIndexEntry, BuildTrustedKeyHasher>,
@@ -212,36 +212,11 @@ impl TunnelSessionIndex {
     /// Creates empty indexes.
     pub fn new(shards: usize) -> Self {
         Self {
-            peers: DashMap::new(),
-            tunnels: DashMap::default(),
-            ids: TunnelIdAllocator::default(),
-            ipsec: Mutex::default(),
             sessions: DashMap::with_hasher_and_shard_amount(BuildTrustedKeyHasher::default(), LOCKS),
             addresses: DashMap::with_shard_amount(LOCKS),
-            reserved: DashMap::default(),
-            users: UserIndex::default(),
-            counts: SessionCounts::default(),
-            coa: CoaIndex::default(),
-            profiles: DashMap::new(),
             load_of_shard: Mutex::new(vec![0; shards]),
-            session_count: AtomicUsize::new(0),
-            tunnel_count: AtomicUsize::new(0),
-            outside_pools: AtomicUsize::new(0),
-            outbound: Mutex::default(),
-            switched: DashMap::default(),
-            loops: SwitchingLoopDetector::default(),
-            sites: SiteStatuses::default(),
-            pseudowires: PseudowireIndex::default(),
             aggregates: AggregateState::new(shards),
-            ended: EndedSessionQueue::default(),
-            netmasks: Mutex::default(),
-            customer_lines: Mutex::default(),
-            undecodable: UndecodableRows::default(),
-            quotas: QuotaIndex::default(),
-            vrfs: VrfIndex::default(),
-            nas: NasIndex::default(),
-            missing_filters: Default::default(),
-            unreported: DashMap::new(),
+            ..Self::default()
         }
     }
 

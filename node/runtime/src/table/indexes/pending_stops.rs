@@ -8,7 +8,7 @@ use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::{Effect, Table};
 use holdfast_lns::rows::terminating;
 use holdfast_protocol::SessionIds;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::quotas::hash;
 
@@ -42,17 +42,17 @@ struct ByUser<T> {
 impl PendingStopIndex {
     /// The user's sessions that are no longer open, but have no Stop yet.
     pub fn terminating(&self, user: &[u8]) -> Vec<SessionIds> {
-        self.state().terminating.last_of(user)
+        self.0.lock().terminating.last_of(user)
     }
 
     /// The sequence numbers of the user's latest Stops. Only the table knows whether they are still pending.
     pub fn stops(&self, user: &[u8]) -> Vec<u64> {
-        self.state().stops.last_of(user)
+        self.0.lock().stops.last_of(user)
     }
 
     /// Records that a login waits for a Stop. Returns `false` if it need not wait.
     pub fn wait_for(&self, sequence: u64) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let is_listed = state.stops.users.contains_key(&sequence);
         state.awaited.extend(is_listed.then_some(sequence));
         is_listed
@@ -60,12 +60,12 @@ impl PendingStopIndex {
 
     /// Takes the Stops that logins have waited for since the last call.
     pub(crate) fn take_awaited(&self) -> BTreeSet<u64> {
-        std::mem::take(&mut self.state().awaited)
+        std::mem::take(&mut self.0.lock().awaited)
     }
 
     /// Removes a Stop that a server has confirmed.
     pub(crate) fn remove(&self, sequence: u64) {
-        self.state().remove_stop(sequence);
+        self.0.lock().remove_stop(sequence);
     }
 
     /// Must run before the effect removes a session from the other indexes, so that a login always finds either the
@@ -73,14 +73,14 @@ impl PendingStopIndex {
     pub(in crate::table) fn apply_effect(&self, table: &Table, effect: &Effect) {
         match effect {
             Effect::SessionChanged { tunnel, session, row, .. } if terminating::cause(row).is_some() => {
-                self.state().terminating.insert((*tunnel, *session), row);
+                self.0.lock().terminating.insert((*tunnel, *session), row);
             }
             Effect::SessionRemoved { tunnel, session, .. } => {
-                let mut state = self.state();
+                let mut state = self.0.lock();
                 state.read_outbox(table);
                 state.terminating.remove((*tunnel, *session));
             }
-            Effect::AccountingOwed { .. } => self.state().read_outbox(table),
+            Effect::AccountingOwed { .. } => self.0.lock().read_outbox(table),
             _ => {}
         }
     }
@@ -93,11 +93,7 @@ impl PendingStopIndex {
                 state.terminating.insert((tunnel, session), row);
             }
         }
-        *self.state() = state;
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        *self.0.lock() = state;
     }
 }
 

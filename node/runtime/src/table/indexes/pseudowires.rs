@@ -12,7 +12,7 @@ use arc_swap::ArcSwapOption;
 use holdfast_cluster::records::{EthernetRow, Reason, SessionRow};
 use holdfast_dataplane::ethernet::{MacTable, TrunkAttachment};
 use holdfast_protocol::{SessionIds, TunnelId};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The Ethernet pseudowires by name, and the L2TPv3 tunnels by peer.
 #[derive(Debug, Default)]
@@ -74,45 +74,45 @@ impl PseudowireIndex {
     }
 
     pub fn get(&self, name: &str) -> PseudowireState {
-        self.lock().by_name.get(name).cloned().unwrap_or_default()
+        self.known.lock().by_name.get(name).cloned().unwrap_or_default()
     }
 
     /// Whether the pseudowire has a session, which may not be open yet.
     pub fn has_session(&self, name: &str) -> bool {
-        self.lock().by_name.get(name).is_some_and(|status| !status.sessions.is_empty())
+        self.known.lock().by_name.get(name).is_some_and(|status| !status.sessions.is_empty())
     }
 
     /// All pseudowires that have a session.
     pub fn all(&self) -> Vec<(String, PseudowireState)> {
-        let known = self.lock();
+        let known = self.known.lock();
         let used = known.by_name.iter().filter(|(_, status)| !status.sessions.is_empty());
         used.map(|(name, status)| (name.clone(), status.clone())).collect()
     }
 
     /// Returns a generation that gives a new session precedence over all known sessions.
     pub fn next_generation(&self) -> u64 {
-        self.lock().last_generation + 1
+        self.known.lock().last_generation + 1
     }
 
     /// The half-open and established L2TPv3 tunnels with this peer, the newest first.
     pub fn tunnels(&self, peer: IpAddr) -> Vec<TunnelId> {
-        let known = self.lock();
+        let known = self.known.lock();
         known.tunnels.get(&peer).into_iter().flatten().rev().map(|(_, id)| *id).collect()
     }
 
     /// Whether the last request of this side in a tunnel has failed, and dialling the peer has not failed since.
     pub fn has_refused(&self, tunnel: TunnelId) -> bool {
-        self.lock().refusing.contains(&tunnel)
+        self.known.lock().refusing.contains(&tunnel)
     }
 
     /// Why the last tunnel to this peer did not open, unless one has opened since.
     pub fn unreached(&self, peer: IpAddr) -> Option<Arc<Reason>> {
-        self.lock().unreached.get(&peer).cloned()
+        self.known.lock().unreached.get(&peer).cloned()
     }
 
     /// Records why we refused a request from the pseudowire's peer, unless the pseudowire has a session.
     pub fn note_refused(&self, name: &str, reason: Arc<Reason>, is_meant: bool) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         let status = known.by_name.entry(name.to_owned()).or_default();
         match is_meant {
             _ if !status.sessions.is_empty() => {}
@@ -136,7 +136,7 @@ impl PseudowireIndex {
 
     /// Removes the entries of pseudowires and peers that are no longer configured.
     pub fn retain(&self, is_name: impl Fn(&str) -> bool, is_peer: impl Fn(IpAddr) -> bool) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.by_name.retain(|name, status| !status.sessions.is_empty() || is_name(name));
         known.unreached.retain(|peer, _| is_peer(*peer));
     }
@@ -148,7 +148,7 @@ impl PseudowireIndex {
     /// Adds or updates a pseudowire's session, and returns the pseudowire's MAC address table.
     pub(crate) fn put(&self, ids: SessionIds, row: &EthernetRow, is_open: bool) -> Arc<MacTable> {
         self.note_change();
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if is_open && !row.is_dialled {
             known.refusing.remove(&ids.0);
         }
@@ -164,7 +164,7 @@ impl PseudowireIndex {
     pub(crate) fn remove(&self, ids: SessionIds, session: &SessionRow, reason: Option<Arc<Reason>>) {
         let Some(row) = session.ethernet() else { return };
         self.note_change();
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if row.is_dialled && session.ppp.as_ref().is_none_or(|ppp| ppp.opened().is_none()) {
             known.refusing.insert(ids.0);
         }
@@ -176,7 +176,7 @@ impl PseudowireIndex {
     }
 
     pub(crate) fn set_tunnel(&self, peer: IpAddr, key: (u64, TunnelId), is_live: bool) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if !is_live {
             known.refusing.remove(&key.1);
         }
@@ -191,7 +191,7 @@ impl PseudowireIndex {
     }
 
     pub(crate) fn set_unreached(&self, peer: IpAddr, reason: Option<Reason>) {
-        let known = &mut *self.lock();
+        let known = &mut *self.known.lock();
         let Some(reason) = reason else {
             known.unreached.remove(&peer);
             return;
@@ -206,14 +206,10 @@ impl PseudowireIndex {
     /// Prunes the index after a snapshot has replaced the table: removes all tunnels, and the sessions that
     /// no longer exist.
     pub(crate) fn retain_rows(&self, is_session: impl Fn(SessionIds) -> bool) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.tunnels.clear();
         for status in known.by_name.values_mut() {
             status.sessions.retain(|(_, ids)| is_session(*ids));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PseudowireIndexState> {
-        self.known.lock()
     }
 }

@@ -10,7 +10,7 @@ use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_lns::rows::vrf;
 use holdfast_protocol::SessionIds;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// On a node without VRFs, this index is empty.
 #[derive(Debug, Default)]
@@ -59,12 +59,12 @@ impl VrfIndex {
 
     /// The number of sessions in each VRF that has any, by its ID and name.
     pub fn in_use(&self) -> BTreeMap<(VrfId, String), u64> {
-        self.totals().sessions.clone()
+        self.totals.lock().sessions.clone()
     }
 
     /// The sessions that have this address in any VRF but the default one.
     pub fn holders(&self, address: Ipv4Addr) -> Vec<SessionIds> {
-        let totals = self.totals();
+        let totals = self.totals.lock();
         totals
             .addresses
             .range((address, None)..)
@@ -75,7 +75,7 @@ impl VrfIndex {
     /// A session's VRF never changes once it is set.
     pub(in crate::table) fn put(&self, ids: SessionIds, stored: Vrf) {
         if !self.sessions.contains_key(&ids) {
-            *self.totals().sessions.entry((vrf::id(&stored), stored.name.clone())).or_default() += 1;
+            *self.totals.lock().sessions.entry((vrf::id(&stored), stored.name.clone())).or_default() += 1;
             self.sessions.insert(ids, Arc::new(stored));
         }
     }
@@ -84,7 +84,7 @@ impl VrfIndex {
         let Some((_, stored)) = self.sessions.remove(&ids) else {
             return;
         };
-        let (counts, key) = (&mut self.totals().sessions, (vrf::id(&stored), stored.name.clone()));
+        let (counts, key) = (&mut self.totals.lock().sessions, (vrf::id(&stored), stored.name.clone()));
         if let Some(count @ 2..) = counts.remove(&key) {
             counts.insert(key, count - 1);
         }
@@ -92,12 +92,8 @@ impl VrfIndex {
 
     pub(in crate::table) fn set_address(&self, ids: SessionIds, address: Ipv4Addr, is_held: bool) {
         match is_held {
-            true => self.totals().addresses.insert((address, Some(ids))),
-            false => self.totals().addresses.remove(&(address, Some(ids))),
+            true => self.totals.lock().addresses.insert((address, Some(ids))),
+            false => self.totals.lock().addresses.remove(&(address, Some(ids))),
         };
-    }
-
-    fn totals(&self) -> MutexGuard<'_, Totals> {
-        self.totals.lock()
     }
 }

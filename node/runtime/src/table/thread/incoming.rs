@@ -2,13 +2,14 @@
 //! [`SharedPeerState`].
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use holdfast_cluster::{NodeId, replica};
 use holdfast_io::{InboundMessage, clock};
 use holdfast_protocol::TunnelId;
 use holdfast_telemetry::metrics::{Counter, Metrics};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::members::config_consistency::ConfigDigests;
@@ -58,10 +59,6 @@ impl PeerDispatcher {
             seen: Mutex::default(),
             raft_copies: RaftDatagramFilter::default(),
         }
-    }
-
-    fn seen(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
-        self.seen.lock().expect("the lock is not poisoned")
     }
 
     fn on_member_message(&self, from: NodeId, message: &[u8]) {
@@ -134,7 +131,7 @@ impl PeerDispatcher {
             pending_handovers::HandoverMessage::Stopping => self.peer_state.set_stopping(from, true),
             pending_handovers::HandoverMessage::Drained => self.peer_state.drained.store(true, Relaxed),
             pending_handovers::HandoverMessage::HandOver(order) => {
-                if self.peer_state.handovers.try_send(order).is_err() {
+                if !self.peer_state.handovers.push(order) {
                     tracing::warn!(
                         target: LOG_TARGET,
                         from = from.get(),
@@ -201,7 +198,7 @@ impl PeerEventHandler for PeerDispatcher {
     }
 
     fn on_up(&self, node: NodeId, hello: Hello) {
-        self.seen().insert(node);
+        self.seen.lock().insert(node);
         self.peer_state.handle_connected(node, hello.boot);
         self.peer_state.counters.exchange.resynchronize(node);
         self.peer_state.peer_connected.store(true, Relaxed);
@@ -222,7 +219,7 @@ impl PeerEventHandler for PeerDispatcher {
         if refused {
             self.peer_state.counters.exchange.freshness.note_exit(clock::since_boot(), node);
             // Report an exit only for a member that was connected before.
-            if self.seen().remove(&node) {
+            if self.seen.lock().remove(&node) {
                 self.table.from_peer(PeerNotification::Gone(node));
             }
         } else {
