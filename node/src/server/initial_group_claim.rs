@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use holdfast_cluster::NodeId;
+use holdfast_cluster::{NodeId, Verdict};
 use holdfast_config::Config;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::handle::{TAKE_TIMEOUT, is_taken, take_command};
 use holdfast_runtime::table::{ProposalReplyTarget, TableHandle};
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::startup_status::describe_wait_reason;
@@ -43,6 +43,7 @@ pub async fn take(
 ) -> Result<u64, GroupOwnershipError> {
     let (node, in_cluster) = (config.node.id, members.is_some());
     let (started, mut logged) = (Instant::now(), Instant::now());
+    let mut late = LateAttempts::default();
     loop {
         if table.published().stopped() || table.published().failure().is_some() {
             let why = table.published().failure();
@@ -65,7 +66,7 @@ pub async fn take(
             if let Some(why) = members.and_then(|members| members.agreements().refusal(leader)) {
                 return Err(GroupOwnershipError::Disagrees(why));
             }
-            let taken = take_once(table, node, in_cluster).await;
+            let taken = take_once(table, node, in_cluster, &mut late).await;
             if let Some(incarnation) = taken.map_err(GroupOwnershipError::NotReady)? {
                 return Ok(incarnation);
             }
@@ -80,16 +81,64 @@ fn log_wait_reason(node: NodeId, waited: Duration, members: Option<&Members>) {
 
 /// Proposes `Take`, the command that claims the groups, once. Returns the incarnation number, or `None` if
 /// the caller must retry.
-async fn take_once(table: &TableHandle, node: NodeId, in_cluster: bool) -> Result<Option<u64>, String> {
+async fn take_once(
+    table: &TableHandle,
+    node: NodeId,
+    in_cluster: bool,
+    late: &mut LateAttempts,
+) -> Result<Option<u64>, String> {
     let Some((take, generation)) =
         table.ask(move |table| (take_command(table, node, in_cluster), table.generation())).await
     else {
         return Ok(None);
     };
+    if let Some(incarnation) = late.accepted(take.incarnation) {
+        return Ok(Some(incarnation));
+    }
     table.published().set_generation(generation);
-    let (incarnation, (waiter, verdict)) = (take.incarnation, oneshot::channel());
+    let (incarnation, (waiter, mut result)) = (take.incarnation, oneshot::channel());
     table.propose(ProposalReplyTarget::Waiter(waiter), take);
-    let verdict = timeout(TAKE_TIMEOUT, verdict).await.ok().and_then(Result::ok);
-    let is_taken = is_taken(verdict).map_err(|refusal| refusal.to_string())?;
+    let Ok(verdict) = timeout(TAKE_TIMEOUT, &mut result).await else {
+        late.0.push((incarnation, result));
+        return Ok(None);
+    };
+    let is_taken = is_taken(verdict.ok()).map_err(|refusal| refusal.to_string())?;
     Ok(is_taken.then_some(incarnation))
+}
+
+/// The attempts that have timed out but may still be accepted, each with its incarnation. Another claim after such a
+/// success would be just as slow, and would make a node's first start look like a restart.
+#[derive(Default)]
+struct LateAttempts(Vec<(u64, oneshot::Receiver<Verdict>)>);
+
+impl LateAttempts {
+    /// Returns the incarnation of an accepted attempt. Forgets those that a claim with `next` supersedes.
+    fn accepted(&mut self, next: u64) -> Option<u64> {
+        let mut accepted = None;
+        self.0.retain_mut(|(incarnation, result)| match result.try_recv() {
+            Ok(Verdict::Accepted { .. }) => {
+                accepted = Some(*incarnation);
+                false
+            }
+            Err(TryRecvError::Empty) => *incarnation == next,
+            Ok(Verdict::Refused(_)) | Err(TryRecvError::Closed) => false,
+        });
+        accepted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_success_counts_unless_a_newer_claim_has_been_proposed() {
+        for (proposed_meanwhile, expected) in [(1, Some(1)), (2, None)] {
+            let (table, result) = oneshot::channel();
+            let mut late = LateAttempts(vec![(1, result)]);
+            assert_eq!(late.accepted(proposed_meanwhile), None);
+            let _ = table.send(Verdict::Accepted { index: 7 });
+            assert_eq!(late.accepted(2), expected);
+        }
+    }
 }
