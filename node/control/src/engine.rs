@@ -13,6 +13,7 @@ mod call_scheduler;
 mod called_number_match;
 mod context;
 mod dialler;
+mod fair_inbox;
 mod ipsec_admission;
 mod l2tpv3_settings;
 mod late_requests;
@@ -39,6 +40,7 @@ mod tunnel;
 
 pub use context::{ShardContext, TimerKey};
 pub use dialler::handle_lookup;
+pub use fair_inbox::FairInbox;
 pub use login::authentication::token as radius_token;
 pub use output::{ActorMessage, Output};
 pub use session::{SessionEngine, SessionInput};

@@ -17,7 +17,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
 use super::context::NodeHandles;
 use super::output_executor::OutputExecutor;
-use crate::engine::ShardEngine;
+use crate::engine::{FairInbox, ShardContext, ShardEngine};
 
 /// Packets that are handled before the other actors get a turn.
 pub const PACKETS_PER_TURN: usize = 256;
@@ -27,12 +27,33 @@ pub const PACKETS_PER_TURN: usize = 256;
 pub struct Inbox {
     inputs: mpsc::UnboundedReceiver<ShardInput>,
     packets: mpsc::Receiver<InboundMessage>,
+    sorted: FairInbox,
+}
+
+impl Inbox {
+    fn waiting_packets(&self) -> usize {
+        self.packets.len() + self.sorted.waiting()
+    }
+
+    fn poll_packet(
+        &mut self,
+        shard: &ShardContext,
+        task: &mut TaskContext<'_>,
+    ) -> Poll<Option<InboundMessage>> {
+        self.sorted.fill(shard, self.packets.len(), || self.packets.try_recv().ok());
+        if self.sorted.waiting() == 0 {
+            return self.packets.poll_recv(task);
+        }
+        // Once tokio's budget for this task is used up, the inputs seem empty, and would lose their priority.
+        std::task::ready!(tokio::task::coop::poll_proceed(task)).made_progress();
+        Poll::Ready(self.sorted.pop())
+    }
 }
 
 /// Creates an inbox and its sender. `packets` comes from the packet thread.
 pub fn inbox(packets: mpsc::Receiver<InboundMessage>) -> (ShardSender, Arc<Mutex<Inbox>>) {
     let (sender, inputs) = ShardSender::channel();
-    (sender, Arc::new(Mutex::new(Inbox { inputs, packets })))
+    (sender, Arc::new(Mutex::new(Inbox { inputs, packets, sorted: FairInbox::default() })))
 }
 
 #[derive(Debug)]
@@ -46,6 +67,7 @@ enum InboxMessage {
 /// results, which replies to peers are waiting for.
 struct InboxStream {
     inbox: OwnedMutexGuard<Inbox>,
+    context: Rc<ShardContext>,
     packets_in_turn: usize,
 }
 
@@ -62,8 +84,9 @@ impl tokio_stream::Stream for InboxStream {
             return Poll::Pending;
         }
         self.packets_in_turn += 1;
-        let packet = std::task::ready!(self.inbox.packets.poll_recv(task));
-        Poll::Ready(packet.map(|packet| InboxMessage::Packet(packet, self.inbox.packets.len())))
+        let Self { inbox, context, .. } = &mut *self;
+        let packet = std::task::ready!(inbox.poll_packet(context, task));
+        Poll::Ready(packet.map(|packet| InboxMessage::Packet(packet, inbox.waiting_packets())))
     }
 }
 
@@ -112,8 +135,12 @@ impl Actor for ShardActor {
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
         ctx.wait(actix::fut::wrap_future(inbox).map(|inbox, shard: &mut Self, ctx: &mut Self::Context| {
-            shard.engine.note_start(inbox.packets.len());
-            ctx.add_stream(InboxStream { inbox, packets_in_turn: 0 });
+            shard.engine.note_start(inbox.waiting_packets());
+            ctx.add_stream(InboxStream {
+                inbox,
+                context: shard.executor.context.clone(),
+                packets_in_turn: 0,
+            });
         }));
     }
 }

@@ -79,6 +79,8 @@ pub struct ShardContext {
     pub(super) commit_time: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
     pub(super) backlog: Cell<usize>,
+    /// Whether the next packet has been waiting since a stall of the thread.
+    pub(super) has_stale_packets: Cell<bool>,
     pub(super) entropy: RefCell<SeededRng>,
     pub(super) sites: RefCell<SiteDialState>,
     /// The dialling state of Ethernet pseudowires.
@@ -100,6 +102,7 @@ impl ShardContext {
             timers: RefCell::default(),
             setup_checks: RefCell::default(),
             proposals: Cell::default(),
+            has_stale_packets: Cell::default(),
             tunnels: RefCell::default(),
             restores: RefCell::default(),
             sessions: RefCell::default(),

@@ -36,6 +36,10 @@ impl StalePacketFilter {
         self.keeps_sccrqs = now < opened + SETUP_MESSAGE_MAX_AGE;
     }
 
+    pub fn has_old_packets(&self) -> bool {
+        self.left > 0
+    }
+
     /// Whether a packet that was just taken from the inbox must be dropped. `waiting` more are behind it.
     pub fn is_stale(&mut self, now: Duration, packet: &InboundMessage, waiting: usize) -> bool {
         self.note_running(now);

@@ -46,7 +46,7 @@ pub(super) struct SetupWindow {
     strained_until: Duration,
 }
 
-/// Times the last packet of the inbox until it is handled, so that packets need no timestamps.
+/// Times how long the thread needs for as many packets as are queued, so that packets need no timestamps.
 #[derive(Debug, Default)]
 struct InboxDelay {
     marked_at: Duration,

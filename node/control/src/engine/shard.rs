@@ -54,6 +54,7 @@ impl ShardEngine {
     pub fn note_start(&mut self, waiting: usize) {
         let shared = &self.context.shared;
         self.stale.note_start(shared.clock.since_boot(), shared.started, waiting);
+        self.context.has_stale_packets.set(self.stale.has_old_packets());
         // Tunnels can be restored before the first turn, and must not send if the node rides through.
         ride_through::refresh_state(&self.context);
     }
@@ -70,6 +71,7 @@ impl ShardEngine {
             false if ride_through::acknowledge_and_discard(&self.context, &packet) => {}
             false => self.route(packet),
         }
+        self.context.has_stale_packets.set(self.stale.has_old_packets());
     }
 
     /// Returns the time until [`Self::handle_timeout`] must be called again. The first shard is never idle,

@@ -13,8 +13,8 @@ use holdfast_control::actors::shard::PACKETS_PER_TURN;
 use holdfast_control::actors::{session, tunnel};
 use holdfast_control::engine::panic_recovery::catch_panic;
 use holdfast_control::engine::{
-    ActorMessage, ControlPlaneState, Output, RestoreReason, SessionEngine, SessionInput, ShardContext,
-    ShardEngine, TunnelEngine, TunnelInput, handle_lookup, radius_token, restore_tunnels,
+    ActorMessage, ControlPlaneState, FairInbox, Output, RestoreReason, SessionEngine, SessionInput,
+    ShardContext, ShardEngine, TunnelEngine, TunnelInput, handle_lookup, radius_token, restore_tunnels,
 };
 use holdfast_io::InboundMessage;
 use holdfast_io::inbound::INBOUND_CAPACITY;
@@ -59,6 +59,7 @@ pub(super) struct Shard {
     generations: BTreeMap<(TunnelId, u64, Life), Weak<RefCell<TunnelEngine>>>,
     inputs: UnboundedReceiver<ShardInput>,
     packets: VecDeque<InboundMessage>,
+    sorted: FairInbox,
     pub(super) cpu_per_step: Duration,
     /// When the CPU has done the work that it has been given.
     busy_until: Duration,
@@ -90,6 +91,7 @@ impl Shard {
             generations: BTreeMap::new(),
             inputs,
             packets: VecDeque::new(),
+            sorted: FairInbox::default(),
             cpu_per_step: Duration::ZERO,
             busy_until: Duration::ZERO,
             packets_in_turn: 0,
@@ -157,16 +159,18 @@ impl Shard {
         }
         let mut cost = self.cpu_per_step / DISPATCHES_PER_STEP;
         if !std::mem::replace(&mut self.has_started, true) {
-            self.engine.note_start(self.packets.len());
+            self.engine.note_start(self.packets.len() + self.sorted.waiting());
         }
         if let Ok(input) = self.inputs.try_recv() {
             if catch_panic(|| self.engine.handle_input(input)).is_none() {
                 self.context.shared.metrics.count(Counter::ArbiterRestarts);
                 self.restore(RestoreReason::AfterCrash);
             }
-        } else if let Some(packet) = self.packets.pop_front_if(|_| self.packets_in_turn < PACKETS_PER_TURN) {
+        } else if self.packets_in_turn < PACKETS_PER_TURN
+            && let Some(packet) = self.next_packet()
+        {
             self.packets_in_turn += 1;
-            self.engine.handle_packet(packet, self.packets.len());
+            self.engine.handle_packet(packet, self.packets.len() + self.sorted.waiting());
         } else if let Some((actor, message)) = self.messages.pop_front() {
             cost = self.cpu_per_step;
             self.deliver(&actor, with_radius_state(message, is_queued), events);
@@ -176,6 +180,11 @@ impl Shard {
         self.busy_until = self.busy_until.max(now) + cost;
         self.carry_out(None, events);
         true
+    }
+
+    fn next_packet(&mut self) -> Option<InboundMessage> {
+        self.sorted.fill(&self.context, self.packets.len(), || self.packets.pop_front());
+        self.sorted.pop().or_else(|| self.packets.pop_front())
     }
 
     pub(super) fn at_tunnel(
