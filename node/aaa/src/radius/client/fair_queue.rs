@@ -42,6 +42,12 @@ struct LacQueue {
     waiting: BTreeMap<RealmHash, BTreeSet<(Duration, u64)>>,
 }
 
+impl LacQueue {
+    fn requests(&self) -> usize {
+        self.share.in_flight + self.waiting.values().map(BTreeSet::len).sum::<usize>()
+    }
+}
+
 /// The waiting requests of one server, and the shares of its window.
 #[derive(Debug, Default)]
 pub(super) struct FairQueue {
@@ -104,6 +110,11 @@ impl FairQueue {
         self.in_flight
     }
 
+    /// The requests of a LAC that are waiting or in flight.
+    pub(super) fn requests_of(&self, lac: Lac) -> usize {
+        self.lacs.get(&lac).map_or(0, LacQueue::requests)
+    }
+
     /// Whether a few other realms hold all places. One whose home server is down holds them for a long time.
     pub(super) fn is_shut_out(&self, realm: RealmHash) -> bool {
         let holds_places = |share: &&Share| share.in_flight > 0;
@@ -126,9 +137,8 @@ impl FairQueue {
         let lac = self.lacs.entry(key).or_insert(LacQueue { share, ..LacQueue::default() });
         self.order.remove(&(lac.share, key));
         change(lac);
-        let waiting: usize = lac.waiting.values().map(BTreeSet::len).sum();
-        lac.share.load = (waiting + lac.share.in_flight).min(QUIET_REQUESTS_MAX + 1);
-        if waiting > 0 {
+        lac.share.load = lac.requests().min(QUIET_REQUESTS_MAX + 1);
+        if !lac.waiting.is_empty() {
             self.order.insert((lac.share, key));
         } else if lac.share.in_flight == 0 {
             self.lacs.remove(&key);

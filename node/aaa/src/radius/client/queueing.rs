@@ -12,18 +12,23 @@ use super::{AuthOrAccounting, Client, ClientTimer, Health, Random};
 const SILENT_SERVER_INTERVAL: Duration = Duration::from_secs(1);
 /// The time that a request needs after its wait. A busy server takes over a second, and more when it slows down.
 const REPLY_MARGIN: Duration = Duration::from_secs(4);
+/// Quiet LACs may exceed the window by this fraction of it. A slow server frees its places in bursts, seconds apart.
+const RESERVE_DIVISOR: usize = 32;
 
 impl Endpoint {
     /// Returns whether this request may be sent to the server. `is_next` means that it leads the queue.
     pub(super) fn has_capacity(&self, now: Duration, ticket: Ticket, is_next: bool) -> bool {
         let (used, size) = (self.waiting.in_flight(), self.window.size());
+        let reserve = size / RESERVE_DIVISOR;
         let has_place = match self.settings.purpose {
             // The sender has its own window, and must get past the records that the server ignores.
             AuthOrAccounting::Accounting => used < size.max(LOSSY_WINDOW),
             AuthOrAccounting::Access if now >= self.next_test_at() => true,
             // A stalled server works through all requests when it returns, also those that have expired.
             AuthOrAccounting::Access if self.health != Health::Alive => used < MIN_WINDOW,
-            AuthOrAccounting::Access => used < size,
+            AuthOrAccounting::Access => {
+                used < size || (used < size + reserve && self.waiting.requests_of(ticket.lac) <= reserve)
+            }
         };
         (has_place && (is_next || self.waiting.len() == 0) || self.waiting.is_shut_out(ticket.realm))
             && self.has_free_slot()
@@ -67,11 +72,24 @@ impl Client {
     /// Whether a login waits for a server that is answering others.
     pub fn is_queued(&self, token: u64) -> bool {
         self.exchanges.get(&token).is_some_and(|exchange| {
-            exchange.queued_on.and_then(|id| self.endpoints.get(&id)).is_some_and(|server| {
-                server.settings.purpose == AuthOrAccounting::Access
-                    && server.health == Health::Alive
-                    && server.has_replied_since(exchange.ticket.since)
-            })
+            exchange.queued_on.is_some_and(|id| self.is_answering(id, exchange.ticket.since))
+        })
+    }
+
+    /// Whether a login has spent most of its time in the queue, and its server is still answering others. One lost
+    /// packet is then enough to let it expire.
+    pub(super) fn was_sent_late(&self, token: u64) -> bool {
+        let exchange = &self.exchanges[&token];
+        let [attempt] = &exchange.attempts[..] else { return false };
+        attempt.departure.at + exchange.request.patience / 2 > exchange.deadline
+            && self.is_answering(attempt.endpoint, attempt.departure.at)
+    }
+
+    fn is_answering(&self, id: EndpointId, since: Duration) -> bool {
+        self.endpoints.get(&id).is_some_and(|server| {
+            server.settings.purpose == AuthOrAccounting::Access
+                && server.health == Health::Alive
+                && server.has_replied_since(since)
         })
     }
 

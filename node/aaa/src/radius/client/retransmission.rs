@@ -169,9 +169,11 @@ impl Client {
     }
 
     fn give_up(&mut self, token: u64) {
-        self.outputs.push_back(match self.is_queued(token) {
+        let discarded = self.discarded(token);
+        let is_shed = self.is_queued(token) || (discarded.is_none() && self.was_sent_late(token));
+        self.outputs.push_back(match is_shed {
             true => Output::Shed { token },
-            false => Output::Unanswered { token, discarded: self.discarded(token) },
+            false => Output::Unanswered { token, discarded },
         });
         self.forget(token);
     }

@@ -30,6 +30,8 @@ struct Redial {
     /// A thread's seconds per request, from the time and a random fraction.
     service: fn(f64, f64) -> f64,
     stall: Range<f64>,
+    /// The share of the requests that are lost.
+    loss: f64,
     /// A CPE hangs up after this many seconds.
     patience: f64,
     duration: f64,
@@ -44,6 +46,7 @@ impl Default for Redial {
             threads: vec![1],
             service: |_, _| 1.0 / 40.0,
             stall: 0.0..0.0,
+            loss: 0.0,
             patience: 30.0,
             duration: 60.0,
         }
@@ -67,6 +70,7 @@ struct Run {
     events: BinaryHeap<Reverse<(Duration, Event)>>,
     calls: BTreeMap<u64, (Duration, Arc<()>)>,
     online_at: BTreeMap<u64, f64>,
+    unanswered: usize,
 }
 
 impl Redial {
@@ -88,6 +92,7 @@ impl Redial {
             events: dials.collect(),
             calls: BTreeMap::new(),
             online_at: BTreeMap::new(),
+            unanswered: 0,
             redial: self.clone(),
         };
         while run.step().is_some() && run.now < seconds(self.duration) {}
@@ -168,6 +173,7 @@ impl Run {
     }
 
     fn handle_output(&mut self, node: usize, output: Output) {
+        self.unanswered += usize::from(matches!(output, Output::Unanswered { .. }));
         let line_of = |sent: u64| {
             Some(sent >> 32).filter(|line| self.calls.get(line).is_some_and(|it| token(*line, it.0) == sent))
         };
@@ -192,6 +198,9 @@ impl Run {
             return;
         }
         let (fraction, SentPacket { endpoint, socket, .. }) = (self.fraction(), request.clone());
+        if fraction < self.redial.loss {
+            return;
+        }
         let mut thread = self.threads[endpoint.0 as usize].peek_mut().expect("a thread");
         let start = self.now.max(thread.0).as_secs_f64();
         let start = if self.redial.stall.contains(&start) { self.redial.stall.end } else { start };
@@ -283,6 +292,21 @@ fn slow_parallel_server_gets_at_least_256_requests_from_each_node() {
         // The mean of the random latencies varies a little.
         run.assert_rate(from..run.redial.duration, 0.98 * (256 * NODES) as f64 / latency);
     }
+}
+
+#[test]
+fn quiet_lac_does_not_wait_for_the_next_burst_of_replies() {
+    Redial { lines: 12_000, threads: vec![9_000], service: |_, _| 3.0, duration: 30.0, ..Redial::default() }
+        .run()
+        .assert_quiet_lac_is_served(10.0);
+}
+
+#[test]
+fn login_that_is_lost_after_a_long_wait_is_not_blamed_on_the_server() {
+    let run =
+        Redial { lines: 12_000, threads: vec![9_000], service: |_, _| 2.0, loss: 0.02, ..Redial::default() }
+            .run();
+    assert_eq!((run.unanswered, run.online_at.range(..QUIET).count()), (0, 12_000));
 }
 
 #[test]
