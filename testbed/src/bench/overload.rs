@@ -132,6 +132,13 @@ impl<'a> Run<'a> {
             tunnels: QUIET_TUNNELS,
             ..server.plan()
         })?;
+        for node in server.bed.nodes.values() {
+            if node.counter("ppp_proxy_lcp_refused_total")? + node.counter("ppp_proxy_auth_refused_total")?
+                > 0
+            {
+                return Err("the nodes do not accept the proxy authentication of the LACs".into());
+            }
+        }
         Ok(Self { case, storm, quiet, server })
     }
 

@@ -7,10 +7,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use holdfast_aaa::radius::Code;
+use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::bench::radius::answer;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// It holds the full windows of all nodes.
+const RECEIVE_BUFFER_BYTES: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ServerSpeed {
@@ -22,6 +25,7 @@ impl ServerSpeed {
     /// Serves until the returned handle is dropped. The server stalls until the time that is stored in it.
     pub fn start(self, socket: UdpSocket) -> std::io::Result<Arc<OnceLock<Instant>>> {
         socket.set_read_timeout(Some(POLL_INTERVAL))?;
+        setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)?;
         let handle = Arc::new(OnceLock::new());
         let wanted = Arc::downgrade(&handle);
         std::thread::spawn(move || self.serve(&socket, &wanted));

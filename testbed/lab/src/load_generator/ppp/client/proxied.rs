@@ -11,6 +11,8 @@ use super::{Client, Context, Phase, RESTART_INTERVAL};
 
 /// Octets of the challenge that the LAC sent.
 const CHALLENGE_LEN: usize = 16;
+/// The MRU of PPPoE. With a larger one, a node with the default settings negotiates LCP again.
+const LAC_MRU: u16 = 1492;
 
 impl Client {
     /// Returns a client with LCP already open, and the proxy AVPs for the ICCN.
@@ -34,7 +36,7 @@ impl Client {
         (client, proxy)
     }
 
-    fn proxy(&self, ctx: &mut Context<'_>, method: NegotiatedAuthMethod) -> Proxy {
+    fn proxy(&mut self, ctx: &mut Context<'_>, method: NegotiatedAuthMethod) -> Proxy {
         let (user, password) = (ctx.login.user.as_bytes(), ctx.login.password.as_bytes());
         let received = self.lcp_options(ctx.login.mru);
         let mut proxy = Proxy::default();
@@ -52,17 +54,20 @@ impl Client {
                 let challenge: [u8; CHALLENGE_LEN] = ctx.rng.random();
                 proxy.authen_type = Some(proxy_authen::CHAP);
                 proxy.authen_challenge = Some(challenge.to_vec());
-                proxy.authen_response = Some(chap_response(self.pap_id, password, &challenge).to_vec());
+                let response = chap_response(self.pap_id, password, &challenge);
+                proxy.authen_response = Some(response.to_vec());
+                self.chap_response =
+                    Some((self.pap_id, [&[response.len() as u8], &response[..], user].concat().into()));
             }
         }
         proxy
     }
 }
 
-/// The LAC's last Configure-Request: MRU 1500, authentication, a magic number.
+/// The LAC's last Configure-Request: the MRU, authentication, a magic number.
 fn sent_by_lac(method: NegotiatedAuthMethod, magic: u32) -> Vec<u8> {
     let mut options = Vec::new();
-    push_option(&mut options, 1, &1500_u16.to_be_bytes());
+    push_option(&mut options, 1, &LAC_MRU.to_be_bytes());
     push_option(&mut options, 3, method.option());
     push_option(&mut options, 5, &magic.to_be_bytes());
     options
