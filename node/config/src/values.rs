@@ -13,6 +13,7 @@ pub mod secret;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use tracing_subscriber::filter::Targets;
@@ -44,80 +45,47 @@ impl<const STANDARD_PORT: u16> Scalar for AddressWithPort<STANDARD_PORT> {
     }
 }
 
-impl Scalar for Ipv4Addr {
-    const KIND: KeyValueType = KeyValueType::Address;
+macro_rules! addresses {
+    ($($type:ty => $parse:ident, $expected:literal;)*) => {$(
+        impl Scalar for $type {
+            const KIND: KeyValueType = KeyValueType::Address;
 
-    fn from_raw(raw: &RawValue) -> Result<Self, String> {
-        let text = raw.text()?;
-        text.parse().map_err(|_| format!("must be an IPv4 address, not \"{text}\""))
-    }
-}
-
-impl Scalar for Ipv6Addr {
-    const KIND: KeyValueType = KeyValueType::Address;
-
-    fn from_raw(raw: &RawValue) -> Result<Self, String> {
-        let text = raw.text()?;
-        text.parse().map_err(|_| format!("must be an IPv6 address, not \"{text}\""))
-    }
-}
-
-impl Scalar for Ipv6Net {
-    const KIND: KeyValueType = KeyValueType::Address;
-
-    fn from_raw(raw: &RawValue) -> Result<Self, String> {
-        let text = raw.text()?;
-        let net: Self = text
-            .parse()
-            .map_err(|_| format!("must be an IPv6 prefix such as \"2001:db8::/48\", not \"{text}\""))?;
-        if net.trunc() == net { Ok(net) } else { Err(host_bits(text, net.trunc())) }
-    }
-}
-
-impl Scalar for IpAddr {
-    const KIND: KeyValueType = KeyValueType::Address;
-
-    fn from_raw(raw: &RawValue) -> Result<Self, String> {
-        let text = raw.text()?;
-        text.parse().map_err(|_| format!("must be an IPv4 or IPv6 address, not \"{text}\""))
-    }
-}
-
-impl Scalar for Ipv4Net {
-    const KIND: KeyValueType = KeyValueType::Address;
-
-    fn from_raw(raw: &RawValue) -> Result<Self, String> {
-        let text = raw.text()?;
-        let net: Self = text
-            .parse()
-            .map_err(|_| format!("must be an IPv4 prefix such as \"100.64.0.0/16\", not \"{text}\""))?;
-        if net.trunc() == net { Ok(net) } else { Err(host_bits(text, net.trunc())) }
-    }
-}
-
-impl Scalar for IpNet {
-    const KIND: KeyValueType = KeyValueType::Address;
-
-    fn from_raw(raw: &RawValue) -> Result<Self, String> {
-        let text = raw.text()?;
-        if let Ok(address) = text.parse::<IpAddr>() {
-            return Ok(address.into());
+            fn from_raw(raw: &RawValue) -> Result<Self, String> {
+                $parse(raw.text()?, $expected)
+            }
         }
-        let net: Self = text.parse().map_err(|_| {
-            format!("must be an address or a prefix such as \"192.0.2.0/24\", not \"{text}\"")
-        })?;
-        if net.trunc() == net { Ok(net) } else { Err(host_bits(text, net.trunc())) }
+    )*};
+}
+
+addresses! {
+    Ipv4Addr => parse_address, "an IPv4 address";
+    Ipv6Addr => parse_address, "an IPv6 address";
+    IpAddr => parse_address, "an IPv4 or IPv6 address";
+    Ipv4Net => parse_prefix, "an IPv4 prefix such as \"100.64.0.0/16\"";
+    Ipv6Net => parse_prefix, "an IPv6 prefix such as \"2001:db8::/48\"";
+    IpNet => parse_address_or_prefix, "an address or a prefix such as \"192.0.2.0/24\"";
+}
+
+fn parse_address<T: FromStr>(text: &str, expected: &str) -> Result<T, String> {
+    text.parse().map_err(|_| format!("must be {expected}, not \"{text}\""))
+}
+
+fn parse_prefix<T: FromStr + Copy + Into<IpNet>>(text: &str, expected: &str) -> Result<T, String> {
+    let net: T = parse_address(text, expected)?;
+    match net.into().trunc() {
+        prefix if prefix == net.into() => Ok(net),
+        prefix => Err(format!("\"{text}\" has host bits set; the prefix is \"{prefix}\"")),
     }
+}
+
+fn parse_address_or_prefix(text: &str, expected: &str) -> Result<IpNet, String> {
+    text.parse::<IpAddr>().map(IpNet::from).or_else(|_| parse_prefix(text, expected))
 }
 
 /// The error for a `text` that is none of the `words`.
 pub(crate) fn not_a_choice(words: &[&str], text: &str) -> String {
     let (last, others) = words.split_last().expect("there are several choices");
     format!("must be \"{}\" or \"{last}\", not \"{text}\"", others.join("\", \""))
-}
-
-fn host_bits(text: &str, suggestion: impl std::fmt::Display) -> String {
-    format!("\"{text}\" has host bits set; the prefix is \"{suggestion}\"")
 }
 
 impl Scalar for PathBuf {

@@ -248,19 +248,10 @@ impl ConsistencyState {
             return;
         };
         for difference in found.iter().filter(|found| !reported.logged.contains(found)) {
+            let text = format!("the members disagree: {}", difference.text(node));
             match difference.is_grave() {
-                true => tracing::error!(
-                    target: LOG_TARGET,
-                    node = node.get(),
-                    "the members disagree: {}",
-                    difference.text(node)
-                ),
-                false => tracing::warn!(
-                    target: LOG_TARGET,
-                    node = node.get(),
-                    "the members disagree: {}",
-                    difference.text(node)
-                ),
+                true => tracing::error!(target: LOG_TARGET, node = node.get(), "{text}"),
+                false => tracing::warn!(target: LOG_TARGET, node = node.get(), "{text}"),
             }
         }
         if found.is_empty() && !reported.logged.is_empty() {
