@@ -7,13 +7,11 @@
 
 mod action;
 pub mod dictionary;
-#[cfg(test)]
-mod docs_test;
 mod name;
 pub mod table;
 
 pub use action::{
-    Action, AddressingAttribute, Direction, Family, MppeAttribute, QuotaAttribute, RateOrFilterAttribute,
-    SessionAttribute, UnsupportedRestriction,
+    Action, AddressingAttribute, Direction, Family, MppeAttribute, QuotaAttribute, REPEATABLE_IN_COA,
+    RateOrFilterAttribute, SessionAttribute, UnsupportedRestriction,
 };
 pub use name::AttributeName;

@@ -9,7 +9,7 @@ use holdfast_config::radius_attributes::dictionary::{
     FRAMED_PROTOCOL_PPP, NAS_PORT_TYPE_VIRTUAL, attribute, service_type,
 };
 use holdfast_config::radius_attributes::{
-    Action, AddressingAttribute as Kind, MppeAttribute, SessionAttribute,
+    Action, AddressingAttribute as Kind, MppeAttribute, REPEATABLE_IN_COA, SessionAttribute,
 };
 use holdfast_config::{AddressSpace, NetmaskRoutes, PoolConfig};
 use holdfast_lns::rows::{grant_row, mppe, netmask};
@@ -51,8 +51,8 @@ pub fn is_repeatable(item: &ClassifiedAttribute<'_>) -> bool {
         Action::Network(_)
         | Action::Vrf
         | Action::Harmless
-        | Action::Mppe(MppeAttribute::Policy | MppeAttribute::Types)
-        | Action::Session(SessionAttribute::TerminationAction) => true,
+        | Action::Mppe(MppeAttribute::Policy | MppeAttribute::Types) => true,
+        Action::Session(kind) => REPEATABLE_IN_COA.contains(&kind),
         Action::Unsupported(kind) => matches!(unsupported::outcome(item, kind), Outcome::Ignored(_)),
         _ => false,
     }

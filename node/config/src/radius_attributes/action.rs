@@ -51,6 +51,9 @@ pub enum SessionAttribute {
     InterimInterval,
 }
 
+/// A CoA or Disconnect request cannot change these, but may carry them, because billing systems repeat the whole plan.
+pub const REPEATABLE_IN_COA: &[SessionAttribute] = &[SessionAttribute::TerminationAction];
+
 /// Attributes about the data volume. A limit without a direction is for the sum of both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaAttribute {

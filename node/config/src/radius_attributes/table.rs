@@ -1,7 +1,7 @@
 //! The one table that decides what happens to each attribute of an Access-Accept or CoA-Request.
 //!
-//! An attribute that is not listed has no effect and is reported. docs/radius-attributes.md shows this table,
-//! and a test compares the two.
+//! An attribute that is not listed has no effect and is reported. `cargo testbed chart-schema` copies this table
+//! into docs/radius-attributes.md.
 
 use super::Direction::{Down, Up};
 use super::Family::{V4, V6};
