@@ -13,6 +13,7 @@ use holdfast_config::Config;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::rows::extension_changes::{EntryChange, ExtensionChanges};
+use holdfast_lns::rows::login_extensions::LoginExtensions;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::session::SEQUENCE_BLOCK;
 use holdfast_lns::session_timeouts::Timeouts;
@@ -46,6 +47,7 @@ pub(super) struct SwitchedSubscriber {
     user: Vec<u8>,
     /// The accounting attributes and time limits.
     terms: SwitchedSessionSettings,
+    stored: LoginExtensions,
     /// For proxy LCP and proxy authentication.
     proxy: Option<Box<Proxy>>,
 }
@@ -124,6 +126,7 @@ impl SessionEngine {
         let subscriber = SwitchedSubscriber {
             user: user.unwrap_or_default().to_vec(),
             terms,
+            stored: LoginExtensions::default(),
             proxy: proxy.map(|proxy| Box::new(proxy.clone())),
         };
         self.start_switching(targets, subscriber, row);
@@ -175,7 +178,7 @@ impl SessionEngine {
         let Some((targets, terms)) = self.configured_targets(Some(&request.name)) else {
             return false;
         };
-        self.switch_after_lcp(targets, request, terms);
+        self.switch_after_lcp(targets, request, terms, LoginExtensions::default());
         true
     }
 
@@ -190,7 +193,7 @@ impl SessionEngine {
             quota: profile.quota,
             idle_timeout_s: profile.idle_timeout_s,
         };
-        self.switch_after_lcp(targets, request, terms);
+        self.switch_after_lcp(targets, request, terms, profile.extensions);
     }
 
     /// The LNSs of the matching `[[forward]]`, and how the session is accounted. `None` if no `[[forward]]`
@@ -213,7 +216,9 @@ impl SessionEngine {
         targets: Vec<TargetLns>,
         request: &AuthRequest,
         terms: SwitchedSessionSettings,
+        mut stored: LoginExtensions,
     ) {
+        stored.restrict_to(self.shard.shared.table.published().version());
         self.trace(|| {
             let endpoints: Vec<_> = targets.iter().map(ToString::to_string).collect();
             SessionEvent::Words(format!("switching the session to {}", endpoints.join(" or ")))
@@ -221,7 +226,8 @@ impl SessionEngine {
         let Some(core) = &self.core else { return };
         let row = core.row().clone();
         let proxy = core.handed().and_then(|handed| relayed_avps::build_proxy_avps(request, handed));
-        let subscriber = SwitchedSubscriber { user: request.name.clone(), terms, proxy: proxy.map(Box::new) };
+        let subscriber =
+            SwitchedSubscriber { user: request.name.clone(), terms, stored, proxy: proxy.map(Box::new) };
         self.start_switching(targets, subscriber, &row);
     }
 
@@ -430,7 +436,8 @@ impl SessionEngine {
         let lac = self.shard.shared.directory.tunnel(self.tunnel);
         online_log::log_online(self.tunnel, lac.as_ref().map_or(&[][..], |lac| &lac.host_name), &passed.row);
         let terms = &passed.subscriber.terms;
-        let extensions = ExtensionChanges::of_switched_login(terms.expires_unix_s, terms.quota.clone());
+        let mut extensions = ExtensionChanges::of_switched_login(terms.expires_unix_s, terms.quota.clone());
+        extensions.of_login = Some((passed.subscriber.stored.clone(), false));
         self.put_row(extensions);
         self.update_switched_timeouts();
     }
