@@ -5,13 +5,12 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_dist::image;
 use holdfast_host::command::run;
 use holdfast_host::toolchain::workspace;
-use holdfast_host::{Error, Result};
+use holdfast_host::{Error, Result, wait};
 use holdfast_lab::helm;
 use holdfast_lab::node_program::PREVIOUS_RELEASE;
 use serde_json::{Value, json};
@@ -24,7 +23,6 @@ const NAMESPACE_PREFIX: &str = "holdfast-test-";
 pub const NAME: &str = "lns";
 /// How long the members may take to reach the expected state after an operation.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(600);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A BGP neighbour outside all of the nodes' networks, like the router of another rack.
 const OTHER_RACK: &str = "10.99.0.1";
@@ -236,19 +234,13 @@ impl HelmRelease {
     /// Waits until the output of `command` on a member satisfies `condition`. The kubelets need a minute or two
     /// to deliver a new configuration.
     pub fn wait_for(&self, member: u8, command: &[&str], condition: impl Fn(&Value) -> bool) -> Result<()> {
-        let until = Instant::now() + SETTLE_TIMEOUT;
-        loop {
-            let output = self.run_cli(member, command);
-            if output.as_ref().is_ok_and(&condition) {
-                return Ok(());
+        let (what, observe) =
+            (format!("{command:?} on member {member}"), || Result::Ok(self.run_cli(member, command)));
+        match wait::wait_for(&what, SETTLE_TIMEOUT, observe, |output| output.as_ref().is_ok_and(&condition)) {
+            Ok(_) => Ok(()),
+            Err(error) => {
+                Err(Error::unmet(format!("{error}\n{}", self.kubectl(&["get", "pods", "--output=wide"])?)))
             }
-            if Instant::now() > until {
-                return Err(Error::unmet(format!(
-                    "member {member} still says {output:?}\n{}",
-                    self.kubectl(&["get", "pods", "--output=wide"])?
-                )));
-            }
-            sleep(POLL_INTERVAL);
         }
     }
 

@@ -5,8 +5,9 @@
 //! when.
 
 use std::net::Ipv6Addr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use holdfast_host::wait;
 use holdfast_lab::cluster::error::{Error, Result};
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::real_client::RealClient;
@@ -23,7 +24,6 @@ const FROM_T1_PAST_T2: u32 = 4_400;
 const PAST_RETRANSMISSION: u32 = 15;
 /// How long the client may take to notice an expired timer, or a node to answer.
 const TIMEOUT: Duration = Duration::from_secs(20);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Messages in dhcp6c's log.
 const RENEW: &str = "send renew";
 const REBIND: &str = "send rebind";
@@ -165,14 +165,9 @@ fn count(guest: &Guest, words: &str) -> usize {
 
 /// Waits until `words` occurs at least `times` times in dhcp6c's log.
 fn wait_for(guest: &Guest, words: &str, times: usize) -> Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
-    while count(guest, words) < times {
-        expect(Instant::now() < deadline, || {
-            format!("expected {words:?} {times} times in\n{}", guest.read("dhcp6c.log"))
-        })?;
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(())
+    let what = format!("{words:?} appears {times} times");
+    wait::wait_for(&what, TIMEOUT, || Ok(guest.read("dhcp6c.log")), |_| count(guest, words) >= times)
+        .map(drop)
 }
 
 fn expect(holds: bool, otherwise: impl FnOnce() -> String) -> Result<()> {

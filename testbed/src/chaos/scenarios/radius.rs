@@ -10,7 +10,8 @@ pub mod unfit;
 
 use std::time::{Duration, Instant};
 
-use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_host::wait;
+use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::features::radius::name_of;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::standing_checks::is_canary_tunnel;
@@ -126,12 +127,5 @@ fn wait_until(
     what: &str,
     holds: impl Fn(&ChaosFixture) -> Result<bool>,
 ) -> Result<()> {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !holds(fixture)? {
-        if Instant::now() > deadline {
-            return Err(Error::Unmet(format!("{what}: timed out after {} s", WAIT_TIMEOUT.as_secs())));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
-    Ok(())
+    wait::wait_until(what, WAIT_TIMEOUT, || holds(fixture))
 }

@@ -1,11 +1,12 @@
 //! Scenarios: rolling upgrades from older releases, and to a simulated later one.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
+use holdfast_host::wait;
 use holdfast_lab::capture::retry;
-use holdfast_lab::cluster::error::{Error, Result};
+use holdfast_lab::cluster::error::Result;
 use holdfast_lab::cluster::fixture::ChaosFixture;
 use holdfast_lab::cluster::node::ParsedClusterStatus;
 use holdfast_lab::cluster::topology::ChaosLab;
@@ -20,7 +21,6 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long both releases take calls before their rows are checked.
 const MIXED_RELEASE_TIME: Duration = Duration::from_millis(500);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Follows the manual's checklist for clusters without the package, and then kills a node.
 pub fn from_older_release(fixture: &mut ChaosFixture) -> Result<()> {
@@ -167,17 +167,9 @@ fn wait<T>(
     what: &str,
     check: impl Fn(&[ParsedClusterStatus]) -> Option<T>,
 ) -> Result<T> {
-    let deadline = Instant::now() + limit;
-    loop {
-        let views: Vec<ParsedClusterStatus> = views(bed)?.into_iter().map(|(_, view)| view).collect();
-        if let Some(found) = check(&views) {
-            return Ok(found);
-        }
-        if Instant::now() > deadline {
-            return Err(Error::Unmet(format!("timed out after {} s: {what}: {views:?}", limit.as_secs())));
-        }
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    let observe = || views(bed).map(|all| Vec::from_iter(all.into_iter().map(|(_, view)| view)));
+    let views = wait::wait_for(what, limit, observe, |views| check(views).is_some())?;
+    Ok(check(&views).expect("the wait has checked these views"))
 }
 
 /// Returns each node's cluster status.

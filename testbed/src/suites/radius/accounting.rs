@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use holdfast_aaa::accounting::interim_schedule;
 use holdfast_aaa::radius::{Code, Packet};
 use holdfast_config::radius_attributes::dictionary::attribute;
-use holdfast_host::{Error, Result};
+use holdfast_host::{Error, Result, wait};
 use holdfast_lab::freeradius::{AccountingRecord, FreeRadius, SECRET};
 use holdfast_lab::load_generator::{Command, HangUpMethod, Simulator};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -35,7 +35,6 @@ const BEFORE_INTERIM: Duration = Duration::from_secs(4);
 pub(super) const PING_OCTETS: u64 = 20 + 8 + 32;
 /// Longer than an election, so that the test detects a session clock that stops during the downtime.
 const DOWNTIME: Duration = Duration::from_secs(6);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const USERS: &str = r#"
 bob Cleartext-Password := "secret"
@@ -50,20 +49,14 @@ fn records(radius: &FreeRadius, status: &str) -> Vec<AccountingRecord> {
     records
 }
 
-pub(super) fn wait_for_record(
-    fixture: &RadiusFixture,
-    radius: &FreeRadius,
-    status: &str,
-) -> Result<AccountingRecord> {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(record) = records(radius, status).pop() {
-            return Ok(record);
-        }
-        let in_time = Instant::now() < deadline;
-        fixture.expect(in_time, || format!("no {status} in\n{}", radius.records()))?;
-        std::thread::sleep(POLL_INTERVAL);
-    }
+pub(super) fn wait_for_record(radius: &FreeRadius, status: &str) -> Result<AccountingRecord> {
+    wait::wait_for(
+        status,
+        TIMEOUT,
+        || Result::Ok(radius.records()),
+        |_| !records(radius, status).is_empty(),
+    )?;
+    Ok(records(radius, status).pop().expect("the wait has seen one"))
 }
 
 fn number(record: &AccountingRecord, name: &str) -> Result<u64> {
@@ -129,7 +122,7 @@ fn records_match_traffic(program: &Path) -> Result<()> {
     let radius = FreeRadius::start(USERS)?;
     let mut fixture = RadiusFixture::open(program, &server(radius.auth_port, radius.acct_port, SECRET, ""))?;
     let (mut bob, _) = fixture.expect_up("bob")?;
-    let start = wait_for_record(&fixture, &radius, "Start")?;
+    let start = wait_for_record(&radius, "Start")?;
     let began = Instant::now();
     let pings = ping(&mut bob)?;
     // Restart just before the Interim-Update is due. It must still report all traffic.
@@ -138,10 +131,10 @@ fn records_match_traffic(program: &Path) -> Result<()> {
     fixture.expect(records(&radius, "Interim-Update").is_empty(), || radius.records())?;
     fixture.node.daemon.terminate().map_err(Error::unmet)?;
     fixture.node.daemon.start().map_err(Error::unmet)?;
-    let interim = wait_for_record(&fixture, &radius, "Interim-Update")?;
+    let interim = wait_for_record(&radius, "Interim-Update")?;
     expect_traffic(&fixture, &interim, pings)?;
     hang_up(&mut bob)?;
-    let stop = wait_for_record(&fixture, &radius, "Stop")?;
+    let stop = wait_for_record(&radius, "Stop")?;
     expect_traffic(&fixture, &stop, pings)?;
     let expected = [
         ("User-Name", "bob"),
@@ -182,7 +175,6 @@ fn session_time_includes_downtime(program: &Path) -> Result<()> {
     std::thread::sleep(DOWNTIME);
     fixture.node.daemon.start().map_err(Error::unmet)?;
     hang_up(&mut ada)?;
-    let start = Instant::now();
     let reported = |status: u32, kind: u8| {
         let value = radius.requests().into_iter().find_map(|octets| {
             let packet = Packet::parse(&octets).expect("a verified request");
@@ -191,10 +183,7 @@ fn session_time_includes_downtime(program: &Path) -> Result<()> {
         });
         value.map(u64::from)
     };
-    while reported(2, attribute::ACCT_SESSION_TIME).is_none() {
-        fixture.expect(start.elapsed() < TIMEOUT, || "no Stop".to_owned())?;
-        std::thread::sleep(POLL_INTERVAL);
-    }
+    wait::wait_until("a Stop", TIMEOUT, || Result::Ok(reported(2, attribute::ACCT_SESSION_TIME).is_some()))?;
     let [began, ended] =
         [1, 2].map(|status| reported(status, attribute::EVENT_TIMESTAMP).unwrap_or_default());
     let lasted = reported(2, attribute::ACCT_SESSION_TIME).unwrap_or_default();
@@ -208,7 +197,7 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     let sections = server(radius.auth_port, radius.acct_port, SECRET, "timeout = \"200ms\"\n");
     let mut fixture = RadiusFixture::open(program, &sections)?;
     let (mut bob, _) = fixture.expect_up("bob")?;
-    wait_for_record(&fixture, &radius, "Start")?;
+    wait_for_record(&radius, "Start")?;
     radius.signal(Signal::SIGSTOP)?;
     let pings = ping(&mut bob)?;
     hang_up(&mut bob)?;
@@ -216,7 +205,7 @@ fn stop_survives_server_outage_and_restart(program: &Path) -> Result<()> {
     fixture.node.daemon.start().map_err(Error::unmet)?;
     fixture.expect(records(&radius, "Stop").is_empty(), || radius.records())?;
     radius.signal(Signal::SIGCONT)?;
-    let stop = wait_for_record(&fixture, &radius, "Stop")?;
+    let stop = wait_for_record(&radius, "Stop")?;
     expect_traffic(&fixture, &stop, pings)?;
     let is_same =
         |pair: &[AccountingRecord]| pair[0].get("Acct-Input-Octets") == pair[1].get("Acct-Input-Octets");

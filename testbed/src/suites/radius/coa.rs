@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::command::current_executable;
 use holdfast_host::port::unused_port;
-use holdfast_host::{Error, Result};
+use holdfast_host::{Error, Result, wait};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::freeradius::{FreeRadius, SECRET};
 use holdfast_lab::load_generator::{AllowedAuthMethods, LoadGeneratorConfig, Simulator};
@@ -60,11 +60,12 @@ fn radclient_requests(program: &Path) -> Result<()> {
             format!("{kind} {attributes}: no \"{expected}\" in\n{reply}")
         })?;
     }
-    let start = Instant::now();
-    while !radius.records().contains("Acct-Status-Type = Stop") && start.elapsed() < TIMEOUT {
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    let records = radius.records();
+    let records = wait::wait_for(
+        "a Stop",
+        TIMEOUT,
+        || Result::Ok(radius.records()),
+        |all| all.contains("Acct-Status-Type = Stop"),
+    )?;
     let stop = records.split("Acct-Status-Type = Stop").nth(1).unwrap_or_default();
     fixture.expect(
         stop.contains("Acct-Terminate-Cause = Admin-Reset") && records.contains("Class = 0x73696c766572"),
@@ -120,13 +121,10 @@ fn freeradius_originate_coa(program: &Path) -> Result<()> {
         let (_ada, _) = fixture.dial("ada", "secret", AllowedAuthMethods::Pap)?;
         fixture.expect_logged(&["subscriber online", "user=ada"])?;
         let counter = if lines.is_empty() { "coa_out_of_window_total" } else { "coa_done_total" };
-        let start = Instant::now();
-        while fixture.counter(counter)? == 0 {
-            fixture.expect(start.elapsed() < TIMEOUT, || {
-                format!("{counter} stays 0 with {lines:?}:\n{}", radius.log())
-            })?;
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        let observe = || fixture.counter(counter).map(|count| (count, radius.log()));
+        wait::wait_for(&format!("{counter} rises with {lines:?}"), TIMEOUT, observe, |(count, _)| {
+            *count > 0
+        })?;
         if lines.is_empty() {
             fixture.expect_logged(&["Event-Timestamp", "originate-coa"])?;
         }

@@ -1,9 +1,9 @@
 //! Test fixture for RADIUS: a node that uses RADIUS servers, and simulated subscribers.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use holdfast_host::{Error, Result};
+use holdfast_host::{Error, Result, wait};
 use holdfast_lab::daemon::Daemon;
 use holdfast_lab::error::expect_that;
 use holdfast_lab::load_generator::{
@@ -120,17 +120,10 @@ impl RadiusFixture {
 
     /// Waits for a line in the node's log that contains all `parts`.
     pub(super) fn expect_logged(&self, parts: &[&str]) -> Result<()> {
-        let deadline = Instant::now() + LOG_TIMEOUT;
-        let found = loop {
-            let printed = self.node.daemon.printed();
-            let printed = printed.map_err(|error| Error::io("log", error))?;
-            let found = printed.lines().any(|line| parts.iter().all(|part| line.contains(part)));
-            if found || Instant::now() > deadline {
-                break found;
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        };
-        self.expect(found, || format!("a line of the log with {parts:?}"))
+        wait::wait_until(&format!("a line of the log with {parts:?}"), LOG_TIMEOUT, || {
+            let printed = self.node.daemon.printed().map_err(|error| Error::io("log", error))?;
+            Ok(printed.lines().any(|line| parts.iter().all(|part| line.contains(part))))
+        })
     }
 
     /// Fails unless `holds` is true. The error includes the end of the node's log.

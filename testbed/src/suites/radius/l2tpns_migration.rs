@@ -14,10 +14,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_host::command::run;
-use holdfast_host::{Error, Result, toolchain};
+use holdfast_host::{Error, Result, toolchain, wait};
 use holdfast_lab::cleanup;
 use holdfast_lab::daemon::Daemon;
 use holdfast_lab::error::expect_that;
@@ -27,7 +27,6 @@ use holdfast_lab::load_generator::{
     AllowedAuthMethods, Command as Order, LoadGeneratorConfig, SessionReport, SessionState, Simulator,
 };
 use holdfast_lab::namespace::Namespace;
-use holdfast_lab::process::POLL;
 use holdfast_lab::topology::Veth;
 
 use super::Test;
@@ -99,13 +98,8 @@ fn expect_accounted(radius: &FreeRadius) -> Result<()> {
         statuses
     };
     let is_accounted = || sent_by(OLD) == ["Start", "Stop", "Start"] && sent_by(NEW) == ["Start", "Stop"];
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_accounted() && Instant::now() < deadline {
-        std::thread::sleep(POLL);
-    }
-    expect_that(is_accounted(), || {
-        format!("a Start and a Stop of each LNS, and a Start: {}", radius.records())
-    })
+    let what = "a Start and a Stop of each LNS, and a Start";
+    wait::wait_for(what, TIMEOUT, || Ok(radius.records()), |_| is_accounted()).map(drop)
 }
 
 /// Moves the LAC `north` to the new LNS, then `south`, and then `north` back.

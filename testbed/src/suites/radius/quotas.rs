@@ -42,7 +42,7 @@ fn use_up(fixture: &RadiusFixture, radius: &FreeRadius) -> Result<()> {
     let (mut line, _) = fixture.expect_up("q-small")?;
     let pings = Command::Ping { interval_ms: 10, host: None, fast_sessions: 0, fast_interval_us: 0 };
     line.request(&pings).map_err(Error::unmet)?;
-    let stop = wait_for_record(fixture, radius, "Stop")?;
+    let stop = wait_for_record(radius, "Stop")?;
     let delivered = 2 * PING_OCTETS * line.report().map_err(Error::unmet)?.pings_answered;
     let billed = octets_of(&stop, "Input")? + octets_of(&stop, "Output")?;
     let is_right = stop["Acct-Terminate-Cause"] == "Session-Timeout" && billed >= delivered.max(SMALL);

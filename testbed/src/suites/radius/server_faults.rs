@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdfast_aaa::radius::Code;
 use holdfast_host::port::unused_port;
-use holdfast_host::{Error, Result};
+use holdfast_host::{Error, Result, wait};
 use holdfast_lab::load_generator::{AllowedAuthMethods, SessionState};
 
 use super::Test;
@@ -241,11 +241,9 @@ fn killed_during_access_request(program: &Path) -> Result<()> {
     let mut fixture = RadiusFixture::open(program, &server(radius.port, 0, SECRET, ""))?;
     let mut simulator = fixture.subscribers(1, "bob", "secret", AllowedAuthMethods::Pap)?;
     simulator.dial(1, None).map_err(Error::unmet)?;
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while radius.requests().is_empty() {
-        fixture.expect(Instant::now() < deadline, || "an Access-Request within 60 s".into())?;
-        thread::sleep(Duration::from_millis(5));
-    }
+    wait::wait_until("an Access-Request", Duration::from_secs(60), || {
+        Result::Ok(!radius.requests().is_empty())
+    })?;
     fixture.node.daemon.kill().map_err(Error::unmet)?;
     answers.store(true, Ordering::Relaxed);
     fixture.node.daemon.start().map_err(Error::unmet)?;

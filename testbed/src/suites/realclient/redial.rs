@@ -1,12 +1,11 @@
 //! Tests real clients that redial after a hang-up or a power loss.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use holdfast_host::{Error, Result};
+use holdfast_host::{Result, wait};
 use holdfast_lab::dialup::{DialupSettings, PppInterface, Xl2tpdClient};
 use holdfast_lab::error::expect_that;
 use holdfast_lab::image::Image;
-use holdfast_lab::process::POLL;
 use holdfast_lab::server::{FIXED_ADDRESS, FIXED_USER, PASSWORD, Server, Settings};
 use holdfast_lab::{LNS_ADDRESS, Lab};
 
@@ -67,15 +66,11 @@ fn redial_after_power_loss(image: &Image, dialup: &DialupSettings) -> Result<Ppp
 
 /// Waits until the daemon has `count` sessions.
 fn expect_sessions(server: &Server, count: usize) -> Result<()> {
-    let deadline = Instant::now() + RELEASE_TIMEOUT;
-    loop {
-        let sessions = server.sessions()?;
-        if sessions.len() == count {
-            return Ok(());
-        }
-        if Instant::now() >= deadline {
-            return Err(Error::unmet(format!("{count} sessions expected: {sessions:?}\n{}", server.log())));
-        }
-        std::thread::sleep(POLL);
-    }
+    wait::wait_for(
+        &format!("{count} sessions"),
+        RELEASE_TIMEOUT,
+        || server.sessions(),
+        |all| all.len() == count,
+    )
+    .map(drop)
 }
