@@ -102,6 +102,18 @@ fn a_lookup_lists_all_vrfs_and_coa_must_choose_one() {
 }
 
 #[test]
+fn a_silent_line_yields_only_within_its_vrf() {
+    let mut bed = start("[[policy]]\nname = 'standby'\nvrf = 'red'\nmulti_line = 'backup'\nmetric = 10\n");
+    let user = |policy| format!("{policy}+{ADDRESS}+policy={policy}+holdfast:line-group=acme");
+    let calls = [(0, "red"), (1, "standby"), (1, "blue")].map(|(lac, policy)| bed.dial(lac, &user(policy)));
+    bed.until_roles(&user("red"), &[LineRole::Active, LineRole::Standby]);
+    bed.lacs[0].impair = Box::new(|_, _| None);
+    bed.until_roles(&user("red"), &[LineRole::Silent, LineRole::Active]);
+    bed.until_roles(&user("blue"), &[]);
+    assert!(calls.iter().all(|call| bed.is_up(*call)));
+}
+
+#[test]
 fn a_realm_that_radius_has_not_seen_selects_no_vrf() {
     const CAUSE: &str = "strip_realm hides the realm";
     let mut bed =
