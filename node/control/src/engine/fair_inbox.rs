@@ -13,6 +13,9 @@ use super::ShardContext;
 const SORT_FROM_PACKETS: usize = 64;
 /// Further packets stay in the channel from the packet thread, which counts its overflow as `inbound_full`.
 const SORTED_PACKETS_MAX: usize = 8_192;
+/// The sorting pauses at so many packets without a tunnel. They share one turn, so more SCCRQs would grow old here, and
+/// inflate the backlog that delays the admission of tunnels.
+const WITHOUT_TUNNEL_MAX: usize = 64;
 
 /// `None` for packets without a known tunnel, so that forged source addresses get no turns of their own.
 type Lac = Option<IpAddr>;
@@ -59,13 +62,17 @@ impl FairInbox {
     fn sort(
         &mut self,
         arrived: usize,
-        receive: impl FnMut() -> Option<InboundMessage>,
+        mut receive: impl FnMut() -> Option<InboundMessage>,
         lac_of: impl Fn(&InboundMessage) -> Lac,
     ) {
         if self.waiting + arrived < SORT_FROM_PACKETS {
             return;
         }
-        for packet in std::iter::from_fn(receive).take(arrived.min(SORTED_PACKETS_MAX - self.waiting)) {
+        let most = SORTED_PACKETS_MAX.min(self.waiting + arrived);
+        while self.waiting < most
+            && self.queues.get(&None).is_none_or(|queue| queue.len() < WITHOUT_TUNNEL_MAX)
+            && let Some(packet) = receive()
+        {
             let lac = lac_of(&packet);
             let queue = self.queues.entry(lac).or_default();
             self.turns.extend(queue.is_empty().then_some(lac));
@@ -103,6 +110,13 @@ mod tests {
         let expected = first.into_iter().chain((2..1_000).map(|number| packet(1, number)));
         assert!(std::iter::from_fn(|| inbox.pop()).eq(expected));
         assert_eq!((inbox.waiting(), inbox.queues.len()), (0, 0));
+    }
+
+    #[test]
+    fn flood_without_tunnels_stays_in_the_channel() {
+        let mut inbox = FairInbox::default();
+        inbox.sort(2_000, || Some(packet(1, 0)), |_| None);
+        assert_eq!(inbox.waiting(), WITHOUT_TUNNEL_MAX);
     }
 
     #[test]

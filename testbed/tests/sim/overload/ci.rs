@@ -10,6 +10,12 @@ fn short_of_cpu(bug: Option<Bug>) -> SimulationParams {
     SimulationParams { lacs: 16, bottlenecks, vendor: Some(VendorProfile::CISCO), ..plain(bug) }
 }
 
+fn stores_few_pending_calls(redial: &Redial) -> bool {
+    let rows = redial.world.furthest_table().expect("a node runs").session_count();
+    println!("{rows} rows after {} logins", redial.logins);
+    rows < redial.logins + 600
+}
+
 /// The logins of 10 seconds, if each LAC keeps four calls in setup.
 fn capacity(setup: SimulationParams) -> usize {
     let mut paced = Redial::prepare(setup);
@@ -32,9 +38,9 @@ fn nodes_that_are_short_of_cpu_keep_their_rate_and_serve_a_quiet_lac() {
     let (capacity, mut redial) = (capacity(short_of_cpu(None)), Redial::start(short_of_cpu(None)));
     // Later, the nodes with fewer tunnels run out of calls.
     let logins = redial.run(10);
-    let (backlog, table) = (redial.backlog(), redial.world.furthest_table().expect("a node runs"));
+    let backlog = redial.backlog();
     assert!(backlog.is_some_and(|it| it.cpu > it.total() / 2), "{backlog:?}");
-    assert!(table.session_count() < redial.logins + 600, "{} rows", table.session_count());
+    assert!(stores_few_pending_calls(&redial));
     assert!(logins * 10 >= capacity * 8, "{logins} logins at a capacity of {capacity}");
     redial.finish(90);
     assert!(redial.serves_quiet_lac());
@@ -45,8 +51,14 @@ fn nodes_that_are_short_of_cpu_keep_their_rate_and_serve_a_quiet_lac() {
 #[ignore = "slow: run by test --ci"]
 fn a_node_that_admits_all_calls_is_found() {
     let mut redial = Redial::start(short_of_cpu(Some(Bug::AllCallsAdmitted)));
-    redial.run(12);
-    assert!(redial.quiet.values().any(|(_, took)| *took > Some(ms(5_000))) && !redial.serves_quiet_lac());
+    redial.run(10);
+    assert!(!stores_few_pending_calls(&redial));
+    // The inbox is now far longer than with admission control, but still serves the LACs in turn.
+    assert!(
+        redial.quiet.values().take(5).all(|(_, took)| took.is_some_and(|took| took < ms(5_000))),
+        "{:?}",
+        redial.quiet
+    );
 }
 
 #[test]
