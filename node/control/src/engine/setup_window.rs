@@ -1,6 +1,6 @@
 //! Sizes the window of calls that a shard sets up at the same time, by the queueing delay that they cause.
 //!
-//! A slow commit alone is no reason to shrink it: with a slow disk or distant members, larger batches cost no more
+//! A slow commit alone is little reason to shrink it: with a slow disk or distant members, larger batches cost no more
 //! time. Its whole time counts only while a thread cannot keep up.
 
 use std::time::Duration;
@@ -16,6 +16,8 @@ const BURST_CALLS: usize = 32;
 const DELAY_TARGET: Duration = Duration::from_millis(500);
 /// The table sizes its entries to take much less CPU time, so a slower one waits for a disk or the network.
 pub(super) const SLOW_ENTRY: Duration = Duration::from_millis(100);
+/// A setup needs three commits in a row, so slower ones shrink a large window whatever their cause.
+const COMMIT_MAX: Duration = Duration::from_secs(1);
 const PERIOD: Duration = Duration::from_millis(250);
 /// An election slows the commits of at most this many periods.
 const ELECTION_PERIODS: u32 = 3;
@@ -124,7 +126,14 @@ impl SetupWindow {
         }
         let in_table =
             if self.is_short_of_cpu(now) { sample.commit_time } else { entry_time * sample.queued_entries };
+        let most = match sample.commit_time {
+            time if time > COMMIT_MAX => SHORT_OF_CPU_WINDOW.max(self.size * 7 / 8),
+            // The effect of a step shows only several commits later.
+            time if time > SLOW_ENTRY => INITIAL_WINDOW.max(self.size + self.size / 64),
+            _ => WINDOW_MAX,
+        };
         self.resize(inbox + in_table, used);
+        self.size = self.size.min(most);
         (self.period_start, self.scheduled, self.was_full) = (Some(now), Duration::ZERO, false);
     }
 
@@ -167,6 +176,12 @@ mod tests {
     #[test]
     fn slow_commits_alone_do_not_shrink_the_window() {
         assert_eq!(settled(11, |_| 900), WINDOW_MAX);
+    }
+
+    #[test]
+    fn window_keeps_commits_near_a_second_but_stays_large() {
+        assert!((340..=420).contains(&settled(11, |calls| 200 + 2 * calls)));
+        assert_eq!(settled(11, |_| 3_000), SHORT_OF_CPU_WINDOW);
     }
 
     #[test]
