@@ -17,7 +17,7 @@ use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX, SERVICE_SOURCES_FROM};
 use crate::records::{
     AuditDue, Expiry, ExtensionEntry, GapCopies, MultiLine, NasAttributes, Quota, RouteTags, ServiceSource,
-    ServiceSources, Silence, UnequalDelays, Vrf,
+    ServiceSources, Silence, UnansweredCalls, UnequalDelays, Vrf,
 };
 use crate::table::Refusal;
 
@@ -83,6 +83,7 @@ known! {
     9 => NasAttributes, mandatory: false;
     10 => ServiceSources, mandatory: false, from_login_since: SERVICE_SOURCES_FROM;
     11 => GapCopies, mandatory: false;
+    12 => UnansweredCalls, mandatory: false;
 }
 
 impl AuditDue {
@@ -98,6 +99,30 @@ impl GapCopies {
     /// Creates the entry for a message whose first copy arrived at `first_ms` of [`crate::Table::elapsed_ms`].
     pub fn new(ns: u16, nr: u16, copies: u8, first_ms: u64) -> Self {
         Self { ns: ns.into(), nr: nr.into(), copies: copies.into(), first_ms }
+    }
+}
+
+impl UnansweredCalls {
+    /// It leaves room for the tunnel's other entries, and holds 11,500 IDs of L2TPv2, or at least 3,000 of L2TPv3.
+    const BYTES_MAX: usize = EXTENSION_OCTETS_MAX * 3 / 4;
+
+    /// Creates the entry with as many of the peer's session IDs as fit.
+    pub fn new(mut ids: Vec<u32>) -> Self {
+        ids.sort();
+        let (mut last, mut bytes) = (0, 0);
+        let steps = ids.into_iter().map(|id| id - std::mem::replace(&mut last, id)).take_while(|step| {
+            bytes += prost::length_delimiter_len(*step as usize);
+            bytes <= Self::BYTES_MAX
+        });
+        Self { steps: steps.collect() }
+    }
+
+    /// The peer's session IDs.
+    pub fn ids(&self) -> impl Iterator<Item = u32> {
+        self.steps.iter().scan(0_u32, |id, step| {
+            *id = id.checked_add(*step)?;
+            Some(*id)
+        })
     }
 }
 

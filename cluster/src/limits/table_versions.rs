@@ -21,8 +21,8 @@
 /// * Version 14 stores quotas and the state of backup lines, and lets a customer's lines share addresses.
 /// * Version 15 gives each VRF its own addresses.
 /// * Version 16 stores the tags of routes.
-/// * Version 17 stores the NAS attributes of sessions, the sources of their limits and the progress towards the skip
-///   after a ride-through, and gives pending accounting records an extension list.
+/// * Version 17 stores the NAS attributes of sessions, the sources of their limits, unanswered calls and the progress
+///   towards the skip after a ride-through, and gives pending accounting records an extension list.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
@@ -129,6 +129,9 @@ pub const SERVICE_SOURCES_FROM: u32 = 17;
 
 /// First table version in which a tunnel may have [`GapCopies`](crate::records::GapCopies).
 pub const GAP_COPIES_FROM: u32 = 17;
+
+/// First table version in which a tunnel may have [`UnansweredCalls`](crate::records::UnansweredCalls).
+pub const UNANSWERED_CALLS_FROM: u32 = 17;
 
 /// A member that supports this table version accepts Raft's heartbeats and votes in datagrams too.
 pub const RAFT_DATAGRAMS_FROM: u32 = 17;

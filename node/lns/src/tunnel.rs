@@ -15,7 +15,7 @@ use holdfast_cluster::Life;
 use holdfast_cluster::commands::{
     ChangeTunnel, ExtensionChange, PutSession, RemoveSession, SessionChange, SessionKey,
 };
-use holdfast_cluster::records::{GapCopies, Reason, SessionRow, TunnelState, Why};
+use holdfast_cluster::records::{GapCopies, Reason, SessionRow, TunnelState, UnansweredCalls, Why};
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{error_code, stop_result};
 use holdfast_protocol::message::Cdn;
@@ -131,6 +131,8 @@ pub struct Tunnel {
     after_occn: BTreeMap<u16, Command>,
     admission: CallAdmission,
     unanswered: Option<Box<waiting_calls::WaitingCalls>>,
+    /// The entry as last proposed. `None` while the table cannot store it.
+    stored_unanswered: Option<UnansweredCalls>,
     /// Rows of calls that wait for their ICCN.
     waiting: BTreeMap<SessionId, SessionRow>,
     /// Every session that the table has or is about to have.

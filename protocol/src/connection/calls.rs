@@ -57,6 +57,27 @@ impl Connection {
         Ok(self.send(Some(peer), &refusal)?)
     }
 
+    /// The peer's own session ID of a requested call, which has 32 bits in L2TPv3.
+    pub fn requested_id(&self, peer: SessionId) -> u32 {
+        self.requested_pseudowire(peer).map_or(peer.get().into(), |wire| wire.peer_id)
+    }
+
+    /// Lets a restored connection [reject](Self::reject_call) an incoming call that was unanswered when it was saved.
+    /// Takes the call's [`Self::requested_id`]. Returns `None` if that is invalid, or belongs to an accepted call.
+    pub fn restore_request(&mut self, peer_id: u32) -> Option<SessionId> {
+        let peer = match &mut self.v3 {
+            Some(_) if peer_id == 0 => None,
+            Some(v3) => v3
+                .wires
+                .find(peer_id)
+                .or_else(|| v3.wires.put(Pseudowire { peer_id, ..Pseudowire::default() })),
+            None => SessionId::new(peer_id.try_into().ok()?),
+        };
+        let peer = peer.filter(|peer| self.calls.by_peer(*peer).is_none())?;
+        self.calls.add_request(peer, Direction::Incoming);
+        Some(peer)
+    }
+
     /// Closes a call without emitting an event. If the send queue is too full for the CDN, the call stays
     /// open.
     pub fn close_call(&mut self, _now: Duration, local: SessionId, cdn: Cdn) -> Result<(), CallError> {

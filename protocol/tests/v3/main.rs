@@ -4,3 +4,4 @@ mod authentication;
 mod connections;
 mod peer;
 mod sessions;
+mod unanswered_calls;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, RemoveTunnel};
-use holdfast_cluster::limits::{GAP_COPIES_FROM, NAS_ATTRIBUTES_FROM};
+use holdfast_cluster::limits::{GAP_COPIES_FROM, NAS_ATTRIBUTES_FROM, UNANSWERED_CALLS_FROM};
 use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
@@ -305,6 +305,9 @@ impl TunnelEngine {
             }
             core.hold_calls(holds_calls);
             core.set_admission(overload::admission(&self.shard));
+            if self.shard.shared.table.published().version() >= UNANSWERED_CALLS_FROM {
+                core.list_unanswered_calls_in_row(now);
+            }
             core.set_nas_attributes(self.nas_attributes());
             core.set_max_sessions(max_sessions);
             core.set_table_took(self.shard.commit_time.get());

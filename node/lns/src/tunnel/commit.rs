@@ -60,6 +60,7 @@ impl Tunnel {
     /// and the held output.
     pub(super) fn propose(&mut self, now: Now) {
         while self.refused_change.is_none() && self.has_changed() {
+            self.store_unanswered_calls();
             let last = self.changes.len() <= SESSION_CHANGES_MAX;
             let progress = if last { self.connection.progress() } else { self.proposed };
             let change = Arc::new(self.next_change(now, progress));

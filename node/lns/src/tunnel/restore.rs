@@ -78,6 +78,7 @@ impl Tunnel {
             after_occn: BTreeMap::new(),
             admission: Default::default(),
             unanswered: None,
+            stored_unanswered: None,
             waiting: BTreeMap::new(),
             sessions: BTreeSet::new(),
             call_setups: PendingCallSetups::default(),

@@ -1,11 +1,14 @@
 //! The incoming calls that wait for admission while the node or the tunnel is overloaded.
 //!
-//! Their ICRQs are acknowledged, so they block no other message, but they are neither answered nor stored. A call that
+//! Their ICRQs are acknowledged, so they block no other message, but they get neither an answer nor a row. A call that
 //! the LAC gives up has therefore cost next to nothing. See `docs/design/overload.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_cluster::commands::ExtensionChange;
+use holdfast_cluster::extensions::Extension;
+use holdfast_cluster::records::{TunnelState, UnansweredCalls};
 use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
@@ -143,15 +146,53 @@ impl Tunnel {
             || (calls.acknowledge_at.is_some() && self.waiting.is_empty() && messages < UNACKNOWLEDGED_MAX)
     }
 
-    pub(super) fn delay_call(&mut self, now: Now, icrq: Box<Icrq>) {
-        let calls = self.unanswered.get_or_insert_with(|| {
+    /// Lets the tunnel list its waiting calls in its row, and refuses those that an earlier owner has listed. RFC 2661
+    /// has no timer that would end them at the LAC. Call it before each input, once the table has
+    /// [`holdfast_cluster::limits::UNANSWERED_CALLS_FROM`].
+    pub fn list_unanswered_calls_in_row(&mut self, now: Now) {
+        if self.stored_unanswered.is_some() {
+            return;
+        }
+        let stored: UnansweredCalls = self.extension(None).unwrap_or_default();
+        for id in stored.ids() {
+            if self.state_now() == TunnelState::Established
+                && let Some(peer) = self.connection.restore_request(id)
+            {
+                let calls = self.waiting_calls();
+                calls.refused.insert(peer);
+                calls.acknowledge_at = Some(now.monotonic);
+            }
+        }
+        self.stored_unanswered = Some(stored);
+    }
+
+    /// Adds the list to a change that is needed anyway.
+    pub(super) fn store_unanswered_calls(&mut self) {
+        let Some(stored) = &mut self.stored_unanswered else { return };
+        let peers = self.unanswered.iter().flat_map(|calls| calls.by_peer.keys().chain(&calls.refused));
+        let current = UnansweredCalls::new(peers.map(|peer| self.connection.requested_id(*peer)).collect());
+        if current != *stored {
+            self.extension_changes.push(match current.steps.is_empty() {
+                true => ExtensionChange::clear(UnansweredCalls::TAG),
+                false => ExtensionChange::set(&current),
+            });
+            *stored = current;
+        }
+    }
+
+    fn waiting_calls(&mut self) -> &mut WaitingCalls {
+        self.unanswered.get_or_insert_with(|| {
             let wait_ms = WAIT_MS.start + self.entropy.next_u64() % (WAIT_MS.end - WAIT_MS.start);
             Box::new(WaitingCalls { longest_wait: Duration::from_millis(wait_ms), ..WaitingCalls::default() })
-        });
+        })
+    }
+
+    pub(super) fn delay_call(&mut self, now: Now, icrq: Box<Icrq>) {
+        let (is_queue_full, calls) = (self.admission.is_queue_full, self.waiting_calls());
         let bytes: usize = icrq.vendor_avps.iter().map(|avp| avp.value.len()).sum();
         let displaced = match bytes > VENDOR_BYTES_MAX {
             true => Some(icrq.assigned_session_id),
-            false => calls.overdue(now.monotonic, Duration::ZERO).filter(|_| self.admission.is_queue_full),
+            false => calls.overdue(now.monotonic, Duration::ZERO).filter(|_| is_queue_full),
         };
         calls.push(now.monotonic, icrq);
         if calls.overdue(now.monotonic, ACK_DELAY).is_some() {
@@ -189,7 +230,7 @@ impl Tunnel {
     }
 
     fn expire_waiting_calls(&mut self, now: Now) {
-        // The next owner would not know these calls.
+        // The next owner could not answer these calls.
         let is_leaving = self.is_being_handed_over();
         let wait = match &mut self.unanswered {
             Some(_) if is_leaving => Duration::ZERO,

@@ -1,5 +1,8 @@
 //! Tests the calls that wait for admission.
 
+use holdfast_cluster::commands::ExtensionChange;
+use holdfast_cluster::extensions::Extensions;
+use holdfast_cluster::records::UnansweredCalls;
 use holdfast_protocol::header::ControlHeader;
 use holdfast_protocol::iana::{MessageType, call_result};
 use holdfast_protocol::message::{Icrq, Message};
@@ -20,6 +23,7 @@ impl Overloaded {
     fn with_calls(count: u16) -> Self {
         let mut tunnel = restore_tunnel(&row(TunnelState::Established));
         tunnel.set_admission(CallAdmission { must_wait: true, is_queue_full: false });
+        tunnel.list_unanswered_calls_in_row(NOW);
         let mut this = Self { tunnel, now: NOW, rows: 0, shed: 0, sent: Vec::new() };
         (1..=count).for_each(|id| this.call(id));
         this
@@ -54,7 +58,7 @@ impl Overloaded {
         let mut changes = 0;
         while let Some(command) = self.tunnel.poll_output() {
             match command {
-                Command::Propose(change) => {
+                Command::Propose(change) | Command::ProposeExtended(change, _) => {
                     (changes, self.rows) = (changes + 1, self.rows + change.sessions.len());
                     self.tunnel.handle_verdict(self.now, change.revision, None);
                 }
@@ -153,4 +157,25 @@ fn icrqs_behind_a_long_queue_share_a_commit_unless_an_iccn_is_due() {
     assert_eq!([lac.run(1, 0), lac.run(0, 1)], [1, 1]);
     lac.call(4);
     assert_eq!(lac.run(0, 0), 1);
+}
+
+#[test]
+fn a_new_owner_refuses_the_calls_that_were_waiting() {
+    let mut old = Overloaded::with_calls(300);
+    old.run(0, 2);
+    let mut tunnel = restore_tunnel(&row(TunnelState::Established));
+    tunnel.restore_extensions(old.tunnel.extensions.clone());
+    tunnel.list_unanswered_calls_in_row(NOW);
+    assert_eq!(tunnel.poll_timeout(), Some(NOW.monotonic));
+    let mut new = Overloaded { tunnel, ..old };
+    new.run(0, 0);
+    assert_eq!(new.sent(MessageType::Cdn), Vec::from_iter(3..=300));
+    assert_eq!(new.tunnel.extension::<UnansweredCalls>(None), None);
+}
+
+#[test]
+fn the_longest_list_of_waiting_calls_fits_into_a_row() {
+    let entry = UnansweredCalls::new(Vec::from_iter((1..=65_535).rev()));
+    assert!(entry.ids().take(11_500).eq(1..=11_500));
+    assert!(Extensions::default().after(&ExtensionChange::set(&entry)).is_ok());
 }
