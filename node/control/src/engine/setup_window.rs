@@ -129,6 +129,7 @@ impl SetupWindow {
         let most = match sample.commit_time {
             time if time > COMMIT_MAX => SHORT_OF_CPU_WINDOW.max(self.size * 7 / 8),
             // The effect of a step shows only several commits later.
+            time if time > DELAY_TARGET => SHORT_OF_CPU_WINDOW.max(self.size + self.size / 64),
             time if time > SLOW_ENTRY => INITIAL_WINDOW.max(self.size + self.size / 64),
             _ => WINDOW_MAX,
         };

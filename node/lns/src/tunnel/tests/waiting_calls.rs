@@ -161,7 +161,11 @@ fn icrqs_behind_a_long_queue_share_a_commit_unless_an_iccn_is_due() {
 
 #[test]
 fn a_new_owner_refuses_the_calls_that_were_waiting() {
-    let mut old = Overloaded::with_calls(300);
+    let mut old = Overloaded::with_calls(0);
+    for id in 1..=300 {
+        old.call(id);
+        old.run(0, 0);
+    }
     old.run(0, 2);
     let mut tunnel = restore_tunnel(&row(TunnelState::Established));
     tunnel.restore_extensions(old.tunnel.extensions.clone());
