@@ -51,7 +51,7 @@ pub struct OverloadResult {
     sessions_and_tunnels_lost: u64,
     peak_memory_mb: u64,
     problems: Vec<String>,
-    /// Withdrawn routes, and violations of the standing checks.
+    /// Withdrawn routes, failovers, and violations of the standing checks.
     faults: Vec<String>,
 }
 
@@ -145,6 +145,8 @@ impl<'a> Run<'a> {
     fn measure(mut self, load: Load, capacity: f64) -> Result<OverloadResult> {
         let (case, log_ends) = (self.case, self.server.bed.log_ends());
         let checks = case.radius.is_none().then(|| InvariantChecks::begin(&self.server.bed)).transpose()?;
+        let failovers = |run: &Self| run.server.bed.sum_counters(|name| name == "takeovers_total");
+        let earlier_failovers = failovers(&self)?;
         let mut result = self.offer(load, capacity)?;
         self.storm.dial(0, None)?;
         self.quiet.dial(0, None)?;
@@ -168,6 +170,9 @@ impl<'a> Run<'a> {
         result.sessions_and_tunnels_lost = ends.iter().map(|end| end.sessions_lost + end.tunnels_lost).sum();
         result.peak_memory_mb = self.server.peak_memory_mb();
         result.faults = self.server.bed.withdrawals(log_ends);
+        if !case.kills_leader && load != Load::Paced && failovers(&self)? > earlier_failovers {
+            result.faults.push("a node has lost its tunnels to another one".to_owned());
+        }
         if let Some(mut checks) = checks {
             self.server.quotas.clear();
             self.quiet.request(&Command::Close)?;

@@ -104,6 +104,7 @@ impl HealthCheckState {
         let late = pulses.late(now);
         self.late = late.as_ref().map_or(0, |_| self.late.saturating_add(1));
         let health = self.monitor.check(now, self.late >= HUNG_CHECKS);
+        let health = common.table.published().mass_redial.health_under_load(health);
         let before = pulses.condition().health;
         if health != before {
             log_change(before, health, late.map(|(thread, _)| thread));

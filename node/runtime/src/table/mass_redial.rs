@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use holdfast_cluster::liveness::Health;
 use parking_lot::Mutex;
 
 use crate::members::topics::{Topic, TopicHandler};
@@ -22,6 +23,8 @@ const RATE_TICKS: usize = 5;
 /// The failure timeout while heartbeats wait for the CPU or the disk, and how long a node keeps asking for it.
 const STRAINED_TIMEOUT: Duration = Duration::from_millis(1_500);
 const STRAINED_HOLD_TIME: Duration = Duration::from_secs(10);
+/// The members that a mass redial has made stall need this long to recover from it.
+const RECOVERY_TICKS: u64 = 20;
 
 /// Waiting calls, by what they wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,6 +55,8 @@ struct Reports {
     logins: VecDeque<(Duration, u64)>,
     was_busy: bool,
     strained_until: Duration,
+    /// Until this tick, the node would not cope with the calls of a stalling member either.
+    unsteady_until: u64,
     current: Option<(u64, MassRedial)>,
 }
 
@@ -148,6 +153,20 @@ impl MassRedialMonitor {
         if now < self.0.lock().strained_until { STRAINED_TIMEOUT } else { Duration::ZERO }
     }
 
+    /// Returns the health that the node reports. A well node gets the tunnels of all stalling ones, which only makes a
+    /// mass redial worse if the node has stalled under its own share, or if several others are overloaded.
+    pub fn health_under_load(&self, measured: Health) -> Health {
+        let reports = &mut *self.0.lock();
+        let overloaded =
+            reports.members.values().filter(|(_, it)| it.backlog.cpu.max(it.backlog.commits) >= WAITING_MIN);
+        let would_stall =
+            measured != Health::Well || reports.ticks < reports.unsteady_until || overloaded.count() > 1;
+        if would_stall && reports.current.is_some() {
+            reports.unsteady_until = reports.ticks + RECOVERY_TICKS;
+        }
+        if reports.ticks < reports.unsteady_until { measured.max(Health::Unsteady) } else { measured }
+    }
+
     pub fn current(&self) -> Option<MassRedial> {
         self.0.lock().current.map(|(_, all)| all)
     }
@@ -174,6 +193,25 @@ mod tests {
 
     use super::*;
     use crate::members::topics::TopicListeners;
+
+    #[test]
+    fn idle_node_stands_in_for_one_overloaded_member_unless_it_has_stalled_too() {
+        let after = |monitor: &MassRedialMonitor, ticks: u64, overloaded: u64, measured| {
+            let step = |_| {
+                (0..overloaded)
+                    .for_each(|node| _ = monitor.handle(NodeId::new(node), &900_u32.to_be_bytes()));
+                monitor.tick(Duration::ZERO, 0);
+                monitor.health_under_load(measured)
+            };
+            Vec::from_iter((0..ticks).map(step)).pop().unwrap()
+        };
+        let monitor = MassRedialMonitor::default();
+        assert_eq!(after(&monitor, 5, 1, Health::Well), Health::Well);
+        assert_eq!(after(&monitor, 5, 1, Health::Stalling), Health::Stalling);
+        assert_eq!(after(&monitor, 100, 1, Health::Well), Health::Unsteady);
+        assert_eq!(after(&monitor, 40, 0, Health::Well), Health::Well);
+        assert_eq!(after(&monitor, 5, 2, Health::Well), Health::Unsteady);
+    }
 
     #[test]
     fn members_add_up_their_reports_and_forget_a_silent_one() {

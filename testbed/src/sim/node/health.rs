@@ -35,7 +35,13 @@ impl Process {
         state.monitor.handle_pause(if self.busy { ticked..now } else { table_ran..now });
         state.ticked = Some((now, if self.busy { table_ran } else { now }));
         let is_hung = self.busy && ticked > table_ran + HANG_TIMEOUT;
-        state.health = state.monitor.check(now, is_hung);
+        state.health = self
+            .runtime
+            .shared
+            .table
+            .published()
+            .mass_redial
+            .health_under_load(state.monitor.check(now, is_hung));
         !is_hung
     }
 
