@@ -28,7 +28,7 @@ const RELOAD_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// not wait long.
 const REGROUP_BATCH_SIZE: usize = 500;
 
-/// Reassigns sessions to aggregates after each configuration reload. Never returns, so spawn it as a task.
+/// After each reload, updates what the sessions' forwarding entries take from the configuration. Spawn it as a task.
 pub async fn regroup_after_reloads(common: RuntimeHandles) {
     // The first iteration covers a reload that happened before this task started.
     let mut followed: Option<Arc<Config>> = None;
@@ -37,10 +37,14 @@ pub async fn regroup_after_reloads(common: RuntimeHandles) {
         let is_same = followed.as_ref().is_some_and(|before| {
             Arc::ptr_eq(before, &config)
                 || (before.aggregates == config.aggregates
+                    && (&before.lacs, &before.login, &before.ppp)
+                        == (&config.lacs, &config.login, &config.ppp)
                     && before.policies == config.policies
                     && before.probes_any_line() == config.probes_any_line())
         });
-        if is_same || regroup(&common, config.clone()).await.is_some() {
+        let sizes = |config: &Arc<Config>| (config.ppp.mtu, config.ppp.mss_clamp);
+        let affects_all = followed.as_ref().is_some_and(|before| sizes(before) != sizes(&config));
+        if is_same || regroup(&common, config.clone(), affects_all).await.is_some() {
             followed = Some(config);
         }
         tokio::time::sleep(RELOAD_POLL_INTERVAL).await;
@@ -48,11 +52,16 @@ pub async fn regroup_after_reloads(common: RuntimeHandles) {
 }
 
 /// Applies `config` to the sessions that it affects. Returns `None` if the table's thread was too busy.
-async fn regroup(common: &RuntimeHandles, config: Arc<Config>) -> Option<()> {
+async fn regroup(common: &RuntimeHandles, config: Arc<Config>, affects_all: bool) -> Option<()> {
+    common.table.follow_renames().then_some(())?;
     // Barrier: after this request, the table's thread no longer uses an older configuration.
     common.table.ask(|_| ()).await?;
     let directory = common.directory.clone();
-    let moved = tasks::blocking(move || sessions_to_regroup(&directory, &config)).await;
+    let moved = tasks::blocking(move || match affects_all {
+        true => directory.all_sessions(),
+        false => sessions_to_regroup(&directory, &config),
+    })
+    .await;
     for batch in moved.chunks(REGROUP_BATCH_SIZE) {
         common.table.regroup(batch.to_vec()).then_some(())?;
         common.table.ask(|_| ()).await?;

@@ -30,6 +30,7 @@ mod status;
 mod support_bundle;
 mod trace;
 mod tunnels;
+mod verify;
 mod why;
 
 use std::os::unix::ffi::OsStrExt;
@@ -55,7 +56,10 @@ Try Holdfast without a configuration file:
 Create a configuration file, edit it, check it, and start the daemon:
   holdfast init /etc/holdfast/holdfast.toml
   holdfast check
-  holdfast run";
+  holdfast run
+
+Set up a cluster:
+  holdfast setup";
 
 /// Holdfast is a high-availability L2TP Network Server (LNS): sessions survive restarts and node failures
 #[derive(Debug, Parser)]
@@ -71,6 +75,21 @@ enum Command {
     ///
     /// The daemon logs to standard error. It runs until it receives SIGTERM, SIGINT or `holdfast shutdown`.
     Run(RunArgs),
+    /// Create all files for a new cluster, and the settings for its routers and RADIUS servers
+    ///
+    /// In a terminal, the command asks for what the flags leave open. It needs no privileges, and changes no host.
+    Setup(Box<setup::new_cluster::SetupArgs>),
+    /// Make this host a member: install an archive of `holdfast setup`, configure BIRD and start the service
+    ///
+    /// The command needs root, and the packages holdfast and bird2. It overwrites no configuration, secret or data.
+    Install {
+        /// This member's archive, or - for standard input
+        archive: PathBuf,
+    },
+    /// Test the BGP, BFD, MTU, RADIUS servers, cluster port and clock of every member
+    ///
+    /// Each RADIUS server gets a login that it should reject. The exit code is 1 if a check fails.
+    Verify(verify::VerifyArgs),
     /// Create a commented configuration file with random secrets
     Init {
         /// File to create; an existing file is never overwritten
@@ -81,6 +100,8 @@ enum Command {
     #[command(subcommand)]
     Import(setup::import::ImportCommand),
     /// Check a configuration file and report every error with its line number
+    ///
+    /// Beside a running node, the command also warns about what the file would do to its tunnels and sessions.
     Check {
         /// Configuration file to check
         #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]
@@ -315,13 +336,7 @@ enum Command {
         json: bool,
     },
     /// Reload the configuration file (same as SIGHUP)
-    Reload {
-        #[command(flatten)]
-        node: NodeArgs,
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    Reload(reload::ReloadArgs),
     /// Stop the node; its sessions move to other nodes, or resume after a prompt restart
     ///
     /// A standalone node restores its sessions at the next start. A cluster member first hands its sessions
@@ -470,6 +485,9 @@ pub fn main(commit: &str) -> ExitCode {
     let result = match parse(commit).command {
         None => output::print(Cli::command().render_help()),
         Some(Command::Run(args)) => return run::run(args),
+        Some(Command::Setup(args)) => setup::new_cluster::run(*args),
+        Some(Command::Install { archive }) => setup::install::run(&archive),
+        Some(Command::Verify(args)) => verify::run(&args),
         Some(Command::Init { file }) => setup::init::init(&file),
         Some(Command::Import(command)) => setup::import::run(command),
         Some(Command::Check { config, elsewhere, json }) => setup::check::check(&config, elsewhere, json),
@@ -515,7 +533,7 @@ pub fn main(commit: &str) -> ExitCode {
             disconnect::disconnect(&node, id.expect("clap requires an ID or a LAC"), json)
         }
         Some(Command::Cluster(command)) => cluster::run(command),
-        Some(Command::Reload { node, json }) => reload::reload(&node, json),
+        Some(Command::Reload(args)) => reload::reload(&args),
         Some(Command::Shutdown { in_turn: true, patience, node, json, .. }) => {
             shutdown::in_turn(&node, patience, json)
         }

@@ -101,6 +101,10 @@ fn connection_times_out_and_recovers_after_a_network_outage() {
             id: NodeId::new(id.into()),
             address: SocketAddr::from(([127, 0, 0, id], 1710)).into(),
             witness: false,
+            name: None,
+            neighbours: Vec::new(),
+            lac_neighbours: Vec::new(),
+            core_neighbours: Vec::new(),
         };
         let members = [member(1), member(2)];
         let (first, downs) = start(dir.path(), &authority, &members, 1);

@@ -244,7 +244,19 @@ impl Link {
         }
     }
 
-    /// The settings with which the link was started.
+    /// Replaces the settings. The negotiated options stay until the peer renegotiates.
+    pub fn reconfigure(&mut self, now: Duration, config: Arc<LinkConfig>) {
+        let (is_open, shared) = (self.is_established() && self.row().is_some(), &mut self.shared);
+        let before = std::mem::replace(&mut shared.config, config);
+        if before.echo_interval != shared.config.echo_interval {
+            shared.keepalive.unschedule();
+            if is_open {
+                shared.keepalive.start(now, &shared.config, &mut shared.random);
+            }
+        }
+    }
+
+    /// The link's settings.
     pub fn config(&self) -> &LinkConfig {
         &self.shared.config
     }

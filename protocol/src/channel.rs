@@ -108,6 +108,10 @@ impl Channel {
         Self { sender, receiver, timing }
     }
 
+    pub(crate) fn set_timing(&mut self, timing: RetransmitTiming) {
+        self.timing = timing;
+    }
+
     pub(crate) fn set_peer_window(&mut self, messages: u16) {
         self.sender.set_peer_window(messages);
     }

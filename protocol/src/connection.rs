@@ -20,6 +20,7 @@ mod ecn;
 mod event;
 mod hello_and_timeouts;
 mod outgoing;
+mod reconfigure;
 mod refusal;
 mod resync;
 mod settings;
@@ -59,6 +60,7 @@ pub const RETENTION: Duration = Duration::from_secs(31);
 /// The control connection of one L2TP tunnel, with its calls.
 pub struct Connection {
     settings: Settings,
+    previous_secret: Option<reconfigure::PreviousSecret>,
     local: TunnelId,
     peer: Peer,
     state: State,
@@ -126,6 +128,7 @@ impl Connection {
         let deadline = Some(now + settings.setup_timeout);
         Self {
             settings,
+            previous_secret: None,
             local,
             peer,
             state: State::Idle,

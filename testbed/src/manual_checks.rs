@@ -111,7 +111,7 @@ fn shell_examples_parse() {
             let checked = Command::new("bash").args(["-n", "-c", &fragment.text]).output();
             let checked = checked.expect("bash runs");
             assert!(checked.status.success(), "{}: {checked:?}", page.path.display());
-            for line in fragment.text.lines() {
+            for line in fragment.text.replace("\\\n", " ").lines() {
                 let line = line.split(['|', '#', '>']).next().unwrap_or_default();
                 let Some((program, arguments)) = parse_invocation(line) else {
                     continue;

@@ -1,6 +1,7 @@
 //! Applies the configured policies, which are named sets of rate limits, timeouts and filters, to logins and CoA
 //! requests.
 
+pub mod new_rates;
 pub mod sources;
 
 use std::collections::{HashMap, HashSet};

@@ -24,6 +24,7 @@ pub(super) mod protect;
 pub(super) mod pseudowire;
 pub(super) mod quality;
 pub(super) mod rate_and_ignored_attributes;
+mod shared_file;
 pub(super) mod site;
 pub(super) mod user;
 pub(super) mod v3;
@@ -156,8 +157,8 @@ pub(crate) fn read(mut root: Section<'_>) -> Config {
     config.quality = root
         .section("quality")
         .read_with(|quality, s| quality::apply_dependent_defaults(quality, s, has_echoes, has_history));
+    shared_file::complete(&mut config, &root);
     root.finish();
-    cluster::expand_node_id_in_paths(&mut config);
     config
 }
 

@@ -152,7 +152,6 @@ fn invalid_cluster_settings_are_reported() {
     let cases = [
         (with("id = \"c-1\"", "id = \"c/1\""), "h.toml:10: cluster.id: must contain only letters"),
         (with("id = \"c-1\"\n", ""), "h.toml:9: cluster.id: is missing"),
-        (with("listen = \"10.0.0.1:1710\"\n", ""), "h.toml:9: cluster.listen: is missing"),
         (with("10.0.0.1:1710", "10.0.0.1"), "h.toml:11: cluster.listen: needs a port: \"10.0.0.1:1710\""),
         (
             with("10.0.0.1:1710", "10.0.0.3:1710"),

@@ -11,6 +11,7 @@ use super::load::read::{RawValue, Reader, Scalar};
 use super::sections::SECTIONS;
 use super::values::duration;
 
+const REMOVE_KEY: &str = "remove this key before a rollback; the previous release rejects it";
 const DAY_S: u64 = 86_400;
 const DELAY_MAX: Duration = Duration::from_secs(365 * DAY_S);
 
@@ -49,8 +50,25 @@ impl Scalar for AutoFinalize {
     }
 }
 
+/// Records what the previous release rejects although it knows all keys.
+fn note_relaxed_rules(values: &Map<String, Value>, reader: &Reader) {
+    let list = |value: Option<&Value>| value.and_then(|it| it.clone().into_array().ok()).unwrap_or_default();
+    let cluster = values.get("cluster").and_then(|it| it.clone().into_table().ok());
+    if cluster.is_some_and(|keys| !keys.contains_key("listen")) {
+        reader.mistake("cluster", "give each member its own file, with [cluster] listen, before a rollback");
+    }
+    for (index, lac) in list(values.get("lac")).into_iter().flat_map(Value::into_table).enumerate() {
+        let has_v3 =
+            list(lac.get("versions")).into_iter().flat_map(Value::into_int).any(|version| version == 3);
+        for key in lac.keys().filter(|key| key.starts_with("previous_secret") && !has_v3) {
+            reader.mistake(&format!("lac[{index}].{key}"), REMOVE_KEY);
+        }
+    }
+}
+
 /// Records each key in `values` that the previous release does not know.
 pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
+    note_relaxed_rules(values, reader);
     for section in SECTIONS {
         let Some(value) = values.get(section.name) else {
             continue;
@@ -67,8 +85,7 @@ pub(super) fn note_new_keys(values: &Map<String, Value>, reader: &Reader) {
                     true => format!("{}[{index}]", section.name),
                     false => section.name.to_owned(),
                 };
-                let advice = "remove this key before a rollback; the previous release rejects it";
-                reader.mistake(&join(&path, key.name), advice);
+                reader.mistake(&join(&path, key.name), REMOVE_KEY);
             }
         }
     }

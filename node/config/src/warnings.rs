@@ -1,7 +1,9 @@
 //! Warnings about settings that are valid but probably unintended.
 //!
-//! `holdfast check` treats a configuration that can serve no subscriber as an error. A running node only logs
+//! `holdfast check` and a reload refuse a configuration that can serve no subscriber. A starting node only logs
 //! a warning, because the other members may depend on its vote and its copy of the session table.
+
+mod covered_servers;
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -36,8 +38,7 @@ pub const PAIR_LIMITS: &str = "If one node fails, the survivor keeps the establi
 impl Config {
     /// Returns one warning for each setting that is valid but probably unintended.
     pub fn warnings(&self) -> Vec<String> {
-        let useless = self.login_blockers().into_iter();
-        let mut warnings: Vec<_> = useless.map(|(key, text)| format!("{key}: {text}")).collect();
+        let mut warnings = self.service_errors(false);
         warnings.extend(self.even_members());
         warnings.extend(self.no_common_nas());
         warnings.extend(self.no_common_nas_ipv6());
@@ -48,6 +49,7 @@ impl Config {
         warnings.extend(self.coa_without_listener());
         warnings.extend(self.control_characters_in_secrets());
         warnings.extend(self.ignored_endpoints());
+        warnings.extend(covered_servers::warnings(self));
         warnings.extend(self.too_many_sessions());
         warnings.extend(super::sections::forward::warnings(self));
         warnings.extend(super::sections::web::warning(self));
@@ -111,6 +113,14 @@ impl Config {
     pub fn is_witness(&self) -> bool {
         let mut members = self.members.iter();
         members.any(|member| member.id == self.node.id && member.witness)
+    }
+
+    /// Returns the errors for a configuration in which no subscriber can log in. A node that `has_tunnels` may
+    /// disallow all its LACs, because that is how their subscribers are moved to another LNS.
+    pub fn service_errors(&self, has_tunnels: bool) -> Vec<String> {
+        let is_draining = has_tunnels && !self.lacs.is_empty() && self.lacs.iter().all(|lac| !lac.allowed);
+        let blockers = self.login_blockers().into_iter().filter(|_| !is_draining);
+        blockers.map(|(key, text)| format!("{key}: {text}")).collect()
     }
 
     /// Returns the reasons why no subscriber can log in, each with the key to fix.

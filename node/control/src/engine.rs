@@ -25,6 +25,7 @@ mod owner_relay;
 pub mod panic_recovery;
 pub mod pseudowires;
 pub mod quotas;
+mod reloads;
 mod restore_pacing;
 mod ride_through;
 mod session;

@@ -48,6 +48,7 @@ pub mod resolver;
 #[path = "../../dataplane/samples/mod.rs"]
 pub mod samples;
 pub mod shared_memory;
+pub mod size_probe;
 pub mod socket;
 mod steering;
 #[deny(unsafe_code)]

@@ -223,6 +223,11 @@ impl Session {
         self.max_packet = octets;
     }
 
+    /// Applies reloaded PPP settings.
+    pub fn reconfigure(&mut self, now: Now, config: Arc<LinkConfig>) {
+        self.link.reconfigure(now.monotonic, config);
+    }
+
     /// Returns the local session ID.
     pub fn id(&self) -> SessionId {
         self.id

@@ -71,6 +71,10 @@ pub struct SessionSettingsChange {
     /// Identifies the CoA request behind this change, so that a replay is not applied again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub order: Option<CoaRequestId>,
+    /// The change applies only while the session has this policy and these upstream and downstream rates, so that it
+    /// cannot undo a concurrent CoA-Request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub only_if: Option<(String, [u64; 2])>,
 }
 
 impl SessionSettingsChange {
@@ -101,6 +105,10 @@ impl SessionSettingsChange {
 
     /// Returns `row` with the change applied, or `None` if the session is not open or the request is not new.
     pub fn applied(&self, mut row: SessionRow) -> Option<SessionRow> {
+        if let Some(expected) = &self.only_if {
+            let service = grant_row::service(row.ppp.as_ref()?.service.as_ref());
+            (*expected == (service.policy, [service.rate_up, service.rate_down])).then_some(())?;
+        }
         if let Some(order) = self.order {
             if applied_coa_requests::check_replay(&row, order) != ReplayCheck::New {
                 return None;

@@ -9,6 +9,7 @@ mod audit;
 mod audited_subscribers;
 pub mod client;
 pub mod cluster;
+mod configuration;
 mod customer_line;
 mod finalization;
 mod line_quality;
@@ -38,6 +39,10 @@ pub use aggregate::{AggregateStatus, AggregateUse, SessionAggregate};
 pub use audited_subscribers::ShowsSubscribers;
 pub use client::{Client, ClientError};
 pub use cluster::{ClusterOperation, ClusterStatus, NodeStatus, RevokedCertificate};
+pub use configuration::{
+    AppliedRates, ClusterReloadReport, ConfigOperation, MemberReload, ReloadOptions, ReloadResult,
+    VerifiedItem, VerifyResult,
+};
 pub use customer_line::{BondState, CustomerLine, LineRole};
 pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{

@@ -22,10 +22,10 @@ use holdfast_aaa::Filters;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{ThreadProgressRegistry, clock};
 use holdfast_management::api::{
-    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ErrorCode, EthernetInfo, EventKind,
-    HolderReport, InjectedFault, LacInfo, OperatorAction, Page, QualityQueryTarget, ReloadReport, Reply,
-    SeriesReport, SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport, TraceLine, TunStatus,
-    TunnelInfo, TunnelOrSessionId, WhyReport,
+    ApiBackend, ApiError, ClusterOperation, ClusterStatus, Condition, ConfigOperation, ErrorCode,
+    EthernetInfo, HolderReport, InjectedFault, LacInfo, OperatorAction, Page, QualityQueryTarget,
+    ReloadReport, Reply, SeriesReport, SessionInfo, SiteInfo, StatusReport, TimelineQuery, TimelineReport,
+    TraceLine, TunStatus, TunnelInfo, TunnelOrSessionId, WhyReport,
 };
 use holdfast_monitoring::history::CallHistory;
 use holdfast_monitoring::quality::LineQualityHandle;
@@ -36,7 +36,6 @@ use holdfast_runtime::accounting::CounterCheckpoint;
 use holdfast_runtime::keeper::KeeperDescriptorSync;
 use holdfast_runtime::messages::{SessionCommand, ShardInput, TunnelCommand};
 use holdfast_telemetry::logging::LogLevelHandle;
-use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use holdfast_telemetry::redaction::PersonalData;
 
@@ -48,7 +47,7 @@ use super::queries::{
 };
 use super::{ConfigSource, StopReason, support_facts};
 
-const LOG_TARGET: &str = "holdfast::operator::backend";
+pub(crate) const LOG_TARGET: &str = "holdfast::operator::backend";
 
 /// The warning for a process that no supervisor would restart. See [`ProcessState::is_supervised`].
 pub const UNSUPERVISED: &str = "no supervisor was detected that would restart this process: run it as a \
@@ -94,6 +93,10 @@ pub struct ProcessState {
     pub onsets: status_warnings::ProblemStartTimes,
     /// The other members' problems, and the result of the last check.
     pub problems: problems::ProblemCache,
+    /// What reloads have left to do.
+    pub reloads: reload::ReloadState,
+    /// Whether the routers have had this process's routes.
+    pub was_announced: std::sync::atomic::AtomicBool,
     /// Whether faults may be injected.
     pub fault_injection: bool,
 }
@@ -137,7 +140,7 @@ pub struct NodeBackend {
     counters: CounterFreshness,
     stop: mpsc::Sender<StopReason>,
     pub(super) source: ConfigSource,
-    log: LogLevelHandle,
+    pub(super) log: LogLevelHandle,
 }
 
 impl std::fmt::Debug for NodeBackend {
@@ -168,26 +171,7 @@ impl NodeBackend {
     /// # Errors
     /// The file is invalid. Nothing has changed in that case.
     pub async fn reload_now(&self) -> Result<ReloadReport, ApiError> {
-        frozen_queries::refuse_if_frozen(&self.shared)?;
-        let read = self.source.read.clone();
-        let read = tokio::task::spawn_blocking(move || read()).await;
-        let read = read.unwrap_or_else(|_| Err("cannot read the configuration file".into()));
-        let apply = |config| reload::apply(&self.shared, &self.process.filters, &self.log, &config);
-        let timeline = self.process.history.timeline();
-        match read.and_then(apply) {
-            Ok(report) => {
-                timeline.record_here(reload::event(&report));
-                Ok(report)
-            }
-            Err(errors) => {
-                // The errors may quote the file, so only the log has them.
-                let text = "a reload was refused, and nothing changed; the node's log has the errors";
-                timeline.record_here(EventKind::Reload.event("refused", text));
-                self.shared.metrics.count(Counter::ReloadsFailed);
-                tracing::error!(target: LOG_TARGET, "reload: nothing has changed: {errors}");
-                Err(ApiError::new(ErrorCode::Configuration, errors))
-            }
-        }
+        reload::run(self, None).await
     }
 
     /// Reloads the configuration at an operator's request, which also permits a link reset for the fast path.
@@ -195,11 +179,23 @@ impl NodeBackend {
     /// # Errors
     /// See [`Self::reload_now`].
     pub async fn reload_on_request(&self) -> Result<ReloadReport, ApiError> {
-        let report = self.reload_now().await?;
+        self.reload_validated(None).await
+    }
+
+    pub(crate) async fn reload_validated(
+        &self,
+        file: Option<reload::Fingerprint>,
+    ) -> Result<ReloadReport, ApiError> {
+        let report = reload::run(self, file).await?;
         if let Some(fast) = self.shared.dataplane.fast() {
             fast.request_retry();
         }
         Ok(report)
+    }
+
+    pub(crate) fn member_rpc(&self) -> Result<Arc<super::cluster::member_rpc::MemberRpc>, ApiError> {
+        let members = self.process.finalization.members();
+        members.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "this node is starting or stopping"))
     }
 
     async fn query_table<R: Send + 'static>(
@@ -321,6 +317,7 @@ impl ApiBackend for NodeBackend {
                     let owner = table.ownership(id.group()).owner;
                     TunnelInfo {
                         owner,
+                        profile: shared.directory.profile_of(id, entry.row()),
                         ipsec: ipsec::of_tunnel(&shared, id),
                         ..tunnel_info(id, entry.row(), entry.session_count(), shards, table.now_ms())
                     }
@@ -500,6 +497,19 @@ impl ApiBackend for NodeBackend {
 
     async fn cluster(&self, order: ClusterOperation) -> Result<ClusterStatus, ApiError> {
         drain_and_rebalance::execute(&self.shared, &self.process, order).await
+    }
+
+    async fn configuration(&self, operation: ConfigOperation) -> Result<Reply, ApiError> {
+        match operation {
+            ConfigOperation::CheckFile(path) => reload::check_file(self, path).await.map(Reply::FileChecked),
+            ConfigOperation::Reload(options) => {
+                reload::reload_members(self, options).await.map(Reply::ReloadedMembers)
+            }
+            ConfigOperation::ApplyRates => reload::apply_rates(self).await.map(Reply::RatesApplied),
+            ConfigOperation::Verify => {
+                crate::verify::cluster(self).await.map(|checks| Reply::Verified { checks })
+            }
+        }
     }
 
     async fn clear_shared_network(&self, network: ipnet::Ipv4Net) -> Result<(), ApiError> {

@@ -11,9 +11,10 @@ use crate::NodeBackend;
 use crate::cluster::handover::{self, failback_driver};
 use crate::cluster::member_rpc::MemberRpc;
 use crate::cluster::{
-    auto_membership, finalization, leader_commands, pseudowire_failover, rolling_restart, witness_role,
+    auto_membership, finalization, first_announcement, leader_commands, pseudowire_failover, rolling_restart,
+    witness_role,
 };
-use crate::commands::{coa, shared_networks};
+use crate::commands::{coa, reload, shared_networks};
 use crate::queries::{local_diagnosis, problems, trace};
 
 /// Starts the tasks for a node that has become ready.
@@ -37,6 +38,8 @@ pub fn spawn(tasks: &mut Tasks, members: &Arc<MemberRpc>, coa_sockets: Vec<CoaSo
     tasks.spawn(Task::essential("shared-networks"), members, shared_networks::sync_shared_networks);
     tasks.spawn(Task::optional("finalization"), members, finalization::run_countdown);
     tasks.spawn(Task::optional("drop-samples"), shared, local_diagnosis::sample_drops);
+    tasks.spawn(Task::optional("bird-version"), members.backend(), reload::watch_bird);
+    tasks.spawn(Task::optional("first-announcement"), members.backend(), first_announcement::watch);
     tasks.spawn(Task::optional("problem-reports"), members, MemberRpc::keep_reporting);
     tasks.spawn(Task::optional("problem-checks"), members.backend(), problems::keep_checking);
 }

@@ -4,6 +4,7 @@ pub mod add_and_remove;
 pub mod auto_membership;
 pub(super) mod drain_and_rebalance;
 pub mod finalization;
+pub(super) mod first_announcement;
 pub mod frozen_queries;
 pub mod handover;
 pub mod leader_commands;

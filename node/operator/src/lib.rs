@@ -24,8 +24,10 @@ pub mod queries;
 pub mod recovery;
 pub mod support_facts;
 pub mod systemd_status;
+pub mod verify;
 pub mod xdp_attach_timing;
 
+pub use commands::reload::{apply_rates, reload_members};
 use std::path::PathBuf;
 use std::sync::Arc;
 

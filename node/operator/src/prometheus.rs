@@ -14,7 +14,6 @@ use holdfast_management::api::{PoolStatus, PrefixPoolStatus};
 use holdfast_monitoring::http::exposition::MetricsPageBuilder;
 use holdfast_monitoring::watchers::fitness_poll;
 use holdfast_monitoring::watchers::readiness::ServiceProblem;
-use holdfast_protocol::TunnelId;
 use holdfast_runtime::members::config_consistency::MemberMismatch;
 use holdfast_runtime::members::fitness::MissingCapability;
 use holdfast_runtime::peers::credentials;
@@ -40,7 +39,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
     let load = shared.table.peek(move |table| {
         let lacs = common.config.load();
         let names = lacs.lacs.iter().map(|lac| lac.name.clone());
-        LacLoad::from_table(table, names, |tunnel| common.table.published().owns(tunnel))
+        LacLoad::from_table(table, names, &common)
     });
     let load = frozen_queries::unless_hung(process, load).await.flatten();
     for (lac, load) in load.unwrap_or_else(|| LacLoad::from_directory(shared)) {
@@ -53,6 +52,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
             load.sessions,
         );
     }
+    cluster_sessions(&mut out, shared);
     waiting_calls(&mut out, shared);
     pools(&mut out, shared);
     vrfs(&mut out, shared);
@@ -70,6 +70,17 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
     rows.extend(shared.engine.subscribers.attribute_counts().counters());
     rows.iter().for_each(|row| out.row(row));
     out.text()
+}
+
+/// Without a quorum, a node keeps the sessions of the failed members online, but does not own them.
+fn cluster_sessions(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
+    let is_isolated = shared.members.as_ref().is_some_and(|members| members.is_isolated());
+    out.gauge(
+        "cluster_sessions",
+        "Sessions of the whole cluster, also during a ride-through; 0 on an isolated node.",
+        &[],
+        if is_isolated { 0 } else { shared.directory.sessions() },
+    );
 }
 
 fn aggregates(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
@@ -300,18 +311,15 @@ impl LacLoad {
     fn from_table(
         table: &Table,
         names: impl Iterator<Item = String>,
-        is_own: impl Fn(TunnelId) -> bool,
+        common: &holdfast_runtime::table::RuntimeHandles,
     ) -> BTreeMap<String, Self> {
         let mut all: BTreeMap<String, Self> = names.map(|name| (name, Self::default())).collect();
-        for (_, tunnel) in table.tunnels().filter(|(id, _)| is_own(*id)) {
+        for (id, tunnel) in table.tunnels().filter(|(id, _)| common.table.published().owns(*id)) {
             let row = tunnel.row();
             if row.state() == TunnelState::Closed {
                 continue;
             }
-            let load = match all.get_mut(&row.profile) {
-                Some(load) => load,
-                None => all.entry(row.profile.clone()).or_default(),
-            };
+            let load = all.entry(common.directory.profile_of(id, row)).or_default();
             load.tunnels += 1;
             load.sessions += tunnel.session_count() as u64;
         }
@@ -432,7 +440,14 @@ fn radius(out: &mut MetricsPageBuilder, server: &ServerState) {
         ("purpose", server.purpose.name()),
     ];
     let is_up = u8::from(server.health == Health::Alive);
-    out.gauge("radius_up", "1 if the RADIUS server is responding.", &labels, is_up);
+    out.gauge("radius_up", "1 if the RADIUS server is responding, or is untested.", &labels, is_up);
+    let is_untested = u8::from(server.is_untested);
+    out.gauge(
+        "radius_untested",
+        "1 if the RADIUS server has neither answered nor failed yet.",
+        &labels,
+        is_untested,
+    );
     out.gauge(
         "radius_outstanding_requests",
         "Requests that are waiting for a reply.",

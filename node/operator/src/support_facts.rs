@@ -63,9 +63,7 @@ pub(crate) async fn of_member(
     node: NodeId,
     personal: PersonalData,
 ) -> Result<SupportFacts, ApiError> {
-    let members = backend.process.finalization.members();
-    let members =
-        members.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "this node is starting or stopping"))?;
+    let members = backend.member_rpc()?;
     let error = match members.ask(Some(node), MemberRequest::SupportFacts(personal)).await {
         Ok(facts) => return Ok(facts),
         Err(error) if error.code == ErrorCode::Internal => format!("node {node} runs another release"),

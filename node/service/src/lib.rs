@@ -9,6 +9,7 @@ pub mod customer_lines;
 pub mod finalization;
 pub mod human;
 pub mod paced_bulk_disconnect;
+pub mod problem_groups;
 pub mod session_details;
 pub mod timeline;
 pub mod top_sessions;

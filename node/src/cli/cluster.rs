@@ -2,7 +2,7 @@
 
 pub(super) mod certificate;
 pub(super) mod finalize;
-mod init;
+pub(super) mod init;
 pub(super) mod promote;
 pub(super) mod recover;
 pub(super) mod status_and_changes;

@@ -69,6 +69,9 @@ struct RadiusTestArgs {
     /// Use the RADIUS server groups of this [[lac]] section
     #[arg(long, value_name = "NAME")]
     lac: Option<String>,
+    /// Ask only the [[radius]] server with this address
+    #[arg(long, value_name = "ADDRESS")]
+    server: Option<IpAddr>,
     /// Send this as Tunnel-Client-Endpoint
     #[arg(long, value_name = "ADDRESS")]
     lac_address: Option<IpAddr>,
@@ -92,9 +95,12 @@ enum AuthMethodArg {
 
 pub fn run(args: &RadiusArgs) -> Result<(), CliError> {
     let RadiusCommand::Test(test) = &args.command;
-    let config = super::load_config(&args.config)?;
+    let mut config = super::load_config(&args.config)?;
     let name = names::bytes(&test.user);
-    let groups = groups(&config, test, &name)?;
+    let groups = &match test.server {
+        Some(address) => keep_only_server(&mut config, address)?,
+        None => groups(&config, test, &name)?.to_vec(),
+    };
     if let Some(section) = overriding_section(&config, test, &name) {
         output::print_stderr(format!(
             "a real login of this user would not reach RADIUS, because {section} takes precedence"
@@ -146,6 +152,17 @@ struct RadiusTestOutput<'a> {
     server: &'a str,
     #[serde(flatten)]
     report: &'a Report,
+}
+
+/// Removes all other servers, and returns the groups of this one.
+fn keep_only_server(config: &mut Config, address: IpAddr) -> Result<Vec<String>, CliError> {
+    config.radius.retain(|server| server.address == address && server.auth_port != 0);
+    match config.radius.is_empty() {
+        true => {
+            Err(CliError::Usage(format!("no [[radius]] server for authentication has the address {address}")))
+        }
+        false => Ok(config.radius.iter().map(|server| server.group.clone()).collect()),
+    }
 }
 
 /// Returns the RADIUS server groups that a real login would use.

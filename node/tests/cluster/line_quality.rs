@@ -286,3 +286,16 @@ fn disk_quota_evicts_oldest_measurements_and_why_finds_who_had_an_address() {
     assert!(holder(&mut caller, then + 600).contains("in the future"));
     cluster.until("the quota is kept", || left() == [true, true, false, false]);
 }
+
+#[test]
+fn lac_whose_lines_all_fall_silent_is_reported_as_silent_on_another_member() {
+    let cluster = TestCluster::new();
+    let _daemons = cluster.start_three();
+    let (mut caller, probes) = dial(connect_lac(&cluster.address(1), 1), 4, |_, _| Some(Duration::ZERO));
+    (1..=4).for_each(|call| wait_for_probes(&mut caller, &probes, (call, 1), 2));
+    let problems = || cluster.node(2).ask(&["problems"]).unwrap();
+    assert!(!problems().contains("lac_silent"));
+    cluster.until("the LAC is silent", || problems().contains("is silent: its 4 lines"));
+    assert!(!problems().contains("lac_loss"));
+    caller.until("the LAC answers again", |_| !problems().contains("lac_silent"));
+}

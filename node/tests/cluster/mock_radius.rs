@@ -147,7 +147,8 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
         let Ok((length, from)) = socket.recv_from(&mut buffer) else {
             continue;
         };
-        let packet = verify_request(&buffer[..length], SECRET.as_bytes()).expect("the secret is right");
+        // A real server drops a request with a wrong secret too.
+        let Ok(packet) = verify_request(&buffer[..length], SECRET.as_bytes()) else { continue };
         let reply = match packet.code() {
             Code::ACCESS_REQUEST if let Some(fill) = &shared.accept_with => {
                 let mut reply = Builder::new(Code::ACCESS_ACCEPT, packet.id());

@@ -57,6 +57,11 @@ impl Keepalive {
         *self = Self { refused: self.refused, ..Self::default() };
     }
 
+    /// Cancels the next regular echo, but not a liveness check.
+    pub(crate) fn unschedule(&mut self) {
+        self.due = None;
+    }
+
     /// Disables the echoes, because the peer rejects Echo-Request.
     pub(crate) fn disable(&mut self) {
         self.refused = true;

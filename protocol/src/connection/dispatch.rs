@@ -9,7 +9,7 @@ use super::event::CloseReason;
 use super::settings::Peer;
 use super::state::{Input, State};
 use super::{Connection, Event, no_secret};
-use crate::avp::{Fault, Reaction, ResultCode, message_type};
+use crate::avp::{Context, Fault, Reaction, ResultCode, message_type};
 use crate::iana::{CSUN, MessageType, error_code, stop_result};
 use crate::ids::SessionId;
 use crate::message::{Message, Scccn, Sccrp};
@@ -22,10 +22,12 @@ impl Connection {
             State::Idle | State::Closing | State::Closed => return,
             State::WaitCtlReply | State::WaitCtlConn | State::Established => {}
         }
+        self.choose_hiding_secret(body);
+        let context = Context { secret: self.hiding_secret(), permissive: self.settings.permissive };
         match self.v3 {
             _ if matches!(message_type(body), Ok((CSUN, _))) => self.on_csun(body),
             Some(_) => self.deliver_v3(now, body),
-            None => self.handle_decoded(now, session, Message::decode(body, &self.settings.context())),
+            None => self.handle_decoded(now, session, Message::decode(body, &context)),
         }
     }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::avp::Context;
 use crate::channel::RetransmitTiming;
 use crate::iana::framing;
 use crate::ids::TunnelId;
@@ -78,10 +77,6 @@ impl Settings {
             cap: self.retransmit_cap,
             max_retransmits: self.max_retransmits,
         }
-    }
-
-    pub(super) fn context(&self) -> Context<'_> {
-        Context { secret: self.secret.as_ref(), permissive: self.permissive }
     }
 
     pub(super) fn sccrq(&self, local: TunnelId) -> Sccrq {

@@ -80,6 +80,7 @@ impl Connection {
         let silent_since = now.saturating_sub(hello_jitter(snapshot.local, settings.hello_interval));
         Self {
             settings,
+            previous_secret: None,
             local: snapshot.local,
             peer: snapshot.peer.clone(),
             state: snapshot.state,

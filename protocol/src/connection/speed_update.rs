@@ -95,8 +95,7 @@ impl Connection {
     fn read_update(&self, avp: &Avp<'_>, random_vector: Option<&[u8]>) -> Result<(u32, Speeds), FaultKind> {
         let attribute = CONNECT_SPEED_UPDATE;
         let open = || {
-            let secret = self.v3.as_ref().map_or(&self.settings.secret, |v3| &v3.hiding);
-            let secret = secret.as_ref().ok_or(HidingError::NoSecret)?;
+            let secret = self.hiding_secret().ok_or(HidingError::NoSecret)?;
             unhide(attribute, avp.value, secret, random_vector.ok_or(HidingError::NoRandomVector)?)
         };
         let value = match avp.hidden {

@@ -32,7 +32,8 @@ const CLUSTER_ONLY_METRICS: &[&str] = &[
     "holdfast_certificate_ends_soon",
 ];
 /// Metrics that only a node with RADIUS servers exports.
-const RADIUS_ONLY_METRICS: &[&str] = &["holdfast_radius_up", "holdfast_radius_response_seconds"];
+const RADIUS_ONLY_METRICS: &[&str] =
+    &["holdfast_radius_up", "holdfast_radius_untested", "holdfast_radius_response_seconds"];
 
 pub fn run_all(context: &TestRunContext) -> SuiteOutcome {
     let dir = context.workspace.join("helm/monitoring");

@@ -147,6 +147,7 @@ mod tests {
 
     fn policy() -> Policy {
         let client = |net: &str, secret: &str| Client {
+            previous_secret: None,
             label: net.to_owned(),
             net: net.parse().expect("a network"),
             secret: Secret::new(secret),

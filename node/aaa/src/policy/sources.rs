@@ -9,9 +9,13 @@ use holdfast_lns::subscriber_profile::ServiceSettings;
 
 use super::Policies;
 
+/// The settings of each direction, upstream first.
+pub(super) const LIMITS: [[Setting; 2]; 2] =
+    [[Setting::RateUp, Setting::LinePercentUp], [Setting::RateDown, Setting::LinePercentDown]];
+
 /// The sources for a service that `origin` has requested.
 pub fn of_service(policies: &Policies, service: &ServiceSettings, origin: Origin) -> Vec<Source> {
-    let mut found = SourceList { policies, sources: Vec::new(), has_policy: [false; 2] };
+    let mut found = SourceList { policies, sources: Vec::new(), first_policy: [None; 2] };
     found.add_if(service.rate_up > 0, Setting::RateUp, origin, "");
     found.add_if(service.rate_down > 0, Setting::RateDown, origin, "");
     let (up, down) = (&service.policy, &service.policy_down);
@@ -24,9 +28,17 @@ pub fn of_service(policies: &Policies, service: &ServiceSettings, origin: Origin
     service.filters.iter().for_each(|name| found.add_name(name, None, origin));
     let default = policies.default.as_ref().filter(|_| matches!(origin, Origin::AccessAccept | Origin::User));
     for direction in [Direction::Up, Direction::Down] {
-        if let Some(name) = default.filter(|_| !found.has_policy[direction as usize]) {
+        if let Some(name) = default.filter(|_| found.first_policy[direction as usize].is_none()) {
             found.add_name(name, Some(direction), Origin::DefaultPolicy);
         }
+    }
+    // A limit that a policy gets later applies in these directions. The line percentage has the source of the rate,
+    // unless it has its own, which a CoA-Request must therefore replace.
+    for ([rate, line], first) in LIMITS.into_iter().zip(found.first_policy) {
+        let Some((named_by, policy)) = first else { continue };
+        let has_other_rate = found.sources.iter().any(|it| it.setting == rate && it.policy != policy);
+        found.add_if(true, rate, named_by, policy);
+        found.add_if(has_other_rate || origin == Origin::Coa, line, named_by, policy);
     }
     found.sources
 }
@@ -41,7 +53,12 @@ pub fn of_change(policies: &Policies, change: &SessionSettingsChange) -> Vec<Sou
         rate_down: change.rate_down.unwrap_or(0),
         ..ServiceSettings::default()
     };
-    of_service(policies, &service, Origin::Coa)
+    let mut sources = of_service(policies, &service, Origin::Coa);
+    // A limit that RADIUS has lifted must not return with the policy's rates.
+    let lifted = [(change.rate_up, Setting::RateUp), (change.rate_down, Setting::RateDown)];
+    let lifted = lifted.into_iter().filter(|(rate, _)| *rate == Some(0));
+    sources.extend(lifted.map(|(_, setting)| Source { setting, origin: Origin::Coa, policy: String::new() }));
+    sources
 }
 
 /// Keeps the first source of each setting.
@@ -49,7 +66,7 @@ struct SourceList<'a> {
     policies: &'a Policies,
     sources: Vec<Source>,
     /// By direction.
-    has_policy: [bool; 2],
+    first_policy: [Option<(Origin, &'a str)>; 2],
 }
 
 impl SourceList<'_> {
@@ -71,12 +88,12 @@ impl SourceList<'_> {
             return self.add_if(true, Setting::Filter(name.to_owned()), origin, "");
         };
         if only != Some(Direction::Down) {
-            self.has_policy[Direction::Up as usize] = true;
+            self.first_policy[Direction::Up as usize].get_or_insert((origin, &policy.name));
             self.add_if(policy.rate_up > 0, Setting::RateUp, origin, name);
             self.add_if(policy.line_percent_up > 0, Setting::LinePercentUp, origin, name);
         }
         if only != Some(Direction::Up) {
-            self.has_policy[Direction::Down as usize] = true;
+            self.first_policy[Direction::Down as usize].get_or_insert((origin, &policy.name));
             self.add_if(policy.rate_down > 0, Setting::RateDown, origin, name);
             self.add_if(policy.line_percent_down > 0, Setting::LinePercentDown, origin, name);
         }
@@ -126,7 +143,8 @@ mod tests {
                 rate_up: case as u64 / 216,
                 ..Default::default()
             };
-            let found = of_service(&policies, &service, Origin::AccessAccept);
+            let mut found = of_service(&policies, &service, Origin::AccessAccept);
+            found.retain(|it| it.setting != Setting::LinePercentUp);
             let mut profile = SubscriberProfile { service: service.clone(), ..SubscriberProfile::default() };
             policies.complete_login(&mut profile).expect("there is a fallback");
             let rates =

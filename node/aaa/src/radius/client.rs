@@ -182,6 +182,8 @@ pub struct ServerState {
     pub purpose: AuthOrAccounting,
     /// Whether the server is responding.
     pub health: Health,
+    /// The server counts as alive only because it has neither answered nor failed yet.
+    pub is_untested: bool,
     /// Number of requests and probes in flight.
     pub outstanding: usize,
     /// Packet counters.
@@ -441,6 +443,7 @@ impl Client {
             address: endpoint.settings.address.to_string(),
             purpose: endpoint.settings.purpose,
             health: endpoint.health,
+            is_untested: endpoint.health == Health::Alive && endpoint.last_reply.is_none(),
             outstanding: endpoint.open.len(),
             counts: endpoint.counts,
         };

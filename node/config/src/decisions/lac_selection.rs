@@ -23,6 +23,12 @@ impl Config {
         self.lacs.iter().any(|lac| lac.allowed && lac.matches_address(address))
     }
 
+    /// Returns the profile of an open tunnel: the one that has admitted it, or the one that matches its LAC if that
+    /// name is gone.
+    pub fn lac_of_tunnel(&self, admitted_by: &str, host_name: &[u8], address: IpAddr) -> Option<&LacConfig> {
+        self.lac_named(admitted_by).or_else(|| self.lac(host_name, address))
+    }
+
     /// Returns the first profile, in file order, that matches a LAC's host name and source address. A LAC
     /// without a profile is refused.
     pub fn lac(&self, host_name: &[u8], address: IpAddr) -> Option<&LacConfig> {

@@ -44,6 +44,8 @@ pub struct Section<'r> {
     known: Vec<&'static str>,
     /// The known keys that had a value.
     given: Vec<&'static str>,
+    /// The keys in the tables that [`Self::section`] has returned, as `section.key`.
+    nested: Vec<String>,
 }
 
 /// A type that can be parsed from a single value. An error message describes the valid values, without naming
@@ -127,7 +129,7 @@ impl<'r> Section<'r> {
     }
 
     fn new(reader: &'r Reader, path: String, values: Map<String, Value>) -> Self {
-        Self { reader, path, values, known: Vec::new(), given: Vec::new() }
+        Self { reader, path, values, known: Vec::new(), given: Vec::new(), nested: Vec::new() }
     }
 
     /// Calls `read` with a section that belongs to no file, to obtain defaults. The section is empty, or has one
@@ -219,7 +221,13 @@ impl<'r> Section<'r> {
                 Map::new()
             }
         };
+        self.nested.extend(values.keys().map(|inner| join(key, inner)));
         Section::new(self.reader, self.path_of(key), values)
+    }
+
+    /// Whether `section.key` had a value in a table that has been read.
+    pub fn is_given(&self, path: &str) -> bool {
+        self.nested.iter().any(|known| known == path)
     }
 
     /// Reads `[key]` if it exists.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster::limits::ISOLATION_LIMIT_S;
 use holdfast_cluster::{NodeId, Timers};
 
-use crate::keys::{converted, duration, number, seconds, section, text, value};
+use crate::keys::{converted, duration, list, name, number, seconds, section, text, value};
 use crate::load::read::{RawValue, Reader, Scalar};
 use crate::values::{AddressWithPort, BoundedName, duration};
 use crate::{Config, MemberAddress};
@@ -26,9 +26,10 @@ section! {
     pub struct ClusterConfig {
         /// The cluster ID. It must be the same on all members and in their certificates.
         id: String = text(|id: ClusterId| id.0).example("isp-2").required().restart().public(),
-        /// TCP and UDP address for traffic between the members. Only the other members need to reach it.
+        /// TCP and UDP address for traffic between the members. Only the other members need to reach it. Omit the key
+        /// in a [file that all members share](cluster.md#one-file-for-all-members).
         listen: SocketAddr = converted(|address: AddressWithPort<PORT>| address.0).example("10.0.0.1:1710")
-            .required_or(PLACEHOLDER_ADDRESS).restart().public().per_node(),
+            .unset("this node's `[[member]] address`", PLACEHOLDER_ADDRESS).restart().public().per_node(),
         /// The CA certificates (PEM) that verify the members' certificates.
         ca: PathBuf = value().example("/etc/holdfast/other-ca.pem").required().restart().public().per_node(),
         /// This node's certificate (PEM). `{id}` in the path is replaced with the node's ID. A reload picks
@@ -73,22 +74,14 @@ section! {
         /// A witness stores the session table and votes, but serves no subscribers. When a member becomes a
         /// witness, its tunnels move to other members; they move back when the key is `false` again.
         witness: bool = value().default(false),
-    }
-}
-
-/// Replaced with the node's ID in the paths of its certificate and key, so that all members can use the same
-/// configuration file.
-const ID_PLACEHOLDER: &str = "{id}";
-
-/// Replaces `{id}` in the paths of the node's certificate and key.
-pub fn expand_node_id_in_paths(config: &mut Config) {
-    let id = config.node.id.to_string();
-    if let Some(cluster) = &mut config.cluster {
-        for path in [&mut cluster.certificate, &mut cluster.key] {
-            if let Some(text) = path.to_str().filter(|text| text.contains(ID_PLACEHOLDER)) {
-                *path = text.replace(ID_PLACEHOLDER, &id).into();
-            }
-        }
+        /// The default of this member's `[node] name`.
+        name: Option<String> = name::<64>().example("lns-1").optional("none").since(17).public().per_node(),
+        /// The default of this member's `[anycast] neighbours`.
+        neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").since(17).public().per_node(),
+        /// The default of this member's `[anycast] lac_neighbours`.
+        lac_neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").since(17).public().per_node(),
+        /// The default of this member's `[anycast] core_neighbours`.
+        core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").since(17).public().per_node(),
     }
 }
 

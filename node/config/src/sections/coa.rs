@@ -15,7 +15,7 @@ use crate::values::AddressWithPort;
 use crate::values::duration::{HOUR, SECOND};
 
 /// The standard port for CoA and Disconnect requests (RFC 5176 §2.3).
-const PORT: u16 = 3799;
+pub(super) const PORT: u16 = 3799;
 
 section! {
     /// `[coa]` and `[[coa_client]]`
@@ -68,6 +68,10 @@ section! {
         /// The secret shared with the CoA client.
         secret: Secret = secret("secret_file", "coa", "shared secret").example("another secret")
             .required_or(Secret::new("")),
+        /// The secret that `secret` replaces. Holdfast accepts both, so that you can
+        /// [change the secret](changes.md#coa-secrets).
+        previous_secret: Option<Secret> = secret("previous_secret_file", "coa", "previous shared secret")
+            .example("old").optional("none").since(17),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::keys::{combined, list_of, section, value};
 use crate::load::read::Section;
 use crate::values::AddressWithPort;
 
-const PORT: u16 = 9701;
+pub const PORT: u16 = 9701;
 
 section! {
     /// `[http]`: where the node serves health checks and metrics.

@@ -40,8 +40,7 @@ section! {
         /// Whether these LACs must authenticate every control message with an L2TPv3 digest. This needs a secret and
         /// `versions = [3]`.
         require_digest: bool = value().default(false),
-        /// In L2TPv3, the secret that `secret` replaces. Holdfast signs with both and accepts either, so that
-        /// [tunnels stay up](l2tpv3.md#change-a-secret).
+        /// The secret that `secret` replaces, so that [open tunnels keep working](changes.md#tunnel-secrets).
         previous_secret: Option<Secret> = secret("previous_secret_file", "carrier", "previous tunnel secret").example("old").optional("none"),
         /// In L2TPv3, the length of the cookie that these LACs must send in the data messages of new
         /// sessions: 0, 4 or 8 bytes.

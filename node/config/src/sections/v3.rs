@@ -122,8 +122,7 @@ impl Config {
 }
 
 pub(crate) fn lac_rules(lac: &LacConfig, s: &Section<'_>) {
-    let keys = [("previous_secret", lac.previous_secret.is_some()), ("cookie", lac.cookie.is_some())];
-    common_rules(&lac.versions, &keys, s);
+    common_rules(&lac.versions, &[("cookie", lac.cookie.is_some())], s);
     if lac.require_digest && (lac.secret.is_none() || lac.versions != [Version::V3]) {
         s.add_error("require_digest", "needs a secret and versions = [3]; set both, or remove this key");
     }

@@ -82,9 +82,10 @@ fn shared_tunnel(shard: &ShardContext, target: &TargetLns, address: SocketAddr) 
     // The lock is held until the new tunnel is recorded, so that two shards do not open one each.
     let mut known = endpoints(shared);
     let is_usable = |tunnel: TunnelId| {
-        // RADIUS may name one LNS with different credentials, and only the process that opened a tunnel knows which
-        // ones it used.
-        let fits = !Config::is_ordered_by_radius(&target.name) || known.was_opened_for(tunnel, &destination);
+        // RADIUS may name one LNS with different credentials, and a reload may change the secret that hides the proxy
+        // authentication. Only the process that opened a tunnel knows which ones it used.
+        let needs_credentials = Config::is_ordered_by_radius(&target.name) || target.offer.0.is_some();
+        let fits = !needs_credentials || known.was_opened_for(tunnel, &destination);
         let is_ours =
             shared.table.published().owns(tunnel) && !shared.gate.departures.is_going(tunnel.group());
         fits && is_ours && !known.is_stalled(now, tunnel)

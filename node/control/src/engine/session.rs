@@ -83,6 +83,8 @@ pub enum SessionInput {
     RadiusQueued(u64),
     /// IPCP or IPV6CP should have finished by now.
     NcpOverdue,
+    /// The configuration has changed.
+    Reloaded,
     /// A command from the tunnel, an operator or another part of the node.
     Order(SessionCommand),
 }
@@ -127,6 +129,7 @@ pub struct SessionEngine {
     is_stuck_in_ncp: bool,
     /// The session is being ended because of its expiry date.
     has_expired: bool,
+    config: super::reloads::FollowedConfig,
     /// Set if the session is switched to another LNS, or the search for one is running.
     switched: Option<Box<SwitchedSession>>,
 }
@@ -237,6 +240,7 @@ impl SessionEngine {
             given_up: false,
             is_stuck_in_ncp: false,
             has_expired: false,
+            config: Default::default(),
             switched: None,
         }
     }
@@ -268,6 +272,7 @@ impl SessionEngine {
             SessionInput::LoginTimer(number) => self.on_login_timer(number),
             SessionInput::RadiusPending(number, discarded) => self.on_radius_pending(number, discarded),
             SessionInput::RadiusQueued(number) => self.on_radius_queued(number),
+            SessionInput::Reloaded => self.run(|_, _| {}),
             SessionInput::NcpOverdue => self.on_ncp_overdue(),
             SessionInput::Order(order) => self.on_session_command(order),
         }
@@ -282,6 +287,9 @@ impl SessionEngine {
     pub fn run(&mut self, work: impl FnOnce(&mut Session, Now)) {
         let Some(mut core) = self.core.take() else { return };
         let now = self.shard.now();
+        if core.row().is_open() && self.config.update(&self.shard.shared).is_some() {
+            core.reconfigure(now, self.link_config(core.row()));
+        }
         let carried = self.max_packet_size();
         let reported_until = self.shard.shared.traffic_reported_until();
         let ((data, traffic), last_rx) = (self.poll_traffic(core.row()), self.poll_last_received());

@@ -35,6 +35,8 @@ pub struct ShardEngine {
     stale: StalePacketFilter,
     /// One bit for each of the last 64 packets: set unless the packet was an SCCRQ.
     of_tunnels: u64,
+    /// The configuration at the last turn.
+    config: std::sync::Arc<holdfast_config::Config>,
 }
 
 impl ShardEngine {
@@ -46,7 +48,12 @@ impl ShardEngine {
 
     /// A shard without tunnels. They come from [`restore_tunnels`].
     pub fn new(context: Rc<ShardContext>) -> Self {
-        Self { context, stale: StalePacketFilter::default(), of_tunnels: 0 }
+        Self {
+            config: context.shared.config.load_full(),
+            context,
+            stale: StalePacketFilter::default(),
+            of_tunnels: 0,
+        }
     }
 
     /// Must be called before the first input, with the number of queued packets. A starting process queues
@@ -94,6 +101,7 @@ impl ShardEngine {
         context.opened.borrow_mut().expire(now);
         accept::evict_half_open(context);
         accept::serve_waiting(context);
+        super::reloads::restart_keepalives(context, &mut self.config);
         sites::poll(context);
         pseudowires::poll(context);
         tunnel::wake_after_finalization(context);

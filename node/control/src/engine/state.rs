@@ -116,7 +116,7 @@ pub struct UsersPoliciesAndPools {
     /// The DUID of the DHCPv6 server.
     pub duid: Duid,
     /// A cache of the link settings for each LAC profile. A reload clears it.
-    pub link_configs: DashMap<String, Arc<LinkConfig>>,
+    pub link_configs: DashMap<String, (std::sync::Weak<Config>, Arc<LinkConfig>)>,
 }
 
 impl UsersPoliciesAndPools {
@@ -281,11 +281,13 @@ impl ControlPlaneState {
 
     /// The link settings of a LAC profile.
     pub fn link_config(&self, profile: &str) -> Arc<LinkConfig> {
-        if let Some(known) = self.subscribers.link_configs.get(profile) {
-            return known.clone();
+        let (cache, config) = (&self.subscribers.link_configs, self.config.load());
+        // A reload may replace the configuration while another thread fills the cache.
+        if let Some(known) = cache.get(profile).filter(|known| known.0.as_ptr() == Arc::as_ptr(&config)) {
+            return known.1.clone();
         }
-        let built = accept::link_config(&self.config.load(), profile);
-        self.subscribers.link_configs.insert(profile.to_owned(), built.clone());
+        let built = accept::link_config(&config, profile);
+        cache.insert(profile.to_owned(), (Arc::downgrade(&config), built.clone()));
         built
     }
 

@@ -106,6 +106,7 @@ pub struct TunnelEngine {
     peer: SocketAddr,
     local: Option<SocketAddr>,
     profile: String,
+    config: super::reloads::FollowedConfig,
     initiator: Initiator,
     shared: Option<Arc<SharedTunnelState>>,
     panics: PanicHistory,
@@ -214,6 +215,7 @@ impl TunnelEngine {
             peer: SocketAddr::from(([0, 0, 0, 0], 0)),
             local: None,
             profile: String::new(),
+            config: Default::default(),
             initiator: Initiator::Peer,
             shared: None,
             panics: PanicHistory::default(),
@@ -294,6 +296,7 @@ impl TunnelEngine {
     /// Like [`Self::run`], but skips the check of the call limits. Only for work that cannot start a call.
     fn run_without_limit_check(&mut self, work: impl FnOnce(&mut Tunnel, Now)) {
         let Some(mut core) = self.core.take() else { return };
+        self.follow_reload(&mut core);
         let now = self.shard.now();
         let max_sessions = self.shard.shared.config.load().l2tp.max_sessions_per_tunnel;
         let shared = self.shared.as_ref();

@@ -65,8 +65,22 @@ impl BirdClient {
         Ok(answer.lines().filter(|line| line.contains(" Established")).filter_map(id).collect())
     }
 
+    /// Returns the [`super::bird_config::version`] that BIRD runs. A handwritten configuration has none.
+    ///
+    /// # Errors
+    /// As for [`Self::ask`].
+    pub fn config_version(&mut self) -> io::Result<Option<String>> {
+        let answer = self.query("show protocols all \"holdfast_learn?\"")?;
+        Ok(answer
+            .lines()
+            .find_map(|line| Some(line.split_once(super::bird_config::VERSION_PREFIX)?.1.to_owned())))
+    }
+
     /// Sends a read-only command, and returns the reply with its codes.
-    pub(crate) fn query(&mut self, line: &str) -> io::Result<String> {
+    ///
+    /// # Errors
+    /// As for [`Self::ask`].
+    pub fn query(&mut self, line: &str) -> io::Result<String> {
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => self.connect()?,

@@ -17,6 +17,8 @@ use ipnet::IpNet;
 use super::announcer::{METRIC_FALLBACK, METRIC_LAST_RESORT};
 use crate::netlink::ROUTE_PROTOCOL;
 
+/// The text before the [`version`].
+pub(super) const VERSION_PREFIX: &str = "Holdfast settings ";
 /// How many extra times the local AS is prepended to last-resort routes.
 const PREPENDED: usize = 3;
 
@@ -80,6 +82,19 @@ impl fmt::Display for Family {
 /// # Errors
 /// The node's configuration lacks a required setting.
 pub fn configuration(config: &Config, log: &str) -> Result<String, BirdConfigError> {
+    let description =
+        format!("\tlearn;\n\tdescription \"{VERSION_PREFIX}{}\";\n", version(config).unwrap_or_default());
+    Ok(without_version(config, log)?.replacen("\tlearn;\n", &description, 1))
+}
+
+/// A checksum of the generated configuration, which BIRD shows as a description. Passwords are therefore left out.
+pub fn version(config: &Config) -> Option<String> {
+    let text = without_version(config, "").ok()?;
+    let lines = text.lines().filter(|line| !line.starts_with('#') && !line.starts_with("\tpassword"));
+    Some(format!("{:08x}", lines.fold(0, |sum, line| crc32c::crc32c_append(sum, line.as_bytes()))))
+}
+
+fn without_version(config: &Config, log: &str) -> Result<String, BirdConfigError> {
     let anycast = config.anycast.as_ref().ok_or(BirdConfigError::NoAnycast)?;
     for address in &anycast.addresses {
         let family = Family::of(*address);

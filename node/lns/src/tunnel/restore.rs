@@ -6,7 +6,7 @@ use std::sync::Arc;
 use holdfast_cluster::records::{Reason, SessionRow, SessionState, TunnelRow, TunnelState};
 use holdfast_cluster::{Initiator, Life};
 use holdfast_ppp::Seed;
-use holdfast_protocol::Settings;
+use holdfast_protocol::{Secret, Settings};
 
 use super::l2tpv3::V3SessionStates;
 use super::outbound::OutboundTunnelState;
@@ -121,6 +121,13 @@ impl Tunnel {
         tunnel.schedule_removal(now);
         tunnel.process_pending(now);
         tunnel
+    }
+
+    /// Applies reloaded settings. `previous` is the secret that the one in `settings` replaces.
+    pub fn reconfigure(&mut self, settings: Settings, previous: Option<Secret>) {
+        if !matches!(self.purpose, TunnelPurpose::Static) {
+            self.connection.reconfigure(settings, previous);
+        }
     }
 
     fn adopt_sessions(&mut self, sessions: &[Arc<SessionRow>]) {

@@ -134,6 +134,12 @@ pub fn log_request(operator: Option<OperatorIdentity>, request: &Request) {
         Request::Disconnect { id } => ("disconnected a session or tunnel", id.to_string()),
         Request::Sessions { user: None } => ("listed all sessions", String::new()),
         Request::Reload => ("reloaded the configuration", String::new()),
+        Request::Configuration { operation: super::ConfigOperation::Reload(options) } if !options.dry_run => {
+            ("reloaded the configuration", if options.all { "all members" } else { "" }.to_owned())
+        }
+        Request::Configuration { operation: super::ConfigOperation::ApplyRates } => {
+            ("gave online sessions the rates of their policies", String::new())
+        }
         Request::Finalize => ("asked to finalize the upgrade", String::new()),
         Request::ClearSharedNetwork { network } => ("asked to clear a shared network", network.to_string()),
         Request::Dismiss { subject, .. } => ("asked to dismiss a problem", subject.clone()),

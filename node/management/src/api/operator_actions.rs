@@ -32,6 +32,17 @@ impl OperatorAction {
             // The event must not keep the name that is being erased.
             Request::Forget { .. } => Self::new("forget", "deleted the data of a user"),
             Request::Reload => Self::new("reload", "asked for a reload"),
+            Request::Configuration { operation: super::ConfigOperation::Reload(options) }
+                if !options.dry_run =>
+            {
+                Self::new(
+                    "reload",
+                    if options.all { "asked all members for a reload" } else { "asked for a reload" },
+                )
+            }
+            Request::Configuration { operation: super::ConfigOperation::ApplyRates } => {
+                Self::new("apply_rates", "gave online sessions the rates of their policies")
+            }
             Request::Shutdown { disconnect: false } => Self::new("shutdown", "stopped the node"),
             Request::Shutdown { disconnect: true } => {
                 Self::new("shutdown", "stopped the node and disconnected its sessions")

@@ -94,6 +94,10 @@ codes! {
     FailureTimeout => "failure_timeout", "The failure timeout is too short for the distance between the members.";
     DrainUndone => "drain_undone", "A node was given tunnel groups while it was being drained.";
     RebalanceIncomplete => "rebalance_incomplete", "A rebalance has left out a running member.";
+    RestartNeeded => "restart_needed", "The node has reloaded changes that wait for its restart.";
+    BirdConfigOutdated => "bird_config_outdated", "BIRD's configuration was generated from other settings.";
+    LacProfileMissing => "lac_profile_missing", "Open tunnels take no calls, because their `[[lac]]` was removed.";
+    LacSilent => "lac_silent", "No line of a LAC answers, but its tunnels have not timed out yet.";
     LacLoss => "lac_loss", "The lines of a LAC lose 1 % of their packets or more.";
     SiteDown => "site_down", "A site-to-site link is down.";
     PseudowireDown => "pseudowire_down", "An Ethernet pseudowire is down.";
@@ -139,6 +143,14 @@ impl ConditionCode {
 }
 
 impl Condition {
+    /// The words that mark an unresponsive member as one that has announced its stop.
+    pub const ORDERLY_STOP: &str = " after an orderly stop";
+
+    /// Whether the problem is a member that was stopped on purpose.
+    pub fn is_orderly_stop(&self) -> bool {
+        self.is_any(&[ConditionCode::MemberUnresponsive]) && self.text.contains(Self::ORDERLY_STOP)
+    }
+
     /// Whether the problem has one of these codes.
     pub fn is_any(&self, codes: &[ConditionCode]) -> bool {
         codes.iter().any(|code| code.name() == self.code)

@@ -141,6 +141,15 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// Reloads the configuration.
     fn reload(&self) -> impl Future<Output = Result<ReloadReport, ApiError>> + Send;
 
+    /// Tests or applies a configuration.
+    fn configuration(
+        &self,
+        _operation: super::ConfigOperation,
+    ) -> impl Future<Output = Result<Reply, ApiError>> + Send {
+        let text = "this node is still starting; see \"holdfast status\"";
+        std::future::ready(Err(ApiError::new(ErrorCode::Unavailable, text)))
+    }
+
     /// Runs a cluster command, and returns the resulting cluster status.
     fn cluster(
         &self,
@@ -428,6 +437,7 @@ async fn handle_request<B: ApiBackend>(
             backend.shutdown(disconnect).await.map(|sessions| Reply::ShuttingDown { sessions })
         }
         Request::Reload => backend.reload().await.map(Reply::Reloaded),
+        Request::Configuration { operation } => backend.configuration(operation).await,
         Request::Cluster { order } => {
             backend.cluster(order).await.map(|status| Reply::Cluster(Box::new(status)))
         }

@@ -116,6 +116,7 @@ impl ApiBackend for FakeBackend {
 
     async fn reload(&self) -> Result<ReloadReport, ApiError> {
         Ok(ReloadReport {
+            effects: Vec::new(),
             applied: vec!["user a: added".to_owned()],
             needs_restart: Vec::new(),
             warnings: Vec::new(),

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 
 use super::address_history::HolderReport;
 use super::cluster::{ClusterOperation, ClusterStatus};
+pub use super::configuration::ReloadReport;
 use super::line_quality::{LacInfo, QualityQueryTarget, SeriesReport};
 use super::pseudowire::EthernetInfo;
 pub use super::session_reports::{
@@ -127,6 +128,11 @@ pub enum Request {
     },
     /// Reloads the configuration. Answered by [`Reply::Reloaded`].
     Reload,
+    /// Tests or applies a configuration.
+    Configuration {
+        /// The operation, which names its reply.
+        operation: super::ConfigOperation,
+    },
     /// Runs a cluster command. Answered by [`Reply::Cluster`].
     Cluster {
         /// The command to run before the cluster status is reported.
@@ -238,6 +244,14 @@ pub enum Reply {
     },
     /// The response to [`Request::Reload`].
     Reloaded(ReloadReport),
+    /// What a reload of a file would do.
+    FileChecked(super::MemberReload),
+    /// The result of a reload with options.
+    ReloadedMembers(super::ClusterReloadReport),
+    /// The progress in applying the policies' rates.
+    RatesApplied(super::AppliedRates),
+    /// The checks of all members.
+    Verified { checks: Vec<super::VerifiedItem> },
     /// The response to [`Request::Finalize`].
     Finalized(super::Finalized),
     /// The response to [`Request::ClearSharedNetwork`].
@@ -322,18 +336,6 @@ pub struct Page<T> {
     pub items: Vec<T>,
     /// The cursor for the next page, which starts just after this ID. `None` on the last page.
     pub after: Option<TunnelOrSessionId>,
-}
-
-/// The result of a configuration reload by `holdfast reload` or SIGHUP.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ReloadReport {
-    /// Changes that took effect, one sentence each.
-    pub applied: Vec<String>,
-    /// Changes that take effect only after a restart, one sentence each.
-    pub needs_restart: Vec<String>,
-    /// Settings that are valid but probably unintended, one sentence each.
-    #[serde(default)]
-    pub warnings: Vec<String>,
 }
 
 impl ApiError {

@@ -18,6 +18,11 @@ const BACKDATING_MAX_MS: u64 = 3_600_000;
 /// An open problem whose event was deleted is recorded again, but not in the hour whose limit may have deleted it.
 const RAISE_AGAIN_MS: u64 = 2 * BACKDATING_MAX_MS;
 
+/// A member that was stopped on purpose counts as restarting for this long, as for the restart lock.
+const PLANNED_ABSENCE_MS: u64 = 180_000;
+/// The time in which a restarted node finds its members and its routers.
+const START_UP_MS: u64 = 30_000;
+
 /// See [`Condition::identity`].
 type Identity = (u64, String, String);
 
@@ -71,6 +76,7 @@ impl ProblemTracker {
                 Some((end, _)) if since_ms <= end.at_ms && !is_settled(&key) => None,
                 // The member may be well, and this node the one that is cut off.
                 _ if is_cut_off && problem.is_any(&[ConditionCode::MemberUnresponsive]) => None,
+                _ if is_part_of_restart(now_ms, problem, entries) => None,
                 // A member that is starting has not reported its routes yet.
                 _ if problem.is_any(&[ConditionCode::MemberNoRoute]) && !is_settled(&key) => None,
                 _ => {
@@ -99,6 +105,24 @@ impl ProblemTracker {
         }
         events
     }
+}
+
+/// Whether the problem is a normal stage of a planned restart. If it lasts longer, it is recorded from its start.
+fn is_part_of_restart(now_ms: u64, problem: &Condition, entries: &[Arc<Entry>]) -> bool {
+    use ConditionCode::{
+        Isolated, MemberNoRoute, MemberNoUdp, NoQuorum, NoRouteToCore, NoRouteToLacs, NotAnnounced,
+    };
+    let since_ms = problem.since_unix_s.saturating_mul(1_000);
+    let node = match problem {
+        it if it.is_orderly_stop() => return now_ms.abs_diff(since_ms) < PLANNED_ABSENCE_MS,
+        it if it.is_any(&[MemberNoRoute, MemberNoUdp]) => it.subject.parse().unwrap_or(0),
+        it if it.is_any(&[Isolated, NoQuorum, NoRouteToCore, NoRouteToLacs, NotAnnounced]) => it.node,
+        _ => return false,
+    };
+    let recent = entries.iter().rev().take_while(|entry| entry.id.at_ms.saturating_add(START_UP_MS) > now_ms);
+    let last =
+        recent.filter_map(|entry| entry.event()).find(|it| it.is(EventKind::Restart) && it.node == node);
+    last.is_some_and(|event| ["restarted", "stopped"].contains(&event.code.as_str()))
 }
 
 /// Returns the event for a problem that an operator dismisses.

@@ -255,3 +255,22 @@ fn version_1_is_read_and_a_damaged_line_costs_only_itself() {
     let file = files.read(hour).unwrap();
     assert_eq!((file.damaged_lines, file.entries.len()), (1, store.events().len() - 1));
 }
+
+#[test]
+fn stages_of_a_planned_restart_are_faults_only_if_they_last() {
+    let is_recorded = |start: &str, problem: &Condition, now_s: u64| {
+        let event =
+            TimelineEvent { node: 1, ..holdfast_management::api::EventKind::Restart.event(start, "") };
+        let entries = [Entry { id: id(1, 0), revision: 0, content: Content::event(id(1, 0), event) }.into()];
+        let problems = std::slice::from_ref(problem);
+        !ProblemTracker::new(1)
+            .update(now_s * 1_000, problems, &entries, |_, _| false, |at| id(1, at))
+            .is_empty()
+    };
+    let [stopped, dead] =
+        [Condition::ORDERLY_STOP, ""].map(|text| ConditionCode::MemberUnresponsive.about(2, text));
+    let starting = Condition { node: 1, ..ConditionCode::NotAnnounced.with("") };
+    assert_eq!([&stopped, &starting, &dead].map(|it| is_recorded("restarted", it, 5)), [false, false, true]);
+    assert_eq!([&stopped, &starting].map(|it| is_recorded("restarted", it, 200)), [true, true]);
+    assert!(is_recorded("restarted_after_crash", &starting, 5));
+}

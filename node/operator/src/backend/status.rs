@@ -114,7 +114,7 @@ pub(crate) fn radius_status(server: ServerState) -> RadiusStatus {
         group: server.group,
         address: server.address,
         purpose: server.purpose.name().to_owned(),
-        state: server.health.name().to_owned(),
+        state: if server.is_untested { "untested" } else { server.health.name() }.to_owned(),
         outstanding: server.outstanding as u64,
         sent: counts.sent,
         retransmitted: counts.retransmitted,

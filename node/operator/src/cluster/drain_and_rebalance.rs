@@ -64,7 +64,12 @@ pub async fn execute(
             {
                 shutdown::check(shared)?;
             }
-            rolling_restart::acquire_lock(shared, members).await.map(|()| 0)?
+            // The first check leaves the lock to a member that needs another restart. The second one covers a member
+            // that has returned in between.
+            let check_others = || super::first_announcement::check_others(process.finalization.members());
+            check_others().await?;
+            rolling_restart::acquire_lock(shared, members).await?;
+            check_others().await.map(|()| 0)?
         }
         ClusterOperation::Rebalance => rebalance(shared, members, &mut warnings).await?,
         ClusterOperation::Drain { .. } | ClusterOperation::Undrain { .. } => {

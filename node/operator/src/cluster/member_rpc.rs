@@ -4,6 +4,7 @@
 //! A message consists of one byte for its kind, the request ID, and JSON. A member of an older release
 //! ignores it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::commands::shared_networks;
+use crate::commands::{reload, shared_networks};
 use crate::queries::{quality, status_warnings, why};
 use crate::{NodeBackend, support_facts};
 
@@ -50,6 +51,8 @@ const CONCURRENT_REQUESTS_MAX: usize = 16;
 /// How long a member may take to answer a query, and to carry out a command.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+/// Both steps of a reload must fit into the 30 s that a client waits.
+const RELOAD_STEP_TIMEOUT: Duration = Duration::from_secs(14);
 /// Delays a shutdown, so that the reply is sent before the process exits.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(300);
 
@@ -64,6 +67,11 @@ pub enum MemberRequest {
     ClearSharedNetwork(ipnet::Ipv4Net),
     SupportFacts(PersonalData),
     Reload { operator: String },
+    ValidateFile,
+    ApplyFile(reload::Fingerprint),
+    AwaitsAnnouncement,
+    Clock,
+    Verify,
     Shutdown { operator: String, disconnect: bool, in_turn: bool },
 }
 
@@ -76,6 +84,9 @@ pub struct MemberRpc {
     /// This node's requests that are waiting for reply chunks, by request ID.
     open: PendingReplies<ReplyChunk>,
 }
+
+/// Boxed, because the handler of a request may send requests itself.
+type Replies<T> = std::pin::Pin<Box<dyn Future<Output = BTreeMap<NodeId, Result<T, ApiError>>> + Send>>;
 
 /// One chunk of a reply: whether it is the last one, and its bytes.
 type ReplyChunk = (bool, Vec<u8>);
@@ -138,6 +149,30 @@ impl MemberRpc {
         serde_json::from_value(answer).map_err(internal)
     }
 
+    /// This node and the members of its cluster.
+    pub(crate) fn all_members(&self) -> BTreeSet<NodeId> {
+        let shared = &self.backend.shared;
+        shared
+            .members
+            .iter()
+            .flat_map(|members| members.group().all())
+            .chain([shared.config.load().node.id])
+            .collect()
+    }
+
+    /// Sends the requests at the same time, and waits for all replies.
+    pub(crate) fn ask_each<T: DeserializeOwned + Send + 'static>(
+        self: &Arc<Self>,
+        requests: impl IntoIterator<Item = (NodeId, MemberRequest)>,
+    ) -> Replies<T> {
+        let mut replies = JoinSet::new();
+        for (node, request) in requests {
+            let rpc = self.clone();
+            replies.spawn(async move { (node, rpc.ask(Some(node), request).await) });
+        }
+        Box::pin(async { BTreeMap::from_iter(replies.join_all().await) })
+    }
+
     /// The lines of a LAC with the highest loss, and then the highest latency.
     pub async fn worst_lines(self: &Arc<Self>, lac: &str) -> Result<Vec<WorstLine>, ApiError> {
         let NodeBackend { shared, process, .. } = &*self.backend;
@@ -182,9 +217,14 @@ impl MemberRpc {
             MemberRequest::Status { .. }
             | MemberRequest::WorstLines { .. }
             | MemberRequest::Finalization
+            | MemberRequest::AwaitsAnnouncement
+            | MemberRequest::Clock
             | MemberRequest::SharedNetworks
             | MemberRequest::ClearSharedNetwork(_) => QUERY_TIMEOUT,
-            MemberRequest::Reload { .. } | MemberRequest::Shutdown { .. } => COMMAND_TIMEOUT,
+            MemberRequest::ValidateFile | MemberRequest::ApplyFile(_) => RELOAD_STEP_TIMEOUT,
+            MemberRequest::Reload { .. } | MemberRequest::Shutdown { .. } | MemberRequest::Verify => {
+                COMMAND_TIMEOUT
+            }
             MemberRequest::SupportFacts(_) => support_facts::MEMBER_TIMEOUT,
         };
         timeout(time, answer).await.ok().flatten().unwrap_or_else(|| {
@@ -257,6 +297,11 @@ async fn handle_request(
             Ok(Value::Null)
         }
         MemberRequest::Reload { .. } => Ok(json!(backend.reload().await?)),
+        MemberRequest::ValidateFile => Ok(json!(reload::validate(&backend).await?)),
+        MemberRequest::ApplyFile(file) => Ok(json!(backend.reload_validated(Some(file)).await?)),
+        MemberRequest::AwaitsAnnouncement => Ok(json!(super::first_announcement::is_awaited(&backend))),
+        MemberRequest::Clock => Ok(json!(clock::unix())),
+        MemberRequest::Verify => Ok(json!(crate::verify::member(&backend).await)),
         MemberRequest::Shutdown { disconnect, in_turn, .. } => {
             if in_turn && backend.shared.members.is_some() {
                 let node = backend.shared.config.load().node.id;

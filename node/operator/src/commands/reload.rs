@@ -1,61 +1,70 @@
 //! Reloads the configuration: applies the settings that can change at run time, and reports what changed and what needs
 //! a restart.
 
+mod all_members;
+mod conflicts;
+mod pending;
+mod plan;
+mod rates;
+mod session_effects;
+mod tunnel_effects;
+
 use std::collections::BTreeSet;
-use std::collections::HashSet;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use holdfast_aaa::filter_names::FilterScope;
 use holdfast_aaa::radius::client::Settings;
 use holdfast_aaa::{Filters, LocalUsers, Policies};
-use holdfast_cluster::NodeId;
-use holdfast_cluster::records::SessionRow;
-use holdfast_config::{Config, MemberConfig, ReloadDiff};
+use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_control::engine::admission_limits;
-use holdfast_io::xdp;
-use holdfast_management::api::{EventKind, ReloadReport, TimelineEvent};
+use holdfast_management::api::{ApiError, ErrorCode, EventKind, ReloadReport, TimelineEvent};
 use holdfast_monitoring::watchers::unsupported_sections;
 use holdfast_runtime::members::Members;
 use holdfast_runtime::table::forwarding::route_sync::PoolNetworks;
-use holdfast_telemetry::logging::{EscapedText, LogLevelHandle};
 use holdfast_telemetry::metrics::Counter;
+
+pub use self::all_members::reload_members;
+pub(crate) use self::all_members::{Fingerprint, validate};
+pub use self::pending::ReloadState;
+pub(crate) use self::pending::{conditions, watch_bird};
+use self::plan::Plan;
+pub(crate) use self::plan::check_file;
+pub use self::rates::apply_rates;
+use crate::NodeBackend;
+use crate::cluster::frozen_queries;
 
 const LOG_TARGET: &str = "holdfast::operator::reload";
 
-/// Applies a reloaded configuration. Established sessions keep their settings. Users, secrets and limits
-/// apply from their next use.
-///
-/// # Errors
-/// The file's member list conflicts with the running cluster, the file removes a filter that is in use, or the
-/// session table is too busy. Nothing has changed in that case.
-pub fn apply(
-    shared: &NodeHandles,
-    filters: &ArcSwap<Filters>,
-    log: &LogLevelHandle,
-    file: &Config,
-) -> Result<ReloadReport, String> {
-    let ReloadDiff { config, mut applied, mut needs_restart } =
-        ReloadDiff::between(&shared.config.load(), file);
-    if let Some(members) = &shared.members {
-        let own = config.node.id;
-        let group = members.group();
-        let is_member = |node| !config.is_automatic() && group.contains(node) && !members.is_removed(own);
-        if let Some(why) = member_list_error(own, &shared.config.load().members, &config.members, is_member) {
-            return Err(why);
+/// Reads this node's file and applies it. With `expected`, the file must be the one that was validated.
+pub(crate) async fn run(
+    backend: &NodeBackend,
+    expected: Option<Fingerprint>,
+) -> Result<ReloadReport, ApiError> {
+    frozen_queries::refuse_if_frozen(&backend.shared)?;
+    let _alone = backend.process.reloads.in_progress.lock().await;
+    let outcome = Plan::of_own_file(backend, expected.is_some()).await.and_then(|plan| match () {
+        () if !plan.errors.is_empty() => Err(plan.errors.join("\n")),
+        () if plan.fingerprint != expected => {
+            Err("the file has changed since its validation; reload again".to_owned())
         }
-    }
-    if let Some(why) = filter_in_use(shared, &config).or_else(|| vrf_in_use(shared, &config)) {
-        return Err(why);
-    }
-    let capacity = shared.dataplane.fast().map(|fast| fast.capacity());
-    if let Some(capacity) = capacity.filter(|capacity| *capacity < xdp::capacity(&config)) {
-        needs_restart.push(format!(
-            "l2tp.max_sessions: the limit applies now, but the fast path holds {} sessions until a restart",
-            capacity.sessions()
-        ));
-    }
+        () => apply(backend, plan),
+    });
+    let timeline = backend.process.history.timeline();
+    outcome.inspect(|report| timeline.record_here(event(report))).map_err(|errors| {
+        // The errors may quote the file, so only the log has them.
+        let text = "a reload was refused, and nothing changed; the node's log has the errors";
+        timeline.record_here(EventKind::Reload.event("refused", text));
+        backend.shared.metrics.count(Counter::ReloadsFailed);
+        tracing::error!(target: crate::backend::LOG_TARGET, "reload: nothing has changed: {errors}");
+        ApiError::new(ErrorCode::Configuration, errors)
+    })
+}
+
+/// Fails, and changes nothing, if the session table is too busy.
+fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
+    let (shared, filters, log) = (&backend.shared, &backend.process.filters, &backend.log);
+    let Plan { config, mut report, bird_version, .. } = plan;
+    let ReloadReport { applied, needs_restart, .. } = &mut report;
     let networks = PoolNetworks::of(&config);
     if networks != PoolNetworks::of(&shared.config.load()) && !shared.table.set_pools(networks) {
         // Nothing is applied yet, so the next reload finds the same difference.
@@ -63,6 +72,7 @@ pub fn apply(
             "pool: the session table is too busy to update the routed networks; reload again".to_owned()
         );
     }
+    backend.process.reloads.note(shared, &config, bird_version);
     configure_pools(shared, &config);
     {
         let mut admission = shared.engine.gate.admission.lock().expect("not poisoned");
@@ -103,18 +113,18 @@ pub fn apply(
     shared.engine.subscribers.link_configs.clear();
     shared.engine.publish_limits();
     shared.metrics.count(Counter::Reloads);
-    let report = ReloadReport { applied, needs_restart, warnings: file.warnings() };
+    backend.process.reloads.set_keys_for_restart(keys(needs_restart));
     log_report(&report);
     Ok(report)
 }
 
-/// Describes a reload for the timeline. It has only the first word of each change, which is a key or a section,
-/// because the rest may name a user.
-pub(crate) fn event(report: &ReloadReport) -> TimelineEvent {
-    let keys = |changes: &[String]| {
-        let keys = BTreeSet::from_iter(changes.iter().filter_map(|it| it.split([' ', ':']).next()));
-        Vec::from_iter(keys).join(", ")
-    };
+/// The first word of each change, which is a key or a section. The rest may name a user.
+fn keys(changes: &[String]) -> String {
+    Vec::from_iter(BTreeSet::from_iter(changes.iter().filter_map(|it| it.split([' ', ':']).next())))
+        .join(", ")
+}
+
+fn event(report: &ReloadReport) -> TimelineEvent {
     let parts = [("changed", keys(&report.applied)), ("waiting for a restart", keys(&report.needs_restart))];
     let parts = parts.iter().filter(|(_, keys)| !keys.is_empty());
     let changes = String::from_iter(parts.map(|(what, keys)| format!("; {what}: {keys}")));
@@ -129,26 +139,6 @@ fn configure_pools(shared: &NodeHandles, config: &Config) {
         &mut subscribers.lock_pools(),
         &mut subscribers.lock_prefixes(),
     );
-}
-
-/// Returns an error if the reload would change the name, ID, device or table of a VRF that has sessions.
-fn vrf_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
-    let running = shared.config.load();
-    shared.directory.vrfs().in_use().into_keys().find_map(|(id, name)| {
-        let [before, after] = [&running, config].map(|config| config.space(id)?.vrf);
-        let kept = match (before, after) {
-            (Some(old), Some(new)) if old.name == new.name => {
-                let has_moved = old.name == name && (&old.device, old.table) != (&new.device, new.table);
-                has_moved.then(|| format!("device = \"{}\" and table = {}", old.device, old.table))?
-            }
-            (_, Some(new)) if new.name == name => return None,
-            (old, None) if old.is_none_or(|old| old.name != name) => return None,
-            _ => "its name and its id".to_owned(),
-        };
-        Some(format!(
-            "vrf: sessions still use the VRF \"{name}\" with id = {id}: keep {kept}, or disconnect them first"
-        ))
-    })
 }
 
 /// Serves the sessions whose VRF's ID had another name in the previous configuration. Returns `false` if the session
@@ -186,95 +176,7 @@ fn log_report(report: &ReloadReport) {
     if report.applied.is_empty() && report.needs_restart.is_empty() {
         tracing::info!(target: LOG_TARGET, "reload: nothing has changed");
     }
-    for warning in &report.warnings {
+    for warning in report.effects.iter().chain(&report.warnings) {
         tracing::warn!(target: LOG_TARGET, "reload: {warning}");
-    }
-}
-
-/// Returns an error message if `config` removes a filter that sessions still use. All traffic of those
-/// sessions would be dropped.
-fn filter_in_use(shared: &NodeHandles, config: &Config) -> Option<String> {
-    let running = shared.config.load();
-    let known: HashSet<&str> = running.filters.iter().map(|filter| filter.name.as_str()).collect();
-    let mut removed = known.clone();
-    for filter in &config.filters {
-        removed.remove(filter.name.as_str());
-    }
-    if removed.is_empty() {
-        return None;
-    }
-    let removed_of = |row: &SessionRow| {
-        let service = row.ppp.as_ref()?.service.as_ref()?;
-        let mut names =
-            service.filters.iter().filter_map(|name| FilterScope::resolve(name, |name| known.contains(name)));
-        names.find(|(name, _)| removed.contains(name)).map(|(name, _)| name.to_owned())
-    };
-    let (_, row) = shared.directory.select(1, |_, facts| removed_of(&facts.row).is_some()).pop()?;
-    let name = removed_of(&row)?;
-    Some(format!(
-        "filter: [[filter]] \"{name}\" was removed, but sessions still use it, for example that of user \
-         \"{}\": keep the filter until no session uses it (rules = [] permits everything)",
-        EscapedText(row.user().unwrap_or_default())
-    ))
-}
-
-/// Returns an error message if the new member list is invalid. `own` is this node. A node for which `is_member`
-/// is true is still in the Raft group, and must stay in the list.
-fn member_list_error(
-    own: NodeId,
-    running: &[MemberConfig],
-    members: &[MemberConfig],
-    is_member: impl Fn(NodeId) -> bool,
-) -> Option<String> {
-    let is_listed = |id: NodeId| members.iter().any(|member| member.id == id);
-    let missing = running.iter().find(|member| !is_listed(member.id) && is_member(member.id));
-    if let Some(MemberConfig { id, address, .. }) = missing {
-        return Some(format!(
-            "member: the file has no [[member]] with id = {id} ({address}), but node {id} is still a member \
-             of the cluster: restore the section, or run \"holdfast cluster remove {id}\" first"
-        ));
-    }
-    // The addresses in the file are distinct, but this node keeps its old address until it restarts.
-    let of_own = &members.iter().find(|member| member.id == own)?.address;
-    let taken = members.iter().find(|member| member.id != own && member.address == *of_own)?;
-    Some(format!(
-        "member: {of_own} is this node's address until this node restarts, so node {} cannot use it yet",
-        taken.id
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_config::MemberAddress;
-
-    use super::*;
-
-    fn member(id: u64, host: u8) -> MemberConfig {
-        MemberConfig {
-            id: NodeId::new(id),
-            address: MemberAddress::At(([10, 0, 0, host], 1710).into()),
-            witness: false,
-        }
-    }
-
-    #[test]
-    fn reload_cannot_drop_a_current_member_from_the_list() {
-        let running = [member(1, 1), member(2, 2), member(3, 3)];
-        let mistyped = [member(1, 1), member(2, 2), member(33, 3)];
-        let why =
-            member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() <= 3).expect("a mistake");
-        assert!(why.contains("no [[member]] with id = 3 (10.0.0.3:1710)"), "{why}");
-        assert!(why.contains("holdfast cluster remove 3"), "{why}");
-        assert_eq!(member_list_error(NodeId::new(1), &running, &mistyped, |id| id.get() < 3), None);
-        let grown = [member(1, 1), member(2, 2), member(3, 9), member(4, 4)];
-        assert_eq!(member_list_error(NodeId::new(1), &running, &grown, |id| id.get() <= 3), None);
-    }
-
-    #[test]
-    fn reload_cannot_give_this_nodes_address_to_another_member() {
-        let running = [member(1, 1), member(2, 2)];
-        let swapped = [member(1, 1), member(2, 1)];
-        let why = member_list_error(NodeId::new(1), &running, &swapped, |_| true).expect("a mistake");
-        assert!(why.contains("10.0.0.1:1710 is this node's address"), "{why}");
     }
 }

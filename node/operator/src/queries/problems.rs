@@ -32,6 +32,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub struct ProblemCache {
     reports: Mutex<LatestByMember<Vec<Condition>>>,
+    pub(crate) silent_lacs: Mutex<Vec<Condition>>,
     /// The result of the last check, so that a scrape waits for no member.
     latest: watch::Sender<Vec<Condition>>,
 }
@@ -88,6 +89,13 @@ pub async fn keep_checking(backend: Arc<NodeBackend>) {
             let _ = backend.lacs().await;
         }
     };
+    let check_silence = async {
+        loop {
+            sleep(INTERVAL).await;
+            let silent = super::quality::silent_lacs::find(&backend.shared).await;
+            *backend.process.problems.silent_lacs.lock() = silent;
+        }
+    };
     let check_all = async {
         loop {
             let before = early_signs(&backend);
@@ -101,7 +109,7 @@ pub async fn keep_checking(backend: Arc<NodeBackend>) {
             let _ = timeout(INTERVAL, changed).await;
         }
     };
-    tokio::join!(record_changes(&backend), check_lacs, check_all);
+    tokio::join!(record_changes(&backend), check_lacs, check_silence, check_all);
 }
 
 /// What is cheap to read, and changes with the problems that may be over before the next regular check.

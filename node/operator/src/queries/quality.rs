@@ -3,6 +3,7 @@
 
 pub mod evidence;
 mod lac_parties;
+pub(crate) mod silent_lacs;
 pub mod streaks;
 
 use std::cmp::Reverse;

@@ -111,9 +111,11 @@ pub(crate) fn known_link_conditions(
         let text = format!("pseudowire {} is down{}", wire.name, because(&wire.reason));
         Code::PseudowireDown.about(&wire.name, text)
     });
-    let mut all: Vec<_> = sites.chain(wires).collect();
+    let mut all: Vec<_> = sites.chain(wires).chain(process.problems.silent_lacs.lock().clone()).collect();
     process.onsets.stamp(ProblemScope::Links, &mut all);
-    all.extend(process.history.outages().held(Code::LacLoss));
+    let mut lossy = process.history.outages().held(Code::LacLoss);
+    lossy.retain(|it| !lac_loss::is_silent(process, &it.subject));
+    all.extend(lossy);
     all
 }
 
@@ -147,6 +149,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(each(Code::TrunkDown, pseudowires::warnings(shared)))
         .chain(each(Code::NicQueues, fast_path::warnings(&shared.dataplane)))
         .chain(each(Code::LineMeasurement, process.quality.warnings()))
+        .chain(crate::commands::reload::conditions(shared, &process.reloads))
         .chain(supervision_conditions(process))
         .chain(crate::background::conditions())
         .chain(undecodable_rows_condition(shared))

@@ -159,6 +159,7 @@ impl TableEngine {
             TableRequest::ProposeExtended(reply, command) => self.propose(reply, *command),
             TableRequest::Steer(steer) => steer(&mut self.replica),
             TableRequest::Filters(filters) => self.forwarding.set_filters(filters),
+            TableRequest::FollowRenames => self.forwarding.follow_renames(),
             TableRequest::Regroup(sessions) => self.forwarding.regroup(&sessions),
             TableRequest::Pools(pools) => self.forwarding.set_pools(pools),
         }

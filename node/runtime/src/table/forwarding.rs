@@ -206,6 +206,11 @@ impl ForwardingUpdater {
         }
     }
 
+    /// Gives the tunnels of renamed `[[lac]]` sections their new profiles.
+    pub fn follow_renames(&self) {
+        self.directory.follow_renames(&self.config.load());
+    }
+
     /// The indexes that are kept up to date here.
     pub fn directory(&self) -> &TunnelSessionIndex {
         &self.directory
@@ -317,7 +322,7 @@ impl ForwardingUpdater {
     }
 
     fn put_tunnel(&mut self, tunnel: TunnelId, row: &TunnelRow) {
-        let before = self.directory.put_tunnel(tunnel, row);
+        let before = self.directory.put_tunnel(tunnel, row, &self.config.load());
         let Some(facts) = self.directory.tunnel(tunnel) else {
             return;
         };
@@ -415,7 +420,7 @@ impl ForwardingUpdater {
         }
         shared.sequence.grant(row.sequence_reserved);
         let config = self.config.load();
-        let membership = self.directory.aggregates().membership(&config, &lac.profile, row);
+        let membership = self.directory.aggregates().membership(&config, lac.profile_in(&config), row);
         if !membership.is_empty() {
             shared.join(&self.directory.aggregates().packets);
         }

@@ -77,6 +77,8 @@ pub enum TableRequest {
     Pools(PoolNetworks),
     /// See [`TableHandle::set_filters`].
     Filters(Arc<Filters>),
+    /// See [`TableHandle::follow_renames`].
+    FollowRenames,
     /// See [`TableHandle::regroup`].
     Regroup(Vec<holdfast_protocol::SessionIds>),
     /// See [`TableHandle::stop`].
@@ -104,6 +106,7 @@ impl std::fmt::Debug for TableRequest {
             Self::Steer(_) => f.write_str("Steer"),
             Self::Filters(filters) => f.debug_tuple("Filters").field(filters).finish(),
             Self::Pools(pools) => f.debug_tuple("Pools").field(pools).finish(),
+            Self::FollowRenames => f.write_str("FollowRenames"),
             Self::Regroup(sessions) => f.debug_tuple("Regroup").field(&sessions.len()).finish(),
             Self::Stop => f.write_str("Stop"),
         }
@@ -227,6 +230,11 @@ impl TableHandle {
     /// `false` if the request cannot be queued.
     pub fn regroup(&self, sessions: Vec<holdfast_protocol::SessionIds>) -> bool {
         self.request(TableRequest::Regroup(sessions))
+    }
+
+    /// Updates the tunnels' profiles after a reload. Returns `false` if the thread is too busy.
+    pub fn follow_renames(&self) -> bool {
+        self.request(TableRequest::FollowRenames)
     }
 
     /// Stops the thread once all earlier proposals are on disk.

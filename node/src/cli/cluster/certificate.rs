@@ -71,7 +71,7 @@ fn file_names(node: u32) -> [String; 2] {
     [format!("node-{node}.pem"), format!("node-{node}.key")]
 }
 
-fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
+pub fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
     let (ca, key) = (dir.join("ca.pem"), dir.join("ca.key"));
     let id = credentials::cluster_of_ca(&ca).map_err(CliError::Failure)?;
     let read = |path: &Path| {
@@ -90,7 +90,7 @@ fn open_authority(dir: &Path) -> Result<CertificateAuthority, CliError> {
 }
 
 /// Writes a temporary file and renames it, so that `path` is never partly written.
-fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
+pub fn write_atomically(path: &Path, octets: &[u8], mode: u32) -> Result<(), CliError> {
     let temp_path = path.with_extension("new");
     let written = || -> std::io::Result<()> {
         match fs::remove_file(&temp_path) {

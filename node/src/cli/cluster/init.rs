@@ -93,7 +93,7 @@ fn validate_init_args(args: &InitArgs) -> Result<(), CliError> {
 }
 
 /// Returns a random cluster ID. With 64 bits, two clusters of one operator never get the same ID.
-fn random_id() -> String {
+pub fn random_id() -> String {
     format!("{:016x}", rand::rng().random::<u64>())
 }
 

@@ -10,6 +10,9 @@ use holdfast_config::{
     stray_variables,
 };
 use holdfast_management::api::listener::group_id;
+use holdfast_management::api::{
+    Client, ClientError, ConfigOperation, ErrorCode, MemberReload, Reply, Request,
+};
 use holdfast_runtime::peers::credentials;
 use holdfast_runtime::radius_sockets::tls;
 use holdfast_service::human;
@@ -24,8 +27,15 @@ use crate::cli::{CliError, output};
 pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> {
     let result = match other_host {
         true => Config::load_to_check(file, None, |_| Vec::new()),
-        false => Config::load_to_check(file, Some(credentials::validate), host_errors),
+        false => Config::load_to_check(file, Some(credentials::validate), host_errors)
+            .or_else(|error| draining(file).ok_or(error)),
     };
+    let live = result
+        .as_ref()
+        .ok()
+        .filter(|_| !other_host)
+        .map(|config| live_warnings(file, config))
+        .unwrap_or_default();
     let new_keys = match result {
         Ok(_) => Config::rollback_obstacles(file)?,
         Err(_) => Vec::new(),
@@ -40,6 +50,9 @@ pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> 
         if !new_keys.is_empty() {
             report["remove_before_rollback"] = new_keys.iter().map(config_error_json).collect();
         }
+        if !live.is_empty() {
+            report["running_node"] = json!(live);
+        }
         output::print_json(&report)?;
     }
     let config = result?;
@@ -49,6 +62,7 @@ pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> 
         print_warnings(file, &config);
         mtu_check::small_mtu_warning(&config).iter().for_each(print_warning);
     }
+    live.iter().for_each(print_warning);
     config.no_dns().iter().for_each(print_warning);
     unset_key_warnings(&config).iter().for_each(print_warning);
     if json {
@@ -56,6 +70,42 @@ pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> 
     }
     output::print(summary(file, &config))?;
     new_keys.iter().try_for_each(output::print)
+}
+
+/// Asks the node that listens on the file's control socket what a reload of the file would do.
+fn ask_node(file: &Path, config: &Config) -> Result<Option<MemberReload>, ClientError> {
+    let path = std::path::absolute(file).ok().filter(|path| path.to_str().is_some()).unwrap_or_default();
+    let (request, mut plan) = (Request::Configuration { operation: ConfigOperation::CheckFile(path) }, None);
+    let Ok(mut client) = Client::connect(&config.api.socket) else { return Ok(None) };
+    client.request::<ClientError>(request, |reply| {
+        if let Reply::FileChecked(checked) = reply {
+            plan = Some(checked);
+        }
+        Ok(())
+    })?;
+    Ok(plan)
+}
+
+/// These are no errors, because the package does not upgrade a node whose file fails the check.
+fn live_warnings(file: &Path, config: &Config) -> Vec<String> {
+    match ask_node(file, config) {
+        Ok(Some(MemberReload { errors, changes, .. })) => {
+            let refusal =
+                |error| format!("a reload would refuse this file, so do not restart with it either: {error}");
+            errors.iter().map(refusal).chain(changes.effects).collect()
+        }
+        Ok(None) => Vec::new(),
+        // The node runs an older release.
+        Err(ClientError::Refused(error)) if error.code == ErrorCode::BadRequest => Vec::new(),
+        Err(error) => vec![format!("the file was not tested against the running node: {error}")],
+    }
+}
+
+/// Loads a file that allows no LAC, if the running node would accept it. See [`Config::service_errors`].
+fn draining(file: &Path) -> Option<Config> {
+    let config = crate::cli::load_config(file).ok()?;
+    let is_valid = config.service_errors(true).is_empty() && host_errors(&config).is_empty();
+    (is_valid && ask_node(file, &config).ok()??.errors.is_empty()).then_some(config)
 }
 
 /// Prints warnings about settings that are valid but probably unintended.

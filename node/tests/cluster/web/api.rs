@@ -265,6 +265,12 @@ fn check_node_routes(survey: &mut ApiRouteChecker<'_>) {
     fs::write(&file, fs::read_to_string(&file).unwrap().replace("= 10000", "= 99")).unwrap();
     let reloaded = survey.ask("operate", "POST /reload", "", json!({ "node": 2 }));
     assert_eq!(reloaded["applied"], json!(["web.requests_per_second: 10000 -> 99"]));
+    let all = survey.ask("operate", "POST /reload/all", "", json!({ "dry_run": true }));
+    assert_eq!(
+        all["differences"],
+        json!(["the file of node 2 differs from that of node 1 in [web] (requests_per_second)"])
+    );
+    assert_eq!(survey.ask("operate", "POST /reload/rates", "", Value::Null)["remaining"], 0);
     let (operator, drain) =
         (HttpClient::with_token(survey.cluster, 1, "operate"), json!({ "action": "drain", "node": 3 }));
     survey.cluster.until("node 3 is drained", || {

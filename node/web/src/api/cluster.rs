@@ -4,8 +4,8 @@ use axum::http::StatusCode;
 use axum::{Extension, Json};
 use holdfast_cluster::NodeId;
 use holdfast_management::api::{
-    ApiBackend, ClusterOperation, ClusterStatus, Condition, Finalized, ReloadReport, Request, RequestOptions,
-    StatusReport,
+    ApiBackend, AppliedRates, ClusterOperation, ClusterReloadReport, ClusterStatus, Condition,
+    ConfigOperation, Finalized, ReloadOptions, ReloadReport, Request, RequestOptions, StatusReport,
 };
 use holdfast_operator::cluster::member_rpc::MemberRequest;
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,8 @@ pub fn routes() -> ApiRouter {
         .routes(routes!(revoke))
         .routes(routes!(clear_shared_network))
         .routes(routes!(reload))
+        .routes(routes!(reload_all))
+        .routes(routes!(apply_rates))
         .routes(routes!(shutdown))
 }
 
@@ -262,6 +264,42 @@ async fn reload(web: WebStateExtractor, audit: Audit, Body(it): Body<Reload>) ->
     let (node, operator) = (it.node.map(NodeId::new), audit.operator.clone());
     let reload = web.members.ask(node, MemberRequest::Reload { operator });
     Ok(Json(web.recorded_on(node, &audit, Request::Reload, reload).await?))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ReloadAll {
+    /// Whether only to report the changes and their effects.
+    #[serde(default)]
+    dry_run: bool,
+    /// Whether to go on although the files differ or a member is absent.
+    #[serde(default)]
+    force: bool,
+}
+
+/// Reload the configuration files of all members
+///
+/// Each member validates its own file first. If the reply has `obstacles`, nothing has changed.
+#[utoipa::path(post, path = "/reload/all", tag = "cluster", security(("token" = ["operate"])), request_body = ReloadAll,
+    responses((status = 200, description = "The result of each member.", body = ClusterReloadReport)))]
+async fn reload_all(
+    web: WebStateExtractor,
+    audit: Audit,
+    Body(it): Body<ReloadAll>,
+) -> Result<Json<ClusterReloadReport>> {
+    let options = ReloadOptions { all: true, dry_run: it.dry_run, force: it.force };
+    let request = Request::Configuration { operation: ConfigOperation::Reload(options) };
+    Ok(Json(web.recorded(&audit, request, holdfast_operator::reload_members(web.backend(), options)).await?))
+}
+
+/// Give online sessions the current rates of their policies
+///
+/// Rates from RADIUS stay. Repeat the request until `remaining` is 0.
+#[utoipa::path(post, path = "/reload/rates", tag = "cluster", security(("token" = ["operate"])),
+    responses((status = 200, description = "The progress.", body = AppliedRates)))]
+async fn apply_rates(web: WebStateExtractor, audit: Audit) -> Result<Json<AppliedRates>> {
+    let request = Request::Configuration { operation: ConfigOperation::ApplyRates };
+    Ok(Json(web.recorded(&audit, request, holdfast_operator::apply_rates(web.backend())).await?))
 }
 
 #[derive(Deserialize, ToSchema)]

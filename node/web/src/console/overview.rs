@@ -185,6 +185,7 @@ fn radius(status: &StatusReport) -> Markup {
     let rows = status.radius.iter().map(|server| {
         let tone = match server.state.as_str() {
             "alive" => StatusColour::Good,
+            "untested" => StatusColour::Plain,
             "dead" => StatusColour::Bad,
             _ => StatusColour::Doubtful,
         };

@@ -4,6 +4,7 @@ use axum::response::Redirect;
 use holdfast_config::Role;
 use holdfast_management::api::{Condition, ConditionCode as Code};
 use holdfast_service::human;
+use holdfast_service::problem_groups::{self, ReportedProblem};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -13,7 +14,8 @@ use super::{Audit, WebStateExtractor, url};
 use crate::error::{Form, Result};
 
 /// The problems whose subject is a LAC or a `[[lac]]`.
-pub const OF_LACS: [Code; 8] = [
+pub const OF_LACS: [Code; 9] = [
+    Code::LacSilent,
     Code::LacLoss,
     Code::LacOutage,
     Code::ProfileOutage,
@@ -42,20 +44,13 @@ pub async fn dismiss(
 }
 
 pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
-    // Group identical problems, because several nodes often report the same one.
-    let mut groups: Vec<Vec<&Condition>> = Vec::new();
-    for problem in problems {
-        let same =
-            groups.iter_mut().filter(|_| problem.node != 0).find(|group| group[0].text == problem.text);
-        match same {
-            Some(group) => group.push(problem),
-            None => groups.push(vec![problem]),
-        }
-    }
+    let mut groups = problem_groups::by_cause(problems);
     // The largest outage comes first, so that it is never collapsed.
-    groups.sort_by_key(|group| std::cmp::Reverse(group[0].subscribers));
+    groups.sort_by_key(|group| std::cmp::Reverse(group.iter().map(|it| it.condition.subscribers).max()));
     let (first, rest) = groups.split_at(groups.len().min(PROBLEMS_SHOWN));
-    let list = |groups: &[Vec<&Condition>]| html! { ul.problems { @for group in groups { (problem(group, frame)) } } };
+    let list = |groups: &[Vec<ReportedProblem<'_>>]| {
+        html! { ul.problems { @for group in groups { (problem(&group[0], &group[1..], frame)) } } }
+    };
     let tone = if groups.is_empty() { StatusColour::Good } else { StatusColour::Bad };
     html! {
         section.card.verdict.(tone.class()) #problems data-live aria-labelledby="problems-heading" {
@@ -68,14 +63,11 @@ pub fn list(problems: &[Condition], frame: &PageLayout) -> Markup {
     }
 }
 
-fn problem(group: &[&Condition], frame: &PageLayout) -> Markup {
-    let Condition { code, subject, text, .. } = group[0];
-    let clock = frame.clock;
-    let since = group.iter().map(|it| it.since_unix_s).min().unwrap_or_default();
-    let mut nodes: Vec<String> =
-        group.iter().filter(|it| it.node != 0).map(|it| it.node.to_string()).collect();
-    nodes.sort();
-    let page = match group[0] {
+fn problem(cause: &ReportedProblem<'_>, consequences: &[ReportedProblem<'_>], frame: &PageLayout) -> Markup {
+    let Condition { code, subject, text, .. } = cause.condition;
+    let (clock, since) = (frame.clock, cause.condition.since_unix_s);
+    let nodes = Vec::from_iter(cause.nodes.iter().map(u64::to_string));
+    let page = match cause.condition {
         it if it.is_any(&OF_LACS) => Some(url("/lac", &[("name", subject)])),
         it if it.is_any(&[Code::SiteDown, Code::PseudowireDown]) => Some(url("/line", &[("who", subject)])),
         _ => None,
@@ -89,7 +81,8 @@ fn problem(group: &[&Condition], frame: &PageLayout) -> Markup {
                 @if let Some(page) = page { a href=(page) { "Show details" } " " }
                 code { (code) }
             }
-            @if group[0].is_dismissible() && frame.has_role(Role::Operate) { (dismiss_form(group[0], frame)) }
+            @if cause.condition.is_dismissible() && frame.has_role(Role::Operate) { (dismiss_form(cause.condition, frame)) }
+            @if !consequences.is_empty() { ul.problems aria-label="Related problems" { @for it in consequences { (problem(it, &[], frame)) } } }
         }
     }
 }

@@ -26,6 +26,8 @@ pub struct ConnectedLac {
     pub impair: ImpairmentFn,
     /// While set, the LAC forwards data but neither reads nor sends control messages, as in an in-service upgrade.
     pub is_upgrading: bool,
+    /// If set, each ICRQ gets a mandatory AVP that is hidden with this secret.
+    pub hiding_secret: Option<&'static str>,
     vendor: VendorProfile,
     delayed: Vec<(Duration, SessionId, Vec<u8>)>,
     /// Number of sequenced data messages sent, used as the next Ns.
@@ -46,6 +48,7 @@ impl ConnectedLac {
             silent: None,
             impair: Box::new(|_, _| Some(Duration::ZERO)),
             is_upgrading: false,
+            hiding_secret: None,
             vendor: VendorProfile::RFC_2661,
             delayed: Vec::new(),
             sent: 0,
@@ -101,7 +104,7 @@ impl ConnectedLac {
         while !self.is_upgrading
             && let Some(datagram) = self.lac.line.connection.poll_transmit(now)
         {
-            self.send(&self.vendor.rewrite_control(datagram));
+            self.send(&self.vendor.rewrite_control(self.add_hidden_avp(datagram)));
         }
         for datagram in self.frames() {
             self.send(&datagram);
@@ -110,6 +113,18 @@ impl ConnectedLac {
 
     pub fn now(&self) -> Duration {
         Duration::from_secs(1) + self.started.elapsed()
+    }
+
+    fn add_hidden_avp(&self, mut datagram: Vec<u8>) -> Vec<u8> {
+        let is_icrq = datagram.get(18..20) == Some(&[0, 10]);
+        if let Some(secret) = self.hiding_secret.filter(|_| is_icrq).map(holdfast_protocol::Secret::new) {
+            // A Random Vector and a Sub-Address.
+            datagram.extend(b"\x80\x0a\0\0\0\x24salt\xc0\x0a\0\0\0\x17");
+            datagram.extend(holdfast_protocol::avp::hide(23, b"42", 0, &secret, b"salt"));
+            let length = (datagram.len() as u16).to_be_bytes();
+            datagram[2..4].copy_from_slice(&length);
+        }
+        datagram
     }
 
     fn receive(&mut self, datagram: &[u8]) {

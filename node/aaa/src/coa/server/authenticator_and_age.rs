@@ -36,7 +36,10 @@ pub(super) fn authenticate(
     if !matches!(code, Code::COA_REQUEST | Code::DISCONNECT_REQUEST) {
         return Err(CoaDropReason::Malformed);
     }
-    let packet = verify_request(datagram, client.secret.expose()).map_err(|_| CoaDropReason::Unverified)?;
+    let (packet, secret) = std::iter::once(&client.secret)
+        .chain(&client.previous_secret)
+        .find_map(|secret| Some((verify_request(datagram, secret.expose()).ok()?, secret)))
+        .ok_or(CoaDropReason::Unverified)?;
     if policy.require_message_authenticator && !has_message_authenticator(&packet) {
         return Err(CoaDropReason::MessageAuthenticatorMissing);
     }
@@ -62,7 +65,7 @@ pub(super) fn authenticate(
         key,
         timestamp,
         bytes: packet.octets().to_vec(),
-        secret: client.secret.clone(),
+        secret: secret.clone(),
         was_relayed: false,
     };
     Ok((request, keep))

@@ -54,7 +54,8 @@ pub fn settings(config: &Config, profile: &str, challenge: Option<[u8; 16]>) -> 
         max_retransmits: config.l2tp.max_retransmits,
         setup_timeout: config.l2tp.setup_timeout,
         connect_timeout: config.l2tp.connect_timeout,
-        permissive: lac.is_some_and(|lac| lac.permissive),
+        // The removal of a tunnel's profile must not cost its sessions.
+        permissive: lac.is_none_or(|lac| lac.permissive),
         bearer: match lac.is_none_or(|lac| lac.outgoing_calls) {
             true => bearer::DIGITAL | bearer::ANALOG,
             false => 0,

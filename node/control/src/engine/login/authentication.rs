@@ -20,6 +20,7 @@ use holdfast_ppp::{AuthRequest, Credential};
 use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand, ShardInput};
 use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};
+use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::names;
 use tracing::span::EnteredSpan;
@@ -42,7 +43,10 @@ pub fn begin(
     let shared = &*shard.shared;
     let config = shared.config.load();
     let tunnel = shared.directory.tunnel(ids.0);
-    let profile = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
+    let profile = match lac_profile(tunnel.as_ref(), &config) {
+        Ok(profile) => profile,
+        Err(denial) => return Some(Err(denial)),
+    };
     let groups = config.radius_groups(profile, &request.name);
     let local_first =
         config.aaa.local == LocalUse::First && shared.subscribers.users.load().knows(&request.name);
@@ -179,4 +183,19 @@ fn on_reply(
 /// The RADIUS client's token for a session's Access-Request. Other requests have higher tokens.
 pub fn token((tunnel, session): SessionIds) -> u64 {
     u64::from(tunnel.get()) << 16 | u64::from(session.get())
+}
+
+/// The name of the `[[lac]]` for a login in this tunnel. If the section has been removed, the login must not get the
+/// default RADIUS group and pool instead.
+pub(super) fn lac_profile<'a>(
+    tunnel: Option<&'a TunnelIndexEntry>,
+    config: &'a holdfast_config::Config,
+) -> Result<&'a str, LoginDenial> {
+    match tunnel {
+        Some(tunnel) if tunnel.lacks_profile(config) => {
+            let detail = format!("the tunnel's [[lac]] \"{}\" has been removed", tunnel.admitted_by);
+            Err(LoginDenial::new("Service not available", Why::Misconfigured, detail))
+        }
+        tunnel => Ok(tunnel.map_or("", |tunnel| tunnel.profile_in(config))),
+    }
 }

@@ -25,7 +25,7 @@ pub fn admit(
     profile: &mut SubscriberProfile,
 ) -> Result<Option<SessionKey>, LoginDenial> {
     let tunnel = shared.directory.tunnel(ids.0);
-    let lac = tunnel.as_ref().map_or("", |tunnel| &tunnel.profile);
+    let lac = super::authentication::lac_profile(tunnel.as_ref(), space.config)?;
     default_pools_and_families::apply_defaults(space, lac, profile).map_err(|error| {
         shared.metrics.count(Counter::PoolExhausted);
         LoginDenial::new("No address available", Why::Misconfigured, error.to_string())

@@ -98,23 +98,24 @@ impl SessionEngine {
         self.shared = Some(session.shared);
         let overhead = session.encapsulation.overhead(&tunnel.peer, row.sequencing_required);
         self.path = Some((tunnel.shared, overhead));
-        self.start_core(row, proxy, &tunnel.profile, needs_numbers);
+        self.start_core(row, proxy, needs_numbers);
     }
 
-    fn start_core(
-        &mut self,
-        row: Arc<SessionRow>,
-        proxy: Option<&Proxy>,
-        profile: &str,
-        needs_numbers: bool,
-    ) {
-        let shared = &self.shard.shared;
-        let config = match SessionKind::of(&row) {
-            SessionKind::Site(site) => Arc::new(sites::link_config(&shared.config.load(), &site.name)),
+    pub(super) fn link_config(&self, row: &SessionRow) -> Arc<holdfast_ppp::LinkConfig> {
+        let (shared, config) = (&self.shard.shared, self.shard.shared.config.load());
+        match SessionKind::of(row) {
+            SessionKind::Site(site) => Arc::new(sites::link_config(&config, &site.name)),
             SessionKind::Terminated | SessionKind::Switched(_) | SessionKind::Ethernet => {
-                shared.link_config(profile)
+                let lac = shared.directory.read_tunnel(self.tunnel, |facts| facts.lac(&config)).flatten();
+                shared.link_config(lac.map_or("", |lac| &lac.name))
             }
-        };
+        }
+    }
+
+    fn start_core(&mut self, row: Arc<SessionRow>, proxy: Option<&Proxy>, needs_numbers: bool) {
+        let shared = &self.shard.shared;
+        self.config.update(shared);
+        let config = self.link_config(&row);
         let ending = self.interrupted_quota_reason(&row);
         if let Some(reason) = ending.clone() {
             // The tunnel keeps the first reason, and the new core announces a plain session timeout.

@@ -201,8 +201,8 @@ impl SessionEngine {
     fn configured_targets(&self, user: Option<&[u8]>) -> Option<(Vec<TargetLns>, SwitchedSessionSettings)> {
         let shared = &self.shard.shared;
         let config = shared.config.load();
-        let profile = shared.directory.tunnel(self.tunnel).map(|tunnel| tunnel.profile);
-        let lac = profile.as_deref().unwrap_or_default();
+        let tunnel = shared.directory.tunnel(self.tunnel);
+        let lac = tunnel.as_ref().map_or("", |tunnel| tunnel.profile_in(&config));
         let forward = config.forward(lac, user)?;
         Some((
             TargetLns::for_forward(forward),

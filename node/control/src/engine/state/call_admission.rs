@@ -1,5 +1,6 @@
 //! Decides whether new calls are refused, because of a session limit, the LAC's profile or the node's state.
 
+use holdfast_cluster::Initiator;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_protocol::TunnelId;
 
@@ -11,12 +12,16 @@ impl ControlPlaneState {
         let config = self.config.load();
         // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
         // section that disallows this LAC.
-        let current =
-            self.directory.read_tunnel(tunnel, |entry| config.lac(&entry.host_name, entry.peer.ip()));
-        if current.flatten().is_some_and(|lac| !lac.allowed) {
+        let lacs = self.directory.read_tunnel(tunnel, |entry| {
+            (entry.initiator, entry.lac(&config), config.lac(&entry.host_name, entry.peer.ip()))
+        });
+        let (initiator, lac, matching) = lacs.unwrap_or((Initiator::Local, None, None));
+        if matching.into_iter().chain(lac).any(|lac| !lac.allowed)
+            || (initiator == Initiator::Peer && lac.is_none())
+        {
             return Some(CallRefusal::NotAllowed);
         }
-        let lac = config.lac_named(profile);
+        let profile = lac.map_or(profile, |lac| &lac.name);
         let profile_limit = lac.and_then(|lac| lac.max_sessions);
         // A switched session needs no TUN device. A call that turns out to be local is cleared after authentication.
         let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);

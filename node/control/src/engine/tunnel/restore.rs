@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::Initiator;
 use holdfast_cluster::records::{SessionRow, SessionState};
+use holdfast_config::Config;
 use holdfast_lns::rows::session_kind::{self, SessionKind};
 use holdfast_lns::terminate_cause;
 use holdfast_lns::tunnel::{RestoreParams, SessionRowReader, Tunnel, tie_breaker};
@@ -95,6 +96,8 @@ impl TunnelEngine {
         self.initiator = row.initiator();
         self.shared = self.shard.shared.directory.tunnel(self.id).map(|facts| facts.shared);
         let config = self.shard.shared.config.load();
+        self.follow_rename(&config);
+        self.config = Default::default();
         let params = RestoreParams {
             row,
             sessions: &image.sessions,
@@ -109,7 +112,7 @@ impl TunnelEngine {
                 tie_breaker: tie_breaker(row),
                 ..dialler::settings_of(&self.shard.shared, self.id, &row.profile)
             },
-            Initiator::Peer => accept::settings(&config, &row.profile, None),
+            Initiator::Peer => accept::settings(&config, &self.profile, None),
         };
         // Stop the sessions that have left the table. The commands to stop them may have been lost with an earlier
         // core.
@@ -145,6 +148,31 @@ impl TunnelEngine {
             None => return self.on_panic(),
         }
         self.finish_restore(image);
+    }
+
+    /// After a reload, gives the core the settings with which it would be restored.
+    pub(super) fn follow_reload(&mut self, core: &mut Tunnel) {
+        let Some(config) = self.config.update(&self.shard.shared) else { return };
+        self.follow_rename(&config);
+        match self.initiator {
+            Initiator::Local => {
+                core.reconfigure(dialler::settings_of(&self.shard.shared, self.id, &self.profile), None)
+            }
+            Initiator::Peer => {
+                let previous = config.lac_named(&self.profile).and_then(|lac| lac.previous_secret.as_ref());
+                core.reconfigure(
+                    accept::settings(&config, &self.profile, None),
+                    previous.map(accept::protocol_secret),
+                );
+            }
+        }
+    }
+
+    fn follow_rename(&mut self, config: &Config) {
+        self.shard
+            .shared
+            .directory
+            .read_tunnel(self.id, |facts| facts.profile_in(config).clone_into(&mut self.profile));
     }
 
     /// Repeats the commands that may have been lost with the previous core, and executes the queued ones.

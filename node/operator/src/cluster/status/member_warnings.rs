@@ -201,7 +201,7 @@ fn unresponsive_warnings(
         .map(|node| {
             let id = node.id;
             let (cause, remedy) = match was_stopped(id) {
-                true => (" after an orderly stop", "Start it again, unless it is restarting"),
+                true => (Condition::ORDERLY_STOP, "Start it again, unless it is restarting"),
                 false => (
                     "",
                     "Check that its host and process are running and not frozen, and that TCP and UDP \

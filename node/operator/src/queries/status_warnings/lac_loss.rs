@@ -9,8 +9,13 @@ use crate::ProcessState;
 /// Updates the problems from the connected LACs. One ends only when enough lines of its LAC are measured again.
 pub(crate) fn check_lac_loss(process: &ProcessState, lacs: &[LacInfo]) {
     let measured = Vec::from_iter(lacs.iter().filter(|lac| is_measured(lac)).map(subject));
-    let found = lacs.iter().filter_map(lac_loss_condition).collect();
+    let found =
+        lacs.iter().filter_map(lac_loss_condition).filter(|it| !is_silent(process, &it.subject)).collect();
     process.history.outages().hold(Code::LacLoss, found, |name, _| measured.iter().any(|it| it == name));
+}
+
+pub(super) fn is_silent(process: &ProcessState, subject: &str) -> bool {
+    process.problems.silent_lacs.lock().iter().any(|it| it.subject == subject)
 }
 
 fn subject(lac: &LacInfo) -> String {

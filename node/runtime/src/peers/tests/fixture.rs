@@ -138,6 +138,10 @@ impl TestCluster {
             id: NodeId::new(id.into()),
             address: SocketAddr::from((Ipv4Addr::new(127, net[0], net[1], id), 1710)).into(),
             witness: false,
+            name: None,
+            neighbours: Vec::new(),
+            lac_neighbours: Vec::new(),
+            core_neighbours: Vec::new(),
         };
         Self {
             dir: tempfile::tempdir().expect("a temporary directory"),

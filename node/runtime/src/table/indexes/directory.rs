@@ -30,6 +30,7 @@ pub use self::walk::PrefetchedSession;
 use super::nas_attributes::NasIndex;
 use super::vrfs::VrfIndex;
 use holdfast_aaa::coa::session_match::IdentifierHash;
+use holdfast_config::{Config, LacConfig};
 use holdfast_dataplane::inner_mtu::UNLIMITED;
 use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::routes::BuildTrustedKeyHasher;
@@ -75,8 +76,10 @@ pub struct TunnelIndexEntry {
     /// The control channel's stored sequence numbers, with which a node without a quorum can still
     /// acknowledge the LAC's messages.
     pub progress: Progress,
-    /// Name of the LAC profile.
+    /// Name of the LAC profile. It follows a rename shortly after the reload.
     pub profile: Arc<str>,
+    /// The profile's name in the row.
+    pub admitted_by: Arc<str>,
     /// The Host Name that the LAC sent.
     pub host_name: Arc<[u8]>,
     /// When the tunnel was created, on the table's replicated clock. This distinguishes it from earlier
@@ -101,6 +104,22 @@ pub struct TunnelIndexEntry {
 }
 
 impl TunnelIndexEntry {
+    /// The `[[lac]]` of an inbound tunnel in this configuration.
+    pub fn lac<'c>(&self, config: &'c Config) -> Option<&'c LacConfig> {
+        (self.initiator == Initiator::Peer)
+            .then(|| config.lac_of_tunnel(&self.admitted_by, &self.host_name, self.peer.ip()))?
+    }
+
+    /// Whether this is an inbound tunnel to which no `[[lac]]` applies any more.
+    pub fn lacks_profile(&self, config: &Config) -> bool {
+        self.initiator == Initiator::Peer && self.lac(config).is_none()
+    }
+
+    /// [`Self::profile`] in this configuration.
+    pub fn profile_in<'a>(&'a self, config: &'a Config) -> &'a str {
+        self.lac(config).map_or(&self.admitted_by, |lac| &lac.name)
+    }
+
     /// Where our SCCRQ went. The peer may have answered from another port.
     pub fn dialled_address(&self) -> SocketAddr {
         let mut address = self.peer;
@@ -252,6 +271,11 @@ impl TunnelSessionIndex {
     /// Returns the number of tunnels of one LAC profile.
     pub fn tunnels_of_profile(&self, profile: &str) -> usize {
         self.profiles.get(profile).map_or(0, |used| used.tunnels)
+    }
+
+    /// The current name of the profile in a tunnel's row.
+    pub fn profile_of(&self, tunnel: TunnelId, row: &holdfast_cluster::records::TunnelRow) -> String {
+        self.read_tunnel(tunnel, |facts| facts.profile.to_string()).unwrap_or_else(|| row.profile.clone())
     }
 
     /// Returns the tunnel ID allocator.

@@ -83,6 +83,7 @@ const FIELDS: &[(&str, Rule, &str)] = &[
 /// The rules for the subject and for the text of each problem.
 #[rustfmt::skip]
 pub const PROBLEMS: &[(Rule, Rule, &str)] = &[
+    (Public, Public, "restart_needed bird_config_outdated lac_profile_missing"),
     (Public, Public, "removed disk_full disk_low isolated no_quorum promotion_needed addresses_held"),
     (Public, Public, "riding_through no_ride_through counters_missing stalling hung table_failed nic_queues"),
     (Public, Public, "no_ip_transport line_measurement unsupervised unwatched undecodable_rows task_failed"),
@@ -91,7 +92,7 @@ pub const PROBLEMS: &[(Rule, Rule, &str)] = &[
     (Public, Public, "member_unresponsive member_no_route member_disk_full member_unhealthy member_frozen"),
     (Public, Public, "member_no_udp member_disagrees table_version_held failure_timeout drain_undone"),
     (Public, PersonalAddresses, "no_tun vrf_down no_route_to_lacs no_route_to_core not_announced ipsec"),
-    (Personal, PersonalText, "trunk_down unknown_names wide_netmask lac_loss"),
+    (Personal, PersonalText, "trunk_down unknown_names wide_netmask lac_silent lac_loss"),
     (Public, Public, "mass_redial rebalance_incomplete"),
     (Public, PersonalText, "record_unanswered"),
     (Public, Foreign, "logins_unanswered logins_rejected"),

@@ -8,6 +8,7 @@ use holdfast_aaa::coa::session_match;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::{SessionRow, TunnelRow, TunnelState};
+use holdfast_config::Config;
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId};
 use holdfast_lns::ride_through::{peer_habits, responder};
 use holdfast_lns::rows;
@@ -63,7 +64,12 @@ impl TunnelSessionIndex {
     }
 
     /// Adds or updates a tunnel from its applied row, and returns its previous state.
-    pub(in crate::table) fn put_tunnel(&self, tunnel: TunnelId, row: &TunnelRow) -> Option<TunnelState> {
+    pub(in crate::table) fn put_tunnel(
+        &self,
+        tunnel: TunnelId,
+        row: &TunnelRow,
+        config: &Config,
+    ) -> Option<TunnelState> {
         let (peer, initiator) = (rows::peer(row)?, row.initiator());
         let peer_tunnel = row.peer_tunnel_id;
         let local = row.local.as_ref().and_then(|address| address.to_std());
@@ -76,7 +82,12 @@ impl TunnelSessionIndex {
             self.update_peer_key(key, tunnel, row);
             return before;
         }
-        let profile: Arc<str> = row.profile.as_str().into();
+        let profile: Arc<str> = match (&known, config.lac_of_tunnel(&row.profile, &row.host_name, peer.ip()))
+        {
+            (Some(facts), _) => facts.profile.clone(),
+            (None, Some(lac)) if initiator == Initiator::Peer => lac.name.as_str().into(),
+            (None, _) => row.profile.as_str().into(),
+        };
         match before {
             // A closed tunnel from a snapshot or from the disk is not counted.
             None if row.state() == TunnelState::Closed => self.ids.mark_taken(tunnel),
@@ -105,6 +116,7 @@ impl TunnelSessionIndex {
             control: v3::control(row).filter(|_| !holdfast_lns::rows::ethernet::is_static(row)).map(Arc::new),
             progress: responder::progress(row),
             profile,
+            admitted_by: row.profile.as_str().into(),
             host_name: row.host_name.as_slice().into(),
             created_ms: row.created_ms,
             state: row.state(),
@@ -128,6 +140,27 @@ impl TunnelSessionIndex {
         self.tunnels.insert(tunnel, facts);
         self.update_peer_key(key, tunnel, row);
         before
+    }
+
+    /// Moves the tunnels of renamed `[[lac]]` sections to their new profiles, together with their counts.
+    pub(in crate::table) fn follow_renames(&self, config: &Config) {
+        let renamed = self.tunnels_where(|facts| facts.profile_in(config) != &*facts.profile);
+        if renamed.is_empty() {
+            return;
+        }
+        let mut sessions = std::collections::BTreeMap::<TunnelId, usize>::new();
+        self.for_each_session(|(tunnel, _), _| *sessions.entry(tunnel).or_default() += 1);
+        for mut facts in renamed.iter().filter_map(|tunnel| self.tunnels.get_mut(tunnel)) {
+            let tunnels = usize::from(facts.state != TunnelState::Closed);
+            let sessions = sessions.get(facts.key()).copied().unwrap_or(0);
+            if let Some(mut old) = self.profiles.get_mut(&facts.profile) {
+                (old.tunnels, old.sessions) =
+                    (old.tunnels.saturating_sub(tunnels), old.sessions.saturating_sub(sessions));
+            }
+            facts.profile = facts.profile_in(config).into();
+            let mut new = self.profiles.entry(facts.profile.clone()).or_default();
+            (new.tunnels, new.sessions) = (new.tunnels + tunnels, new.sessions + sessions);
+        }
     }
 
     fn update_peer_key(&self, key: PeerAddressAndTunnelId, tunnel: TunnelId, row: &TunnelRow) {

@@ -1,0 +1,69 @@
+//! Tests whether a subscriber's full-size packet fits the links towards the LACs.
+
+use std::net::{IpAddr, SocketAddr};
+
+use holdfast_config::Config;
+use holdfast_dataplane::inner_mtu;
+use holdfast_io::path_mtu_query::PathMtuQuery;
+use holdfast_io::size_probe::{self, PROBE_PORT};
+use holdfast_management::api::VerifiedItem;
+use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
+
+/// The most addresses that are probed, each from a thread.
+const TARGETS_MAX: usize = 16;
+
+pub(super) fn check(config: &Config) -> Vec<VerifiedItem> {
+    let routers = config.anycast.iter().flat_map(|anycast| {
+        let leads_to_lacs = |it: &&IpAddr| match anycast.lac_neighbours.is_empty() {
+            true => !anycast.core_neighbours.contains(it),
+            false => anycast.lac_neighbours.contains(it),
+        };
+        let has_tunnels = |it: &&IpAddr| anycast.addresses.iter().any(|own| own.is_ipv4() == it.is_ipv4());
+        anycast.neighbours.iter().filter(leads_to_lacs).filter(has_tunnels).map(|router| (*router, true))
+    });
+    let lacs = config
+        .lacs
+        .iter()
+        .filter(|lac| lac.allowed)
+        .flat_map(|lac| &lac.addresses)
+        .filter(|it| it.prefix_len() > 0);
+    let mut targets = routers.chain(lacs.map(|net| (net.hosts().next().unwrap_or(net.addr()), false)));
+    let mut items = std::thread::scope(|scope| {
+        let probe = |(to, is_router)| scope.spawn(move || probe(config.ppp.mtu, to, is_router));
+        let probes = Vec::from_iter(targets.by_ref().take(TARGETS_MAX).map(probe));
+        Vec::from_iter(probes.into_iter().map(|probe| probe.join().expect("a probe does not panic")))
+    });
+    items.extend(
+        targets
+            .next()
+            .map(|_| Untested.of("mtu", format!("all but the first {TARGETS_MAX} routers and LACs"))),
+    );
+    items.extend(items.is_empty().then(|| Untested.of("mtu", "no [[lac]] has addresses")));
+    items
+}
+
+fn probe(inner: u16, to: IpAddr, is_router: bool) -> VerifiedItem {
+    let peer = SocketAddr::new(to, PROBE_PORT);
+    let (overhead, name) =
+        (inner_mtu::overhead(&peer), format!("{} {to}", if is_router { "the router" } else { "the LAC" }));
+    let size = inner + overhead;
+    // The probe comes first, because the kernel learns from a router's complaint about it.
+    let arrives = size_probe::arrives(to, size);
+    match PathMtuQuery::default().mtu(None, peer) {
+        Err(error) => Failed.of("mtu", format!("no route to {name}: {error}; let the router announce it")),
+        Ok(mtu) if mtu < size => Failed.of(
+            "mtu",
+            format!(
+                "the path to {name} carries {mtu} bytes; raise its MTU to {size}, or set [ppp] mtu = {}",
+                inner_mtu::inner_mtu(mtu, overhead)
+            ),
+        ),
+        Ok(_) if arrives => Passed.of("mtu", format!("{size} bytes reach {name}")),
+        Ok(_) if size_probe::arrives(to, 0) => Failed.of(
+            "mtu",
+            format!("only small packets reach {name}; raise the MTU of its port and of the switches to {size}, or lower [ppp] mtu"),
+        ),
+        Ok(_) if !is_router => Untested.of("mtu", format!("the route to {name} allows {size} bytes, but that address does not answer")),
+        Ok(_) => Untested.of("mtu", format!("{name} answers no probe; try \"ping -M do\" with {size} bytes")),
+    }
+}

@@ -1,0 +1,51 @@
+//! Tests `holdfast reload --all` and `--apply-rates`.
+
+use nix::sys::signal::Signal;
+
+use super::{dial, expect, service, session};
+use crate::fixture::{POOL, TestCluster};
+use crate::mock_radius::MockRadius;
+use crate::test_lac::connect_lac;
+
+#[test]
+fn all_members_apply_a_change_or_none_does() {
+    let cluster = TestCluster::new();
+    let radius = MockRadius::start(&cluster.address(0));
+    (1..=3).for_each(|node| cluster.configure(node, &[1, 2, 3], POOL, &service(&radius)));
+    let [_first, _second, third] = cluster.start_three();
+    let edit = |node, old, new| cluster.node(node).edit_configuration(|file| file.replace(old, new)).unwrap();
+    let reloads = || [1, 2, 3].map(|node| cluster.counter(node, "reloads_total"));
+    let mut caller = connect_lac(&cluster.address(2), 1);
+    caller.until("the tunnel is up", |caller| caller.lac.established);
+    // RADIUS gives the second user the rate that the policy has too.
+    let users = ["of-policy", "of-radius+policy=10000/3000"];
+    (1..).zip(users).for_each(|(call, user)| _ = dial(&cluster, &mut caller, call, user).unwrap());
+    let rates = || {
+        users
+            .map(|user| session(&cluster, user).unwrap())
+            .map(|it| [it.rate_down_bits_per_second, it.rate_up_bits_per_second].map(|rate| rate / 1_000_000))
+    };
+
+    (1..=2).for_each(|node| edit(node, "'10M'", "'20M'\nrate_up = '5M'"));
+    expect(
+        &cluster,
+        "reload --all",
+        false,
+        "node 3 differs from that of node 1 in [[policy]] (rate_down, rate_up)",
+    );
+    edit(3, "'10M'", "'fast'\nrate_up = '5M'");
+    expect(&cluster, "reload --all --force", false, "node 3 refuses its file");
+    edit(3, "'fast'", "'20M'");
+    expect(&cluster, "reload --all --dry-run --apply-rates", true, "policy gold, 2 online sessions");
+    assert_eq!(reloads(), [0; 3]);
+    expect(&cluster, "reload --all", true, "node 1: applied\nnode 2: applied\nnode 3: applied");
+    assert_eq!((reloads(), rates()), ([1; 3], [[10, 0], [10, 3]]));
+    expect(&cluster, "reload --apply-rates", true, "1 online session got new rates");
+    assert_eq!(rates(), [[20, 5], [10, 3]]);
+
+    third.stop(Signal::SIGTERM);
+    (1..=2).for_each(|node| edit(node, "'5M'", "'6M'"));
+    expect(&cluster, "reload --all", false, "node 3 is absent");
+    expect(&cluster, "reload --all --force --apply-rates", true, "node 2: applied\nnode 3: absent");
+    assert_eq!(rates(), [[20, 6], [10, 3]]);
+}
