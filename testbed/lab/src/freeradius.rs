@@ -130,6 +130,18 @@ impl FreeRadius {
         Self::run(&tree, None, dir, ports)
     }
 
+    /// Starts Debian's default configuration on all addresses of a namespace. The shell script `changes` first edits it
+    /// as if it were installed.
+    pub fn start_as_installed(namespace: &Namespace, users: &str, changes: &str) -> Result<Self> {
+        let io = |source| Error::io("FreeRADIUS", source);
+        let (tree, dir) = (unpacked()?, cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?);
+        stock::prepare(&tree, dir.path(), STANDARD_PORTS, users, "")?;
+        stock::edit(dir.path(), "sites-available/default", &[("ipaddr = 127.0.0.1", "ipaddr = *")])?;
+        let changes = changes.replace("/etc/freeradius/3.0", &dir.path().display().to_string());
+        holdfast_host::command::run(Command::new("sh").args(["-ec", &changes]))?;
+        Self::run(&tree, Some(namespace), dir, STANDARD_PORTS)
+    }
+
     fn start_at(
         namespace: Option<&Namespace>,
         (address, ports): (Ipv4Addr, (u16, u16)),

@@ -29,6 +29,7 @@ pub struct FrrConfig {
 #[derive(Debug)]
 pub struct Frr {
     bgpd: ProcessGroup,
+    others: Vec<ProcessGroup>,
     _bfdd: ProcessGroup,
     _zebra: ProcessGroup,
     dir: PathBuf,
@@ -46,9 +47,29 @@ impl Frr {
         Ok(Self {
             _bfdd: start("bfdd", &configuration.bfd)?,
             bgpd: start("bgpd", &configuration.bgp)?,
+            others: Vec::new(),
             _zebra: zebra,
             dir: dir.to_owned(),
         })
+    }
+
+    /// Starts all daemons, and loads one integrated file, as the service does with `frr.conf`.
+    pub fn start_integrated(namespace: &Namespace, dir: &Path, file: &Path) -> Result<Self> {
+        let (mut frr, tree) =
+            (Self::start(namespace, dir, &FrrConfig::default())?, DebianRelease::host().unpacked(&["frr"])?);
+        for daemon in
+            ["mgmtd", "staticd"].into_iter().filter(|daemon| tree.join("usr/lib/frr").join(daemon).exists())
+        {
+            frr.others.push(spawn(namespace, &tree, dir, daemon, "")?);
+        }
+        // vtysh needs the PAM file of its package. The mount is private to this command.
+        let mut vtysh = namespace.command("sh");
+        vtysh
+            .args(["-c", r#"mount --bind "$0/etc/pam.d" /etc/pam.d && exec "$0/usr/bin/vtysh" "$@""#])
+            .arg(&tree);
+        vtysh.env("LD_LIBRARY_PATH", library_path(&tree, &["usr/lib/x86_64-linux-gnu/frr"]));
+        holdfast_host::command::run(vtysh.arg("--vty_socket").arg(dir).arg("-f").arg(file))?;
+        Ok(frr)
     }
 
     /// Returns bgpd's log, and its exit status if it has ended.

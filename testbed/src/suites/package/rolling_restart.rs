@@ -36,7 +36,7 @@ systemctl daemon-reload
 "#;
 const LONGER_THAN_STOP_TIMEOUT: Duration = Duration::from_secs(18);
 const WAITS: &str = "systemctl show -P StatusText holdfast | grep 'waits for its turn to stop: .*node 3 '";
-const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && match($0, / [0-9]+ +[0-9]+ /) \
+pub(super) const HAS_SHARE: &str = "holdfast cluster status | awk '$1 == 1 && match($0, / [0-9]+ +[0-9]+ /) \
                          { found = substr($0, RSTART) + 0 > 0 } END { exit !found }'";
 
 /// Upgrades node 1 while node 3 is down.
