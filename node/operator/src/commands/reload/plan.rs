@@ -39,7 +39,9 @@ impl Plan {
         let backend = backend.clone();
         let plan = tokio::task::spawn_blocking(move || {
             let file = (backend.source.read)()?;
-            let plan = Self::new(&backend, &file);
+            let mut plan = Self::new(&backend, &file);
+            // These are steps of a reload, and no reason for `check` to warn.
+            plan.report.effects.extend(routing_effects(&backend.shared.config.load(), &plan.config));
             Ok(Self { fingerprint: needs_fingerprint.then(|| Fingerprint::of(&file, &plan.report)), ..plan })
         });
         plan.await.unwrap_or_else(|_| Err("cannot read the configuration file".into()))
@@ -65,7 +67,6 @@ impl Plan {
                 Finding::Effect(text) => effects.push(text),
             }
         }
-        effects.extend(routing_effects(&running, &config));
         let report = ReloadReport { applied, needs_restart, effects, warnings: file.warnings() };
         Self { config, report, errors, bird_version: bird_config::version(file), fingerprint: None }
     }
