@@ -48,6 +48,9 @@ pub fn run(program: &Path) -> Result<()> {
     let (core, servers) = (attach(lab, "10.71.0.200")?, [attach(lab, SERVERS[0])?, attach(lab, SERVERS[1])?]);
     core.ip("addr add 198.51.100.1/32 dev lo")?;
     lab.lns.ip("addr add 10.10.0.1/24 dev access")?;
+    // The LAC shares the nodes' segment here, so an ICMP redirect would tie it to one node.
+    lab.lns.sysctl("ipv4/conf/all/send_redirects", 0)?;
+    lab.lns.sysctl("ipv4/conf/access/send_redirects", 0)?;
     let (package, debian) =
         (package::build(program, FIRST, lab.directory())?, DebianDiskImage::prepare(&image)?);
     let mut network = Network { program, package, debian, radius: Vec::new(), bird: None, servers, lab };
