@@ -168,7 +168,7 @@ fn reload_reports_changes_and_survives_an_invalid_file() {
     assert_eq!(reload.status.code(), Some(1));
     assert!(text(&reload.stderr).contains("user[0].password: is missing"), "{}", text(&reload.stderr));
 
-    node.configure("h", "");
+    node.configure("h", "[[user]]\nname = \"ada\"\npassword = \"changed\"\n");
     let before = node.counter("reloads_total");
     daemon.signal(Signal::SIGHUP).unwrap();
     until("SIGHUP reloads", || node.counter("reloads_total") > before);

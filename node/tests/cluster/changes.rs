@@ -153,7 +153,7 @@ fn check_and_reload_agree() {
             [true, true],
             "100.70.0.0/24 contains the DNS server 100.70.0.53",
         ),
-        ("100.70.0.0", "100.71.0.0", [true, true], "routers: they must accept and route 100.71.0.0/24"),
+        ("100.70.0.0", "100.71.0.0", [true, true], "pool own, 1 online session: the address stays"),
         ("[[lac]]", "[[lac]]\nallowed = false", [true, true], "new calls are refused"),
     ];
     for (old, new, [passes_check, passes_reload], part) in cases {
@@ -164,6 +164,8 @@ fn check_and_reload_agree() {
         node.edit(new, old);
         node.expect("reload", true, if passes_reload { "applied" } else { "nothing has changed" });
     }
+    node.edit("100.70.0.0", "100.71.0.0");
+    node.expect("reload --dry-run", true, "routers: they must accept and route 100.71.0.0/24");
     node.edit(&node.cluster.users(), "");
     node.edit("[aaa]", "[aaa]\nlocal = 'only'");
     ["check", "reload"]
