@@ -16,8 +16,8 @@ use prost::Message;
 use crate::commands::{ExtensionChange, extension_change::Action};
 use crate::limits::{EXTENSION_OCTETS_MAX, EXTENSIONS_PER_ROW_MAX, SERVICE_SOURCES_FROM};
 use crate::records::{
-    AuditDue, Expiry, ExtensionEntry, GapCopies, MultiLine, NasAttributes, Quota, RouteTags, ServiceSource,
-    ServiceSources, Silence, UnansweredCalls, UnequalDelays, Vrf,
+    AuditDue, Expiry, ExtensionEntry, GapCopies, MultiLine, NasAttributes, Quota, Reason, RouteTags,
+    ServiceSource, ServiceSources, Silence, UnansweredCalls, UnequalDelays, Unverified, Vrf, Why,
 };
 use crate::table::Refusal;
 
@@ -84,6 +84,7 @@ known! {
     10 => ServiceSources, mandatory: false, from_login_since: SERVICE_SOURCES_FROM;
     11 => GapCopies, mandatory: false;
     12 => UnansweredCalls, mandatory: false;
+    13 => Unverified, mandatory: true;
 }
 
 impl AuditDue {
@@ -123,6 +124,23 @@ impl UnansweredCalls {
             *id = id.checked_add(*step)?;
             Some(*id)
         })
+    }
+}
+
+impl Unverified {
+    /// Creates the entry for a login that has failed for this reason.
+    pub fn new(reason: &Reason) -> Self {
+        Self { why: reason.why, detail: reason.detail.clone() }
+    }
+
+    /// Whether RADIUS was down. Otherwise the login was rejected.
+    pub fn is_outage(&self) -> bool {
+        self.why() == Why::RadiusSilent
+    }
+
+    /// `outage` or `rejected`.
+    pub fn kind(&self) -> &'static str {
+        if self.is_outage() { "outage" } else { "rejected" }
     }
 }
 

@@ -220,6 +220,21 @@ tests:
             exp_annotations:
               summary: "a does not serve some sessions"
               description: "The node cannot decode their stored state. Upgrade it if another member runs a newer release, or else disconnect the sessions that its log names."
+  - name: only the unverified sessions of an outage raise an alert
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_unverified_sessions{instance="a", reason="rejected"}', values: '90x5'}
+      - {series: 'holdfast_unverified_sessions{instance="a", reason="outage"}', values: '0 0 7 7'}
+      - {series: 'holdfast_unverified_sessions{instance="b", reason="outage"}', values: '0 0 7 7'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: HoldfastUnverifiedSessions, exp_alerts: []}
+      - eval_time: 3m
+        alertname: HoldfastUnverifiedSessions
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: "7 sessions are online without authentication or accounting, because of a RADIUS outage"
+              description: "Repair RADIUS. If the sessions stay afterwards, run holdfast problems, and check the test account and accounting."
   - name: each problem raises one alert for the cluster
     interval: 1m
     input_series:

@@ -115,6 +115,12 @@ groups:
         annotations:
           summary: "RADIUS server {{ $labels.server }} does not answer {{ $labels.instance }} ({{ $labels.purpose }})"
           description: "Check that the RADIUS server is running and has this node's address and shared secret in its client list."
+      - alert: HoldfastUnverifiedSessions
+        expr: max by (namespace, service) (holdfast_unverified_sessions{reason="outage"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} sessions are online without authentication or accounting, because of a RADIUS outage"
+          description: "Repair RADIUS. If the sessions stay afterwards, run holdfast problems, and check the test account and accounting."
       - alert: HoldfastNoRadius
         expr: max by (instance, group, purpose) (holdfast_radius_up) == 0
         for: 1m

@@ -22,7 +22,8 @@
 /// * Version 15 gives each VRF its own addresses.
 /// * Version 16 stores the tags of routes.
 /// * Version 17 stores the NAS attributes of sessions, the sources of their limits, unanswered calls and the progress
-///   towards the skip after a ride-through, and gives pending accounting records an extension list.
+///   towards the skip after a ride-through, marks unverified sessions, and gives pending accounting records an extension
+///   list.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
@@ -132,6 +133,9 @@ pub const GAP_COPIES_FROM: u32 = 17;
 
 /// First table version in which a tunnel may have [`UnansweredCalls`](crate::records::UnansweredCalls).
 pub const UNANSWERED_CALLS_FROM: u32 = 17;
+
+/// First table version in which a session may be [`Unverified`](crate::records::Unverified).
+pub const UNVERIFIED_FROM: u32 = 17;
 
 /// A member that supports this table version accepts Raft's heartbeats and votes in datagrams too.
 pub const RAFT_DATAGRAMS_FROM: u32 = 17;

@@ -5,6 +5,7 @@
 //! * `default_pools_and_families`, `policy` and `filter_names` complete an accepted subscriber's profile.
 //! * `pool` allocates IPv4 addresses and `prefixes` IPv6 prefixes. `free_list` holds their free entries,
 //!   `hold_down` delays reuse, and `address_conflict` resolves conflicts.
+//! * `unverified` decides when a failed login gets a session, and when that session ends.
 //! * `accounting` builds and delivers accounting records, and `coa` handles CoA and Disconnect requests.
 //!
 //! No module does I/O. The caller passes in the time, a user's sessions and the rows of the session table.
@@ -26,6 +27,7 @@ pub mod pool;
 pub mod prefixes;
 pub mod radius;
 pub mod unknown_policy_counts;
+pub mod unverified;
 pub mod vrf;
 
 pub use address_conflict::FixedAddressClaim;

@@ -118,6 +118,15 @@ impl LocalUsers {
         self.find(name).is_some()
     }
 
+    /// Whether there is such a user with a VRF or with MPPE.
+    pub(crate) fn is_private(&self, config: &Config, name: &[u8]) -> bool {
+        self.find(name).is_some_and(|user| {
+            user.vrf.as_ref().is_some_and(|vrf| vrf != holdfast_config::DEFAULT_VRF)
+                || config.selects_vrf(user.policy.as_deref())
+                || user.mppe.is_some_and(|mode| mode != Mode::Off)
+        })
+    }
+
     fn find(&self, name: &[u8]) -> Option<&LocalUser> {
         let in_default_realm =
             || self.find_in_any_case(&names::with_realm(name, self.same_user.default_realm())?);

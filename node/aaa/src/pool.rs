@@ -68,6 +68,8 @@ pub struct Pools {
     hold_down: HoldDownTracker<Ipv4Addr>,
     /// The address that each user released last, while it is still in `released`; by [`UserNameMatcher::key`].
     last: HashMap<Vec<u8>, Ipv4Addr>,
+    /// The networks of unverified sessions, which must not replace a user's entry in `last`.
+    pub(crate) unverified: Vec<Ipv4Net>,
     users: UserNameMatcher,
     /// This long after its hold-down, an address may be reassigned even if some node has not applied its
     /// release.
@@ -465,7 +467,9 @@ impl Pools {
         if let AssignmentState::Reserved(reservation) = hold {
             self.reservations.remove(&(reservation.since, address));
         }
-        self.last.insert(self.users.key(&user), address);
+        if !self.unverified.iter().any(|net| net.contains(&address)) {
+            self.last.insert(self.users.key(&user), address);
+        }
         self.released.insert(address, ReleasedAddress { rest, user });
         let is_dynamic = self.is_dynamic(address);
         if let Some(pool) = self.pool_of(address).filter(|_| is_dynamic) {

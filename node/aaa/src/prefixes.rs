@@ -61,6 +61,8 @@ pub struct PrefixAllocator {
     refused: HashMap<SessionIds, Vec<Ipv6Net>>,
     /// The prefix of each kind that each user released last, by [`UserNameMatcher::key`].
     last: HashMap<(PrefixKind, Vec<u8>), Ipv6Net>,
+    /// The networks of unverified sessions, which must not replace a user's entry in `last`.
+    pub(crate) unverified: Vec<Ipv6Net>,
     users: UserNameMatcher,
     /// This long after its hold-down, a prefix may be reassigned even if some node has not applied its
     /// release.
@@ -445,7 +447,7 @@ impl PrefixAllocator {
         let fixed = self.fixed.contains_key(&prefix);
         if let Some(pool) = self.pool_of(prefix).filter(|_| !fixed) {
             pool.free.add_released(rest, prefix);
-            self.last.insert((purpose, self.users.key(&user)), prefix);
+            self.remember_last(purpose, &user, prefix);
             self.released.insert(prefix, ReleasedPrefix { rest, user });
         }
     }
@@ -461,6 +463,12 @@ impl PrefixAllocator {
         }
         if *pair == SessionPrefixes::default() {
             self.of_session.remove(&holder.session);
+        }
+    }
+
+    fn remember_last(&mut self, purpose: PrefixKind, user: &str, prefix: Ipv6Net) {
+        if !self.unverified.iter().any(|net| net.contains(&prefix)) {
+            self.last.insert((purpose, self.users.key(user)), prefix);
         }
     }
 

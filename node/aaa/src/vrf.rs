@@ -72,6 +72,11 @@ pub fn configure_pools(config: &Config, pools: &mut PerVrf<Pools>, prefixes: &mu
     let is_removed = |vrf| config.space(vrf).is_none();
     pools.iter_mut().filter(|(vrf, _)| is_removed(*vrf)).for_each(|(_, pools)| pools.configure(&[], &[]));
     prefixes.iter_mut().filter(|(vrf, _)| is_removed(*vrf)).for_each(|(_, pools)| pools.configure(&[], &[]));
+    let unverified =
+        config.lacs.iter().filter_map(|lac| config.default_space().pool(lac.unverified.pool.as_ref()?));
+    pools.default.unverified = unverified.clone().flat_map(|pool| pool.prefixes.clone()).collect();
+    prefixes.default.unverified =
+        unverified.flat_map(|pool| [&pool.ipv6.link[..], &pool.ipv6.delegated].concat()).collect();
     let (matcher, wait) = (UserNameMatcher::from_config(config), pools.default.isolation_wait());
     for (space, users) in config.users_by_space() {
         let own = Vec::from_iter(space.pools().cloned());

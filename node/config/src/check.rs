@@ -72,6 +72,7 @@ pub fn check(config: &Config, reader: &Reader) {
     ipsec::check(config, reader);
     super::sections::mppe::check(config, reader);
     policy::check(config, reader);
+    super::sections::unverified::check(config, reader);
     check_unique_names(
         "aggregate",
         config.aggregates.iter().map(|aggregate| aggregate.name.as_str()),

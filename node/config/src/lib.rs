@@ -74,6 +74,7 @@ pub use sections::pseudowire::{PSEUDOWIRES_MAX, PseudowireConfig, PseudowireMode
 pub use sections::quality::QualityConfig;
 pub use sections::rate_and_ignored_attributes::{AttributeSettings, RateAttribute};
 pub use sections::site::SiteConfig;
+pub use sections::unverified::UnverifiedConfig;
 pub use sections::user::UserConfig;
 pub use sections::v3::{Digest, SiteTransport, Version};
 pub use sections::vrf::{DEFAULT_VRF, VrfConfig};

@@ -26,6 +26,7 @@ pub(super) mod quality;
 pub(super) mod rate_and_ignored_attributes;
 mod shared_file;
 pub(super) mod site;
+pub(super) mod unverified;
 pub(super) mod user;
 pub(super) mod v3;
 pub(super) mod vrf;

@@ -52,6 +52,7 @@ impl Config {
         warnings.extend(covered_servers::warnings(self));
         warnings.extend(self.too_many_sessions());
         warnings.extend(super::sections::forward::warnings(self));
+        warnings.extend(super::sections::unverified::warnings(self));
         warnings.extend(super::sections::web::warning(self));
         warnings
     }

@@ -6,7 +6,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use holdfast_cluster::records::Quota;
+use holdfast_cluster::records::{Quota, Unverified};
 use holdfast_ppp::mppe::{Keys, Mode};
 use holdfast_protocol::Secret;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
@@ -18,6 +18,8 @@ use crate::dialling::endpoint::LnsAddressOrHostname;
 pub struct SubscriberProfile {
     /// The user name that session limits and address ownership are keyed by.
     pub user: String,
+    /// Set if the login has failed, so that `user` is only a claim.
+    pub unverified: Option<Box<Unverified>>,
     /// The source of the IPv4 address, or `None` for no IPv4.
     pub ipv4: Option<AddressAssignment>,
     /// The prefix announced on the link, if any.

@@ -31,6 +31,7 @@ mod table_failure;
 mod tests;
 mod timeline;
 pub mod types;
+mod unverified;
 mod vrf;
 pub mod why_report;
 
@@ -68,5 +69,6 @@ pub use types::{
     ShardStatus, StateCount, StatusReport, TableStatus, TunStatus, TunnelInfo, TunnelIpsec,
     TunnelOrSessionId, VERSION, VersionedRequest,
 };
+pub use unverified::UnverifiedLogin;
 pub use vrf::VrfStatus;
 pub use why_report::{Diagnosis, DropCount, PastCall, Problem, Subscriber, TraceLine, Unserved, WhyReport};

@@ -12,8 +12,8 @@ use crate::watchers::disk_space::{self, DiskSpace};
 use crate::watchers::reachability::{self, TunState};
 use crate::watchers::readiness::{self, ReadinessSources};
 use crate::watchers::{
-    certificate_log, fitness_poll, ipsec_channels, path_mtu_poll_and_warning, quota_poll, removed_members,
-    trunks, unsupported_sections,
+    certificate_log, fitness_poll, ipsec_channels, outage_sessions, path_mtu_poll_and_warning, quota_poll,
+    removed_members, test_logins, trunks, unsupported_sections,
 };
 
 /// Starts the periodic checks.
@@ -36,6 +36,8 @@ pub fn spawn_watchers(
     tasks.spawn(Task::essential("removed-members"), common, removed_members::run);
     tasks.spawn(Task::essential("quotas"), node, quota_poll::run);
     tasks.spawn(Task::essential("fitness"), node, fitness_poll::run);
+    tasks.spawn(Task::essential("test-logins"), node, test_logins::run);
+    tasks.spawn(Task::essential("outage-sessions"), node, outage_sessions::run);
     tasks.spawn(Task::essential("path-mtu"), common, path_mtu_poll_and_warning::run);
     tasks.spawn(Task::essential("trunks"), common, trunks::run);
     tasks.spawn(Task::essential("ipsec-channels"), node, ipsec_channels::run);

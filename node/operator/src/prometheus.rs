@@ -54,6 +54,7 @@ pub async fn render(shared: &NodeHandles, process: &ProcessState, is_ready: bool
     }
     cluster_sessions(&mut out, shared);
     waiting_calls(&mut out, shared);
+    unverified_sessions(&mut out, shared);
     pools(&mut out, shared);
     vrfs(&mut out, shared);
     sites(&mut out, shared);
@@ -193,6 +194,13 @@ fn waiting_calls(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
     for (name, calls) in shared.table.published().mass_redial.own_backlog().by_bottleneck() {
         let help = "Calls of this node that wait for cpu, commits, radius or lac_window in a mass redial.";
         out.gauge("calls_waiting", help, &[("reason", name)], calls);
+    }
+}
+
+fn unverified_sessions(out: &mut MetricsPageBuilder, shared: &NodeHandles) {
+    for (name, count) in ["outage", "rejected"].into_iter().zip(shared.directory.unverified().counts()) {
+        let help = "Unverified sessions in the cluster, from an outage of RADIUS or from rejected logins.";
+        out.gauge("unverified_sessions", help, &[("reason", name)], count);
     }
 }
 

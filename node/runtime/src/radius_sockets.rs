@@ -12,10 +12,12 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use holdfast_aaa::radius::client::reachability_checks::{ServerGroupService, ServiceReachability};
+use holdfast_aaa::radius::client::test_logins::TestedServer;
 use holdfast_aaa::radius::client::{
     Client, DiscardedReply, EXCHANGES_MAX, EndpointId, Health, Output, RadiusRequest, SOCKETS_MAX,
     ServerState, Settings, SubmitError,
 };
+use holdfast_config::Config;
 use holdfast_io::tasks::Task;
 use holdfast_io::{ProgressReporter, ThreadProgressRegistry, clock};
 use holdfast_telemetry::metrics::{Counter, Limit, Metrics};
@@ -104,6 +106,7 @@ enum ThreadCommand {
     Request(Box<RadiusRequest>, OutcomeCallback),
     Configure,
     Check(BTreeSet<ServerGroupService>),
+    Test(Arc<Config>),
     Watch(ProgressReporter),
 }
 
@@ -182,6 +185,13 @@ impl RadiusHandle {
     pub fn check(&self, wanted: BTreeSet<ServerGroupService>) {
         // If the queue is full, the check is skipped until the next call.
         let _ = self.commands.try_send(ThreadCommand::Check(wanted));
+    }
+
+    /// Has the due test logins sent, and returns the results of the earlier ones.
+    pub fn test_logins(&self, config: Arc<Config>) -> Vec<TestedServer> {
+        // If the queue is full, the tests wait for the next call.
+        let _ = self.commands.try_send(ThreadCommand::Test(config));
+        self.client.lock().test_results(clock::since_boot())
     }
 
     /// See [`Client::reachability`].
@@ -271,6 +281,9 @@ impl RadiusWorker {
         }
         if let ThreadCommand::Check(wanted) = &order {
             client.check(now, &mut random, wanted);
+        }
+        if let ThreadCommand::Test(config) = &order {
+            client.send_test_logins(now, &mut random, &config.radius);
         }
         drop(client);
         let ThreadCommand::Request(request, callback) = order else {

@@ -7,7 +7,13 @@ use holdfast_management::api::{Condition, ConditionCode as Code};
 /// The problems of one LAC, from the most basic one to its symptoms.
 const OF_LAC: &[Code] =
     &[Code::LacCannotConnect, Code::LacOutage, Code::LacSilent, Code::CallsFailing, Code::LacLoss];
-const OF_RADIUS: &[Code] = &[Code::RadiusDown, Code::RadiusUnreachable, Code::LoginsUnanswered];
+const OF_RADIUS: &[Code] = &[
+    Code::RadiusDown,
+    Code::TestAccountFails,
+    Code::RadiusUnreachable,
+    Code::LoginsUnanswered,
+    Code::UnverifiedSessions,
+];
 /// What a node reports about itself, each with what the others then report about it.
 const MIRRORED: &[(Code, Code)] = &[
     (Code::NoRouteToLacs, Code::MemberNoRoute),
@@ -48,7 +54,8 @@ enum Cause<'a> {
 /// Returns one list for each cause, which comes first in it. The lists keep the order of `problems`.
 pub fn by_cause(problems: &[Condition]) -> Vec<Vec<ReportedProblem<'_>>> {
     let has = |code| problems.iter().any(|it| it.is_any(&[code]));
-    let (is_radius_down, lacks_quorum) = (has(Code::RadiusDown), has(Code::NoQuorum));
+    let (is_radius_down, lacks_quorum) =
+        (has(Code::RadiusDown) || has(Code::TestAccountFails), has(Code::NoQuorum));
     let (mut places, mut groups) = (HashMap::new(), Vec::<Vec<ReportedProblem<'_>>>::new());
     for condition in problems {
         let at = *places.entry(cause(condition, is_radius_down, lacks_quorum)).or_insert(groups.len());

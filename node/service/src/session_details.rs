@@ -36,6 +36,7 @@ fn service(info: &SessionInfo, diagnosis: &Diagnosis) -> LabelledLines {
     vec![
         ("session", format!("{}/{}", info.tunnel_id, info.session_id)),
         ("user", info.user.clone()),
+        ("unverified", info.unverified.clone().unwrap_or_default().cause),
         ("site", info.site.clone()),
         ("state", info.state.clone()),
         ("phase", phase.map_or("", |phase| findings::phase(phase).0).to_owned()),

@@ -180,6 +180,7 @@ fn subscriber_list_entry(subscriber: &Subscriber, clock: LocalTimeFormatter) -> 
     let line = [calling_number, circuit_id, remote_id];
     let state = match subscriber.over_unix_s {
         Some(over) => format!("offline, last call ended at {}: {}", clock.at(over), subscriber.cause),
+        None if subscriber.unverified.is_some() => "online, but unverified".to_owned(),
         None => subscriber.state.clone(),
     };
     let from = line.into_iter().find(|id| !id.is_empty() && !user.is_empty());

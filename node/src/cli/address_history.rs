@@ -88,6 +88,7 @@ fn lines(address: IpAddr, report: &HolderReport, zone: fn(OffsetDateTime) -> Utc
 
 fn name(lease: &Tenure) -> String {
     match lease.site.as_str() {
+        "" if lease.unverified.is_some() => format!("a line with the unverified name \"{}\"", lease.user),
         "" if lease.vrf.is_empty() => format!("\"{}\"", lease.user),
         "" => format!("\"{}\" in the VRF {}", lease.user, lease.vrf),
         site => format!("site \"{site}\""),

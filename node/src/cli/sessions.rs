@@ -103,7 +103,11 @@ fn row(info: &SessionInfo) -> [String; 14] {
                 .unwrap_or_default(),
         ) + if info.vrf.is_empty() { "" } else { "%" }
             + &info.vrf,
-        info.state.clone(),
+        if info.unverified.is_some() && info.state == "open" {
+            "unverified".into()
+        } else {
+            info.state.clone()
+        },
         info.connected_seconds.map_or_else(dash, human::duration),
         human::octets(info.rx_octets),
         human::octets(info.tx_octets),

@@ -93,6 +93,7 @@ fn active_session_row(session: &SessionInfo) -> [String; 9] {
 fn past_call_row(call: &PastCall, times: usize, clock: LocalTimeFormatter) -> [String; 9] {
     let lac = if call.lac.is_empty() { &call.lac_address } else { &call.lac };
     let cause = match times {
+        1 if call.unverified.is_some() => format!("unverified name; {}", call.cause),
         1 => call.cause.clone(),
         times => format!("{times} times: {}", call.cause),
     };

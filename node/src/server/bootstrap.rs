@@ -149,9 +149,10 @@ impl BootstrapDecision {
             Self::Wait(missing) => {
                 let missing: Vec<String> = missing.iter().map(NodeId::to_string).collect();
                 Some(format!(
-                    "waiting to bootstrap the cluster, which requires all members to be running: node {} is \
+                    "waiting to bootstrap the cluster, which requires all members to be running: node {} {} \
                      missing",
-                    missing.join(", node ")
+                    missing.join(", node "),
+                    if missing.len() == 1 { "is" } else { "are" }
                 ))
             }
         }

@@ -2,6 +2,7 @@
 //! Access-Requests.
 
 mod billing_systems;
+mod unverified;
 
 use holdfast_lab::caller::ConnectedLac;
 use holdfast_protocol::SessionId;

@@ -66,6 +66,8 @@ struct ServerState {
     reply_as: Mutex<Option<String>>,
     /// If set, accounting requests are recorded but not answered.
     unresponsive: AtomicBool,
+    /// Access-Requests whose user name begins with this get no reply.
+    dropped: Mutex<Option<&'static str>>,
     stop: AtomicBool,
 }
 
@@ -103,6 +105,10 @@ impl MockRadius {
 
     pub fn set_silent(&self, silent: bool) {
         self.shared.unresponsive.store(silent, SeqCst);
+    }
+
+    pub fn drop_logins(&self, prefix: Option<&'static str>) {
+        *self.shared.dropped.lock().expect("the lock is not poisoned") = prefix;
     }
 
     /// Gives all further logins the reply for `user`, as after a change in the server's database.
@@ -158,6 +164,10 @@ fn serve(socket: &UdpSocket, shared: &ServerState) {
             Code::ACCESS_REQUEST => {
                 let name = packet.first(attribute::USER_NAME).expect("the attribute exists").value;
                 shared.users.lock().expect("the lock is not poisoned").push(name.to_vec());
+                let dropped = *shared.dropped.lock().expect("the lock is not poisoned");
+                if dropped.is_some_and(|prefix| name.starts_with(prefix.as_bytes())) {
+                    continue;
+                }
                 let other = shared.reply_as.lock().expect("the lock is not poisoned");
                 access_reply(&packet, other.as_ref().map_or(name, String::as_bytes))
             }

@@ -6,13 +6,16 @@ mod fixture;
 mod identity;
 mod late_updates;
 mod subscribers;
+mod unverified;
 
 use std::panic::catch_unwind;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_host::{Error, Result};
 use holdfast_lab::freeradius::FreeRadius;
+use holdfast_lab::image::Image;
 use holdfast_lab::mariadb::MariaDb;
 use holdfast_lab::namespace::Namespace;
 
@@ -26,7 +29,8 @@ struct Test {
     run: fn(&mut Isp) -> Result<()>,
 }
 
-const LONG_TESTS: &[&[Test]] = &[delivery::LONG_TESTS, identity::LONG_TESTS, late_updates::LONG_TESTS];
+const LONG_TESTS: &[&[Test]] =
+    &[delivery::LONG_TESTS, identity::LONG_TESTS, late_updates::LONG_TESTS, unverified::LONG_TESTS];
 
 /// Runs all tests whose name contains the filter, one after the other.
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
@@ -47,6 +51,10 @@ pub fn run(context: &TestRunContext) -> SuiteOutcome {
 fn run_in_namespace(program: &Path, test: &Test) -> Result<()> {
     MariaDb::fetch()?;
     FreeRadius::fetch_with_mysql()?;
-    let run = || catch_unwind(|| (test.run)(&mut Isp::start(program, &test.setup)?));
-    Namespace::create("sql")?.enter(run)?.unwrap_or_else(|_| Err(Error::unmet("the test panicked")))
+    if test.setup.has_real_client {
+        Image::prepare()?;
+    }
+    let namespace = Arc::new(Namespace::create("sql")?);
+    let run = || catch_unwind(|| (test.run)(&mut Isp::start(program, &test.setup, namespace.clone())?));
+    namespace.enter(run)?.unwrap_or_else(|_| Err(Error::unmet("the test panicked")))
 }

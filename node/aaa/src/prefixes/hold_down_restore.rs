@@ -44,7 +44,7 @@ impl PrefixAllocator {
             }
             pool.free.add_released(rest, prefix);
             let purpose: PrefixKind = pool.kind;
-            self.last.insert((purpose, self.users.key(&user)), prefix);
+            self.remember_last(purpose, &user, prefix);
             self.released.insert(prefix, ReleasedPrefix { rest, user: user.into() });
         }
     }

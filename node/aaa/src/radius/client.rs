@@ -34,6 +34,7 @@ mod retransmission;
 mod server_selection;
 mod settings;
 mod status_server;
+pub mod test_logins;
 mod tls_watchdog;
 
 pub use dead_server_detection::Health;
@@ -333,6 +334,14 @@ impl Client {
                 endpoint.release(slot);
                 endpoint.checks.retain(|check| *check != slot);
                 return self.on_check_reply(now, id, open.by);
+            }
+            OutstandingPacketKind::TestLogin => {
+                endpoint.release(slot);
+                // A server that accepts its test account all along may still drop other logins.
+                if !endpoint.tests.as_ref().is_some_and(test_logins::TestSeries::has_just_recovered) {
+                    return;
+                }
+                (endpoint.last_reply, endpoint.timeouts) = (Some(now), 0);
             }
             OutstandingPacketKind::Probe => {
                 endpoint.release(slot);

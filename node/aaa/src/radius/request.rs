@@ -76,12 +76,16 @@ impl RequestContent {
 
     /// Builds an Access-Request with a random password, which a server is expected to reject.
     pub fn login_check(nas: &NasIdentity, random: [u8; 16]) -> Self {
-        let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
-        packet.message_authenticator().text(attribute::USER_NAME, CHECK_USER);
-        nas_attributes(&mut packet, nas);
         // FreeRADIUS takes an unprintable password as a sign of a wrong shared secret.
-        let password = Some(Secret::new(random.map(|byte| b'a' + byte % 26)));
-        Self { packet, password, log: None, realm: RealmHash::default() }
+        Self::test_login(nas, CHECK_USER, &random.map(|byte| b'a' + byte % 26))
+    }
+
+    /// Builds an Access-Request that belongs to no call.
+    pub(super) fn test_login(nas: &NasIdentity, user: &str, password: &[u8]) -> Self {
+        let mut packet = Builder::new(Code::ACCESS_REQUEST, 0);
+        packet.message_authenticator().text(attribute::USER_NAME, user);
+        nas_attributes(&mut packet, nas);
+        Self { packet, password: Some(Secret::new(password)), log: None, realm: RealmHash::default() }
     }
 
     /// Decodes an Accounting-Request. Returns `None` for any other packet.

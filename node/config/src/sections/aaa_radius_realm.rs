@@ -117,6 +117,12 @@ section! {
         tries: u32 = number(1..=10).default(3).public(),
         /// How long Holdfast avoids a server after declaring it dead.
         dead_time: Duration = duration(SECOND..=HOUR).default("30s").public(),
+        /// An account in the subscribers' database, with which each node logs in every 5 s by PAP. [Unverified
+        /// sessions](unverified-sessions.md) need it.
+        test_user: Option<String> = name::<253>().example("lns-test").optional("none").since(17).personal(),
+        /// The password of `test_user`, at most 128 bytes.
+        test_password: Option<Secret> = secret("test_password_file", "radius", "test account's password")
+            .example("a long random password").optional("none").since(17),
         /// UDP, or TLS with its files.
         transport: Transport = combined(TransportKeys::keys(), transport),
     }
@@ -220,6 +226,7 @@ pub(crate) fn server_rules(server: &mut RadiusConfig, s: &Section<'_>, position:
         let shortest = duration::format(SHORTEST_STATUS);
         s.add_error("status_server", format!("must be \"0s\" (disabled) or at least {shortest}"));
     }
+    super::unverified::server_rules(server, s);
     let (auth_port, acct_port) = (server.auth_port, server.acct_port);
     if auth_port == 0 && acct_port == 0 {
         s.add_error("auth_port", "auth_port and acct_port are both 0, so the server would never be used");

@@ -7,6 +7,7 @@ use ipnet::IpNet;
 
 use super::ppp::check_auth;
 use super::quality::{PROBE_INTERVAL_MAX, check_probe_interval};
+use super::unverified::UnverifiedConfig;
 use crate::keys::{duration, keys_of, list, name, number, secret, section, value};
 use crate::load::read::Section;
 use crate::{AuthMethod, DefaultPools, LacIpsec, Mppe, Pattern, Secret, Version};
@@ -88,6 +89,8 @@ section! {
         /// The path MTU to these LACs: the largest IP packet, in bytes, that the carrier's network carries. A
         /// new value also applies to existing sessions.
         path_mtu: Option<u16> = number(576..=9216).optional("the MTU of the route to the LAC").public().per_node(),
+        /// The sessions of logins that have failed.
+        unverified: UnverifiedConfig = UnverifiedConfig::keys(),
     }
 }
 
@@ -113,6 +116,7 @@ pub(crate) fn lac_rules(lac: &mut LacConfig, s: &Section<'_>) {
         );
     }
     super::v3::lac_rules(lac, s);
+    super::unverified::lac_rules(lac, s);
     check_probe_interval(s, lac.probe_interval.unwrap_or_default());
     if let Some(methods) = &lac.auth {
         check_auth(s, methods);

@@ -4,7 +4,7 @@
 use ipnet::IpNet;
 
 use crate::DEFAULT_VRF;
-use crate::keys::{choices, default_from_keys, keys_of, list, name, section, value};
+use crate::keys::{choices, default_from_keys, keys_of, list, name, number, section, value};
 use crate::load::read::{Reader, Section};
 use crate::{Config, PoolConfig};
 
@@ -53,6 +53,10 @@ section! {
         /// to the subscriber. `narrow` means /28 to /31. Without this key, a wider network is routed until
         /// two users are online in it, and causes a warning. Framed-Route is not affected.
         netmask_routes: Option<NetmaskRoutes> = value().optional("detected").since(13),
+        /// Maximum number of [unverified sessions](unverified-sessions.md) in the cluster.
+        max_unverified: usize = number(1..=10_000_000).default(100_000).since(17).public(),
+        /// How many of the unverified sessions can come from rejected logins. The rest is kept for an outage.
+        max_rejected: usize = number(1..=10_000_000).default(10_000).since(17).public(),
     }
 }
 

@@ -11,6 +11,7 @@ mod other_lines;
 mod quota_enforcement;
 mod restore;
 mod switching;
+mod unverified;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -129,6 +130,8 @@ pub struct SessionEngine {
     is_stuck_in_ncp: bool,
     /// The session is being ended because of its expiry date.
     has_expired: bool,
+    /// The login has gone ahead although RADIUS has not acknowledged the Stop of the user's last session.
+    is_earlier_stop_pending: bool,
     config: super::reloads::FollowedConfig,
     /// Set if the session is switched to another LNS, or the search for one is running.
     switched: Option<Box<SwitchedSession>>,
@@ -240,6 +243,7 @@ impl SessionEngine {
             given_up: false,
             is_stuck_in_ncp: false,
             has_expired: false,
+            is_earlier_stop_pending: false,
             config: Default::default(),
             switched: None,
         }
@@ -435,7 +439,12 @@ impl SessionEngine {
             SessionKind::Terminated | SessionKind::Switched(_) | SessionKind::Ethernet => {
                 let tunnel = self.shard.shared.directory.tunnel(self.tunnel);
                 let lac = tunnel.as_ref().map_or(&[][..], |tunnel| &tunnel.host_name);
-                online_log::log_online(self.tunnel, lac, core.row());
+                online_log::log_online_as(
+                    self.tunnel,
+                    lac,
+                    core.row(),
+                    self.unverified().map(|it| it.kind()),
+                );
             }
         }
     }
@@ -551,6 +560,7 @@ impl SessionEngine {
             SessionCommand::Checkpoint(request) => self.run(|core, now| core.store_checkpoint(now, &request)),
             SessionCommand::Change(change) => self.apply_change(&change),
             SessionCommand::EnforceQuota => self.enforce_quota(),
+            SessionCommand::EndOutageSession => self.end_outage_session(),
             SessionCommand::Probe => self.run(|core, now| core.probe(now)),
             SessionCommand::Close(why) if is_switched => self.disconnect_switched(why),
             SessionCommand::Close(why) => self.run(|core, now| {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
+use holdfast_aaa::unverified::RadiusAvailability;
 use holdfast_aaa::{
     AttributeCounts, Filters, LocalUsers, Policies, Pools, PrefixAllocator, UnknownPolicyCounts,
 };
@@ -91,6 +92,8 @@ pub struct ControlPlaneState {
     pub endpoints: Mutex<EndpointHealth>,
     /// The traffic counters of all nodes and processes, once the counter files are loaded.
     pub counters: OnceLock<Arc<CounterStore>>,
+    /// The latest results of the test logins.
+    pub radius_availability: ArcSwap<RadiusAvailability>,
     /// When the process began to receive packets, as time since boot.
     pub(super) started: Duration,
     /// The counter that forms the low 32 bits of the next generation (fencing token) for a restarted tunnel
@@ -224,6 +227,7 @@ impl ControlPlaneState {
             gate: Arc::new(gate),
             endpoints: Mutex::default(),
             counters: OnceLock::new(),
+            radius_availability: ArcSwap::default(),
             started: now,
             next_generation: AtomicU32::new(1),
         };
@@ -304,6 +308,8 @@ impl ControlPlaneState {
             (Limit::CallsWaiting, super::call_scheduler::CALLS_WAITING_MAX),
             (Limit::Tunnels, l2tp.max_tunnels),
             (Limit::Sessions, config.max_sessions()),
+            (Limit::UnverifiedSessions, config.login.max_unverified),
+            (Limit::RejectedSessions, config.login.max_rejected),
             (Limit::OutsideNetworks, NON_POOL_NETWORKS_MAX),
             (Limit::SharedNetworks, holdfast_cluster::limits::SHARED_NETWORKS_MAX),
             (Limit::LinesPerAddress, holdfast_cluster::limits::LINES_PER_ADDRESS_MAX),

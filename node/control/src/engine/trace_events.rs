@@ -44,6 +44,10 @@ impl SessionEvent<'_> {
     /// The event for an accepted or rejected login.
     pub fn decided(decision: &Result<AuthorizedLogin, LoginDenial>) -> Self {
         Self::Words(match decision {
+            Ok(grant) if let Some(mark) = &grant.profile.unverified => {
+                let cause = disconnect_reasons::cause(mark.why(), &mark.detail);
+                format!("unverified session ({cause}): {}", describe_grant(grant))
+            }
             Ok(grant) => format!("login accepted: {}", describe_grant(grant)),
             Err(LoginDenial { reason, .. }) => disconnect_reasons::cause(reason.why(), &reason.detail),
         })

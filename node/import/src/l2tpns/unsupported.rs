@@ -89,9 +89,8 @@ const CHANGED_PLUGINS: &[UnsupportedNames] = &[
     (&["autosnoop", "snoopctl"], SNOOP),
     (
         &["garden"],
-        "l2tpns put subscribers whom RADIUS rejected into the walled garden; Holdfast disconnects them. To \
-         keep a walled garden, let RADIUS accept them with a Filter-Id that names a [[filter]] with a \
-         portal (see docs/filters.md)",
+        "l2tpns put subscribers whom RADIUS rejected into the walled garden; to keep that, write the garden as a \
+         [[filter]] and set [[lac]] reject_policy (see docs/unverified-sessions.md)",
     ),
     (
         &["stripdomain"],

@@ -1,6 +1,6 @@
 //! The changes to a session's extension list that are committed together with a new row.
 
-use holdfast_cluster::records::{Expiry, MultiLine, Quota, RouteTags, Vrf};
+use holdfast_cluster::records::{Expiry, MultiLine, Quota, RouteTags, Unverified, Vrf};
 
 use super::login_extensions::LoginExtensions;
 use super::service_sources::Source;
@@ -35,6 +35,7 @@ pub struct ExtensionChanges {
     pub multi_line: EntryChange<MultiLine>,
     pub vrf: EntryChange<Vrf>,
     pub route_tags: EntryChange<RouteTags>,
+    pub unverified: EntryChange<Unverified>,
 }
 
 impl ExtensionChanges {
@@ -48,6 +49,7 @@ impl ExtensionChanges {
             multi_line: EntryChange::new(profile.line.granted.clone(), had_login),
             vrf: EntryChange::new(profile.vrf.granted.clone(), had_login),
             route_tags: EntryChange::new(route_tags(profile), had_login),
+            unverified: EntryChange::new(profile.unverified.clone(), false),
         }
     }
 

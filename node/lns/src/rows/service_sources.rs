@@ -32,6 +32,7 @@ pub enum Origin {
     Site = 4,
     DefaultPolicy = 5,
     UnknownPolicy = 6,
+    Lac = 7,
 }
 
 /// The source of one setting.
@@ -78,7 +79,7 @@ fn encode(Source { setting, origin, policy }: Source) -> ServiceSource {
 }
 
 fn decode(stored: ServiceSource) -> Option<Source> {
-    use Origin::{AccessAccept, Coa, DefaultPolicy, Site, UnknownPolicy, User};
+    use Origin::{AccessAccept, Coa, DefaultPolicy, Lac, Site, UnknownPolicy, User};
     let setting = match stored.setting {
         1 => Setting::RateUp,
         2 => Setting::RateDown,
@@ -87,7 +88,7 @@ fn decode(stored: ServiceSource) -> Option<Source> {
         5 => Setting::Filter(stored.filter),
         _ => return None,
     };
-    let origins = [AccessAccept, Coa, User, Site, DefaultPolicy, UnknownPolicy];
+    let origins = [AccessAccept, Coa, User, Site, DefaultPolicy, UnknownPolicy, Lac];
     let origin = origins.into_iter().find(|origin| *origin as u32 == stored.origin)?;
     Some(Source { setting, origin, policy: stored.policy })
 }

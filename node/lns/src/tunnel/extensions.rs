@@ -82,6 +82,7 @@ impl Tunnel {
         self.change_entry(session, changes.multi_line);
         self.change_entry(session, changes.vrf);
         self.change_entry(session, changes.route_tags);
+        self.change_entry(session, changes.unverified);
     }
 
     fn change_entry<E: Extension>(&mut self, session: SessionId, change: EntryChange<E>) {

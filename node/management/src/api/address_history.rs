@@ -49,4 +49,6 @@ pub struct Tenure {
     pub until_unix_s: Option<u64>,
     /// Name of the session's VRF; empty for the default VRF.
     pub vrf: String,
+    /// Set if the user name is only a claim.
+    pub unverified: Option<super::UnverifiedLogin>,
 }

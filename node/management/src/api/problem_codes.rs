@@ -77,6 +77,8 @@ codes! {
     RecordUnanswered => "record_unanswered", "A RADIUS server group does not acknowledge a particular accounting record.";
     RadiusUnreachable => "radius_unreachable", "A RADIUS server group answers other members, but not the node.";
     RadiusMissing => "radius_missing", "The node's configuration lacks RADIUS servers that the cluster uses.";
+    TestAccountFails => "test_account_fails", "A RADIUS server rejects its test account, or does not answer it.";
+    UnverifiedSessions => "unverified_sessions", "Subscribers are online without authentication, because RADIUS is or was down.";
     FilterMissing => "filter_missing", "The node's configuration lacks a filter that sessions use.";
     MassRedial => "mass_redial", "More calls arrive than can be set up, and wait for their turn.";
     PoolNearlyFull => "pool_nearly_full", "At least 95 % of a pool's addresses or prefixes are in use.";

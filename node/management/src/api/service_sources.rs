@@ -39,6 +39,7 @@ pub enum SettingOrigin {
     DefaultPolicy,
     UnknownPolicy,
     QuotaPolicy,
+    Lac,
     /// Only the policy is known.
     #[default]
     #[serde(other)]

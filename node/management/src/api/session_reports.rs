@@ -234,6 +234,8 @@ pub struct SessionInfo {
     pub diagnosis: Option<Diagnosis>,
     /// Name of the session's VRF; empty for the default VRF.
     pub vrf: String,
+    /// Set if the user name is only a claim.
+    pub unverified: Option<super::UnverifiedLogin>,
 }
 
 /// The kind of a [`SessionInfo`], whose JSON form only implies it. The daemon decodes rows into

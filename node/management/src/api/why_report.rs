@@ -85,6 +85,8 @@ pub struct Subscriber {
     pub cause: String,
     /// Name of the session's VRF; empty for the default VRF.
     pub vrf: String,
+    /// Set if the user name is only a claim.
+    pub unverified: Option<super::UnverifiedLogin>,
 }
 
 /// Live observations of a session from all nodes. Collected only for a `why` query or a lookup of a single session.
@@ -225,6 +227,8 @@ pub struct PastCall {
     pub remedy: String,
     /// Name of the session's VRF; empty for the default VRF.
     pub vrf: String,
+    /// Set if the user name is only a claim.
+    pub unverified: Option<super::UnverifiedLogin>,
 }
 
 /// One message or event in a trace. It contains no secrets.

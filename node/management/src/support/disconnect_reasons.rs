@@ -233,6 +233,13 @@ fn is_quota(why: Why, detail: &[u8]) -> bool {
     why == Why::SessionTimeout && detail.starts_with(QUOTA_USED_UP.as_bytes())
 }
 
+/// The detail of a session timeout that stands for the end of a RADIUS outage.
+pub const OUTAGE_SESSION_ENDED: &str = "ended after a RADIUS outage, so that the subscriber logs in again";
+
+fn is_outage_session_end(why: Why, detail: &[u8]) -> bool {
+    why == Why::SessionTimeout && detail.starts_with(OUTAGE_SESSION_ENDED.as_bytes())
+}
+
 /// The detail of [`Why::CallRefused`] for a call that has waited for admission in vain.
 pub const OVERLOAD_NOT_ADMITTED: &str = "mass redial: more calls arrived than could be set up";
 /// The detail of [`Why::RadiusSilent`] for a login in the queue for a busy server.
@@ -254,6 +261,7 @@ pub fn cause(why: Why, detail: &[u8]) -> String {
         () if is_discarded_radius_reply(why, detail)
             || is_mppe_failure(why, detail)
             || is_overload(why, detail)
+            || is_outage_session_end(why, detail)
             || is_quota(why, detail) =>
         {
             names::escape_for_display(detail)
@@ -296,6 +304,7 @@ pub fn key(why: Why, detail: &[u8]) -> String {
         true => "radius_discarded".to_owned(),
         false if is_mppe_failure(why, detail) => "mppe".to_owned(),
         false if is_quota(why, detail) => "quota".to_owned(),
+        false if is_outage_session_end(why, detail) => "outage_over".to_owned(),
         false if is_overload(why, detail) => "mass_redial".to_owned(),
         false => why.as_str_name().trim_start_matches("WHY_").to_lowercase(),
     }

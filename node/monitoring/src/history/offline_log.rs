@@ -49,6 +49,7 @@ pub fn log_call_end((tunnel, session): SessionIds, record: &CallRecord) {
             %tunnel,
             session = session.get(),
             %user,
+            unverified = record.unverified.as_ref().map(|mark| mark.kind()),
             address,
             %calling,
             %lac,

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use holdfast_aaa::prefixes::prefixes_of_row;
-use holdfast_cluster::records::{Reason, SessionRow, Why};
+use holdfast_cluster::records::{Reason, SessionRow, Unverified, Why};
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_management::support::{AccessLineIds, SearchableCallFields, disconnect_reasons};
 use holdfast_runtime::table::forwarding::{address, route_sync};
@@ -74,6 +74,9 @@ pub struct CallRecord {
     /// Empty for the default VRF.
     #[prost(string, tag = "23")]
     pub vrf: String,
+    /// Set if `user` was only a claim.
+    #[prost(message, optional, boxed, tag = "24")]
+    pub unverified: Option<Box<Unverified>>,
 }
 
 impl CallRecord {

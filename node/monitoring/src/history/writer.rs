@@ -265,6 +265,7 @@ impl HistoryWriter {
         let mut record = CallRecord::of_session(&over.row, reason, over.table_ms, over.elapsed_ms);
         record.over_ms = event_time_ms(over.unix_s);
         record.vrf.clone_from(&over.vrf);
+        record.unverified.clone_from(&over.unverified);
         if let Some((lac, host_name)) = &over.lac {
             record = record.by(*lac, host_name);
         }

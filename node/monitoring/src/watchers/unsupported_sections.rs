@@ -37,6 +37,11 @@ pub fn warn(common: &RuntimeHandles, config: &Config) {
     if version < holdfast_cluster::limits::VRFS_FROM && !config.vrfs.is_empty() {
         tracing::warn!(target: LOG_TARGET, "logins to a VRF are rejected until the upgrade is finalized; run \"holdfast cluster finalize\"");
     }
+    if version < holdfast_cluster::limits::UNVERIFIED_FROM
+        && config.lacs.iter().any(|lac| lac.unverified.pool.is_some())
+    {
+        tracing::warn!(target: LOG_TARGET, "failed logins get no unverified session until the upgrade is finalized; run \"holdfast cluster finalize\"");
+    }
     let (sections, until) = unsupported_sections(config, version);
     if common.members.is_some() && !sections.is_empty() {
         tracing::warn!(

@@ -405,6 +405,8 @@ async fn find_sessions(
     end: bool,
 ) -> Vec<MatchedSession> {
     let directory = shared.directory.clone();
+    // What is meant for a user must not reach a line that only claims the name, nor fail because of such lines.
+    let may_be_unverified = end && (wanted.is_exact() || wanted.has_network());
     let spellings = wanted.realm_variants(shared.engine.subscribers.users.load().same_user());
     let search = move || {
         let candidates = spellings.iter().flat_map(|wanted| match (wanted.ids(), wanted.address()) {
@@ -415,6 +417,7 @@ async fn find_sessions(
             (None, None) => directory.named(&wanted.names()),
         });
         let mut seen = HashSet::new();
+        let candidates = candidates.filter(|ids| may_be_unverified || !directory.unverified().contains(*ids));
         let found = candidates.filter_map(|ids| {
             let row = directory.session(ids.0, ids.1)?.row;
             let fits = (end || row.is_open()) && spellings.iter().any(|wanted| wanted.fits(ids.0, &row));

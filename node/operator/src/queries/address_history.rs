@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
-use holdfast_management::api::{HolderReport, Tenure};
+use holdfast_management::api::{HolderReport, Tenure, UnverifiedLogin};
 use holdfast_management::support::RealmFilter;
 use holdfast_management::support::stored_vrf_name;
 use holdfast_monitoring::history::{CallRecord, HistoryReader};
@@ -42,6 +42,7 @@ pub fn find(
         let mut record = CallRecord::of_session(&row, None, published.table_ms(), published.elapsed_ms());
         record.over_ms = now.as_millis() as u64;
         record.vrf = shared.directory.vrfs().name(ids);
+        record.unverified = shared.directory.extension(ids).map(Box::new);
         if search.network(&record).is_some() && is_visible(&record) && is_in_vrf(&record) {
             record.lac = shared.directory.tunnel(tunnel).map_or_else(Vec::new, |lac| lac.host_name.to_vec());
             search.add(&record, true);
@@ -98,6 +99,7 @@ fn holding_period(record: &CallRecord, network: IpNet, is_online: bool) -> Tenur
         user: names::text(&record.user),
         site: record.site.clone(),
         vrf: record.vrf.clone(),
+        unverified: record.unverified.as_deref().map(UnverifiedLogin::of),
         calling_number: names::text(&record.calling_number),
         circuit_id: names::text(&record.circuit_id),
         remote_id: names::text(&record.remote_id),

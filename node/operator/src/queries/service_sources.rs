@@ -88,6 +88,7 @@ impl Evidence<'_> {
             Origin::AccessAccept => SettingOrigin::AccessAccept,
             Origin::Coa => SettingOrigin::Coa,
             Origin::User => SettingOrigin::User,
+            Origin::Lac => SettingOrigin::Lac,
             Origin::Site => SettingOrigin::Site,
             Origin::DefaultPolicy => SettingOrigin::DefaultPolicy,
             Origin::UnknownPolicy => SettingOrigin::UnknownPolicy,

@@ -12,7 +12,7 @@ use holdfast_lns::line_percent_and_overhead::LineRatePolicy;
 use holdfast_lns::rows::session_kind::SessionKind;
 use holdfast_lns::rows::{grant_row, mppe};
 use holdfast_lns::{access_line, rows};
-use holdfast_management::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo};
+use holdfast_management::api::{AggregateUse, LineLimit, SessionAggregate, SessionInfo, UnverifiedLogin};
 use holdfast_management::support::AccessLineIds;
 use holdfast_monitoring::watchers::path_mtu_poll_and_warning;
 use holdfast_ppp::Ncp;
@@ -70,6 +70,7 @@ pub fn build(
         routes: routes.map(|net| net.to_string()).collect(),
         site: SessionKind::of(row).site_name().to_owned(),
         vrf: shared.directory.vrfs().name(ids),
+        unverified: shared.directory.extension(ids).as_ref().map(UnverifiedLogin::of),
         diagnosis: None,
         policy: service.policy,
         rate_up_bits_per_second: ip_rate(limits.up, service.rate_up),

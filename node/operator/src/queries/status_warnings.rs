@@ -4,6 +4,7 @@
 mod lac_loss;
 mod pool_nearly_full;
 mod unanswered_records;
+mod unverified;
 pub(crate) mod vrfs_down;
 
 use std::collections::BTreeMap;
@@ -64,11 +65,12 @@ pub fn node_conditions(shared: &NodeHandles, process: &ProcessState) -> (Vec<Str
         subscribers: Some(redial.backlog.total().into()),
         ..Code::MassRedial.with(redial.to_string())
     });
-    let texts = all.iter().chain(&redial).chain(&outages).map(|cond| cond.text.clone()).collect();
+    let of_cluster = Vec::from_iter(redial.into_iter().chain(unverified::outage_sessions(shared)));
+    let texts = all.iter().chain(&of_cluster).chain(&outages).map(|cond| cond.text.clone()).collect();
     all.extend(shared.members.iter().flat_map(|members| status::certificate_conditions(&config, members)));
     all.iter_mut().for_each(|cond| cond.node = config.node.id.get());
     all.extend(pool_conditions(shared));
-    all.extend(redial);
+    all.extend(of_cluster);
     process.onsets.stamp(ProblemScope::Node, &mut all);
     all.extend(radius_conditions(shared, process));
     all.extend(outages);
@@ -143,6 +145,7 @@ fn warnings(shared: &NodeHandles, process: &ProcessState) -> Vec<Condition> {
         .chain(shared.members.as_ref().and_then(|members| promotion::advice(node, members)))
         .chain(hold_down::condition(shared))
         .chain(process.checkpoint.missing_reports())
+        .chain(unverified::test_accounts(shared))
         .chain(unanswered_records::conditions(shared))
         .chain(each(Code::Ipsec, ipsec::warnings(shared)))
         .chain(when(Code::NoIpTransport, process.over_ip.warning(&shared.engine.config.load())))

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
-use holdfast_management::api::Subscriber;
+use holdfast_cluster::records::Unverified;
+use holdfast_management::api::{Subscriber, UnverifiedLogin};
 use holdfast_management::support::{AccessLineIds, SearchableCallFields, SubscriberKey};
 use holdfast_monitoring::history::CallRecord;
 use holdfast_telemetry::names;
@@ -12,13 +13,14 @@ use holdfast_telemetry::names;
 pub(crate) enum MatchedCall<'a> {
     Online(SearchableCallFields<'a>),
     Connecting(SearchableCallFields<'a>),
+    Unverified(SearchableCallFields<'a>, Unverified),
     Past(&'a CallRecord),
 }
 
 impl MatchedCall<'_> {
     fn identity(&self) -> SearchableCallFields<'_> {
         match self {
-            Self::Online(identity) | Self::Connecting(identity) => *identity,
+            Self::Online(identity) | Self::Connecting(identity) | Self::Unverified(identity, _) => *identity,
             Self::Past(record) => record.identity(),
         }
     }
@@ -27,7 +29,7 @@ impl MatchedCall<'_> {
     fn sort_key(&self) -> (u8, Reverse<u64>) {
         match self {
             Self::Online(_) => (0, Reverse(0)),
-            Self::Connecting(_) => (1, Reverse(0)),
+            Self::Unverified(..) | Self::Connecting(_) => (1, Reverse(0)),
             Self::Past(record) => (2, Reverse(record.over_ms)),
         }
     }
@@ -35,11 +37,16 @@ impl MatchedCall<'_> {
     fn subscriber(&self) -> Subscriber {
         let SearchableCallFields { user, site, line, vrf, .. } = self.identity();
         let (state, past) = match self {
-            Self::Online(_) => ("online", None),
+            Self::Online(_) | Self::Unverified(..) => ("online", None),
             Self::Connecting(_) => ("connecting", None),
             Self::Past(record) => ("offline", Some(record)),
         };
+        let unverified = match self {
+            Self::Unverified(_, mark) => Some(mark),
+            _ => past.and_then(|record| record.unverified.as_deref()),
+        };
         Subscriber {
+            unverified: unverified.map(UnverifiedLogin::of),
             user: names::text(user),
             site: site.to_owned(),
             vrf: vrf.to_owned(),

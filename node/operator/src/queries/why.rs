@@ -15,7 +15,7 @@ use holdfast_lns::rows::ethernet::display_name;
 use holdfast_lns::rows::session_kind::is_connecting;
 use holdfast_management::api::{
     ApiError, ErrorCode, EthernetInfo, HolderReport, PastCall, SessionInfo, SiteInfo, TunnelOrSessionId,
-    WhyReport,
+    UnverifiedLogin, WhyReport,
 };
 use holdfast_management::support::{
     AccessLineIds, MatchQuality, RealmFilter, SearchableCallFields, SubscriberQuery, disconnect_reasons,
@@ -140,7 +140,11 @@ fn search_locally(
     let vrfs = Vec::from_iter(found.iter().map(|(ids, _)| shared.directory.vrfs().name(*ids)));
     let current = found.iter().zip(&vrfs).map(|((ids, row), vrf)| {
         let call = SearchableCallFields { vrf, ..search::identity(*ids, row, names) };
-        if is_connecting(row) { MatchedCall::Connecting(call) } else { MatchedCall::Online(call) }
+        match shared.directory.extension(*ids) {
+            _ if is_connecting(row) => MatchedCall::Connecting(call),
+            Some(mark) => MatchedCall::Unverified(call, mark),
+            None => MatchedCall::Online(call),
+        }
     });
     let calls = current.chain(past.subscribers.values().map(MatchedCall::Past));
     let (subscribers, subscribers_total) = subscriber_grouping::group_calls(calls.collect(), SHOWN);
@@ -334,6 +338,7 @@ pub(crate) fn past_call(record: &CallRecord) -> PastCall {
     let [link_prefix, delegated_prefix] = record.prefixes().map(|net| net.map(|net| net.to_string()));
     PastCall {
         vrf: record.vrf.clone(),
+        unverified: record.unverified.as_deref().map(UnverifiedLogin::of),
         over_unix_s: record.over_ms / 1_000,
         lasted_seconds: record.lasted_ms / 1_000,
         online_seconds: record.was_online().then_some(record.online_ms / 1_000),

@@ -96,6 +96,8 @@ pub enum SessionCommand {
     Change(Box<SessionSettingsChange>),
     /// End or throttle the session if its quota is used up.
     EnforceQuota,
+    /// End the session if it was admitted during an outage of RADIUS.
+    EndOutageSession,
     /// Whether the Accounting Stop of the subscriber's earlier session still waits for delivery.
     EarlierStop {
         /// Identifies the login attempt that sent the query.

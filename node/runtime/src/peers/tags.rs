@@ -87,6 +87,8 @@ messages! {
         Discarded = 0xc7;
         /// The calls that wait on a member, and its login rate. They expire, whatever becomes of the member.
         MassRedial = 0xc6;
+        /// The RADIUS groups that do not answer a member. They expire, whatever becomes of the member.
+        SilentRadius = 0xc5;
     }
     others {
         /// They stay like `Topic::Settings`.

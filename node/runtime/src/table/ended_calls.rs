@@ -53,6 +53,8 @@ pub struct EndedCall {
     pub table_ms: u64,
     /// The name of the session's VRF, which is empty for the default VRF.
     pub vrf: String,
+    /// Set if the user name was only a claim.
+    pub unverified: Option<Box<holdfast_cluster::records::Unverified>>,
     /// The same time on the replicated clock that also counts such outages.
     pub elapsed_ms: u64,
     /// The Unix time of the removal.

@@ -413,6 +413,7 @@ impl TableEngine {
         let lac = self.forwarding.directory().tunnel(tunnel);
         let over = EndedCall {
             vrf: list.get().map(|vrf: Vrf| vrf.name).unwrap_or_default(),
+            unverified: list.get().map(Box::new),
             tunnel,
             lac: lac.map(|lac| (lac.peer, lac.host_name)),
             row: self.forwarding.directory().netmasks().effective(row),

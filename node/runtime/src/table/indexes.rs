@@ -13,5 +13,6 @@ pub mod session_counts;
 pub mod shared_network_detection;
 pub(super) mod tunnel_ids;
 pub mod undecodable;
+pub mod unverified;
 pub(super) mod users;
 pub mod vrfs;

@@ -51,6 +51,7 @@ pub fn check_pseudowire(session: &SessionInfo) -> Vec<DiagnosisFinding> {
 pub fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
     let diagnosis = session.diagnosis.clone().unwrap_or_default();
     let mut findings = check_tunnels(session, &diagnosis);
+    findings.extend(unverified(session));
     findings.extend(super::quota::used_up(session));
     findings.extend(check_filters(session, &diagnosis));
     findings.extend(at_rate_limit(session, &diagnosis));
@@ -82,6 +83,25 @@ pub fn check_session(session: &SessionInfo) -> Vec<DiagnosisFinding> {
         )),
     }
     findings
+}
+
+fn unverified(session: &SessionInfo) -> Option<DiagnosisFinding> {
+    let (login, policy) = (session.unverified.as_ref()?, &session.policy);
+    let (fault, remedy) = match login.kind.as_str() {
+        "outage" => (
+            PROVIDER,
+            "Leave the CPE on. It gets its usual service, after one short disconnect, when RADIUS is stable.",
+        ),
+        _ => (
+            ACCOUNT,
+            "Check the account, and the user name and password in the CPE. Then disconnect the session.",
+        ),
+    };
+    let text = format!(
+        "The session is unverified and has the policy {policy}, because its login failed: {}.",
+        login.cause
+    );
+    Some(DiagnosisFinding::fault(text, fault, remedy))
 }
 
 fn unserved(Unserved { node, undecodable }: &Unserved) -> DiagnosisFinding {

@@ -38,6 +38,7 @@ fn text(SettingSource { origin, policy }: &SettingSource) -> String {
         SettingOrigin::AccessAccept => "the RADIUS Access-Accept",
         SettingOrigin::Coa => "a RADIUS CoA-Request",
         SettingOrigin::User => "the [[user]] section",
+        SettingOrigin::Lac => "the [[lac]] section",
         SettingOrigin::Site => "the [[site]] section",
         SettingOrigin::Pseudowire => "the [[pseudowire]] section",
         SettingOrigin::DefaultPolicy => "[aaa] default_policy",

@@ -244,6 +244,8 @@ counters! {
         "Failed kernel queries for the routes to the LACs; the previous result stays in effect.";
     RenewalsHeld => "sessions_renegotiations_held_total",
         "Configure-Requests on open links that were ignored because the subscriber renegotiated too often.";
+    UnverifiedLogins => "unverified_logins_total",
+        "Logins that got an unverified session, because RADIUS was down or they were rejected.";
     VrfLoginsRejected => "vrf_logins_rejected_total",
         "Logins that were rejected because their VRF is ambiguous, not allowed, or not usable before the finalization.";
     RouteTagsIgnored => "route_tags_ignored_total",

@@ -62,6 +62,10 @@ limits! {
         "Sessions per [[lac]] section, if the section sets a limit.";
     UserSessions => "user_max_sessions", "sessions",
         "Sessions per user, if the user has a limit; further logins are rejected.";
+    UnverifiedSessions => "max_unverified", "sessions",
+        "Unverified sessions in the cluster; further failed logins get no session.";
+    RejectedSessions => "max_rejected", "sessions",
+        "Unverified sessions from rejected logins; further rejected logins get no session.";
     LinesPerAddress => "lines_per_address", "sessions",
         "Lines of one customer that share an address or prefix; further logins are rejected.";
     SharedNetworks => "shared_networks", "networks",

@@ -38,7 +38,7 @@ fn cluster_forms_grows_and_shrinks_with_its_configuration() {
     let _first = cluster.start(1);
     cluster.until("the node reports which members it waits for", || {
         let stderr = text(&cluster.cluster(1, &["status"]).stderr);
-        stderr.contains("requires all members to be running: node 2, node 3 is missing")
+        stderr.contains("requires all members to be running: node 2, node 3 are missing")
     });
     let _others = [cluster.start(2), cluster.start(3)];
     until_members(&cluster, 1, &[1, 2, 3]);

@@ -328,6 +328,7 @@ fn past_calls(report: &WhyReport, clock: LocalTimeFormatter) -> Markup {
             html! { span.nowrap { (clock.at(call.over_unix_s)) } },
             value_or_dash(call.online_seconds, human::duration),
             html! {
+                @if call.unverified.is_some() { "Unverified name. " }
                 (sentence(&call.cause))
                 @if calls.len() > 1 { " " span.quiet { (calls.len()) " times in a row." } }
                 @if let Some(event) = outage { " " a href=(timeline::url_of(event)) { "Show the " (outage_noun(event)) } }

@@ -78,16 +78,17 @@ pub async fn page(
 /// Renders the table of matching subscribers, with a heading.
 pub fn subscribers(report: &WhyReport, searched: &str, clock: LocalTimeFormatter) -> Markup {
     let row = |it: &Subscriber| {
-        let tone = match it.state.as_str() {
+        let state = if it.state == "online" && it.unverified.is_some() { "unverified" } else { &it.state };
+        let tone = match state {
             "online" => StatusColour::Good,
-            "connecting" => StatusColour::Doubtful,
+            "connecting" | "unverified" => StatusColour::Doubtful,
             _ => StatusColour::Bad,
         };
         let last = it.over_unix_s.map(|over| format!("{}: {}", clock.at(over), sentence(&it.cause)));
         let line = first_non_empty(&[&it.circuit_id, &it.remote_id]);
         [
             link(&url_of(it, searched), name(it)),
-            tone.badge(&it.state),
+            tone.badge(state),
             text(&it.calling_number),
             text(line),
             text(&last.unwrap_or_default()),

@@ -5,6 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_host::command::run;
@@ -13,6 +14,7 @@ use holdfast_host::{Error, Result};
 use holdfast_lab::cleanup;
 use holdfast_lab::freeradius::{ConfigEdit, FreeRadius, SECRET};
 use holdfast_lab::mariadb::MariaDb;
+use holdfast_lab::namespace::Namespace;
 use holdfast_lab::node_config::{NodeUnderTest, Settings};
 use holdfast_management::api::StatusReport;
 
@@ -33,10 +35,12 @@ pub(super) struct Setup {
     /// The number of addresses in [`SQL_POOL`].
     pub addresses: u8,
     pub radius: &'static [ConfigEdit<'static>],
+    pub has_real_client: bool,
 }
 
 impl Setup {
-    pub const STANDALONE: Self = Self { nodes: 1, config: "", addresses: 100, radius: &[] };
+    pub const STANDALONE: Self =
+        Self { nodes: 1, config: "", addresses: 100, radius: &[], has_real_client: false };
     pub const CLUSTER: Self = Self { nodes: 3, ..Self::STANDALONE };
 }
 
@@ -54,11 +58,14 @@ pub(super) struct Isp {
     pub carriers: Vec<Carrier>,
     pub radius: FreeRadius,
     pub database: MariaDb,
+    pub namespace: Arc<Namespace>,
     _certificates: tempfile::TempDir,
 }
 
 impl Isp {
-    pub fn start(program: &Path, setup: &Setup) -> Result<Self> {
+    pub fn start(program: &Path, setup: &Setup, namespace: Arc<Namespace>) -> Result<Self> {
+        // The L2TP addresses, which a guest could not reach in 127.0.0.0/8.
+        namespace.ip("addr add 10.10.1.1/24 dev lo")?;
         let database = MariaDb::create()?;
         let radius = FreeRadius::start_with_mariadb(&database, setup.radius)?;
         database.query(&format!(
@@ -68,7 +75,8 @@ impl Isp {
         ))?;
         let certificates = cleanup::temporary_dir("holdfast-sql-").map_err(Error::unmet)?;
         let nodes = start_nodes(program, setup, &certificates.path().join("pki"))?;
-        let mut isp = Self { nodes, carriers: Vec::new(), radius, database, _certificates: certificates };
+        let mut isp =
+            Self { nodes, carriers: Vec::new(), radius, database, namespace, _certificates: certificates };
         isp.until("an Accounting-On", true, |isp| Ok(!isp.radius.accounting().is_empty()))?;
         for node in 0..isp.nodes.len() {
             if setup.nodes > 1 {
@@ -194,7 +202,7 @@ fn start_nodes(program: &Path, setup: &Setup, pki: &Path) -> Result<Vec<NodeUnde
              [aaa]\nnas_ip_address = \"127.0.0.1\"\n{}",
             setup.config
         );
-        let listen = Some(SocketAddr::from(([127, 0, 1, id], 1701)));
+        let listen = Some(SocketAddr::from(([10, 10, 1, id], 1701)));
         let settings = Settings {
             shards: 1,
             id: id.into(),

@@ -29,6 +29,8 @@ pub(super) enum OutstandingPacketKind {
     /// `LoginCheck` is an Access-Request with the same purpose.
     StatusCheck,
     LoginCheck,
+    /// A login of the [test account](super::test_logins).
+    TestLogin,
 }
 
 /// A sent packet that awaits its reply.
@@ -70,8 +72,8 @@ pub(super) struct Endpoint {
     pub(super) health: Health,
     pub(super) counts: ServerCounters,
     pub(super) open: BTreeMap<SocketAndIdentifier, OutstandingPacket>,
-    /// The Request Authenticators of the packets that have left `open`, oldest first.
-    pub(super) ended: VecDeque<(SocketAndIdentifier, [u8; 16])>,
+    /// The packets that have left `open`, oldest first.
+    pub(super) ended: VecDeque<(SocketAndIdentifier, OutstandingPacket)>,
     slots: IdentifierPool,
     /// The highest number of an answered attempt, and when the last attempt was answered.
     progress: Option<(u64, Duration)>,
@@ -91,6 +93,8 @@ pub(super) struct Endpoint {
     pub(super) watchdog_at: Option<Duration>,
     /// The unanswered reachability checks ([`super::reachability_checks`]), oldest first.
     pub(super) checks: VecDeque<SocketAndIdentifier>,
+    /// `None` for a server without a test account.
+    pub(super) tests: Option<super::test_logins::TestSeries>,
     pub(super) window: CongestionWindow,
     /// Tokens of the requests that are queued until the server has capacity.
     pub(super) waiting: FairQueue,
@@ -118,6 +122,7 @@ impl Endpoint {
             ping: None,
             watchdog_at: None,
             checks: VecDeque::new(),
+            tests: None,
             window: CongestionWindow::default(),
             waiting: FairQueue::default(),
             sent: 0,
@@ -164,7 +169,7 @@ impl Endpoint {
             if self.ended.len() == ENDED_PACKETS_MAX {
                 self.ended.pop_front();
             }
-            self.ended.push_back((slot, open.authenticator));
+            self.ended.push_back((slot, open));
             self.slots.release(slot);
         }
     }
@@ -185,7 +190,8 @@ impl Endpoint {
             OutstandingPacketKind::Exchange(token) => Some(token),
             OutstandingPacketKind::Probe
             | OutstandingPacketKind::StatusCheck
-            | OutstandingPacketKind::LoginCheck => None,
+            | OutstandingPacketKind::LoginCheck
+            | OutstandingPacketKind::TestLogin => None,
         }
     }
 

@@ -12,7 +12,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::dead_server_detection::{Event, Health};
-use super::endpoint::{EndpointId, OutstandingPacket, OutstandingPacketKind};
+use super::endpoint::{Endpoint, EndpointId, OutstandingPacket, OutstandingPacketKind};
+use super::identifiers::SocketAndIdentifier;
 use super::{AuthOrAccounting, Client, EndpointSettings, Output, Random};
 use crate::radius::request::RequestContent;
 
@@ -175,21 +176,33 @@ impl Client {
             return;
         };
         endpoint.trim_checks(OPEN_CHECKS - 1);
-        let Some(slot) = endpoint.take_slot() else { return };
         let content = match by {
             OutstandingPacketKind::LoginCheck => RequestContent::login_check(&self.nas, random()),
             _ => RequestContent::status(&self.nas),
         };
-        let Ok((octets, authenticator)) =
-            content.encode(slot.id, endpoint.settings.secret.expose(), random())
-        else {
-            return endpoint.free_unused_slot(slot);
-        };
+        if let Some((endpoint, slot)) = self.send_once(now, random, id, by, &content) {
+            endpoint.checks.push_back(slot);
+        }
+    }
+
+    /// Sends a packet that bypasses the queue and the window, and is not retransmitted.
+    pub(super) fn send_once(
+        &mut self,
+        now: Duration,
+        random: Random<'_>,
+        id: EndpointId,
+        by: OutstandingPacketKind,
+        content: &RequestContent,
+    ) -> Option<(&mut Endpoint, SocketAndIdentifier)> {
+        let endpoint = self.endpoints.get_mut(&id)?;
+        let slot = endpoint.take_slot()?;
+        let encoded = content.encode(slot.id, endpoint.settings.secret.expose(), random());
+        let (octets, authenticator) = encoded.inspect_err(|_| endpoint.free_unused_slot(slot)).ok()?;
         endpoint.open.insert(slot, OutstandingPacket { by, authenticator, sent_at: now });
-        endpoint.checks.push_back(slot);
         endpoint.counts.probes += 1;
         self.outputs.push_back(Output::Send { endpoint: id, socket: slot.socket, octets: octets.into() });
         self.start_watchdog(now, id);
+        Some((self.endpoints.get_mut(&id)?, slot))
     }
 
     pub(super) fn on_check_reply(&mut self, now: Duration, id: EndpointId, by: OutstandingPacketKind) {

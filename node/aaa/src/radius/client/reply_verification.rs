@@ -19,12 +19,14 @@ impl Endpoint {
     ) -> Result<Option<(SocketAndIdentifier, OutstandingPacket, Packet<'a>)>, VerifyError> {
         let slot = SocketAndIdentifier { socket, id: octets.get(1).copied().unwrap_or_default() };
         let Some(open) = self.open.get(&slot).copied() else {
+            if self.tests.is_some() {
+                self.note_late_reply(now, slot, octets);
+            }
             self.counts.unknown += 1;
             return Ok(None);
         };
         let probe = open.by == OutstandingPacketKind::Probe;
-        let is_check =
-            matches!(open.by, OutstandingPacketKind::StatusCheck | OutstandingPacketKind::LoginCheck);
+        let is_check = !probe && !matches!(open.by, OutstandingPacketKind::Exchange(_));
         let required = match self.settings.message_authenticator {
             // Accounting packets are signed by their authenticator, and the reply to a probe grants no
             // access.
@@ -34,7 +36,7 @@ impl Endpoint {
             Requirement::No => false,
         };
         let verified = verify_reply(octets, self.settings.secret.expose(), &open.authenticator, required);
-        if verified.is_err() && self.is_late_reply(slot, &open, octets) {
+        if verified.is_err() && self.note_late_reply(now, slot, octets) {
             self.counts.unknown += 1;
             return Ok(None);
         }
@@ -45,6 +47,7 @@ impl Endpoint {
             }
         });
         let packet = verified.inspect_err(|_| self.counts.unverified += 1)?;
+        self.tests.iter_mut().for_each(|tests| tests.on_reply(now, &open, packet.code()));
         if is_check {
             return Ok(Some((slot, open, packet)));
         }
@@ -62,10 +65,20 @@ impl Endpoint {
         Ok(Some((slot, open, packet)))
     }
 
-    /// Whether a reply belongs to an earlier packet with the same identifier. It must not suggest a wrong secret.
-    fn is_late_reply(&self, slot: SocketAndIdentifier, open: &OutstandingPacket, octets: &[u8]) -> bool {
-        let mut earlier = self.ended.iter().filter(|(of, sent)| *of == slot && *sent != open.authenticator);
-        earlier.any(|(_, sent)| verify_reply(octets, self.settings.secret.expose(), sent, false).is_ok())
+    /// Returns whether a reply belongs to an earlier packet with the same identifier. It must suggest neither a wrong
+    /// secret nor an outage.
+    fn note_late_reply(&mut self, now: Duration, slot: SocketAndIdentifier, octets: &[u8]) -> bool {
+        let (current, secret) =
+            (self.open.get(&slot).map(|it| it.authenticator), self.settings.secret.expose());
+        let mut earlier =
+            self.ended.iter().filter(|(of, sent)| *of == slot && Some(sent.authenticator) != current);
+        let found = earlier.find_map(|(_, sent)| {
+            Some((sent, verify_reply(octets, secret, &sent.authenticator, false).ok()?))
+        });
+        if let (Some(tests), Some((sent, reply))) = (&mut self.tests, &found) {
+            tests.on_reply(now, sent, reply.code());
+        }
+        found.is_some()
     }
 }
 

@@ -13,6 +13,7 @@ use crate::radius::{Builder, Code, Packet, verify_request};
 mod ignored_records;
 mod login_storm;
 mod shared_server;
+mod test_logins;
 mod tls_connections;
 
 const SECRET: &[u8] = b"s3cret";

@@ -83,7 +83,11 @@ pub fn grant(
         end_pending(shared, displaced.session);
     }
     let inherits = reused_networks(shared, space.id(), &granted.user, address, prefixes);
-    shared.metrics.count(Counter::AuthAccepted);
+    shared.metrics.count(if granted.unverified.is_some() {
+        Counter::UnverifiedLogins
+    } else {
+        Counter::AuthAccepted
+    });
     let dns = if granted.dns.is_empty() { space.dns() } else { &granted.dns };
     let dns = [dns.first().copied(), dns.get(1).copied()];
     if granted.dns6.is_empty() {
@@ -128,7 +132,8 @@ fn apply_policies(
     span: &impl Fn() -> EnteredSpan,
 ) -> Result<(), LoginDenial> {
     let count = |unknown: &str| super::ignored_attribute_log::count_unknown_name(shared, unknown);
-    super::extensions::complete(shared, granted, Origin::User);
+    let origin = if granted.unverified.is_some() { Origin::Lac } else { Origin::User };
+    super::extensions::complete(shared, granted, origin);
     let completed = shared.subscribers.policies.load().complete_login(granted);
     let unknown = completed.map_err(|unknown| {
         count(&unknown.0);

@@ -31,7 +31,7 @@ pub fn admit(
         LoginDenial::new("No address available", Why::Misconfigured, error.to_string())
     })?;
     match space.config.login.duplicate_of(&profile.user) {
-        _ if profile.line.granted.is_some() => Ok(None),
+        _ if profile.line.granted.is_some() || profile.unverified.is_some() => Ok(None),
         Duplicate::Allow => Ok(None),
         Duplicate::Replace => {
             let users = shared.subscribers.users.load();

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   credentials --> line redials too often? wait --> earlier session on this line? probe it
-//!               --> Stop pending? wait --> local users or RADIUS --> decision
+//!               --> Stop pending? wait --> local users or RADIUS --> failed? unverified session --> decision
 //! ```
 //!
 //! Each login has a random number. A timer or an answer with another number belongs to an earlier login or core, and is
@@ -20,11 +20,13 @@ use holdfast_lns::tunnel::SessionRequest;
 use holdfast_management::support::disconnect_reasons::OVERLOAD_AT_RADIUS;
 use holdfast_ppp::AuthRequest;
 use holdfast_runtime::messages::{AccessRequestResult, SessionCommand};
+use holdfast_runtime::radius_sockets::{RadiusFailure, RadiusOutcome};
 use holdfast_runtime::table::ended_calls::HistoryEvent;
 use holdfast_telemetry::logging::EscapedText;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_telemetry::throttled;
 
+use super::unverified::{Candidate, HeldReject, TEST_POLL_INTERVAL};
 use super::{SessionEngine, SessionInput};
 use crate::engine::context::StuckSetupCheck;
 use crate::engine::login::stale_session_and_stop_wait::{
@@ -62,7 +64,9 @@ enum LoginState {
         waited: Duration,
         /// The RADIUS client gives up the request once this is dropped.
         _wanted: Arc<()>,
+        candidate: Option<Candidate>,
     },
+    Rejected(Box<HeldReject>),
 }
 
 impl SessionEngine {
@@ -83,7 +87,10 @@ impl SessionEngine {
             });
         }
         let state = self.login.as_ref().map(|login| &login.state);
-        Some(self.core()?.progress(matches!(state, Some(LoginState::AtRadius { .. }))))
+        Some(
+            self.core()?
+                .progress(matches!(state, Some(LoginState::AtRadius { .. } | LoginState::Rejected(_)))),
+        )
     }
 
     pub(super) fn authenticate(&mut self, serial: u32, request: Box<AuthRequest>) {
@@ -94,9 +101,7 @@ impl SessionEngine {
             }
             Some(SessionKind::Terminated | SessionKind::Ethernet | SessionKind::Switched(_)) | None => {}
         }
-        if let Some(before) = self.earlier_login()
-            && let Err(denial) = renegotiation::check_user(&self.shard.shared, before, &request.name)
-        {
+        if let Err(denial) = self.check_repeated_login(&request) {
             self.login = None;
             return self.apply_decision(serial, Err(denial));
         }
@@ -121,6 +126,16 @@ impl SessionEngine {
                 let next = settling.poll();
                 self.continue_earlier_check((number, serial), request, settling, next);
             }
+            LoginState::Rejected(held) => match self.decide_held_reject(&held) {
+                Some(decision) => self.apply_decision(serial, decision),
+                None => self.wait((number, serial), LoginState::Rejected(held), TEST_POLL_INTERVAL),
+            },
+            LoginState::AtRadius { candidate: Some(candidate), .. } if self.stops_waiting(&candidate) => {
+                let answer = RadiusOutcome::None(RadiusFailure::Silence);
+                let answered =
+                    AccessRequestResult { question: number, request: candidate.request.clone(), answer };
+                self.decide_by_answer(serial, &answered, Some(candidate));
+            }
             state @ LoginState::AtRadius { .. } => {
                 self.store_login((number, serial), state);
                 // A slow realm must not fill the window.
@@ -134,6 +149,7 @@ impl SessionEngine {
         if let Some(login) = self.take_login(number)
             && let LoginState::Settling(request, mut settling) = login.state
         {
+            self.is_earlier_stop_pending = is_pending;
             let next = settling.handle_stop(is_pending);
             self.continue_earlier_check((number, login.serial), request, settling, next);
         }
@@ -176,10 +192,20 @@ impl SessionEngine {
     }
 
     pub(super) fn on_radius_answer(&mut self, answered: &AccessRequestResult) {
-        let Some(login) = self.take_login(answered.question) else {
-            return;
-        };
-        self.shard.set_setup_check(self.ids(), StuckSetupCheck::Radius(login.number), None);
+        if let Some(login) = self.take_login(answered.question)
+            && let LoginState::AtRadius { candidate, .. } = login.state
+        {
+            self.decide_by_answer(login.serial, answered, candidate);
+        }
+    }
+
+    fn decide_by_answer(
+        &mut self,
+        serial: u32,
+        answered: &AccessRequestResult,
+        candidate: Option<Candidate>,
+    ) {
+        self.shard.set_setup_check(self.ids(), StuckSetupCheck::Radius(answered.question), None);
         if self.core().is_some_and(Session::is_radius_overdue) {
             self.run(|core, _| core.set_radius_overdue(None));
         }
@@ -196,7 +222,19 @@ impl SessionEngine {
                 if let Some(core) = self.core().filter(|core| core.latest_ppp().is_none()) {
                     failed_logins::note_answer(&self.shard, self.ids(), core.row(), answered);
                 }
-                self.apply_decision(login.serial, decision)
+                match (decision, candidate) {
+                    (Err(denial), Some(candidate)) => {
+                        match self.hold_reject(&candidate, &denial, &answered.answer) {
+                            Some(held) => self.wait(
+                                (answered.question, serial),
+                                LoginState::Rejected(held),
+                                TEST_POLL_INTERVAL,
+                            ),
+                            None => self.deny_or_admit(serial, &candidate, denial),
+                        }
+                    }
+                    (decision, _) => self.apply_decision(serial, decision),
+                }
             }
         }
     }
@@ -326,27 +364,40 @@ impl SessionEngine {
     }
 
     fn check_credentials(&mut self, (number, serial): (u64, u32), request: Box<AuthRequest>) {
+        let candidate = self.candidate(&request);
         let Some(core) = self.core().filter(|_| self.shard.has_session(self.ids())) else {
             return;
         };
         let wanted = Arc::new(());
         let login = (number, Arc::downgrade(&wanted));
         match authentication::begin(&self.shard, self.ids(), login, core.row(), request, || self.span()) {
+            Some(Err(denial)) if let Some(candidate) = &candidate => {
+                self.deny_or_admit(serial, candidate, denial)
+            }
             Some(decision) => self.apply_decision(serial, decision),
             None => {
                 self.trace(|| SessionEvent::Words("waiting for RADIUS".to_owned()));
-                let state = LoginState::AtRadius { waited: Duration::ZERO, _wanted: wanted };
+                let state = LoginState::AtRadius { waited: Duration::ZERO, _wanted: wanted, candidate };
                 self.wait_for_radius((number, serial), state);
             }
         }
     }
 
+    /// An unverified call gets no second login, which would be a faster way to guess passwords.
+    fn check_repeated_login(&self, request: &AuthRequest) -> Result<(), LoginDenial> {
+        let shared = &self.shard.shared;
+        if shared.directory.unverified().contains(self.ids()) {
+            return Err(renegotiation::denial(shared, "after an unverified login"));
+        }
+        self.earlier_login().map_or(Ok(()), |before| renegotiation::check_user(shared, before, &request.name))
+    }
+
     /// The state of the call's last login, if the call has been online.
-    fn earlier_login(&self) -> Option<&PppRow> {
+    pub(super) fn earlier_login(&self) -> Option<&PppRow> {
         self.core()?.latest_ppp()
     }
 
-    fn apply_decision(&mut self, serial: u32, mut decision: Result<AuthorizedLogin, LoginDenial>) {
+    pub(super) fn apply_decision(&mut self, serial: u32, mut decision: Result<AuthorizedLogin, LoginDenial>) {
         if let (Ok(grant), Some(before)) = (&mut decision, self.earlier_login()) {
             decision = renegotiation::keep_identity(&self.shard.shared, before, &mut grant.profile.identity)
                 .and(decision);

@@ -67,6 +67,10 @@ impl SessionEngine {
     pub(super) fn restore(&mut self, row: Arc<SessionRow>, proxy: Option<&Proxy>, is_new: bool) {
         self.has_expired = false;
         self.login = None;
+        if row.ppp.is_none() && self.shard.shared.directory.unverified().contains(self.ids()) {
+            // The call logs in again through no fault of the CPE.
+            authorization::release(&self.shard.shared, self.tunnel, self.id);
+        }
         self.shard.accepted_logins.borrow_mut().follow(self.ids(), &row);
         if self.refusals >= REFUSALS_MAX {
             let user = self.core.take().map(|core| core.name().to_vec());

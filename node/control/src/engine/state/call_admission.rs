@@ -1,6 +1,5 @@
 //! Decides whether new calls are refused, because of a session limit, the LAC's profile or the node's state.
 
-use holdfast_cluster::Initiator;
 use holdfast_lns::tunnel::CallRefusal;
 use holdfast_protocol::TunnelId;
 
@@ -13,12 +12,10 @@ impl ControlPlaneState {
         // A tunnel keeps the profile that it was opened with. A reload may since have added an earlier `[[lac]]`
         // section that disallows this LAC.
         let lacs = self.directory.read_tunnel(tunnel, |entry| {
-            (entry.initiator, entry.lac(&config), config.lac(&entry.host_name, entry.peer.ip()))
+            (entry.lacks_profile(&config), entry.lac(&config), config.lac(&entry.host_name, entry.peer.ip()))
         });
-        let (initiator, lac, matching) = lacs.unwrap_or((Initiator::Local, None, None));
-        if matching.into_iter().chain(lac).any(|lac| !lac.allowed)
-            || (initiator == Initiator::Peer && lac.is_none())
-        {
+        let (lacks_profile, lac, matching) = lacs.unwrap_or_default();
+        if matching.into_iter().chain(lac).any(|lac| !lac.allowed) || lacks_profile {
             return Some(CallRefusal::NotAllowed);
         }
         let profile = lac.map_or(profile, |lac| &lac.name);
@@ -27,14 +24,25 @@ impl ControlPlaneState {
         let applies = |why: &CallRefusal| *why != CallRefusal::NoTun || !config.may_switch(profile);
         self.all_calls_refused().find(applies).or_else(|| {
             profile_limit
-                .is_some_and(|limit| self.directory.sessions_of_profile(profile) >= limit)
+                .is_some_and(|limit| self.is_profile_full(profile, limit))
                 .then_some(CallRefusal::ProfileSessions)
+        })
+    }
+
+    /// Unverified sessions have their own limits, and must not keep other subscribers out.
+    fn is_profile_full(&self, profile: &str, limit: usize) -> bool {
+        let is_own =
+            |tunnel| self.directory.read_tunnel(tunnel, |entry| &*entry.profile == profile) == Some(true);
+        self.directory.sessions_of_profile(profile).checked_sub(limit).is_some_and(|excess| {
+            let unverified = self.directory.unverified().by_tunnel().into_iter();
+            excess >= unverified.filter(|(tunnel, _)| is_own(*tunnel)).map(|(_, count)| count).sum()
         })
     }
 
     /// All reasons why this node refuses new calls from every LAC.
     pub fn all_calls_refused(&self) -> impl Iterator<Item = CallRefusal> {
-        let max_sessions = self.config.load().max_sessions();
+        let max_sessions =
+            self.config.load().max_sessions() + self.directory.unverified().counts().iter().sum::<usize>();
         let reasons = [
             (self.is_closing(), CallRefusal::ShuttingDown),
             (!self.gate.carries, CallRefusal::NoTun),

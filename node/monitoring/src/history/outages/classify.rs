@@ -36,6 +36,8 @@ pub enum AcceptedBy {
     Radius,
     NextLns,
     RadiusAndNextLns,
+    /// The session is unverified.
+    LacProfile,
 }
 
 /// A call or a tunnel, with what is known about its LAC.
@@ -108,6 +110,7 @@ impl<'a> Call<'a> {
             AcceptedBy::RadiusAndNextLns => {
                 &[Kind::LoginsRejected, Kind::LoginsUnanswered, Kind::SwitchingFailing]
             }
+            AcceptedBy::LacProfile => &[],
             AcceptedBy::NextLns => &[Kind::SwitchingFailing],
         };
         let success = |kind: &Kind| {

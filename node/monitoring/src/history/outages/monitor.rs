@@ -227,6 +227,9 @@ impl OutageMonitor {
         };
         let identity = row.ppp.as_ref().and_then(|ppp| ppp.identity.as_ref());
         let by = match SessionKind::of(row) {
+            _ if row.id().is_some_and(|id| self.common.directory.unverified().contains((tunnel, id))) => {
+                AcceptedBy::LacProfile
+            }
             SessionKind::Terminated if identity.is_some_and(|it| !it.server_group.is_empty()) => {
                 AcceptedBy::Radius
             }

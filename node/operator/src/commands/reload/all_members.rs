@@ -133,9 +133,10 @@ pub async fn reload_members(
 fn failure(node: NodeId, error: ApiError, if_silent: ReloadResult) -> MemberReload {
     let (result, text) = match error.code {
         ErrorCode::Configuration => (ReloadResult::Refused, error.message),
-        ErrorCode::Internal => {
-            (if_silent, "it runs an older release; run \"holdfast reload\" there".to_owned())
-        }
+        ErrorCode::Internal => (
+            if_silent,
+            format!("{}; if it runs an older release, run \"holdfast reload\" there", error.message),
+        ),
         _ => (if_silent, error.message),
     };
     let errors = text.lines().map(str::to_owned).collect();

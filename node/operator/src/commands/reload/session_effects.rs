@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use holdfast_aaa::filter_names::FilterScope;
-use holdfast_cluster::records::SessionRow;
+use holdfast_cluster::records::{SessionRow, Unverified};
 use holdfast_config::{AggregateTerms, Config, FilterConfig, PolicyConfig, UserConfig};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_lns::rows::session_kind::SessionKind;
@@ -84,6 +84,11 @@ impl Comparison<'_> {
                 }
             }
             kind if kind.caller().is_some() => {}
+            _ if session.extensions.get().is_some_and(|mark: Unverified| mark.is_outage())
+                && !new.has_outage_policy(lacs[1], row.user().unwrap_or_default()) =>
+            {
+                self.note("unverified", "ended, because no outage_policy applies any more");
+            }
             SessionKind::Terminated | SessionKind::Switched(_) => {
                 self.service(row);
                 self.aggregates(row, lacs);

@@ -17,6 +17,7 @@ impl ForwardingUpdater {
         }
         self.directory.nas().put((ids.0, Some(ids.1)), list);
         self.directory.quotas().set(ids, list.get());
+        self.directory.unverified().set(ids, list.get());
         if terminating::cause(row).is_some() {
             self.directory.quotas().begin_end(ids, row.user());
         }
@@ -27,6 +28,7 @@ impl ForwardingUpdater {
     /// Runs after the session's addresses have been released. The quota has ended with the session's entry.
     pub(super) fn unindex_extensions(&mut self, ids: SessionIds) {
         self.directory.vrfs().remove(ids);
+        self.directory.unverified().set(ids, None);
         self.directory.nas().remove((ids.0, Some(ids.1)));
         self.routes.set_offsets(ids, None);
     }

@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use dashmap::DashMap;
 use holdfast_cluster::Initiator;
 use holdfast_cluster::extensions::{Extension, Extensions};
-use holdfast_cluster::records::{Expiry, SessionRow, TunnelState};
+use holdfast_cluster::records::{Expiry, SessionRow, TunnelState, Unverified};
 use holdfast_dataplane::vrf::VrfId;
 use holdfast_protocol::v3::Control;
 use holdfast_protocol::{Progress, SessionId, SessionIds, TunnelId};
@@ -28,6 +28,7 @@ use self::outbound_tunnels::OutboundTunnels;
 pub use self::shard_placement::TunnelReservation;
 pub use self::walk::PrefetchedSession;
 use super::nas_attributes::NasIndex;
+use super::unverified::UnverifiedIndex;
 use super::vrfs::VrfIndex;
 use holdfast_aaa::coa::session_match::IdentifierHash;
 use holdfast_config::{Config, LacConfig};
@@ -95,6 +96,8 @@ pub struct TunnelIndexEntry {
     pub tie_breaker: Option<u64>,
     /// Whether the peer has announced Bearer Capabilities, which means that it answers outgoing calls.
     pub answers_calls: bool,
+    /// Whether the peer had to answer a challenge, or signs its L2TPv3 messages.
+    pub is_authenticated: bool,
     /// The IPsec mode in which the tunnel was opened.
     pub ipsec: Option<Mode>,
     /// Whether the LAC has acknowledged our StopCCN.
@@ -167,7 +170,7 @@ pub struct SessionIndexEntry {
 
 impl SessionIndexEntry {
     fn user(&self) -> &[u8] {
-        online_user(&self.row)
+        online_user(&self.row, &self.extensions)
     }
 }
 
@@ -206,6 +209,7 @@ pub struct TunnelSessionIndex {
     undecodable: UndecodableRows,
     quotas: QuotaIndex,
     vrfs: VrfIndex,
+    unverified: UnverifiedIndex,
     nas: NasIndex,
     missing_filters: arc_swap::ArcSwap<BTreeSet<String>>,
     /// The ended sessions whose traffic is not yet reported, by Acct-Session-Id.
@@ -547,6 +551,11 @@ impl TunnelSessionIndex {
         &self.nas
     }
 
+    /// The sessions whose user name is only a claim.
+    pub fn unverified(&self) -> &UnverifiedIndex {
+        &self.unverified
+    }
+
     /// The VRFs of the sessions.
     pub fn vrfs(&self) -> &VrfIndex {
         &self.vrfs
@@ -578,7 +587,7 @@ impl TunnelSessionIndex {
     }
 }
 
-/// The user of an open session; empty for any other.
-fn online_user(row: &SessionRow) -> &[u8] {
-    row.user().filter(|_| row.is_open()).unwrap_or_default()
+/// The user of an open session; empty for any other. A claimed name must not count towards its user's limits.
+fn online_user<'r>(row: &'r SessionRow, list: &Extensions) -> &'r [u8] {
+    row.user().filter(|_| row.is_open() && list.get::<Unverified>().is_none()).unwrap_or_default()
 }

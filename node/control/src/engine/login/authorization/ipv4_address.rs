@@ -120,6 +120,7 @@ pub fn address_refused(shared: &ControlPlaneState, tunnel: TunnelId, session: Se
 pub fn release(shared: &ControlPlaneState, tunnel: TunnelId, session: SessionId) {
     let vrf = shared.directory.vrfs().granted((tunnel, session));
     ipv6_prefixes::release(shared, tunnel, session);
+    shared.directory.unverified().release((tunnel, session));
     shared.directory.vrfs().forget_grant((tunnel, session));
     shared.directory.customer_lines().set_granted((tunnel, session), None);
     if let Some(address) = shared.directory.unreserve((tunnel, session)) {

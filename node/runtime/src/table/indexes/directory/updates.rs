@@ -82,11 +82,12 @@ impl TunnelSessionIndex {
             self.update_peer_key(key, tunnel, row);
             return before;
         }
-        let profile: Arc<str> = match (&known, config.lac_of_tunnel(&row.profile, &row.host_name, peer.ip()))
-        {
-            (Some(facts), _) => facts.profile.clone(),
-            (None, Some(lac)) if initiator == Initiator::Peer => lac.name.as_str().into(),
-            (None, _) => row.profile.as_str().into(),
+        let lac = || config.lac_of_tunnel(&row.profile, &row.host_name, peer.ip());
+        let profile: Arc<str> = match &known {
+            Some(facts) => facts.profile.clone(),
+            None => {
+                lac().filter(|_| initiator == Initiator::Peer).map_or(&*row.profile, |lac| &lac.name).into()
+            }
         };
         match before {
             // A closed tunnel from a snapshot or from the disk is not counted.
@@ -124,6 +125,8 @@ impl TunnelSessionIndex {
             endpoint: dialled_endpoint(row),
             tie_breaker: tie_breaker(row),
             answers_calls: row.bearer != 0,
+            is_authenticated: !row.challenge.is_empty()
+                || v3::control(row).is_some_and(|it| it.is_authenticated()),
             ipsec: ipsec::mode(row),
             heard: known.as_ref().is_some_and(|facts| facts.heard),
             shared: known.map_or_else(Arc::default, |facts| facts.shared),
@@ -240,12 +243,13 @@ impl TunnelSessionIndex {
             self.reserved.remove_if(&session, |_, reserved| *reserved == address);
         }
         let (names, row) = (session_match::identifier_hashes(&facts.row), facts.row.clone());
+        let user = online_user(&row, &facts.extensions);
         let before = self.sessions.insert(session, Box::new(facts));
         self.counts.replace(session.0, before.as_ref().map(|before| &*before.row), Some(&row));
         let names_before = before.as_ref().map(|before| session_match::identifier_hashes(&before.row));
         self.coa.replace(session, &names_before.unwrap_or_default(), &names);
         let user_before = before.as_ref().map(|before| before.user());
-        self.users.replace(session, user_before.unwrap_or_default(), online_user(&row));
+        self.users.replace(session, user_before.unwrap_or_default(), user);
         if before.is_none() {
             self.session_count_changed(session.0, &row, true);
         }

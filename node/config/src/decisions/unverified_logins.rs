@@ -1,0 +1,43 @@
+//! Decides which user names can get an unverified session.
+
+use holdfast_telemetry::names::eq_folded;
+
+use crate::{Config, DEFAULT_VRF, LacConfig};
+
+impl Config {
+    /// Why a name gets no unverified session from this profile. The caller must also check a `[[user]]` of that name.
+    pub fn unverified_obstacle(&self, lac: &LacConfig, name: &[u8]) -> Option<&'static str> {
+        let realm = self.login.realm_of(name).unwrap_or_default();
+        let is_private = |name: &[u8]| {
+            self.realm_of(name).is_some_and(|realm| {
+                !realm.allows_vrf(DEFAULT_VRF) || realm.vrf.as_ref().is_some_and(|vrf| vrf != DEFAULT_VRF)
+            })
+        };
+        Some(match () {
+            () if name.is_empty()
+                || !lac.unverified.realms.iter().any(|it| eq_folded(realm, it.as_bytes())) =>
+            {
+                "its realm is not in unverified_realms"
+            }
+            () if self.forward(&lac.name, Some(name)).is_some() => "a [[forward]] switches it",
+            // With `strip_realm`, the account is in the default realm.
+            () if is_private(name) || is_private(&self.login.radius_name(name)) => "its realm is in a VRF",
+            () if self.selects_vrf(self.aaa.default_policy.as_deref()) => "[aaa] default_policy has a VRF",
+            () => return None,
+        })
+    }
+
+    /// Whether the policy of this name puts its sessions into a VRF.
+    pub fn selects_vrf(&self, policy: Option<&str>) -> bool {
+        let policy = policy.and_then(|name| self.policies.iter().find(|it| it.name == name));
+        policy.and_then(|it| it.vrf.as_ref()).is_some_and(|vrf| vrf != DEFAULT_VRF)
+    }
+
+    /// Whether a name gets the `outage_policy` of this profile while RADIUS is down.
+    pub fn has_outage_policy(&self, lac: &str, name: &[u8]) -> bool {
+        let lac = self.lac_named(lac).filter(|lac| lac.unverified.outage_policy.is_some());
+        lac.is_some_and(|lac| {
+            self.unverified_obstacle(lac, name).is_none() && !self.radius_groups(&lac.name, name).is_empty()
+        })
+    }
+}
