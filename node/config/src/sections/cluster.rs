@@ -74,13 +74,13 @@ section! {
         /// A witness stores the session table and votes, but serves no subscribers. When a member becomes a
         /// witness, its tunnels move to other members; they move back when the key is `false` again.
         witness: bool = value().default(false),
-        /// The default of this member's `[node] name`.
+        /// The default of this member's `[node] name`. After a change, that member needs a restart.
         name: Option<String> = name::<64>().example("lns-1").optional("none").since(17).public().per_node(),
-        /// The default of this member's `[anycast] neighbours`.
+        /// The default of this member's `[anycast] neighbours`. After a change, that member needs a restart.
         neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").since(17).public().per_node(),
-        /// The default of this member's `[anycast] lac_neighbours`.
+        /// The default of this member's `[anycast] lac_neighbours`. After a change, that member needs a restart.
         lac_neighbours: Vec<IpAddr> = list().example("10.1.1.1").default("").since(17).public().per_node(),
-        /// The default of this member's `[anycast] core_neighbours`.
+        /// The default of this member's `[anycast] core_neighbours`. After a change, that member needs a restart.
         core_neighbours: Vec<IpAddr> = list().example("10.2.1.1").default("").since(17).public().per_node(),
     }
 }

@@ -185,9 +185,10 @@ pub fn own_addresses(config: &Config) -> impl Iterator<Item = IpAddr> {
 /// The settings of an outbound tunnel that is restored from its row. The row contains the challenge.
 pub fn settings_of(shared: &ControlPlaneState, tunnel: TunnelId, name: &str) -> Settings {
     let config = shared.config.load();
-    let configured = || TargetLns::named(&config, name).pop().map(|target| target.offer);
-    let offered = endpoints(shared).offer_of(tunnel, name);
-    settings(&config, offered.or_else(configured).unwrap_or_default(), None)
+    // The file comes first, because a restarted node has nothing else.
+    let configured = TargetLns::named(&config, name).pop().map(|target| target.offer);
+    let offered = || endpoints(shared).offer_of(tunnel, name);
+    settings(&config, configured.or_else(offered).unwrap_or_default(), None)
 }
 
 fn settings(

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdfast_config::Config;
+use holdfast_config::{Config, LacConfig};
 use holdfast_dataplane::inner_mtu;
 use holdfast_io::path_mtu_query::PathMtuQuery;
 use holdfast_io::size_probe::{self, PROBE_PORT};
@@ -13,23 +13,29 @@ use holdfast_management::api::VerifyResult::{Failed, Passed, Untested};
 const TARGETS_MAX: usize = 16;
 
 pub(super) fn check(config: &Config) -> Vec<VerifiedItem> {
+    let allowed = config.lacs.iter().filter(|lac| lac.allowed);
+    let path_mtu = |lac: &LacConfig| lac.path_mtu.unwrap_or(u16::MAX);
+    let widest = allowed.clone().map(path_mtu).max().unwrap_or(u16::MAX);
     let routers = config.anycast.iter().flat_map(|anycast| {
         let leads_to_lacs = |it: &&IpAddr| match anycast.lac_neighbours.is_empty() {
             true => !anycast.core_neighbours.contains(it),
             false => anycast.lac_neighbours.contains(it),
         };
         let has_tunnels = |it: &&IpAddr| anycast.addresses.iter().any(|own| own.is_ipv4() == it.is_ipv4());
-        anycast.neighbours.iter().filter(leads_to_lacs).filter(has_tunnels).map(|router| (*router, true))
+        anycast
+            .neighbours
+            .iter()
+            .filter(leads_to_lacs)
+            .filter(has_tunnels)
+            .map(move |router| (*router, widest, true))
     });
-    let lacs = config
-        .lacs
-        .iter()
-        .filter(|lac| lac.allowed)
-        .flat_map(|lac| &lac.addresses)
-        .filter(|it| it.prefix_len() > 0);
-    let mut targets = routers.chain(lacs.map(|net| (net.hosts().next().unwrap_or(net.addr()), false)));
+    let lacs = allowed.flat_map(|lac| {
+        let networks = lac.addresses.iter().filter(|it| it.prefix_len() > 0);
+        networks.map(move |net| (net.hosts().next().unwrap_or(net.addr()), path_mtu(lac), false))
+    });
+    let mut targets = routers.chain(lacs);
     let mut items = std::thread::scope(|scope| {
-        let probe = |(to, is_router)| scope.spawn(move || probe(config.ppp.mtu, to, is_router));
+        let probe = |target| scope.spawn(move || probe(config.ppp.mtu, target));
         let probes = Vec::from_iter(targets.by_ref().take(TARGETS_MAX).map(probe));
         Vec::from_iter(probes.into_iter().map(|probe| probe.join().expect("a probe does not panic")))
     });
@@ -42,11 +48,12 @@ pub(super) fn check(config: &Config) -> Vec<VerifiedItem> {
     items
 }
 
-fn probe(inner: u16, to: IpAddr, is_router: bool) -> VerifiedItem {
+fn probe(inner: u16, (to, path_mtu, is_router): (IpAddr, u16, bool)) -> VerifiedItem {
     let peer = SocketAddr::new(to, PROBE_PORT);
     let (overhead, name) =
         (inner_mtu::overhead(&peer), format!("{} {to}", if is_router { "the router" } else { "the LAC" }));
-    let size = inner + overhead;
+    let size = path_mtu.min(inner + overhead);
+    let of_core = if is_router { ". A router without tunnels belongs into core_neighbours" } else { "" };
     // The probe comes first, because the kernel learns from a router's complaint about it.
     let arrives = size_probe::arrives(to, size);
     match PathMtuQuery::default().mtu(None, peer) {
@@ -54,7 +61,7 @@ fn probe(inner: u16, to: IpAddr, is_router: bool) -> VerifiedItem {
         Ok(mtu) if mtu < size => Failed.of(
             "mtu",
             format!(
-                "the path to {name} carries {mtu} bytes; raise its MTU to {size}, or set [ppp] mtu = {}",
+                "the path to {name} carries {mtu} bytes; raise its MTU to {size}, or set [ppp] mtu = {}{of_core}",
                 inner_mtu::inner_mtu(mtu, overhead)
             ),
         ),

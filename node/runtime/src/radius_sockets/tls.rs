@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use holdfast_aaa::radius::client::EndpointId;
 use holdfast_aaa::radius::packet::{HEADER, MAX_PACKET_LEN};
-use holdfast_config::TlsSettings;
 use holdfast_config::values::pem;
+use holdfast_config::{Config, TlsSettings, Transport};
 use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
@@ -30,6 +30,19 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEPALIVE: Duration = Duration::from_secs(15);
 /// The connection is closed if sent data stays unacknowledged for this long.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the setting's name and an error message for each RADIUS server whose TLS files cannot be loaded.
+pub fn file_errors(node: &Config) -> impl Iterator<Item = (String, String)> {
+    node.radius.iter().enumerate().filter_map(|(index, server)| {
+        let Transport::Tls(files) = &server.transport else {
+            return None;
+        };
+        let address = (server.address, server.auth_port.max(server.acct_port)).into();
+        let error = config(files, address).err()?;
+        let text = format!("cannot set up TLS for the RADIUS server {}: {error}", server.address);
+        Some((format!("radius[{index}]"), text))
+    })
+}
 
 /// Builds the configuration for mutual TLS. The server's certificate must be signed by the CA and match the
 /// server name.

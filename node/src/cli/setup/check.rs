@@ -6,8 +6,7 @@ use std::path::Path;
 
 use holdfast_config::sections::accounting::unset_key_warnings;
 use holdfast_config::{
-    Config, LoadError, Location, PoolConfig, Transport, ValidationError, environment, is_host,
-    stray_variables,
+    Config, LoadError, Location, PoolConfig, ValidationError, environment, is_host, stray_variables,
 };
 use holdfast_management::api::listener::group_id;
 use holdfast_management::api::{
@@ -115,7 +114,7 @@ pub fn print_warnings(file: &Path, config: &Config) {
     warnings.extend(stray_variables(environment()));
     // Only a warning: the TLS files are read again for each connection, so they can be fixed while the daemon
     // runs.
-    warnings.extend(radius_tls_errors(config).map(|(_, text)| text));
+    warnings.extend(tls::file_errors(config).map(|(_, text)| text));
     if let Some(cluster) = &config.cluster {
         warn_about_permissions(&cluster.key);
         warnings.extend(credentials::expiry_warning(cluster, config.node.id));
@@ -131,7 +130,7 @@ fn print_warning(warning: &String) {
 /// unusable on this host.
 fn host_errors(config: &Config) -> Vec<(String, String)> {
     let group = config.api.group.as_deref().and_then(|group| group_id(group).err());
-    let mut missing: Vec<_> = radius_tls_errors(config).collect();
+    let mut missing: Vec<_> = tls::file_errors(config).collect();
     missing.extend(group.map(|error| ("api.group".to_owned(), error.to_string())));
     let vrfs = holdfast_io::vrf::host_faults(config)
         .unwrap_or_else(|error| vec![vec![format!("cannot read this host's interfaces: {error}")]]);
@@ -143,19 +142,6 @@ fn host_errors(config: &Config) -> Vec<(String, String)> {
         missing.push(("node.data_dir".to_owned(), text));
     }
     missing
-}
-
-/// Returns the setting's name and an error message for each RADIUS server whose TLS files cannot be loaded.
-fn radius_tls_errors(config: &Config) -> impl Iterator<Item = (String, String)> {
-    config.radius.iter().enumerate().filter_map(|(index, server)| {
-        let Transport::Tls(files) = &server.transport else {
-            return None;
-        };
-        let address = (server.address, server.auth_port.max(server.acct_port)).into();
-        let error = tls::config(files, address).err()?;
-        let text = format!("cannot set up TLS for the RADIUS server {}: {error}", server.address);
-        Some((format!("radius[{index}]"), text))
-    })
 }
 
 /// Warns if users other than the owner can read the secrets in `file`, or if the service user cannot read

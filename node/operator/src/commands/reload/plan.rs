@@ -8,6 +8,7 @@ use holdfast_io::anycast::bird_config;
 use holdfast_io::{tasks, xdp};
 use holdfast_management::api::{ApiError, ErrorCode, MemberReload, ReloadReport, ReloadResult};
 use holdfast_runtime::peers::credentials;
+use holdfast_runtime::radius_sockets::tls;
 
 use super::{Fingerprint, conflicts, session_effects, tunnel_effects};
 use crate::NodeBackend;
@@ -40,6 +41,9 @@ impl Plan {
         let plan = tokio::task::spawn_blocking(move || {
             let file = (backend.source.read)()?;
             let mut plan = Self::new(&backend, &file);
+            let known = Vec::from_iter(tls::file_errors(&backend.shared.config.load()).map(|(_, text)| text));
+            plan.errors
+                .extend(tls::file_errors(&file).map(|(_, text)| text).filter(|it| !known.contains(it)));
             // These are steps of a reload, and no reason for `check` to warn.
             plan.report.effects.extend(routing_effects(&backend.shared.config.load(), &plan.config));
             Ok(Self { fingerprint: needs_fingerprint.then(|| Fingerprint::of(&file, &plan.report)), ..plan })
@@ -96,7 +100,14 @@ fn routing_effects(old: &Config, new: &Config) -> Vec<String> {
     let added = list(&after - &before).map(|nets| format!("routers: they must accept and route {nets}"));
     let removed = list(&before - &after)
         .map(|nets| format!("routers: keep {nets} until no session has an address there"));
-    let bird = (bird_config::version(old) != bird_config::version(new))
+    let [before, after] = [old, new].map(|config| {
+        let lacs = config.lacs.iter().filter(|lac| lac.allowed && config.anycast.is_some());
+        BTreeSet::from_iter(lacs.flat_map(|lac| lac.addresses.clone()))
+    });
+    let lacs = list(&after - &before)
+        .map(|nets| format!("routers: they must announce a route to the LACs in {nets}"));
+    // The version leaves out the passwords.
+    let bird = (bird_config::configuration(old, "").ok() != bird_config::configuration(new, "").ok())
         .then(|| format!("BIRD: its configuration changes; {}", super::pending::UPDATE_BIRD));
-    [added, removed, bird].into_iter().flatten().collect()
+    [added, removed, lacs, bird].into_iter().flatten().collect()
 }

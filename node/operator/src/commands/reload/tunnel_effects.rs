@@ -20,7 +20,7 @@ const TUNNELS_SHOWN: usize = 20;
 type Secrets<'c> = [&'c Option<Secret>; 2];
 
 pub(super) fn find(backend: &NodeBackend, old: &Config, new: &Config) -> Vec<Finding> {
-    if (&old.lacs, &old.sites) == (&new.lacs, &new.sites) {
+    if (&old.lacs, &old.sites, &old.forwards) == (&new.lacs, &new.sites, &new.forwards) {
         return Vec::new();
     }
     let (directory, mut found) = (&backend.shared.directory, BTreeMap::<_, Vec<_>>::new());
@@ -75,11 +75,18 @@ fn secrets(lac: &LacConfig) -> Secrets<'_> {
 fn of_outbound(tunnel: &TunnelIndexEntry, old: &Config, new: &Config) -> Vec<Finding> {
     let both = [old, new].map(|config| match tunnel.profile.strip_prefix(ethernet::PREFIX) {
         Some(lac) => config.lac_named(lac).map(secrets),
-        None => config.site(&tunnel.profile).map(|site| [&site.secret, &site.previous_secret]),
+        None => {
+            config.site(&tunnel.profile).map(|site| [&site.secret, &site.previous_secret]).or_else(|| {
+                config.forwards.iter().find(|it| it.name == *tunnel.profile).map(|it| [&it.secret, &None])
+            })
+        }
     });
     match both {
         [Some(before), Some(after)] if has_digests(tunnel) => {
             Vec::from_iter(lost_secret(tunnel, before, after, true).map(Effect))
+        }
+        [Some([before @ Some(_), _]), Some([after, _])] if before != after => {
+            vec![Effect("hidden AVPs from the peer fail while it uses the old secret".to_owned())]
         }
         _ => Vec::new(),
     }
@@ -95,6 +102,9 @@ fn lost_secret(
     match before.map(|secret| secret.is_some() && !after.contains(&secret)) {
         [true, _] => {
             Some(format!("{harm} while the peer uses the old secret; keep that secret as previous_secret"))
+        }
+        _ if has_digests(tunnel) && tunnel.is_authenticated && before[0].is_none() && after[0].is_some() => {
+            Some(format!("{harm} until the peer has the secret too"))
         }
         [_, true] if may_use_previous => {
             Some(format!("{harm} if the peer still uses the previous secret there"))
@@ -122,7 +132,9 @@ fn of_inbound(tunnel: &TunnelIndexEntry, old: &Config, new: &Config, predates_se
                 "new calls are refused; online sessions stay, without the section's settings, until you {disconnect}"
             ))]
         }
-        [before, Some(after)] if after.allowed && !may_inherit(tunnel, before, after) => {
+        [before, Some(after)]
+            if (after.allowed || has_digests(tunnel)) && !may_inherit(tunnel, before, after) =>
+        {
             conflict(&format!("[[lac]] \"{}\" would apply, whose secret the LAC has not proved", after.name))
         }
         [None, Some(after)] => vec![Effect(format!("[[lac]] \"{}\" applies from now on", after.name))],

@@ -21,7 +21,10 @@ struct Peering {
 
 pub(super) fn settings(plan: &NetworkPlan, config: &Config) -> Files {
     let (mut files, Some(anycast)) = (Files::new(), &config.anycast) else { return Files::new() };
-    let lacs = Vec::from_iter(config.lacs.iter().flat_map(|lac| lac.addresses.clone()));
+    // A default route from the LACs' side would attract the subscribers' uploads.
+    let lacs = Vec::from_iter(
+        config.lacs.iter().flat_map(|lac| lac.addresses.clone()).filter(|net| net.prefix_len() > 0),
+    );
     let lac_side = (Vec::from_iter(anycast.addresses.iter().map(|address| IpNet::from(*address))), lacs);
     let core_side = (config.whole_networks(), vec![Ipv4Net::default().into(), Ipv6Net::default().into()]);
     let kinds = [
