@@ -79,8 +79,9 @@ impl GroupRecovery {
             };
         }
         let probation = MINUTE * PROBATION_MINUTES[self.outages.saturating_sub(1)];
-        let has_passed =
-            |it: &&TestedServer| it.accepted.is_some_and(|(first, last)| last >= first + probation);
+        let has_passed = |it: &&TestedServer| {
+            it.silent_for < OUTAGE_AFTER && it.accepted.is_some_and(|(first, last)| last >= first + probation)
+        };
         let is_stable = preferred.clone().all(|it| !it.rejects_test) && preferred.clone().any(has_passed);
         self.recovered_at = self.recovered_at.or(is_stable.then_some(now));
         let is_busy = is_overloaded || preferred.any(|it| it.is_busy);

@@ -64,6 +64,10 @@ prefixes = ["100.64.0.0/24"]
 [[pool]]
 name = "spare"
 prefixes = ["10.7.0.0/24"]
+[[pool]]
+name = "unverified"
+default = false
+prefixes = ["10.6.0.0/24"]
 [[vrf]]
 name = "red"
 id = 2
@@ -73,6 +77,8 @@ id = 3
 [[lac]]
 name = "near"
 addresses = ["10.9.0.0/16"]
+unverified_realms = [""]
+unverified_pool = "unverified"
 secret = "s"
 [[lac]]
 name = "modern"
@@ -143,6 +149,9 @@ name = "bob"
 password_file = "bob"
 policy = "fibre"
 [[policy]]
+name = "limited"
+filters = ["no-mail"]
+[[policy]]
 name = "dsl"
 rate_up = "10M"
 rate_down = "10M"
@@ -159,9 +168,13 @@ name = "no-mail"
 rules = []
 [[radius]]
 address = "10.0.0.5"
+test_user = "t"
+test_password = "t"
 secret = "s"
 [[radius]]
 address = "10.0.0.7"
+test_user = "t"
+test_password_file = "t"
 transport = "tls"
 ca = "/etc/holdfast/ca.pem"
 certificate = "/etc/holdfast/radius-1.pem"

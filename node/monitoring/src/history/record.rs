@@ -228,3 +228,22 @@ fn ip(octets: &[u8]) -> Option<IpAddr> {
         _ => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+
+    /// A session's extension has the same bytes as the field.
+    #[test]
+    fn the_stored_mark_of_an_unverified_name_decodes() {
+        let record =
+            CallRecord::decode(&b"\x22\x03ada\xc2\x01\x0a\x08\x0d\x12\x06unpaid"[..]).expect("valid");
+        let mark = record.unverified.expect("marked");
+        assert_eq!(
+            (mark.why(), mark.kind(), &mark.detail[..]),
+            (Why::RadiusRefused, "rejected", &b"unpaid"[..])
+        );
+    }
+}

@@ -232,8 +232,8 @@ fn boot_guest(isp: &Isp) -> Result<Guest> {
 
 fn redial(pppd: &mut Xl2tpdClient<'_>, network: [u8; 2]) -> Result<()> {
     pppd.dial()?;
-    let interface = pppd.wait_up()?;
-    assert_eq!(interface.local.octets()[..2], network);
+    assert_eq!(pppd.wait_up()?.local.octets()[..2], network);
     pppd.wait_ipv6_up()?;
-    pppd.guest.check(&format!("ping -c 1 -w 30 {}", interface.peer)).map(drop)
+    // A node without a TUN interface answers only for the gateway of its first pool.
+    pppd.guest.check("ping -c 1 -w 30 100.64.0.1").map(drop)
 }
