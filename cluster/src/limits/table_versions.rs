@@ -22,8 +22,8 @@
 /// * Version 15 gives each VRF its own addresses.
 /// * Version 16 stores the tags of routes.
 /// * Version 17 stores the NAS attributes of sessions, the sources of their limits, unanswered calls and the progress
-///   towards the skip after a ride-through, marks unverified sessions, and gives pending accounting records an extension
-///   list.
+///   towards the skip after a ride-through, marks unverified sessions, and gives pending accounting records an
+///   extension list.
 ///
 /// A build with `--cfg holdfast_next` imitates a future release. It has one more version, in which rows gain
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.

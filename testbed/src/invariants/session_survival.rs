@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster::records::{TunnelRow, TunnelState};
 use holdfast_cluster::{Effect, Epoch};
-use holdfast_protocol::{Group, TunnelId};
+use holdfast_protocol::{Group, SessionId, TunnelId};
 
 use super::Invariant;
 use super::quotas::QuotaUse;
@@ -29,6 +29,10 @@ pub(super) struct SessionSurvivalInvariant {
     moves: BTreeMap<Group, BTreeMap<Epoch, Duration>>,
     /// The sites whose link has been given up with an excuse, which the other end may notice later.
     lost_sites: BTreeMap<usize, Option<Duration>>,
+    /// The sessions of sites that the table has stored as open.
+    opened_sites: BTreeSet<(TunnelId, SessionId)>,
+    /// The session in which each site has last sent a frame.
+    site_sessions: BTreeMap<String, (TunnelId, SessionId)>,
     /// Calls that may end, because of a Disconnect-Request or the loss of their next LNS.
     may_end: BTreeSet<CallNumber>,
 }
@@ -39,6 +43,7 @@ impl Invariant for SessionSurvivalInvariant {
     fn check(&mut self, world: &World, event: &ObservedEvent) -> Result<(), String> {
         self.copies.track(world.now(), event);
         self.quotas.check(world, event)?;
+        self.track_sites(event);
         match event {
             ObservedEvent::PeerSent { peer, local, .. } => {
                 self.check_copies(world, *peer, *local, SWALLOWED_MAX)?
@@ -68,6 +73,7 @@ impl Invariant for SessionSurvivalInvariant {
             ObservedEvent::ClientDown { lac, serial, loss } if !self.is_allowed(*serial, loss) => {
                 return Err(format!("call {serial} of LAC {lac} is lost: {loss:?}"));
             }
+            ObservedEvent::SiteDown { line, loss: LossReason::Renegotiated } if self.is_opening(*line) => {}
             ObservedEvent::SiteDown { line, loss } => {
                 // One loss can be reported for several layers at once.
                 let noticed = self.lost_sites.get_mut(line).map(|at| *at.get_or_insert(world.now()));
@@ -91,6 +97,26 @@ impl SessionSurvivalInvariant {
             }
             LossReason::Renegotiated | LossReason::Closed(_) => false,
         }
+    }
+
+    fn track_sites(&mut self, event: &ObservedEvent) {
+        match event {
+            ObservedEvent::Frame { tunnel, session, row, .. } => {
+                self.site_sessions
+                    .extend(row.site.as_ref().map(|site| (site.name.clone(), (*tunnel, *session))));
+            }
+            ObservedEvent::Effect {
+                effect: Effect::SessionChanged { tunnel, session, row, after_open: true, .. },
+                ..
+            } if row.site.is_some() => _ = self.opened_sites.insert((*tunnel, *session)),
+            _ => {}
+        }
+    }
+
+    /// Whether a site's link has not yet opened at this end. The peer's end opens first, for example while its last
+    /// Configure-Ack is lost, but the link carries no traffic until both are open.
+    fn is_opening(&self, line: usize) -> bool {
+        self.site_sessions.get(&format!("line{line}")).is_some_and(|call| !self.opened_sites.contains(call))
     }
 
     fn track_row(&mut self, world: &World, tunnel: TunnelId, row: &TunnelRow) {

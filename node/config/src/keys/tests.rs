@@ -166,6 +166,9 @@ name = "all"
 [[filter]]
 name = "no-mail"
 rules = []
+[[filter]]
+name = "unused"
+rules = []
 [[radius]]
 address = "10.0.0.5"
 test_user = "t"

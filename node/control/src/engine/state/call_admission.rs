@@ -29,8 +29,8 @@ impl ControlPlaneState {
         })
     }
 
-    /// Unverified sessions have their own limits, and must not keep other subscribers out.
-    fn is_profile_full(&self, profile: &str, limit: usize) -> bool {
+    /// Whether a profile has reached `limit`. Unverified sessions have their own limits, and do not count.
+    pub fn is_profile_full(&self, profile: &str, limit: usize) -> bool {
         let is_own =
             |tunnel| self.directory.read_tunnel(tunnel, |entry| &*entry.profile == profile) == Some(true);
         self.directory.sessions_of_profile(profile).checked_sub(limit).is_some_and(|excess| {

@@ -7,6 +7,7 @@ use holdfast_cluster::records::{TunnelState, Why};
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::clock;
 use holdfast_lns::reason;
+use holdfast_lns::tunnel::CallRefusal;
 use holdfast_protocol::TunnelId;
 
 use super::classify::is_listed;
@@ -50,13 +51,14 @@ pub fn take(shared: &NodeHandles) -> (Census, BTreeMap<TunnelId, CallRecord>) {
 }
 
 fn exhausted(shared: &NodeHandles) -> BTreeSet<Key> {
-    let (config, directory) = (shared.config.load(), &shared.directory);
+    let config = shared.config.load();
+    let is_full = shared.engine.all_calls_refused().any(|why| why == CallRefusal::NodeSessions);
     let pools = shared.engine.subscribers.pool_status(clock::since_boot());
     let has_full_pool = pools.iter().any(|pool| !pool.draining && pool.size > 0 && pool.in_use >= pool.size);
     let mut keys = BTreeSet::new();
     for lac in &config.lacs {
-        let is_at_limit = directory.sessions() >= config.max_sessions()
-            || lac.max_sessions.is_some_and(|most| directory.sessions_of_profile(&lac.name) >= most);
+        let is_at_limit =
+            is_full || lac.max_sessions.is_some_and(|most| shared.engine.is_profile_full(&lac.name, most));
         keys.extend(is_at_limit.then(|| Kind::CallsRefused.of(&lac.name)));
         keys.extend(has_full_pool.then(|| Kind::PoolExhausted.of(&lac.name)));
     }
