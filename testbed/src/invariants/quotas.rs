@@ -17,6 +17,8 @@ pub(super) struct QuotaUse {
     /// The calls with a quota, by Acct-Session-Id.
     calls: BTreeMap<String, CallNumber>,
     forwarded: BTreeMap<String, u64>,
+    /// The simulation also bills calls before their login. A quota counts from the last such Interim-Update.
+    bases: BTreeMap<String, u64>,
     /// The calls that have been online. A later login in the same call gets a new quota.
     seen: BTreeSet<CallNumber>,
     /// The calls in their first login: the LAC, and when an Interim-Update first reached the quota.
@@ -50,7 +52,12 @@ impl QuotaUse {
                 *self.forwarded.entry(id.clone()).or_default() += octets
             }
             ObservedEvent::Billing { event: BillingEvent::Interim { id, octets, .. }, .. }
-                if *octets >= QUOTA_BYTES.into() =>
+                if !self.calls.contains_key(id) =>
+            {
+                _ = self.bases.insert(id.clone(), *octets)
+            }
+            ObservedEvent::Billing { event: BillingEvent::Interim { id, octets, .. }, .. }
+                if *octets >= self.bases.get(id).unwrap_or(&0) + u64::from(QUOTA_BYTES) =>
             {
                 if let Some((lac, reached)) = self.calls.get(id).and_then(|call| self.online.get_mut(call))
                     && now > *reached.get_or_insert(now) + ENFORCEMENT_MAX

@@ -62,6 +62,14 @@ impl Retransmissions {
         self.of_peers.get(&(peer, local))
     }
 
+    /// Why a tunnel that the cluster has dialled did not open: every copy of its first message has met an obstacle.
+    pub(super) fn excuse_of_dial(&self, world: &World, peer: Peer, tunnel: TunnelId) -> Option<Excuse> {
+        let is_unanswered = self.of_peers.values().all(|message| message.tunnel != Some(tunnel));
+        let sent =
+            self.of_nodes.get(&(tunnel, 0)).filter(|_| is_unanswered && matches!(peer, Peer::Remote(_)))?;
+        sent.iter().map(|at| obstacle(world, peer, *at)).min()?
+    }
+
     /// Why the cluster has had to give up a tunnel: each of the last copies of one message has met an obstacle.
     pub(super) fn excuse_of_node(&self, world: &World, peer: Peer, tunnel: TunnelId) -> Option<Excuse> {
         self.of_nodes.range((tunnel, 0)..=(tunnel, u16::MAX)).find_map(|(_, sent)| {

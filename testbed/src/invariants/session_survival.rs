@@ -25,6 +25,8 @@ pub(super) struct SessionSurvivalInvariant {
     quotas: QuotaUse,
     /// The tunnels that the cluster has closed.
     closed: BTreeSet<TunnelId>,
+    /// The dialled tunnels that were closed before their peer could answer.
+    unreached: BTreeMap<TunnelId, Excuse>,
     /// When each group has changed its owner.
     moves: BTreeMap<Group, BTreeMap<Epoch, Duration>>,
     /// The sites whose link has been given up with an excuse, which the other end may notice later.
@@ -123,10 +125,13 @@ impl SessionSurvivalInvariant {
         if matches!(row.state(), TunnelState::Closing | TunnelState::Closed)
             && self.closed.insert(tunnel)
             && let Some(peer) = row.peer.as_ref().and_then(|peer| world.peer_at(peer.to_std()?))
-            && let Some(excuse) = self.copies.excuse_of_node(world, peer, tunnel)
         {
-            world.obstacles.count(excuse);
-            self.accept_loss(world, peer);
+            self.unreached
+                .extend(self.copies.excuse_of_dial(world, peer, tunnel).map(|excuse| (tunnel, excuse)));
+            if let Some(excuse) = self.copies.excuse_of_node(world, peer, tunnel) {
+                world.obstacles.count(excuse);
+                self.accept_loss(world, peer);
+            }
         }
     }
 
@@ -147,7 +152,7 @@ impl SessionSurvivalInvariant {
         };
         let given_up = tunnel
             .filter(|id| self.closed.contains(id))
-            .and_then(|id| self.copies.excuse_of_node(world, peer, id));
+            .and_then(|id| self.copies.excuse_of_node(world, peer, id).or(self.unreached.get(&id).copied()));
         let excuses =
             Vec::from_iter(message.excuses(world, peer).into_iter().map(|excuse| excuse.or(given_up)));
         if excuses.iter().filter(|excuse| excuse.is_none()).count() > allowed {

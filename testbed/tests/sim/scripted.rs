@@ -39,6 +39,40 @@ fn a_tunnel_that_is_dropped_at_a_rehash_is_found() {
     });
 }
 
+#[test]
+fn a_node_that_dies_again_right_after_it_has_registered_loses_its_groups() -> Outcome {
+    let mut script = Script::start(plain(None))?;
+    let leader = script.leader();
+    let node = leader % 3 + 1;
+    script.power_off(node, 60_000);
+    script
+        .world
+        .propose(leader, holdfast_cluster::commands::Take { groups: Vec::new(), node, incarnation: 100 });
+    script.wait(5_000)?;
+    assert_eq!(script.groups_of(node), 0);
+    Ok(())
+}
+
+/// The restart needs a commit, which takes longer here than the message's way from the LAC.
+#[test]
+fn a_message_that_arrives_while_its_tunnel_restarts_needs_no_second_copy() -> Outcome {
+    let setup = plain(None);
+    let inside = NetworkConditions { least: ms(20), most: ms(21), ..setup.inside };
+    let mut script = Script::start(SimulationParams { sites: 0, inside, ..setup })?;
+    let mut copies = BTreeMap::new();
+    script.watch(40_000, |world, event| {
+        if let ObservedEvent::PeerSent { peer: Peer::Lac(_), tunnel: Some(tunnel), ns, .. } = event {
+            let (first, count) = copies.entry(tunnel).or_insert_with(|| {
+                world.panic_tunnel(tunnel);
+                (ns, 0)
+            });
+            *count += u32::from(ns == *first);
+        }
+    })?;
+    assert!(copies.len() >= 4 && copies.values().all(|(_, count)| *count == 1), "{copies:?}");
+    Ok(())
+}
+
 /// Node 1 discards messages until the others return. The LACs then only send HELLOs.
 fn ride_through(bug: Option<Bug>) -> Outcome<Script> {
     let mut script = Script::start(plain(bug))?;

@@ -48,7 +48,7 @@ use super::{
 
 const LOG_TARGET: &str = "holdfast::actors::tunnel";
 
-/// How many commands may wait until the tunnel is restored. Further commands are dropped.
+/// How many commands and control messages may wait until the tunnel is restored. Further ones are dropped.
 const PENDING_COMMANDS_MAX: usize = 16;
 
 /// An input of a [`TunnelEngine`].
@@ -117,6 +117,8 @@ pub struct TunnelEngine {
     negotiating: BTreeSet<SessionId>,
     /// Commands that arrived while there was no core.
     waiting: Vec<TunnelCommand>,
+    /// Control messages that arrived while there was no core. The peer sends only a few copies of each.
+    unread: Vec<TunnelInput>,
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
     audit: Option<Box<SessionLivenessAudit>>,
@@ -207,6 +209,7 @@ impl TunnelEngine {
             id,
             negotiating: BTreeSet::new(),
             waiting: Vec::new(),
+            unread: Vec::new(),
             closing: false,
             audit: None,
             outage_ms: 0,
@@ -226,11 +229,20 @@ impl TunnelEngine {
     /// Handles one input. The outputs are in the [`ShardContext`].
     pub fn handle_input(&mut self, input: TunnelInput) {
         match input {
-            TunnelInput::Restore(image) => self.on_image(&image),
+            TunnelInput::Restore(image) => {
+                self.on_image(&image);
+                std::mem::take(&mut self.unread).into_iter().for_each(|message| self.handle_input(message));
+            }
             TunnelInput::Restarted => self.reclaim(),
             // Drop the message while tunnels are paused during a cluster outage: the core would run its
             // timers, and could not reply. The peer retransmits.
             TunnelInput::Datagram(..) if self.shard.is_paused() => {}
+            TunnelInput::Datagram(..) if self.core.is_none() => {
+                match self.unread.len() < PENDING_COMMANDS_MAX {
+                    true => self.unread.push(input),
+                    false => self.shard.shared.metrics.hit(Limit::Mailbox),
+                }
+            }
             TunnelInput::Datagram(from, datagram) => {
                 self.trace(true, &datagram);
                 self.skip_discarded();

@@ -219,7 +219,11 @@ impl<T> LnsSelection<T> {
             Ok(_) => {}
             Err(reason) if self.call.is_some() => self.commands.push_back(Command::Over(reason)),
             // The tunnel's actor has not started yet, or the tunnel has just become full or closed.
-            Err(reason) if reason.why() == Why::Unknown => self.handle_tunnel(now, None),
+            // The retry has its own number, so that the end of a call that it supersedes causes no further retry.
+            Err(reason) if reason.why() == Why::Unknown => {
+                self.attempt = self.attempt.wrapping_add(1);
+                self.handle_tunnel(now, None);
+            }
             Err(reason) => {
                 let is_silent = reason.why() == Why::OnwardSilent;
                 self.try_next(reason, is_silent);
@@ -311,6 +315,17 @@ mod tests {
             }
         }
         assert_eq!(tried, ['a', 'b', 'c']);
+    }
+
+    #[test]
+    fn end_of_a_superseded_call_does_not_end_its_successor() {
+        let mut passed = LnsSelection::begin(VecDeque::from(['a']), 1);
+        passed.handle_tunnel(at(0), Some(CALL.0));
+        passed.handle_outcome(at(5), 1, Err(Arc::default()));
+        passed.handle_tunnel(at(15), Some(CALL.0));
+        passed.handle_outcome(at(20), passed.attempt(), Ok(CALL));
+        passed.handle_outcome(at(25), 1, Err(Arc::default()));
+        assert_eq!(std::iter::from_fn(|| passed.poll_output()).last(), Some(Command::Taken(CALL)));
     }
 
     #[test]

@@ -29,6 +29,11 @@ impl Process {
         Some(format!("session {}/{} panics", ids.0, ids.1))
     }
 
+    pub fn panic_tunnel(&mut self, tunnel: holdfast_protocol::TunnelId) {
+        self.runtime.shared.order_tunnel(tunnel, TunnelCommand::InjectPanic);
+        self.drain();
+    }
+
     /// Injects a random panic or request. Returns a description, or `None` if there is no session.
     pub fn inject_panic_or_coa(&mut self, rng: &mut SimRng) -> Option<String> {
         let shared = self.runtime.shared.clone();

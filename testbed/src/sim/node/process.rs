@@ -264,7 +264,7 @@ impl Process {
     }
 
     /// Proposes a command and ignores the result.
-    pub(super) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
+    pub(in crate::sim) fn propose(&mut self, command: impl Into<ExtendedCommand>) {
         self.runtime.table.propose(ProposalReplyTarget::Nobody, command.into());
     }
 

@@ -149,6 +149,18 @@ impl World {
         self.queue.schedule(next, ScheduledEvent::PanicOrCoa(rng));
     }
 
+    /// Lets a node propose a command.
+    pub fn propose(&mut self, node: u64, command: impl Into<holdfast_cluster::commands::ExtendedCommand>) {
+        self.at_process(node, |process| process.propose(command));
+    }
+
+    /// Makes a tunnel's actor panic, wherever it runs.
+    pub fn panic_tunnel(&mut self, tunnel: holdfast_protocol::TunnelId) {
+        for node in Vec::from_iter(self.machines.keys().copied()) {
+            self.at_process(node, |process| process.panic_tunnel(tunnel));
+        }
+    }
+
     /// Makes the survivor of a pair a cluster of its own, and adds a new second node.
     pub fn promote(&mut self, node: u64) {
         self.note(&format!("node {node} is promoted"));

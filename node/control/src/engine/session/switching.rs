@@ -262,7 +262,12 @@ impl SessionEngine {
             return self.clear_switched(&reason::of(Why::OnwardSilent, blocker), &subscriber.user);
         }
         // Start the attempt number from the replicated clock, so that it keeps rising after a failover.
-        let first = self.shard.now().table_ms as u32;
+        // That clock may not have ticked since the former owner's attempt.
+        let clock = self.shard.now().table_ms as u32;
+        let latest = shared.directory.latest_attempt((self.tunnel, self.id));
+        let first = latest
+            .filter(|it| it.wrapping_sub(clock).cast_signed() >= 0)
+            .map_or(clock, |it| it.wrapping_add(1));
         let (search, targets) = NextLnsSearch::begin(&self.shard, self.tunnel, targets);
         self.switched =
             Some(SwitchedSession::new(row, subscriber, LnsSelection::begin(targets, first), Some(search)));

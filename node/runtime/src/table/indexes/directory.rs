@@ -425,6 +425,11 @@ impl TunnelSessionIndex {
         &self.loops
     }
 
+    /// The number of the attempt that has placed a session's latest outbound call.
+    pub fn latest_attempt(&self, session: SessionIds) -> Option<u32> {
+        self.switched.get(&session).map(|latest| latest.0)
+    }
+
     /// See [`next_lns_attempts::superseded_call`].
     pub fn outdated(&self, session: SessionIds, attempt: u32, call: SessionIds) -> Option<SessionIds> {
         next_lns_attempts::superseded_call(*self.switched.get(&session)?, (attempt, call))

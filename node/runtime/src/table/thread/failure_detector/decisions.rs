@@ -165,7 +165,13 @@ impl DetectorCore {
         if !leadership.is_self {
             return Decisions { members, ..Decisions::default() };
         }
-        let groups: Vec<Ownership> = Group::all().map(|group| replica.table().ownership(group)).collect();
+        // A process can die after it has registered, and before it has claimed its predecessor's groups. The table
+        // then accepts only a failover that names the new incarnation.
+        let registered = |it: Ownership| Ownership {
+            incarnation: replica.table().incarnation(it.owner).unwrap_or(it.incarnation),
+            ..it
+        };
+        let groups = Vec::from_iter(Group::all().map(|group| registered(replica.table().ownership(group))));
         let assign = |reassign| {
             let cause = FailoverCause::of(&reassign, &members, &inputs.unfit);
             (rules::assign_command(reassign, leadership.term), cause)
