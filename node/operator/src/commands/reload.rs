@@ -106,6 +106,8 @@ fn apply(backend: &NodeBackend, plan: Plan) -> Result<ReloadReport, String> {
     let config = Arc::new(config);
     shared.vrfs.configure(config.clone(), &shared.dataplane);
     shared.config.store(config);
+    // The next query shows the new names. If the table is too busy now, a background task tries again.
+    shared.table.follow_renames();
     if !serve_corrected_vrfs(shared) {
         needs_restart
             .push("vrf: the session table is too busy to update the sessions; reload again".to_owned());
