@@ -6,7 +6,7 @@ use holdfast_ppp::mppe::Mode;
 
 use crate::keys::{list, name, section};
 use crate::load::read::{Reader, Section};
-use crate::{AuthMethod, Config, DEFAULT_VRF, LacConfig, RadiusConfig};
+use crate::{AuthMethod, Config, DEFAULT_VRF, LacConfig, LoginConfig, RadiusConfig};
 
 /// Each login is compared with all of `unverified_realms`.
 const REALMS_MAX: usize = 1_024;
@@ -144,9 +144,29 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
         let of_method = (lac.auth.as_ref().unwrap_or(&config.ppp.auth).first()
             == Some(&AuthMethod::MsChapV2))
         .then(|| "logins with MS-CHAPv2 get no unverified session; list \"chap\" first in auth".to_owned());
-        all.extend(of_realms.chain(of_method).map(|text| format!("[[lac]] {:?}: {text}", lac.name)));
+        let found = of_realms.chain(of_method).chain(capacity_warning(config, lac));
+        all.extend(found.map(|text| format!("[[lac]] {:?}: {text}", lac.name)));
     }
     all
+}
+
+/// Rejected logins are permanent, and must leave room for the sessions of an outage.
+fn capacity_warning(config: &Config, lac: &LacConfig) -> Option<String> {
+    let UnverifiedConfig { outage_policy, reject_policy, pool, .. } = &lac.unverified;
+    let pool = config
+        .default_space()
+        .pool(outage_policy.as_ref().and(reject_policy.as_ref()).and(pool.as_ref())?)?;
+    let addresses: usize = pool.prefixes.iter().map(|net| 1 << (32 - net.prefix_len())).sum();
+    let LoginConfig { max_rejected, max_unverified, .. } = config.login;
+    let (full, remedy) = match () {
+        () if max_rejected >= max_unverified => ("[login] max_unverified", "raise max_unverified"),
+        () if (1..=max_rejected).contains(&addresses) => ("the unverified_pool", "enlarge the pool"),
+        () => return None,
+    };
+    Some(format!(
+        "up to {max_rejected} rejected logins can use up {full}, and an outage would then leave the other lines \
+         offline; {remedy}, or lower [login] max_rejected"
+    ))
 }
 
 fn realm_warning(config: &Config, lac: &LacConfig, name: &[u8]) -> Option<&'static str> {

@@ -2,13 +2,15 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_aaa::accounting::server_group;
 use holdfast_aaa::unverified::{Recovery, UnconfirmedStops};
-use holdfast_cluster::records::AccountingKind;
+use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::tasks;
+use holdfast_protocol::SessionIds;
 use holdfast_runtime::messages::SessionCommand;
 use holdfast_telemetry::metrics::Limit;
 
@@ -83,6 +85,7 @@ fn disconnect(
         let is_due = match config.has_outage_policy(lac, name) {
             true => {
                 stops.as_ref().is_some_and(|it| !it.precede(&row))
+                    && !may_have_dead_session(shared, config, ids, &row)
                     && recovery.take(config.radius_groups(lac, name))
             }
             false => withdrawn.next().is_some(),
@@ -91,4 +94,13 @@ fn disconnect(
             shared.engine.order_session(ids, SessionCommand::EndOutageSession);
         }
     }
+}
+
+/// Whether the user has an older session that the keepalive may still end. Such a session has no Stop yet. A redial
+/// replaces it at once, unless the LAC has changed the line's ID.
+fn may_have_dead_session(shared: &NodeHandles, config: &Config, ids: SessionIds, row: &SessionRow) -> bool {
+    let age = Duration::from_millis(shared.table.published().table_ms().saturating_sub(row.created_ms));
+    let mut others = shared.directory.latest_of_user(row.user().unwrap_or_default(), ids);
+    age < config.ppp.echo_interval * (config.ppp.echo_failures + 2)
+        && others.any(|(_, other)| other.row.created_ms < row.created_ms)
 }

@@ -1,6 +1,7 @@
 //! Tests of unverified sessions. The suite `sql` tests the recovery from an outage.
 
 use holdfast_aaa::radius::Builder;
+use holdfast_cluster::limits::ROLLBACK_VERSION;
 use holdfast_config::radius_attributes::dictionary::{Code, attribute};
 use holdfast_host::process::Process;
 use holdfast_lab::caller::ConnectedLac;
@@ -10,6 +11,7 @@ use holdfast_protocol::SessionId;
 
 use crate::coa::CoaClient;
 use crate::fixture::{POOL, TestCluster};
+use crate::members::finalize::raise_table_to;
 use crate::mock_radius::{MockRadius, SECRET, START, STOP};
 use crate::test_lac::connect_lac;
 
@@ -55,9 +57,12 @@ struct Bed {
 
 impl Bed {
     fn start(local: &str) -> Self {
-        let cluster = TestCluster::new();
+        Self::start_with(TestCluster::new(), &[1, 2, 3], local)
+    }
+
+    fn start_with(cluster: TestCluster, members: &[u8], local: &str) -> Self {
         let (host, server) = (cluster.address(0), MockRadius::start(&cluster.address(0)));
-        for node in 1..=3 {
+        for &node in members {
             let more = format!(
                 "[aaa]\nlocal = {local:?}\n[[radius]]\naddress = {host:?}\nauth_port = {}\nacct_port = {}\n\
                  secret = {SECRET:?}\ntest_user = \"test\"\ntest_password = \"test\"\n[coa]\nlisten = [\"{}:3799\"]\n\
@@ -66,13 +71,14 @@ impl Bed {
                 server.accounting.port(),
                 cluster.address(node)
             );
-            cluster.configure(node, &[1, 2, 3], POOL, &more);
+            cluster.configure(node, members, POOL, &more);
             let edit = |text: String| {
                 text.replace("host_name = \"*\"", LAC).replace("\"pap\"", "\"pap\", \"ms-chap-v2\"")
             };
             cluster.node(node).edit_configuration(edit).expect("written");
         }
-        let (daemons, mut lac) = (cluster.start_three().into(), connect_lac(&cluster.address(1), 1));
+        let daemons = if members.len() == 3 { cluster.start_three().into() } else { vec![cluster.start(1)] };
+        let mut lac = connect_lac(&cluster.address(1), 1);
         lac.until("the tunnel is up", |lac| lac.lac.established);
         Self { lac, daemons, server, cluster, node: 1 }
     }
@@ -189,6 +195,8 @@ fn rejected_logins_get_limited_sessions_without_accounting_while_the_test_accoun
     assert_eq!(bed.dial("suspended-2", "any"), None);
     bed.until_printed(&["why", "suspended-2"], "max_rejected is reached");
     bed.edit("max_rejected = 1", "");
+    (3..13).for_each(|user| _ = bed.dial(&format!("suspended-{user}"), "any").expect("online"));
+    bed.until_printed(&["problems", "--json"], "logins_rejected");
 
     bed.edit("outage_policy", "max_sessions = 1\noutage_policy");
     let proper = bed.dial("ada", "any").expect("the unverified session does not count");
@@ -228,4 +236,46 @@ fn logins_get_the_outage_policy_only_while_the_test_account_is_unanswered_too() 
     bed.server.drop_logins(None);
     let last = (0..40).find_map(|_| bed.dial("ada", "any")).expect("online");
     assert_eq!(bed.session(last).address, usual_address);
+}
+
+#[test]
+fn unverified_sessions_wait_for_the_finalization_and_never_follow_a_proper_login() {
+    let cluster = TestCluster::new();
+    raise_table_to(&cluster, ROLLBACK_VERSION);
+    let mut bed = Bed::start_with(cluster, &[1], "first");
+    assert_eq!(bed.dial("office", "wrong"), None);
+    bed.cluster.retry_on_leader(1, &["finalize"]);
+    assert_eq!(bed.policy("office", "wrong").as_deref(), Some("garden"));
+
+    let proper = bed.dial("office", "right").expect("online");
+    bed.cluster.edit(1, |text| text.replace("\"right\"", "\"changed\""));
+    let now = bed.lac.now();
+    bed.lac.lac.call(proper).client.renegotiate(now);
+    bed.until_over(proper);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn outage_needs_all_members_and_its_end_waits_for_an_older_session_that_may_be_dead() {
+        let mut bed = Bed::start("first");
+        let other = MockRadius::start(&bed.cluster.address(0));
+        let [from, to] = [&bed.server, &other].map(|it| format!("auth_port = {}", it.access.port()));
+        bed.edit("[aaa]", "[aaa]\npatience = \"3s\"");
+        bed.cluster.edit(3, |text| text.replace(&from, &to));
+        let older = bed.dial("ada", "any").expect("online");
+        bed.server.drop_logins(Some(""));
+        bed.until_printed(&["problems"], "does not answer its test account");
+        assert_eq!([bed.dial("ada", "any"), bed.dial("ada", "any")], [None; 2]);
+
+        other.drop_logins(Some(""));
+        let held = (0..40).find_map(|_| bed.dial("ada", "any")).expect("online");
+        let later = bed.dial("bob", "any").expect("online");
+        bed.server.drop_logins(None);
+        bed.until_over(later);
+        assert!(!bed.lac.lac.call(held).over);
+        bed.lac.hang_up(older.get());
+        bed.until_over(held);
+    }
 }

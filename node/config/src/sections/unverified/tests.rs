@@ -14,7 +14,7 @@ prefixes = ["100.64.0.0/24"]
 [[pool]]
 name = "spare"
 default = false
-prefixes = ["100.65.0.0/24"]
+prefixes = ["100.65.0.0/16"]
 [[filter]]
 name = "closed"
 rules = ["deny in ip from any to any"]
@@ -70,6 +70,8 @@ fn settings_that_would_open_a_way_in_are_errors() {
 fn private_and_switched_realms_are_excluded_or_get_a_warning() {
     let forward = "[[forward]]\nname = \"f\"\nrealms = [\"isp.example\"]\nendpoints = [\"192.0.2.77\"]";
     let policy = "[aaa]\ndefault_policy = \"p\"\n[[policy]]\nname = \"p\"\nvrf = \"red\"";
+    let stripped = "[login]\nstrip_realm = true\ndefault_realm = \"home\"\n\
+                    [[realm]]\nname = \"home\"\nradius = [\"default\"]\nvrf = \"red\"";
     for (more, is_admitted, warning) in [
         ("", true, ""),
         (VRF, true, "may select a VRF"),
@@ -80,6 +82,9 @@ fn private_and_switched_realms_are_excluded_or_get_a_warning() {
         (&format!("{VRF}{REALM}allowed_vrfs = [\"red\"]"), false, "get no unverified session"),
         (&format!("{VRF}{policy}"), false, "get no unverified session"),
         (forward, false, "get no unverified session"),
+        (&format!("{VRF}{stripped}"), false, "get no unverified session"),
+        ("[login]\nmax_unverified = 10000", true, "can use up [login] max_unverified"),
+        ("[login]\nmax_rejected = 65536", true, "can use up the unverified_pool"),
     ] {
         let config = parse(&format!("{FILE}{more}")).expect(more);
         assert_eq!(config.has_outage_policy("carrier", b"ada@ISP.example"), is_admitted, "{more}");

@@ -105,8 +105,7 @@ pub(super) fn refusal(
 ) -> Option<CallRefusal> {
     let of_lac = wire.lac.as_deref().and_then(|name| match config.lac_named(name) {
         Some(lac) if lac.allowed => {
-            let is_full =
-                lac.max_sessions.is_some_and(|limit| shared.directory.sessions_of_profile(name) >= limit);
+            let is_full = lac.max_sessions.is_some_and(|limit| shared.is_profile_full(name, limit));
             is_full.then_some(CallRefusal::ProfileSessions)
         }
         _ => Some(CallRefusal::NotAllowed),

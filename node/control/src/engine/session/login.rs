@@ -131,10 +131,7 @@ impl SessionEngine {
                 None => self.wait((number, serial), LoginState::Rejected(held), TEST_POLL_INTERVAL),
             },
             LoginState::AtRadius { candidate: Some(candidate), .. } if self.stops_waiting(&candidate) => {
-                let answer = RadiusOutcome::None(RadiusFailure::Silence);
-                let answered =
-                    AccessRequestResult { question: number, request: candidate.request.clone(), answer };
-                self.decide_by_answer(serial, &answered, Some(candidate));
+                self.decide_in_outage((number, serial), candidate)
             }
             state @ LoginState::AtRadius { .. } => {
                 self.store_login((number, serial), state);
@@ -195,8 +192,21 @@ impl SessionEngine {
         if let Some(login) = self.take_login(answered.question)
             && let LoginState::AtRadius { candidate, .. } = login.state
         {
-            self.decide_by_answer(login.serial, answered, candidate);
+            let is_shed = matches!(answered.answer, RadiusOutcome::None(RadiusFailure::Shed));
+            match candidate {
+                Some(candidate) if is_shed && self.is_in_outage(&candidate) => {
+                    self.decide_in_outage((login.number, login.serial), candidate)
+                }
+                candidate => self.decide_by_answer(login.serial, answered, candidate),
+            }
         }
+    }
+
+    /// Treats a login as unanswered even if it was never sent, so that the local users come before the outage policy.
+    fn decide_in_outage(&mut self, (number, serial): (u64, u32), candidate: Candidate) {
+        let answer = RadiusOutcome::None(RadiusFailure::Silence);
+        let answered = AccessRequestResult { question: number, request: candidate.request.clone(), answer };
+        self.decide_by_answer(serial, &answered, Some(candidate));
     }
 
     fn decide_by_answer(

@@ -152,7 +152,7 @@ impl SessionEngine {
         }
     }
 
-    fn is_in_outage(&self, candidate: &Candidate) -> bool {
+    pub(super) fn is_in_outage(&self, candidate: &Candidate) -> bool {
         let (shared, config) = (&self.shard.shared, self.shard.shared.config.load());
         self.lac_with_policy(&config).filter(|lac| lac.unverified.outage_policy.is_some()).is_some_and(
             |lac| {

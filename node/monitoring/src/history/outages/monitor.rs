@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
-use holdfast_cluster::records::{Reason, SessionRow};
+use holdfast_cluster::records::{Reason, SessionRow, Unverified};
 use holdfast_config::Config;
 use holdfast_control::actors::context::NodeHandles;
 use holdfast_io::{clock, tasks};
@@ -213,8 +213,7 @@ impl OutageMonitor {
     /// Takes a login that is still waiting for RADIUS, and passes it to the other members.
     pub fn note_overdue(&self, tunnel: TunnelId, row: &SessionRow, reason: &Reason) {
         if let Some(lac) = self.common.directory.tunnel(tunnel) {
-            let mut record = CallRecord::of_session(row, Some(reason), 0, 0).by(lac.peer, &lac.host_name);
-            (record.over_ms, record.online_ms) = (now_s() * 1_000, 0);
+            let record = failed_login(row, reason).by(lac.peer, &lac.host_name);
             self.note_ended(&record);
             self.send(&Message::Overdue(record.encode_to_vec()));
         }
@@ -226,10 +225,9 @@ impl OutageMonitor {
             return;
         };
         let identity = row.ppp.as_ref().and_then(|ppp| ppp.identity.as_ref());
+        let mark = row.id().and_then(|id| self.common.directory.extension::<Unverified>((tunnel, id)));
         let by = match SessionKind::of(row) {
-            _ if row.id().is_some_and(|id| self.common.directory.unverified().contains((tunnel, id))) => {
-                AcceptedBy::LacProfile
-            }
+            _ if mark.is_some() => AcceptedBy::LacProfile,
             SessionKind::Terminated if identity.is_some_and(|it| !it.server_group.is_empty()) => {
                 AcceptedBy::Radius
             }
@@ -244,6 +242,11 @@ impl OutageMonitor {
         };
         let record = CallRecord::of_session(row, None, 0, 0).by(lac.peer, &lac.host_name);
         self.note(&record, |call, _| call.online(by));
+        // A walled garden must not hide that RADIUS rejects everybody.
+        if let Some(mark) = mark.filter(|mark| !mark.is_outage()) {
+            let reason = holdfast_lns::reason::of(mark.why(), mark.detail);
+            self.note_ended(&failed_login(row, &reason).by(lac.peer, &lac.host_name));
+        }
     }
 
     /// Writes the file if its content has changed. Blocks.
@@ -369,6 +372,11 @@ impl TopicListener for OutageMonitor {
             Err(_) => metrics.count(Counter::ProblemsDropped),
         }
     }
+}
+
+/// The record of a failed login whose call continues.
+fn failed_login(row: &SessionRow, reason: &Reason) -> CallRecord {
+    CallRecord { over_ms: now_s() * 1_000, online_ms: 0, ..CallRecord::of_session(row, Some(reason), 0, 0) }
 }
 
 fn now_s() -> u64 {
