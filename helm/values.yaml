@@ -82,7 +82,7 @@ topologyKey: topology.kubernetes.io/zone
 
 # Resources of the daemon's container. If config.node.shards or limits.cpu sets the number of packet threads, the
 # default requests follow it, with memory for about 25,000 sessions. Otherwise the daemon starts one thread per CPU, and
-# the requests are 1 CPU and 1Gi: about 25,000 sessions with 8 CPUs, or 5,000 with 64. See docs/kubernetes.md.
+# the requests are 1 CPU and 1Gi: about 25,000 sessions with 8 CPUs, or 15,000 with 64. See docs/kubernetes.md.
 resources: {}
 # Resources of each sidecar container: bird, watch and keeper.
 birdResources:

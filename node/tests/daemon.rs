@@ -133,7 +133,8 @@ fn large_node_raises_its_descriptor_limit_and_needs_little_memory() {
     let process = PathBuf::from(format!("/proc/{}", daemon.pid()));
     let tasks = fs::read_dir(process.join("task")).expect("it runs").flatten();
     let names: String = tasks.flat_map(|task| fs::read_to_string(task.path().join("comm"))).collect();
-    assert_eq!(names.matches("actix-rt").count(), 64, "{names}");
+    assert_eq!(names.matches("packets-").count(), 64, "{names}");
+    assert!((2..=4).contains(&names.matches("actix-rt").count()), "{names}");
     let status = fs::read_to_string(process.join("status")).expect("it runs");
     let mut words = status.split_whitespace().skip_while(|word| *word != "RssAnon:");
     let kibibytes: u64 = words.nth(1).and_then(|size| size.parse().ok()).expect("a size");

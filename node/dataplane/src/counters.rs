@@ -1,9 +1,8 @@
 //! Packet counters per shard (packet thread) and per session, and the session and tunnel state that threads
 //! share.
 //!
-//! Each counter is written only by its own shard, so an update is a plain load and store without a locked
-//! instruction. Only some per-session drop counters have several writers. Readers on other threads sum over
-//! the shards; a sum may be a few packets behind but never decreases.
+//! A shard's own counters have one writer, so an update is a plain load and store. All shards add to the same counters
+//! of a session, atomically if there are several shards. A sum may be a few packets behind, but never decreases.
 
 mod shard;
 mod xdp;
@@ -29,9 +28,14 @@ use super::rate::division::RatePart;
 use super::rate::{Aggregates, Direction, SessionBuckets};
 use super::sequence::SendSequence;
 
-/// Number of leading drop reasons that a session counts in each shard's cache line. Each remaining reason has
-/// one counter that all shards share.
+/// Number of leading drop reasons that a session counts beside its traffic.
 const DROPS_IN_CACHE_LINE: usize = DropReason::TooBig as usize + 1;
+
+/// The cache lines of counters that a session needs on a node with `shards` shards. With several shards, each direction
+/// has its own, because one thread usually handles all packets of a direction.
+pub fn lines_per_session(shards: usize) -> usize {
+    shards.min(2)
+}
 
 /// Adds to a counter. The caller must be its only writer.
 fn add(counter: &AtomicU64, amount: u64) {
@@ -52,21 +56,21 @@ fn since_boot(stored_ms: u64) -> Option<Duration> {
     (stored_ms != NEVER).then(|| Duration::from_millis(stored_ms))
 }
 
-/// The per-shard counters of one session. Each shard has its own cache line, to avoid false sharing. A cache
-/// line holds the [`ledger::TrafficCounts`], followed by 32-bit saturating drop counters, two per word.
+/// The counters of one session; see [`lines_per_session`]. A cache line holds the [`ledger::TrafficCounts`], followed by
+/// 32-bit saturating drop counters, two per word.
 #[derive(Debug)]
-enum PerShardCounters {
+enum CounterLines {
     Own(Box<[CacheLine]>),
     InLedger(SessionCounterBlock),
 }
 
-/// Word offsets within a shard's cache line.
+/// Word offsets within a cache line.
 const RECEIVED: usize = 0;
 const SENT: usize = 2;
 const DROPS: usize = 4;
 const _: () = assert!(DROPS + DROPS_IN_CACHE_LINE.div_ceil(2) <= size_of::<CacheLine>() / size_of::<u64>());
 
-impl PerShardCounters {
+impl CounterLines {
     fn all(&self) -> &[CacheLine] {
         match self {
             Self::Own(lines) => lines,
@@ -74,10 +78,15 @@ impl PerShardCounters {
         }
     }
 
-    fn count(&self, shard: usize, direction: usize, octets: usize) {
-        let CacheLine(words) = &self.all()[shard];
-        add(&words[direction], 1);
-        add(&words[direction + 1], octets as u64);
+    fn count(&self, direction: usize, octets: usize) {
+        if let [CacheLine(words)] = self.all() {
+            add(&words[direction], 1);
+            add(&words[direction + 1], octets as u64);
+        } else {
+            let CacheLine(words) = &self.all()[usize::from(direction == SENT)];
+            words[direction].fetch_add(1, Relaxed);
+            words[direction + 1].fetch_add(octets as u64, Relaxed);
+        }
     }
 }
 
@@ -123,7 +132,7 @@ static NO_DNS_SERVERS: LazyLock<Arc<Vec<IpAddr>>> = LazyLock::new(Arc::default);
 #[derive(Debug)]
 #[repr(C)]
 pub struct SharedSessionState {
-    shards: PerShardCounters,
+    shards: CounterLines,
     last_received_ms: AtomicU64,
     /// The tunnel switching target, as packed tunnel and session IDs, or 0 for none. See
     /// [`crate::TableUpdate::Onward`].
@@ -143,31 +152,31 @@ pub struct SharedSessionState {
     pub sequence: SendSequence,
     /// Token buckets of the session's rate limits.
     pub buckets: SessionBuckets,
-    /// See [`crate::SessionEntry::interface_id`]. Rarely needed, so it is not copied into each shard's table.
+    /// See [`crate::SessionEntry::interface_id`]. Packets rarely need it.
     interface_id: AtomicU64,
-    /// See [`crate::SessionEntry::name_servers`]. Rarely needed, so it is not copied into each shard's table.
+    /// See [`crate::SessionEntry::name_servers`]. Packets rarely need it.
     name_servers: ArcSwap<Vec<IpAddr>>,
     fast: Mutex<XdpCounters>,
-    /// Saturating counters for the drop reasons that do not fit into the per-shard cache lines.
+    /// Saturating counters for the drop reasons that do not fit into those cache lines.
     more_drops: [AtomicU32; DropReason::OF_SESSIONS - DROPS_IN_CACHE_LINE],
     /// Loss, latency and traffic that have not been recorded yet.
     pub meter: LineQualityMeter,
 }
 
 impl SharedSessionState {
-    /// Creates the state of a session on a node with `shards` shards. `sequence` holds the Ns values that are
+    /// Creates the state of a session with `shards` [lines](lines_per_session) of counters. `sequence` holds the Ns values that are
     /// committed for this node; see [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
         let lines = (0..shards).map(|_| CacheLine::default()).collect();
-        Self::with_counters(PerShardCounters::Own(lines), sequence)
+        Self::with_counters(CounterLines::Own(lines), sequence)
     }
 
     /// Like [`Self::new`], but stores the counters in the ledger: shared memory that outlives the process.
     pub fn in_ledger(account: SessionCounterBlock, sequence: SendSequence) -> Self {
-        Self::with_counters(PerShardCounters::InLedger(account), sequence)
+        Self::with_counters(CounterLines::InLedger(account), sequence)
     }
 
-    fn with_counters(shards: PerShardCounters, sequence: SendSequence) -> Self {
+    fn with_counters(shards: CounterLines, sequence: SendSequence) -> Self {
         Self {
             shards,
             last_received_ms: AtomicU64::new(NEVER),
@@ -201,7 +210,7 @@ impl SharedSessionState {
     /// Registers the XDP map slots in which the fast path now counts this session's traffic, starting from
     /// zero. The session's token buckets move into these slots.
     pub fn begin_fast(&self, pair: u32, slots: SessionXdpSlots) {
-        if let PerShardCounters::InLedger(account) = &self.shards {
+        if let CounterLines::InLedger(account) = &self.shards {
             account.begin_pair(pair);
         }
         self.buckets.up.share(&slots.directions[0].until);
@@ -239,7 +248,7 @@ impl SharedSessionState {
         self.buckets.up.keep(&slots.directions[0].until);
         self.buckets.down.keep(&slots.directions[1].until);
         if let Some(ended) = self.xdp_counters().end(slots)
-            && let PerShardCounters::InLedger(account) = &self.shards
+            && let CounterLines::InLedger(account) = &self.shards
         {
             account.end_pair(pair, ended);
         }
@@ -310,7 +319,7 @@ impl SharedSessionState {
         self.name_servers.load().contains(&address)
     }
 
-    /// Returns the number of shards for which the session has counters.
+    /// Returns the number of the session's [lines](lines_per_session) of counters.
     pub fn shards(&self) -> usize {
         self.shards.all().len()
     }
@@ -323,14 +332,14 @@ impl SharedSessionState {
     }
 
     pub fn count_received(&self, shard: usize, octets: usize) {
-        self.shards.count(shard, RECEIVED, octets);
+        self.shards.count(RECEIVED, octets);
         if self.has_joined.load(Relaxed) {
             self.buckets.count(shard, Direction::Up, octets);
         }
     }
 
     pub fn count_sent(&self, shard: usize, octets: usize) {
-        self.shards.count(shard, SENT, octets);
+        self.shards.count(SENT, octets);
         if self.has_joined.load(Relaxed) {
             self.buckets.count(shard, Direction::Down, octets);
         }
@@ -344,9 +353,9 @@ impl SharedSessionState {
     pub fn count_drops(&self, shard: usize, reason: DropReason, packets: u32) {
         let reason = reason as usize;
         if reason < DROPS_IN_CACHE_LINE {
-            let (word, bit) = drop_counter(&self.shards.all()[shard], reason);
-            let headroom = u32::MAX - (word.load(Relaxed) >> bit) as u32;
-            add(word, u64::from(packets.min(headroom)) << bit);
+            let (word, bit) = drop_counter(&self.shards.all()[shard % self.shards()], reason);
+            let more = |both: u64| both + (u64::from(packets.min(u32::MAX - (both >> bit) as u32)) << bit);
+            let _ = word.fetch_update(Relaxed, Relaxed, |both| (packets > 0).then(|| more(both)));
         } else if let Some(counter) = self.more_drops.get(reason - DROPS_IN_CACHE_LINE) {
             let more = |count: u32| (packets > 0).then_some(count.saturating_add(packets));
             let _ = counter.fetch_update(Relaxed, Relaxed, more);
@@ -533,6 +542,26 @@ mod tests {
         assert_eq!((totals.dropped(DropReason::SourceAddress), totals.dropped(DropReason::Spoof)), (1, 0));
         assert_eq!(shared.last_received(), Some(Duration::from_millis(77)));
         assert_eq!(SharedTunnelState::default().last_received(), None);
+    }
+
+    #[test]
+    fn concurrent_shards_lose_no_count() {
+        let shared = &SharedSessionState::new(lines_per_session(8), SendSequence::default());
+        std::thread::scope(|scope| {
+            for shard in 0..8 {
+                scope.spawn(move || {
+                    for _ in 0..200_000 {
+                        shared.count_sent(shard, 3);
+                        shared.count_drop(shard, DropReason::TooBig);
+                    }
+                });
+            }
+        });
+        let totals = shared.totals();
+        assert_eq!(
+            [totals.sent_packets, totals.sent_octets / 3, totals.dropped(DropReason::TooBig)],
+            [1_600_000; 3]
+        );
     }
 
     #[test]

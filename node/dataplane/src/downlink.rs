@@ -271,8 +271,8 @@ pub fn encapsulate_encrypted(
     length: usize,
     ns: Option<u32>,
 ) -> Option<usize> {
-    // Only the tunnel's shard may encrypt, or an MPPE key would be used twice: every shard has a copy of the
-    // cipher. Another shard can get here with packets that it queued before MPPE was negotiated.
+    // Only the tunnel's shard may encrypt, or an MPPE key would be used twice.
+    // Another shard can get here with packets that it queued before MPPE was negotiated.
     if anchor_shard(table, table.session(index), policy).is_some() {
         return None;
     }

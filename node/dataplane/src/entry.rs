@@ -113,7 +113,7 @@ pub struct SessionEntry {
     pub shared: Arc<SharedSessionState>,
 }
 
-/// One change to the forwarding tables. Every shard applies all updates in order.
+/// One change to the forwarding table.
 #[derive(Clone, Debug)]
 pub enum TableUpdate {
     /// Defines or replaces the filter set with this ID.

@@ -110,7 +110,7 @@ pub enum PayloadKind {
 }
 
 /// The IPsec state of one forwarding table.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Ipsec {
     pub(super) rules: Arc<IpsecRequirements>,
     pub(super) channels: Arc<SasAndInterfaces>,

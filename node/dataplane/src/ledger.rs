@@ -3,13 +3,13 @@
 //! totals even if the daemon is killed in the middle of an update.
 //!
 //! An account holds the counters of one session. A slot pair is the two XDP map entries, upstream and
-//! downstream, in which the kernel counts a session's traffic. A shard is a packet thread.
+//! downstream, in which the kernel counts a session's traffic.
 //!
 //! ```text
-//!   head      version, number of shards, of XDP slot pairs, and of accounts ever opened
+//!   head      version, number of counter lines per account, of XDP slot pairs, and of accounts ever opened
 //!   journal   the slot pair whose counts are being moved to its account
 //!   owners    one word per XDP slot pair: the account that it belongs to
-//!   accounts  one cache line with the accounting ID and the counts of released slots, then one per shard
+//!   accounts  one cache line with the accounting ID and the counts of released slots, then its counter lines
 //! ```
 //!
 //! The reader may be a different release, so this is a stored format. Any change must raise [`VERSION`] and
@@ -36,7 +36,7 @@ const NAME_OCTETS_MAX: usize = COUNTED * 8;
 /// Account and pair indexes are stored plus one, so that zeroed memory means "none".
 const NONE: u64 = 0;
 
-/// One cache line of counters. A shard's line begins with its [`TrafficCounts`].
+/// One cache line of counters. A counter line begins with its [`TrafficCounts`].
 #[derive(Debug, Default)]
 #[repr(C, align(64))]
 pub struct CacheLine(pub [AtomicU64; WORDS]);
@@ -47,7 +47,7 @@ pub type TrafficCounts = [u64; 4];
 /// The dimensions that determine a ledger's memory layout.
 #[derive(Clone, Copy, Debug)]
 pub struct CounterMemoryLayout {
-    /// Number of packet threads.
+    /// Cache lines per account in which the packet threads count. A reader adds them up.
     pub shards: usize,
     /// Number of XDP slot pairs.
     pub pairs: usize,
@@ -120,7 +120,7 @@ impl SharedMemoryCounters {
 }
 
 impl SessionCounterBlock {
-    /// Returns the counters, one cache line per shard.
+    /// Returns the counter lines.
     pub fn shards(&self) -> &[CacheLine] {
         self.shards
     }

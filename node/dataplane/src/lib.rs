@@ -1,7 +1,7 @@
 //! Per-packet processing, in place and without I/O (RFC 2661 §3.1, §5.4; RFC 1661; RFC 791; RFC 8200).
 //!
-//! This crate uses no file descriptors or clocks, and does not allocate per packet. Each packet thread owns
-//! one [`ForwardingTable`]. It calls [`uplink`] to classify a datagram from a LAC, and [`downlink`] to route
+//! This crate uses no file descriptors or clocks, and does not allocate per packet. Each packet thread has a version of the
+//! [`ForwardingTable`]. It calls [`uplink`] to classify a datagram from a LAC, and [`downlink`] to route
 //! and encapsulate an IP packet for a subscriber.
 //!
 //! ```text
@@ -20,6 +20,7 @@
 pub mod bond;
 pub mod checksum;
 pub mod counters;
+mod cow;
 pub mod downlink;
 pub mod drop_reason;
 pub mod ecn;

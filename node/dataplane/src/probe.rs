@@ -24,7 +24,7 @@ mod tests;
 pub use in_flight::{LineProber, ReplyAction};
 pub use loss_classifier::EchoBehaviour;
 pub use meter::{LineQualityMeter, LineQualitySample, ProbeStreak};
-pub use schedule::ProbeSchedule;
+pub use schedule::{ProbeRounds, ProbeSchedule};
 
 use super::lcp_echo::{ECHO_REPLY, ECHO_REQUEST, PPP_LCP};
 use super::uplink::ADDRESS_CONTROL;

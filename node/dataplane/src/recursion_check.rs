@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 /// The local addresses and ports that tunnels use.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LocalEndpoints {
     /// Each address with the number of tunnels or sockets that use it. A node has few addresses, so a linear
     /// scan is fast.

@@ -1,13 +1,13 @@
 //! Maps subscriber addresses to sessions, by exact IPv4 address or by longest prefix match.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
 
-use super::split_map::PartitionedHashMap;
+use super::cow::CowMap;
 
 /// A fast hasher for keys that an attacker cannot choose: the IDs and addresses that this cluster assigns.
 ///
@@ -67,11 +67,11 @@ struct PackedNetworkAddress(u128);
 const BACKUPS_SEARCHED: usize = 2 * crate::bond::BOND_LINES_MAX;
 
 /// The prefixes of one family, by length, the longest first. Few lengths are in use, so a lookup is a few probes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct PrefixTable {
-    by_length: Vec<(u8, PartitionedHashMap<PackedNetworkAddress, RouteTarget>)>,
+    by_length: Vec<(u8, CowMap<PackedNetworkAddress, RouteTarget>)>,
     /// Backup routes: other sessions with the same prefix but a worse rank. They are rare.
-    backups: BTreeMap<(u8, u128), Vec<RouteTarget>>,
+    backups: CowMap<(u8, u128), Vec<RouteTarget>>,
 }
 
 impl PrefixTable {
@@ -79,7 +79,7 @@ impl PrefixTable {
         let at = match self.by_length.binary_search_by(|(other, _)| length.cmp(other)) {
             Ok(at) => at,
             Err(at) => {
-                self.by_length.insert(at, (length, PartitionedHashMap::default()));
+                self.by_length.insert(at, (length, CowMap::default()));
                 at
             }
         };
@@ -94,7 +94,10 @@ impl PrefixTable {
             Some(_) => Some(new),
         };
         if let Some(loser) = loser {
-            self.backups.entry((length, network)).or_default().push(loser);
+            match self.backups.get_mut(&(length, network)) {
+                Some(waiting) => waiting.push(loser),
+                None => _ = self.backups.insert((length, network), vec![loser]),
+            }
         }
     }
 
@@ -175,9 +178,9 @@ impl PrefixTable {
 }
 
 /// The routing table from addresses and prefixes to session indexes.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Routes {
-    hosts: PartitionedHashMap<u32, u32>,
+    hosts: CowMap<u32, u32>,
     /// Ranks the sessions that share an address. `hosts` has the winner, so lookups never come here.
     shared_hosts: PrefixTable,
     prefixes_v4: PrefixTable,

@@ -13,7 +13,7 @@
 //! tunnel's datagrams to one node, and a late one through another node at worst reorders user data.
 
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64};
 
 use holdfast_protocol::v3::SEQUENCE_NUMBERS;
 
@@ -41,6 +41,8 @@ pub struct SendSequence {
     committed: AtomicU64,
     requested: AtomicU64,
     is_local: AtomicBool,
+    /// The other direction. It fills this struct's padding, because a session's shared state has no other space.
+    pub(crate) receive: SharedReceiveSequence,
 }
 
 /// The next sequence number, and whether to request another block.
@@ -62,6 +64,7 @@ impl SendSequence {
             committed: AtomicU64::new(limit),
             requested: AtomicU64::new(0),
             is_local: AtomicBool::new(true),
+            receive: SharedReceiveSequence::default(),
         }
     }
 
@@ -74,6 +77,7 @@ impl SendSequence {
             committed: AtomicU64::new(committed),
             requested: AtomicU64::new(0),
             is_local: AtomicBool::new(false),
+            receive: SharedReceiveSequence::default(),
         }
     }
 
@@ -142,8 +146,7 @@ impl SendSequence {
     }
 }
 
-/// Checks the sequence numbers of received data messages. It is stored in the forwarding table of the
-/// tunnel's shard.
+/// Checks the sequence numbers of received data messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReceiveSequence<N = u16> {
     /// False until the first message, which can have any number after a failover. An `Option` would make a
@@ -200,6 +203,27 @@ impl<N: WrappingSequenceNumber> ReceiveSequence<N> {
         self.old_run = if continues { self.old_run + 1 } else { 1 };
         self.old_next = ns.next();
         self.old_run >= RESYNC_RUN
+    }
+}
+
+/// A packed [`ReceiveSequence`]. It is not atomic as a whole, because one socket receives a session's messages.
+#[derive(Debug, Default)]
+pub(crate) struct SharedReceiveSequence([AtomicU8; 7]);
+
+impl SharedReceiveSequence {
+    pub(crate) fn accept<N: WrappingSequenceNumber + Into<u32> + TryFrom<u32>>(&self, ns: N) -> bool {
+        let [a, b, c, d, e, f, run] = self.0.each_ref().map(|byte| byte.load(Relaxed));
+        let [expected, old_next] =
+            [[a, b, c, 0], [d, e, f, 0]].map(|it| u32::from_le_bytes(it).try_into().unwrap_or(ns));
+        let mut state =
+            ReceiveSequence { started: run > 0, expected, old_next, old_run: run.saturating_sub(1) };
+        let is_accepted = state.accept(ns);
+        let [[a, b, c, _], [d, e, f, _]] = [state.expected, state.old_next].map(|it| it.into().to_le_bytes());
+        self.0
+            .iter()
+            .zip([a, b, c, d, e, f, state.old_run + 1])
+            .for_each(|(byte, new)| byte.store(new, Relaxed));
+        is_accepted
     }
 }
 

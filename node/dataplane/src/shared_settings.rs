@@ -6,43 +6,15 @@
 //! applies each update first, and the tables only [follow](crate::ForwardingTable::follow). A table that lags may read
 //! a value early, but derives everything again when it gets the update for that value.
 
-use std::sync::Arc;
-
 use holdfast_protocol::SessionIds;
 
-use crate::routes::TrustedKeyMap;
-use crate::{SharedSessionState, TableUpdate};
+use crate::{ForwardingTable, TableUpdate};
 
-/// The only writer of the shared settings of a node's sessions.
-#[derive(Debug, Default)]
-pub struct SharedSettingsWriter {
-    /// By tunnel ID and session ID, which is all that [`TableUpdate::Onward`] has.
-    sessions: TrustedKeyMap<u16, TrustedKeyMap<u16, Arc<SharedSessionState>>>,
-}
-
-impl SharedSettingsWriter {
-    /// Must be called before any table gets the update.
-    pub fn apply(&mut self, update: &TableUpdate) {
-        write(update, |(tunnel, session)| self.sessions.get(&tunnel.get())?.get(&session.get()));
-        match update {
-            TableUpdate::Session(entry) => {
-                let sessions = self.sessions.entry(entry.tunnel.get()).or_default();
-                sessions.insert(entry.session.get(), entry.shared.clone());
-            }
-            TableUpdate::RemoveSession(tunnel, session) => {
-                self.sessions.entry(tunnel.get()).and_modify(|sessions| _ = sessions.remove(&session.get()));
-            }
-            TableUpdate::RemoveTunnel(tunnel) => _ = self.sessions.remove(&tunnel.get()),
-            _ => {}
-        }
-    }
-}
-
-/// Writes the settings in `update`. `find` returns the state that a session had before it.
-pub(crate) fn write<'a>(
-    update: &TableUpdate,
-    find: impl FnOnce(SessionIds) -> Option<&'a Arc<SharedSessionState>>,
-) {
+/// Writes the settings in `update`, before any table gets it. `table` must have applied all earlier updates.
+pub fn write(table: &ForwardingTable, update: &TableUpdate) {
+    let find = |(tunnel, session): SessionIds| {
+        Some(&table.session(table.find_session(tunnel.get(), session.get())?).shared)
+    };
     match update {
         TableUpdate::Session(entry) => {
             entry.shared.buckets.set(&entry.limits);

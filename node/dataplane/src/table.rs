@@ -1,10 +1,10 @@
-//! The forwarding table of one shard. Its packet thread owns it, and only [`TableUpdate`]s change it.
+//! The forwarding table. Only [`TableUpdate`]s change it, and the packet threads [share](sharing) its entries.
 //!
-//! Tunnels are looked up in an array of all 65,536 IDs. Sessions are looked up by a hash of both IDs, because
-//! session IDs are random and sparse: a paged array would cost up to 1 KiB per session. With four shards, a
-//! session takes about 200 bytes per shard, including its counters and its share of the tunnel.
+//! Tunnels are looked up in an array by their ID. Sessions are looked up by a hash of both IDs, because session IDs are
+//! random and sparse.
 
 mod bonds;
+pub mod sharing;
 pub mod snapshot;
 mod updates;
 
@@ -14,21 +14,22 @@ use std::sync::Arc;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 use ipnet::IpNet;
 
+use self::sharing::{PrivateState, PrivateUpdate, ThreadNeeds};
 use super::bond::{BondMode, FlowLines};
 use super::counters::{SharedSessionState, SharedTunnelState};
+use super::cow::{CowArray, CowMap};
 use super::encapsulation::{Encapsulation, Pseudowire};
 use super::ethernet::{EthernetPseudowire, EthernetPseudowireTable};
 use super::filter::FilterSet;
 use super::ipsec::{Ipsec, IpsecRequirements, Mode, Protection};
 use super::lcp_echo::MagicNumbers;
-use super::mppe::{Cipher, Ciphers, KeySearchBudget};
+use super::mppe::{Cipher, KeySearchBudget};
 use super::protect::ProtectedAddresses;
 use super::rate::{Direction, LimitAndBucket, RateLimit};
 use super::recursion_check::LocalEndpoints;
-use super::routes::{Routes, TrustedKeyMap};
+use super::routes::Routes;
 use super::sequence::ReceiveSequence;
-use super::slab::{NONE, Slab};
-use super::split_map::PartitionedHashMap;
+use super::slab::NONE;
 use super::vrf::{PerVrf, VrfEntry, VrfId};
 
 /// The minimum MTU of a subscriber's link in bytes (RFC 791 §3.2). A smaller MTU is raised to this value.
@@ -37,10 +38,8 @@ pub const MIN_MTU: u16 = 68;
 /// The filter set ID of a session without filters.
 pub const NO_FILTERS: u16 = 0;
 
-const TUNNEL_IDS: usize = 1 << 16;
-
 /// The forwarding state of a tunnel.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tunnel {
     /// The local tunnel ID.
     pub id: TunnelId,
@@ -56,7 +55,8 @@ pub struct Tunnel {
     pub protection: Protection,
     ipsec: Option<Mode>,
     is_dialled: bool,
-    sessions: Vec<u32>,
+    /// The index of its newest session, or [`NONE`].
+    first_session: u32,
 }
 
 impl Tunnel {
@@ -69,10 +69,9 @@ impl Tunnel {
 }
 
 /// The forwarding state of a session.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Session {
-    /// Index of its tunnel, of which there are fewer than 65,536.
-    tunnel: u16,
+    tunnel: TunnelId,
     /// The local session ID.
     pub id: SessionId,
     /// The peer's IDs in L2TPv2. For L2TPv3, see [`ForwardingTable::encapsulation`].
@@ -98,7 +97,7 @@ pub struct Session {
     pub bond: Option<BondMode>,
     /// See [`SessionEntry::magics`].
     pub magics: MagicNumbers,
-    /// Ns expected from the LAC.
+    /// Kept for compatibility. The packet path keeps the expected Ns in `shared`.
     pub receive: ReceiveSequence,
     /// See [`SessionEntry::address`].
     pub address: Option<Ipv4Addr>,
@@ -143,55 +142,55 @@ impl Session {
         self.has_address(address) || self.routes.iter().any(|route| route.contains(&address))
     }
 
+    fn ids(&self) -> SessionIds {
+        (self.tunnel, self.id)
+    }
+
     fn has_address(&self, address: IpAddr) -> bool {
         self.address.is_some_and(|own| address == IpAddr::V4(own))
     }
 }
 
-/// The part of an L2TPv3 session that does not fit into a [`Session`].
-#[derive(Debug)]
-pub(crate) struct V3SessionState {
-    pub(crate) pseudowire: Pseudowire,
-    pub(crate) receive: ReceiveSequence<u32>,
+/// What packets do not need of a session. It is not in [`Session`], which fills a cache line.
+#[derive(Clone, Copy, Debug)]
+struct SessionDetails {
+    /// The neighbours in the tunnel's list of sessions, or [`NONE`].
+    previous: u32,
+    next: u32,
+    is_probed: bool,
 }
 
-/// Returns a session's encapsulation. `tunnel` is called only for L2TPv3, so that L2TPv2 packets avoid that
-/// lookup.
-#[inline]
-fn encapsulation(
-    wires: &TrustedKeyMap<u32, V3SessionState>,
-    session: &Session,
-    tunnel: impl FnOnce() -> TunnelId,
-) -> Encapsulation {
-    match session.peer {
-        Some((tunnel, session)) => Encapsulation::V2(tunnel, session),
-        None => Encapsulation::V3(wires[&key(tunnel().get(), session.id.get())].pseudowire),
-    }
-}
-
-/// One shard's copy of all tunnels, sessions and routes.
-#[derive(Debug)]
-pub struct ForwardingTable {
-    tunnel_index: Box<[u32]>,
-    tunnels: Slab<Tunnel>,
-    sessions: Slab<Session>,
-    session_index: PartitionedHashMap<u32, u32>,
-    /// Each session's place in its tunnel's list, by session index. It is not in [`Session`], which fills a cache line.
-    positions: Vec<u16>,
-    routes: PerVrf<Routes>,
-    vrfs: TrustedKeyMap<u32, Arc<VrfEntry>>,
+/// The part of a table that no packet changes. A clone is cheap.
+#[derive(Clone, Debug, Default)]
+struct Entries {
+    tunnels: CowArray<Tunnel>,
+    sessions: CowArray<Session>,
+    details: CowArray<SessionDetails>,
+    session_index: CowMap<u32, u32>,
+    routes: PerVrf<Arc<Routes>>,
+    vrfs: CowArray<Arc<VrfEntry>>,
     endpoints: LocalEndpoints,
-    filters: TrustedKeyMap<u32, Arc<FilterSet>>,
+    filters: CowArray<Arc<FilterSet>>,
     protected: Arc<ProtectedAddresses>,
     ipsec: Ipsec,
-    ciphers: Ciphers,
-    /// Additional state of each L2TPv3 session, keyed by tunnel and session ID.
-    wires: TrustedKeyMap<u32, V3SessionState>,
-    circuits: EthernetPseudowireTable,
+    /// The encapsulation of each L2TPv3 session, keyed by tunnel and session ID.
+    wires: CowMap<u32, Pseudowire>,
     /// The flows of each line with [`BondMode::Flows`], by session index.
-    bond_flows: TrustedKeyMap<u32, Arc<FlowLines>>,
+    bond_flows: CowMap<u32, Arc<FlowLines>>,
+    needs: ThreadNeeds,
+}
+
+/// All tunnels, sessions and routes.
+#[derive(Debug)]
+pub struct ForwardingTable {
+    entries: Arc<Entries>,
+    private: PrivateState,
+    /// The indexes of removed sessions.
+    free: Vec<u32>,
     /// See [`Self::changed_bond_lines`].
     changed_bonds: Vec<u32>,
+    /// See [`PrivateUpdate::take_all`].
+    private_updates: Vec<PrivateUpdate>,
     /// Caches the key and index of the last session looked up, so that a burst from one session needs only
     /// one lookup.
     last: Option<(u32, u32)>,
@@ -201,45 +200,43 @@ impl ForwardingTable {
     /// An empty table of a node that listens at `listen`.
     pub fn new(listen: &[SocketAddr]) -> Self {
         Self {
-            tunnel_index: vec![NONE; TUNNEL_IDS].into_boxed_slice(),
-            tunnels: Slab::default(),
-            sessions: Slab::default(),
-            session_index: PartitionedHashMap::default(),
-            positions: Vec::new(),
-            routes: PerVrf::default(),
-            vrfs: TrustedKeyMap::default(),
-            endpoints: LocalEndpoints::new(listen),
-            filters: TrustedKeyMap::default(),
-            protected: Arc::default(),
-            ipsec: Ipsec::default(),
-            ciphers: Ciphers::default(),
-            wires: TrustedKeyMap::default(),
-            circuits: EthernetPseudowireTable::default(),
-            bond_flows: TrustedKeyMap::default(),
+            entries: Arc::new(Entries { endpoints: LocalEndpoints::new(listen), ..Entries::default() }),
+            private: PrivateState::default(),
+            free: Vec::new(),
             changed_bonds: Vec::new(),
+            private_updates: Vec::new(),
             last: None,
         }
     }
 
+    fn edit(&mut self) -> &mut Entries {
+        Arc::make_mut(&mut self.entries)
+    }
+
     /// Looks up a tunnel by its local ID.
+    #[inline]
     pub fn tunnel(&self, tunnel: u16) -> Option<&Tunnel> {
-        self.tunnels.get(self.tunnel_index[usize::from(tunnel)])
+        self.entries.tunnels.get(tunnel.into())
     }
 
     /// All tunnels.
     pub fn tunnels(&self) -> impl Iterator<Item = &Tunnel> {
-        self.tunnels.values()
+        self.entries.tunnels.values()
     }
 
     /// The tunnel of a session.
+    #[inline]
     pub fn tunnel_of(&self, session: &Session) -> &Tunnel {
-        self.tunnels.get(session.tunnel.into()).expect("a tunnel outlives its sessions")
+        self.entries.tunnels.get(session.tunnel.get().into()).expect("a tunnel outlives its sessions")
     }
 
     /// Returns the encapsulation for frames to the session's peer.
     #[inline]
     pub fn encapsulation(&self, session: &Session) -> Encapsulation {
-        encapsulation(&self.wires, session, || self.tunnel_of(session).id)
+        match session.peer {
+            Some((tunnel, session)) => Encapsulation::V2(tunnel, session),
+            None => Encapsulation::V3(*self.pseudowire(session.ids()).expect("stored with the session")),
+        }
     }
 
     /// Returns whether the session's peer accepts frames; see [`Encapsulation::is_active`].
@@ -251,34 +248,39 @@ impl ForwardingTable {
     /// The Ethernet pseudowires.
     #[inline]
     pub fn circuits(&self) -> &EthernetPseudowireTable {
-        &self.circuits
+        &self.private.circuits
     }
 
     /// The session at this index with its tunnel and its pseudowire, if it carries Ethernet.
     pub fn circuit_mut(&mut self, index: u32) -> Option<(&Tunnel, &Session, &mut EthernetPseudowire)> {
-        let session = self.sessions.get(index)?;
-        let tunnel = self.tunnels.get(session.tunnel.into())?;
-        Some((tunnel, session, self.circuits.get_mut((tunnel.id, session.id))?))
+        let session = self.entries.sessions.get(index)?;
+        let tunnel = self.entries.tunnels.get(session.tunnel.get().into())?;
+        Some((tunnel, session, self.private.circuits.get_mut((tunnel.id, session.id))?))
     }
 
     /// Whether the session carries Ethernet instead of PPP.
     pub fn is_ethernet(&self, session: &Session) -> bool {
-        self.circuits.get((self.tunnel_of(session).id, session.id)).is_some()
+        self.private.circuits.get(session.ids()).is_some()
     }
 
-    pub(crate) fn v3_state_mut(&mut self, tunnel: u16, session: u16) -> Option<&mut V3SessionState> {
-        self.wires.get_mut(&key(tunnel, session))
+    pub(crate) fn pseudowire(&self, (tunnel, session): SessionIds) -> Option<&Pseudowire> {
+        self.entries.wires.get(&key(tunnel.get(), session.get()))
     }
 
     /// Returns the sessions of the tunnel with the local ID `tunnel`.
     pub fn sessions_of(&self, tunnel: u16) -> impl Iterator<Item = &Session> {
-        let sessions = self.tunnel(tunnel).map(|tunnel| &tunnel.sessions[..]);
-        sessions.unwrap_or_default().iter().map(|index| self.session(*index))
+        self.indexes_of(tunnel).map(|index| self.session(index))
+    }
+
+    fn indexes_of(&self, tunnel: u16) -> impl Iterator<Item = u32> {
+        let first = self.tunnel(tunnel).map(|tunnel| tunnel.first_session);
+        std::iter::successors(first, |index| Some(self.entries.details.get(*index)?.next))
+            .filter(|index| *index != NONE)
     }
 
     /// Looks up a session's index by its local tunnel and session IDs.
     pub fn find_session(&self, tunnel: u16, session: u16) -> Option<u32> {
-        self.session_index.get(&key(tunnel, session)).copied()
+        self.entries.session_index.get(&key(tunnel, session)).copied()
     }
 
     /// Like [`ForwardingTable::find_session`], but caches the last result.
@@ -295,8 +297,9 @@ impl ForwardingTable {
     }
 
     /// Returns the session at `index`. The index must come from this table, with no update since.
+    #[inline]
     pub fn session(&self, index: u32) -> &Session {
-        self.sessions.get(index).expect("the index is from this table, which has not changed since")
+        self.entries.sessions.get(index).expect("the index is from this table, which has not changed since")
     }
 
     /// Returns the filters of the session at `index`.
@@ -304,19 +307,22 @@ impl ForwardingTable {
         match self.session(index).filters {
             NO_FILTERS => None,
             // An unknown filter set denies everything.
-            number => Some(self.filters.get(&number.into()).map_or(&FilterSet::Closed, |set| set)),
+            number => Some(self.entries.filters.get(number.into()).map_or(&FilterSet::Closed, |set| set)),
         }
     }
 
     /// Mutable variant of [`ForwardingTable::session`].
     pub fn session_mut(&mut self, index: u32) -> &mut Session {
-        self.sessions.get_mut(index).expect("the index is from this table, which has not changed since")
+        self.edit()
+            .sessions
+            .get_mut(index)
+            .expect("the index is from this table, which has not changed since")
     }
 
     /// Whether this node is the one that sends the packets of the anchored sessions in this session's tunnel.
     /// See [`Session::is_anchored`].
     pub fn is_anchor(&self, session: &Session) -> bool {
-        self.ciphers.is_anchor(self.tunnel_of(session).id)
+        self.private.ciphers.is_anchor(session.tunnel)
     }
 
     /// The cipher of the session at this index, if it has MPPE and this node holds its keys.
@@ -329,8 +335,8 @@ impl ForwardingTable {
         &mut self,
         index: u32,
     ) -> Option<(&Session, &mut Cipher, &mut KeySearchBudget)> {
-        let session = self.sessions.get(index)?;
-        let (cipher, budget) = self.ciphers.get((self.tunnels.get(session.tunnel.into())?.id, session.id))?;
+        let session = self.entries.sessions.get(index)?;
+        let (cipher, budget) = self.private.ciphers.get(session.ids())?;
         Some((session, cipher, budget))
     }
 
@@ -342,17 +348,17 @@ impl ForwardingTable {
     /// Like [`Self::route`], for any VRF.
     #[inline]
     pub fn route_in(&self, vrf: VrfId, destination: IpAddr) -> Option<u32> {
-        self.routes.get(vrf)?.find(destination)
+        self.entries.routes.get(vrf)?.find(destination)
     }
 
     /// The sessions that have `destination`, at most one in each VRF.
     pub fn route_in_all(&self, destination: IpAddr) -> impl Iterator<Item = u32> {
-        self.routes.values().filter_map(move |routes| routes.find(destination))
+        self.entries.routes.values().filter_map(move |routes| routes.find(destination))
     }
 
     /// The settings of a VRF other than the default one, if this node can forward its packets.
     pub fn vrf(&self, vrf: VrfId) -> Option<&VrfEntry> {
-        self.vrfs.get(&vrf.0.into()).map(Arc::as_ref)
+        self.entries.vrfs.get(vrf.0.into()).map(Arc::as_ref)
     }
 
     /// Returns the routes of a session's VRF.
@@ -362,26 +368,26 @@ impl ForwardingTable {
 
     /// Returns the routes of a VRF that has had a session.
     pub fn routes_in(&self, vrf: VrfId) -> Option<&Routes> {
-        self.routes.get(vrf)
+        self.entries.routes.get(vrf).map(Arc::as_ref)
     }
 
     pub(crate) fn routes_by_vrf(&self) -> impl Iterator<Item = (VrfId, &Routes)> {
-        self.routes.with_ids()
+        self.entries.routes.with_ids().map(|(vrf, routes)| (vrf, &**routes))
     }
 
     /// Returns the routes to the sessions of the default VRF.
     pub fn routes(&self) -> &Routes {
-        &self.routes.default
+        &self.entries.routes.default
     }
 
     /// Returns the addresses that subscribers must not reach.
     pub fn protected(&self) -> &ProtectedAddresses {
-        &self.protected
+        &self.entries.protected
     }
 
     /// The IPsec rules, SAs and interfaces.
     pub fn ipsec(&self) -> &Ipsec {
-        &self.ipsec
+        &self.entries.ipsec
     }
 
     /// Returns whether the session may use the source address `source` (S-99). If a subscriber's routed
@@ -397,17 +403,17 @@ impl ForwardingTable {
 
     /// Returns whether `address` is a local tunnel endpoint.
     pub fn is_endpoint(&self, address: IpAddr) -> bool {
-        self.endpoints.has_address(address)
+        self.entries.endpoints.has_address(address)
     }
 
     /// Whether we listen for L2TP at `port`.
     pub fn is_listening(&self, port: u16) -> bool {
-        self.endpoints.has_port(port)
+        self.entries.endpoints.has_port(port)
     }
 
     /// How many tunnels and sessions there are.
     pub fn sizes(&self) -> (usize, usize) {
-        (self.tunnels.len(), self.sessions.len())
+        (self.entries.tunnels.len(), self.entries.sessions.len())
     }
 }
 

@@ -269,9 +269,9 @@ fn classify_data(
     frame: Range<usize>,
     datagram: &mut [u8],
 ) -> Result<UplinkAction, DropReason> {
-    let session = table.session_mut(index);
+    let session = table.session(index);
     match ns {
-        Some(ns) if !session.receive.accept(ns) => return Err(DropReason::SequenceOld),
+        Some(ns) if !session.shared.sequence.receive.accept(ns) => return Err(DropReason::SequenceOld),
         None if session.sequencing => return Err(DropReason::SequenceMissing),
         Some(_) | None => {}
     }
@@ -293,8 +293,8 @@ fn classify_pseudowire(
     let circuit = table.circuits().get((tunnel, id));
     let (is_ethernet, previous_cookie) =
         (circuit.is_some(), circuit.and_then(|circuit| circuit.entry.previous_cookie));
-    let wire = table.v3_state_mut(tunnel.get(), id.get()).ok_or(DropReason::Version)?;
-    let (format, transport) = (wire.pseudowire.receive, wire.pseudowire.transport);
+    let wire = table.pseudowire((tunnel, id)).ok_or(DropReason::Version)?;
+    let (format, transport) = (wire.receive, wire.transport);
     let number = match (format.read(transport, datagram), previous_cookie) {
         (Err(DataError::Cookie), Some(cookie)) => Format { cookie, ..format }.read(transport, datagram),
         (read, _) => read,
@@ -304,8 +304,8 @@ fn classify_pseudowire(
         DataError::Sublayer => DropReason::Sublayer,
         _ => DropReason::Runt,
     })?;
-    let is_old = number.is_some_and(|number| !wire.receive.accept(number));
     let session = table.session(index);
+    let is_old = number.is_some_and(|number| !session.shared.sequence.receive.accept(number));
     session.shared.note_received(now_ms);
     table.tunnel_of(session).shared.note_received(now_ms);
     let mut frame = format.header_len(transport)..datagram.len();

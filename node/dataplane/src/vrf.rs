@@ -98,7 +98,7 @@ pub struct VrfVlan {
 }
 
 /// One value for each VRF. The value of the default VRF needs no lookup.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct PerVrf<T> {
     pub default: T,
     others: BTreeMap<VrfId, T>,

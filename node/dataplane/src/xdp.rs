@@ -201,7 +201,7 @@ impl XdpUpdateTranslator {
 
     /// Like [`ForwardingTable::apply`], and returns the resulting map updates.
     pub fn apply(&mut self, update: TableUpdate) -> Vec<MapUpdate> {
-        self.table.write_shared_settings(&update);
+        crate::shared_settings::write(&self.table, &update);
         self.follow(update)
     }
 

@@ -2,14 +2,14 @@
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::TrySendError;
+use holdfast_dataplane::counters::lines_per_session;
 use holdfast_dataplane::rate::division::RateSamples;
-use holdfast_dataplane::shared_settings::SharedSettingsWriter;
 use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_dataplane::{ShardCounters, ShardTotals, SharedSessionState, TableUpdate};
 use holdfast_protocol::{SessionId, TunnelId};
@@ -17,13 +17,16 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, watch};
 
 use super::clock;
+use super::idle_watch::{self, Sleeper, THREADS_AWAKE, WatcherClock};
 use super::inbound::InboundMessage;
 use super::inter_node::{self, InterNodeTransport, TlsPacketSink};
 use super::mailbox::{self, Mailbox, MailboxSender, OutgoingMessage};
 use super::packet_capture::PacketCapture;
 use super::packet_loop::PacketThreadResources;
-use super::process::thread_progress::ThreadProgressRegistry;
+use super::process::thread_progress::{ProgressProxy, ThreadProgressRegistry};
+use super::shared_table::SharedTable;
 use super::socket::SocketGroup;
+use super::tasks::Task;
 use super::trunk::{SharedTrunkState, Trunk};
 use super::tun::Tun;
 use super::vrf::TapQueue;
@@ -54,13 +57,8 @@ pub struct PppFrameAddressing {
 }
 
 /// A packet thread that makes no progress for this long is considered hung, and the node's routes are
-/// withdrawn. An idle thread loops every 50 ms; the factor of ten allows for a host that is short of CPU.
+/// withdrawn. Progress is reported every 50 ms; the factor of ten allows for a host that is short of CPU.
 const PACKET_THREAD_HANG_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// A shard (packet thread) is woken when this many table updates are queued. Fewer can wait, because the
-/// shard applies them before any packet and at least every 50 ms. A wake-up for each would cost more than the
-/// update.
-const UPDATE_WAKE_THRESHOLD: usize = 256;
 
 /// The reason why a message could not be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +81,9 @@ struct ShardHandle {
 
 struct SharedDataplaneState {
     links: Vec<ShardHandle>,
-    settings: Mutex<SharedSettingsWriter>,
+    table: Arc<SharedTable>,
+    /// See [`Dataplane::sending_shard`].
+    sending_shards: AtomicUsize,
     stop: Arc<AtomicBool>,
     forward_until_ms: Arc<AtomicU64>,
     synced_until_ms: Arc<AtomicU64>,
@@ -125,7 +125,7 @@ impl std::fmt::Debug for Dataplane {
 
 impl Dataplane {
     /// Starts one packet thread per shard. Without `tun`, no user data is forwarded, and the threads answer
-    /// subscribers' pings to `own_address`. `inbound` has one sender per shard
+    /// subscribers' pings to `own_address`. `inbound` has one sender per control thread
     /// ([`super::inbound::channels`]). `transport` provides inter-node forwarding in a cluster. The threads
     /// report their progress to `progress`.
     ///
@@ -135,7 +135,7 @@ impl Dataplane {
     /// An eventfd, a socket on the cluster port or a thread could not be created.
     ///
     /// # Panics
-    /// If `sockets`, `tun` and `inbound` are not for the same number of shards.
+    /// If `sockets` and `tun` are not for the same number of shards, or `inbound` is empty.
     pub fn start(
         own_address: Ipv4Addr,
         sockets: SocketGroup,
@@ -145,7 +145,7 @@ impl Dataplane {
         progress: &ThreadProgressRegistry,
     ) -> io::Result<Self> {
         let shards = sockets.shards();
-        assert_eq!(inbound.len(), shards, "one inbound channel per shard");
+        assert!(!inbound.is_empty(), "a node has a control thread");
         let addresses = sockets.addresses().to_vec();
         let (has_tun, has_backlog) = (tun.is_some(), sockets.is_adopted);
         let accepted = tun.as_ref().map(Tun::accepted).unwrap_or_default();
@@ -161,6 +161,8 @@ impl Dataplane {
         let mailboxes: Vec<(Mailbox, MailboxSender)> =
             (0..shards).map(|_| mailbox::open()).collect::<io::Result<_>>()?;
         let remotes: Vec<MailboxSender> = mailboxes.iter().map(|(_, remote)| remote.clone()).collect();
+        let table = SharedTable::new(&addresses, remotes.iter().map(|remote| remote.wake.clone()));
+        let watch = Arc::<WatcherClock>::default();
         let cluster =
             transport.as_ref().map(|transport| inter_node::sockets::open(transport.socket(), shards));
         let mut cluster = cluster.transpose()?.unwrap_or_default().into_iter();
@@ -171,6 +173,8 @@ impl Dataplane {
             let (ring, ring_receiver) = crossbeam_channel::bounded(1);
             let (vrf_queue, vrf_queue_receiver) = crossbeam_channel::bounded(1);
             links.push(ShardHandle { vrf_queue, remote, ring, counters: Arc::clone(&counters) });
+            let progress =
+                progress.sign_on(&thread_name(index), PACKET_THREAD_HANG_TIMEOUT, clock::since_boot());
             ready.push(PacketThreadResources {
                 settings: ShardSettings { shard: index, shards, own_address, has_tun },
                 sockets,
@@ -190,16 +194,18 @@ impl Dataplane {
                 capture: Arc::clone(&capture),
                 rate_samples: rate_samples.clone(),
                 trunks: Arc::clone(&trunks),
-                progress: progress.sign_on(
-                    &thread_name(index),
-                    PACKET_THREAD_HANG_TIMEOUT,
-                    clock::since_boot(),
-                ),
+                table: table.reader(index),
+                watch: watch.clone(),
+                sleeper: (index >= THREADS_AWAKE).then(|| {
+                    Arc::new(Sleeper::new(ProgressProxy::of(&progress), remotes[index].wake.clone()))
+                }),
+                progress,
             });
         }
         let inner = SharedDataplaneState {
             links,
-            settings: Mutex::default(),
+            sending_shards: inbound.len().min(shards).into(),
+            table,
             stop,
             forward_until_ms,
             synced_until_ms,
@@ -213,6 +219,7 @@ impl Dataplane {
             panicked: watch::Sender::default(),
         };
         // If a thread cannot be spawned, dropping `inner` stops those already running.
+        inner.spawn_idle_watch(watch, ready.iter().filter_map(|shard| shard.sleeper.clone()).collect())?;
         ready.into_iter().try_for_each(|shard| inner.spawn(shard))?;
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -228,7 +235,11 @@ impl Dataplane {
                 tracing::info!(target: LOG_TARGET, "fast path: off: {why}")
             }
             Err(why) => tracing::warn!(target: LOG_TARGET, "fast path: off: {why}"),
-            Ok(fast) => fast.open_rings(inner.links.iter().map(|link| link.ring.clone()).collect()),
+            Ok(fast) => {
+                let (threads, wakes): (_, Vec<_>) =
+                    inner.links.iter().map(|link| (link.ring.clone(), link.remote.wake.clone())).unzip();
+                fast.open_rings(threads, move || wakes.iter().for_each(|wake| wake.notify()));
+            }
         }
         let _ = inner.fast.set(started);
     }
@@ -269,6 +280,7 @@ impl Dataplane {
             fast.note_trunks(faultless.map(trunk).collect());
         }
         self.inner.trunks.set(usable);
+        (0..self.shards()).for_each(|shard| self.wake(shard));
     }
 
     /// Gives each packet thread its queue of the VRFs' TAP interface.
@@ -296,33 +308,42 @@ impl Dataplane {
         &self.inner.addresses
     }
 
-    /// Sends a table update to all shards. Blocks while a shard has [`mailbox::UPDATE_CAPACITY`] updates
-    /// queued, which is brief because packet threads never wait for other threads. The update may not be
-    /// applied on return, but any datagram that arrives later sees it. Only one thread at a time may update
-    /// sessions.
+    /// Returns the forwarding table that the packet threads share.
+    pub fn table(&self) -> &Arc<SharedTable> {
+        &self.inner.table
+    }
+
+    /// Changes the forwarding table for every datagram that arrives later. During a [batch](SharedTable::batch), a change
+    /// can wait until the batch ends or a message is sent. Only one thread at a time may update sessions.
     ///
     /// # Errors
     /// [`SendError::Ended`].
     ///
     /// # Panics
-    /// If the counters of a session are for another number of shards.
+    /// If the counters of a session are for too few shards.
     pub fn update(&self, update: TableUpdate) -> Result<(), SendError> {
         if let TableUpdate::Session(entry) = &update {
-            assert_eq!(entry.shared.shards(), self.shards(), "one set of counters per shard");
+            self.check_counters(&entry.shared);
+            if entry.sequencing || entry.mppe.is_some() {
+                self.inner.sending_shards.store(self.shards(), Ordering::Release);
+            }
         }
         if let TableUpdate::Attach(_, false) = update {
             self.inner.trunks.note_detach();
         }
-        self.inner.settings.lock().apply(&update);
+        self.inner.table.write_settings(&update);
         if let Some(fast) = self.fast() {
             fast.update(update.clone());
         }
-        let (last, others) = self.inner.links.split_last().ok_or(SendError::Ended)?;
-        let update = Arc::new(update);
-        for link in others {
-            link.update(update.clone())?;
-        }
-        last.update(update)
+        self.inner.table.follow(update);
+        if self.inner.stop.load(Ordering::Acquire) { Err(SendError::Ended) } else { Ok(()) }
+    }
+
+    fn check_counters(&self, session: &SharedSessionState) {
+        assert!(
+            session.shards() >= lines_per_session(self.shards()),
+            "a single line of counters has a single writer"
+        );
     }
 
     /// Sends a control message from `local` (see [`holdfast_dataplane::TunnelEntry::local`]) to `peer` through
@@ -366,15 +387,35 @@ impl Dataplane {
     /// The frame could not be queued, and is dropped.
     ///
     /// # Panics
-    /// If the counters of the session are for another number of shards.
+    /// If the counters of the session are for too few shards.
     pub fn queue_ppp(
         &self,
         route: PppFrameAddressing,
         frame: Vec<u8>,
         fresh_until: Option<Duration>,
     ) -> Result<(), SendError> {
-        assert_eq!(route.shared.shards(), self.shards(), "one set of counters per shard");
-        let shard = route.tunnel.shard(self.shards());
+        self.queue_ppp_on(route.tunnel.shard(self.shards()), route, frame, fresh_until)
+    }
+
+    /// The shard that should send a tunnel's control messages and PPP frames, which must stay in order. Each control
+    /// thread uses one shard, so that a batch wakes one thread. Once the node has had an anchored session, this is the
+    /// tunnel's own shard, which alone may send for such a session.
+    pub fn sending_shard(&self, tunnel: TunnelId) -> usize {
+        tunnel.shard(self.inner.sending_shards.load(Ordering::Acquire))
+    }
+
+    /// Like [`Self::queue_ppp`], through the [sending shard](Self::sending_shard).
+    ///
+    /// # Errors
+    /// The frame could not be queued, and is dropped.
+    pub fn queue_ppp_on(
+        &self,
+        shard: usize,
+        route: PppFrameAddressing,
+        frame: Vec<u8>,
+        fresh_until: Option<Duration>,
+    ) -> Result<(), SendError> {
+        self.check_counters(&route.shared);
         self.queue(shard, OutgoingMessage::Ppp { route, frame, fresh_until })
     }
 
@@ -440,6 +481,8 @@ impl Dataplane {
 
     fn queue(&self, shard: usize, message: OutgoingMessage) -> Result<(), SendError> {
         let link = self.inner.links.get(shard).ok_or(SendError::Ended)?;
+        // The peer may answer at once, and every thread must then know the session.
+        self.inner.table.publish();
         link.remote.outgoing.try_send(Box::new(message)).map_err(|refused| match refused {
             TrySendError::Full(_) => {
                 self.inner.refused.fetch_add(1, Ordering::Relaxed);
@@ -451,6 +494,14 @@ impl Dataplane {
 }
 
 impl SharedDataplaneState {
+    fn spawn_idle_watch(&self, watch: Arc<WatcherClock>, sleepers: Vec<Arc<Sleeper>>) -> io::Result<()> {
+        if !sleepers.is_empty() {
+            let stop = self.stop.clone();
+            Task::essential("idle-watch").spawn_thread(move || idle_watch::run(&watch, &sleepers, &stop))?;
+        }
+        Ok(())
+    }
+
     fn spawn(&self, shard: PacketThreadResources) -> io::Result<()> {
         let last_words = PanicNotifier { shard: shard.settings.shard, died: self.panicked.clone() };
         let thread =
@@ -488,27 +539,6 @@ fn thread_name(shard: usize) -> String {
 impl Drop for SharedDataplaneState {
     fn drop(&mut self) {
         self.shutdown();
-    }
-}
-
-impl ShardHandle {
-    fn update(&self, update: Arc<TableUpdate>) -> Result<(), SendError> {
-        // Only a running thread drains the channel, so wake it before blocking on a full one.
-        let is_urgent = matches!(*update, TableUpdate::Attach(..));
-        let update = match self.remote.updates.try_send(update) {
-            Ok(()) => {
-                if is_urgent || self.remote.updates.len() >= UPDATE_WAKE_THRESHOLD {
-                    self.remote.wake.notify();
-                }
-                return Ok(());
-            }
-            Err(TrySendError::Full(update)) => update,
-            Err(TrySendError::Disconnected(_)) => return Err(SendError::Ended),
-        };
-        self.remote.wake.notify();
-        self.remote.updates.send(update).map_err(|_| SendError::Ended)?;
-        self.remote.wake.notify();
-        Ok(())
     }
 }
 

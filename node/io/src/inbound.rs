@@ -8,13 +8,12 @@ use holdfast_dataplane::mppe;
 use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::mpsc;
 
-/// Capacity of one shard's queue to the control plane. Further messages are dropped and counted as
+/// Capacity of one control thread's queue. Further messages are dropped and counted as
 /// `inbound_full`. Messages with tunnel ID 0, which any host can send, may fill half of it, and are then
 /// counted as `setup_full` (S-9). PPP frames may fill three quarters.
 pub const INBOUND_CAPACITY: usize = 4096;
 
-/// A message from a shard's packet thread to its control plane. The shard is that of the tunnel, or the one
-/// that the kernel chose if the tunnel ID is 0.
+/// A message from a packet thread to the control thread of its tunnel, or to any if the tunnel ID is 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InboundMessage {
     /// A control message with a well-formed header, from its tunnel's peer if the tunnel id is not 0.
@@ -74,6 +73,18 @@ pub enum InboundMessage {
     },
 }
 
+/// Returns the tunnel that a packet is for, or `None` for an SCCRQ.
+pub fn tunnel_of(packet: &InboundMessage) -> Option<TunnelId> {
+    match packet {
+        InboundMessage::Control { tunnel, .. } => TunnelId::new(*tunnel),
+        InboundMessage::Ppp { tunnel, .. }
+        | InboundMessage::SequenceLow { tunnel, .. }
+        | InboundMessage::Mppe { tunnel, .. }
+        | InboundMessage::Disconnect { tunnel, .. } => Some(*tunnel),
+        InboundMessage::Relayed { message, .. } => tunnel_of(message),
+    }
+}
+
 /// Returns whether a PPP frame is an LCP Terminate-Request. In a tunnel-switched session, the packet thread
 /// relays such a frame and copies it to the control plane, to signal that the subscriber is hanging up.
 pub fn is_terminate_request(frame: &[u8]) -> bool {
@@ -96,7 +107,7 @@ fn is_echo(frame: &[u8]) -> bool {
 /// another node, and the old copy would restart the setup.
 pub const SETUP_MESSAGE_MAX_AGE: Duration = Duration::from_secs(1);
 
-/// Creates one bounded channel per shard.
+/// Creates one bounded channel per control thread.
 pub fn channels(shards: usize) -> (Vec<mpsc::Sender<InboundMessage>>, Vec<mpsc::Receiver<InboundMessage>>) {
     (0..shards).map(|_| mpsc::channel(INBOUND_CAPACITY)).unzip()
 }

@@ -32,6 +32,7 @@ pub mod handle;
 #[deny(unsafe_code)]
 pub mod host_facts;
 mod icmp_source;
+mod idle_watch;
 pub mod inbound;
 pub mod inter_node;
 pub mod ipsec;
@@ -48,6 +49,7 @@ pub mod resolver;
 #[path = "../../dataplane/samples/mod.rs"]
 pub mod samples;
 pub mod shared_memory;
+pub mod shared_table;
 pub mod size_probe;
 pub mod socket;
 mod steering;

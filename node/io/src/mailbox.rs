@@ -1,7 +1,6 @@
 //! The bounded channels into a packet thread.
 //!
-//! A channel writes to all of its slots when it is created. The long channels therefore hold pointers, which
-//! saves about 4 MiB per thread.
+//! A channel writes to all of its slots when it is created. The longest one therefore holds pointers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use holdfast_dataplane::TableUpdate;
 use holdfast_dataplane::ipsec::IpsecPath;
 use holdfast_dataplane::table::snapshot::TableSnapshot;
 use holdfast_protocol::TunnelId;
@@ -19,7 +17,7 @@ use super::handle::PppFrameAddressing;
 use super::inter_node::bundle::PacketBundle;
 use super::wake::WakeSignal;
 
-/// Capacity of a shard's queue of table updates. When it is full, the sender blocks.
+/// Capacity of a shard's queue of private table updates. A shard that stays further behind gets the whole state instead.
 pub const UPDATE_CAPACITY: usize = 16_384;
 /// Capacity of a shard's queue of outgoing control and PPP messages. Further messages are rejected.
 pub const OUTGOING_CAPACITY: usize = 8192;
@@ -61,7 +59,6 @@ impl CrossShardDatagrams {
 
 /// The receiving ends of a packet thread's channels.
 pub(crate) struct Mailbox {
-    pub(crate) updates: Receiver<Arc<TableUpdate>>,
     pub(crate) outgoing: Receiver<Box<OutgoingMessage>>,
     pub(crate) handed_over: Receiver<CrossShardDatagrams>,
     pub(crate) passed: Receiver<PacketBundle>,
@@ -73,7 +70,6 @@ pub(crate) struct Mailbox {
 /// The sending ends of a packet thread's channels.
 #[derive(Clone)]
 pub(crate) struct MailboxSender {
-    pub(crate) updates: Sender<Arc<TableUpdate>>,
     pub(crate) outgoing: Sender<Box<OutgoingMessage>>,
     pub(crate) handed_over: Sender<CrossShardDatagrams>,
     pub(crate) passed: Sender<PacketBundle>,
@@ -83,19 +79,17 @@ pub(crate) struct MailboxSender {
 
 /// Creates both ends of one shard's channels.
 pub(crate) fn open() -> io::Result<(Mailbox, MailboxSender)> {
-    let (updates_sender, updates) = bounded(UPDATE_CAPACITY);
     let (outgoing_sender, outgoing) = bounded(OUTGOING_CAPACITY);
     let (handed_over_sender, handed_over) = bounded(HAND_OVER_CAPACITY);
     let (passed_sender, passed) = bounded(PASSED_CAPACITY);
     let (audits_sender, audits) = bounded(1);
     let wake = Arc::new(WakeSignal::new()?);
     let remote = MailboxSender {
-        updates: updates_sender,
         outgoing: outgoing_sender,
         handed_over: handed_over_sender,
         passed: passed_sender,
         audits: audits_sender,
         wake: Arc::clone(&wake),
     };
-    Ok((Mailbox { updates, outgoing, handed_over, passed, audits, wake }, remote))
+    Ok((Mailbox { outgoing, handed_over, passed, audits, wake }, remote))
 }

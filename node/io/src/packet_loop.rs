@@ -1,12 +1,12 @@
-//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its forwarding
-//! table.
+//! The event loop of a packet thread (the slow path), with its sockets, its TUN queue and its version of the
+//! forwarding table.
 //!
 //! Each iteration waits, applies table updates, sends the control plane's messages, and then handles one
 //! bounded batch from each source. User data needs no allocation and no lock per packet; only packets for the
 //! control plane, for another shard or for another node are copied. Packets for the TUN queue are written at
 //! the end of their batch, so none waits for a later packet.
 //!
-//! Updates are applied again between receiving a batch and processing it, so every update that was sent
+//! Updates are applied again between receiving a batch and processing it, so every update that was published
 //! before a datagram arrived applies to that datagram.
 //!
 //! Before each batch, the thread checks whether this node may still forward. A node that has been isolated
@@ -20,17 +20,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast_dataplane::ipsec::Mode;
 use holdfast_dataplane::offload::Coalescer;
 use holdfast_dataplane::rate::division::RateSamples;
-use holdfast_dataplane::table::snapshot::TableSnapshot;
+use holdfast_dataplane::table::sharing::ThreadNeeds;
 use holdfast_dataplane::uplink::ShardSettings;
-use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters, TableUpdate};
+use holdfast_dataplane::{DropReason, ForwardingTable, ShardCounters};
 use tokio::sync::mpsc;
 
 use super::batch::{ReceiveBatch, SendBatch};
 use super::event_limiter::PerSecondLimiter;
 use super::icmp_source::AcceptedSources;
+use super::idle_watch::{LONGEST_SLEEP, Sleeper, WatcherClock};
 use super::inbound::InboundMessage;
 use super::inter_node::InterNodeTransport;
 use super::inter_node::bundle::PacketBundle;
@@ -39,8 +39,9 @@ use super::mailbox::{Mailbox, MailboxSender};
 use super::packet_capture::PacketCapture;
 use super::path_mtu_query::PathMtuQuery;
 use super::poller::Poller;
-use super::process::stall::StallDetector;
+use super::process::stall::{LONGEST_WAIT, StallDetector};
 use super::process::thread_progress::ProgressReporter;
+use super::shared_table::TableReader;
 use super::socket::ShardSocket;
 use super::trunk::SharedTrunkState;
 use super::tun::{TunQueue, UringWriter};
@@ -74,6 +75,7 @@ mod path_mtu_retry;
 mod shaping;
 mod socket_pause;
 pub(crate) mod stall_recovery;
+mod table_updates;
 mod trace_capture;
 mod tunnel_switching;
 #[cfg(test)]
@@ -97,7 +99,7 @@ pub(crate) struct PacketThreadResources {
     pub(crate) mailbox: Mailbox,
     /// Mailboxes of all shards, including this one.
     pub(crate) shards: Vec<MailboxSender>,
-    /// Channels to the control threads of all shards.
+    /// Channels to all control threads.
     pub(crate) inbound: Vec<mpsc::Sender<InboundMessage>>,
     /// Inter-node forwarding in a cluster, and this thread's sockets for it. Both are moved into the worker.
     pub(crate) transport: Option<(Arc<dyn InterNodeTransport>, Sockets)>,
@@ -119,6 +121,10 @@ pub(crate) struct PacketThreadResources {
     pub(crate) rate_samples: Option<Arc<RateSamples>>,
     /// Reports progress to the thread watchdog on each wakeup.
     pub(crate) progress: ProgressReporter,
+    /// Set if the thread may sleep for longer than [`LONGEST_WAIT`].
+    pub(crate) sleeper: Option<Arc<Sleeper>>,
+    pub(crate) watch: Arc<WatcherClock>,
+    pub(crate) table: TableReader,
 }
 
 impl PacketThreadResources {
@@ -159,6 +165,8 @@ struct PollSet {
 struct Worker {
     shard: PacketThreadResources,
     table: ForwardingTable,
+    /// What this thread has set up for the sessions in its table.
+    prepared: ThreadNeeds,
     send: SendBatch,
     /// Collects the packets of the current batch that will be written to the TUN device.
     coalescer: Coalescer,
@@ -166,12 +174,15 @@ struct Worker {
     ring: Option<UringWriter>,
     /// Datagrams of the current GRO message that belong to other shards, indexed by shard.
     redirected: Vec<Vec<u8>>,
+    /// Whether `redirected` may have any, which saves a scan of all shards.
+    has_redirected: bool,
     /// Delivers the packets that the fast path redirects to the shaping queues.
     fast_ring: Option<RingBufferReader>,
     vrf_queue: Option<TapQueue>,
     /// Packets from this iteration that another shard must handle, because it has their session's sequence
     /// numbers or MPPE keys. Indexed by shard.
     bundles: Vec<PacketBundle>,
+    has_bundles: bool,
     /// Inter-node forwarding state. `None` on a standalone node.
     inter_node: Option<InterNodeIo>,
     /// The end of the ownership lease (the leader's short permission to act as the owner of tunnels), as read
@@ -230,17 +241,20 @@ impl Worker {
         shard.counters.count_fallbacks(fallbacks as u64);
         Self {
             table,
+            prepared: ThreadNeeds::default(),
             send,
             coalescer: Coalescer::new(offload.tcp, offload.udp),
             ring: ring.flatten(),
             redirected: vec![Vec::new(); shard.settings.shards],
+            has_redirected: false,
+            has_bundles: false,
             fast_ring: None,
             vrf_queue: None,
             bundles: (0..shard.settings.shards).map(|_| PacketBundle::default()).collect(),
             inter_node: shard.transport.take().map(|transport| InterNodeIo::new(transport, &shard.settings)),
             lease: Duration::ZERO,
             ethernet: TrunkIoState::default(),
-            probing: LineProbingState::new(now),
+            probing: LineProbingState::new(now, &shard.settings),
             encrypted_until: None,
             scratch: vec![0; MAX_DATAGRAM],
             now,
@@ -332,15 +346,14 @@ impl Worker {
         let mailbox = &self.shard.mailbox;
         let idle = mailbox.outgoing.is_empty() && mailbox.handed_over.is_empty() && mailbox.passed.is_empty();
         let timeout = if idle {
-            let timers = self.ethernet.announcements.wait(now).min(self.probing.schedule.wait(now));
+            let timers = self.ethernet.announcements.wait(now).min(self.probing.wait(now));
             let ring = self.fast_ring.as_ref().map_or(Duration::MAX, |ring| ring.wait(now));
             self.shapers.wait(now).min(timers).min(ring)
         } else {
             Duration::ZERO
         };
         let timeout = timeout.min(self.socket_pause.prepare_wait(&mut ready.poller, &ready.sockets));
-        self.stall.begin_wait(now, timeout);
-        ready.poller.wait(timeout).expect("poll(2) accepts all open descriptors");
+        self.sleep(&mut ready.poller, now, timeout.min(LONGEST_SLEEP));
         if ready.poller.is_ready(ready.wake) {
             self.shard.mailbox.wake.clear();
             self.answer_audit();
@@ -350,32 +363,17 @@ impl Worker {
         self.shard.progress.beat(self.now);
     }
 
-    fn answer_audit(&self) {
-        if let Ok(reply) = self.shard.mailbox.audits.try_recv() {
-            // The audit may have stopped waiting.
-            let _ = reply.try_send(TableSnapshot::of(&self.table));
+    fn sleep(&mut self, poller: &mut Poller, now: Duration, timeout: Duration) {
+        if self.shard.watch.has_become_late(now) {
+            self.shard.shards.iter().for_each(|shard| shard.wake.notify());
         }
-    }
-
-    /// Applies the table updates that are queued now. Later updates wake the thread again.
-    fn apply_table_updates(&mut self) {
-        for _ in 0..self.shard.mailbox.updates.len() {
-            let Ok(update) = self.shard.mailbox.updates.try_recv().map(Arc::unwrap_or_clone) else {
-                return;
-            };
-            if let TableUpdate::Session(entry) = &update {
-                self.shapers.prepare(entry);
-            }
-            if matches!(&update, TableUpdate::IpsecRules(rules) if rules.demand(Mode::Transport)) {
-                // Without marks, all datagrams are treated as clear text. The IPsec monitor reports the
-                // cause.
-                self.shard.sockets.iter().for_each(|socket| _ = socket.report_marks());
-            }
-            if let TableUpdate::Attach(ids, is_attached) = update {
-                self.on_attachment_change(ids, is_attached);
-            }
-            self.update_probe_schedule(&update);
-            self.table.follow(update);
-        }
+        let sleeper = self.shard.sleeper.as_ref().filter(|it| {
+            timeout > LONGEST_WAIT && self.shard.watch.is_on_time() && it.begin(poller, now + timeout)
+        });
+        let short = timeout.min(LONGEST_WAIT);
+        poller
+            .wait(if sleeper.is_some() { timeout } else { short })
+            .expect("poll(2) accepts all open descriptors");
+        self.stall.begin_wait(sleeper.map_or(now, |sleeper| sleeper.end().max(now)), short);
     }
 }

@@ -69,6 +69,15 @@ impl Poller {
         if error.kind() == io::ErrorKind::Interrupted { Ok(()) } else { Err(error) }
     }
 
+    pub(crate) fn copy_from(&mut self, other: &Self) {
+        self.descriptors.clone_from(&other.descriptors);
+    }
+
+    /// Returns whether no descriptor is ready now.
+    pub(crate) fn is_idle(&mut self) -> bool {
+        self.wait(Duration::ZERO).is_ok() && !(0..self.len()).any(|index| self.is_ready(index))
+    }
+
     /// Returns whether a read would not block. This includes a pending error, which the read then returns.
     pub(crate) fn is_ready(&self, index: usize) -> bool {
         self.descriptors[index].revents != 0

@@ -104,9 +104,10 @@ pub fn capacity(config: &holdfast_config::Config) -> XdpSessionCapacity {
     /// The lowest capacity, so that a reload can raise a low `max_sessions` up to its default without a
     /// restart.
     const MIN_SESSIONS: usize = 200_000;
-    XdpSessionCapacity::new(
-        config.session_entries().clamp(MIN_SESSIONS, holdfast_cluster::limits::SESSIONS_MAX) as u32,
-    )
+    // Unverified sessions do not count towards `max_sessions`.
+    let has_unverified = config.lacs.iter().any(|lac| lac.unverified.pool.is_some());
+    let sessions = config.session_entries() + if has_unverified { config.login.max_unverified } else { 0 };
+    XdpSessionCapacity::new(sessions.clamp(MIN_SESSIONS, holdfast_cluster::limits::SESSIONS_MAX) as u32)
 }
 
 impl FastPathConfig<'_> {
@@ -274,7 +275,11 @@ impl FastPath {
 
     /// Once the XDP program is loaded, sends each packet thread the ring buffer through which it gets packets
     /// for shaping. Does not block.
-    pub(super) fn open_rings(&self, threads: Vec<crossbeam_channel::Sender<RingBufferReader>>) {
+    pub(super) fn open_rings(
+        &self,
+        threads: Vec<crossbeam_channel::Sender<RingBufferReader>>,
+        wake: impl FnOnce() + Send + 'static,
+    ) {
         let warn = |why: FastPathError| {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -292,6 +297,7 @@ impl FastPath {
                 Some(Err(why)) => warn(why),
                 None => {}
             }
+            wake();
         };
         spawn("fast-path-rings", open).unwrap_or_else(warn);
     }

@@ -307,7 +307,7 @@ impl ApiBackend for NodeBackend {
         after: Option<TunnelOrSessionId>,
         limit: usize,
     ) -> Result<Page<TunnelInfo>, ApiError> {
-        let (shared, shards) = (self.shared.clone(), self.shared.engine.shards.len());
+        let (shared, shards) = (self.shared.clone(), self.shared.dataplane.shards());
         let of_table = self.query_table(move |table| {
             let rest = table
                 .tunnels()
@@ -548,8 +548,9 @@ impl ApiBackend for NodeBackend {
                 shared.engine.subscribers.lock_pools().default.forget(address)
             }
             InjectedFault::ShardPanic(index) => {
-                let shard = shared.engine.shards.get(index as usize).ok_or_else(missing)?;
-                shard.send(ShardInput::InjectPanic);
+                let shard =
+                    Some(index as usize).filter(|it| *it < shared.dataplane.shards()).ok_or_else(missing)?;
+                shared.engine.shards[shard % shared.engine.shards.len()].send(ShardInput::InjectPanic);
             }
             InjectedFault::ActorPanic(TunnelOrSessionId::Tunnel(tunnel)) => {
                 shared.directory.tunnel(tunnel).ok_or_else(missing)?;

@@ -1,6 +1,5 @@
-//! Runs and supervises one control thread (an actix Arbiter) for each shard, which is a subset of the node's
-//! tunnels. If an Arbiter dies, a new one replaces it, and the shard's tunnels are restored from the session
-//! table.
+//! Runs and supervises the control threads (actix Arbiters). Each serves its own shard of the tunnels, which can span
+//! many packet threads. If an Arbiter dies, a new one replaces it, and its tunnels are restored from the session table.
 
 use std::io;
 use std::sync::Arc;

@@ -11,9 +11,11 @@ use super::StartError;
 
 /// Descriptors that do not depend on the shards: BPF maps, files, listeners and a few connections.
 const DESCRIPTORS_BASE: usize = 96;
-/// Descriptors of a shard besides its L2TP, cluster and trunk sockets: four for the control thread's runtime,
+/// Descriptors of a shard besides its L2TP, cluster and trunk sockets: four for a control thread's runtime,
 /// the TUN queue, an eventfd, two rings, and two sockets for route queries.
 const DESCRIPTORS_PER_SHARD: usize = 10;
+/// More control threads would only wait for the session table's thread.
+const CONTROL_THREADS_MAX: usize = 4;
 /// Threads that start after the control threads, most of them for temporary blocking work.
 const SPARE_THREADS: usize = 12;
 /// With more shards, the node does not use transparent huge pages. A shard touches only small parts of its
@@ -22,8 +24,7 @@ const HUGE_PAGES_SHARDS_MAX: usize = 4;
 
 /// Prepares the process for its shards, and returns their number.
 pub fn prepare(config: &Config) -> Result<usize, StartError> {
-    let cpus = std::thread::available_parallelism().map_or(1, usize::from);
-    let shards = shard_count(config.node.shards, cpus);
+    let shards = shard_count(config.node.shards, cpus());
     let (needed, limit) = (descriptors_needed(config, shards), host::raise_descriptor_limit());
     if limit < needed {
         return Err(StartError::Thread(io::Error::other(format!(
@@ -35,6 +36,15 @@ pub fn prepare(config: &Config) -> Result<usize, StartError> {
         allocator::disable_huge_pages();
     }
     Ok(shards)
+}
+
+/// The number of control threads. Each has timers, and forms smaller batches if it has fewer tunnels.
+pub fn control_threads(shards: usize) -> usize {
+    shards.min(cpus().clamp(2, CONTROL_THREADS_MAX))
+}
+
+fn cpus() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// Fails if the process is about to reach its limit of threads. The node would otherwise report that it is

@@ -153,7 +153,7 @@ impl RunningNode {
         tasks::count_panics_in(metrics.clone());
         let boot = rand::random();
         let (table, table_end) = handle::channel(config.node.id, metrics.clone());
-        let (senders, mut receivers) = inbound::channels(count);
+        let (senders, mut receivers) = inbound::channels(host_resources::control_threads(count));
         let call = (!is_loopback_only(&config)).then(StartupKeeperConnection::place).unwrap_or_default();
         let promoted = promotion::complete(&config).map_err(StartError::Recovery)?;
         obsolete_data_dir::move_to_backup(&config).map_err(StartError::Recovery)?;

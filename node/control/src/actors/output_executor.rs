@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use holdfast_dataplane::routes::TrustedKeyMap;
+use holdfast_io::tun::QUEUES_MAX;
 use holdfast_io::{clock, resolver};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::Limit;
@@ -139,24 +140,28 @@ impl OutputExecutor {
         if batch.proposals > 0 {
             node.table.wake();
         }
-        let mut has_datagrams = false;
+        let mut used = [false; QUEUES_MAX];
+        let mut use_shard = |tunnel: Option<TunnelId>| {
+            let shard = tunnel.map_or(index, |tunnel| node.dataplane.sending_shard(tunnel));
+            used[shard] = true;
+            shard
+        };
         for output in batch.drain() {
-            has_datagrams |= !matches!(output, Output::AskRadius(..));
             // If the packet thread's queue is full, the drop is counted there.
             match output {
                 Output::Control { tunnel, local, peer, datagram } => {
-                    _ = node.dataplane.queue_control(index, tunnel, local, peer, datagram)
+                    _ = node.dataplane.queue_control(use_shard(tunnel), tunnel, local, peer, datagram)
                 }
                 Output::Frame { route, frame, fresh_until } => {
-                    _ = node.dataplane.queue_ppp(route, frame, fresh_until)
+                    _ = node.dataplane.queue_ppp_on(use_shard(Some(route.tunnel)), route, frame, fresh_until)
                 }
                 Output::AskRadius(request, callback) => node.radius.ask(*request, callback),
                 _ => unreachable!("only outputs for other threads are batched"),
             }
         }
-        if has_datagrams {
-            node.dataplane.wake(index);
-        }
+        (0..node.dataplane.shards())
+            .filter(|shard| used[*shard])
+            .for_each(|shard| node.dataplane.wake(shard));
     }
 }
 

@@ -98,6 +98,7 @@ pub struct ShardActor {
     inbox: Arc<Mutex<Inbox>>,
     /// Reports this thread's progress to the health monitor.
     progress: Arc<ProgressReporter>,
+    last_input: Duration,
     /// Dropped with the actor, which signals its end to the server.
     _alive: oneshot::Sender<()>,
 }
@@ -112,7 +113,14 @@ impl ShardActor {
         progress: Arc<ProgressReporter>,
     ) -> Self {
         let executor = OutputExecutor::new(node, index);
-        Self { engine: ShardEngine::new(executor.context.clone()), executor, inbox, progress, _alive: alive }
+        Self {
+            engine: ShardEngine::new(executor.context.clone()),
+            executor,
+            inbox,
+            progress,
+            last_input: clock::since_boot(),
+            _alive: alive,
+        }
     }
 
     fn run(&mut self, work: impl FnOnce(&mut ShardEngine)) {
@@ -130,7 +138,7 @@ impl Actor for ShardActor {
     fn started(&mut self, ctx: &mut Self::Context) {
         every_turn(ctx, ShardEngine::TURN, |shard| {
             shard.run(ShardEngine::handle_timeout);
-            shard.engine.next_turn()
+            shard.engine.next_turn_after(shard.last_input)
         });
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
@@ -147,6 +155,7 @@ impl Actor for ShardActor {
 
 impl StreamHandler<InboxMessage> for ShardActor {
     fn handle(&mut self, arrival: InboxMessage, _: &mut Self::Context) {
+        self.last_input = clock::since_boot();
         self.run(|engine| match arrival {
             InboxMessage::Input(input) => engine.handle_input(input),
             InboxMessage::Packet(packet, waiting) => engine.handle_packet(packet, waiting),

@@ -37,6 +37,8 @@ pub struct ShardEngine {
     of_tunnels: u64,
     /// The configuration at the last turn.
     config: std::sync::Arc<holdfast_config::Config>,
+    /// No input has arrived for a second.
+    is_quiet: bool,
 }
 
 impl ShardEngine {
@@ -53,6 +55,7 @@ impl ShardEngine {
             context,
             stale: StalePacketFilter::default(),
             of_tunnels: 0,
+            is_quiet: false,
         }
     }
 
@@ -81,13 +84,19 @@ impl ShardEngine {
         self.context.has_stale_packets.set(self.stale.has_old_packets());
     }
 
-    /// Returns the time until [`Self::handle_timeout`] must be called again. The first shard is never idle,
-    /// so that queued SCCRQs wait no longer on a node without tunnels.
+    /// Returns the time until [`Self::handle_timeout`] must be called again. The first shard keeps short turns
+    /// while it has inputs, so that queued SCCRQs wait no longer on a node without tunnels.
     pub fn next_turn(&self) -> Duration {
-        match self.context.index > 0 && self.context.tunnels.borrow().is_empty() {
+        match (self.context.index > 0 || self.is_quiet) && self.context.tunnels.borrow().is_empty() {
             true => Self::IDLE_TURN,
             false => Self::TURN,
         }
+    }
+
+    /// Like [`Self::next_turn`], for a caller that knows when the last input has arrived.
+    pub(crate) fn next_turn_after(&mut self, last_input: Duration) -> Duration {
+        self.is_quiet = self.context.shared.clock.since_boot() > last_input + Duration::from_secs(1);
+        self.next_turn()
     }
 
     /// Does the periodic work, and wakes the tunnels and sessions whose deadlines have passed.

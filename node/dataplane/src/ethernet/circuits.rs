@@ -34,7 +34,7 @@ pub enum StaticPseudowireKey {
 }
 
 /// The forwarding state of one Ethernet pseudowire.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct EthernetPseudowire {
     /// The pseudowire's settings.
     pub entry: EthernetPseudowireEntry,
@@ -47,7 +47,7 @@ pub struct EthernetPseudowire {
 }
 
 /// All Ethernet pseudowires of a shard, indexed by session, by static key and by VLAN.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct EthernetPseudowireTable {
     by_session: TrustedKeyMap<u32, EthernetPseudowire>,
     /// Static pseudowires by key. A key has several sessions only until the duplicates are closed.

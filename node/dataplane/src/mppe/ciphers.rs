@@ -40,6 +40,14 @@ impl Ciphers {
         is_anchor.then_some((cipher, &mut self.budget))
     }
 
+    /// Returns a copy for some tunnels, which skips all keys reserved so far.
+    pub(crate) fn without_used_keys(&self, is_own: impl Fn(TunnelId) -> bool) -> Self {
+        let mut by_group = self.by_group.clone();
+        by_group.iter_mut().for_each(|ciphers| ciphers.retain(|ids, _| is_own(ids.0)));
+        by_group.iter_mut().flat_map(BTreeMap::values_mut).for_each(Cipher::take_over);
+        Self { by_group, is_anchor: self.is_anchor, budget: KeySearchBudget::default() }
+    }
+
     pub(crate) fn set_anchor(&mut self, group: Group, is_anchor: bool) {
         self.is_anchor[group.index()] = is_anchor;
         self.by_group[group.index()].values_mut().for_each(Cipher::take_over);

@@ -100,6 +100,37 @@ impl ProbeSchedule {
     }
 }
 
+/// A round covers several slots only while it has at most this many lines on average.
+const LINES_PER_ROUND: usize = 32;
+
+/// Joins the slots of a thread with few lines into rounds. Each of many threads would otherwise wake up for single probes.
+/// The threads take turns, so the node's probes stay evenly spread.
+#[derive(Clone, Copy, Debug)]
+pub struct ProbeRounds {
+    pub shard: usize,
+    pub shards: usize,
+}
+
+impl ProbeRounds {
+    /// Returns the start of the round at `now`, which is the time to give to the schedule, and its number of slots.
+    pub fn current(self, schedule: &ProbeSchedule, now: Duration) -> (Duration, u64) {
+        let fits = |slots: &usize| {
+            2 * slots <= self.shards && slots * schedule.lines.len() <= LINES_PER_ROUND * SLOTS as usize
+        };
+        // These divide a second, so a line's probes stay a second apart.
+        let Some(slots) = [25, 20, 10, 5, 2].into_iter().find(fits) else { return (now, 1) };
+        let start = tick(now).saturating_sub((tick(now) + self.shard as u64) % slots as u64);
+        (Duration::from_millis(start * SLOT_MS), slots as u64)
+    }
+
+    /// How long the thread may sleep.
+    pub fn wait(self, schedule: &ProbeSchedule, now: Duration) -> Duration {
+        let (start, slots) = self.current(schedule, now);
+        let ahead = schedule.quiet_until.saturating_sub(tick(start)).min(2 * SLOTS).next_multiple_of(slots);
+        Duration::from_millis(((tick(start) + ahead) * SLOT_MS).saturating_sub(now.as_millis() as u64))
+    }
+}
+
 fn tick(now: Duration) -> u64 {
     now.as_millis() as u64 / SLOT_MS
 }
@@ -115,4 +146,31 @@ fn hash(ids: SessionIds) -> u64 {
 
 fn key(ids: SessionIds) -> u64 {
     ((hash(ids) * SLOTS) >> 32) << 32 | packed(ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thread_among_many_wakes_rarely_and_still_visits_each_line_once_a_second() {
+        let (rounds, mut now) = (ProbeRounds { shard: 7, shards: 64 }, Duration::from_secs(50));
+        let mut schedule = ProbeSchedule::new(now);
+        (1..=150).for_each(|id| schedule.add(TunnelId::new(7).zip(SessionId::new(id)).expect("not zero")));
+        let (mut visits, mut sleeps) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        while now < Duration::from_secs(60) {
+            let (round, _) = rounds.current(&schedule, now);
+            schedule
+                .next_due::<8>(round)
+                .into_iter()
+                .flatten()
+                .for_each(|(ids, _)| visits.entry(ids).or_default().push(now));
+            sleeps += u32::from(!rounds.wait(&schedule, now).is_zero());
+            now += rounds.wait(&schedule, now);
+        }
+        assert_eq!((visits.len(), sleeps), (150, 51));
+        let is_regular =
+            |times: &Vec<Duration>| times.windows(2).all(|pair| (pair[1] - pair[0]).as_millis() == 1_000);
+        assert!(visits.values().all(|times| times.len() >= 9 && is_regular(times)), "{visits:?}");
+    }
 }

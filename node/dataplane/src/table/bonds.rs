@@ -53,18 +53,18 @@ impl ForwardingTable {
             })
         };
         let lines = self.permitted_lines(first, packet, view).filter_map(load);
-        Some(self.bond_flows.get(&first)?.select(now, (packet, view), lines)?.index)
+        Some(self.entries.bond_flows.get(&first)?.select(now, (packet, view), lines)?.index)
     }
 
     /// The bonded lines whose MTU the last update may have changed.
     pub(crate) fn changed_bond_lines(&self) -> impl Iterator<Item = SessionIds> {
-        let lines = self.changed_bonds.iter().filter_map(|index| self.sessions.get(*index));
+        let lines = self.changed_bonds.iter().filter_map(|index| self.entries.sessions.get(*index));
         lines.map(|line| (self.tunnel_of(line).id, line.id))
     }
 
     /// Must be called before a session loses its routes, and after it has got new routes or a new MTU.
     pub(super) fn note_bond_change(&mut self, index: u32) {
-        if self.sessions.get(index).is_some_and(|line| line.bond.is_some()) {
+        if self.entries.sessions.get(index).is_some_and(|line| line.bond.is_some()) {
             let lines = Vec::from_iter(self.bonded_with(index));
             self.changed_bonds.extend(lines);
         }
@@ -76,7 +76,7 @@ impl ForwardingTable {
         self.changed_bonds.dedup();
         for at in 0..self.changed_bonds.len() {
             let index = self.changed_bonds[at];
-            if self.sessions.get(index).is_some_and(|line| line.bond.is_some()) {
+            if self.entries.sessions.get(index).is_some_and(|line| line.bond.is_some()) {
                 let lines = self.bonded_with(index).map(|line| self.session(line));
                 let mtus =
                     lines.map(|line| effective_mtu(self.tunnel_of(line), line, &self.encapsulation(line)));

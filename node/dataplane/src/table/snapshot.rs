@@ -36,11 +36,11 @@ impl TableSnapshot {
             let Tunnel { id, peer, local, is_v3, ipsec, is_dialled, .. } = *tunnel;
             all.tunnels.insert(id.get(), TunnelFields { peer, local, is_v3, ipsec, is_dialled });
         }
-        for (key, index) in table.session_index.iter() {
+        for (key, index) in table.entries.session_index.iter() {
             all.sessions.insert(((key >> 16) as u16, *key as u16), session_fields(table, *index));
         }
         let route = |index| RouteFields {
-            session: table.sessions.get(index).map(|it| (table.tunnel_of(it).id, it.id)),
+            session: table.entries.sessions.get(index).map(|it| (table.tunnel_of(it).id, it.id)),
         };
         for (vrf, routes) in table.routes_by_vrf() {
             all.addresses.extend(routes.hosts().map(|(address, index)| ((vrf, address), route(index))));
@@ -127,7 +127,8 @@ type FilterRules = Option<Vec<(Vec<Rule>, DenyReply)>>;
 
 fn session_fields(table: &ForwardingTable, index: u32) -> SessionFields {
     let session = table.session(index);
-    let (shared, circuit) = (&session.shared, table.circuits.get((table.tunnel_of(session).id, session.id)));
+    let (shared, circuit) =
+        (&session.shared, table.private.circuits.get((table.tunnel_of(session).id, session.id)));
     let rules = |filter: &Arc<Filter>| (filter.rules().to_vec(), filter.answer().clone());
     SessionFields {
         encapsulation: table.encapsulation(session),

@@ -59,7 +59,7 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
     let mut entry = session(1, 20, [10, 0, 0, 20]);
     table.apply(TableUpdate::Session(entry.clone()));
     let index = table.find_session(1, 20).expect("session exists");
-    assert!(table.session_mut(index).receive.accept(500));
+    assert!(table.session(index).shared.sequence.receive.accept::<u16>(500));
     entry.address = Some([10, 0, 0, 21].into());
     entry.routes = vec!["10.0.0.64/28".parse().expect("a prefix")];
     table.apply(TableUpdate::Session(entry.clone()));
@@ -67,10 +67,13 @@ fn an_update_replaces_addresses_and_keeps_the_receive_sequence() {
         (route(&table, 20), route(&table, 21), route(&table, 70)),
         (None, Some((1, 20)), Some((1, 20)))
     );
-    assert!(!table.session_mut(index).receive.accept(499), "499 is old");
+    assert!(!table.session(index).shared.sequence.receive.accept::<u16>(499), "499 is old");
     entry.shared = Arc::new(SharedSessionState::new(SHARDS, SendSequence::default()));
     table.apply(TableUpdate::Session(entry));
-    assert!(table.session_mut(index).receive.accept(499), "a new session resets the sequence");
+    assert!(
+        table.session(index).shared.sequence.receive.accept::<u16>(499),
+        "a new session resets the sequence"
+    );
 }
 
 #[test]

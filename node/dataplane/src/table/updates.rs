@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use holdfast_protocol::{SessionId, TunnelId};
+use holdfast_protocol::TunnelId;
 
-use super::{ForwardingTable, MIN_MTU, Session, Tunnel, V3SessionState, encapsulation, key};
+use super::sharing::PrivateUpdate;
+use super::{Entries, ForwardingTable, MIN_MTU, Session, SessionDetails, Tunnel, key};
 use crate::bond::Bond;
 use crate::encapsulation::Encapsulation;
 use crate::entry::{SessionEntry, SessionRoute, TableUpdate, TunnelEntry};
-use crate::ipsec::{IpsecRequirements, Protection};
-use crate::routes::Routes;
+use crate::ipsec::{IpsecRequirements, Mode, Protection};
 use crate::sequence::ReceiveSequence;
 use crate::slab::NONE;
 use crate::{inner_mtu, mppe, shared_settings};
@@ -25,174 +25,170 @@ pub(super) fn effective_mtu(tunnel: &Tunnel, session: &Session, encapsulation: &
 }
 
 impl ForwardingTable {
-    /// Applies one change to a table that shares its sessions with no other thread.
+    /// Applies one change, and writes its [shared settings](shared_settings).
     pub fn apply(&mut self, update: TableUpdate) {
-        self.write_shared_settings(&update);
+        shared_settings::write(self, &update);
         self.follow(update);
     }
 
-    pub(crate) fn write_shared_settings(&self, update: &TableUpdate) {
-        shared_settings::write(update, |(tunnel, session)| {
-            Some(&self.session(self.find_session(tunnel.get(), session.get())?).shared)
-        });
-    }
-
-    /// Applies a change that the [`shared_settings::SharedSettingsWriter`] has already seen. Writes no shared state.
+    /// Applies a change that [`shared_settings::write`] has already seen. Writes no shared state.
     pub fn follow(&mut self, update: TableUpdate) {
         self.last = None;
         self.changed_bonds.clear();
+        self.private_updates.clear();
         match update {
-            TableUpdate::Filters(number, set) => {
-                self.filters.insert(number.into(), set);
+            TableUpdate::Filters(number, set) => _ = self.edit().filters.insert(number.into(), set),
+            TableUpdate::Protected(protected) => self.edit().protected = protected,
+            TableUpdate::Vrf(vrf, Some(entry)) => _ = self.edit().vrfs.insert(vrf.0.into(), entry),
+            TableUpdate::Vrf(vrf, None) => _ = self.edit().vrfs.remove(vrf.0.into()),
+            TableUpdate::IpsecRules(rules) => self.edit().set_ipsec_rules(rules),
+            TableUpdate::IpsecChannels(channels) => self.edit().ipsec.channels = channels,
+            TableUpdate::Anchor(group, is_anchor) => self.record(PrivateUpdate::Anchor(group, is_anchor)),
+            TableUpdate::Tunnel(entry) => {
+                let tunnel = entry.tunnel;
+                self.edit().put_tunnel(entry);
+                self.follow_path(tunnel);
             }
-            TableUpdate::Protected(protected) => self.protected = protected,
-            TableUpdate::Vrf(vrf, Some(entry)) => _ = self.vrfs.insert(vrf.0.into(), entry),
-            TableUpdate::Vrf(vrf, None) => _ = self.vrfs.remove(&vrf.0.into()),
-            TableUpdate::IpsecRules(rules) => self.set_ipsec_rules(rules),
-            TableUpdate::IpsecChannels(channels) => self.ipsec.channels = channels,
-            TableUpdate::Anchor(group, is_anchor) => self.ciphers.set_anchor(group, is_anchor),
-            TableUpdate::Tunnel(entry) => self.put_tunnel(entry),
-            TableUpdate::Path(tunnel) => self.follow_path(tunnel.get()),
+            TableUpdate::Path(tunnel) => self.follow_path(tunnel),
             TableUpdate::RemoveTunnel(tunnel) => self.remove_tunnel(tunnel),
             TableUpdate::Session(entry) => self.put_session(entry),
-            TableUpdate::Circuit(ids, entry) => self.circuits.put(ids, *entry),
-            TableUpdate::Attach(ids, is_attached) => self.circuits.attach(ids, is_attached),
-            TableUpdate::RemoveSession(tunnel, session) => self.remove_session(tunnel, session),
+            TableUpdate::Circuit(ids, entry) => self.record(PrivateUpdate::Circuit(ids, Some(entry))),
+            TableUpdate::Attach(ids, is_attached) => self.record(PrivateUpdate::Attach(ids, is_attached)),
+            TableUpdate::RemoveSession(tunnel, session) => {
+                if let Some(index) = self.find_session(tunnel.get(), session.get()) {
+                    self.remove_session(index);
+                }
+            }
             TableUpdate::Onward(..) => {}
         }
         self.equalize_bond_mtus();
     }
 
-    fn set_ipsec_rules(&mut self, rules: Arc<IpsecRequirements>) {
-        for index in self.tunnel_index.iter().filter(|index| **index != NONE) {
-            if let Some(tunnel) = self.tunnels.get_mut(*index) {
-                tunnel.apply_rules(&rules);
-            }
+    fn record(&mut self, update: PrivateUpdate) {
+        self.private_updates.push(update.clone());
+        update.apply(self);
+    }
+
+    /// Recomputes the MTU of a tunnel's sessions from its current path MTU.
+    fn follow_path(&mut self, tunnel: TunnelId) {
+        for index in Vec::from_iter(self.indexes_of(tunnel.get())) {
+            self.update_mtu(index);
         }
+    }
+
+    /// Like [`TableUpdate::Path`] for one session. A packet thread must not copy the pages of a whole tunnel.
+    pub fn follow_path_of(&mut self, index: u32) {
+        self.changed_bonds.clear();
+        self.update_mtu(index);
+        self.equalize_bond_mtus();
+    }
+
+    fn update_mtu(&mut self, index: u32) {
+        let session = self.session(index);
+        let mtu = effective_mtu(self.tunnel_of(session), session, &self.encapsulation(session));
+        if mtu != session.mtu {
+            self.session_mut(index).mtu = mtu;
+        }
+        self.note_bond_change(index);
+    }
+
+    fn remove_tunnel(&mut self, tunnel: TunnelId) {
+        for index in Vec::from_iter(self.indexes_of(tunnel.get())) {
+            self.remove_session(index);
+        }
+        let entries = self.edit();
+        if let Some(local) = entries.tunnels.remove(tunnel.get().into()).and_then(|tunnel| tunnel.local) {
+            entries.endpoints.remove(local.ip());
+        }
+    }
+
+    fn put_session(&mut self, mut entry: SessionEntry) {
+        let Some(session) = self.tunnel(entry.tunnel.get()).map(|tunnel| session_of(tunnel, &entry)) else {
+            return;
+        };
+        let (ids, known) = (session.ids(), self.find_session(entry.tunnel.get(), entry.session.get()));
+        if session.encrypted || known.is_some_and(|index| self.session(index).encrypted) {
+            self.record(PrivateUpdate::Cipher(ids, entry.mppe.take()));
+        }
+        let index = known.or_else(|| self.free.pop()).unwrap_or(self.entries.sessions.len() as u32);
+        let is_probed = entry.open && entry.is_probed && !self.is_ethernet(&session);
+        self.note_bond_change(index);
+        self.edit().put_session(index, session, entry);
+        self.note_bond_change(index);
+        self.set_probed(index, is_probed);
+    }
+
+    fn set_probed(&mut self, index: u32, is_probed: bool) {
+        if self.entries.details.get(index).is_some_and(|details| details.is_probed != is_probed) {
+            self.edit().details.get_mut(index).expect("just found").is_probed = is_probed;
+            self.record(PrivateUpdate::Probe(self.session(index).ids(), is_probed));
+        }
+    }
+
+    fn remove_session(&mut self, index: u32) {
+        self.note_bond_change(index);
+        self.set_probed(index, false);
+        let session = self.edit().remove_session(index);
+        self.free.push(index);
+        if session.encrypted {
+            self.record(PrivateUpdate::Cipher(session.ids(), None));
+        }
+        if self.is_ethernet(&session) {
+            self.record(PrivateUpdate::Circuit(session.ids(), None));
+        }
+    }
+}
+
+impl Entries {
+    fn set_ipsec_rules(&mut self, rules: Arc<IpsecRequirements>) {
+        for id in Vec::from_iter(self.tunnels.values().map(|tunnel| tunnel.id)) {
+            self.tunnel_mut(id).apply_rules(&rules);
+        }
+        self.needs.ipsec_marks |= rules.demand(Mode::Transport);
         self.ipsec.is_in_use |= *rules != IpsecRequirements::default();
         self.ipsec.rules = rules;
     }
 
+    fn tunnel_mut(&mut self, id: TunnelId) -> &mut Tunnel {
+        self.tunnels.get_mut(id.get().into()).expect("a tunnel outlives its sessions")
+    }
+
     fn put_tunnel(&mut self, entry: TunnelEntry) {
-        if let Some(local) = entry.local {
+        let TunnelEntry { tunnel: id, peer, local, is_v3, ipsec, is_dialled, shared } = entry;
+        if let Some(local) = local {
             self.endpoints.add(local.ip());
         }
-        let index = self.tunnel_index[usize::from(entry.tunnel.get())];
-        let TunnelEntry { tunnel: id, peer, local, is_v3, ipsec, is_dialled, shared } = entry;
         self.ipsec.is_in_use |= ipsec.is_some();
-        if let Some(known) = self.tunnels.get_mut(index) {
-            let old = std::mem::replace(&mut known.local, local);
-            (known.peer, known.is_v3, known.shared) = (peer, is_v3, shared);
-            (known.ipsec, known.is_dialled) = (ipsec, is_dialled);
-            known.apply_rules(&self.ipsec.rules);
-            if let Some(old) = old {
-                self.endpoints.remove(old.ip());
-            }
-            return self.follow_path(id.get());
-        }
-        let mut tunnel = Tunnel {
-            id,
-            peer,
-            local,
-            is_v3,
-            shared,
-            protection: Protection::Conflict,
-            ipsec,
-            is_dialled,
-            sessions: Vec::new(),
-        };
+        let first_session = self.tunnels.get(id.get().into()).map_or(NONE, |known| known.first_session);
+        let protection = Protection::Conflict;
+        let mut tunnel =
+            Tunnel { id, peer, local, is_v3, shared, protection, ipsec, is_dialled, first_session };
         tunnel.apply_rules(&self.ipsec.rules);
-        self.tunnel_index[usize::from(id.get())] = self.tunnels.insert(tunnel);
-    }
-
-    /// Recomputes the MTU of a tunnel's sessions from its current path MTU.
-    fn follow_path(&mut self, tunnel: u16) {
-        let index = self.tunnel_index[usize::from(tunnel)];
-        let Some(tunnel) = self.tunnels.get(index) else {
-            return;
-        };
-        let mut bonded = Vec::new();
-        for index in &tunnel.sessions {
-            let session = self.sessions.get_mut(*index).expect("a tunnel lists sessions that exist");
-            session.mtu = effective_mtu(tunnel, session, &encapsulation(&self.wires, session, || tunnel.id));
-            bonded.extend(session.bond.map(|_| *index));
-        }
-        bonded.into_iter().for_each(|index| self.note_bond_change(index));
-    }
-
-    fn remove_tunnel(&mut self, tunnel: TunnelId) {
-        let index = std::mem::replace(&mut self.tunnel_index[usize::from(tunnel.get())], NONE);
-        let Some(tunnel) = self.tunnels.remove(index) else {
-            return;
-        };
-        for session in tunnel.sessions {
-            self.drop_session(tunnel.id, session);
-        }
-        if let Some(local) = tunnel.local {
-            self.endpoints.remove(local.ip());
+        if let Some(old) = self.tunnels.insert(id.get().into(), tunnel).and_then(|old| old.local) {
+            self.endpoints.remove(old.ip());
         }
     }
 
-    fn put_session(&mut self, entry: SessionEntry) {
-        let tunnel_index = self.tunnel_index[usize::from(entry.tunnel.get())];
-        let Some(tunnel) = self.tunnels.get_mut(tunnel_index) else {
-            return;
-        };
+    fn put_session(&mut self, index: u32, session: Session, entry: SessionEntry) {
         let key = key(entry.tunnel.get(), entry.session.get());
-        self.ciphers.put((entry.tunnel, entry.session), entry.mppe.as_deref());
-        let peer = match entry.encapsulation {
-            Encapsulation::V2(tunnel, session) => Some((tunnel, session)),
-            Encapsulation::V3(pseudowire) => {
-                let receive = self.wires.get(&key).map(|wire| wire.receive).unwrap_or_default();
-                self.wires.insert(key, V3SessionState { pseudowire, receive });
-                None
+        self.needs.rate_queues |= session.limited;
+        self.needs.key_queues |= session.encrypted;
+        if let Encapsulation::V3(pseudowire) = entry.encapsulation {
+            self.wires.insert(key, pseudowire);
+        }
+        if let Some(old) = self.sessions.insert(index, session) {
+            self.unroute(&old, index);
+        } else {
+            self.session_index.insert(key, index);
+            let next = std::mem::replace(&mut self.tunnel_mut(entry.tunnel).first_session, index);
+            self.details.insert(index, SessionDetails { previous: NONE, next, is_probed: false });
+            if let Some(next) = self.details.get_mut(next) {
+                next.previous = index;
             }
-        };
-        let mut session = Session {
-            tunnel: tunnel_index as u16,
-            id: entry.session,
-            peer,
-            mtu: entry.mtu,
-            open: entry.open,
-            ipv6: entry.ipv6,
-            mss_clamp: entry.mss_clamp,
-            sequencing: entry.sequencing,
-            encrypted: entry.mppe.is_some(),
-            filters: entry.filters,
-            limited: !entry.limits.is_unlimited(),
-            bond: entry.bond.as_ref().map(Bond::mode),
-            magics: entry.magics,
-            receive: ReceiveSequence::default(),
-            address: entry.address,
-            routes: entry.routes.iter().map(|route| route.net).collect(),
-            shared: entry.shared,
-            vrf: entry.vrf,
-        };
-        session.mtu = effective_mtu(tunnel, &session, &entry.encapsulation);
-        let index = match self.session_index.get(&key).copied() {
-            Some(index) => {
-                self.note_bond_change(index);
-                let known = self.sessions.get_mut(index).expect("the index names sessions that exist");
-                if Arc::ptr_eq(&known.shared, &session.shared) {
-                    session.receive = known.receive;
-                }
-                let old = std::mem::replace(known, session);
-                unroute(self.routes.of(old.vrf), &old, index);
-                index
-            }
-            None => {
-                let index = self.sessions.insert(session);
-                self.positions.resize(self.positions.len().max(index as usize + 1), 0);
-                self.positions[index as usize] = tunnel.sessions.len() as u16;
-                tunnel.sessions.push(index);
-                self.session_index.insert(key, index);
-                index
-            }
-        };
-        let session = self.sessions.get(index).expect("it was just stored");
-        let routes = self.routes.of(entry.vrf);
+        }
+        let routes = Arc::make_mut(self.routes.of(entry.vrf));
         let rank = |route: &SessionRoute| (route.metric, Reverse(route.opened_ms), key);
-        match (session.address, &entry.shared_address) {
+        match (entry.address, &entry.shared_address) {
             (Some(address), Some(route)) => routes.insert_shared_host(address, index, rank(route)),
             (Some(address), None) => routes.insert_host(address, index),
             (None, _) => {}
@@ -201,46 +197,65 @@ impl ForwardingTable {
             routes.insert_prefix(route.net, index, rank(route));
         }
         match entry.bond {
-            Some(Bond::Flows(flows)) => _ = self.bond_flows.entry(index).or_insert(flows),
+            Some(Bond::Flows(_)) if self.bond_flows.get(&index).is_some() => {}
+            Some(Bond::Flows(flows)) => _ = self.bond_flows.insert(index, flows),
             Some(Bond::Packets) | None => _ = self.bond_flows.remove(&index),
         }
-        self.note_bond_change(index);
     }
 
-    fn remove_session(&mut self, tunnel: TunnelId, session: SessionId) {
-        let Some(index) = self.find_session(tunnel.get(), session.get()) else {
-            return;
-        };
-        let Some(removed) = self.drop_session(tunnel, index) else {
-            return;
-        };
-        let tunnel = self.tunnels.get_mut(removed.tunnel.into()).expect("a tunnel outlives its sessions");
-        let position = self.positions[index as usize];
-        tunnel.sessions.swap_remove(position.into());
-        if let Some(moved) = tunnel.sessions.get(usize::from(position)) {
-            self.positions[*moved as usize] = position;
+    fn remove_session(&mut self, index: u32) -> Session {
+        let removed = self.sessions.remove(index).zip(self.details.remove(index));
+        let (session, SessionDetails { previous, next, .. }) = removed.expect("the index is from this table");
+        match self.details.get_mut(previous) {
+            Some(previous) => previous.next = next,
+            None => self.tunnel_mut(session.tunnel).first_session = next,
         }
+        if let Some(next) = self.details.get_mut(next) {
+            next.previous = previous;
+        }
+        let key = key(session.tunnel.get(), session.id.get());
+        self.session_index.remove(&key);
+        self.wires.remove(&key);
+        self.bond_flows.remove(&index);
+        self.unroute(&session, index);
+        session
     }
 
-    /// Removes a session from every structure except its tunnel's list.
-    fn drop_session(&mut self, tunnel: TunnelId, index: u32) -> Option<Session> {
-        self.note_bond_change(index);
-        self.bond_flows.remove(&index);
-        let session = self.sessions.remove(index)?;
-        self.session_index.remove(&key(tunnel.get(), session.id.get()));
-        self.ciphers.put((tunnel, session.id), None);
-        self.wires.remove(&key(tunnel.get(), session.id.get()));
-        self.circuits.remove((tunnel, session.id));
-        unroute(self.routes.of(session.vrf), &session, index);
-        Some(session)
+    fn unroute(&mut self, session: &Session, index: u32) {
+        let routes = Arc::make_mut(self.routes.of(session.vrf));
+        if let Some(address) = session.address {
+            routes.remove_host(address, index);
+        }
+        for route in &session.routes {
+            routes.remove_prefix(*route, index);
+        }
     }
 }
 
-fn unroute(routes: &mut Routes, session: &Session, index: u32) {
-    if let Some(address) = session.address {
-        routes.remove_host(address, index);
-    }
-    for route in &session.routes {
-        routes.remove_prefix(*route, index);
-    }
+fn session_of(tunnel: &Tunnel, entry: &SessionEntry) -> Session {
+    let mut session = Session {
+        tunnel: entry.tunnel,
+        id: entry.session,
+        peer: match entry.encapsulation {
+            Encapsulation::V2(tunnel, session) => Some((tunnel, session)),
+            Encapsulation::V3(_) => None,
+        },
+        mtu: entry.mtu,
+        open: entry.open,
+        ipv6: entry.ipv6,
+        mss_clamp: entry.mss_clamp,
+        sequencing: entry.sequencing,
+        encrypted: entry.mppe.is_some(),
+        filters: entry.filters,
+        limited: !entry.limits.is_unlimited(),
+        bond: entry.bond.as_ref().map(Bond::mode),
+        magics: entry.magics,
+        receive: ReceiveSequence::default(),
+        address: entry.address,
+        routes: entry.routes.iter().map(|route| route.net).collect(),
+        shared: entry.shared.clone(),
+        vrf: entry.vrf,
+    };
+    session.mtu = effective_mtu(tunnel, &session, &entry.encapsulation);
+    session
 }

@@ -12,6 +12,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Describes each difference, and where it is. Blocks. An update that is on its way shows as a difference too.
 pub fn differences(dataplane: &Dataplane, expected: &TableSnapshot) -> Vec<String> {
+    dataplane.table().publish();
     let mut all = Vec::new();
     let mut add =
         |place: &str, found: Vec<String>| all.extend(found.iter().map(|it| format!("{place}: {it}")));

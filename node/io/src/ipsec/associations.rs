@@ -41,7 +41,8 @@ pub struct FoundAssociations {
     pub unusable: Vec<(IpAddr, UnusablePolicyReason)>,
 }
 
-/// The SAs for datagrams from these local `ports`. An SA that is in `before` keeps the port that was learnt for it.
+/// The SAs for datagrams from these local `ports`. An SA that is in `before` keeps the port that was learnt for it,
+/// unless its policy names one: a new SA can briefly meet a leftover policy, because it is installed before its own.
 pub fn find(
     policies: &[Policy],
     states: &[XfrmState],
@@ -71,6 +72,7 @@ pub fn find(
             true => Err(UnusablePolicyReason::Bypassed),
             false => check(policy, outbound, inbound),
         };
+        let before = (policy.destination.1 == 0).then_some(before);
         match checked {
             Ok(mark) => usable.push((newest.added, association(mark, peer, newest, before))),
             Err(why) => unusable.push((peer.ip(), why)),
@@ -108,9 +110,15 @@ fn check(
     }
 }
 
-fn association(mark: Mark, peer: SocketAddr, outbound: &XfrmState, before: &SasAndInterfaces) -> SaPair {
+fn association(
+    mark: Mark,
+    peer: SocketAddr,
+    outbound: &XfrmState,
+    before: Option<&SasAndInterfaces>,
+) -> SaPair {
     let nat_port = outbound.nat_ports.map(|(_, to)| to);
-    let known = before.marked(mark.get(), peer.ip()).filter(|known| known.nat_port == nat_port);
+    let known =
+        before.and_then(|all| all.marked(mark.get(), peer.ip())).filter(|known| known.nat_port == nat_port);
     let nat = if nat_port.is_some() { ", NAT" } else { "" };
     SaPair {
         mark,
@@ -176,6 +184,17 @@ pub(super) mod tests {
         assert_eq!(seen, [(1, Some(4500), 52_000), (2, Some(61_000), 52_000)]);
         assert_eq!(found.associations[0].description, "SPI 0000c0de, cbc(aes), NAT");
         assert!(found.unusable.is_empty());
+    }
+
+    #[test]
+    fn earlier_port_is_kept_only_if_the_policy_names_none() {
+        let before = SasAndInterfaces::new(Vec::new(), found(&[client(3, 4500)], &[]).associations);
+        let ports = [1701, 0].map(|port| {
+            let (mut policy, states) = client(3, 4500);
+            policy.destination.1 = port;
+            find(&[policy], &states, &[1701], &before).associations[0].port.load(Relaxed)
+        });
+        assert_eq!(ports, [1701, 52_000]);
     }
 
     #[test]

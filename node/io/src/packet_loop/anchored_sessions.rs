@@ -125,6 +125,7 @@ impl Worker {
     /// from two shards would reorder packets, because they flush at different times, and the peer would drop
     /// the late ones.
     pub(super) fn forward_to_shard(&mut self, shard: usize, tunnel: TunnelId, length: usize) {
+        self.has_bundles = true;
         self.bundles[shard].push(tunnel.get(), &self.send.slot()[HEADROOM..HEADROOM + length]);
         if self.bundles[shard].is_full() {
             self.send_bundle(shard);
@@ -134,7 +135,8 @@ impl Worker {
     /// Sends the packets that have been collected for other shards and other members.
     pub(super) fn flush_forwarded(&mut self) {
         let own = self.shard.settings.shard;
-        for shard in (0..self.bundles.len()).filter(|shard| *shard != own) {
+        let shards = if std::mem::take(&mut self.has_bundles) { self.bundles.len() } else { 0 };
+        for shard in (0..shards).filter(|shard| *shard != own) {
             if self.bundles[shard].packets > 0 {
                 self.send_bundle(shard);
             }
@@ -179,6 +181,7 @@ impl Worker {
         let Some(members) = &mut self.inter_node else {
             return;
         };
+        self.has_bundles = true;
         let (policy, bundles) = (self.shard.settings, &mut self.bundles);
         let unpacked = members.receiver.receive(self.now, &policy, datagram, |tunnel, packet| {
             let shard = TunnelId::new(tunnel).map_or(policy.shard, |tunnel| tunnel.shard(policy.shards));

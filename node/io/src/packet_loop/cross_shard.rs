@@ -37,6 +37,7 @@ impl Worker {
         if self.redirected[shard].len() + datagram.len() > MAX_MESSAGE_LEN {
             self.flush_cross_shard_to(shard, origin);
         }
+        self.has_redirected = true;
         let leaving = &mut self.redirected[shard];
         if leaving.capacity() == 0 {
             leaving.reserve_exact(MAX_MESSAGE_LEN);
@@ -46,6 +47,9 @@ impl Worker {
 
     /// Sends the buffered datagrams of the current message to their shards.
     pub(super) fn flush_cross_shard(&mut self, origin: ReceiveMetadata) {
+        if !std::mem::take(&mut self.has_redirected) {
+            return;
+        }
         for shard in 0..self.redirected.len() {
             if !self.redirected[shard].is_empty() {
                 self.flush_cross_shard_to(shard, origin);

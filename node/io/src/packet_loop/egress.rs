@@ -245,7 +245,7 @@ impl Worker {
         refill: Option<u64>,
     ) {
         let Some(reserved) = refill else { return };
-        let control = &self.shard.inbound[tunnel.shard(self.shard.settings.shards)];
+        let control = &self.shard.inbound[tunnel.shard(self.shard.inbound.len())];
         if control.try_send(InboundMessage::SequenceLow { tunnel, session, reserved }).is_err() {
             shared.sequence.ask_again();
         }
@@ -457,7 +457,7 @@ pub(super) mod tests {
                 peer,
                 datagram: vec![0xc8, 2, 0, 12, 0, 0, 0, 0, 0, 0, 0, 0],
             };
-            remote.updates.try_send(update.into()).expect("not full");
+            crate::packet_loop::table_updates::tests::update(&worker, update);
             remote.outgoing.try_send(message.into()).expect("not full");
             worker.send_outgoing();
         }

@@ -98,13 +98,18 @@ impl Worker {
     /// Called just before the table attaches or detaches a pseudowire.
     pub(super) fn on_attachment_change(&mut self, ids: SessionIds, is_attached: bool) {
         if !is_attached {
-            self.ethernet.detaches += 1;
-            // The next owner may be attached already, and would send queued frames back to the peer.
-            let queued: usize = self.ethernet.queues.iter_mut().map(|queue| queue.writer.clear()).sum();
-            self.shard.counters.count_drops(DropReason::TrunkDown, queued as u64);
+            self.note_detaches(self.ethernet.detaches + 1);
         } else if ids.0.shard(self.shard.settings.shards) == self.shard.settings.shard {
             self.ethernet.announcements.begin(ids);
         }
+    }
+
+    /// Called when pseudowires are detached, with the number of such events so far.
+    pub(super) fn note_detaches(&mut self, detaches: u64) {
+        self.ethernet.detaches = detaches;
+        // The next owner may be attached already, and would send queued frames back to the peer.
+        let queued: usize = self.ethernet.queues.iter_mut().map(|queue| queue.writer.clear()).sum();
+        self.shard.counters.count_drops(DropReason::TrunkDown, queued as u64);
     }
 
     /// Handles an Ethernet frame from the peer of the session at this index.

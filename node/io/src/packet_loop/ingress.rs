@@ -28,8 +28,8 @@ const EARLY_FRAMES_PER_SECOND: u32 = 500;
 impl Worker {
     /// Handles one batch from a socket, and returns the number of its messages.
     pub(super) fn receive(&mut self, socket: usize, receive: &mut ReceiveBatch) -> usize {
-        let control = &self.shard.inbound[self.shard.settings.shard];
-        let is_control_busy = self.socket_pause.begin_batch(control.max_capacity() - control.capacity());
+        let queued = self.shard.inbound.iter().map(|control| control.max_capacity() - control.capacity());
+        let is_control_busy = self.socket_pause.begin_batch(queued.max().unwrap_or(0));
         if std::mem::take(&mut self.slept) && !is_control_busy {
             receive.limit_next_to_one();
         }
@@ -80,7 +80,9 @@ impl Worker {
         }
         self.write_coalesced(receive.octets());
         self.finish_probe_replies(datagrams);
-        if is_control_busy && count < capacity {
+        // One of many sockets rarely gets a second message during a pause, which would then only cost a wake-up.
+        let is_one_of_few = self.shard.settings.shards <= 2 * self.shard.inbound.len();
+        if is_control_busy && is_one_of_few && count < capacity {
             self.socket_pause.end_batch(socket, datagrams);
         }
         count
@@ -325,9 +327,12 @@ impl Worker {
         }
     }
 
-    /// Sends a message to this shard's control thread. Returns false if the channel is too full.
+    /// Sends a message to its tunnel's control thread. Returns false if the channel is too full.
     pub(super) fn send_to_control_plane(&self, message: InboundMessage) -> bool {
-        let control = &self.shard.inbound[self.shard.settings.shard];
+        let threads = self.shard.inbound.len();
+        let thread = crate::inbound::tunnel_of(&message)
+            .map_or(self.shard.settings.shard % threads, |id| id.shard(threads));
+        let control = &self.shard.inbound[thread];
         let (free, all) = (control.capacity(), control.max_capacity());
         let is_setup = matches!(message, InboundMessage::Control { tunnel: 0, .. });
         if is_setup && free <= all / 2 {

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use holdfast_cluster::NodeId;
+use holdfast_dataplane::DropReason;
 use holdfast_dataplane::downlink::HEADROOM;
 use holdfast_dataplane::probe::line_check::LineCheck;
-use holdfast_dataplane::probe::{self, EchoReply, FRAME_BYTES, ProbeSchedule, ReplyAction};
-use holdfast_dataplane::{DropReason, TableUpdate};
+use holdfast_dataplane::probe::{self, EchoReply, FRAME_BYTES, ProbeRounds, ProbeSchedule, ReplyAction};
+use holdfast_dataplane::uplink::ShardSettings;
 use holdfast_protocol::{SessionId, SessionIds, TunnelId};
 
 use super::Worker;
@@ -15,7 +16,7 @@ use super::anchored_sessions::PROBE_REPLY;
 use crate::batch::BATCH;
 use crate::clock;
 
-/// Maximum lines to check for a due probe per loop iteration.
+/// Maximum lines to check for a due probe per slot and loop iteration.
 const VISITS_PER_ROUND: usize = BATCH;
 /// Best effort, so that a probe waits in the same queues as the subscriber's packets.
 const PROBE_TOS: u8 = 0;
@@ -23,6 +24,7 @@ const PROBE_TOS: u8 = 0;
 /// Probe state for the subscriber lines of this thread.
 pub(super) struct LineProbingState {
     pub(super) schedule: ProbeSchedule,
+    rounds: ProbeRounds,
     /// Replies in the batch that is being handled.
     replies: u32,
     /// The end of the last batch whose replies were charged to the CPU budget.
@@ -49,9 +51,10 @@ struct DueProbe {
 }
 
 impl LineProbingState {
-    pub(super) fn new(now: Duration) -> Self {
+    pub(super) fn new(now: Duration, settings: &ShardSettings) -> Self {
         Self {
             schedule: ProbeSchedule::new(now),
+            rounds: ProbeRounds { shard: settings.shard, shards: settings.shards },
             replies: 0,
             charged_until: now,
             local_loss_until: Duration::ZERO,
@@ -59,6 +62,18 @@ impl LineProbingState {
             active_at: now,
             checked_at: now,
         }
+    }
+
+    pub(super) fn set_probed(&mut self, ids: SessionIds, is_probed: bool) {
+        match is_probed {
+            true => self.schedule.add(ids),
+            false => self.schedule.remove(ids),
+        }
+    }
+
+    /// How long the thread may sleep.
+    pub(super) fn wait(&self, now: Duration) -> Duration {
+        self.rounds.wait(&self.schedule, now)
     }
 
     /// Records the loss of a datagram from another member. This affects sequenced sessions, whose probe
@@ -75,40 +90,24 @@ impl LineProbingState {
 }
 
 impl Worker {
-    /// Applies a table update to the probe schedule, which holds each open session of this shard that has
-    /// probing enabled.
-    pub(super) fn update_probe_schedule(&mut self, update: &TableUpdate) {
-        let (policy, schedule) = (&self.shard.settings, &mut self.probing.schedule);
-        match update {
-            TableUpdate::Session(entry) if entry.tunnel.shard(policy.shards) != policy.shard => {}
-            TableUpdate::Session(entry) => {
-                let ids = (entry.tunnel, entry.session);
-                match entry.open && entry.is_probed && self.table.circuits().get(ids).is_none() {
-                    true => schedule.add(ids),
-                    false => schedule.remove(ids),
-                }
-            }
-            TableUpdate::RemoveSession(tunnel, session) => schedule.remove((*tunnel, *session)),
-            TableUpdate::RemoveTunnel(tunnel) => {
-                let sessions = self.table.sessions_of(tunnel.get());
-                sessions.for_each(|session| schedule.remove((*tunnel, session.id)));
-            }
-            _ => {}
-        }
-    }
-
     /// Sends the probes that are due.
     pub(super) fn send_probes(&mut self) {
-        if !self.probing.schedule.is_due(self.now) {
+        let (round, slots) = self.probing.rounds.current(&self.probing.schedule, self.now);
+        if !self.probing.schedule.is_due(round) {
             return;
         }
         self.skip_probing_if_idle();
         let (began, mut has_sent) = (clock::since_boot(), false);
-        for due in self.visit_lines(began).into_iter().flatten() {
-            if self.send_probe(due).is_some() {
-                has_sent = true;
-            } else if let Some(line) = self.probing.schedule.get_mut(due.ids) {
-                line.forget_probes();
+        for _ in 0..slots {
+            for due in self.visit_lines(round, began).into_iter().flatten() {
+                if self.send_probe(due).is_some() {
+                    has_sent = true;
+                } else if let Some(line) = self.probing.schedule.get_mut(due.ids) {
+                    line.forget_probes();
+                }
+            }
+            if !self.probing.schedule.is_due(round) {
+                break;
             }
         }
         if has_sent {
@@ -128,10 +127,10 @@ impl Worker {
         }
     }
 
-    /// Visits the lines of one round, and returns the probes that they need.
-    fn visit_lines(&mut self, began: Duration) -> [Option<DueProbe>; VISITS_PER_ROUND] {
+    /// Visits the next lines of the round that began at `round`, and returns the probes that they need.
+    fn visit_lines(&mut self, round: Duration, began: Duration) -> [Option<DueProbe>; VISITS_PER_ROUND] {
         let (table, is_uncertain) = (&self.table, !self.forwards || self.now < self.probing.local_loss_until);
-        let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(self.now).map(|it| {
+        let lines = self.probing.schedule.next_due::<VISITS_PER_ROUND>(round).map(|it| {
             let (ids, line) = it?;
             if line.skip_visit(table.tunnel(ids.0.get())?.shared.plan()) {
                 return None;

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::header::{self, Header};
 use holdfast_dataplane::ip::IpHeaderView;
-use holdfast_dataplane::{DropReason, Encapsulation, TableUpdate};
+use holdfast_dataplane::{DropReason, Encapsulation};
 
 use super::Worker;
 
@@ -65,11 +65,9 @@ impl Worker {
         };
         tunnel.shared.set_path_mtu(mtu);
         let id = tunnel.id;
-        self.table.follow(TableUpdate::Path(id));
-        for shard in &self.shard.shards {
-            // The next poll of the path MTUs updates the fast path, and a shard whose mailbox is full.
-            let _ = shard.updates.try_send(TableUpdate::Path(id).into());
-        }
+        // This changes only the thread's own version. The next poll of the path MTUs updates the fast path.
+        self.table.follow_path_of(session);
+        self.shard.table.shared.note_path_change(id);
     }
 }
 
@@ -84,6 +82,7 @@ fn is_addressed_to(datagram: &[u8], encapsulation: &Encapsulation) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_dataplane::TableUpdate;
     use holdfast_dataplane::ip::set_checksum;
     use holdfast_dataplane::offload::VnetHeader;
 

@@ -5,6 +5,7 @@ mod bonding;
 
 use std::time::Duration;
 
+use holdfast_dataplane::DropReason;
 use holdfast_dataplane::bond::BondMode;
 use holdfast_dataplane::downlink::{HEADROOM, V2_DATA_HEADERS_LEN};
 use holdfast_dataplane::ip::IpHeaderView;
@@ -13,7 +14,7 @@ use holdfast_dataplane::rate::{
     DequeueResult, Direction, EnqueueResult, QueueBypassReason, RateLimit, ReleasePacer, SLOT_BYTES,
     SessionIds, Shaper,
 };
-use holdfast_dataplane::{DropReason, SessionEntry};
+use holdfast_dataplane::table::sharing::ThreadNeeds;
 
 use super::Worker;
 use super::mppe_encryption::KeyAvailability;
@@ -36,15 +37,12 @@ pub(super) struct Shapers {
 }
 
 impl Shapers {
-    /// Reserves the memory that this session may need.
-    pub(super) fn prepare(&mut self, entry: &SessionEntry) {
-        // Prepare both directions: the limits are shared, so the other direction can get a limit
-        // before this shard receives that update.
-        let is_limited = !entry.limits.is_unlimited();
-        if is_limited || entry.mppe.is_some() {
+    /// Reserves the memory that the sessions may need.
+    pub(super) fn prepare(&mut self, needs: ThreadNeeds) {
+        if needs.rate_queues || needs.key_queues {
             self.down.prepare();
         }
-        if is_limited {
+        if needs.rate_queues {
             self.up.prepare();
             self.released.resize(RELEASED_BYTES, 0);
         }
@@ -53,7 +51,7 @@ impl Shapers {
     /// How long the thread may sleep.
     pub(super) fn wait(&self, now: Duration) -> Duration {
         match self.next_due() {
-            None => LONGEST_WAIT,
+            None => Duration::MAX,
             Some(due) if due <= self.pacer.paused_until().max(now) => {
                 self.pacer.paused_until().saturating_sub(now)
             }
@@ -307,7 +305,7 @@ mod tests {
 
     /// Exhausts the priority allowance for small packets. Otherwise one of the sample packets would bypass
     /// the queue.
-    fn use_up_priority(entry: &SessionEntry, now: Duration) {
+    fn use_up_priority(entry: &holdfast_dataplane::SessionEntry, now: Duration) {
         let (bucket, limit) = (&entry.shared.buckets.down, entry.limits.down.expect("a limit"));
         entry.shared.buckets.set(&entry.limits);
         assert!(bucket.take_ahead(&limit, now, 50, QueueBypassReason::Small));
@@ -350,7 +348,7 @@ mod tests {
         }
         assert_eq!(receive(), 7);
         assert!(received[..6].iter().all(|length| *length == received[0]) && received[6] < received[0]);
-        assert_eq!(worker.shapers.wait(worker.now), LONGEST_WAIT);
+        assert_eq!(worker.shapers.wait(worker.now), Duration::MAX);
         assert_eq!(worker.shard.counters.totals().downlink, 7);
     }
 
@@ -446,7 +444,7 @@ mod tests {
         let mut entry = session(4, 11, [10, 0, 0, 1]);
         entry.limits = RateLimits::new((4_000_000, 0), (0, 0));
         let shared = entry.shared.clone();
-        worker.shapers.prepare(&entry);
+        worker.shapers.prepare(ThreadNeeds { rate_queues: true, ..ThreadNeeds::default() });
         worker.table.apply(TableUpdate::Session(entry));
         worker.now = Duration::from_secs(100);
         let mut send = |port, bytes: usize, count| {

@@ -179,7 +179,6 @@ pub(super) mod tests {
 
     use holdfast_dataplane::uplink::ShardSettings;
     use holdfast_dataplane::{ShardCounters, TableUpdate};
-    use holdfast_protocol::TunnelId;
     use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, send, socketpair};
 
     use super::*;
@@ -187,7 +186,10 @@ pub(super) mod tests {
     use crate::mailbox::{self, CrossShardDatagrams, MailboxSender, OutgoingMessage};
     use crate::packet_loop::PacketThreadResources;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
+    use crate::packet_loop::table_updates::tests::update;
     use crate::process::stall::STALL_THRESHOLD;
+    use crate::samples::entries::tunnel;
+    use crate::shared_table::SharedTable;
     use crate::socket::ShardSocket;
     use crate::tun::EnabledOffloads;
     use crate::{SocketGroup, ThreadProgressRegistry, inbound};
@@ -204,6 +206,7 @@ pub(super) mod tests {
         let (tun, core) = socketpair(AddressFamily::Unix, SockType::Datagram, None, SockFlag::SOCK_NONBLOCK)
             .expect("a pair");
         let (mailbox, remote) = mailbox::open().expect("an eventfd");
+        let listen = Vec::from_iter(sockets.iter().map(|socket| socket.address));
         let shard = PacketThreadResources {
             vrf_queue_receiver: crossbeam_channel::never(),
             settings: ShardSettings {
@@ -217,6 +220,9 @@ pub(super) mod tests {
             ring_receiver: crossbeam_channel::never(),
             has_backlog: false,
             mailbox,
+            table: SharedTable::new(&listen, [remote.wake.clone()]).reader(0),
+            sleeper: None,
+            watch: Arc::default(),
             shards: vec![remote.clone()],
             inbound: inbound::channels(1).0,
             transport: None,
@@ -258,8 +264,7 @@ pub(super) mod tests {
             let outgoing =
                 OutgoingMessage::Control { tunnel: None, local: None, peer: from, datagram: b"new".to_vec() };
             remote.outgoing.try_send(outgoing.into()).expect("not full");
-            let update = TableUpdate::RemoveTunnel(TunnelId::new(1).expect("not zero"));
-            remote.updates.try_send(update.into()).expect("not full");
+            update(worker, TableUpdate::Tunnel(tunnel(4)));
         }
     }
 
@@ -280,8 +285,8 @@ pub(super) mod tests {
         }
         let mailbox = &worker.shard.mailbox;
         assert_eq!(
-            (mailbox.handed_over.len(), mailbox.passed.len(), mailbox.updates.len(), mailbox.outgoing.len()),
-            (0, 0, 0, COUNT)
+            (mailbox.handed_over.len(), mailbox.passed.len(), worker.table.sizes().0, mailbox.outgoing.len()),
+            (0, 0, 1, COUNT)
         );
     }
 

@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_dataplane::rate::RateLimits;
-use holdfast_dataplane::shared_settings::SharedSettingsWriter;
 use holdfast_dataplane::xdp::{MapUpdate, XdpSessionCapacity, XdpUpdateTranslator};
 use holdfast_dataplane::{SessionEntry, TableUpdate};
 
@@ -14,15 +13,15 @@ use crate::samples::entries::{session, session_id, tunnel, tunnel_id};
 /// Lets a packet thread apply the `earlier` updates at the worst moment: after the settings of `last` have been
 /// written, and before its XDP entry is built. Returns the map updates for `last`.
 fn with_lagging_thread(earlier: &[TableUpdate], last: TableUpdate) -> Vec<MapUpdate> {
-    let (mut worker, mailbox, _core) = worker();
-    let mut writer = SharedSettingsWriter::default();
+    let (mut worker, _mailbox, _core) = worker();
+    let writer = worker.shard.table.shared.clone();
     let mut xdp = XdpUpdateTranslator::new(tunnel(4).local.as_slice(), XdpSessionCapacity::new(16));
     for update in [TableUpdate::Tunnel(tunnel(4))].iter().chain(earlier) {
-        writer.apply(update);
+        writer.write_settings(update);
         xdp.follow(update.clone());
-        mailbox.updates.try_send(update.clone().into()).expect("not full");
+        writer.follow(update.clone());
     }
-    writer.apply(&last);
+    writer.write_settings(&last);
     worker.apply_table_updates();
     xdp.follow(last)
 }

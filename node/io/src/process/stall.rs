@@ -13,7 +13,7 @@ pub(crate) const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// Maximum idle wait. A stall can overlap the unused part of a wait, so it can exceed [`STALL_THRESHOLD`] by
 /// this much without being detected. The sum stays below the 300 ms of silence after which the leader
-/// declares a node down. Twenty idle wake-ups per second have no measurable cost.
+/// declares a node down. Longer waits need the [watcher](crate::idle_watch).
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(50);
 
 /// Detects the stalls of one thread. All times are since boot ([`crate::clock::since_boot`]), so they include

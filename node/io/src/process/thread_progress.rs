@@ -62,6 +62,25 @@ struct MonitoredThread {
 #[derive(Debug)]
 pub struct ProgressReporter(Arc<MonitoredThread>);
 
+/// Lets another thread report the progress of one that sleeps.
+#[derive(Debug)]
+pub(crate) struct ProgressProxy(Arc<MonitoredThread>);
+
+impl ProgressProxy {
+    pub(crate) fn of(reporter: &ProgressReporter) -> Self {
+        Self(reporter.0.clone())
+    }
+
+    /// Records no pause, because a thread without work delays nothing.
+    pub(crate) fn beat(&self, now: Duration) {
+        self.0.last.fetch_max(milliseconds(now), Ordering::Relaxed);
+    }
+
+    pub(crate) fn last(&self) -> Duration {
+        Duration::from_millis(self.0.last.load(Ordering::Relaxed))
+    }
+}
+
 impl ProgressReporter {
     /// Records that the thread is making progress.
     pub fn beat(&self, now: Duration) {

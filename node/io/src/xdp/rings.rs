@@ -39,7 +39,7 @@ const PROMISE: Duration = Duration::from_millis(10);
 const GRACE: Duration = Duration::from_millis(2);
 
 /// Without a heartbeat from any packet thread for this long, the program stops relying on the shaper to protect
-/// small packets (`use_reserve` in `node/bpf/policer.h`). An idle thread wakes up often enough.
+/// small packets (`use_reserve` in `node/bpf/policer.h`). The first thread wakes up often enough.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(100);
 /// The shortest time between two heartbeats, because all CPUs share their cache line.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);

@@ -16,7 +16,7 @@ use super::{NodeBackend, tunnel_state};
 
 impl NodeBackend {
     pub(super) fn shards(&self, tunnels: &[TunnelId], sessions: &[(TunnelId, u64)]) -> Vec<ShardStatus> {
-        let count = self.shared.engine.shards.len();
+        let count = self.shared.dataplane.shards();
         let totals = self.shared.dataplane.totals();
         totals
             .iter()
@@ -54,7 +54,7 @@ pub(crate) fn update_limit_usage(shared: &NodeHandles) {
         (admission.half_open(), admission.waiting())
     };
     let used = [
-        (Limit::Sessions, directory.sessions()),
+        (Limit::Sessions, directory.sessions().saturating_sub(directory.unverified().counts().iter().sum())),
         (Limit::TableEntries, directory.entries()),
         (Limit::Tunnels, directory.tunnels()),
         (Limit::TunnelIds, directory.ids().used(shared.table.published().table_ms())),

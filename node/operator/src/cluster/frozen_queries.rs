@@ -76,7 +76,7 @@ pub(crate) fn tunnel_infos(
         owner: published.owner(id.group()),
         ipsec: ipsec::of_tunnel(shared, id),
         sessions: sessions as u32,
-        shard: id.shard(shared.engine.shards.len()) as u32,
+        shard: id.shard(shared.dataplane.shards()) as u32,
         ns: facts.progress.queued,
         nr: facts.progress.received,
         unacknowledged: facts.progress.queued.wrapping_sub(facts.progress.acknowledged).into(),

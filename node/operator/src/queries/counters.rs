@@ -34,6 +34,7 @@ pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
             INDEX_OVERFLOWS,
         ));
     }
+    rows.extend(queue_counters(&common.dataplane));
     rows.extend(trunk_counters(common.dataplane.trunks()));
     for (shard, totals) in common.dataplane.totals().iter().enumerate() {
         let labels = |reason: Option<&str>| {
@@ -114,6 +115,22 @@ pub fn rows(common: &RuntimeHandles, filters: &Filters) -> Vec<CounterRow> {
         }));
     }
     rows
+}
+
+fn queue_counters(dataplane: &holdfast_io::Dataplane) -> [CounterRow; 2] {
+    [
+        (
+            "forwarding_resyncs_total",
+            dataplane.table().resyncs(),
+            "Times that a hung packet thread missed table updates and got the whole state instead.",
+        ),
+        (
+            "send_queue_drops_total",
+            dataplane.refused(),
+            "Control messages and PPP frames dropped because a packet thread's send queue was full.",
+        ),
+    ]
+    .map(|(name, value, help)| CounterRow::new(name, &[], value, help))
 }
 
 fn trunk_counters(trunks: &holdfast_io::trunk::SharedTrunkState) -> [CounterRow; 3] {

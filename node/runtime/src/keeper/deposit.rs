@@ -99,7 +99,7 @@ impl DaemonDescriptors {
     pub fn new(config: &Config, sockets: &SocketGroup, tun: &Tun) -> io::Result<Self> {
         let (id, dir) = (rand::random(), config.node.data_dir.clone());
         let shape = CounterMemoryLayout {
-            shards: sockets.shards(),
+            shards: holdfast_dataplane::counters::lines_per_session(sockets.shards()),
             pairs: holdfast_io::xdp::capacity(config).pairs() as usize,
         };
         let (file, lines) = (shared_memory::file(LEDGER)?, shape.lines(ACCOUNTS_MAX));

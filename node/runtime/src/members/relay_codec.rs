@@ -3,21 +3,10 @@
 
 use holdfast_cluster::Epoch;
 use holdfast_io::InboundMessage;
+pub use holdfast_io::inbound::tunnel_of;
 use holdfast_protocol::{SessionId, TunnelId};
 
 use crate::peers::RelayedControlMessage;
-
-/// Returns the tunnel that a packet is for, or `None` for an SCCRQ.
-pub fn tunnel_of(packet: &InboundMessage) -> Option<TunnelId> {
-    match packet {
-        InboundMessage::Control { tunnel, .. } => TunnelId::new(*tunnel),
-        InboundMessage::Ppp { tunnel, .. }
-        | InboundMessage::SequenceLow { tunnel, .. }
-        | InboundMessage::Mppe { tunnel, .. }
-        | InboundMessage::Disconnect { tunnel, .. } => Some(*tunnel),
-        InboundMessage::Relayed { message, .. } => tunnel_of(message),
-    }
-}
 
 /// Encodes an operator's command to end a session or a whole tunnel: the tunnel ID and the session ID, two
 /// octets each. Session ID 0 means the whole tunnel.

@@ -588,7 +588,10 @@ impl ForwardingUpdater {
                 None => metrics.count(Counter::LedgerFull),
             }
         }
-        Arc::new(SharedSessionState::new(self.dataplane.shards(), sequence))
+        Arc::new(SharedSessionState::new(
+            holdfast_dataplane::counters::lines_per_session(self.dataplane.shards()),
+            sequence,
+        ))
     }
 
     /// Returns the number of the session's filter combination, after sending any new filter set to the packet

@@ -32,6 +32,8 @@ const LOG_TARGET: &str = "holdfast::table::thread";
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often Raft's clock ticks.
 const TICK: Duration = Duration::from_millis(10);
+/// A standalone node without tunnels has no urgent timers.
+const IDLE_TICK: Duration = Duration::from_millis(50);
 /// How long one round applies changes. A log entry is applied to the table in one piece, but its effects can
 /// be spread over rounds.
 const APPLY_TIME: Duration = Duration::from_millis(5);
@@ -84,14 +86,22 @@ impl TableThread {
         let (mut is_drained, mut last_sync_time) = (false, Duration::ZERO);
         while !self.engine.has_ended() {
             if is_drained && self.engine.is_idle() {
-                self.queues.wait(TICK);
+                let replica = self.engine.replica();
+                let is_unused = self.membership.is_none()
+                    && replica.leadership().is_self
+                    && replica.table().tunnel_count() == 0;
+                self.queues.wait(if is_unused { IDLE_TICK } else { TICK });
             }
             is_drained = self.take_messages()? < MESSAGES_PER_ROUND;
             let now = clock::since_boot();
             self.progress.beat(now);
             if now.saturating_sub(ticked) >= TICK {
+                // A member never catches up on ticks, because a stall would then start an election.
+                let most = if self.membership.is_none() { IDLE_TICK } else { TICK };
+                for _ in 0..(now - ticked).min(most).as_millis() / TICK.as_millis() {
+                    self.engine.replica_mut().tick(now, clock::unix())?;
+                }
                 ticked = now;
-                self.engine.replica_mut().tick(now, clock::unix())?;
                 self.detect_failures(now);
                 self.engine.update_routes();
             }
@@ -170,6 +180,7 @@ impl TableThread {
     /// Applies committed entries and dispatches their effects, until none is left or the round's time is used
     /// up.
     fn apply(&mut self, budget: Duration) -> Result<ApplyRoundStats, ReplicaError> {
+        let _batch = self.dataplane.table().batch();
         let (start, mut round) = (clock::since_boot(), ApplyRoundStats::default());
         while round.time < budget {
             let now = start + round.time;

@@ -7,7 +7,7 @@ use holdfast_runtime::table::indexes::directory::TunnelReservation;
 use crate::engine::{ShardContext, ipsec_admission};
 
 /// How many random tunnel IDs are tried before a free one is searched for.
-const TUNNEL_ID_DRAWS: u32 = 16;
+const TUNNEL_ID_DRAWS: u32 = 32;
 
 /// Picks an unpredictable free tunnel ID that maps to the shard of `reservation`, and to a tunnel group that this
 /// node owns. If few IDs are free, it takes the first one after a random ID.
@@ -29,11 +29,13 @@ fn draw_from(
     groups: &[Group],
 ) -> Option<TunnelId> {
     let wanted = reservation.shard();
-    let shards = shard.shared.shards.len();
+    let shards = reservation.shards();
     let now_ms = shard.now().table_ms;
     let mut entropy = shard.entropy.borrow_mut();
+    // The ID also selects the control thread. The first draws spread the tunnels over these threads too.
+    let threads = shard.shared.shards.len();
     let drawn = (0..TUNNEL_ID_DRAWS)
-        .filter_map(|_| {
+        .filter_map(|draw| {
             // The ID's low byte selects the shard, so adjust it to get the wanted shard.
             let random = entropy.next_u16();
             let group = groups.get(usize::from(random >> 8) * groups.len() / 256)?.index();
@@ -41,6 +43,7 @@ fn draw_from(
                 + (wanted + shards - group % shards) % shards)
                 & 0xff;
             TunnelId::new((group as u16) << 8 | index as u16)
+                .filter(|id| draw >= TUNNEL_ID_DRAWS / 2 || id.shard(threads) == wanted % threads)
         })
         .find(|id| id.shard(shards) == wanted && reservation.draw(*id, now_ms));
     drawn.or_else(|| {

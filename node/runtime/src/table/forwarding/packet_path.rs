@@ -21,7 +21,7 @@ pub trait DataplaneControl: Debug + Send {
     /// The number of packet threads.
     fn shards(&self) -> usize;
 
-    /// Changes the forwarding table. The change applies to every datagram that arrives after this call.
+    /// Changes the forwarding table. The change is in effect before the node sends another L2TP message.
     fn update(&self, update: TableUpdate);
 
     /// Starts a bulk load. Its updates need not take effect before [`Self::finish_load`] returns.
@@ -66,8 +66,13 @@ impl DataplaneControl for ThreadedDataplane {
 
     fn begin_load(&mut self) {
         let dataplane = self.dataplane.clone();
+        let batch = dataplane.table().batch();
         // Without the thread, loading only takes longer.
-        self.loader = BulkLoader::start(move |update| apply(&dataplane, update)).ok();
+        self.loader = BulkLoader::start(move |update| {
+            let _ends_with_the_thread = &batch;
+            apply(&dataplane, update);
+        })
+        .ok();
     }
 
     fn finish_load(&mut self) {

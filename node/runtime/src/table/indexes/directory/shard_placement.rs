@@ -1,5 +1,4 @@
-//! Spreads new tunnels over the shards. A shard is a packet thread and a control thread that serve a subset
-//! of the tunnels.
+//! Spreads new tunnels over the packet threads (shards).
 
 use std::sync::{MutexGuard, PoisonError};
 
@@ -20,6 +19,11 @@ pub struct TunnelReservation<'a> {
 impl TunnelReservation<'_> {
     pub fn shard(&self) -> usize {
         self.shard
+    }
+
+    /// The number of all shards.
+    pub fn shards(&self) -> usize {
+        self.directory.loads().len()
     }
 
     /// Reserves `id` for the tunnel. Returns `false` if the ID is not free.
