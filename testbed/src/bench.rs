@@ -11,6 +11,7 @@ pub(crate) mod radius;
 mod scale;
 mod session_memory;
 mod setup;
+mod threads;
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -68,6 +69,9 @@ pub struct Options {
     /// Measure the CPU time, memory and disk space that probing N lines costs
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
     probes: Option<u32>,
+    /// Measure the CPU time and memory for `--sessions` calls with 1, 2 and 64 packet threads, in this many rounds
+    #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u32).range(1..))]
+    threads: Option<u32>,
     /// Measure how long the pages of the web console take with N lines
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "100000")]
     console: Option<u32>,
@@ -100,7 +104,12 @@ pub struct Options {
     /// `--only` selects among its cases, which have names such as "mix/shaped" and "downloads/policed".
     #[arg(long, value_name = "ROUNDS", num_args = 0..=1, default_missing_value = "5", value_parser = clap::value_parser!(u8).range(1..))]
     isp_mix: Option<u8>,
-    /// Path of a second `holdfast` binary, such as an earlier release, for `--isp-mix`, `--one-rate` and `setup` cases
+    /// Compare the cost of a packet with Linux's `l2tp_ppp`, as instructions in an emulated machine (needs root)
+    ///
+    /// If the host's kernel has that module, also compares the CPU time on the host.
+    #[arg(long)]
+    kernel_l2tp: bool,
+    /// Path of a `holdfast` binary to compare with, for `--isp-mix`, `--one-rate`, `--threads` and `setup` cases
     #[arg(long, value_name = "PROGRAM", conflicts_with = "setup")]
     baseline: Option<PathBuf>,
     /// Connect N sessions and their tunnels at once, as after an outage
@@ -153,19 +162,21 @@ impl Options {
     pub fn run(self) -> Result<ExitCode, Box<dyn std::error::Error>> {
         // Measure the release build, because users install that build.
         let program = node_program::find_or_build_in("release", self.program.as_deref())?;
-        let counts = [self.hold, self.cluster, self.outage, self.probes, self.console];
+        let counts = [self.hold, self.cluster, self.outage, self.probes, self.console, self.threads];
         let has_own_bed = self.anchored.or(self.ethernet).or(self.isp_mix).is_some()
             || self.scale.or(self.redial).is_some()
             || self.overload.is_some()
             || self.bonding.is_some()
             || self.shaping.is_some()
             || self.one_rate.is_some()
+            || self.kernel_l2tp
             || self.aggregate;
-        if !self.setup && !has_own_bed && counts == [None; 5] {
+        if !self.setup && !has_own_bed && counts == [None; 6] {
             return Ok(self.path.run(&program, self.baseline.as_deref(), self.json.flatten().as_deref())?);
         }
         // The cluster benchmark installs its own namespace cleanup.
-        if self.setup || self.hold.or(self.outage).or(self.probes).or(self.console).is_some() {
+        if self.setup || self.hold.or(self.outage).or(self.probes).or(self.console).or(self.threads).is_some()
+        {
             cleanup::install()?;
         }
         let setting = BenchParams {
@@ -215,6 +226,11 @@ impl Options {
             passed &= result.on.probes_per_second > 0.0;
             self.print(&result)?;
         }
+        if let Some(rounds) = self.threads {
+            threads::run(&setting, self.baseline.as_deref(), rounds)?
+                .iter()
+                .try_for_each(|row| self.print(row))?;
+        }
         if let Some(count) = self.console {
             let result = console::console(&setting, count)?;
             passed &= result.sessions_lost == 0;
@@ -229,6 +245,10 @@ impl Options {
         if let Some(rounds) = self.ethernet {
             crate::chaos::prepare()?;
             self.print(&forwarding::ethernet(&setting.program, usize::from(rounds))?)?;
+        }
+        if self.kernel_l2tp {
+            let results = forwarding::kernel_l2tp(&setting.program).map_err(|error| error.to_string())?;
+            results.iter().try_for_each(|result| self.print(result))?;
         }
         if self.aggregate {
             crate::chaos::prepare()?;

@@ -16,7 +16,7 @@ use holdfast_host::{Error, Result};
 use super::apt::DebianRelease;
 use super::error::expect_that;
 
-/// Metapackages that depend on the newest kernel. The cloud kernel has fewer drivers and lacks igb.
+/// Metapackages that depend on the newest kernel. The cloud kernel has fewer drivers and lacks igb and PPP.
 const CLOUD_KERNEL: &str = "linux-image-cloud-amd64";
 const FULL_KERNEL: &str = "linux-image-amd64";
 /// The QEMU for igb NICs. It uses the libraries of the installed QEMU.
@@ -24,7 +24,7 @@ const QEMU_PACKAGES: &[&str] = &["qemu-system-x86", "qemu-system-common", "qemu-
 /// For SR-IOV, an igb in slot N also reserves the slots N + 16 and N + 17 of its bus, which has 32.
 const NICS_PER_BUS: u8 = 6;
 /// Loaded before [`MODULES`]. The cloud kernel has the first one built in.
-const IGB_MODULES: &[&str] = &[
+const FULL_KERNEL_MODULES: &[&str] = &[
     "crypto/crc32c_generic",
     "drivers/net/tun",
     "drivers/dca/dca",
@@ -62,7 +62,7 @@ const MODULES: &[&str] = &[
     "net/ipv4/netfilter/ip_tables",
 ];
 /// The environment variable that tells the program that it runs in the machine.
-pub(crate) const IN_MACHINE: &str = "IN_EMULATED_MACHINE";
+pub const IN_MACHINE: &str = "IN_EMULATED_MACHINE";
 /// The init script. The program gets its own serial line, because closing a line flushes its output and
 /// powering off does not.
 const INIT: &str = r#"#!/bin/sh
@@ -92,6 +92,7 @@ pub struct BootFiles {
     /// Loaded after [`MODULES`].
     more_modules: &'static [&'static str],
     has_virtual_time: bool,
+    has_full_kernel: bool,
 }
 
 /// Emulated igb NICs.
@@ -130,6 +131,11 @@ impl BootFiles {
     /// Fetches what the cache lacks (35 MB).
     pub fn prepare() -> Result<Self> {
         Self::with_kernel(CLOUD_KERNEL)
+    }
+
+    /// Like [`Self::prepare`], with the kernel that has all modules.
+    pub fn with_full_kernel() -> Result<Self> {
+        Self::with_kernel(FULL_KERNEL)
     }
 
     /// A machine in which a cable joins `eth0` and `eth1`, another `eth2` and `eth3`, and so on. Fetches what
@@ -194,6 +200,7 @@ impl BootFiles {
             programs: Vec::new(),
             more_modules: &[],
             has_virtual_time: false,
+            has_full_kernel: kernel == FULL_KERNEL,
         })
     }
 
@@ -232,10 +239,10 @@ impl BootFiles {
             let from = self.modules.join(module).with_extension("ko");
             fs::copy(from, modules.join(format!("{at:02}"))).map(drop)
         };
-        let of_igb = IGB_MODULES.iter().filter(|_| self.igb.is_some());
+        let first = FULL_KERNEL_MODULES.iter().filter(|_| self.has_full_kernel);
         let written = fs::create_dir_all(&modules)
             .and_then(|()| fs::create_dir_all(own.join("usr/bin")))
-            .and_then(|()| of_igb.chain(MODULES).chain(self.more_modules).enumerate().try_for_each(take))
+            .and_then(|()| first.chain(MODULES).chain(self.more_modules).enumerate().try_for_each(take))
             .and_then(|()| fs::write(&init, INIT))
             .and_then(|()| fs::set_permissions(&init, Permissions::from_mode(0o755)));
         written.map_err(|source| Error::io(&own, source))?;

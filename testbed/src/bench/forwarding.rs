@@ -44,7 +44,7 @@ pub use bonding::bonding;
 pub use cases::quick_case_names;
 pub use ethernet::ethernet;
 pub use fast_path::FAST_PATH_SHARE;
-pub use mix::isp_mix;
+pub use mix::{isp_mix, kernel_l2tp};
 pub use one_rate::{MIXED_RELEASES, one_rate};
 pub use options::ForwardingOptions;
 pub use server::ServerKind;

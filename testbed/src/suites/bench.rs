@@ -47,6 +47,8 @@ fn measure(node: &Path) -> SuiteOutcome {
     outcome.add("bench --redial", succeeds(node, &["bench", "--redial", "10000"]));
     outcome.add("bench --aggregate", succeeds(node, &["bench", "--aggregate"]));
     outcome.add("bench --isp-mix", succeeds(node, &["bench", "--isp-mix", "1"]));
+    outcome.add("bench --threads", succeeds(node, &["bench", "--threads", "1"]));
+    outcome.add("bench --kernel-l2tp", succeeds(node, &["bench", "--kernel-l2tp"]));
     outcome.add("bench --anchored", succeeds(node, &["bench", "--anchored", "1"]));
     outcome.add("bench --shaping", succeeds(node, &["bench", "--shaping", "10M-up-8-cubic"]));
     outcome

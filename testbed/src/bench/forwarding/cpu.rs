@@ -77,6 +77,13 @@ impl CoreTicks {
         Ok(parse_core_ticks(&stat, cores))
     }
 
+    /// The idle time since `before`. A tickless kernel measures it, whereas it only samples the busy time.
+    pub fn idle_since(self, before: Self) -> Duration {
+        Duration::from_secs_f64(
+            ((self.all - self.busy) - (before.all - before.busy)).max(0.0) / TICKS_PER_SECOND,
+        )
+    }
+
     /// Returns the cores' utilization since `before`, in percent.
     pub fn busy_since(self, before: Self) -> f64 {
         100.0 * (self.busy - before.busy) / (self.all - before.all).max(1.0)

@@ -6,6 +6,9 @@
 //! nearly idle cannot work in batches.
 
 mod generator;
+mod instruction_count;
+mod kernel_comparison;
+mod kernel_lns;
 mod report;
 mod traffic;
 
@@ -16,6 +19,7 @@ use std::time::{Duration, Instant};
 use holdfast_lab::node_config::Settings;
 
 use self::generator::Generator;
+pub use self::kernel_comparison::kernel_l2tp;
 use self::report::{TrafficMixMeasurement, TrafficMixResult};
 use self::traffic::{DOWNLOAD_BYTES, DOWNLOADS_MAX, MIXED_PER_DOWNLOAD, StreamFrames};
 use super::cores::{self, CpuCoreAssignment};

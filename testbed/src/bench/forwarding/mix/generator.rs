@@ -1,13 +1,14 @@
 //! Loads and runs the XDP program that sends and counts the traffic (`testbed/bpf/mix.bpf.c`).
 
 use std::net::UdpSocket;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use aya::maps::xdp::DevMap;
 use aya::maps::{Array, MapData};
 use aya::programs::{Xdp, XdpMode};
 use aya::{Ebpf, include_bytes_aligned};
 use holdfast_host::command::run;
+use holdfast_lab::namespace::Namespace;
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{setsockopt, sockopt};
 use nix::time::ClockId;
@@ -47,6 +48,13 @@ pub fn prepare(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<()> {
     for end in [&bed.lac, &bed.core] {
         run(end.command("sh").args(["-c", POLLING]))?;
     }
+    add_loop(bed)?;
+    NapiThreads::of(&[], &[(&bed.lac, LOOP_IN)], cores)?;
+    Ok(())
+}
+
+/// Adds the veth pair on which the generator's program runs.
+pub fn add_loop(bed: &BenchTopology) -> Result<()> {
     for command in [
         format!("link add {LOOP_OUT} type veth peer name {LOOP_IN}"),
         format!("addr add 192.0.2.1/30 dev {LOOP_OUT}"),
@@ -56,7 +64,6 @@ pub fn prepare(bed: &BenchTopology, cores: &CpuCoreAssignment) -> Result<()> {
         bed.lac.ip(&command)?;
     }
     bed.lac.offload(LOOP_IN, "gro on")?;
-    NapiThreads::of(&[], &[(&bed.lac, LOOP_IN)], cores)?;
     Ok(())
 }
 
@@ -79,6 +86,17 @@ pub struct Generator {
 
 impl Generator {
     pub fn attach(bed: &BenchTopology, traffic: &StreamFrames) -> Result<Self> {
+        Self::load(bed, traffic, &[(&bed.lac, INTERFACE), (&bed.core, INTERFACE)], true)
+    }
+
+    /// `ends` count and drop the load. A generator that does not loop needs no core of its own, but sends only during
+    /// [`Self::pace`].
+    pub fn load(
+        bed: &BenchTopology,
+        traffic: &StreamFrames,
+        ends: &[(&Namespace, &str)],
+        loops: bool,
+    ) -> Result<Self> {
         let mut programs = Ebpf::load(OBJECT)?;
         let mut frames = Array::<_, Frame>::try_from(programs.map_mut("frames").ok_or("no frames")?)?;
         for (number, frame) in (0..).zip(traffic.mixed.iter().chain(&traffic.downloads)) {
@@ -87,12 +105,13 @@ impl Generator {
         for (map, end) in [("upstream", &bed.lac), ("downstream", &bed.core)] {
             let mut exits = DevMap::try_from(programs.map_mut(map).ok_or(map)?)?;
             // An interface index is valid only in its namespace.
-            for (number, namespace, name) in [(0, end, INTERFACE), (1, &bed.lac, LOOP_OUT)] {
+            for (number, namespace, name) in
+                [(0, end, INTERFACE)].into_iter().chain(loops.then_some((1, &bed.lac, LOOP_OUT)))
+            {
                 namespace.enter(|| exits.set(number, if_nametoindex(name).unwrap_or(0), None, 0))??;
             }
         }
-        let ends = [(&bed.lac, INTERFACE), (&bed.core, INTERFACE)];
-        for (name, interfaces) in [("send", &[(&bed.lac, LOOP_IN)][..]), ("receive", &ends)] {
+        for (name, interfaces) in [("send", &[(&bed.lac, LOOP_IN)][..]), ("receive", ends)] {
             let program: &mut Xdp = programs.program_mut(name).ok_or(name)?.try_into()?;
             program.load()?;
             for (namespace, interface) in interfaces {
@@ -129,6 +148,17 @@ impl Generator {
             self.streams.set(number, [first, count, interval_ns, 0, 0, 0, 0, 0], 0)?;
         }
         self.socket.send_to(&vec![0; CIRCLING_FRAMES * CIRCLING_BYTES], LOOP_BROADCAST)?;
+        Ok(())
+    }
+
+    /// Gives the program new frames for each group during `time`. `rate` is at most 75,000 packets per second.
+    pub fn pace(&self, rate: f64, time: Duration) -> Result<()> {
+        let (start, group) = (Instant::now(), Duration::from_nanos(GROUP_NS_MAX as u64));
+        let frames = vec![0; ((rate * group.as_secs_f64()) as usize + 2) * CIRCLING_BYTES];
+        for number in 1..=time.div_duration_f64(group) as u32 {
+            self.socket.send_to(&frames, LOOP_BROADCAST)?;
+            std::thread::sleep((group * number).saturating_sub(start.elapsed()));
+        }
         Ok(())
     }
 

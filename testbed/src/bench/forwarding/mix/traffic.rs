@@ -38,8 +38,21 @@ impl StreamFrames {
         let mixed = slots.map(|(round, member)| kinds[(round + member) % MIXED.len()][member]);
         Ok(Self {
             mixed: mixed.collect(),
-            downloads: frames(bed, &members[..DOWNLOADS_MAX as usize], Down, DOWNLOAD_BYTES)?,
+            downloads: frames(
+                bed,
+                &members[..members.len().min(DOWNLOADS_MAX as usize)],
+                Down,
+                DOWNLOAD_BYTES,
+            )?,
         })
+    }
+
+    /// Moves the first downloads into the mixed stream. They then keep their rate, whatever the server forwards.
+    pub fn without_windows(self, downloads: usize) -> Self {
+        let groups =
+            self.mixed.chunks(MIXED_PER_DOWNLOAD as usize).zip(self.downloads[..downloads].iter().cycle());
+        let mixed = groups.flat_map(|(others, download)| others.iter().chain([download])).copied().collect();
+        Self { mixed, downloads: Vec::new() }
     }
 }
 
@@ -51,10 +64,8 @@ fn frames(
     octets: u16,
 ) -> Result<Vec<Frame>> {
     let load = FrameLoopTraffic { direction, octets, members };
-    let (is_downstream, tunnel) = match direction {
-        Up => (0_u16, (HEADERS + ENCAPSULATION) as u16),
-        Down => (1, 0),
-    };
+    let is_downstream = u16::from(direction == Down);
+    let tunnel = if load.is_tunnelled() { (HEADERS + ENCAPSULATION) as u16 } else { 0 };
     let frames = load.sessions(bed)?.into_iter().zip(members).map(|(session, member)| {
         let packet = ETHERNET_HEADER + tunnel;
         let payload = u32::from(packet) + HEADERS as u32 + u32::from(member.address.is_ipv6()) * IPV6_EXTRA;
