@@ -39,7 +39,7 @@ pub fn full(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
         ensure_undisturbed(&mut simulator, SESSIONS)?;
         let refusals = refused_calls(&mut simulator, 20)?;
         new_tunnel_refused(&mut fixture)?;
-        ensure_contains(&fixture.printed()?, &["disk", "full", "new calls are refused"])?;
+        fixture.expect_printed(&["disk", "full", "new calls are refused"])?;
 
         fixture.restart()?;
         ensure_undisturbed(&mut simulator, SESSIONS)?;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_host::process::poll;
 use holdfast_host::wait;
 use holdfast_lab::load_generator::{LoadGeneratorConfig, Simulator};
 use holdfast_lab::node_api;
@@ -10,7 +11,7 @@ use holdfast_lab::node_config::{NodeUnderTest, Settings, USER};
 use holdfast_management::api::StatusReport;
 
 use super::ScenarioRunOptions;
-use super::error::{Error, ensure};
+use super::error::{Error, ensure, ensure_contains};
 
 /// How long the first sessions may take to come up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -104,6 +105,12 @@ impl NodeFixture {
     /// Everything that the node has printed.
     pub fn printed(&mut self) -> Result<String, Error> {
         Ok(self.node().daemon.printed()?)
+    }
+
+    /// Waits until the node has printed all of `wanted`. A thread writes the log, so a line can come after the reply.
+    pub fn expect_printed(&mut self, wanted: &[&str]) -> Result<(), Error> {
+        poll(REACTION_TIMEOUT, || ensure_contains(&self.printed().ok()?, wanted).ok());
+        ensure_contains(&self.printed()?, wanted)
     }
 
     /// Starts a node that must exit with an error, and returns its output.

@@ -32,9 +32,8 @@ pub fn wrong_secret(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Err
             report.sessions_lost + report.sessions_failed == 1
         })?;
     }
-    let printed = fixture.printed()?;
-    ensure_contains(&printed, &["wrong tunnel secret", "[[lac]]", "profile=\"any\""])?;
-    ensure_contains(&printed, &["the LAC does not authorize us"])?;
+    fixture.expect_printed(&["wrong tunnel secret", "[[lac]]", "profile=\"any\""])?;
+    fixture.expect_printed(&["the LAC does not authorize us"])?;
     let counted = fixture.counter("tunnel_secret_wrong_total")?;
     ensure(counted == 1, || format!("tunnel_secret_wrong_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
@@ -55,7 +54,7 @@ pub fn unknown_lac(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Erro
     let report = bad.wait_until("the refusal", REACTION_TIMEOUT, |report| report.sessions_failed == 1)?;
     let reason = report.failures.keys().next().cloned().unwrap_or_default();
     ensure_contains(&reason, &["StopCCN", "unknown LAC"])?;
-    ensure_contains(&fixture.printed()?, &["unknown LAC", "stranger", "[[lac]]", "127.0.0.1"])?;
+    fixture.expect_printed(&["unknown LAC", "stranger", "[[lac]]", "127.0.0.1"])?;
     let counted = fixture.counter("lac_refused_total")?;
     ensure(counted == 1, || format!("lac_refused_total is {counted}"))?;
     ensure_undisturbed(&mut good, 20)?;
@@ -111,7 +110,7 @@ pub fn full_pool(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error>
     let reasons: Vec<_> = report.failures.keys().cloned().collect();
     ensure_contains(&reasons.join(", "), &["No address available"])?;
     ensure_undisturbed(&mut simulator, size)?;
-    ensure_contains(&fixture.printed()?, &["subscriber refused", "pool \"default\"", "prefix"])?;
+    fixture.expect_printed(&["subscriber refused", "pool \"default\"", "prefix"])?;
     let counted = fixture.counter("pool_exhausted_total")?;
     ensure(counted >= 10, || format!("pool_exhausted_total is {counted}"))?;
 
