@@ -56,8 +56,8 @@ fn since_boot(stored_ms: u64) -> Option<Duration> {
     (stored_ms != NEVER).then(|| Duration::from_millis(stored_ms))
 }
 
-/// The counters of one session; see [`lines_per_session`]. A cache line holds the [`ledger::TrafficCounts`], followed by
-/// 32-bit saturating drop counters, two per word.
+/// The counters of one session; see [`lines_per_session`]. A cache line holds the [`ledger::TrafficCounts`], followed
+/// by 32-bit saturating drop counters, two per word.
 #[derive(Debug)]
 enum CounterLines {
     Own(Box<[CacheLine]>),
@@ -164,8 +164,8 @@ pub struct SharedSessionState {
 }
 
 impl SharedSessionState {
-    /// Creates the state of a session with `shards` [lines](lines_per_session) of counters. `sequence` holds the Ns values that are
-    /// committed for this node; see [`SendSequence::new`].
+    /// Creates the state of a session with `shards` [lines](lines_per_session) of counters. `sequence` holds the Ns
+    /// values that are committed for this node; see [`SendSequence::new`].
     pub fn new(shards: usize, sequence: SendSequence) -> Self {
         let lines = (0..shards).map(|_| CacheLine::default()).collect();
         Self::with_counters(CounterLines::Own(lines), sequence)

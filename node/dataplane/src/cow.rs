@@ -1,8 +1,8 @@
 //! Copy-on-write collections for the forwarding table that all packet threads share.
 //!
-//! A clone takes constant time. The first change after it copies one small page and the two lists of pointers above that
-//! page. Unlike the trees of general persistent collections, these have a fixed depth and dense pages, because every packet
-//! makes several lookups.
+//! A clone takes constant time. The first change after it copies one small page and the two lists of pointers above
+//! that page. Unlike the trees of general persistent collections, these have a fixed depth and dense pages, because
+//! every packet makes several lookups.
 
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
@@ -90,7 +90,8 @@ impl<T: Clone> CowArray<T> {
     }
 }
 
-/// A hash map that grows by splitting one page at a time (linear hashing). An attacker must not be able to choose the keys.
+/// A hash map that grows by splitting one page at a time (linear hashing). An attacker must not be able to choose the
+/// keys.
 #[derive(Clone, Debug)]
 pub(crate) struct CowMap<K, V> {
     pages: Pages<TrustedKeyMap<K, V>>,

@@ -1,8 +1,8 @@
 //! Per-packet processing, in place and without I/O (RFC 2661 §3.1, §5.4; RFC 1661; RFC 791; RFC 8200).
 //!
-//! This crate uses no file descriptors or clocks, and does not allocate per packet. Each packet thread has a version of the
-//! [`ForwardingTable`]. It calls [`uplink`] to classify a datagram from a LAC, and [`downlink`] to route
-//! and encapsulate an IP packet for a subscriber.
+//! This crate uses no file descriptors or clocks, and does not allocate per packet. Each packet thread has a version of
+//! the [`ForwardingTable`]. It calls [`uplink`] to classify a datagram from a LAC, and [`downlink`] to route and
+//! encapsulate an IP packet for a subscriber.
 //!
 //! ```text
 //!   datagram  --> header --> uplink: shard? tunnel? peer? session? Ns? MPPE, PPP?

@@ -313,8 +313,8 @@ impl Dataplane {
         &self.inner.table
     }
 
-    /// Changes the forwarding table for every datagram that arrives later. During a [batch](SharedTable::batch), a change
-    /// can wait until the batch ends or a message is sent. Only one thread at a time may update sessions.
+    /// Changes the forwarding table for every datagram that arrives later. During a [batch](SharedTable::batch), a
+    /// change can wait until the batch ends or a message is sent. Only one thread at a time may update sessions.
     ///
     /// # Errors
     /// [`SendError::Ended`].

@@ -1,8 +1,8 @@
 //! Lets idle packet threads sleep, and still detects their stalls and hangs.
 //!
-//! A thread proves that it runs by waking up every [`LONGEST_WAIT`]. Instead of many idle threads, one watcher does that. It
-//! polls the descriptors of each sleeping thread, and reports progress for it if none is ready. A thread that has work
-//! gets no such help, so its delay counts from the last moment at which it had none.
+//! A thread proves that it runs by waking up every [`LONGEST_WAIT`]. Instead of many idle threads, one watcher does
+//! that. It polls the descriptors of each sleeping thread, and reports progress for it if none is ready. A thread that
+//! has work gets no such help, so its delay counts from the last moment at which it had none.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
@@ -57,7 +57,8 @@ impl Sleeper {
         Self { descriptors: Mutex::default(), until_ms: AtomicU64::new(0), progress, wake }
     }
 
-    /// Announces a sleep. Returns `false` instead of waiting for the watcher, and the thread must then wake up as usual.
+    /// Announces a sleep. Returns `false` instead of waiting for the watcher, and the thread must then wake up as
+    /// usual.
     pub(crate) fn begin(&self, poller: &Poller, until: Duration) -> bool {
         let Some(mut descriptors) = self.descriptors.try_lock() else { return false };
         descriptors.copy_from(poller);

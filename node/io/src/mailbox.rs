@@ -17,7 +17,8 @@ use super::handle::PppFrameAddressing;
 use super::inter_node::bundle::PacketBundle;
 use super::wake::WakeSignal;
 
-/// Capacity of a shard's queue of private table updates. A shard that stays further behind gets the whole state instead.
+/// Capacity of a shard's queue of private table updates. A shard that stays further behind gets the whole state
+/// instead.
 pub const UPDATE_CAPACITY: usize = 16_384;
 /// Capacity of a shard's queue of outgoing control and PPP messages. Further messages are rejected.
 pub const OUTGOING_CAPACITY: usize = 8192;

@@ -193,7 +193,8 @@ impl Drop for UpdateBatch {
 }
 
 impl TableReader {
-    /// Returns the latest version if it is new, with exactly the updates that lead to it. The caller must apply them all.
+    /// Returns the latest version if it is new, with exactly the updates that lead to it. The caller must apply them
+    /// all.
     #[inline]
     pub(crate) fn poll(&mut self) -> Option<(TableVersion, impl Iterator<Item = ThreadUpdate> + use<>)> {
         if self.shared.number.load(Acquire) <= self.number {

@@ -103,8 +103,8 @@ impl ProbeSchedule {
 /// A round covers several slots only while it has at most this many lines on average.
 const LINES_PER_ROUND: usize = 32;
 
-/// Joins the slots of a thread with few lines into rounds. Each of many threads would otherwise wake up for single probes.
-/// The threads take turns, so the node's probes stay evenly spread.
+/// Joins the slots of a thread with few lines into rounds. Each of many threads would otherwise wake up for single
+/// probes. The threads take turns, so the node's probes stay evenly spread.
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeRounds {
     pub shard: usize,

@@ -1,7 +1,7 @@
 //! Counts the instructions that an emulated machine executes between two marks.
 //!
-//! The guest sets a mark through QEMU's pvpanic device, which pauses the machine until the host has read the count. QMP's
-//! `query-replay` returns executed instructions only, whereas the guest's clock also runs while it is idle.
+//! The guest sets a mark through QEMU's pvpanic device, which pauses the machine until the host has read the count.
+//! QMP's `query-replay` returns executed instructions only, whereas the guest's clock also runs while it is idle.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
