@@ -150,7 +150,7 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
     all
 }
 
-/// Rejected logins are permanent, and must leave room for the sessions of an outage.
+/// CPEs with wrong passwords are always online, and must leave room for the sessions of an outage.
 fn capacity_warning(config: &Config, lac: &LacConfig) -> Option<String> {
     let UnverifiedConfig { outage_policy, reject_policy, pool, .. } = &lac.unverified;
     let pool = config
