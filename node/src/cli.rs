@@ -112,6 +112,11 @@ enum Command {
         /// MTU. Files that contain secrets must still be readable.
         #[arg(long)]
         elsewhere: bool,
+        /// List the settings that the previous release rejects
+        ///
+        /// Without this option, they are listed only on a node whose upgrade is not finalized.
+        #[arg(long)]
+        rollback: bool,
         /// Print JSON
         #[arg(long)]
         json: bool,
@@ -490,7 +495,9 @@ pub fn main(commit: &str) -> ExitCode {
         Some(Command::Verify(args)) => verify::run(&args),
         Some(Command::Init { file }) => setup::init::init(&file),
         Some(Command::Import(command)) => setup::import::run(command),
-        Some(Command::Check { config, elsewhere, json }) => setup::check::check(&config, elsewhere, json),
+        Some(Command::Check { config, elsewhere, rollback, json }) => {
+            setup::check::check(&config, elsewhere, rollback, json)
+        }
         Some(Command::Anycast(AnycastCommand::BirdConfig { config, log, output })) => {
             setup::anycast::bird_config(&config, log, output.as_deref())
         }

@@ -8,6 +8,11 @@ use super::why_summary::LocalTimeFormatter;
 
 /// Returns one sentence each for the state, the deadline and the features that need finalization.
 pub fn lines(pending: &PendingFinalization, clock: LocalTimeFormatter) -> Vec<String> {
+    let features = pending.waiting_features.join(", ");
+    if pending.is_new_cluster() {
+        let state = format!("the new cluster waits until every member has started: {}", pending.reason);
+        return vec![state, format!("unavailable until then: {features}")];
+    }
     let state = format!(
         "not finalized, so a rollback is possible; \"holdfast cluster finalize\" raises the table version from {} to {}",
         pending.table_version, pending.target_version
@@ -18,7 +23,6 @@ pub fn lines(pending: &PendingFinalization, clock: LocalTimeFormatter) -> Vec<St
         }
         None => format!("no deadline for automatic finalization: {}", pending.reason),
     };
-    let features = pending.waiting_features.join(", ");
     let features = (!features.is_empty()).then(|| format!("unavailable until finalization: {features}"));
     [state, deadline].into_iter().chain(features).collect()
 }

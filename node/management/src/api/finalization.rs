@@ -4,6 +4,9 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The version of a session table that has never been raised.
+pub const NEW_TABLE_VERSION: u32 = 1;
+
 /// An upgrade that is not finalized yet, and can still be rolled back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
@@ -20,6 +23,13 @@ pub struct PendingFinalization {
     pub reason: String,
     /// The features that become available with the finalization, such as `ride-through`.
     pub waiting_features: Vec<String>,
+}
+
+impl PendingFinalization {
+    /// Whether this is no upgrade, but a cluster whose table keeps its first version until every member has started.
+    pub fn is_new_cluster(&self) -> bool {
+        self.table_version == NEW_TABLE_VERSION
+    }
 }
 
 /// The result of `holdfast cluster finalize`.

@@ -2,11 +2,8 @@
 
 use holdfast_cluster::limits::COMMAND_VERSION;
 use holdfast_management::api::EventKind::{Restart, Upgrade};
-use holdfast_management::api::TimelineEvent;
+use holdfast_management::api::{NEW_TABLE_VERSION, TimelineEvent};
 use serde::{Deserialize, Serialize};
-
-/// The version of a table that was just created.
-const NEW_TABLE_VERSION: u32 = 1;
 
 /// Why a node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@
 mod countdown;
 mod stored;
 
+use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -161,6 +162,11 @@ impl UpgradeFinalizer {
     fn state(&self) -> MutexGuard<'_, FinalizerState> {
         self.state.lock()
     }
+}
+
+/// Whether the data directory comes from an earlier release and the upgrade is not finalized. The node need not run.
+pub fn is_upgrade_pending(data_dir: &Path) -> bool {
+    StoredCountdown::of_this_release(data_dir).is_some_and(|stored| !stored.is_founder)
 }
 
 /// Runs the countdown until the upgrade is finalized. Spawn it as a task.

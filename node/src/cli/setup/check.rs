@@ -12,6 +12,7 @@ use holdfast_management::api::listener::group_id;
 use holdfast_management::api::{
     Client, ClientError, ConfigOperation, ErrorCode, MemberReload, Reply, Request,
 };
+use holdfast_operator::cluster::finalization::is_upgrade_pending;
 use holdfast_runtime::peers::credentials;
 use holdfast_runtime::radius_sockets::tls;
 use holdfast_service::human;
@@ -23,7 +24,7 @@ use crate::cli::{CliError, output};
 
 /// Checks `file` together with the environment variables. Also checks the requirements on this host, unless
 /// `other_host` is set.
-pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> {
+pub fn check(file: &Path, other_host: bool, for_rollback: bool, json: bool) -> Result<(), CliError> {
     let result = match other_host {
         true => Config::load_to_check(file, None, |_| Vec::new()),
         false => Config::load_to_check(file, Some(credentials::validate), host_errors)
@@ -68,7 +69,10 @@ pub fn check(file: &Path, other_host: bool, json: bool) -> Result<(), CliError> 
         return Ok(());
     }
     output::print(summary(file, &config))?;
-    new_keys.iter().try_for_each(output::print)
+    if for_rollback || (!other_host && is_upgrade_pending(&config.node.data_dir)) {
+        new_keys.iter().try_for_each(output::print)?;
+    }
+    Ok(())
 }
 
 /// Asks the node that listens on the file's control socket what a reload of the file would do.

@@ -188,7 +188,10 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
         daemons
     };
     drop(start_two());
-    let _daemons = (start_two(), cluster.start(3));
+    let first_two = start_two();
+    let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
+    assert!(status.contains("waits until every member has started") && !status.contains("rollback"), "{status}");
+    let _daemons = (first_two, cluster.start(3));
     until_pending(&cluster, 3, "the cluster is finalized", Value::is_null);
     assert_eq!(cluster.status(3)["table_version"], COMMAND_VERSION);
 }
@@ -204,9 +207,17 @@ fn check_command_lists_the_settings_to_remove_before_a_rollback() {
     assert_eq!(report["remove_before_rollback"][0]["variable"], "HOLDFAST_ACCOUNTING__STOP_FAILED_LOGINS");
     let config = fs::read_to_string(cluster.path("1.toml")).unwrap();
     fs::write(cluster.path("1.toml"), format!("[accounting]\nstop_failed_logins = true\n{config}")).unwrap();
-    let report = printed(&mut check());
-    assert!(
-        report.contains("1.toml:2: accounting.stop_failed_logins: remove this key before a rollback"),
-        "{report}"
-    );
+    let notice = "1.toml:2: accounting.stop_failed_logins: remove this key before a rollback";
+    assert!(printed(check().arg("--rollback")).contains(notice));
+    assert!(!printed(&mut check()).contains("rollback"), "a new node has nothing to roll back to");
+
+    run_previous_release(&cluster);
+    let daemon = cluster.start(1);
+    cluster.until("an upgraded node lists the key", || printed(&mut check()).contains(notice));
+    daemon.stop(Signal::SIGKILL);
+    assert!(printed(&mut check()).contains(notice), "a node that is rolled back is often down");
+
+    let _daemon = cluster.start(1);
+    cluster.until("the upgrade is finalized", || cluster.cluster(1, &["finalize"]).status.success());
+    cluster.until("the notice ends", || !printed(&mut check()).contains("rollback"));
 }

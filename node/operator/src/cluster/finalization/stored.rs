@@ -34,16 +34,19 @@ impl StoredCountdown {
     /// earlier one, another release has run since, and the count starts again, as it does without a valid
     /// file.
     pub fn read(directory: &Path, incarnation: u64) -> Self {
-        let bytes = fs::read(directory.join(FILE)).unwrap_or_default();
-        let stored = serde_json::from_slice::<Self>(&bytes).ok();
-        let valid = stored
-            .filter(|saved| saved.target_version == COMMAND_VERSION && saved.incarnation >= incarnation);
+        let valid = Self::of_this_release(directory).filter(|saved| saved.incarnation >= incarnation);
         valid.unwrap_or(Self {
             target_version: COMMAND_VERSION,
             incarnation,
             is_founder: false,
             countdown: FinalizationCountdown::default(),
         })
+    }
+
+    /// Reads the file, unless it is missing, damaged or left from an earlier upgrade.
+    pub fn of_this_release(directory: &Path) -> Option<Self> {
+        let stored: Self = serde_json::from_slice(&fs::read(directory.join(FILE)).ok()?).ok()?;
+        (stored.target_version == COMMAND_VERSION).then_some(stored)
     }
 
     /// Replaces the file atomically. A failure can only delay the finalization, so it is just logged.
