@@ -123,7 +123,10 @@ impl World {
         subsets.any(|bits| {
             let nodes =
                 Vec::from_iter((0..voters.len()).filter(|at| bits >> at & 1 == 1).map(|at| voters[at]));
-            nodes.iter().all(|node| self.machines[node].works(self.now)) && self.are_connected(&nodes)
+            let hears_all =
+                |one: &u64| nodes.iter().all(|it| self.network.carries_heartbeats(self.now, *one, *it));
+            nodes.iter().all(|node| self.machines[node].works(self.now) && hears_all(node))
+                && self.are_connected(&nodes)
         })
     }
 
