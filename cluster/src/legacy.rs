@@ -1,7 +1,7 @@
 //! Compatibility wrappers for public items of commit 8cfcd63 that later versions replaced.
 //!
 //! They keep their plain integer IDs, and all but [`Group`] are also exported under their original paths.
-//! Holdfast itself does not use them. `docs/libraries.md` lists the changes that such wrappers cannot hide.
+//! Holdfast itself does not use them. `docs/design/libraries.md` lists the changes that such wrappers cannot hide.
 
 use std::collections::BTreeSet;
 

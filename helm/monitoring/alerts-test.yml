@@ -191,7 +191,7 @@ tests:
           - exp_labels: {severity: warning, instance: a, limit: max_sessions}
             exp_annotations:
               summary: "a uses more than 90% of max_sessions"
-              description: "Raise the limit or add a cluster. The manual's page on sizing lists the limits and their effects."
+              description: "Raise the limit or add a cluster. docs/requirements.md lists the limits and their effects."
   - name: members differ for longer than a rolling change takes
     interval: 1m
     input_series:

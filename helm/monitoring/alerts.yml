@@ -134,7 +134,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 90% of {{ $labels.limit }}"
-          description: "Raise the limit or add a cluster. The manual's page on sizing lists the limits and their effects."
+          description: "Raise the limit or add a cluster. docs/requirements.md lists the limits and their effects."
       - alert: HoldfastAccountingWaits
         expr: holdfast_limit_current{limit="accounting_outbox"} / holdfast_limit{limit="accounting_outbox"} > 0.5
         for: 5m

@@ -412,7 +412,7 @@ enum AnycastCommand {
     /// Monitor the daemon and make BIRD withdraw the node's routes while the daemon is frozen
     ///
     /// Run this command where BIRD runs, in the daemon's network namespace, as the daemon's user, and with
-    /// CAP_NET_ADMIN.
+    /// CAP_NET_ADMIN. Run it as root only if the daemon runs as root.
     Watch {
         /// Configuration file of the node
         #[arg(long, value_name = "FILE", default_value = STANDARD_FILE)]

@@ -4,6 +4,8 @@ mod cli;
 #[cfg(test)]
 mod manual_checks;
 #[cfg(test)]
+mod manual_scope;
+#[cfg(test)]
 mod wording;
 
 use std::process::ExitCode;

@@ -76,7 +76,7 @@ impl Page {
     }
 
     /// Returns the link anchors of the page's headings.
-    fn anchors(&self) -> BTreeSet<String> {
+    pub fn anchors(&self) -> BTreeSet<String> {
         let heads = self.text.lines().filter(|line| line.starts_with('#'));
         let anchor = |head: &str| {
             let head = head.trim_start_matches('#').trim().to_lowercase();

@@ -154,7 +154,7 @@ fn messages() -> Vec<(String, String)> {
     messages
 }
 
-fn files(path: &Path) -> Vec<PathBuf> {
+pub fn files(path: &Path) -> Vec<PathBuf> {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().flat_map(|entry| files(&entry.path())).collect(),
         Err(_) => vec![path.to_owned()],
@@ -243,11 +243,11 @@ fn installed_files_have_no_banned_words() {
 #[test]
 fn stable_log_messages_are_logged_and_documented() {
     let messages = messages();
-    let manual = fs::read_to_string(workspace().join("docs/logging.md")).expect("the page on logging");
+    let manual = fs::read_to_string(workspace().join("docs/operations.md")).expect("the page on logging");
     for stable in STABLE_LOG_MESSAGES {
         let is_logged = messages.iter().any(|(_, text)| text.contains(stable));
         assert!(is_logged, "no message contains \"{stable}\"");
-        assert!(manual.contains(stable), "docs/logging.md lacks \"{stable}\"");
+        assert!(manual.contains(stable), "docs/operations.md lacks \"{stable}\"");
     }
 }
 

@@ -1,4 +1,5 @@
-//! Unverified sessions: what a login gets although RADIUS is down or has rejected it. See docs/unverified-sessions.md.
+//! Unverified sessions: what a login gets although RADIUS is down or has rejected it. See
+//! docs/radius.md#unverified-sessions.
 
 mod availability;
 mod recovery;

@@ -40,7 +40,7 @@ pub enum ClusterCommand {
     /// Kubernetes only: recreate members whose worker hosts are gone (used by the Helm chart)
     ///
     /// Run this command in a pod. It deletes the members' pods and the claims for volumes on the lost nodes,
-    /// so that Kubernetes starts the members on other nodes.
+    /// so that Kubernetes starts the members on other nodes. It refuses a node that is ready.
     Lost(LostNodesArgs),
     /// Show the members, the leader, and each member's tunnels and sessions
     Status {

@@ -23,7 +23,8 @@ pub struct EventsArgs {
     /// End of the period, in the same forms
     #[arg(long, value_name = "TIME", value_parser = parse_time_or_age)]
     until: Option<u64>,
-    /// Show only these kinds: problem, failover, restart, reload, upgrade, operator_action or mass_disconnect
+    /// Show only these kinds: problem, failover, restart, reload, upgrade, operator_action, mass_disconnect or
+    /// line_switch
     #[arg(long, value_delimiter = ',')]
     kind: Vec<String>,
     /// Show at most this many of the newest events

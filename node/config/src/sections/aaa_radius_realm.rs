@@ -118,7 +118,7 @@ section! {
         /// How long Holdfast avoids a server after declaring it dead.
         dead_time: Duration = duration(SECOND..=HOUR).default("30s").public(),
         /// An account in the subscribers' database, with which each node logs in every 5 s by PAP. [Unverified
-        /// sessions](unverified-sessions.md) need it.
+        /// sessions](radius.md#unverified-sessions) need it.
         test_user: Option<String> = name::<253>().example("lns-test").optional("none").since(17).personal(),
         /// The password of `test_user`, at most 128 bytes.
         test_password: Option<Secret> = secret("test_password_file", "radius", "test account's password")

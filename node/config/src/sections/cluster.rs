@@ -51,7 +51,7 @@ section! {
         /// A failover must end long before this time. An address that is released while a member is absent is
         /// held down for the same time.
         isolation_limit: Duration = seconds(60..=86_400).default(ISOLATION_LIMIT_S).restart().public(),
-        /// Whether a node without a quorum [keeps established tunnels alive](ride-through.md) until
+        /// Whether a node without a quorum [keeps established tunnels alive](failures.md#ride-through) until
         /// `isolation_limit`. Switch it off if the carrier has a backup LNS that should take the calls instead.
         ride_through: bool = value().default(true).since(12),
         /// The shortest [failure timeout](cluster.md#failure-timeout). The cluster uses the longest value

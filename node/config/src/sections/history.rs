@@ -13,7 +13,8 @@ section! {
         /// Maximum size of the call history in the data directory, in MiB. When it is full, the oldest
         /// records are deleted. 100,000 subscribers who reconnect twice a day need about 300 MiB per week.
         megabytes: u64 = number(32..=1_048_576).default(1024).public().per_node(),
-        /// How many days the [timeline](timeline.md) keeps events, the session count and the traffic. 0 disables it.
+        /// How many days the [timeline](monitoring.md#timeline) keeps events, the session count and the traffic. 0
+        /// disables it.
         timeline_days: u32 = number(0..=400).example("90").unset("30, or 0 if `days` is 0", 30).since(13).public(),
         /// Maximum size of the timeline in the data directory, in MiB. The node also keeps it in memory.
         timeline_megabytes: u64 = number(1..=256).default(32).since(13).public().per_node(),

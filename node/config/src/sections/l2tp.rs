@@ -51,8 +51,8 @@ section! {
         /// Maximum number of concurrent tunnels in the whole cluster, across all LACs.
         max_tunnels: usize = number(1..=65_535).default(20_000).public(),
         /// Maximum number of concurrent sessions in the whole cluster, across all LACs. A value above 1,000,000
-        /// is capped, because the session table holds no more. The fast path is [sized](sizing.md#limits) for this
-        /// value when the node starts.
+        /// is capped, because the session table holds no more. The fast path is [sized](requirements.md#limits) for
+        /// this value when the node starts.
         max_sessions: usize = number(1..=10_000_000).default(200_000).public(),
         /// Maximum number of concurrent sessions in one tunnel.
         max_sessions_per_tunnel: usize = number(1..=65_535).default(65_535).public(),

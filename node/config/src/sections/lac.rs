@@ -49,8 +49,8 @@ section! {
         /// Whether these LACs must use [IPsec](ipsec.md): `"required"` for transport mode, `"routed"` for tunnel
         /// mode behind an interface. A change blocks their existing tunnels.
         ipsec: LacIpsec = value().default("off"),
-        /// Whether the sessions of this profile are encrypted with [MPPE](mppe.md). Unless it is `"off"`, Holdfast
-        /// offers MS-CHAPv2 first and does not accept proxy authentication. A change applies to new logins.
+        /// Whether the sessions of this profile are encrypted with [MPPE](ipsec.md#mppe). Unless it is `"off"`,
+        /// Holdfast offers MS-CHAPv2 first and does not accept proxy authentication. A change applies to new logins.
         mppe: Mppe = value().default("off"),
         /// Whether Holdfast answers [outgoing calls](carrier.md#outgoing-calls) (OCRQ) from these LACs.
         outgoing_calls: bool = value().default(true),
@@ -78,7 +78,7 @@ section! {
             delegated: Option<String> = value().named("delegated_pool").example("business")
                 .optional("as in `[login]`").public(),
         }),
-        /// The time between the LCP echoes that [measure the lines](line-quality.md) of these LACs. Overrides
+        /// The time between the LCP echoes that [measure the lines](support.md#line-quality) of these LACs. Overrides
         /// `[quality] probe_interval`.
         probe_interval: Option<Duration> = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s").optional("as in `[quality]`")
             .public(),

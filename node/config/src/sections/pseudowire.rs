@@ -40,7 +40,7 @@ choices! {
 section! {
     /// `[[pseudowire]]`: one Ethernet pseudowire, with its peer and its VLAN.
     pub struct PseudowireConfig {
-        /// Name of the [Ethernet pseudowire](pseudowires.md). It must be unique.
+        /// Name of the [Ethernet pseudowire](l2tpv3.md#ethernet-pseudowires). It must be unique.
         name: String = name::<64>().example("acme").required().personal(),
         /// The interface on which the pseudowire ends. Every node must have it, connected to the same switched network.
         trunk: String = text(|name: InterfaceName| name.0).example("eth3").required().public(),

@@ -15,7 +15,7 @@ pub(crate) const PROBE_INTERVAL_MAX: Duration = MINUTE;
 section! {
     /// `[quality]`: how often lines are measured, and how long the results are kept.
     pub struct QualityConfig {
-        /// The time between the LCP echoes that [measure each line](line-quality.md), in whole seconds. `"0s"`
+        /// The time between the LCP echoes that [measure each line](support.md#line-quality), in whole seconds. `"0s"`
         /// disables them; throughput is still recorded.
         probe_interval: Duration = duration(Duration::ZERO..=PROBE_INTERVAL_MAX).example("5s")
             .unset("`\"1s\"`, or `\"0s\"` if `[ppp] echo_interval` is `\"0s\"`", SECOND).public(),
@@ -27,7 +27,7 @@ section! {
         /// How many days the hourly bins are kept. 0 keeps none.
         days: u32 = number(0..=400).example("90").unset("30, or 0 if `[history] days` is 0", 30).public(),
         /// Maximum size of these measurements in the data directory, in MiB. When it is reached, or when the volume
-        /// [runs low on space](line-quality.md#storage), the oldest ones are deleted.
+        /// [runs low on space](support.md#storage), the oldest ones are deleted.
         megabytes: u64 = number(1..=1_048_576).default(8192).public().per_node(),
     }
 }

@@ -58,7 +58,7 @@ section! {
         policy: Option<String> = value().example("fibre").optional("none").public(),
         /// With `"routed"`, a new tunnel to the remote site uses only an [IPsec interface](ipsec.md#routed-mode).
         ipsec: PeerIpsec = value().default("off"),
-        /// Whether the session to the remote site is encrypted with [MPPE](mppe.md#sites). The remote site must
+        /// Whether the session to the remote site is encrypted with [MPPE](ipsec.md#mppe). The remote site must
         /// request MS-CHAPv2.
         mppe: Mppe = value().default("off"),
         /// The L2TP version of new tunnels. With `[2, 3]`, Holdfast offers both, and the remote site chooses. See

@@ -16,8 +16,8 @@ const PASSWORD_BYTES_MAX: usize = 128;
 section! {
     /// The keys of a `[[lac]]` for unverified sessions.
     pub struct UnverifiedConfig {
-        /// The `[[policy]]` of the [unverified sessions](unverified-sessions.md) that any name and password gets while
-        /// RADIUS is down.
+        /// The `[[policy]]` of the [unverified sessions](radius.md#unverified-sessions) that any name and password gets
+        /// while RADIUS is down.
         outage_policy: Option<String> = name::<253>().example("limited").optional("logins fail").since(17).public(),
         /// The `[[policy]]` of the unverified sessions that rejected logins get. It must have a filter.
         reject_policy: Option<String> = name::<253>().example("limited").optional("logins fail").since(17).public(),

@@ -39,7 +39,7 @@ section! {
         routes: Vec<Route> = list().example("203.0.113.16/28 1").default("").personal(),
         /// The tag of all `routes`, which selects their [BGP communities](routers.md#communities).
         route_tag: Option<u32> = number(1..=TAG_MAX).optional("none").since(16).public(),
-        /// Whether this user's sessions are encrypted with [MPPE](mppe.md). Overrides `[[lac]] mppe`.
+        /// Whether this user's sessions are encrypted with [MPPE](ipsec.md#mppe). Overrides `[[lac]] mppe`.
         mppe: Option<Mppe> = value().optional("as in `[[lac]]`"),
         /// Whether the user gets IPv4.
         ipv4: bool = value().default(true),

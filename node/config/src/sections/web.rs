@@ -48,8 +48,8 @@ section! {
         requests_per_second: u32 = number(1..=10_000).default(100).public(),
         /// How long a login to the console lasts.
         login_duration: Duration = duration(MINUTE..=720 * HOUR).default("12h").public(),
-        /// Addresses or prefixes of [reverse proxies](reverse-proxy.md). `X-Forwarded-For` and `X-Forwarded-Proto` are
-        /// ignored from any other address.
+        /// Addresses or prefixes of [reverse proxies](console.md#reverse-proxy). `X-Forwarded-For` and
+        /// `X-Forwarded-Proto` are ignored from any other address.
         trusted_proxies: Vec<IpNet> = list().example("10.0.0.8").unset("none", Vec::new()).since(13).public(),
         /// Logins that a trusted proxy has checked.
         sso: SingleSignOn = SingleSignOn::keys(),

@@ -93,7 +93,7 @@ fn write_man_pages_and_completions(root: &Path) -> Result<()> {
 pub fn write_changelog(root: &Path, version: &str, time: &str) -> Result<()> {
     let date = run(Command::new("date").args(["-u", "-R", "-d", &format!("@{time}")]))?;
     let text = format!(
-        "holdfast ({version}) unstable; urgency=medium\n\n  * See docs/upgrade.md.\n\n -- {MAINTAINER}  {date}"
+        "holdfast ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- {MAINTAINER}  {date}"
     );
     let changelog = root.join("usr/share/doc/holdfast/changelog");
     write(&changelog, &text)?;

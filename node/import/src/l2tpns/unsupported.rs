@@ -90,7 +90,7 @@ const CHANGED_PLUGINS: &[UnsupportedNames] = &[
     (
         &["garden"],
         "l2tpns put subscribers whom RADIUS rejected into the walled garden; to keep that, write the garden as a \
-         [[filter]] and set [[lac]] reject_policy (see docs/unverified-sessions.md)",
+         [[filter]] and set [[lac]] reject_policy (see docs/radius.md#unverified-sessions)",
     ),
     (
         &["stripdomain"],
@@ -100,7 +100,7 @@ const CHANGED_PLUGINS: &[UnsupportedNames] = &[
     (
         &["throttlectl"],
         "Holdfast has no nsctl; to throttle a session, send a CoA-Request with a rate limit (see \
-         docs/coa.md)",
+         docs/radius.md#coa-and-disconnect)",
     ),
 ];
 

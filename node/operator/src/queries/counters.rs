@@ -10,8 +10,8 @@ const UPLINK: &str = "Upstream IP packets (from subscribers) forwarded.";
 const DOWNLINK: &str = "Downstream IP packets (to subscribers) encapsulated.";
 const DROPS: &str = "Packets dropped, by reason.";
 const FAST_PATH: &str = "Packets seen by the XDP fast path, by outcome: \"fast\" was forwarded, \"rate_up\" \
-     was dropped by the upload rate limit, and any other outcome is the reason why the fast path did not \
-     handle the packet.";
+     and \"rate_down\" were dropped by a rate limit, and any other outcome is the reason why the fast path did \
+     not handle the packet.";
 const FAILED_REDIRECTS: &str =
     "Frames that the fast path forwarded and counted, but that the kernel or the driver did not transmit.";
 const INDEX_OVERFLOWS: &str = "Address blocks that did not fit into the fast path's index. Their packets \

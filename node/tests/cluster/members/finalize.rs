@@ -190,7 +190,10 @@ fn new_cluster_is_finalized_even_if_nodes_restart_before_all_are_up() {
     drop(start_two());
     let first_two = start_two();
     let status = text(&cluster.holdfast(&["status", "--config", "1.toml"]).stdout);
-    assert!(status.contains("waits until every member has started") && !status.contains("rollback"), "{status}");
+    assert!(
+        status.contains("waits until every member has started") && !status.contains("rollback"),
+        "{status}"
+    );
     let _daemons = (first_two, cluster.start(3));
     until_pending(&cluster, 3, "the cluster is finalized", Value::is_null);
     assert_eq!(cluster.status(3)["table_version"], COMMAND_VERSION);

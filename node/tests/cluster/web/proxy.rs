@@ -11,7 +11,7 @@ use super::browser::{Browser, ENTER};
 use super::{HttpClient, LacThread, PASSWORD, configure};
 use crate::fixture::TestCluster;
 
-const MANUAL: &str = include_str!("../../../../docs/reverse-proxy.md");
+const MANUAL: &str = include_str!("../../../../docs/console.md");
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 const GROUPS: &str = "sso_read_groups = ['sales']\nsso_support_groups = ['helpdesk']\n";
 

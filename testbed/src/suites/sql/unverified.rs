@@ -32,7 +32,7 @@ pub(super) const LONG_TESTS: &[Test] = &[
     },
 ];
 
-/// The setting in docs/unverified-sessions.md.
+/// The setting in docs/radius.md#unverified-sessions.
 const STAY_SILENT: ConfigEdit<'_> = (
     "sites-available/default",
     "\nauthorize {",

@@ -13,7 +13,7 @@ const SECRET_BYTES_MIN: usize = 32;
 section! {
     /// How the proxy proves itself, and the roles of its groups.
     pub struct SingleSignOn {
-        /// Turns on [single sign-on](reverse-proxy.md#single-sign-on). A trusted proxy proves itself with this secret
+        /// Turns on [single sign-on](console.md#single-sign-on). A trusted proxy proves itself with this secret
         /// of at least 32 random characters.
         secret: Option<Secret> = secret("sso_secret_file", "sso", "proxy's secret").named("sso_secret")
             .example("OUTPUT-OF-openssl-rand-hex-32-GOES-HERE").optional("off").since(13),

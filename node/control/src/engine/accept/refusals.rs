@@ -113,6 +113,9 @@ pub(super) fn reject(shard: &ShardContext, from: SocketAddr, to: SocketAddr, rej
         SccrqRejection::Refused(refusal) => {
             metrics.count(Counter::LacRefused);
             let remedy = match refusal.result.result {
+                stop_result::VERSION_UNSUPPORTED if l2tpv3_settings::is_supported(&shard.shared) => {
+                    ": check versions in its [[lac]]"
+                }
                 stop_result::VERSION_UNSUPPORTED => {
                     ": check versions in its [[lac]]; L2TPv3 also needs session table version 10"
                 }

@@ -126,7 +126,7 @@ fn replication_survives_lost_chunks_and_omits_erased_users() {
     assert_eq!((read(&other, 7, BinWidth::Fine), read(&other, 9, BinWidth::Fine)), (fine(7, 0..2), vec![]));
 }
 
-/// Verifies the sizes stated in `docs/line-quality.md`.
+/// Verifies the sizes stated in `docs/design/line-quality.md`.
 #[test]
 fn an_hour_of_a_busy_line_takes_631_bytes_in_100_second_bins_and_38_in_hourly_bins() {
     let dir = tempfile::tempdir().unwrap();
