@@ -48,10 +48,14 @@ impl Invariant for SessionSurvivalInvariant {
         self.track_sites(event);
         match event {
             ObservedEvent::PeerSent { peer, local, .. } => {
-                self.check_copies(world, *peer, *local, SWALLOWED_MAX)?
+                let moved = self.copies_at_moves(world, *peer, *local);
+                self.check_copies(world, *peer, *local, SWALLOWED_MAX.max(moved))?;
+                if moved > SWALLOWED_MAX {
+                    world.obstacles.count(Excuse::OwnerChanged);
+                }
             }
             ObservedEvent::PeerTimedOut { peer, local } => {
-                let has_met_move = self.has_met_move(world, *peer, *local);
+                let has_met_move = self.copies_at_moves(world, *peer, *local) > 0;
                 self.check_copies(world, *peer, *local, usize::from(has_met_move))?;
                 if has_met_move {
                     world.obstacles.count(Excuse::OwnerChanged);
@@ -164,17 +168,23 @@ impl SessionSurvivalInvariant {
         Ok(())
     }
 
-    /// Whether the tunnel has moved while its owner was handling a copy that had met no other obstacle. The daemon's
-    /// graceful handover would pass that copy on, but the simulation forces every move.
-    fn has_met_move(&self, world: &World, peer: Peer, local: TunnelId) -> bool {
-        let Some(message) = self.copies.of_peer(peer, local) else { return false };
-        let Some(moves) = message.tunnel.and_then(|id| self.moves.get(&id.group())) else { return false };
+    /// Counts the copies that met no other obstacle, but that an owner was handling when the tunnel moved. The daemon's
+    /// graceful handover would pass such a copy on, but the simulation forces every move.
+    fn copies_at_moves(&self, world: &World, peer: Peer, local: TunnelId) -> usize {
+        let Some(message) = self.copies.of_peer(peer, local) else { return 0 };
+        let Some(moves) = message.tunnel.and_then(|id| self.moves.get(&id.group())) else { return 0 };
         let excuses = message.excuses(world, peer);
         // The copies before a skip have arrived too.
-        !excuses.contains(&Some(Excuse::SurvivorGone))
-            && message.sent.iter().zip(excuses).any(|(sent, excuse)| {
-                excuse.is_none() && moves.values().any(|at| (*sent..*sent + ROUND_TRIP).contains(at))
-            })
+        if excuses.contains(&Some(Excuse::SurvivorGone)) {
+            return 0;
+        }
+        let meets_move = |sent: Duration| moves.values().any(|at| (sent..sent + ROUND_TRIP).contains(at));
+        message
+            .sent
+            .iter()
+            .zip(excuses)
+            .filter(|(sent, excuse)| excuse.is_none() && meets_move(**sent))
+            .count()
     }
 
     fn check_ride_through(&self, world: &World, peer: Peer, local: TunnelId) -> Result<(), String> {

@@ -32,7 +32,7 @@ impl fmt::Display for Excuse {
             Self::Reordered => "the path has reordered the frames of a PPP link",
             Self::NoQuorum => "no node could answer: no connected majority",
             Self::NodeFailed => "no node could answer: one had failed within the time allowed for a failover",
-            Self::OwnerChanged => "the only copy that arrived met a forced change of the owner",
+            Self::OwnerChanged => "each copy that arrived met a forced change of the owner",
             Self::SurvivorGone => "the node that had discarded messages was dead or cut off",
             Self::SlowNode => "a disk or the network between the nodes was slow",
             Self::DiskFull => "the owner's disk was full",
