@@ -48,8 +48,10 @@ fn manual_stays_short() {
 fn only_the_pages_about_releases_mention_earlier_ones() {
     let mut found = Vec::new();
     for page in written_pages().iter().filter(|page| !is_one_of(page, &ABOUT_RELEASES)) {
+        // The list of problem codes quotes the daemon.
+        let lines = page.text.lines().filter(|line| !line.starts_with("| `table_version_held`"));
         // The spaces keep an address such as 10.2.0.1 from matching a version.
-        let words = page.text.split(|c: char| c.is_whitespace() || "()`,".contains(c));
+        let words = lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "()`,".contains(c)));
         let text = String::from_iter(words.flat_map(|word| [" ", word])).to_lowercase();
         let mentioned = RELEASE_WORDS.iter().filter(|words| text.contains(&format!(" {words}")));
         found.extend(mentioned.map(|words| format!("{}: {words}", page.path.display())));
@@ -71,7 +73,8 @@ fn pages_that_messages_and_comments_name_exist() {
     for path in directories.iter().flat_map(|directory| files(&workspace().join(directory))) {
         let text = fs::read_to_string(&path).unwrap_or_default();
         for (file, anchor) in references(&text).filter(|(file, _)| !file.starts_with("testbed/")) {
-            let name = file.rsplit_once("docs/").map_or(file, |(_, name)| name).trim_start_matches("../");
+            let file = file.rsplit_once("/usr/share/doc/holdfast/").map_or(file, |(_, rest)| rest);
+            let name = file.rsplit_once("docs/").map_or(file, |(_, name)| name);
             let page =
                 pages.iter().find(|page| [Path::new("docs").join(name), name.into()].contains(&page.path));
             if !page.is_some_and(|page| anchor.is_empty() || page.anchors().contains(anchor)) {
