@@ -33,22 +33,24 @@ static __always_inline __u64 cost_of(const struct flow_entry *entry, __u32 octet
 	return charged * entry->price >> entry->shift;
 }
 
-/* What a packet costs at the session's lowest share. This function and the next are not static, so that verifiers
- * check them once. */
-__noinline __u64 cost_of_share(__u32 session, __u32 direction, __u32 octets)
+/* What a packet costs at the session's lowest share, or `own` if that is more. This function and the next are not
+ * static, so that verifiers check them once. */
+__noinline __u64 cost_of_share(__u32 session, __u32 direction, __u32 octets, __u64 own)
 {
 	const struct membership *member = bpf_map_lookup_elem(&memberships, &session);
 	__u64 price = 0;
 
 	if (!member)
-		return 0;
+		return own;
 	for (__u32 at = 0; at < sizeof(member->numbers); at++) {
 		__u32 number = member->numbers[at];
 		const struct level *level = number ? bpf_map_lookup_elem(&levels, &number) : 0;
 		if (level && level->price[direction & 1] > price)
 			price = level->price[direction & 1];
 	}
-	return price ? octets * price / member->weight >> LEVEL_SHIFT : 0;
+	price = octets * price >> LEVEL_SHIFT;
+	/* The division is slow, and is needed only while the share is below the session's own rate. */
+	return price > own * member->weight ? price / member->weight : own;
 }
 
 __noinline int count_aggregates(__u32 session, __u32 direction, __u32 octets)
@@ -69,9 +71,9 @@ __noinline int count_aggregates(__u32 session, __u32 direction, __u32 octets)
 /* The higher of the costs at the session's own rate and at its share. */
 static __always_inline __u64 cost_now(const struct flow_entry *entry, enum direction direction, __u32 octets)
 {
-	__u64 share = entry->is_member ? cost_of_share(entry->session, direction, octets) : 0, own = cost_of(entry, octets);
+	__u64 own = cost_of(entry, octets);
 
-	return share > own ? share : own;
+	return entry->is_member ? cost_of_share(entry->session, direction, octets, own) : own;
 }
 
 /* Advances a virtual clock by `cost`, unless it is more than `room` steps ahead of `now_ns`. */

@@ -9,12 +9,13 @@
 #define RINGS_MAX 256
 #define RING_BYTES (1 << 21)
 /* With the kernel's header, a record fills 24 cache lines. */
-#define RECORD_PACKET 1524
+#define RECORD_PACKET 1520
 /* A packet thread that polls reads its ring within this many steps. */
 #define POLLED_WITHIN (2000000ULL * STEPS)
 
 struct record {
 	__u16 length, vrf;
+	__be16 ids[2];		/* the session's local IDs, so that the packet thread need not classify the packet again */
 	__u8 packet[RECORD_PACKET];
 };
 
@@ -60,14 +61,15 @@ static __always_inline int can_wait(const struct packet_info *info, __u64 now)
  * unchanged. */
 static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 offset, const struct packet_info *info, __u32 unfinished)
 {
-	__u32 number = 0, length = info->octets;
+	__u32 number = 0, length = info->octets, upstream = info->entry->session * 2 + UPSTREAM;
+	const struct flow_entry *local = bpf_map_lookup_elem(&ways, &upstream);
 	const struct reader *reader = bpf_map_lookup_elem(&readers, &number);
 	__u64 now, count = reader ? reader->rings : 0, flags = 0;
 	struct record *record;
 	void *ring, *packet;
 
 	/* Decide by the session's MTU and not by the packet size, so that all packets of a flow take the same path. */
-	if (!count || info->entry->mtu > RECORD_PACKET)
+	if (!count || !local || info->entry->mtu > RECORD_PACKET)
 		return NO_RING;
 	number = info->entry->session % count;
 	reader = bpf_map_lookup_elem(&readers, &number);
@@ -82,6 +84,7 @@ static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 o
 	if (!record)
 		return NO_ROOM;
 	record->vrf = info->entry->vrf;
+	__builtin_memcpy(record->ids, local->ids, sizeof(record->ids));
 	finish_packet(ctx, offset, info, unfinished);
 	packet = (void *)(long)ctx->data + (offset & 63);
 	if (packet + sizeof(struct iphdr) <= (void *)(long)ctx->data_end)

@@ -28,7 +28,7 @@ use neighbours::NeighbourCache;
 use nic_attachment::NicAttachments;
 use nic_monitor::NicMonitor;
 use parking_lot::{Mutex, MutexGuard};
-pub(crate) use rings::{RING_PACKETS, RingBufferReader};
+pub(crate) use rings::{RING_PACKETS, RingBufferReader, RingPacket};
 pub use status::FastPathStatus;
 use transmit_queues::QueueWarnings;
 use trunks::TrunkBpfMaps;

@@ -18,6 +18,7 @@ use nix::errno::Errno;
 use super::Worker;
 use crate::MAX_DATAGRAM;
 use crate::batch::BATCH;
+use crate::xdp::RingPacket;
 
 const LOG_TARGET: &str = "holdfast::io::shard::from_core";
 
@@ -62,27 +63,26 @@ impl Worker {
         }
     }
 
-    /// Handles the packets in the ring as if the kernel had routed them here.
     pub(super) fn read_ring(&mut self) {
         let Some(mut ring) = self.fast_ring.take() else {
             return;
         };
-        ring.read(self.now, RING_PACKETS_PER_ROUND, |vrf, packet| self.handle_ring_packet(vrf, packet));
+        ring.read(self.now, RING_PACKETS_PER_ROUND, |packet| self.handle_ring_packet(packet));
         self.fast_ring = Some(ring);
     }
 
-    /// Most of these packets must wait, so they are copied straight to their queue.
-    pub(super) fn handle_ring_packet(&mut self, vrf: VrfId, packet: &[u8]) {
-        let ordinary = downlink::route_in(&self.table, vrf, packet).ok().filter(|(session, view)| {
+    /// Most of these packets must wait, so they are copied straight to their queue. The XDP program has already routed
+    /// and filtered them, which is repeated only if the session has ended or needs special handling.
+    pub(super) fn handle_ring_packet(&mut self, RingPacket { vrf, session: ids, bytes: packet }: RingPacket) {
+        let found = self.table.find_session(ids.0, ids.1).zip(IpHeaderView::parse(packet).ok());
+        let ordinary = found.filter(|(session, view)| {
             self.forwards && !self.tracer.is_on() && self.can_send_directly(*session, view.length)
         });
         let Some((session, view)) = ordinary else {
             self.copy_to_read_buffer(packet);
             return self.handle_downstream_packet(vrf, &VnetHeader::default(), packet.len());
         };
-        if let Err(reason) = downlink::apply_filters(&self.table, session, &view, packet, 1) {
-            self.count_drops_of(session, reason, 1);
-        } else if self.shape_from_ring(session, &packet[..view.length], &view) {
+        if self.shape_from_ring(session, ids, &packet[..view.length], &view) {
             self.copy_to_read_buffer(packet);
             self.send_charged(session, view);
         }

@@ -85,11 +85,16 @@ impl Worker {
     }
 
     /// Like [`Self::shape`], for a packet outside the send batch whose session is open and not anchored.
-    pub(super) fn shape_from_ring(&mut self, index: u32, packet: &[u8], view: &IpHeaderView) -> bool {
+    pub(super) fn shape_from_ring(
+        &mut self,
+        index: u32,
+        ids: SessionIds,
+        packet: &[u8],
+        view: &IpHeaderView,
+    ) -> bool {
         let Some(rate) = self.table.session(index).rate(Direction::Down) else {
             return true;
         };
-        let ids = self.queue_ids(index);
         let others = bonding::other_limits(&self.table, index, view);
         let offered = self.shapers.down.offer_shared(ids, packet, view, self.now, rate, others);
         self.count_offered(index, offered, DropReason::RateDown)
@@ -297,6 +302,7 @@ mod tests {
     use super::*;
     use crate::packet_loop::from_core::tests::{udp_gso_packet, worker_with_offload};
     use crate::samples::entries::{peer, session, tunnel};
+    use crate::xdp::RingPacket;
 
     /// Returns limits of 10 kbit/s in each direction, with a burst of 700 bytes.
     fn slow_limits() -> RateLimits {
@@ -361,6 +367,10 @@ mod tests {
         packet
     }
 
+    fn from_ring(bytes: &[u8]) -> RingPacket<'_> {
+        RingPacket { vrf: VrfId::DEFAULT, session: (4, 11), bytes }
+    }
+
     /// Creates a worker whose session may send ten packets of 1,000 bytes per millisecond, and has used its burst.
     fn worker_at_limit() -> (Worker, UdpSocket) {
         let (mut worker, _) = worker_with_offload();
@@ -381,7 +391,7 @@ mod tests {
     #[test]
     fn busy_thread_pauses_its_queues_but_not_voice_and_loses_no_rate() {
         let (mut worker, _lac) = worker_at_limit();
-        (0..100).for_each(|_| worker.handle_ring_packet(VrfId::DEFAULT, &downstream_packet(1, 1_000)));
+        (0..100).for_each(|_| worker.handle_ring_packet(from_ring(&downstream_packet(1, 1_000))));
         let sent_after = |worker: &mut Worker, ms| {
             worker.now += Duration::from_millis(ms);
             worker.send_shaped();
@@ -391,7 +401,7 @@ mod tests {
         assert_eq!(sent_after(&mut worker, 6), 60);
         assert_eq!(worker.shapers.wait(worker.now), Duration::from_millis(2));
         assert_eq!(sent_after(&mut worker, 1), 60, "the pause");
-        worker.handle_ring_packet(VrfId::DEFAULT, &downstream_packet(2, 200));
+        worker.handle_ring_packet(from_ring(&downstream_packet(2, 200)));
         assert_eq!(sent_after(&mut worker, 0), 61, "voice");
         assert_eq!(sent_after(&mut worker, 1), 81);
         assert_eq!(sent_after(&mut worker, 1), 91, "a light load needs no pause");
@@ -402,7 +412,7 @@ mod tests {
         let (mut worker, lac) = worker_at_limit();
         let (bulk, voice) = (downstream_packet(1, 1_000), downstream_packet(2, 200));
         for packet in [&bulk, &bulk, &voice] {
-            worker.handle_ring_packet(VrfId::DEFAULT, packet);
+            worker.handle_ring_packet(from_ring(packet));
         }
         worker.now += Duration::from_millis(1);
         worker.send_shaped();
@@ -414,8 +424,19 @@ mod tests {
             assert_eq!(buffer[V2_DATA_HEADERS_LEN..length], packet[..]);
         }
         worker.forwards = false;
-        worker.handle_ring_packet(VrfId::DEFAULT, &voice);
+        worker.handle_ring_packet(from_ring(&voice));
         assert_eq!(worker.shard.counters.totals().dropped(DropReason::Isolated), 1);
+    }
+
+    #[test]
+    fn ring_packet_of_an_ended_session_is_routed_again() {
+        let (mut worker, _lac) = worker_at_limit();
+        let mut voice = downstream_packet(2, 200);
+        worker.handle_ring_packet(RingPacket { session: (4, 99), ..from_ring(&voice) });
+        voice[19] = 9;
+        worker.handle_ring_packet(RingPacket { session: (4, 99), ..from_ring(&voice) });
+        let totals = worker.shard.counters.totals();
+        assert_eq!((totals.downlink, totals.dropped(DropReason::NoRoute)), (1, 1));
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl Worker {
                 as u64
         });
         let from_core =
-            from_tun + from_vrfs + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_, _| {}) as u64);
+            from_tun + from_vrfs + ring.map_or(0, |ring| ring.read(self.now, RING_PACKETS, |_| {}) as u64);
         self.shard.counters.count_drops(DropReason::Backlog, from_core);
         (datagrams, from_core + passed)
     }

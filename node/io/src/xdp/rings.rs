@@ -12,6 +12,7 @@ use std::time::Duration;
 use aya::maps::{ArrayOfMaps, Map, MapData, RingBuf};
 use aya_obj::generated::bpf_map_type::BPF_MAP_TYPE_RINGBUF;
 use holdfast_dataplane::ledger::CacheLine;
+use holdfast_dataplane::rate::SessionIds;
 use holdfast_dataplane::vrf::VrfId;
 
 use super::program::{FastPathError, load_error, mapped};
@@ -83,6 +84,25 @@ impl RingBufferMaps {
     }
 }
 
+/// A packet that has passed all checks of the XDP program, including the session's filters.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RingPacket<'a> {
+    pub(crate) vrf: VrfId,
+    pub(crate) session: SessionIds,
+    pub(crate) bytes: &'a [u8],
+}
+
+impl<'a> RingPacket<'a> {
+    /// Reads a `struct record`.
+    fn of(record: &'a [u8]) -> Self {
+        let (&[a, b, c, d, e, f, g, h], payload) =
+            record.split_first_chunk().expect("a record has its header");
+        let [length, vrf] = [[a, b], [c, d]].map(u16::from_ne_bytes);
+        let session = [[e, f], [g, h]].map(u16::from_be_bytes).into();
+        Self { vrf: VrfId(vrf), session, bytes: &payload[..length.into()] }
+    }
+}
+
 /// A packet thread's end of its ring.
 pub(crate) struct RingBufferReader {
     records: RingBuf<MapData>,
@@ -101,14 +121,12 @@ impl RingBufferReader {
     }
 
     /// Passes at most `limit` packets to `take`, and returns their number. `now` is the time since boot.
-    pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(VrfId, &[u8])) -> usize {
+    pub(crate) fn read(&mut self, now: Duration, limit: usize, mut take: impl FnMut(RingPacket)) -> usize {
         let mut count = 0;
         while count < limit
             && let Some(record) = self.records.next()
         {
-            let (&[a, b, c, d], payload) = record.split_first_chunk().expect("a record has its header");
-            let [length, vrf] = [[a, b], [c, d]].map(u16::from_ne_bytes);
-            take(VrfId(vrf), &payload[..length.into()]);
+            take(RingPacket::of(&record));
             count += 1;
         }
         let is_busy = count > 0 && now < self.last_packet + BUSY;

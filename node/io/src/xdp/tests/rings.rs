@@ -25,7 +25,10 @@ fn at_limit(mtu: u16) -> (XdpFixture, RingBufferReader) {
 
 fn read(ring: &mut RingBufferReader, now: Duration) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
-    ring.read(now, usize::MAX, |_, packet| packets.push(packet.to_vec()));
+    ring.read(now, usize::MAX, |packet| {
+        assert_eq!(packet.session, (4, 11));
+        packets.push(packet.bytes.to_vec());
+    });
     packets
 }
 

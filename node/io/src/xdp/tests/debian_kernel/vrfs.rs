@@ -161,7 +161,7 @@ fn check_ring(bed: &mut XdpFixture) {
     // The first round exhausts the rate limit, and gives the ring its reader.
     for _ in 0..2 {
         download(bed, Some(1023), SITE);
-        ring.read(Duration::ZERO, usize::MAX, |vrf, _| vrfs.push(vrf));
+        ring.read(Duration::ZERO, usize::MAX, |packet| vrfs.push(packet.vrf));
     }
     assert_eq!(vrfs, [VrfId(1023); 2]);
 }
