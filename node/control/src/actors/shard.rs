@@ -123,8 +123,8 @@ impl ShardActor {
         }
     }
 
-    fn run(&mut self, work: impl FnOnce(&mut ShardEngine)) {
-        self.progress.beat(clock::since_boot());
+    fn run(&mut self, now: Duration, work: impl FnOnce(&mut ShardEngine)) {
+        self.progress.beat(now);
         self.executor.run(
             || work(&mut self.engine),
             |_| unreachable!("only tunnels and sessions restart or schedule messages"),
@@ -137,7 +137,7 @@ impl Actor for ShardActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         every_turn(ctx, ShardEngine::TURN, |shard| {
-            shard.run(ShardEngine::handle_timeout);
+            shard.run(clock::since_boot(), ShardEngine::handle_timeout);
             shard.engine.next_turn_after(shard.last_input)
         });
         // The inbox is free once the shard's earlier actor, if any, is gone.
@@ -156,7 +156,7 @@ impl Actor for ShardActor {
 impl StreamHandler<InboxMessage> for ShardActor {
     fn handle(&mut self, arrival: InboxMessage, _: &mut Self::Context) {
         self.last_input = clock::since_boot();
-        self.run(|engine| match arrival {
+        self.run(self.last_input, |engine| match arrival {
             InboxMessage::Input(input) => engine.handle_input(input),
             InboxMessage::Packet(packet, waiting) => engine.handle_packet(packet, waiting),
         });
