@@ -11,6 +11,7 @@ use holdfast_dist::image;
 use holdfast_host::command::run;
 use holdfast_host::toolchain::workspace;
 use holdfast_host::{Error, Result, wait};
+use holdfast_lab::error::expect_that;
 use holdfast_lab::helm;
 use holdfast_lab::node_program::PREVIOUS_RELEASE;
 use serde_json::{Value, json};
@@ -104,6 +105,14 @@ impl HelmRelease {
             ))),
             _ => Ok(found),
         }
+    }
+
+    /// Fails at once on a Kubernetes cluster that is too small, where a pod would stay pending until the timeout.
+    pub fn expect_nodes(&self, needed: usize) -> Result<()> {
+        let found = self.labelled_nodes()?.len();
+        expect_that(found >= needed, || {
+            format!("this scenario needs {needed} nodes labelled {LABEL}, not {found}")
+        })
     }
 
     /// Deletes the namespaces of earlier runs, then creates this run's namespace and Secret.

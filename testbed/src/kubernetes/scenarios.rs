@@ -161,6 +161,7 @@ fn witness(fixture: &mut HelmChartFixture) -> Result<()> {
 }
 
 fn drain(fixture: &mut HelmChartFixture) -> Result<()> {
+    fixture.release.expect_nodes(4)?;
     for member in 1..=3 {
         fixture.measure(&format!("the node of member {member} is drained"), |fixture| {
             let release = &fixture.release;
@@ -174,6 +175,7 @@ fn drain(fixture: &mut HelmChartFixture) -> Result<()> {
 }
 
 fn grow(fixture: &mut HelmChartFixture) -> Result<()> {
+    fixture.release.expect_nodes(5)?;
     for members in [5, 3] {
         fixture.measure(&format!("{members} members"), |fixture| {
             fixture.release.upgrade(|values| values["replicas"] = members.into())?;
@@ -188,6 +190,7 @@ fn node(fixture: &mut HelmChartFixture) -> Result<()> {
         println!("  skipped: --destroy COMMAND is missing");
         return Ok(());
     };
+    fixture.release.expect_nodes(4)?;
     fixture.measure("a node is lost permanently", |fixture| {
         let node = fixture.release.node_of(2)?;
         run(&mut isp_network::command(&destroy, &node))?;
