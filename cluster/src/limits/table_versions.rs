@@ -29,6 +29,9 @@
 /// a field (`replica::next_release`). Such a build only serves to test upgrades, and is never released.
 pub const COMMAND_VERSION: u32 = if cfg!(holdfast_next) { 18 } else { 17 };
 
+/// The version of a table that has never been raised.
+pub const FIRST_VERSION: u32 = 1;
+
 /// The newest table version of the previous release, to which an upgrade can be rolled back.
 pub const ROLLBACK_VERSION: u32 = 16;
 

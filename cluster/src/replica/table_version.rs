@@ -5,9 +5,7 @@
 
 use super::Replica;
 use crate::commands::Raise;
-
-/// The version of a table that has never been raised.
-const FIRST_VERSION: u32 = 1;
+use crate::limits::FIRST_VERSION;
 
 /// How far a leader raises the table version automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

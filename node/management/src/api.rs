@@ -45,7 +45,7 @@ pub use configuration::{
     VerifiedItem, VerifyResult,
 };
 pub use customer_line::{BondState, CustomerLine, LineRole};
-pub use finalization::{Finalized, NEW_TABLE_VERSION, PendingFinalization};
+pub use finalization::{Finalized, PendingFinalization};
 pub use line_quality::{
     EchoQuirk, FaultParty, LacInfo, LineQuality, LineSymptom, LineVerdict, Measurement, QualityQueryTarget,
     SeriesReport, Trouble, WorstLine,

@@ -1,11 +1,9 @@
 //! Reports about the finalization of an upgrade: the last step, which enables new storage formats and rules
 //! out a rollback.
 
+use holdfast_cluster::limits::FIRST_VERSION;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-/// The version of a session table that has never been raised.
-pub const NEW_TABLE_VERSION: u32 = 1;
 
 /// An upgrade that is not finalized yet, and can still be rolled back.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -28,7 +26,7 @@ pub struct PendingFinalization {
 impl PendingFinalization {
     /// Whether this is no upgrade, but a cluster whose table keeps its first version until every member has started.
     pub fn is_new_cluster(&self) -> bool {
-        self.table_version == NEW_TABLE_VERSION
+        self.table_version == FIRST_VERSION
     }
 }
 

@@ -1,8 +1,8 @@
 //! The events of a node's start and stop. No I/O.
 
-use holdfast_cluster::limits::COMMAND_VERSION;
+use holdfast_cluster::limits::{COMMAND_VERSION, FIRST_VERSION};
 use holdfast_management::api::EventKind::{Restart, Upgrade};
-use holdfast_management::api::{NEW_TABLE_VERSION, TimelineEvent};
+use holdfast_management::api::TimelineEvent;
 use serde::{Deserialize, Serialize};
 
 /// Why a node stops.
@@ -59,7 +59,7 @@ impl ProcessRecord {
                 format!("the node changed from Holdfast {} to {release}", old.release),
             )),
             // A release without a timeline has written the table.
-            None if (NEW_TABLE_VERSION + 1..COMMAND_VERSION).contains(&table_version) => Some(Upgrade.event(
+            None if (FIRST_VERSION + 1..COMMAND_VERSION).contains(&table_version) => Some(Upgrade.event(
                 "not_finalized",
                 format!("the node runs Holdfast {release}, and the upgrade is not finalized yet"),
             )),
