@@ -47,7 +47,7 @@ impl Liveness {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         self.next_round = now + Duration::from_millis(PROBE_INTERVAL_MS);
-        self.rounds.retain(|(_, sent)| *sent + Timers::TIMEOUT_MAX > now);
+        while self.rounds.pop_front_if(|(_, sent)| *sent + Timers::TIMEOUT_MAX <= now).is_some() {}
         self.rounds.push_back((sequence, now));
         let probe = Body::Probe(Probe { sequence, boot: self.boot, standing: Some(self.own_status(now)) });
         for node in self.peers.keys() {

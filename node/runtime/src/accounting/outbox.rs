@@ -96,12 +96,11 @@ impl OutboxDelivery {
     /// Drops the records of lost groups, and rewinds the cursor for gained groups. Returns whether the
     /// groups have changed.
     pub fn sync_owned_groups(&mut self, published: &PublishedTableState) -> bool {
-        let groups =
-            Vec::from_iter(Group::all().filter_map(|group| Some((group, published.own_epoch(group)?))));
-        if groups == self.groups {
+        let groups = || Group::all().filter_map(|group| Some((group, published.own_epoch(group)?)));
+        if groups().eq(self.groups.iter().copied()) {
             return false;
         }
-        (self.groups, self.cursor) = (groups, 0);
+        (self.groups, self.cursor) = (groups().collect(), 0);
         self.sender.retain(|tunnel| published.owns(tunnel));
         self.closing.forget(|sequence| !self.sender.wants_traffic(sequence));
         true

@@ -8,7 +8,7 @@ use holdfast_cluster::commands::Assign;
 use holdfast_cluster::liveness::{self, Health, Liveness, ProbeError, Reassign, Service};
 use holdfast_cluster::table::Ownership;
 use holdfast_cluster::ways::Ways;
-use holdfast_cluster::{NodeId, Replica, Timers, replica};
+use holdfast_cluster::{NodeId, Replica, Table, Timers, replica};
 use holdfast_protocol::Group;
 
 use super::LocalStatus;
@@ -165,13 +165,7 @@ impl DetectorCore {
         if !leadership.is_self {
             return Decisions { members, ..Decisions::default() };
         }
-        // A process can die after it has registered, and before it has claimed its predecessor's groups. The table
-        // then accepts only a failover that names the new incarnation.
-        let registered = |it: Ownership| Ownership {
-            incarnation: replica.table().incarnation(it.owner).unwrap_or(it.incarnation),
-            ..it
-        };
-        let groups = Vec::from_iter(Group::all().map(|group| registered(replica.table().ownership(group))));
+        let groups = owners(replica.table());
         let assign = |reassign| {
             let cause = FailoverCause::of(&reassign, &members, &inputs.unfit);
             (rules::assign_command(reassign, leadership.term), cause)
@@ -215,6 +209,20 @@ impl DetectorCore {
             health,
         }
     }
+}
+
+/// One group of each process that owns any.
+fn owners(table: &Table) -> Vec<Ownership> {
+    let mut owners = Vec::<Ownership>::new();
+    for group in Group::all().map(|group| table.ownership(group)) {
+        if !owners.iter().any(|it| it.owner == group.owner && it.incarnation == group.incarnation) {
+            owners.push(group);
+        }
+    }
+    // A process can die after it has registered, and before it has claimed its predecessor's groups. The table
+    // then accepts only a failover that names the new incarnation.
+    owners.iter_mut().for_each(|it| it.incarnation = table.incarnation(it.owner).unwrap_or(it.incarnation));
+    owners
 }
 
 /// The voters, with the best successor of this leader first.
