@@ -11,6 +11,11 @@ mod wording;
 use std::process::ExitCode;
 
 use clap::Parser;
+use holdfast_io::process::allocator::Allocator;
+
+/// The daemon's allocator, because the simulation runs the daemon's code.
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
     match cli::Cli::parse().run() {
