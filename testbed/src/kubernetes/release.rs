@@ -81,6 +81,7 @@ impl HelmRelease {
             storage_class: access.storage_class.clone(),
             nodes: BTreeMap::new(),
         };
+        release.expect_nodes(3)?;
         release.nodes = release.labelled_nodes()?;
         release.create_namespace()?;
         Ok(release)
@@ -95,23 +96,14 @@ impl HelmRelease {
             let name = node["metadata"]["name"].as_str()?.to_owned();
             Some((name, own["address"].as_str()?.parse().ok()?))
         };
-        let found: BTreeMap<_, _> =
-            nodes["items"].as_array().into_iter().flatten().filter_map(address).collect();
-        match found.len() {
-            0..3 => Err(Error::unmet(format!(
-                "{} nodes of the context {} are labelled {LABEL}; three are needed at least",
-                found.len(),
-                self.context
-            ))),
-            _ => Ok(found),
-        }
+        Ok(nodes["items"].as_array().into_iter().flatten().filter_map(address).collect())
     }
 
     /// Fails at once on a Kubernetes cluster that is too small, where a pod would stay pending until the timeout.
     pub fn expect_nodes(&self, needed: usize) -> Result<()> {
         let found = self.labelled_nodes()?.len();
         expect_that(found >= needed, || {
-            format!("this scenario needs {needed} nodes labelled {LABEL}, not {found}")
+            format!("the context {} needs {needed} nodes labelled {LABEL}, but has {found}", self.context)
         })
     }
 
