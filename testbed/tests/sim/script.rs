@@ -35,7 +35,18 @@ pub struct Script {
 impl Script {
     /// Runs until the subscribers are online.
     pub fn start(setup: SimulationParams) -> Outcome<Self> {
-        let mut script = Self { world: World::new(setup), exempt: None, invariants: Invariants::default() };
+        Self::start_in(World::new(setup))
+    }
+
+    /// Configures all users, but only the first of each LAC dials.
+    pub fn start_with_one_line(setup: SimulationParams) -> Outcome<Self> {
+        let mut world = World::new(setup);
+        world.setup.subscribers = 1;
+        Self::start_in(world)
+    }
+
+    fn start_in(world: World) -> Outcome<Self> {
+        let mut script = Self { world, exempt: None, invariants: Invariants::default() };
         script.wait(7_000).map(|()| script)
     }
 

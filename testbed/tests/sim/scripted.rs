@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_cluster::Timers;
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
 use holdfast_lab::caller::data_message;
+use holdfast_lab::vendor_profiles::VendorProfile;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_testbed::invariants::{AUDIT_DURATION, service};
 use holdfast_testbed::sim::*;
@@ -323,6 +324,25 @@ fn a_new_member_offers_no_address_that_its_snapshot_holds_down() -> Outcome {
     script.world.add_lac();
     script.wait(2_000)?;
     assert_eq!(script.world.metrics.get(Counter::AddressRefused), 0);
+    Ok(())
+}
+
+/// Distant nodes allocate from the same slice, as they do when a mass redial has nearly emptied the pool.
+#[test]
+fn a_run_of_address_conflicts_does_not_block_a_tunnel() -> Outcome {
+    let setup = SimulationParams {
+        shared_block: true,
+        lacs: 8,
+        subscribers: 11,
+        vendor: Some(VendorProfile::CISCO),
+        ..plain(None)
+    };
+    let inside = NetworkConditions { least: ms(30), most: ms(31), ..setup.inside };
+    let mut script = Script::start_with_one_line(SimulationParams { inside, ..setup })?;
+    (0..8).for_each(|lac| script.world.add_subscribers(lac, 10, Duration::ZERO));
+    script.wait(10_000)?;
+    let conflicts = script.world.metrics.get(Counter::AddressRefused);
+    assert!(conflicts >= 20, "{conflicts}");
     Ok(())
 }
 

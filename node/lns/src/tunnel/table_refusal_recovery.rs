@@ -1,5 +1,5 @@
 //! Recovers a tunnel when the session table refuses a change because of one session. Only that session is
-//! affected.
+//! affected, and any other whose address has gone to another tunnel meanwhile.
 //!
 //! A resubmitted copy of the refused change may still be in flight, and could be accepted. The tunnel
 //! therefore requests a new generation (`Life`), the fencing token that each change carries. That invalidates
@@ -14,16 +14,18 @@
 //! The tunnel and its other sessions keep their state, and nothing is sent that is not backed by a committed
 //! row.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::commands::{ExtensionChange, SessionChange, session_change};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelRow};
+use holdfast_cluster::table::AddressRefusal;
 use holdfast_cluster::{Life, Refusal};
-use holdfast_protocol::SessionId;
 use holdfast_protocol::avp::ResultCode;
 use holdfast_protocol::iana::{call_result, error_code};
 use holdfast_protocol::message::Cdn;
+use holdfast_protocol::{SessionId, SessionIds};
 
 use super::{Command, RefusedSessionChange, Tunnel, extensions};
 use crate::{Now, terminate_cause};
@@ -59,6 +61,18 @@ impl Tunnel {
     /// Resumes under the new generation `generation`, given the table's current rows. No other actor may have
     /// changed the tunnel since this instance started.
     pub fn take_life(&mut self, now: Now, generation: Life, row: &TunnelRow, sessions: &[Arc<SessionRow>]) {
+        self.take_generation(now, generation, row, sessions, |_| None);
+    }
+
+    /// Like [`Self::take_life`]. `rival` finds the session of another tunnel that has won an address of a pending row.
+    pub fn take_generation(
+        &mut self,
+        now: Now,
+        generation: Life,
+        row: &TunnelRow,
+        sessions: &[Arc<SessionRow>],
+        rival: impl Fn(&SessionRow) -> Option<SessionIds>,
+    ) {
         self.generation = generation;
         self.release(now, row.revision);
         // A resubmitted copy of the refused change may have been accepted after all.
@@ -66,14 +80,44 @@ impl Tunnel {
         if let Some(refusal) = refused.map(|change| change.refusal)
             && let Some(session) = refusal.session()
         {
-            let row = sessions.iter().find(|row| row.id() == Some(session));
-            self.roll_back_session(now, session, refusal, row);
+            let mut refusals = self.lost_addresses(rival);
+            refusals.insert(session, refusal);
+            for (session, refusal) in refusals {
+                let row = sessions.iter().find(|row| row.id() == Some(session));
+                self.roll_back_session(now, session, refusal, row);
+            }
         }
         for in_flight in self.proposals.renew(now.monotonic) {
             Arc::make_mut(&mut in_flight.change).life = generation.get();
             self.commands.push_back(extensions::resubmit(in_flight));
         }
         self.process_pending(now);
+    }
+
+    /// The refusals that further pending rows would get. Two nodes that allocate from the last free part of a pool pick
+    /// the same run of addresses. The table reports one of them in two commits, and meanwhile the LAC gets no answer.
+    fn lost_addresses(
+        &self,
+        rival: impl Fn(&SessionRow) -> Option<SessionIds>,
+    ) -> BTreeMap<SessionId, Refusal> {
+        let pending = self.proposals.changes().flat_map(|change| &change.sessions).chain(&self.changes);
+        let (mut lost, mut replacing) = (BTreeMap::new(), BTreeSet::new());
+        for change in pending {
+            let (Some(id), Some(session_change::Change::Put(put))) = (change.id(), &change.change) else {
+                continue;
+            };
+            if put.replaces.is_some() {
+                replacing.insert(id);
+            } else if let Some((tunnel, session)) = put.row.as_ref().and_then(&rival) {
+                lost.insert(
+                    id,
+                    Refusal::Address { session: id, why: AddressRefusal::Taken { tunnel, session } },
+                );
+            }
+        }
+        // A login that replaces a session takes over its addresses.
+        lost.retain(|id, _| !replacing.contains(id));
+        lost
     }
 
     /// Discards a refused session's pending changes, then restarts the session or clears its call. `row` is

@@ -5,13 +5,15 @@
 use std::net::IpAddr;
 
 use holdfast_aaa::FixedAddressClaim;
+use holdfast_aaa::prefixes::prefixes_of_row;
 use holdfast_cluster::limits::{LINES_PER_ADDRESS_MAX, MULTI_LINE_FROM};
-use holdfast_cluster::records::{MultiLine, Why};
+use holdfast_cluster::records::{MultiLine, SessionRow, Why};
 use holdfast_dataplane::bond::BondMode;
 use holdfast_lns::rows::grant_row;
 use holdfast_lns::session::LoginDenial;
 use holdfast_lns::subscriber_profile::{AddressAssignment, PrefixAssignment, SubscriberProfile};
-use holdfast_protocol::SessionIds;
+use holdfast_protocol::{SessionIds, TunnelId};
+use holdfast_runtime::table::forwarding::address;
 use holdfast_telemetry::metrics::{Counter, Limit};
 use ipnet::IpNet;
 
@@ -65,6 +67,18 @@ pub fn joins(shared: &ControlPlaneState, ids: SessionIds, net: IpNet, holder: Op
     };
     let both = lines.granted(ids).zip(lines.multi_line(holder));
     both.is_some_and(|(own, other)| own.may_share(other, &grant_row::prefix(net)))
+}
+
+/// The session of another tunnel that has the address or a prefix of this uncommitted row, and shares with no line.
+pub fn rival(shared: &ControlPlaneState, tunnel: TunnelId, row: &SessionRow) -> Option<SessionIds> {
+    let directory = &shared.directory;
+    let vrf = directory.vrfs().granted((tunnel, row.id()?));
+    let of_address = address(row).into_iter().flat_map(|address| directory.holders_in(vrf, address));
+    let of_prefixes =
+        prefixes_of_row(row).map(|prefix| shared.subscribers.lock_prefixes().of(vrf).user_of(prefix?));
+    of_address
+        .chain(of_prefixes.into_iter().flatten())
+        .find(|holder| holder.0 != tunnel && directory.customer_lines().multi_line(*holder).is_none())
 }
 
 /// Adapts a claim for `net`, which may be in hold-down for `last_user`. If that was another line of the same customer,

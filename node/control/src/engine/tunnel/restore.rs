@@ -20,6 +20,7 @@ use holdfast_telemetry::metrics::Counter;
 
 use super::{TunnelEngine, stop_sessions};
 use crate::engine::called_number_match::CalledNumberPolicy;
+use crate::engine::login::shared_addresses;
 use crate::engine::panic_recovery::catch_panic;
 use crate::engine::pseudowires::ConfiguredPseudowirePolicy;
 use crate::engine::shard::reclaim_tunnel;
@@ -66,8 +67,11 @@ impl TunnelEngine {
         // An unchanged epoch means that the tunnel has had no other owner meanwhile, so a core that still
         // runs can continue.
         let is_current = |core: &Tunnel| core.life().epoch() == image.life.epoch();
+        let (shared, id) = (self.shard.shared.clone(), self.id);
+        let rival = |row: &SessionRow| shared_addresses::rival(&shared, id, row);
         match self.core.as_deref().is_some_and(is_current) {
-            true => self.run(|core, now| core.take_life(now, image.life, &image.row, &image.sessions)),
+            true => self
+                .run(|core, now| core.take_generation(now, image.life, &image.row, &image.sessions, rival)),
             false => self.restore(image),
         }
     }
