@@ -98,7 +98,6 @@ pub struct ShardActor {
     inbox: Arc<Mutex<Inbox>>,
     /// Reports this thread's progress to the health monitor.
     progress: Arc<ProgressReporter>,
-    last_input: Duration,
     /// Dropped with the actor, which signals its end to the server.
     _alive: oneshot::Sender<()>,
 }
@@ -113,18 +112,10 @@ impl ShardActor {
         progress: Arc<ProgressReporter>,
     ) -> Self {
         let executor = OutputExecutor::new(node, index);
-        Self {
-            engine: ShardEngine::new(executor.context.clone()),
-            executor,
-            inbox,
-            progress,
-            last_input: clock::since_boot(),
-            _alive: alive,
-        }
+        Self { engine: ShardEngine::new(executor.context.clone()), executor, inbox, progress, _alive: alive }
     }
 
-    fn run(&mut self, now: Duration, work: impl FnOnce(&mut ShardEngine)) {
-        self.progress.beat(now);
+    fn run(&mut self, work: impl FnOnce(&mut ShardEngine)) {
         self.executor.run(
             || work(&mut self.engine),
             |_| unreachable!("only tunnels and sessions restart or schedule messages"),
@@ -137,8 +128,9 @@ impl Actor for ShardActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         every_turn(ctx, ShardEngine::TURN, |shard| {
-            shard.run(clock::since_boot(), ShardEngine::handle_timeout);
-            shard.engine.next_turn_after(shard.last_input)
+            shard.progress.beat(clock::since_boot());
+            shard.run(ShardEngine::handle_timeout);
+            shard.engine.plan_next_turn()
         });
         // The inbox is free once the shard's earlier actor, if any, is gone.
         let inbox = self.inbox.clone().lock_owned();
@@ -155,11 +147,11 @@ impl Actor for ShardActor {
 
 impl StreamHandler<InboxMessage> for ShardActor {
     fn handle(&mut self, arrival: InboxMessage, _: &mut Self::Context) {
-        self.last_input = clock::since_boot();
-        self.run(self.last_input, |engine| match arrival {
+        self.run(|engine| match arrival {
             InboxMessage::Input(input) => engine.handle_input(input),
             InboxMessage::Packet(packet, waiting) => engine.handle_packet(packet, waiting),
         });
+        self.progress.beat(self.engine.last_input());
     }
 
     /// A queue of the inbox is closed, so the node is ending.

@@ -39,6 +39,7 @@ pub struct ShardEngine {
     config: std::sync::Arc<holdfast_config::Config>,
     /// No input has arrived for a second.
     is_quiet: bool,
+    last_input: Duration,
 }
 
 impl ShardEngine {
@@ -52,6 +53,7 @@ impl ShardEngine {
     pub fn new(context: Rc<ShardContext>) -> Self {
         Self {
             config: context.shared.config.load_full(),
+            last_input: context.shared.clock.since_boot(),
             context,
             stale: StalePacketFilter::default(),
             of_tunnels: 0,
@@ -75,6 +77,7 @@ impl ShardEngine {
         self.note_backlog(&packet, waiting);
         let shared = &self.context.shared;
         let now = shared.clock.since_boot();
+        self.last_input = now;
         self.context.starts.borrow_mut().window.note_packet(now, waiting);
         match self.stale.is_stale(now, &packet, waiting) {
             true => shared.metrics.count(Counter::SetupStale),
@@ -93,9 +96,14 @@ impl ShardEngine {
         }
     }
 
-    /// Like [`Self::next_turn`], for a caller that knows when the last input has arrived.
-    pub(crate) fn next_turn_after(&mut self, last_input: Duration) -> Duration {
-        self.is_quiet = self.context.shared.clock.since_boot() > last_input + Duration::from_secs(1);
+    /// When the last packet or input has arrived.
+    pub(crate) fn last_input(&self) -> Duration {
+        self.last_input
+    }
+
+    /// Like [`Self::next_turn`], but also lengthens the turns of a first shard that gets no inputs.
+    pub(crate) fn plan_next_turn(&mut self) -> Duration {
+        self.is_quiet = self.context.shared.clock.since_boot() > self.last_input + Duration::from_secs(1);
         self.next_turn()
     }
 
@@ -134,7 +142,8 @@ impl ShardEngine {
 
     /// Handles an input from the table, from another shard or from an operator.
     pub fn handle_input(&mut self, input: ShardInput) {
-        self.stale.note_running(self.context.shared.clock.since_boot());
+        self.last_input = self.context.shared.clock.since_boot();
+        self.stale.note_running(self.last_input);
         match input {
             ShardInput::ChangeVerdict { tunnel, life, revision, refusal } => {
                 let verdict = TunnelInput::Verdict { life, revision, refusal };

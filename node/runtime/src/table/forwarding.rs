@@ -109,6 +109,8 @@ pub struct ForwardingUpdater {
     trunk_owners: TrunkOwnership,
     /// See [`Self::take_undecodable`].
     undecodable: u64,
+    /// The last valid list of a tunnel, and of a session. Most rows have the same, which need not be decoded again.
+    valid_lists: [Extensions; 2],
 }
 
 impl ForwardingUpdater {
@@ -135,6 +137,7 @@ impl ForwardingUpdater {
             combinations,
             dns_servers: DnsServerLists::default(),
             undecodable: 0,
+            valid_lists: Default::default(),
             applied: 0,
             now: Duration::ZERO,
             established: Vec::new(),
@@ -323,6 +326,10 @@ impl ForwardingUpdater {
 
     fn put_tunnel(&mut self, tunnel: TunnelId, row: &TunnelRow) {
         let before = self.directory.put_tunnel(tunnel, row, &self.config.load());
+        // Nearly all changes concern only the messages and sessions of an established tunnel.
+        if before == Some(TunnelState::Established) && before == Some(row.state()) && !row.is_v3() {
+            return;
+        }
         let Some(facts) = self.directory.tunnel(tunnel) else {
             return;
         };

@@ -62,7 +62,12 @@ impl ForwardingUpdater {
         fields: Result<(), Undecodable>,
         list: &Extensions,
     ) -> bool {
-        let what = fields.and_then(|()| list.check()).err();
+        let valid = &mut self.valid_lists[usize::from(row.1.is_some())];
+        let entries = match list.is_empty() || list == valid {
+            true => Ok(()),
+            false => list.check().inspect(|()| valid.clone_from(list)),
+        };
+        let what = fields.and(entries).err();
         let has_changed = self.directory.undecodable().set(row, what);
         if let Some(what) = what.filter(|_| has_changed) {
             self.undecodable += 1;

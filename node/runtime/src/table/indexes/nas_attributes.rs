@@ -12,6 +12,7 @@ use holdfast_cluster::Table;
 use holdfast_cluster::extensions::Extensions;
 use holdfast_cluster::records::NasAttributes;
 use holdfast_config::Config;
+use holdfast_dataplane::routes::BuildTrustedKeyHasher;
 use holdfast_protocol::SessionIds;
 use parking_lot::Mutex;
 
@@ -23,7 +24,7 @@ pub type SourceLookup = fn(IpAddr) -> Option<IpAddr>;
 /// Lets other threads build a session's RADIUS requests without a table query.
 #[derive(Debug, Default)]
 pub struct NasIndex {
-    rows: DashMap<RowId, Arc<NasAttributes>>,
+    rows: DashMap<RowId, Arc<NasAttributes>, BuildTrustedKeyHasher>,
     /// The different values in `rows`: one for each configuration that still has a tunnel or a session.
     distinct: Mutex<Vec<Weak<NasAttributes>>>,
     /// The extension lists of accounting records, by sequence number.

@@ -73,15 +73,15 @@ impl TunnelSessionIndex {
         let (peer, initiator) = (rows::peer(row)?, row.initiator());
         let peer_tunnel = row.peer_tunnel_id;
         let local = row.local.as_ref().and_then(|address| address.to_std());
-        let known = self.tunnels.get(&tunnel).map(|facts| facts.clone());
-        let before = known.as_ref().map(|facts| facts.state);
         let key = (peer, peer_tunnel);
         // Most changes concern only sequence numbers and messages, and need no new entry.
-        if known.as_ref().is_some_and(|facts| facts.matches(key, local, row.state())) {
+        if self.read_tunnel(tunnel, |facts| facts.matches(key, local, row.state())) == Some(true) {
             self.update_sequence_numbers(tunnel, row);
             self.update_peer_key(key, tunnel, row);
-            return before;
+            return Some(row.state());
         }
+        let known = self.tunnel(tunnel);
+        let before = known.as_ref().map(|facts| facts.state);
         let lac = || config.lac_of_tunnel(&row.profile, &row.host_name, peer.ip());
         let profile: Arc<str> = match &known {
             Some(facts) => facts.profile.clone(),
