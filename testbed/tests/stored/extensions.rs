@@ -4,12 +4,13 @@
 use holdfast_cluster::commands::{
     ChangeTunnel, CreateTunnel, ExtendedBatch, ExtendedCommand, ExtensionChange, Raise, Take,
 };
-use holdfast_cluster::extensions::Undecodable;
+use holdfast_cluster::extensions::{Extension, Undecodable};
 use holdfast_cluster::log::{DiskLog, LogStore};
-use holdfast_cluster::records::{AuditDue, TunnelRow};
+use holdfast_cluster::records::{AuditDue, GapCopies, TunnelRow, UnansweredCalls, Unverified, Why};
 use holdfast_cluster::replica::Survivor;
 use holdfast_cluster::table::Restore;
 use holdfast_cluster::{Epoch, Life, NodeId};
+use holdfast_lns::reason;
 use holdfast_protocol::SessionId;
 use prost::Message;
 use raft::eraftpb::{ConfState, Entry, HardState};
@@ -38,6 +39,23 @@ fn extension_encoding_of_table_version_12_is_unchanged() {
         tunnel.session_extensions(session).expect("a session").check(),
         Err(Undecodable::Mandatory(99))
     );
+}
+
+/// `kinds-17.tgz` lacks these entries, which exist only during an outage or an overload.
+#[test]
+fn transient_extensions_of_table_version_17_are_unchanged() {
+    fn check<E: Extension + PartialEq + std::fmt::Debug>(
+        value: E,
+        tag: u32,
+        is_mandatory: bool,
+        stored: &[u8],
+    ) {
+        assert_eq!((E::TAG, E::MANDATORY, &*value.encode_to_vec()), (tag, is_mandatory, stored));
+        assert_eq!(E::decode(stored), Ok(value));
+    }
+    check(GapCopies::new(5, 6, 2, 300), 11, false, b"\x08\x05\x10\x06\x18\x02\x20\xac\x02");
+    check(UnansweredCalls::new(vec![309, 7, 9]), 12, false, b"\x0a\x04\x07\x02\xac\x02");
+    check(Unverified::new(&reason::of(Why::RadiusSilent, "isp")), 13, true, b"\x08\x0e\x12\x03isp");
 }
 
 #[test]
