@@ -623,7 +623,7 @@ pub const ALL: &[Scenario] = &[
     },
     Scenario {
         name: soak::NAME,
-        about: "an hour of random overlapping faults, including node replacement and lost quorum; see --duration",
+        about: "an hour of random overlapping faults, with lost quorum, mass redials and reloads; see --duration",
         needs: LabRequirement::Radius,
         play: soak::run,
     },

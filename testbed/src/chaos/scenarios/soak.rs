@@ -1,6 +1,8 @@
 //! Soak test: episodes of overlapping faults for an hour, while sessions come and go. The background checks
 //! of billing and logins are evaluated after each episode, and the test continues after a violation.
 
+mod mass_redial;
+mod reload;
 mod schedule;
 
 use std::collections::BTreeSet;
@@ -19,6 +21,7 @@ use holdfast_lab::load_generator::{Command, Event, HangUpMethod, Impairment, Ses
 use nix::sys::signal::Signal;
 use rand::RngExt;
 
+use self::mass_redial::RedialledCarrier;
 use self::schedule::{Fault, ScheduledFault};
 
 pub const NAME: &str = "soak";
@@ -29,6 +32,8 @@ const HELLO_INTERVAL_MS: u64 = 500;
 const CHURN_INTERVAL: Duration = Duration::from_secs(3);
 /// Pause between two episodes of faults.
 const EPISODE_PAUSE: Duration = Duration::from_secs(20);
+/// Every Nth episode begins with a mass redial. N shares no factor with the cycles of the faults, so it meets them all.
+const MASS_REDIAL_EVERY: usize = 5;
 const MESH_LOSS_PERCENT: f64 = 3.0;
 /// The time for a signal to take effect, after which the state of the lab shows the fault.
 const SIGNAL_DELAY: Duration = Duration::from_millis(100);
@@ -46,8 +51,16 @@ pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
     log(fixture, &format!("soak for {:?} with seed {seed}", fixture.duration))?;
     let end = Instant::now() + fixture.duration;
     churn(fixture, EPISODE_PAUSE)?;
-    for steps in schedule::episodes(seed, members).take_while(|_| Instant::now() < end) {
+    let mut carrier = RedialledCarrier::start(&fixture.bed, seed)?;
+    for (number, steps) in schedule::episodes(seed, members).take_while(|_| Instant::now() < end).enumerate()
+    {
         fixture.simulator.request(&Command::Mark)?;
+        report_error(fixture, reload::rename_lac(&fixture.bed, &format!("carrier-{number}")))?;
+        let has_redial = number % MASS_REDIAL_EVERY == 1;
+        if has_redial {
+            log(fixture, &format!("{} more lines dial at once", mass_redial::LINES))?;
+            carrier.dial_all()?;
+        }
         let outcome = episode(fixture, &steps);
         if report_error(fixture, outcome)? {
             // Continue even if not all routes are back, but stop if the cluster stays incomplete.
@@ -55,6 +68,9 @@ pub fn run(fixture: &mut ChaosFixture) -> Result<()> {
         }
         fixture.end_excuse()?;
         fixture.expect_new_calls()?;
+        if has_redial {
+            report_error(fixture, carrier.finish())?;
+        }
         churn(fixture, EPISODE_PAUSE)?;
         let outcome = review(fixture);
         report_error(fixture, outcome)?;
