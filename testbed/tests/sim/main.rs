@@ -5,3 +5,8 @@ mod planted;
 mod runs;
 mod script;
 mod scripted;
+
+use holdfast_io::process::allocator::Allocator;
+
+#[global_allocator]
+static ALLOCATOR: Allocator = Allocator;
