@@ -109,7 +109,7 @@ pub(crate) async fn clear(backend: &NodeBackend, network: Ipv4Net) -> Result<(),
         return Err(error(ErrorCode::BadRequest, why));
     }
     let is_confirmed = match can_store(shared) {
-        true => commit(shared, ExtendedCommand::change_shared_networks([], [key(network)])).await,
+        true => remove_from_table(shared, network).await,
         false => clear_on_peers(backend, network).await,
     };
     if !is_confirmed {
@@ -128,6 +128,13 @@ pub(crate) fn clear_here(backend: &NodeBackend, network: Ipv4Net) {
     let until = clock::since_boot() + COPY_PAUSE;
     backend.process.netmasks.paused_until_s.store(until.as_secs(), Relaxed);
     backend.shared.directory.netmasks().clear(network);
+}
+
+/// The other members forget a network when it leaves the table, so one that was detected just now must enter it first.
+async fn remove_from_table(shared: &NodeHandles, network: Ipv4Net) -> bool {
+    let is_new = shared.directory.netmasks().unstored().contains(&key(network));
+    (!is_new || commit(shared, ExtendedCommand::change_shared_networks([key(network)], [])).await)
+        && commit(shared, ExtendedCommand::change_shared_networks([], [key(network)])).await
 }
 
 async fn clear_on_peers(backend: &NodeBackend, network: Ipv4Net) -> bool {
