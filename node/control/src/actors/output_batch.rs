@@ -12,8 +12,6 @@ use crate::engine::Output;
 const OUTPUTS_MAX: usize = 256;
 /// A busy thread passes the batch on after this long.
 const DELAY_MAX: Duration = Duration::from_millis(4);
-/// An input takes about a microsecond, so a reading of the clock after each would be a noticeable cost.
-const INPUTS_PER_CLOCK_READING: u32 = 16;
 
 /// The outputs that have not been passed on yet.
 #[derive(Debug, Default)]
@@ -24,7 +22,6 @@ pub(super) struct OutputBatch {
     /// Proposals are in the table's queue already, which keeps them ahead of later queries.
     pub(super) proposals: usize,
     begun: Option<Duration>,
-    inputs: u32,
 }
 
 impl OutputBatch {
@@ -42,15 +39,13 @@ impl OutputBatch {
     }
 
     /// Whether the batch must not wait for further outputs. Its age counts from the first call.
-    pub(super) fn is_due(&mut self, clock: impl FnOnce() -> Duration) -> bool {
-        let now = self.inputs.is_multiple_of(INPUTS_PER_CLOCK_READING).then(clock);
-        self.inputs += 1;
-        self.is_full() || now.is_some_and(|now| now >= *self.begun.get_or_insert(now) + DELAY_MAX)
+    pub(super) fn is_due(&mut self, now: Duration) -> bool {
+        self.is_full() || now >= *self.begun.get_or_insert(now) + DELAY_MAX
     }
 
     /// Empties the batch, and returns the outputs in the order of sending.
     pub(super) fn drain(&mut self) -> impl Iterator<Item = Output> {
-        (self.proposals, self.begun, self.inputs) = (0, None, 0);
+        (self.proposals, self.begun) = (0, None);
         self.order.clear();
         // This stable sort moves each of the large elements only once.
         self.outputs.sort_by_cached_key(|(group, _)| *group);
@@ -90,14 +85,13 @@ mod tests {
                 datagram: vec![0; bytes],
             });
         }
-        assert!((0..100).all(|_| !batch.is_due(|| now)));
-        assert!((0..INPUTS_PER_CLOCK_READING).any(|_| batch.is_due(|| now + DELAY_MAX)));
+        assert!(!batch.is_due(now) && batch.is_due(now + DELAY_MAX));
         let tunnels = batch.drain().filter_map(|output| message_info(&output)?.tunnel);
         assert!(tunnels.map(TunnelId::get).eq([1, 3, 2]));
         assert!(batch.is_empty());
         batch.proposals = OUTPUTS_MAX - 1;
-        assert!(!batch.is_empty() && !batch.is_due(|| now + DELAY_MAX));
+        assert!(!batch.is_empty() && !batch.is_due(now + DELAY_MAX));
         batch.proposals += 1;
-        assert!(batch.is_due(|| now + DELAY_MAX));
+        assert!(batch.is_due(now + DELAY_MAX));
     }
 }

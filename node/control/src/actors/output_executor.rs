@@ -59,7 +59,7 @@ impl OutputExecutor {
         if batch.is_empty() {
             return;
         }
-        if batch.is_due(clock::since_boot) {
+        if batch.is_due(clock::since_boot()) {
             self.flush(&mut batch);
         } else if !self.is_flush_scheduled.replace(true) {
             actix::spawn(self.clone().flush_when_idle());
