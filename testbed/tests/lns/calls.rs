@@ -3,6 +3,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use holdfast_ppp_client::Client;
 use holdfast_protocol::iana::error_code;
 use holdfast_protocol::message::{Cdn, Icrq, Message};
 use holdfast_protocol::{CallEnd, SessionId};
@@ -205,4 +206,34 @@ fn sequence_numbers_are_reserved_at_iccn_and_once_after_a_restart() {
     assert_eq!(reserved(&world), 8192);
     let client = &world.lacs[0].first().client;
     assert_eq!((client.ups, client.downs), (1, 0));
+}
+
+/// Otherwise a session limit would count the earlier call, and reject the login.
+#[test]
+fn a_redial_does_not_take_the_cdn_of_its_earlier_call_for_an_echo_reply() {
+    let mut world = World::new(1);
+    world.add_lac(0x1001, 1);
+    world.run_for(seconds(5));
+    world.at_lac(0, |lac, now| {
+        let earlier = lac.call(session(1));
+        earlier.over = true;
+        let (serial, client) =
+            (earlier.serial, Client::new(&String::from_utf8_lossy(&earlier.client.name), 7));
+        assert!(lac.line.place_call(now, session(2), serial, client));
+    });
+    world.run_for(seconds(1));
+    assert_eq!(world.lacs[0].call(session(2)).client.pap_requests, 1);
+
+    world.delivery = ProposalDelivery::Held;
+    world.at_lac(0, |lac, now| {
+        lac.call(session(1)).over = false;
+        assert!(lac.line.clear_call(now, session(1)));
+    });
+    world.run_for(seconds(1));
+    assert_eq!(world.authentications, 1);
+
+    // The login goes on to wait for the Stop, which this fixture never sends.
+    world.delivery = ProposalDelivery::Open;
+    world.run_until(seconds(15), |world| world.authentications == 2);
+    assert_eq!(world.metrics.get(Counter::RedialsSettled), 1);
 }

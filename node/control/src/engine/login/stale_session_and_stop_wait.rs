@@ -136,7 +136,8 @@ impl StaleSessionCheck {
                 match entry.filter(|entry| entry.row.acct_session_id == row.acct_session_id) {
                     None => self.shared.metrics.count(Counter::RedialsSettled),
                     Some(entry) => {
-                        let received_here = entry.shared.last_received().is_some_and(|at| at > self.began_at);
+                        let received_here = entry.shared.last_received().is_some_and(|at| at > self.began_at)
+                            && !published.signs.is_cleared(*earlier);
                         let may_repeat = self.until == self.began_at + PROBE_TIMEOUT;
                         if (has_time || may_repeat) && !received_here && !published.signs.has_come(*earlier) {
                             if !has_time {

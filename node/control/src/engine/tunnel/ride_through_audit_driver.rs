@@ -103,8 +103,9 @@ impl TunnelEngine {
     }
 
     /// Records the peer's CDN as activity. It shows that the call has lasted until now, even if its
-    /// subscriber sent nothing.
+    /// subscriber sent nothing. A redial that is probing the session must not take that for a reply.
     pub(super) fn note_cleared_by_peer(&self, session: SessionId) {
+        self.shard.shared.table.published().signs.note_cleared((self.id, session));
         if let Some(facts) = self.shard.shared.directory.session(self.id, session) {
             facts.shared.note_received(self.shard.now().monotonic.as_millis() as u64);
         }
