@@ -26,6 +26,8 @@ impl Capture {
     /// Captures the packets on an interface that match a pcap `filter`, into a file in `dir`.
     pub fn start(namespace: &Namespace, interface: &str, filter: &str, dir: &Path) -> Result<Self> {
         install_missing(&[("tshark", "tshark")])?;
+        // tshark remarks "Possible traceroute" on every packet of a socket that happens to get one of these ports.
+        namespace.sysctl("ipv4/ip_local_reserved_ports", "33434-33534")?;
         let [file, log] = ["pcapng", "log"].map(|kind| dir.join(format!("capture-{interface}.{kind}")));
         let create = |path| File::create(path).map_err(|source| Error::io(path, source));
         let mut dumpcap = namespace.command("dumpcap");

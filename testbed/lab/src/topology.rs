@@ -60,7 +60,7 @@ impl Namespace {
     }
 
     /// Writes a setting below `/proc/sys/net`.
-    pub fn sysctl(&self, name: &str, value: u8) -> Result<()> {
+    pub fn sysctl(&self, name: &str, value: impl ToString + Sync) -> Result<()> {
         let path = format!("/proc/sys/net/{name}");
         self.enter(|| std::fs::write(&path, value.to_string()))?.map_err(|source| Error::io(&path, source))
     }

@@ -216,7 +216,7 @@ fn measure(bed: &BenchTopology, calls: &VoiceFlows, case: &ShapingCase) -> Resul
     // Otherwise TCP would start with what it learned in the previous case.
     for namespace in [&bed.lac, &bed.core] {
         namespace.sysctl("ipv4/tcp_no_metrics_save", 1)?;
-        namespace.sysctl("ipv4/tcp_ecn", case.has_ecn.into())?;
+        namespace.sysctl("ipv4/tcp_ecn", u8::from(case.has_ecn))?;
     }
     // The transfer shares a core with the line and the calls, whose timing it must not disturb.
     let mut server = bed.core.command("nice");
