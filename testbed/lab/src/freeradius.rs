@@ -127,6 +127,9 @@ impl FreeRadius {
         let (tree, dir) = (unpacked()?, cleanup::temporary_dir("holdfast-freeradius-").map_err(io)?);
         let ports = unused_ports()?;
         stock::prepare(&tree, dir.path(), ports, users, lines)?;
+        // Any test on this host may have drawn the inner tunnel's fixed port.
+        let inner = format!("port = {}", unused_ports()?.0);
+        stock::edit(dir.path(), "sites-available/inner-tunnel", &[("port = 18120", &inner)])?;
         Self::run(&tree, None, dir, ports)
     }
 
