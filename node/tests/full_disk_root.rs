@@ -17,6 +17,8 @@ use nix::sys::signal::Signal;
 
 /// Enough for five log segments, the counter files, and some space to fill.
 const SIZE: &str = "size=112m";
+/// Their list takes 17 pages.
+const EARLIER_REVOCATIONS: usize = 1_000;
 
 fn mount(args: &[&str]) {
     let status = Command::new("mount").args(args).status().expect("mount runs");
@@ -129,15 +131,20 @@ fn failed_write_of_the_cluster_id_does_not_prevent_later_starts() {
 fn revocation_applies_on_a_full_disk_and_is_stored_when_repeated() {
     with_small_disk(|cluster, dir| {
         start_alone(cluster).stop(Signal::SIGTERM);
+        // A node deletes small obsolete files soon after its start. The list must not fit into their space.
+        let earlier = String::from_iter((0..EARLIER_REVOCATIONS).map(|it| format!("{it:064x} 9 1\n")));
+        fs::write(dir.join("revoked"), &earlier).expect("written");
         fill_free_space(dir);
         let _daemon = start_alone(cluster);
+        let stored = || fs::read_to_string(dir.join("revoked")).expect("stored");
         let revoke = || cluster.cluster(1, &["revoke", "pki/node-2.pem"]);
         let failed = revoke();
-        assert_eq!(cluster.status(1)["revoked"][0]["node"], 2, "{failed:?}");
+        assert_eq!(cluster.status(1)["revoked"][EARLIER_REVOCATIONS]["node"], 2, "{failed:?}");
         assert!(text(&failed.stderr).contains("the revocation applies, but"), "{failed:?}");
+        assert_eq!(stored(), earlier);
         fs::remove_file(dir.join("filler")).expect("removed");
         assert!(revoke().status.success());
-        assert_eq!(fs::read_to_string(dir.join("revoked")).expect("stored").lines().count(), 1);
+        assert_eq!(stored().lines().count(), EARLIER_REVOCATIONS + 1);
     });
 }
 
