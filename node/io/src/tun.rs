@@ -73,8 +73,8 @@ pub enum TunError {
     NoDevice,
     /// The process may not open /dev/net/tun.
     #[error(
-        "cannot open {CLONE_DEVICE}: {0}; check its permissions (usually mode 0666), or pass the device to \
-         the container"
+        "no TUN device: cannot open {CLONE_DEVICE}: {0}; check its permissions (usually mode 0666), or pass \
+         the device to the container"
     )]
     NoAccess(io::Error),
     /// The process may not create a TUN device.

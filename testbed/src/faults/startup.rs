@@ -1,5 +1,7 @@
 //! Fault scenarios for start-up errors. The node must report the cause and the remedy.
 
+use std::fs::File;
+use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::path::Path;
 
@@ -52,14 +54,19 @@ pub fn second_daemon(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Er
     Ok(ScenarioOutcome::Held(output.trim().replace('\n', " ")))
 }
 
-/// The process lacks the capability to create a TUN device.
+/// The process lacks the capability to create a TUN device, or on some hosts the permission to open the driver.
 pub fn tun_denied(setting: &ScenarioRunOptions) -> Result<ScenarioOutcome, Error> {
     let launcher: &[&str] = if nix::unistd::geteuid().is_root() {
         &["setpriv", "--bounding-set", "-net_admin", "--inh-caps", "-net_admin"]
     } else {
         &[]
     };
-    without_tun(setting, launcher, "CAP_NET_ADMIN")
+    let why = match File::options().read(true).write(true).open("/dev/net/tun") {
+        Ok(_) => "CAP_NET_ADMIN",
+        Err(error) if error.kind() == ErrorKind::NotFound => "/dev/net/tun is missing",
+        Err(_) => "check its permissions",
+    };
+    without_tun(setting, launcher, why)
 }
 
 /// `/dev/net/tun` does not exist.
