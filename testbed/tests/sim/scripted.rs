@@ -358,6 +358,20 @@ fn the_first_sccrq_of_a_restarted_lac_is_answered() -> Outcome {
     Ok(())
 }
 
+/// While the old tunnel is new, the first copy may be a late duplicate.
+#[test]
+fn the_second_sccrq_of_a_restarted_lac_is_answered_at_any_node() -> Outcome {
+    let vendor = Some(VendorProfile::CISCO);
+    let mut script = Script::start(SimulationParams { lacs: 16, subscribers: 1, vendor, ..plain(None) })?;
+    script.world.end_faults();
+    (0..16).for_each(|lac| script.world.inject_fault(Fault::LacRestart { lac }));
+    script.wait(900)?;
+    assert!(script.world.lacs().iter().any(|lac| lac.tunnel().is_none()));
+    script.fault(Fault::EcmpRehash, 1_000)?;
+    assert!(script.world.lacs().iter().all(|lac| lac.tunnel().is_some()));
+    Ok(())
+}
+
 #[test]
 fn long_pauses_of_one_node_do_not_slow_down_the_failovers_of_the_others() -> Outcome {
     let mut script = Script::start(plain(None))?;

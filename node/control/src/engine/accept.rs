@@ -48,7 +48,7 @@ const LOG_TARGET: &str = "holdfast::actors::accept";
 const DUPLICATE_AGE_MAX_MS: u64 = 15_000;
 
 /// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
-/// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
+/// node has no free ID in its tunnel groups (ranges of tunnel IDs), or takes it for a duplicate.
 pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
@@ -112,7 +112,7 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
     let find = |host_name: &[u8]| config.lac(host_name, from.ip()).map(|lac| profile(shared, lac, from));
     match sccrq_validation::parse_initial_message(datagram, local, find) {
         Ok(InitialMessage::Request(candidate)) => {
-            let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
+            let claimed = on_candidate(shard, &config, local, &candidate, request);
             if claimed {
                 reservation.keep();
             }
@@ -154,15 +154,13 @@ fn on_candidate(
     config: &Config,
     local: TunnelId,
     candidate: &ValidatedSccrq,
-    from: SocketAddr,
-    to: SocketAddr,
-    datagram: &[u8],
+    request: &PendingSccrq,
 ) -> bool {
-    let shared = &shard.shared;
+    let (shared, from, to) = (&shard.shared, request.from, request.to);
     let key = (from, candidate.peer_id());
     match shared.directory.repeated(&key, candidate.hash) {
         Some(RepeatedSccrq::Duplicate(tunnel)) if may_get_duplicates(shared, tunnel) => {
-            forward_to_tunnel(shard, tunnel, from, to, datagram);
+            on_duplicate(shard, tunnel, request);
             return false;
         }
         Some(RepeatedSccrq::Busy) => {
@@ -218,8 +216,20 @@ fn on_candidate(
     }
 }
 
-/// Whether a copy of this tunnel's SCCRQ can be a duplicate. Otherwise the LAC has restarted. Each member counts the
-/// duplicates on its own, so that count alone would cost the LAC one retransmission at every member that it reaches.
+/// Passes a copy of its SCCRQ to a tunnel. If the tunnel is established, its owner classifies the copy again: each
+/// member counts late duplicates on its own, so a restarted LAC would lose one copy at every member that it reaches.
+fn on_duplicate(shard: &ShardContext, tunnel: TunnelId, request: &PendingSccrq) {
+    let PendingSccrq { from, to, ref datagram, relayed } = *request;
+    // With IPsec transport mode, only this node could answer.
+    let may_relay = shard.shared.directory.tunnel(tunnel).is_some_and(|facts| {
+        !relayed && facts.state == TunnelState::Established && facts.ipsec != Some(Mode::Transport)
+    });
+    if !(may_relay && owner_relay::relay_sccrq_to_owner(shard, tunnel.group(), from, to, datagram)) {
+        forward_to_tunnel(shard, tunnel, from, to, datagram);
+    }
+}
+
+/// Whether a copy of this tunnel's SCCRQ can be a duplicate. Otherwise the LAC has restarted.
 fn may_get_duplicates(shared: &ControlPlaneState, tunnel: TunnelId) -> bool {
     shared.directory.tunnel(tunnel).is_none_or(|facts| {
         facts.state != TunnelState::Established
