@@ -2,6 +2,7 @@
 
 mod overload;
 mod planted;
+mod restarted_lacs;
 mod runs;
 mod script;
 mod scripted;

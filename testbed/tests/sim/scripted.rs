@@ -347,32 +347,6 @@ fn a_run_of_address_conflicts_does_not_block_a_tunnel() -> Outcome {
 }
 
 #[test]
-fn the_first_sccrq_of_a_restarted_lac_is_answered() -> Outcome {
-    let mut script = Script::start(SimulationParams { lacs: 8, subscribers: 2, ..plain(None) })?;
-    script.world.end_faults();
-    script.wait(20_000)?;
-    // About half of them use their tunnel ID again.
-    (0..8).for_each(|lac| script.world.inject_fault(Fault::LacRestart { lac }));
-    script.wait(900)?;
-    assert!(script.world.lacs().iter().all(|lac| lac.tunnel().is_some()));
-    Ok(())
-}
-
-/// While the old tunnel is new, the first copy may be a late duplicate.
-#[test]
-fn the_second_sccrq_of_a_restarted_lac_is_answered_at_any_node() -> Outcome {
-    let vendor = Some(VendorProfile::CISCO);
-    let mut script = Script::start(SimulationParams { lacs: 16, subscribers: 1, vendor, ..plain(None) })?;
-    script.world.end_faults();
-    (0..16).for_each(|lac| script.world.inject_fault(Fault::LacRestart { lac }));
-    script.wait(900)?;
-    assert!(script.world.lacs().iter().any(|lac| lac.tunnel().is_none()));
-    script.fault(Fault::EcmpRehash, 1_000)?;
-    assert!(script.world.lacs().iter().all(|lac| lac.tunnel().is_some()));
-    Ok(())
-}
-
-#[test]
 fn long_pauses_of_one_node_do_not_slow_down_the_failovers_of_the_others() -> Outcome {
     let mut script = Script::start(plain(None))?;
     for _ in 0..4 {

@@ -192,6 +192,10 @@ fn on_candidate(
     match sccrq_validation::first_row(shared.now(), settings, (local, fresh), candidate, from, to) {
         Ok(mut row) => {
             store_mode(&mut row, mode);
+            // The other members order two tunnels with one key by this time, but the table's clock moves in steps.
+            if let Some(earlier_ms) = shared.directory.key_holder_created_ms(&key) {
+                row.created_ms = row.created_ms.max(earlier_ms + 1);
+            }
             let claim = ExistingPeerTunnel::claimed(local, candidate.hash, row.created_ms);
             let claimed = shared.directory.claim(key, claim);
             if claimed {

@@ -132,8 +132,7 @@ impl ExistingPeerTunnel {
         if self.tunnel == row.tunnel {
             self.established = row.established;
         } else if self.supersedes.is_none_or(|earlier| earlier.tunnel != row.tunnel) {
-            // The replicated clock advances in steps, so creation times can be equal. The current holder then
-            // counts as the newer tunnel.
+            // Earlier releases have stored equal creation times. The current holder then counts as the newer tunnel.
             let (mut older, newer) =
                 if row.created_ms > self.created_ms { (*self, row) } else { (row, *self) };
             if older.give_way(newer) {

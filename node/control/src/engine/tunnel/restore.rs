@@ -187,7 +187,7 @@ impl TunnelEngine {
             return self.run(|core, now| core.abandon_undecodable(now, what));
         }
         if self.shard.shared.directory.is_superseded(self.id) {
-            // The command to abandon this tunnel was lost with the previous process.
+            // The command to abandon this tunnel was lost with the previous process, or its owner was down.
             self.run(|core, now| core.abandon(now));
         } else if self.give_up {
             self.shard.shared.metrics.count(Counter::PanicLoops);

@@ -1,6 +1,8 @@
 //! Finds tunnels by their peer key (the peer's address and tunnel ID), to detect retransmitted SCCRQs and
 //! superseded tunnels.
 
+use holdfast_cluster::Initiator;
+use holdfast_cluster::records::TunnelState;
 use holdfast_lns::admission::sccrq_duplicates::{ExistingPeerTunnel, PeerAddressAndTunnelId, RepeatedSccrq};
 use holdfast_protocol::TunnelId;
 
@@ -57,9 +59,20 @@ impl TunnelSessionIndex {
     /// Returns whether the LAC of `tunnel` has restarted and has a new tunnel with the same key. Unlike
     /// [`Self::superseded_by`], the answer does not depend on earlier calls.
     pub fn is_superseded(&self, tunnel: TunnelId) -> bool {
-        self.tunnel(tunnel).is_some_and(|facts| {
-            let known = self.peers.get(&(facts.peer, facts.peer_tunnel));
-            known.is_some_and(|known| known.has_replaced(tunnel))
+        let Some(facts) = self.tunnel(tunnel).filter(|facts| facts.initiator == Initiator::Peer) else {
+            return false;
+        };
+        let key = (facts.peer, facts.peer_tunnel);
+        let is_newer = self.key_holder_created_ms(&key) > Some(facts.created_ms);
+        self.peers.get(&key).is_some_and(|known| {
+            known.has_replaced(tunnel)
+                || (is_newer && known.is_established() && facts.state == TunnelState::Established)
         })
+    }
+
+    /// When the stored tunnel that holds a peer key was created.
+    pub fn key_holder_created_ms(&self, key: &PeerAddressAndTunnelId) -> Option<u64> {
+        let holder = self.peers.get(key)?.tunnel;
+        self.read_tunnel(holder, |facts| facts.created_ms)
     }
 }
