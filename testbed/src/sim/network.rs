@@ -108,11 +108,13 @@ impl Network {
         ends.flatten().max().copied().unwrap_or_default()
     }
 
-    /// Ends all partitions, loss, duplication and reordering.
-    pub fn heal(&mut self) {
-        self.blocked.clear();
+    /// Ends all partitions, loss, duplication and reordering. A partition that is about to end runs its course,
+    /// because the data that its streams hold back is already scheduled for that time.
+    pub fn heal(&mut self, now: Duration) {
+        for cuts in [&mut self.blocked, &mut self.without_streams] {
+            cuts.retain(|_, until| (now..now + STREAM_TIMEOUT).contains(until));
+        }
         self.without_datagrams.clear();
-        self.without_streams.clear();
         for conditions in [&mut self.inside, &mut self.outside] {
             (conditions.loss, conditions.duplication, conditions.reordering) = (0, 0, 0);
         }

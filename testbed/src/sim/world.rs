@@ -330,7 +330,7 @@ impl World {
     /// Ends the fault phase: restarts or resumes all nodes, repairs the network, and stops random hang-ups.
     pub fn end_faults(&mut self) {
         self.faults_active = false;
-        self.network.heal();
+        self.network.heal(self.now);
         self.links.heal(self.now);
         let ids: Vec<u64> = self.machines.keys().copied().collect();
         for id in ids {
