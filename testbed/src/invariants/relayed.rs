@@ -1,4 +1,4 @@
-//! Invariant: a datagram is relayed between nodes at most once.
+//! Invariant: a datagram is relayed between nodes at most once for each owner of its tunnel.
 
 use super::Invariant;
 use crate::sim::{ObservedEvent, World};

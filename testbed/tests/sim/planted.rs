@@ -60,7 +60,6 @@ mod long {
         an_ignored_access_reject: RejectIgnored, 1, "radius-authorization";
         overlapping_ipv6_prefix_assignments: PrefixConflictUnchecked, 1, "call-setup";
         missing_hello_keepalives: NeverAsks, 8, "one-sided-sessions";
-        a_message_relayed_twice_between_nodes: RelayedTwice, 20, "relayed";
         a_stale_session_blocking_a_redial: RedialNotSettled, 9, "call-setup";
         a_rejected_change_treated_as_committed: RefusalIgnored, 1, "negotiated";
         unbilled_bytes: CountersNotPassedOn, 1, "bytes for";

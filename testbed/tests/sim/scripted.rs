@@ -356,3 +356,29 @@ fn long_pauses_of_one_node_do_not_slow_down_the_failovers_of_the_others() -> Out
     }
     Ok(())
 }
+
+/// One node learns of a handover late, and still relays to the former owner.
+fn call_during_a_handover(bug: Option<Bug>) -> Outcome {
+    let setup =
+        SimulationParams { lacs: 32, subscribers: 2, vendor: Some(VendorProfile::CISCO), ..plain(bug) };
+    let mut script = Script::start_with_one_line(setup)?;
+    script.world.end_faults();
+    script.fault(Fault::EcmpRehash, 10_000)?;
+    let leader = script.leader();
+    let (drained, late) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let paths = vec![(NetworkHost::Node(leader), NetworkHost::Node(late))];
+    script.world.inject_fault(Fault::BlockStreams { paths, duration: ms(250) });
+    script.fault(Fault::Command { node: drained, request: OperatorCommand::Drain(drained) }, 100)?;
+    assert_eq!(script.groups_of(drained), 0);
+    let calls = |script: &Script| script.world.metrics.get(Counter::CallsReceived);
+    let before = calls(&script);
+    (0..32).for_each(|lac| script.world.add_subscribers(lac, 1, Duration::ZERO));
+    script.wait(900)?;
+    assert_eq!(calls(&script) - before, 32);
+    Ok(())
+}
+
+#[test]
+fn a_former_owner_passes_on_control_messages_but_no_ppp_frames() {
+    assert_finds(Bug::RelayedTwice, "relayed", call_during_a_handover);
+}

@@ -3,8 +3,7 @@
 //! Nodes own tunnels in groups (ranges of tunnel IDs), and a group's epoch counts its changes of owner. Each
 //! message goes to the owner once, with its original addresses and the epoch that the sender knows. The owner
 //! answers the LAC directly. If the owner is dead or unknown, the message is held for the next owner, for at
-//! most a second. A relayed message is never relayed again, except by an owner that is handing the group
-//! over.
+//! most a second. A relayed message is relayed again only under a later epoch, so it cannot loop.
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -126,13 +125,15 @@ pub fn receive_relayed(shard: &ShardContext, epoch: Epoch, packet: InboundMessag
     if published.owns(tunnel) {
         return Some(packet);
     }
-    if epoch > published.epoch(tunnel.group()) {
+    let current = published.epoch(tunnel.group());
+    let is_control = matches!(packet, InboundMessage::Control { .. });
+    if epoch > current {
         hold(shard, tunnel, epoch, HeldPacket { packet, relayed: true });
-    } else if is_planted(Bug::RelayedTwice) {
+    } else if (epoch < current && is_control) || is_planted(Bug::RelayedTwice) {
+        // The relaying node has not yet learnt the new owner from the session table.
         relay_to_owner(shard, tunnel, packet);
     } else {
-        // This node does not own the tunnel, so drop the packet. The relaying node will learn the new owner
-        // from the session table.
+        // Unlike a control message, a PPP frame that arrives out of order could renegotiate its link.
         metrics.count(Counter::RelaysDropped);
     }
     None

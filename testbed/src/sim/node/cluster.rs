@@ -120,7 +120,7 @@ impl ClusterView for SimulatedClusterView {
 }
 
 /// How often this process may still relay each message: once for each copy that came from a LAC, or that was
-/// relayed to it as the owner.
+/// relayed to it as the owner or, for a control message, as a former owner.
 #[derive(Debug, Default)]
 pub(super) struct RelayBudget(HashMap<Vec<u8>, u32>);
 
@@ -206,14 +206,16 @@ impl Process {
     }
 
     fn on_relay(&mut self, relay: RelayedControlMessage) {
-        let (message, epoch) = (relay.octets.clone(), relay.epoch);
+        let (message, epoch, is_control) = (relay.octets.clone(), relay.epoch, relay.session.is_none());
         let packet = relay_codec::from_relay(relay).expect("a valid encoding");
         let published = self.runtime.shared.table.published();
         let will_own = |tunnel: TunnelId| epoch > u64::from(published.epoch(tunnel.group()).get());
+        let has_moved =
+            |tunnel: TunnelId| is_control && epoch < u64::from(published.epoch(tunnel.group()).get());
         // An SCCRQ that turns out to be a retransmission goes on to the owner of its tunnel.
-        if relay_codec::tunnel_of(&packet)
-            .is_none_or(|tunnel| published.owns(tunnel) || will_own(tunnel) || !self.runtime.has_groups())
-        {
+        if relay_codec::tunnel_of(&packet).is_none_or(|tunnel| {
+            published.owns(tunnel) || will_own(tunnel) || has_moved(tunnel) || !self.runtime.has_groups()
+        }) {
             self.relay_budget.note(&message);
         }
         self.runtime.handle_packet(packet);
