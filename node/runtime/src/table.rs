@@ -18,6 +18,7 @@ pub mod engine;
 pub mod forwarding;
 pub mod handle;
 pub mod indexes;
+pub mod late_sccrqs;
 pub mod line_quality_queue;
 pub mod mass_redial;
 pub mod online_log;

@@ -52,9 +52,10 @@ fn the_first_sccrq_is_answered() -> Outcome {
 #[test]
 fn the_second_sccrq_is_answered_at_any_node() -> Outcome {
     let mut script = start()?;
-    restart_lacs(&mut script, 900)?;
+    restart_lacs(&mut script, 400)?;
     assert!(!all_have_tunnels(&script));
-    script.fault(Fault::EcmpRehash, 1_000)?;
+    script.world.inject_fault(Fault::EcmpRehash);
+    script.fault(Fault::Command { node: 1, request: OperatorCommand::Drain(1) }, 1_500)?;
     assert!(all_have_tunnels(&script));
     Ok(())
 }

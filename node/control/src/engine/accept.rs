@@ -9,6 +9,7 @@ mod tunnel_settings;
 
 use std::net::SocketAddr;
 use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
 
 use holdfast_cluster::Life;
 use holdfast_cluster::commands::CreateTunnel;
@@ -44,11 +45,8 @@ pub use tunnel_settings::{link_config, settings};
 
 const LOG_TARGET: &str = "holdfast::actors::accept";
 
-/// No network still delivers an SCCRQ of an established tunnel that is this old, in milliseconds.
-const DUPLICATE_AGE_MAX_MS: u64 = 15_000;
-
 /// Handles a control message with tunnel ID 0. `relayed` means that another node passed it on, because that
-/// node has no free ID in its tunnel groups (ranges of tunnel IDs), or takes it for a duplicate.
+/// node owns no tunnel groups (ranges of tunnel IDs) or has no free ID in them.
 pub fn on_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8], relayed: bool) {
     let shared = &shard.shared;
     shared.metrics.count(Counter::SccrqReceived);
@@ -112,7 +110,7 @@ fn open_tunnel(shard: &ShardContext, request: &PendingSccrq) -> bool {
     let find = |host_name: &[u8]| config.lac(host_name, from.ip()).map(|lac| profile(shared, lac, from));
     match sccrq_validation::parse_initial_message(datagram, local, find) {
         Ok(InitialMessage::Request(candidate)) => {
-            let claimed = on_candidate(shard, &config, local, &candidate, request);
+            let claimed = on_candidate(shard, &config, local, &candidate, from, to, datagram);
             if claimed {
                 reservation.keep();
             }
@@ -154,13 +152,15 @@ fn on_candidate(
     config: &Config,
     local: TunnelId,
     candidate: &ValidatedSccrq,
-    request: &PendingSccrq,
+    from: SocketAddr,
+    to: SocketAddr,
+    datagram: &[u8],
 ) -> bool {
-    let (shared, from, to) = (&shard.shared, request.from, request.to);
+    let shared = &shard.shared;
     let key = (from, candidate.peer_id());
     match shared.directory.repeated(&key, candidate.hash) {
-        Some(RepeatedSccrq::Duplicate(tunnel)) if may_get_duplicates(shared, tunnel) => {
-            on_duplicate(shard, tunnel, request);
+        Some(RepeatedSccrq::Duplicate(tunnel)) if tolerates_copy(shared, tunnel) => {
+            forward_to_tunnel(shard, tunnel, from, to, datagram);
             return false;
         }
         Some(RepeatedSccrq::Busy) => {
@@ -220,25 +220,22 @@ fn on_candidate(
     }
 }
 
-/// Passes a copy of its SCCRQ to a tunnel. If the tunnel is established, its owner classifies the copy again: each
-/// member counts late duplicates on its own, so a restarted LAC would lose one copy at every member that it reaches.
-fn on_duplicate(shard: &ShardContext, tunnel: TunnelId, request: &PendingSccrq) {
-    let PendingSccrq { from, to, ref datagram, relayed } = *request;
-    // With IPsec transport mode, only this node could answer.
-    let may_relay = shard.shared.directory.tunnel(tunnel).is_some_and(|facts| {
-        !relayed && facts.state == TunnelState::Established && facts.ipsec != Some(Mode::Transport)
-    });
-    if !(may_relay && owner_relay::relay_sccrq_to_owner(shard, tunnel.group(), from, to, datagram)) {
-        forward_to_tunnel(shard, tunnel, from, to, datagram);
-    }
-}
-
-/// Whether a copy of this tunnel's SCCRQ can be a duplicate. Otherwise the LAC has restarted.
-fn may_get_duplicates(shared: &ControlPlaneState, tunnel: TunnelId) -> bool {
+/// Counts a copy of this tunnel's SCCRQ, and returns whether it can be a duplicate. Otherwise the LAC has restarted.
+fn tolerates_copy(shared: &ControlPlaneState, tunnel: TunnelId) -> bool {
     shared.directory.tunnel(tunnel).is_none_or(|facts| {
         facts.state != TunnelState::Established
-            || shared.now().table_ms < facts.created_ms + DUPLICATE_AGE_MAX_MS
+            || shared.table.published().late_sccrqs.note(tunnel, facts.created_ms, shared.now().table_ms)
     })
+}
+
+/// Tells the other members which tunnels have had their one late duplicate.
+pub(super) fn report_late_sccrqs(shard: &ShardContext, now: Duration) {
+    let published = shard.shared.table.published();
+    if shard.index == 0 {
+        for message in published.late_sccrqs.report(now, published.table_ms()) {
+            shard.shared.cluster.iter().for_each(|members| members.order_all(&message));
+        }
+    }
 }
 
 /// Whether the peer may open a tunnel while this node is opening one to the same peer. If both ends want a single

@@ -48,32 +48,25 @@ pub fn relay_to_owner(shard: &ShardContext, tunnel: TunnelId, packet: InboundMes
 /// Relays an SCCRQ for which this node has no free ID, or no groups at all. A node with more free IDs is more likely to
 /// get it.
 pub fn relay_sccrq(shard: &ShardContext, from: SocketAddr, to: SocketAddr, datagram: &[u8]) {
-    let groups = Vec::from_iter(Group::all().filter(|group| other_live_owner(shard, *group).is_some()));
-    let id = free_id_for_sccrq(&shard.shared.directory, &groups, shard.now().table_ms, from, datagram);
-    if !id.is_some_and(|id| relay_sccrq_to_owner(shard, id.group(), from, to, datagram)) {
-        shard.shared.metrics.count(Counter::RelaysDropped);
-    }
-}
-
-/// Relays an SCCRQ to the owner of a group. Returns `false` if that is this node, or a node that is not alive.
-pub fn relay_sccrq_to_owner(
-    shard: &ShardContext,
-    group: Group,
-    from: SocketAddr,
-    to: SocketAddr,
-    datagram: &[u8],
-) -> bool {
-    let Some((members, owner)) = shard.shared.cluster.as_ref().zip(other_live_owner(shard, group)) else {
-        return false;
+    let published = shard.shared.table.published();
+    let Some(members) = &shard.shared.cluster else {
+        return;
     };
-    let packet = InboundMessage::Control { from, to, tunnel: 0, datagram: datagram.to_vec() };
-    send(shard, &**members, owner, Epoch::new(0), packet);
-    true
-}
-
-fn other_live_owner(shard: &ShardContext, group: Group) -> Option<NodeId> {
-    let (published, members) = (shard.shared.table.published(), shard.shared.cluster.as_ref()?);
-    Some(published.owner(group)).filter(|owner| *owner != published.me() && members.is_alive(*owner))
+    let is_others = |group: &Group| {
+        let owner = published.owner(*group);
+        owner != published.me() && members.is_alive(owner)
+    };
+    let groups: Vec<Group> = Group::all().filter(is_others).collect();
+    let now_ms = shard.now().table_ms;
+    match free_id_for_sccrq(&shard.shared.directory, &groups, now_ms, from, datagram)
+        .map(|id| published.owner(id.group()))
+    {
+        Some(owner) => {
+            let packet = InboundMessage::Control { from, to, tunnel: 0, datagram: datagram.to_vec() };
+            send(shard, &**members, owner, Epoch::new(0), packet);
+        }
+        None => shard.shared.metrics.count(Counter::RelaysDropped),
+    }
 }
 
 /// Picks a free tunnel ID in these groups from a hash of the SCCRQ, which is then relayed to that ID's owner.

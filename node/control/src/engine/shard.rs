@@ -118,6 +118,7 @@ impl ShardEngine {
         context.opened.borrow_mut().expire(now);
         accept::evict_half_open(context);
         accept::serve_waiting(context);
+        accept::report_late_sccrqs(context, now);
         super::reloads::restart_keepalives(context, &mut self.config);
         sites::poll(context);
         pseudowires::poll(context);

@@ -89,6 +89,8 @@ messages! {
         MassRedial = 0xc6;
         /// The RADIUS groups that do not answer a member. They expire, whatever becomes of the member.
         SilentRadius = 0xc5;
+        /// The tunnels that have had a late duplicate of their SCCRQ. They expire with the tunnel's age.
+        LateSccrq = 0xc4;
     }
     others {
         /// They stay like `Topic::Settings`.

@@ -55,6 +55,8 @@ pub struct PublishedTableState {
     pub calls_over: HistoryQueue,
     /// The calls that wait on this node and on the other members.
     pub mass_redial: std::sync::Arc<super::mass_redial::MassRedialMonitor>,
+    /// The tunnels whose SCCRQ has arrived again.
+    pub late_sccrqs: std::sync::Arc<super::late_sccrqs::LateSccrqs>,
     /// The LCP echo checks that await a reply.
     pub signs: PendingEchoChecks,
     /// The active subscriber traces.
@@ -94,6 +96,7 @@ impl PublishedTableState {
             ride_through: SharedRideThroughState::default(),
             calls_over: HistoryQueue::default(),
             mass_redial: Default::default(),
+            late_sccrqs: Default::default(),
             signs: PendingEchoChecks::default(),
             tracer: Tracer::default(),
             drop_times: SessionDropSamples::default(),

@@ -193,6 +193,7 @@ impl Process {
         let published = process.runtime.shared.table.published();
         process.topics.listen(Topic::LastHeard, published.accounting.stop_times.clone());
         process.topics.listen(Topic::Discarded, published.ride_through.discarded.clone());
+        process.topics.listen(Topic::LateSccrq, published.late_sccrqs.clone());
         process.topics.listen(Topic::MassRedial, published.mass_redial.clone());
         process.runtime.set_cpu_per_step(process.cpu_per_step);
         process.read_table();

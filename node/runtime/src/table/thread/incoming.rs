@@ -50,6 +50,7 @@ impl PeerDispatcher {
     ) -> Self {
         let _ = peer_state.counters.metrics.set(metrics.clone());
         peer_state.topics.listen(Topic::MassRedial, table.published().mass_redial.clone());
+        peer_state.topics.listen(Topic::LateSccrq, table.published().late_sccrqs.clone());
         peer_state.topics.listen(Topic::Discarded, table.published().ride_through.discarded.clone());
         Self {
             table,
