@@ -10,6 +10,9 @@ use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
 use super::RelayedControlMessage;
 
+/// How long SCCRQs are dropped after a pause. LACs repeat them after a second at the earliest, so only one copy is lost.
+const SCCRQ_BACKLOG_TIME: Duration = Duration::from_millis(500);
+
 /// Tracks the pauses of one inbound stream.
 #[derive(Debug)]
 pub struct StreamPauseTracker {
@@ -32,13 +35,13 @@ impl StreamPauseTracker {
     }
 
     /// Returns whether the most recent frame must be dropped. TCP needs several round trips to deliver its
-    /// backlog, so frames are treated as old for [`SETUP_MESSAGE_MAX_AGE`] after a pause.
+    /// backlog, so PPP frames are treated as old for [`SETUP_MESSAGE_MAX_AGE`] after a pause.
     pub fn is_stale(&self, relay: &RelayedControlMessage) -> bool {
-        self.resumed.is_some_and(|resumed| self.last_frame < resumed + SETUP_MESSAGE_MAX_AGE)
-            && match relay.session {
-                Some(_) => is_setup_frame(&relay.octets),
-                None => relay.tunnel == 0,
-            }
+        let resumed_within = |time| self.resumed.is_some_and(|resumed| self.last_frame < resumed + time);
+        match relay.session {
+            Some(_) => resumed_within(SETUP_MESSAGE_MAX_AGE) && is_setup_frame(&relay.octets),
+            None => resumed_within(SCCRQ_BACKLOG_TIME) && relay.tunnel == 0,
+        }
     }
 }
 
@@ -77,6 +80,16 @@ mod tests {
         assert!(after_frames_at(&[5_000, 6_000]).is_stale(&request));
         assert!(after_frames_at(&[5_000, 6_000, 6_500, 6_999]).is_stale(&request));
         assert!(!after_frames_at(&[5_000, 6_000, 6_500, 7_000]).is_stale(&request));
+    }
+
+    #[test]
+    fn a_stream_stall_costs_a_lac_only_one_copy_of_its_sccrq() {
+        let sccrq = relay(0, None, b"SCCRQ");
+        assert!(after_frames_at(&[0, 5_000, 5_499]).is_stale(&sccrq));
+        assert!(
+            !after_frames_at(&[0, 5_000, 5_500, 5_999]).is_stale(&sccrq),
+            "the copy, relayed a bit faster"
+        );
     }
 
     #[test]
