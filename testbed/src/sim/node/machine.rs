@@ -22,6 +22,9 @@ use crate::sim::setup::SimulationParams;
 /// After a longer pause, queued datagrams from other nodes are dropped.
 const PEER_DATAGRAM_MAX_AGE: Duration = Duration::from_millis(200);
 
+/// Until a process has run for this long, it cannot tell a dead member from one that is starting too.
+const START_MAX: Duration = Duration::from_secs(3);
+
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashKind {
@@ -52,6 +55,8 @@ pub struct Machine {
     /// When its process started, and since when it has run without a pause.
     started: Duration,
     steady_since: Duration,
+    /// When its process has run for [`START_MAX`], not counting pauses.
+    start_ends: Duration,
     backlog: VecDeque<ProcessInput>,
     routes: SimulatedRoutingState,
     /// The local clock read `local_time` at simulation time `at`, and drifts by `drift_ppm` ppm.
@@ -83,6 +88,7 @@ impl Machine {
             paused_at: None,
             started: Duration::ZERO,
             steady_since: Duration::ZERO,
+            start_ends: Duration::ZERO,
             backlog: VecDeque::new(),
             routes: SimulatedRoutingState::default(),
             at: Duration::ZERO,
@@ -134,6 +140,11 @@ impl Machine {
     /// When the present process started.
     pub fn started(&self) -> Duration {
         self.started
+    }
+
+    /// From when on its process knows which members are dead.
+    pub fn start_ends(&self) -> Duration {
+        self.start_ends
     }
 
     /// Since when its process has run without a pause; `None` if there is none, or if it is stopped.
@@ -197,7 +208,7 @@ impl Machine {
     /// Starts a process. Returns its boot number, which identifies its ticks.
     pub fn start(&mut self, now: Duration, setup: &SimulationParams) -> u64 {
         self.boots += 1;
-        (self.started, self.steady_since) = (now, now);
+        (self.started, self.steady_since, self.start_ends) = (now, now, now + START_MAX);
         let rng = SimRng::new(self.rng.seed(), self.boots);
         self.installed.disk.begin_turn(now);
         let clock = self.clock(now);
@@ -229,6 +240,9 @@ impl Machine {
         };
         self.steady_since = now;
         let stopped = now.saturating_sub(since);
+        if since < self.start_ends {
+            self.start_ends += stopped;
+        }
         let mut out = Vec::new();
         for arrival in std::mem::take(&mut self.backlog) {
             let discarded = match &arrival {

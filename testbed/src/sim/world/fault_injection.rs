@@ -30,6 +30,9 @@ impl World {
         let machine = self.machines.get_mut(&node).expect("the node exists");
         if machine.is_stopped() {
             let out = machine.resume(self.now);
+            if self.now < machine.start_ends() {
+                self.note_start();
+            }
             self.down_since.remove(&node);
             self.send_all(node, out);
             self.note(&format!("node {node} resumes"));

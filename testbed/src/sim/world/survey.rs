@@ -16,9 +16,6 @@ pub(super) const SURVEY_INTERVAL: Duration = Duration::from_millis(50);
 /// Detection, an election and the move of the groups may take this long together, with the default timers.
 const FAILOVER_MAX: Duration = Duration::from_millis(1_500);
 
-/// A process that has just started cannot tell a dead member from one that is starting too.
-const START_MAX: Duration = Duration::from_secs(3);
-
 /// A node that has stalled may count as sick for this long.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
@@ -46,8 +43,7 @@ impl World {
 
     /// Allows the time for one failover.
     pub(super) fn note_failure(&mut self) {
-        let known_at =
-            self.machines().map(|machine| machine.started() + START_MAX).fold(self.now, Duration::max);
+        let known_at = self.machines().map(Machine::start_ends).fold(self.now, Duration::max);
         self.failover = (Excuse::NodeFailed, known_at);
         self.allow_failover();
     }
