@@ -43,6 +43,7 @@ pub(crate) fn messages() -> Vec<Vec<u8>> {
     let topics = [
         &[Quality, LinesHeard, BondDelays, Management, Keyring, Fitness, Settings, Records, Aggregates][..],
         &[RateUsage, LastHeard, HoldDown, Frozen, Counters, Outages, Timeline, Vrfs, Discarded, MassRedial],
+        &[SilentRadius, LateSccrq],
     ];
     all.extend(topics.concat().iter().map(|topic| topic.encode(b"x")));
     all
