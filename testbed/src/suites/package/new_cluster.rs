@@ -207,11 +207,9 @@ impl Network<'_> {
         hosts[0].check("holdfast reload --all")?;
         new.check(&self.install(&new, 4)?)?;
         new.check(VERIFY)?;
-        wait_for(
-            &new,
-            "its share of the tunnels",
-            &super::rolling_restart::HAS_SHARE.replace("$1 == 1", "$1 == 4"),
-        )?;
+        // Four guests fill both cores. A node that is polled without a pause stalls, and then gets no groups.
+        let has_share = super::rolling_restart::HAS_SHARE.replace("$1 == 1", "$1 == 4");
+        wait_for(&new, "its share of the tunnels", &format!("sleep 10; {has_share}"))?;
         hosts.push(new);
         let routes = || self.lab.lns.ip("route show 192.0.2.1");
         wait::wait_for("four next hops", GUEST_COMMAND_TIMEOUT, routes, |it| {
