@@ -35,6 +35,8 @@ struct PendingCall {
     placed: Duration,
     /// The delay that the daemon must impose, because the line redials too often or has left a session behind.
     delay: Duration,
+    /// The owner of the session that the line has left behind. The login waits for that node to end it.
+    earlier_owner: Option<u64>,
     answered: Option<Duration>,
     /// A failed call is checked after the next survey.
     failure: Option<LossReason>,
@@ -48,10 +50,19 @@ impl Invariant for CallSetupInvariant {
         self.copies.track(now, event);
         match event {
             &ObservedEvent::CallPlaced { lac, serial, user } => {
-                let delay = self.throttle(now, user) + LIVENESS_TIMEOUT * u32::from(has_session(world, user));
+                let earlier_owner = owner_of_session(world, user);
+                let delay = self.throttle(now, user) + LIVENESS_TIMEOUT * u32::from(earlier_owner.is_some());
                 self.pending.insert(
                     serial,
-                    PendingCall { lac, user, placed: now, delay, answered: None, failure: None },
+                    PendingCall {
+                        lac,
+                        user,
+                        placed: now,
+                        delay,
+                        earlier_owner,
+                        answered: None,
+                        failure: None,
+                    },
                 );
             }
             ObservedEvent::CallAnswered { serial } => {
@@ -124,6 +135,7 @@ impl PendingCall {
         let has_queued = self.answered.is_none_or(|at| at > self.placed + ROUND_TRIP);
         find(&[Scope::User(self.user), Scope::Pool], Duration::ZERO)
             .or_else(|| find(&path(lac), Duration::ZERO))
+            .or_else(|| find(&[Scope::Streams(self.earlier_owner?)], Duration::ZERO))
             .or_else(|| {
                 find(&[Scope::Control(lac), Scope::Cluster, Scope::Gap(lac)], BACKOFF_MAX)
                     .filter(|_| has_queued)
@@ -132,11 +144,11 @@ impl PendingCall {
     }
 }
 
-/// Whether the user's earlier session is still open, so that a login must wait for its echoes to time out.
-fn has_session(world: &World, user: u32) -> bool {
-    let name = user.to_string();
-    let tunnels = world.furthest_table().into_iter().flat_map(|table| table.tunnels());
-    tunnels
-        .flat_map(|(_, tunnel)| tunnel.sessions())
-        .any(|(_, row)| row.is_open() && row.user() == Some(name.as_bytes()))
+/// The owner of the user's earlier session, if that is still open. A login then waits for its echoes to time out.
+fn owner_of_session(world: &World, user: u32) -> Option<u64> {
+    let (table, name) = (world.furthest_table()?, user.to_string());
+    let (id, _) = table.tunnels().find(|(_, tunnel)| {
+        tunnel.sessions().any(|(_, row)| row.is_open() && row.user() == Some(name.as_bytes()))
+    })?;
+    Some(table.ownership(id.group()).owner.get())
 }

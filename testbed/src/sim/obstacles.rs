@@ -61,6 +61,8 @@ pub enum Scope {
     Handovers,
     /// Whether a node is a good owner.
     Node(u64),
+    /// Whether a node can end a session for another member.
+    Streams(u64),
     /// A peer's control messages.
     Control(Peer),
     /// A peer's PPP frames.

@@ -91,8 +91,10 @@ impl World {
         if self.obstacles.find(&[Scope::Cluster], self.now..self.now).is_some() {
             self.allow_failover();
         }
-        if !self.are_connected(&Vec::from_iter(self.machines.keys().copied())) {
-            found.push((Scope::Handovers, Excuse::MembersCut));
+        for node in self.machines.keys() {
+            if !self.machines.keys().all(|other| self.are_connected(&[*node, *other])) {
+                found.extend([Scope::Handovers, Scope::Streams(*node)].map(|it| (it, Excuse::MembersCut)));
+            }
         }
         let refused = self.metrics.get(Counter::PoolExhausted) + self.metrics.get(Counter::PoolWaiting);
         if std::mem::replace(&mut self.refused_by_pool, refused) < refused && self.setup.small_pool {
