@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use holdfast_cluster::Effect;
 use holdfast_cluster::records::{AccountingKind, SessionRow};
 use holdfast_cluster::replica::Members;
+use holdfast_cluster::{Effect, Refusal};
 use holdfast_ppp_client::DownReason;
 use holdfast_protocol::header::{self, Packet};
 use holdfast_protocol::{Connection, SessionId, TunnelId};
@@ -171,7 +171,7 @@ pub enum ObservedEvent {
     /// PPP starts for a session, or resumes if its link is already open.
     PppStarted { tunnel: TunnelId, session: SessionId },
     /// The table has rejected a proposed change to a session.
-    Refused { tunnel: TunnelId, session: SessionId },
+    Refused { tunnel: TunnelId, session: SessionId, refusal: Refusal },
     /// A RADIUS server sends an Access-Accept.
     Accepted {
         user: Vec<u8>,

@@ -181,7 +181,7 @@ fn rejected_address_affects_only_its_own_session() {
                     ObservedEvent::PppStarted { tunnel, session } => {
                         sessions.entry((tunnel, session)).or_default().0 += 1
                     }
-                    ObservedEvent::Refused { tunnel, session } => {
+                    ObservedEvent::Refused { tunnel, session, .. } => {
                         sessions.entry((tunnel, session)).or_default().1 += 1
                     }
                     _ => {}

@@ -321,8 +321,8 @@ impl Process {
             Event::KeysUsed { from, until } => self.fact(ObservedEvent::KeysUsed { from, until }),
             Event::RadiusRequest(_, request, callback) => self.ask_radius(*request, callback),
             Event::Started((tunnel, session)) => self.fact(ObservedEvent::PppStarted { tunnel, session }),
-            Event::Refused { ids: (tunnel, session), .. } => {
-                self.fact(ObservedEvent::Refused { tunnel, session })
+            Event::Refused { ids: (tunnel, session), refusal, .. } => {
+                self.fact(ObservedEvent::Refused { tunnel, session, refusal })
             }
             Event::Granted((tunnel, session), address) => {
                 self.fact(ObservedEvent::Granted { tunnel, session, address })
