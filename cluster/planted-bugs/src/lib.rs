@@ -42,6 +42,8 @@ pub enum Bug {
     NoResubmission,
     /// A new owner does not retransmit the previous owner's unacknowledged messages
     UnacknowledgedForgotten,
+    /// The pools end their hold-downs although the table's clock has stood still
+    TablePauseIgnored,
     /// All nodes allocate addresses from the same slice, and the session table does not check them
     BlockLeasedTwice,
     /// A pending accounting record is removed even if the RADIUS server did not receive it

@@ -33,20 +33,36 @@ pub(super) struct HoldDownTracker<N> {
     order: BTreeSet<(Duration, N)>,
     /// No hold-down ends before this time, because a node that is no longer a member may forward until then.
     pub(super) not_before: Duration,
+    /// How long the table's clock has stood still within the last [`HOLD_DOWN_TIME`].
+    pub(super) paused: Duration,
 }
 
 impl<N> Default for HoldDownTracker<N> {
     fn default() -> Self {
-        Self { last: BTreeMap::new(), order: BTreeSet::new(), not_before: Duration::ZERO }
+        Self {
+            last: BTreeMap::new(),
+            order: BTreeSet::new(),
+            not_before: Duration::ZERO,
+            paused: Duration::ZERO,
+        }
     }
 }
 
 impl<N: Copy + Ord> HoldDownTracker<N> {
+    /// The time up to which hold-downs have ended. Those of the table do not run while it has no leader.
+    pub(super) fn expired_until(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.paused)
+    }
+
+    pub(super) fn is_active(&self, now: Duration, rest: HoldDown) -> bool {
+        rest.free_at > self.expired_until(now)
+    }
+
     /// Starts the hold-down of a network that the table has released.
     pub(super) fn begin(&mut self, now: Duration, network: N, user: &str, rest: HoldDown) {
         for _ in 0..EXPIRED_PER_RELEASE {
             match self.order.first() {
-                Some(&(free_at, expired)) if free_at <= now => self.end(expired),
+                Some(&(free_at, expired)) if free_at <= self.expired_until(now) => self.end(expired),
                 _ => break,
             }
         }
@@ -98,10 +114,6 @@ impl<N: Copy + Ord> HoldDownTracker<N> {
 }
 
 impl HoldDownEntry {
-    pub(super) fn is_active(&self, now: Duration) -> bool {
-        self.rest.free_at > now
-    }
-
     /// Returns whether another user may get the network immediately as a fixed assignment. Every member that
     /// still forwards must have applied the release. The previous user's exact name must also be known,
     /// because the network is claimed under that name (`holdfast_lns::hold_down_transfer`).

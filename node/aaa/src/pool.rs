@@ -65,7 +65,7 @@ pub struct Pools {
     reservations: BTreeSet<(Duration, Ipv4Addr)>,
     released: BTreeMap<Ipv4Addr, ReleasedAddress>,
     /// Addresses in hold-down, which the session table assigns only to their previous user.
-    hold_down: HoldDownTracker<Ipv4Addr>,
+    pub(crate) hold_down: HoldDownTracker<Ipv4Addr>,
     /// The address that each user released last, while it is still in `released`; by [`UserNameMatcher::key`].
     last: HashMap<Vec<u8>, Ipv4Addr>,
     /// The networks of unverified sessions, which must not replace a user's entry in `last`.
@@ -256,17 +256,18 @@ impl Pools {
         // Limit the length, because the pools' `next` settings may form a cycle.
         let chain: Vec<usize> =
             std::iter::successors(Some(position), successor).take(self.pools.len()).collect();
+        let expired_until = self.hold_down.expired_until(now);
         let picked = chain.into_iter().find_map(|at| {
             let last = self.last_address(at, user);
             // A user whose last address ended in .0 or .255 gets a better one if there is any.
             last.filter(|last| !ends_in_0_or_255(*last))
-                .or_else(|| self.pools[at].free.pick(now, self.wait, request))
+                .or_else(|| self.pools[at].free.pick(expired_until, self.wait, request))
                 .or(last)
         });
         let Some(address) = picked else {
             self.pools[position].exhausted += 1;
-            let waiting =
-                self.pools[position].free.has_expired_hold_down(now) || now < self.hold_down.not_before;
+            let waiting = self.pools[position].free.has_expired_hold_down(expired_until)
+                || now < self.hold_down.not_before;
             let config = &self.pools[position].config;
             return Err(AllocationError::Exhausted {
                 pool: config.name.clone(),
@@ -347,7 +348,7 @@ impl Pools {
     /// Returns the previous user of an address in hold-down, unless that user's name is exactly `user`.
     fn last_user(&self, now: Duration, address: Ipv4Addr, user: &str) -> Option<&HoldDownEntry> {
         let last = self.hold_down.all().get(&address)?;
-        (last.is_active(now) && last.user != user).then_some(last)
+        (self.hold_down.is_active(now, last.rest) && last.user != user).then_some(last)
     }
 
     /// Returns the previous user of an address that is reserved for `user`, if the session table still holds
@@ -530,7 +531,7 @@ impl Pools {
             leaving: self.count_in_removed_prefixes(pool),
             draining: pool.config.drain,
             resting: entries_in_pool(&self.released, &pool.config)
-                .filter(|(_, released)| released.rest.free_at > now)
+                .filter(|(_, released)| self.hold_down.is_active(now, released.rest))
                 .count() as u64,
             fixed: entries_in_pool(&self.fixed, &pool.config).count() as u64,
             exhausted: pool.exhausted,

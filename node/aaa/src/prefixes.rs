@@ -55,7 +55,7 @@ pub struct PrefixAllocator {
     reservations: BTreeSet<(Duration, Ipv6Net)>,
     released: BTreeMap<Ipv6Net, ReleasedPrefix>,
     /// Prefixes in hold-down, which the session table assigns only to their previous user.
-    hold_down: HoldDownTracker<Ipv6Net>,
+    pub(crate) hold_down: HoldDownTracker<Ipv6Net>,
     /// The fixed prefixes that a session had reserved when the table rejected its row, listed once per
     /// rejection.
     refused: HashMap<SessionIds, Vec<Ipv6Net>>,
@@ -233,7 +233,7 @@ impl PrefixAllocator {
             .filter(|last| self.blocking_network(now, *last).is_none())
             .or_else(|| {
                 let blocked = |prefix| self.blocking_network(now, prefix);
-                self.pools[at].free.pick(now, self.wait, request, blocked)
+                self.pools[at].free.pick(self.hold_down.expired_until(now), self.wait, request, blocked)
             });
         let Some(prefix) = picked else {
             let prefix_pool = &mut self.pools[at];
@@ -363,7 +363,8 @@ impl PrefixAllocator {
     /// Returns the usage of each prefix pool, for `holdfast status`.
     pub fn status(&self, now: Duration) -> Vec<PrefixPoolStatus> {
         let status = |pool: &PrefixPool| {
-            let hold_down = |(_, released): &(&Ipv6Net, &ReleasedPrefix)| released.rest.free_at > now;
+            let hold_down =
+                |(_, released): &(&Ipv6Net, &ReleasedPrefix)| self.hold_down.is_active(now, released.rest);
             PrefixPoolStatus {
                 pool: pool.pool.clone(),
                 delegated: pool.kind == PrefixKind::Delegated,

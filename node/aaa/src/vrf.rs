@@ -1,5 +1,7 @@
 //! Selects the VRF of a login, and gives each VRF its own pools.
 
+use std::time::Duration;
+
 use holdfast_cluster::records::Vrf;
 use holdfast_config::{AddressSpace, Config, DEFAULT_VRF, NotEntitled, ServerGroup};
 use holdfast_dataplane::vrf::PerVrf;
@@ -65,6 +67,12 @@ pub fn select<'c>(
     let space = space.ok_or_else(|| VrfError::Unknown(name.to_owned()))?;
     settings.granted = space.vrf.map(|vrf| Box::new(Vrf::new(vrf.id, vrf.name.clone())));
     Ok(space)
+}
+
+/// Tells the pools of all VRFs how long the table's clock has stood still within the last hold-down time.
+pub fn set_table_pause(paused: Duration, pools: &mut PerVrf<Pools>, prefixes: &mut PerVrf<PrefixAllocator>) {
+    pools.iter_mut().for_each(|(_, pools)| pools.hold_down.paused = paused);
+    prefixes.iter_mut().for_each(|(_, prefixes)| prefixes.hold_down.paused = paused);
 }
 
 /// Applies a configuration to the pools of all VRFs. A removed VRF keeps only its hold-downs.

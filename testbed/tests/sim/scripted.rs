@@ -382,3 +382,25 @@ fn call_during_a_handover(bug: Option<Bug>) -> Outcome {
 fn a_former_owner_passes_on_control_messages_but_no_ppp_frames() {
     assert_finds(Bug::RelayedTwice, "relayed", call_during_a_handover);
 }
+
+/// The old subscribers leave just before the quorum is lost. The new ones need more addresses than were never used.
+fn addresses_refused_after_an_outage(bug: Option<Bug>) -> Outcome<u64> {
+    let pool = vec!["100.64.0.0/28".parse().expect("a prefix")];
+    let mut script =
+        Script::start(SimulationParams { lacs: 2, sites: 0, pool, small_pool: true, ..plain(bug) })?;
+    script.world.dismiss_lacs();
+    script.wait(3_000)?;
+    let paths = [paths_of(1), paths_of(2)].concat();
+    script.fault(Fault::Partition { paths, duration: ms(40_000) }, 45_000)?;
+    script.world.add_lac();
+    script.exempt = bug.map(|_| "call-setup");
+    script.wait(40_000)?;
+    Ok(script.world.metrics.get(Counter::AddressRefused))
+}
+
+#[test]
+fn the_pools_wait_for_the_hold_downs_of_the_table_after_an_outage() -> Outcome {
+    assert_eq!(addresses_refused_after_an_outage(None)?, 0);
+    assert!(addresses_refused_after_an_outage(Some(Bug::TablePauseIgnored))? > 0);
+    Ok(())
+}

@@ -55,7 +55,7 @@ impl PrefixAllocator {
         let in_hold_down = |(net, last): &(&Ipv6Net, &HoldDownEntry)| {
             let passes_on = self.users.matches(&last.user, claim.user)
                 || last.can_be_reassigned(self.hold_down.horizon(now, claim.horizon));
-            last.is_active(now) && !(**net == prefix && passes_on)
+            self.hold_down.is_active(now, last.rest) && !(**net == prefix && passes_on)
         };
         let (_, last) = overlapping(self.hold_down.all(), prefix).find(in_hold_down)?;
         let user = last.user.clone();
@@ -66,7 +66,7 @@ impl PrefixAllocator {
     /// the prefix down under that other name.
     pub fn inherited_from(&self, now: Duration, prefix: Ipv6Net, user: &str) -> Option<&str> {
         let last = self.hold_down.all().get(&prefix)?;
-        (last.is_active(now) && last.user != user).then_some(last.user.as_str())
+        (self.hold_down.is_active(now, last.rest) && last.user != user).then_some(last.user.as_str())
     }
 
     /// Returns an assigned or held-down network of a different length that overlaps `prefix`, and so prevents
@@ -74,7 +74,8 @@ impl PrefixAllocator {
     pub(super) fn blocking_network(&self, now: Duration, prefix: Ipv6Net) -> Option<Ipv6Net> {
         let other = |net: &Ipv6Net| net.prefix_len() != prefix.prefix_len();
         let held = overlapping(&self.held, prefix).map(|(net, _)| *net);
-        let hold_down = overlapping(self.hold_down.all(), prefix).filter(|(_, last)| last.is_active(now));
+        let hold_down = overlapping(self.hold_down.all(), prefix)
+            .filter(|(_, last)| self.hold_down.is_active(now, last.rest));
         held.chain(hold_down.map(|(net, _)| *net)).find(other)
     }
 

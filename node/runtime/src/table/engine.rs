@@ -197,6 +197,7 @@ impl TableEngine {
             return Ok(EngineStepResult::Output(output));
         }
         self.handed_out = self.replica.table().applied();
+        self.forwarding.follow_table_clock(now, self.replica.table());
         self.metrics.add(Counter::RowsUndecodable, self.forwarding.take_undecodable());
         for node in self.replica.take_fenced() {
             self.forwarding.note_fenced(node);

@@ -16,6 +16,7 @@ pub mod path_mtu_lookup;
 mod rebuild;
 pub mod route_sync;
 mod shared_addresses;
+mod table_pauses;
 pub(super) mod trunk_ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,6 +101,7 @@ pub struct ForwardingUpdater {
     applied: u64,
     /// The time of the last update, since boot.
     now: Duration,
+    pauses: table_pauses::TablePauses,
     /// Tunnels that have just been established.
     established: Vec<TunnelId>,
     /// The tunnel groups for whose sessions this node assigns data sequence numbers.
@@ -140,6 +142,7 @@ impl ForwardingUpdater {
             valid_lists: Default::default(),
             applied: 0,
             now: Duration::ZERO,
+            pauses: Default::default(),
             established: Vec::new(),
             sequenced_groups: [false; 256],
             sequenced: BTreeMap::new(),

@@ -22,6 +22,9 @@ impl ForwardingUpdater {
     /// Derives all state from the table, so that packets are forwarded before any actor has started.
     pub fn rebuild(&mut self, now: Duration, table: &Table) {
         (self.now, self.applied) = (now, table.applied());
+        // The pools take the remaining hold-downs from this table, so earlier pauses do not count.
+        self.pauses = Default::default();
+        self.follow_table_clock(now, table);
         self.change_holders(|holders, applied| {
             holders.note_history_lost(applied);
             Group::all().for_each(|group| holders.set_owner(applied, group, table.ownership(group).owner));
