@@ -66,7 +66,7 @@ use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing_calls::CalledNumberFilter;
 pub use restore::RestoreParams;
-use session_and_accounting_ids::SESSION_ID_HOLD_DOWN;
+use session_and_accounting_ids::SESSION_ID_HOLD_DOWN_MS;
 use setups_during_handover::PendingCallSetups;
 pub use speed_updates::SessionRowReader;
 use table_refusal_recovery::RefusedChange;
@@ -139,8 +139,8 @@ pub struct Tunnel {
     sessions: BTreeSet<SessionId>,
     call_setups: PendingCallSetups,
     pseudowires: V3SessionStates,
-    /// Session IDs in hold-down, with the time from which each may be reused.
-    held_down: BTreeMap<SessionId, Duration>,
+    /// Session IDs in hold-down, with the table time from which each may be reused. That clock stops without a leader.
+    held_down: BTreeMap<SessionId, u64>,
     /// Whether the tunnel has ended silently, for example because the LAC has restarted. Nothing more is
     /// sent.
     abandoned: bool,
@@ -334,7 +334,7 @@ impl Tunnel {
         if !self.abandoned {
             self.connection.handle_timeout(now.monotonic);
         }
-        self.held_down.retain(|_, until| *until > now.monotonic);
+        self.held_down.retain(|_, until_ms| *until_ms > now.table_ms);
         self.resubmit_overdue(now);
         self.close_idle(now);
         if self.removal_at.is_some_and(|at| at <= now.monotonic) {
@@ -528,7 +528,7 @@ impl Tunnel {
         self.extensions.remove(&Some(session));
         self.forget_circuit(session);
         if self.sessions.remove(&session) {
-            self.held_down.insert(session, now.monotonic + SESSION_ID_HOLD_DOWN);
+            self.held_down.insert(session, now.table_ms + SESSION_ID_HOLD_DOWN_MS);
             self.waiting.remove(&session);
             self.restarting.remove(&session);
             self.call_setups.forget(session);

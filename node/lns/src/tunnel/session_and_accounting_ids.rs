@@ -1,7 +1,5 @@
 //! Chooses the session ID and the Acct-Session-Id of each call, and delays the reuse of session IDs.
 
-use std::time::Duration;
-
 use holdfast_cluster::limits::{ID_REST_MS, TABLE_TIME_STEP_MS};
 use holdfast_protocol::SessionId;
 
@@ -10,7 +8,7 @@ use crate::Now;
 
 /// How long a freed session ID is not reused. It is slightly longer than the session table requires, because
 /// the table's replicated clock advances in steps.
-pub(super) const SESSION_ID_HOLD_DOWN: Duration = Duration::from_millis(ID_REST_MS + 2 * TABLE_TIME_STEP_MS);
+pub(super) const SESSION_ID_HOLD_DOWN_MS: u64 = ID_REST_MS + 2 * TABLE_TIME_STEP_MS;
 
 /// Random session IDs to try before the tunnel is considered full. With half of the IDs in use, all 64 tries
 /// fail with probability 2^-64.
@@ -20,12 +18,8 @@ impl Tunnel {
     /// Adds the recently freed session IDs that must not be reused yet, each with the time at which it was
     /// freed, on the replicated clock.
     pub fn rest_ids(&mut self, now: Now, held_down: &[(SessionId, u64)]) {
-        let until = |since_ms: u64| {
-            let elapsed = Duration::from_millis(now.table_ms.saturating_sub(since_ms));
-            now.monotonic + SESSION_ID_HOLD_DOWN.saturating_sub(elapsed)
-        };
-        let held_down = held_down.iter().map(|(session, since_ms)| (*session, until(*since_ms)));
-        self.held_down.extend(held_down);
+        let ends = held_down.iter().map(|(session, since_ms)| (*session, since_ms + SESSION_ID_HOLD_DOWN_MS));
+        self.held_down.extend(ends.filter(|(_, until_ms)| *until_ms > now.table_ms));
     }
 
     /// Picks a free session ID at random, so that it is unpredictable and late packets of an old session do

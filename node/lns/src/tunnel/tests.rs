@@ -98,8 +98,10 @@ fn recently_freed_session_id_is_not_allocated() {
     tunnel.rest_ids(NOW, &all_but_one.collect::<Vec<_>>());
     let drawn: Vec<_> = (0..100).filter_map(|_| tunnel.draw_session_id()).collect();
     assert!(drawn.iter().all(|id| *id == session(1)));
-    let later = Now { monotonic: NOW.monotonic + SESSION_ID_HOLD_DOWN, ..NOW };
+    let later = Now { monotonic: NOW.monotonic + Duration::from_millis(SESSION_ID_HOLD_DOWN_MS), ..NOW };
     tunnel.handle_timeout(later);
+    assert!(!tunnel.held_down.is_empty(), "the table's clock has stood still");
+    tunnel.handle_timeout(Now { table_ms: NOW.table_ms + SESSION_ID_HOLD_DOWN_MS, ..later });
     assert!(tunnel.held_down.is_empty());
 }
 
