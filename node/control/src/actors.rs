@@ -12,6 +12,7 @@
 //! data passes through it.
 
 pub mod context;
+mod delayed_input;
 mod output_batch;
 mod output_executor;
 mod send_order;

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use actix::prelude::*;
 use holdfast_protocol::SessionIds;
 
+use super::delayed_input;
 use super::output_executor::OutputExecutor;
 use crate::engine::{ActorMessage, Output, SessionEngine, SessionInput};
 
@@ -49,7 +50,9 @@ impl Handler<SessionInput> for SessionActor {
     fn handle(&mut self, input: SessionInput, ctx: &mut Self::Context) {
         let work = || self.engine.handle_input(input);
         self.shell.run(work, |own| match own {
-            Output::Later(delay, ActorMessage::Session(_, input)) => _ = ctx.notify_later(input, delay),
+            Output::Later(delay, ActorMessage::Session(_, input)) => {
+                delayed_input::schedule(ctx, delay, input)
+            }
             Output::Restart => ctx.stop(),
             _ => unreachable!("a session schedules messages only for itself"),
         });

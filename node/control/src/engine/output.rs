@@ -34,7 +34,7 @@ pub enum Output {
     Deliver(ActorMessage),
     /// Deliver this unless the mailbox is full. The peer retransmits what is dropped.
     Offer(ActorMessage),
-    /// Deliver this to the actor that has just run, after a delay, unless that actor restarts first.
+    /// Deliver this to the actor that has just run, after a delay, unless that actor restarts or is stopped first.
     Later(Duration, ActorMessage),
     /// Have the supervisor restart the actor that has just run. Its next input must be `Restarted`.
     Restart,

@@ -30,7 +30,8 @@ use super::packets::data_message;
 /// Passing an input on costs this much less than handling it.
 const DISPATCHES_PER_STEP: u32 = 4;
 
-/// A reference to an actor. As in actix, a stopped actor still handles the messages in its mailbox.
+/// A reference to an actor. As in actix, a stopped actor still handles the messages in its mailbox, but no
+/// delayed ones.
 #[derive(Clone, Debug)]
 enum Actor {
     Tunnel(TunnelId, Rc<RefCell<TunnelEngine>>),
@@ -134,7 +135,10 @@ impl Shard {
         }
         let now = self.context.shared.clock.since_boot();
         while let Some(due) = self.delayed.first_entry().filter(|first| first.key().0 <= now) {
-            self.messages.push_back(due.remove());
+            let (actor, message) = due.remove();
+            if self.is_running(&actor, &message) {
+                self.messages.push_back((actor, message));
+            }
         }
         self.engine.handle_timeout();
         self.carry_out(None, events);
@@ -270,6 +274,11 @@ impl Shard {
         })
     }
 
+    /// Whether `actor` has not been stopped. `message` is for that actor.
+    fn is_running(&self, actor: &Actor, message: &ActorMessage) -> bool {
+        self.addressee(message).is_some_and(|current| current.is(actor))
+    }
+
     fn is_mailbox_full(&self, message: &ActorMessage) -> bool {
         let capacity = match message {
             ActorMessage::Tunnel(..) => tunnel::MAILBOX_CAPACITY,
@@ -337,7 +346,7 @@ impl Shard {
             Actor::Tunnel(id, _) => ActorMessage::Tunnel(id, TunnelInput::Restarted),
             Actor::Session(ids, _) => ActorMessage::Session(ids, SessionInput::Restarted),
         };
-        match self.addressee(&message).is_some_and(|current| current.is(&actor)) {
+        match self.is_running(&actor, &message) {
             true => self.messages.push_front((actor, message)),
             false => self.messages.retain(|(other, _)| !other.is(&actor)),
         }
