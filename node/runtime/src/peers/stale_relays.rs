@@ -10,7 +10,7 @@ use holdfast_io::inbound::{SETUP_MESSAGE_MAX_AGE, is_setup_frame};
 
 use super::RelayedControlMessage;
 
-/// How long SCCRQs are dropped after a pause. LACs repeat them after a second at the earliest, so only one copy is lost.
+/// How long SCCRQs are dropped after a pause. LACs repeat them after a second or more, so only one copy is lost.
 const SCCRQ_BACKLOG_TIME: Duration = Duration::from_millis(500);
 
 /// Tracks the pauses of one inbound stream.
