@@ -310,7 +310,7 @@ static __always_inline int forward_downstream(struct xdp_md *ctx, const struct f
 	unfinished = partial_checksum_offset(packet, frame->end, &info);
 	treatment = apply_rate_limit(packet, frame->end, &info, DOWNSTREAM, cache);
 	if (treatment == QUEUE) {
-		enum ring_result result = copy_to_ring(ctx, frame->ethernet, &info, unfinished);
+		enum ring_result result = copy_to_ring(ctx, frame->ethernet, &info, unfinished, cache->now);
 
 		count_outcome(result == NO_ROOM ? RING_FULL : RATE);
 		return result == TAKEN ? XDP_DROP : XDP_PASS;

@@ -35,7 +35,8 @@ struct {
 struct reader {
 	__u64 polls_until;	/* in nanoseconds since boot; 0: the ring has no reader */
 	__u64 rings;		/* only in the first entry: how many there are */
-	__u64 unused[6];
+	__u64 needs_wakeup;	/* the thread sets it before it sleeps */
+	__u64 unused[5];
 };
 
 struct {
@@ -57,14 +58,23 @@ static __always_inline int can_wait(const struct packet_info *info, __u64 now)
 	return !has_priority(info) && info->entry->until > threshold + POLLED_WITHIN;
 }
 
+/* Each wake-up costs an interrupt, even if the thread runs already, so a sleep gets at most one. Call this after
+ * reserving the record: a thread that sets `needs_wakeup` later then finds its ring readable, and does not sleep. */
+static __always_inline __u64 wakeup_flags(struct reader *reader, const struct packet_info *info, __u64 now)
+{
+	if (now < reader->polls_until && can_wait(info, now))
+		return BPF_RB_NO_WAKEUP;
+	return __sync_lock_test_and_set(&reader->needs_wakeup, 0) ? BPF_RB_FORCE_WAKEUP : BPF_RB_NO_WAKEUP;
+}
+
 /* Rewrites the packet at `offset` for forwarding, and copies it to its session's ring. On failure the frame is
  * unchanged. */
-static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 offset, const struct packet_info *info, __u32 unfinished)
+static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 offset, const struct packet_info *info, __u32 unfinished, __u64 now)
 {
 	__u32 number = 0, length = info->octets, upstream = info->entry->session * 2 + UPSTREAM;
 	const struct flow_entry *local = bpf_map_lookup_elem(&ways, &upstream);
-	const struct reader *reader = bpf_map_lookup_elem(&readers, &number);
-	__u64 now, count = reader ? reader->rings : 0, flags = 0;
+	struct reader *reader = bpf_map_lookup_elem(&readers, &number);
+	__u64 count = reader ? reader->rings : 0, flags;
 	struct record *record;
 	void *ring, *packet;
 
@@ -76,13 +86,10 @@ static __always_inline enum ring_result copy_to_ring(struct xdp_md *ctx, __u32 o
 	ring = bpf_map_lookup_elem(&rings, &number);
 	if (!reader || !ring || !reader->polls_until)
 		return NO_RING;
-	now = bpf_ktime_get_boot_ns();
-	/* By default, the kernel wakes only a reader that has read all earlier records. */
-	if (now < reader->polls_until + POLLED_WITHIN / STEPS)
-		flags = now < reader->polls_until && can_wait(info, now) ? BPF_RB_NO_WAKEUP : BPF_RB_FORCE_WAKEUP;
 	record = bpf_ringbuf_reserve(ring, sizeof(*record), 0);
 	if (!record)
 		return NO_ROOM;
+	flags = wakeup_flags(reader, info, now);
 	record->vrf = info->entry->vrf;
 	__builtin_memcpy(record->ids, local->ids, sizeof(record->ids));
 	finish_packet(ctx, offset, info, unfinished);

@@ -371,9 +371,12 @@ impl Worker {
             timeout > LONGEST_WAIT && self.shard.watch.is_on_time() && it.begin(poller, now + timeout)
         });
         let short = timeout.min(LONGEST_WAIT);
-        poller
-            .wait(if sleeper.is_some() { timeout } else { short })
-            .expect("poll(2) accepts all open descriptors");
+        let timeout = if sleeper.is_some() { timeout } else { short };
+        let mut poll = || poller.wait(timeout).expect("poll(2) accepts all open descriptors");
+        match self.fast_ring.as_ref().filter(|_| !timeout.is_zero()) {
+            Some(ring) => ring.sleep_in(poll),
+            None => poll(),
+        }
         self.stall.begin_wait(sleeper.map_or(now, |sleeper| sleeper.end().max(now)), short);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use aya::maps::{ArrayOfMaps, Map, MapData, RingBuf};
@@ -29,6 +29,7 @@ pub(crate) const RING_PACKETS: usize = RING_BYTES as usize / 1_536;
 /// Word offsets in `struct reader`.
 const POLLS_UNTIL: usize = 0;
 const RINGS: usize = 1;
+const NEEDS_WAKEUP: usize = 2;
 
 /// The time between two polls.
 const POLL: Duration = Duration::from_millis(1);
@@ -74,6 +75,7 @@ impl RingBufferMaps {
                 records,
                 heartbeat: self.heartbeat,
                 polls_until: &words[POLLS_UNTIL],
+                needs_wakeup: &words[NEEDS_WAKEUP],
                 last_packet: Duration::ZERO,
             })
         };
@@ -108,6 +110,7 @@ pub(crate) struct RingBufferReader {
     records: RingBuf<MapData>,
     heartbeat: &'static AtomicU64,
     polls_until: &'static AtomicU64,
+    needs_wakeup: &'static AtomicU64,
     last_packet: Duration,
 }
 
@@ -147,6 +150,14 @@ impl RingBufferReader {
     /// How long the thread may sleep.
     pub(crate) fn wait(&self, now: Duration) -> Duration {
         if now < self.promised() + GRACE { POLL } else { Duration::MAX }
+    }
+
+    /// Runs `poll`, which must wait for this ring. The program wakes the thread only during this call.
+    pub(crate) fn sleep_in(&self, poll: impl FnOnce()) {
+        // If the program has seen the earlier value, this exchange makes its record visible to `poll`.
+        self.needs_wakeup.swap(1, SeqCst);
+        poll();
+        self.needs_wakeup.store(0, Relaxed);
     }
 
     fn promised(&self) -> Duration {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdfast_dataplane::ip::set_checksum;
 use holdfast_dataplane::rate::RateLimits;
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 
 use super::limits::reply;
 use super::*;
@@ -80,4 +81,24 @@ fn a_thread_polls_only_while_packets_keep_arriving() {
         ring.wait(at(ms + 5)) < Duration::MAX
     });
     assert_eq!(polls_after, [false, false, true, false]);
+}
+
+#[test]
+#[ignore = "needs root: run by the test command"]
+fn a_thread_is_woken_once_for_each_sleep() {
+    let (mut bed, mut ring) = at_limit(1_492);
+    read(&mut ring, Duration::ZERO);
+    // An edge-triggered wait returns only after a wake-up, although the ring stays readable.
+    let epoll = Epoll::new(EpollCreateFlags::empty()).expect("a descriptor");
+    epoll.add(&ring, EpollEvent::new(EpollFlags::EPOLLIN | EpollFlags::EPOLLET, 0)).expect("a ring");
+    let mut voice_wakes_within = |ms: u16| {
+        assert_eq!(bed.kernel.test_run("core", &ethernet(&reply(false, 1, 100))).0, DROP);
+        epoll.wait(&mut [EpollEvent::empty()], ms).expect("no signal") == 1
+    };
+    for _ in 0..2 {
+        assert!(!voice_wakes_within(20), "the thread is awake");
+        ring.sleep_in(|| assert!(voice_wakes_within(10_000) && !voice_wakes_within(20)));
+        ring.sleep_in(|| {});
+    }
+    assert_eq!(read(&mut ring, Duration::ZERO).len(), 6);
 }
