@@ -134,7 +134,7 @@ pub struct Tunnel {
     /// The entry as last proposed. `None` while the table cannot store it.
     stored_unanswered: Option<UnansweredCalls>,
     /// Rows of calls that wait for their ICCN.
-    waiting: BTreeMap<SessionId, SessionRow>,
+    waiting: BTreeMap<SessionId, Arc<SessionRow>>,
     /// Every session that the table has or is about to have.
     sessions: BTreeSet<SessionId>,
     call_setups: PendingCallSetups,

@@ -172,9 +172,8 @@ impl Connection {
             self.step_call(now, local, CallInput::ReplyRefused, CallEnd::Local(result));
             return;
         }
-        let end = self.unexpected_call_message(local, message);
         self.calls.learn_peer(local, peer);
-        self.step_call(now, local, CallInput::Reply, end);
+        self.step_call_with(now, local, CallInput::Reply, unexpected(message));
     }
 
     pub(super) fn on_iccn(&mut self, now: Duration, session: Option<SessionId>, iccn: Box<Iccn>) {
@@ -191,8 +190,7 @@ impl Connection {
         message: MessageType,
     ) -> Option<(SessionId, SessionId)> {
         let local = self.find_call_for_setup_message(now, session, message)?;
-        let end = self.unexpected_call_message(local, message);
-        self.step_call(now, local, CallInput::ConnectedAcceptable, end);
+        self.step_call_with(now, local, CallInput::ConnectedAcceptable, unexpected(message));
         Some((local, self.connected(local).ok()??))
     }
 
@@ -209,8 +207,7 @@ impl Connection {
         if is_outgoing == (self.calls.get(local)?.direction == Direction::Outgoing) {
             return Some(local);
         }
-        let end = self.unexpected_call_message(local, message);
-        self.step_call(now, local, CallInput::ReplyRefused, end);
+        self.step_call_with(now, local, CallInput::ReplyRefused, unexpected(message));
         None
     }
 
@@ -302,11 +299,22 @@ impl Connection {
     /// Applies an input to a call's state machine and performs the resulting action. `end` is the reason if
     /// that closes the call.
     pub(super) fn step_call(&mut self, now: Duration, local: SessionId, input: CallInput, end: CallEnd) {
+        self.step_call_with(now, local, input, |_| end);
+    }
+
+    /// Like `step_call`, but builds the reason only if it is needed, from the call's earlier state.
+    fn step_call_with(
+        &mut self,
+        now: Duration,
+        local: SessionId,
+        input: CallInput,
+        end: impl FnOnce(CallState) -> CallEnd,
+    ) {
         let Some(mut call) = self.calls.remove(local) else {
             return;
         };
         let (action, next) = call.transition(input);
-        call.state = next;
+        let earlier = std::mem::replace(&mut call.state, next);
         match action {
             CallAction::Nothing => self.calls.insert(local, call),
             // `accept_request` sends the reply. A call enters the table only after its request is accepted.
@@ -319,10 +327,11 @@ impl Connection {
             // `connect_outgoing_call` sends the OCCN itself.
             CallAction::SendConnected => self.send_iccn(now, local, call),
             CallAction::SendCdn => {
+                let end = end(earlier);
                 self.report_call_closed(Some(local), call.peer, end.clone());
                 self.send_cdn(local, call.peer, end);
             }
-            CallAction::CleanUp => self.report_call_closed(Some(local), call.peer, end),
+            CallAction::CleanUp => self.report_call_closed(Some(local), call.peer, end(earlier)),
         }
     }
 
@@ -426,10 +435,12 @@ impl Connection {
         let assigned_session_id = cdn.assigned_session_id.or_else(|| self.calls.free_id());
         Message::Cdn(Cdn { assigned_session_id, ..cdn })
     }
+}
 
-    /// Builds the close reason to use if the message is unexpected in the call's state.
-    fn unexpected_call_message(&self, local: SessionId, message: MessageType) -> CallEnd {
-        let state = match self.calls.get(local).map_or(CallState::Idle, |call| call.state) {
+/// The close reason for a message that is unexpected in the call's state.
+fn unexpected(message: MessageType) -> impl FnOnce(CallState) -> CallEnd {
+    move |state| {
+        let state = match state {
             CallState::Idle => "idle",
             CallState::WaitTunnel => "wait-tunnel",
             CallState::WaitReply => "wait-reply",

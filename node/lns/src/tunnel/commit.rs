@@ -105,9 +105,10 @@ impl Tunnel {
             .take(new)
             .map(|(ns, octets)| QueuedMessage { ns: u32::from(ns), octets: octets.to_vec() })
             .collect();
-        let sessions: Vec<_> = {
-            let count = self.changes.len().min(SESSION_CHANGES_MAX);
-            self.changes.drain(..count).collect()
+        let sessions = match self.changes.len() <= SESSION_CHANGES_MAX {
+            // This reuses the queue's memory, and saves a copy of each row.
+            true => std::mem::take(&mut self.changes).into(),
+            false => self.changes.drain(..SESSION_CHANGES_MAX).collect(),
         };
         let update = self.take_state_update(now);
         let is_over = matches!(self.state, TunnelState::Closing | TunnelState::Closed);

@@ -148,7 +148,7 @@ impl Tunnel {
 
     fn circuit_of(&self, session: SessionId) -> Option<String> {
         let open = || self.pseudowires.row(session)?.ethernet();
-        Some(self.waiting.get(&session).map_or_else(open, SessionRow::ethernet)?.name)
+        Some(self.waiting.get(&session).map_or_else(open, |row| row.ethernet())?.name)
     }
 
     /// Removes a static pseudowire's tunnel. There is no control connection, so the peer is not notified.

@@ -62,7 +62,7 @@ impl Tunnel {
         }
         self.complete_row(session, &mut row);
         self.add_call(session);
-        self.waiting.insert(session, row.clone());
+        self.waiting.insert(session, Arc::new(row.clone()));
         self.changes.push_back(put(row, None));
     }
 
@@ -87,17 +87,18 @@ impl Tunnel {
 
     /// Proposes the connected row. Returns the command that starts the session once the row is accepted.
     pub(super) fn connect(&mut self, now: Now, session: SessionId, iccn: &Iccn) -> Option<Command> {
-        let mut row = self.waiting.remove(&session)?;
-        rows::add_iccn(&mut row, iccn);
+        let mut shared = self.waiting.remove(&session)?;
+        let row = Arc::make_mut(&mut shared);
+        rows::add_iccn(row, iccn);
         if row.is_ethernet() {
-            self.on_circuit_connected(now, session, row);
+            self.on_circuit_connected(now, session, Arc::unwrap_or_clone(shared));
             return None;
         }
-        self.complete_row(session, &mut row);
-        self.call_setups.put(session, &row);
+        self.complete_row(session, row);
+        self.call_setups.put(session, row);
         let proxy = (!iccn.proxy.is_empty()).then(|| Box::new(iccn.proxy.clone()));
         self.changes.push_back(put(row.clone(), None));
-        Some(Command::StartSession { session, row: Arc::new(row), proxy })
+        Some(Command::StartSession { session, row: shared, proxy })
     }
 
     /// Handles a call that the peer or the L2TP layer has ended.
@@ -109,7 +110,7 @@ impl Tunnel {
         if matches!(how, CallEnd::Peer(Some(_))) {
             self.commands.push_back(Command::ClearedByPeer(session));
         }
-        let is_outgoing = |row| L2tpCall::of(row).is_outgoing();
+        let is_outgoing = |row: &Arc<_>| L2tpCall::of(row).is_outgoing();
         let reason = match self.purpose {
             _ if self.waiting.get(&session).is_some_and(is_outgoing) => reason::of_unanswered_call(how),
             TunnelPurpose::Access if self.site_calls.contains_key(&session) || self.is_circuit(session) => {

@@ -232,7 +232,7 @@ impl Tunnel {
             TunnelState::Established => self.changes.push_back(put(row.clone(), None)),
             _ => _ = self.queued_calls.insert(id),
         }
-        self.waiting.insert(id, row);
+        self.waiting.insert(id, row.into());
         Some(id)
     }
 
@@ -288,13 +288,14 @@ impl Tunnel {
     /// Proposes the rows of the calls that were waiting for the tunnel to be established.
     pub(super) fn propose_queued_calls(&mut self) {
         for id in std::mem::take(&mut self.queued_calls) {
-            let row = self.waiting.get(&id).cloned();
+            let row = self.waiting.get(&id).map(|row| SessionRow::clone(row));
             self.changes.extend(row.map(|row| put(row, None)));
         }
     }
 
     pub(super) fn on_call_answered(&mut self, now: Now, id: SessionId, peer: SessionId) {
         if let Some(row) = self.waiting.remove(&id) {
+            let row = Arc::unwrap_or_clone(row);
             let mut row = SessionRow {
                 peer_session_id: peer.get().into(),
                 state: SessionState::Connected.into(),

@@ -7,6 +7,7 @@
 //! incoming call.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use holdfast_cluster::records::{Site, TunnelState};
 use holdfast_protocol::iana::{bearer, framing};
@@ -61,7 +62,7 @@ impl Tunnel {
         let row =
             rows::session_from_icrq(self.id, session, &as_icrq(ocrq), self.accounting_id(), now.table_ms);
         self.add_call(session);
-        self.waiting.insert(session, row);
+        self.waiting.insert(session, row.into());
         // Store no speed, because the OCRQ's Maximum BPS is not the speed of a line.
         let start = self.connect(now, session, &as_iccn(&Occn { tx_speed: 0, ..occn }));
         let ns = self.connection.progress().queued.wrapping_sub(1);
@@ -101,7 +102,7 @@ impl Tunnel {
         occn: &Occn,
     ) {
         if let Some(row) = self.waiting.get_mut(&session) {
-            rows::add_iccn(row, &as_iccn(occn));
+            rows::add_iccn(Arc::make_mut(row), &as_iccn(occn));
         }
         self.on_call_answered(now, session, peer);
     }

@@ -142,7 +142,7 @@ impl Tunnel {
             self.ending.extend(terminating::terminate_cause(row).map(|cause| (session, cause.into())));
             match row.state() {
                 SessionState::WaitConnect => {
-                    self.waiting.insert(session, SessionRow::clone(row));
+                    self.waiting.insert(session, Arc::clone(row));
                 }
                 SessionState::Connected => {
                     let start = self.start_service(session, row.clone());
