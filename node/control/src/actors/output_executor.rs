@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use actix::prelude::*;
 use holdfast_dataplane::routes::TrustedKeyMap;
+use holdfast_io::resolver;
 use holdfast_io::tun::QUEUES_MAX;
-use holdfast_io::{clock, resolver};
 use holdfast_protocol::{SessionIds, TunnelId};
 use holdfast_telemetry::metrics::Limit;
 
@@ -59,7 +59,7 @@ impl OutputExecutor {
         if batch.is_empty() {
             return;
         }
-        if batch.is_due(clock::since_boot()) {
+        if batch.is_due(self.context.last_time()) {
             self.flush(&mut batch);
         } else if !self.is_flush_scheduled.replace(true) {
             actix::spawn(self.clone().flush_when_idle());

@@ -90,6 +90,8 @@ pub struct ShardContext {
     /// The table version at the last tick.
     pub(super) table_version: Cell<u32>,
     outputs: RefCell<VecDeque<Output>>,
+    /// The latest result of [`Self::now`], as time since boot.
+    last_time: Cell<Duration>,
 }
 
 impl ShardContext {
@@ -122,6 +124,7 @@ impl ShardContext {
             ride_through: RefCell::default(),
             accepted_logins: RefCell::default(),
             outputs: RefCell::default(),
+            last_time: Cell::default(),
         }
     }
 
@@ -226,7 +229,14 @@ impl ShardContext {
     }
 
     pub(super) fn now(&self) -> Now {
-        self.shared.now()
+        let now = self.shared.now();
+        self.last_time.set(now.monotonic);
+        now
+    }
+
+    /// When an engine has last read the clock, which it does for nearly every input.
+    pub(crate) fn last_time(&self) -> Duration {
+        self.last_time.get()
     }
 
     /// A seed for a state machine.

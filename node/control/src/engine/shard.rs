@@ -76,7 +76,7 @@ impl ShardEngine {
     pub fn handle_packet(&mut self, packet: InboundMessage, waiting: usize) {
         self.note_backlog(&packet, waiting);
         let shared = &self.context.shared;
-        let now = shared.clock.since_boot();
+        let now = self.context.now().monotonic;
         self.last_input = now;
         self.context.starts.borrow_mut().window.note_packet(now, waiting);
         match self.stale.is_stale(now, &packet, waiting) {
@@ -109,7 +109,7 @@ impl ShardEngine {
 
     /// Does the periodic work, and wakes the tunnels and sessions whose deadlines have passed.
     pub fn handle_timeout(&mut self) {
-        let (context, now) = (&self.context, self.context.shared.clock.since_boot());
+        let (context, now) = (&self.context, self.context.now().monotonic);
         self.stale.note_running(now);
         ride_through::refresh_state(context);
         tunnel::start_due(context);
@@ -143,7 +143,7 @@ impl ShardEngine {
 
     /// Handles an input from the table, from another shard or from an operator.
     pub fn handle_input(&mut self, input: ShardInput) {
-        self.last_input = self.context.shared.clock.since_boot();
+        self.last_input = self.context.now().monotonic;
         self.stale.note_running(self.last_input);
         match input {
             ShardInput::ChangeVerdict { tunnel, life, revision, refusal } => {
