@@ -39,6 +39,8 @@ const TASK: Task = Task::optional("history");
 
 /// The maximum number of events per write.
 const BATCH: usize = 1_024;
+/// Logins are collected for this long, because waking the thread costs more than noting one.
+const LOGIN_PAUSE: Duration = Duration::from_millis(10);
 /// The history's subdirectory in the data directory.
 const HISTORY_DIR: &str = "history";
 /// How often the wall clock and `[history]` are checked for a change.
@@ -197,7 +199,8 @@ impl HistoryWriter {
             if let missed @ 1.. = self.common.table.published().calls_over.take_missed_logins() {
                 self.publish(|| CallEvent::Missed(missed));
             }
-            let mut records = Vec::new();
+            let has_only_logins = batch.iter().all(|event| matches!(event, HistoryEvent::Online(..)));
+            let (is_backlogged, mut records) = (batch.len() == BATCH, Vec::new());
             for event in batch.drain(..) {
                 match event {
                     HistoryEvent::Stop => return self.write(&records),
@@ -222,6 +225,9 @@ impl HistoryWriter {
                 }
             }
             self.write(&records);
+            if has_only_logins && !is_backlogged {
+                std::thread::sleep(LOGIN_PAUSE);
+            }
         }
     }
 
