@@ -265,7 +265,7 @@ impl Worker {
             early_frames: PerSecondLimiter::default(),
             clear_text: PerSecondLimiter::default(),
             tracer: PacketTracer::new(Arc::clone(&shard.capture)),
-            socket_pause: L2tpSocketPause::default(),
+            socket_pause: L2tpSocketPause::new(shard.settings.shards, shard.inbound.len()),
             stall: StallDetector::new(now),
             backlog: None,
             shapers: Shapers::default(),

@@ -80,11 +80,8 @@ impl Worker {
         }
         self.write_coalesced(receive.octets());
         self.finish_probe_replies(datagrams);
-        // One of many sockets rarely gets a second message during a pause, which would then only cost a wake-up.
-        let is_one_of_few = self.shard.settings.shards <= 2 * self.shard.inbound.len();
-        if is_control_busy && is_one_of_few && count < capacity {
-            self.socket_pause.end_batch(socket, datagrams);
-        }
+        let pausable = (is_control_busy && count < capacity).then_some(socket);
+        self.socket_pause.end_batch(self.now, datagrams, pausable);
         count
     }
 
