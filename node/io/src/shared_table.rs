@@ -18,8 +18,8 @@ use parking_lot::Mutex;
 use crate::mailbox::UPDATE_CAPACITY;
 use crate::wake::WakeSignal;
 
-/// A batch is published after this many updates, which take about a millisecond to derive.
-const BATCH_UPDATES_MAX: usize = 64;
+/// A batch is published after this many updates, which take a few milliseconds to derive.
+const BATCH_UPDATES_MAX: usize = 256;
 /// A thread is woken when this many of its private updates are queued. Fewer can wait for its next packet.
 const WAKE_THRESHOLD: usize = 256;
 /// Tunnels whose new path MTU waits for the next version. The periodic poll of the path MTUs covers any others.

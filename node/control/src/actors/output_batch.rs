@@ -9,9 +9,9 @@ use super::send_order::{SendOrder, SendOrderInput};
 use crate::engine::Output;
 
 /// A busy thread passes the batch on at this many outputs, so that the other threads can work in parallel.
-const OUTPUTS_MAX: usize = 256;
+const OUTPUTS_MAX: usize = 512;
 /// A busy thread passes the batch on after this long.
-const DELAY_MAX: Duration = Duration::from_millis(4);
+const DELAY_MAX: Duration = Duration::from_millis(8);
 
 /// The outputs that have not been passed on yet.
 #[derive(Debug, Default)]
