@@ -9,8 +9,8 @@ use holdfast_runtime::members::relay_codec;
 
 use super::ShardContext;
 
-/// A shorter queue takes about 10 ms, and is served in order of arrival. That keeps each tunnel's packets together, which
-/// saves about 4 % of a call's CPU time.
+/// A shorter queue takes about 10 ms, and is served in order of arrival. That keeps each tunnel's packets together,
+/// which saves about 4 % of a call's CPU time.
 const SORT_FROM_PACKETS: usize = 512;
 /// Further packets stay in the channel from the packet thread, which counts its overflow as `inbound_full`.
 const SORTED_PACKETS_MAX: usize = 8_192;
