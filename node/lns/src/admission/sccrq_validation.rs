@@ -10,9 +10,9 @@ mod stopccn_result_codes;
 use std::net::SocketAddr;
 
 use holdfast_cluster::records::TunnelRow;
-use holdfast_protocol::avp::{Context, ResultCode};
+use holdfast_protocol::avp::{Context, Fault, FaultKind, ResultCode};
 use holdfast_protocol::header::{self, Packet};
-use holdfast_protocol::iana::{error_code, stop_result};
+use holdfast_protocol::iana::{attribute, error_code, stop_result};
 use holdfast_protocol::message::{Message, Sccrq};
 use holdfast_protocol::v3::{self, DigestError, Opening, Secrets};
 use holdfast_protocol::{Connection, Refusal, Secret, Settings, TunnelId};
@@ -152,10 +152,7 @@ pub fn parse_initial_message(
         Ok(_) => return Err(SccrqRejection::Drop("tunnel ID 0 in a message other than SCCRQ")),
         Err(fault) => {
             let refusal = Refusal::of_fault(local, &fault);
-            return Err(refusal.map_or(
-                SccrqRejection::Drop("malformed SCCRQ; if the LAC hides AVPs, check the tunnel secret"),
-                SccrqRejection::Refused,
-            ));
+            return Err(refusal.map_or(SccrqRejection::Drop(drop_reason(&fault)), SccrqRejection::Refused));
         }
     };
     match known.filter(|profile| profile.allowed) {
@@ -175,6 +172,17 @@ pub fn parse_initial_message(
             refusal: Refusal::new(local, sccrq.assigned_tunnel_id, unknown_lac()),
             host_name: sccrq.host_name,
         }),
+    }
+}
+
+/// The cause and the remedy for an invalid SCCRQ that cannot be answered.
+fn drop_reason(fault: &Fault) -> &'static str {
+    match fault.kind {
+        // xl2tpd draws this ID for one tunnel in 65,536.
+        FaultKind::Value { attribute: attribute::ASSIGNED_TUNNEL_ID } => {
+            "the LAC assigned tunnel ID 0, which RFC 2661 forbids; make it open a new tunnel"
+        }
+        _ => "malformed SCCRQ; if the LAC hides AVPs, check the tunnel secret",
     }
 }
 
@@ -472,6 +480,18 @@ mod tests {
         datagram[8..10].copy_from_slice(&5u16.to_be_bytes());
         let read = parse_initial_message(&datagram, id(9), allow_any_lac(None));
         assert!(matches!(read, Err(SccrqRejection::Drop(_))), "{read:?}");
+    }
+
+    #[test]
+    fn assigned_tunnel_id_0_is_not_blamed_on_the_secret() {
+        let mut datagram = sccrq(0xabcd, Settings::default());
+        let at = datagram.windows(4).position(|avp| avp == [0, 9, 0xab, 0xcd]).expect("the AVP");
+        datagram[at + 2..at + 4].fill(0);
+        let read = parse_initial_message(&datagram, id(9), allow_any_lac(None));
+        assert!(
+            matches!(read, Err(SccrqRejection::Drop(why)) if why.contains("assigned tunnel ID 0")),
+            "{read:?}"
+        );
     }
 
     #[test]
