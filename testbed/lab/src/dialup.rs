@@ -77,7 +77,7 @@ impl<'a> Xl2tpdClient<'a> {
         guest.check(&format!(
             "printf '%s\\n' '\"{}\" * \"{}\" *' >/etc/ppp/chap-secrets; cp /etc/ppp/chap-secrets /etc/ppp/pap-secrets\n\
              chmod 600 /etc/ppp/*-secrets; rm -f /run/xl2tpd/control\n\
-             xl2tpd -D -c /share/xl2tpd.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >>/share/xl2tpd.log 2>&1 &\n\
+             /run-xl2tpd -D -c /share/xl2tpd.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >>/share/xl2tpd.log 2>&1 &\n\
              until [ -p /run/xl2tpd/control ]; do sleep 0.05; done",
             dialup.user, dialup.password
         ))?;

@@ -43,6 +43,7 @@ const PROGRAMS: &[&str] =
 const GUEST_SCRIPTS: &[(&str, &str)] = &[
     ("init", include_str!("../../realclient/init")),
     ("serve", COMMAND_SERVER_SCRIPT),
+    ("run-xl2tpd", include_str!("../../realclient/run-xl2tpd")),
     ("etc/ppp/ip-up", include_str!("../../realclient/ip-up")),
     ("etc/ppp/ip-down", include_str!("../../realclient/ip-down")),
     ("etc/ppp/ipv6-up", include_str!("../../realclient/ipv6-up")),

@@ -20,6 +20,10 @@ const TESTS: &[LabTest] = &[
     LabTest { name: "TCP transfers between a guest and the core host", guests: 1, run: transfers },
 ];
 
+/// Makes a guest's random bytes begin with zeros, which xl2tpd must not get as its tunnel and session IDs.
+const ZEROS_FIRST: &str = "(head -c 64 /dev/zero; head -c 4096 /dev/urandom) >/run/zeros-first\n\
+                           mount --bind /run/zeros-first /dev/urandom";
+
 pub fn run(context: &TestRunContext) -> SuiteOutcome {
     match Image::prepare() {
         Ok(image) => run_all(&image, TESTS, &context.filter),
@@ -31,6 +35,7 @@ fn dial_and_redial(image: &Image) -> Result<()> {
     let lab = Lab::build(image)?;
     let lns = start_lns(&lab)?;
     let guest = lab.boot_guest()?;
+    guest.check(ZEROS_FIRST)?;
     let (mut client, interface) =
         Xl2tpdClient::connect(&guest, &DialupSettings::new(lns.address, "alice", "right"))?;
     expect_that(interface.local.octets()[..3] == [100, 64, 0], || {
@@ -87,7 +92,7 @@ fn start_lns(lab: &Lab) -> Result<Guest> {
     guest
         .check(
             "echo 'alice * right *' >/etc/ppp/chap-secrets; chmod 600 /etc/ppp/chap-secrets\n\
-         xl2tpd -D -c /share/lns.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >/share/xl2tpd.log 2>&1 &\n\
+         /run-xl2tpd -D -c /share/lns.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >/share/xl2tpd.log 2>&1 &\n\
          until [ -p /run/xl2tpd/control ]; do sleep 0.05; done",
         )
         .map_err(|error| Error::unmet(format!("{error}\n{}", guest.read("xl2tpd.log"))))?;

@@ -165,7 +165,7 @@ fn dial_both_lines(fixture: &ChaosFixture) -> Result<()> {
 
 fn start_xl2tpd(fixture: &ChaosFixture, name: &str) -> Result<()> {
     fixture.real_client()?.guest().check(&format!(
-        "xl2tpd -D -c /share/{name}.conf -p /run/{name}.pid -C /run/{name} >/share/{name}.l2tp 2>&1 &"
+        "/run-xl2tpd -D -c /share/{name}.conf -p /run/{name}.pid -C /run/{name} >/share/{name}.l2tp 2>&1 &"
     ))?;
     Ok(())
 }

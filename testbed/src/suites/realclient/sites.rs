@@ -100,7 +100,7 @@ fn start_lns(guest: &Guest, authentication: &str) -> Result<()> {
         .check(&format!(
             "echo '\"us\" * \"ours\" *' >/etc/ppp/chap-secrets; chmod 600 /etc/ppp/chap-secrets\n\
          ip link set lo up; ip addr add {PEER_LAN_ADDRESS}/32 dev lo; rm -f /run/xl2tpd/control\n\
-         xl2tpd -D -c /share/lns.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >>/share/xl2tpd.log 2>&1 &\n\
+         /run-xl2tpd -D -c /share/lns.conf -p /run/xl2tpd.pid -C /run/xl2tpd/control >>/share/xl2tpd.log 2>&1 &\n\
          until [ -p /run/xl2tpd/control ]; do sleep 0.05; done"
         ))
         .map(drop)
