@@ -13,6 +13,7 @@ mod call_scheduler;
 mod called_number_match;
 mod context;
 mod dialler;
+mod early_control;
 mod fair_inbox;
 mod ipsec_admission;
 mod l2tpv3_settings;

@@ -298,7 +298,9 @@ pub fn admits(
     let tunnel = table.tunnel(header.tunnel());
     let protection = match tunnel {
         Some(tunnel) => tunnel.protection,
-        None if header.tunnel() == 0 => table.ipsec().rules.mode(Some(to), from.ip()).into(),
+        None if header.tunnel() == 0 || super::uplink::early_control(&from, datagram).is_some() => {
+            table.ipsec().rules.mode(Some(to), from.ip()).into()
+        }
         None => return true,
     };
     match (protection, via) {

@@ -168,13 +168,8 @@ pub fn classify(
     let Some(tunnel) = table.tunnel(id.get()) else {
         return UplinkAction::Drop(DropReason::UnknownTunnel);
     };
-    // An LNS that we have dialled may answer from any port (RFC 2661 §8.1).
-    let may_be_answer = || {
-        matches!(header, Header::Control { .. })
-            && tunnel.shared.awaits_answer()
-            && header::transport(&from) == header::transport(&tunnel.peer)
-    };
-    if tunnel.peer.ip() != from.ip() || (tunnel.peer.port() != from.port() && !may_be_answer()) {
+    let may_be_answer = || matches!(header, Header::Control { .. }) && tunnel.shared.awaits_answer();
+    if !is_from_peer(&from, &tunnel.peer, may_be_answer) {
         return UplinkAction::Drop(DropReason::Spoof);
     }
     // In L2TPv3, only a message with the right cookie or digest shows that the peer is alive.
@@ -201,6 +196,26 @@ pub fn classify(
             verdict.unwrap_or_else(|reason| count_and_drop(table, policy, index, reason))
         }
     }
+}
+
+/// Whether a datagram's source is its tunnel's peer. An LNS that we have dialled may answer from any port (RFC 2661 §8.1).
+#[inline]
+pub fn is_from_peer(from: &SocketAddr, peer: &SocketAddr, may_be_answer: impl FnOnce() -> bool) -> bool {
+    peer.ip() == from.ip()
+        && (peer.port() == from.port()
+            || (may_be_answer() && header::transport(from) == header::transport(peer)))
+}
+
+/// Returns the tunnel and the range of a control message that may belong to a tunnel too new for this node's table. Such
+/// a message acknowledges only our SCCRQ or SCCRP, and is no ZLB.
+pub fn early_control(from: &SocketAddr, datagram: &[u8]) -> Option<(TunnelId, Range<usize>)> {
+    let Ok(Header::Control { tunnel, end }) = header::parse_from(from, datagram) else {
+        return None;
+    };
+    let message = header::control_start(header::transport(from))..end;
+    // Both versions have Nr in the last two bytes of a header of twelve.
+    let is_early = matches!(datagram[message.clone()].get(10..), Some([0, 1, _, ..]));
+    Some((TunnelId::new(tunnel).filter(|_| is_early)?, message))
 }
 
 /// As [`classify`], if the datagram belongs to a static pseudowire. Any shard may handle it.

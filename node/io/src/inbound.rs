@@ -9,7 +9,7 @@ use holdfast_protocol::{SessionId, TunnelId};
 use tokio::sync::mpsc;
 
 /// Capacity of one control thread's queue. Further messages are dropped and counted as
-/// `inbound_full`. Messages with tunnel ID 0, which any host can send, may fill half of it, and are then
+/// `inbound_full`. Messages without a known tunnel, which any host can send, may fill half of it, and are then
 /// counted as `setup_full` (S-9). PPP frames may fill three quarters.
 pub const INBOUND_CAPACITY: usize = 4096;
 
@@ -24,6 +24,17 @@ pub enum InboundMessage {
         to: SocketAddr,
         /// The local tunnel ID from the header, or 0 if none is assigned yet.
         tunnel: u16,
+        /// The message, truncated to its Length field.
+        datagram: Vec<u8>,
+    },
+    /// A control message for a tunnel that the packet thread does not know yet. Its source has not been checked.
+    EarlyControl {
+        /// The sender's address and port.
+        from: SocketAddr,
+        /// The local address and port.
+        to: SocketAddr,
+        /// The local tunnel ID from the header.
+        tunnel: TunnelId,
         /// The message, truncated to its Length field.
         datagram: Vec<u8>,
     },
@@ -77,7 +88,8 @@ pub enum InboundMessage {
 pub fn tunnel_of(packet: &InboundMessage) -> Option<TunnelId> {
     match packet {
         InboundMessage::Control { tunnel, .. } => TunnelId::new(*tunnel),
-        InboundMessage::Ppp { tunnel, .. }
+        InboundMessage::EarlyControl { tunnel, .. }
+        | InboundMessage::Ppp { tunnel, .. }
         | InboundMessage::SequenceLow { tunnel, .. }
         | InboundMessage::Mppe { tunnel, .. }
         | InboundMessage::Disconnect { tunnel, .. } => Some(*tunnel),

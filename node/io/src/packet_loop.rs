@@ -202,6 +202,7 @@ struct Worker {
     filter_answers: PerSecondLimiter,
     lcp_echoes: PerSecondLimiter,
     early_frames: PerSecondLimiter,
+    early_messages: PerSecondLimiter,
     /// Rate limit for log lines about datagrams that should have been encrypted.
     clear_text: PerSecondLimiter,
     tracer: PacketTracer,
@@ -263,6 +264,7 @@ impl Worker {
             filter_answers: PerSecondLimiter::default(),
             lcp_echoes: PerSecondLimiter::default(),
             early_frames: PerSecondLimiter::default(),
+            early_messages: PerSecondLimiter::default(),
             clear_text: PerSecondLimiter::default(),
             tracer: PacketTracer::new(Arc::clone(&shard.capture)),
             socket_pause: L2tpSocketPause::new(shard.settings.shards, shard.inbound.len()),

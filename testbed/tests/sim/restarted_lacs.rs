@@ -1,10 +1,13 @@
 //! Scripts in which LACs restart. About half of them then use their tunnel ID again.
 
+use std::collections::BTreeSet;
+
+use holdfast_cluster::Effect;
 use holdfast_cluster::records::TunnelState;
 use holdfast_lab::vendor_profiles::VendorProfile;
 use holdfast_testbed::sim::*;
 
-use crate::script::{Outcome, Script, plain};
+use crate::script::{Outcome, Script, ms, plain};
 
 const LACS: usize = 16;
 
@@ -82,6 +85,36 @@ fn two_tunnels_of_the_same_second_keep_their_order() -> Outcome {
     script.wait(9_000)?;
     script.power_off(3, 10_000);
     script.wait(3_000)?;
+    assert_only_the_new_tunnels_remain(&script);
+    Ok(())
+}
+
+/// The members are far apart, so a tunnel's row reaches the followers later than the LAC's SCCCN.
+#[test]
+fn a_lagging_member_passes_on_the_scccn_but_not_a_strangers_message() -> Outcome {
+    let setup = SimulationParams { lacs: LACS, subscribers: 1, ..plain(None) };
+    let inside = NetworkConditions { least: ms(70), most: ms(71), ..setup.inside };
+    let mut script = Script::start(SimulationParams { inside, ..setup })?;
+    script.world.end_faults();
+    script.wait(20_000)?;
+    restart_lacs(&mut script, 50)?;
+    script.world.inject_fault(Fault::EcmpRehash);
+    let (mut scccns, mut created) = (0, BTreeSet::new());
+    script.watch(5_000, |world, event| match event {
+        ObservedEvent::PeerSent { peer: Peer::Lac(_), ns: 1, .. } => scccns += 1,
+        ObservedEvent::Effect { effect: Effect::TunnelChanged { tunnel, row }, .. }
+            if row.state() == TunnelState::HalfOpen && created.insert(tunnel) =>
+        {
+            let peer = row.peer.as_ref().and_then(|peer| world.peer_at(peer.to_std()?));
+            let stranger = usize::from(peer == Some(Peer::Lac(0)));
+            // This HELLO would take the SCCCN's sequence number.
+            let [high, low] = tunnel.get().to_be_bytes();
+            let hello = [0xc8, 2, 0, 20, high, low, 0, 0, 0, 1, 0, 1, 0x80, 8, 0, 0, 0, 0, 0, 6];
+            (1..=3).for_each(|node| world.deliver(stranger, node, hello.to_vec()));
+        }
+        _ => {}
+    })?;
+    assert_eq!(scccns, LACS);
     assert_only_the_new_tunnels_remain(&script);
     Ok(())
 }

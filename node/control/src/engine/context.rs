@@ -75,6 +75,7 @@ pub struct ShardContext {
     pub(super) taken_at: RefCell<HashMap<Group, Now>>,
     /// Packets that wait until a node owns their tunnel group.
     pub(super) held: owner_relay::HeldPackets,
+    pub(super) early_control: RefCell<super::early_control::EarlyMessages>,
     /// How long the session table took to accept the latest change from a tunnel of this shard.
     pub(super) commit_time: Cell<Duration>,
     /// About this many packets of admitted tunnels wait for this shard.
@@ -116,6 +117,7 @@ impl ShardContext {
             early: RefCell::default(),
             taken_at: RefCell::default(),
             held: RefCell::default(),
+            early_control: RefCell::default(),
             commit_time: Cell::default(),
             backlog: Cell::default(),
             entropy: RefCell::new(SeededRng::new(seed)),

@@ -242,7 +242,8 @@ fn to_relay(shard: &ShardContext, epoch: Epoch, packet: InboundMessage) -> Optio
                 octets: frame,
             })
         }
-        InboundMessage::SequenceLow { .. }
+        InboundMessage::EarlyControl { .. }
+        | InboundMessage::SequenceLow { .. }
         | InboundMessage::Mppe { .. }
         | InboundMessage::Disconnect { .. }
         | InboundMessage::Relayed { .. } => None,

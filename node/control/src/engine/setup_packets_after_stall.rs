@@ -57,7 +57,8 @@ fn is_setup(packet: &InboundMessage, keeps_sccrqs: bool) -> bool {
         InboundMessage::Control { tunnel, .. } => *tunnel == 0 && !keeps_sccrqs,
         InboundMessage::Ppp { frame, .. } => is_setup_frame(frame),
         InboundMessage::Relayed { message, .. } => is_setup(message, keeps_sccrqs),
-        InboundMessage::Disconnect { .. }
+        InboundMessage::EarlyControl { .. }
+        | InboundMessage::Disconnect { .. }
         | InboundMessage::SequenceLow { .. }
         | InboundMessage::Mppe { .. } => false,
     }

@@ -23,7 +23,7 @@ use super::context::StuckSetupCheck;
 use super::setup_packets_after_stall::StalePacketFilter;
 use super::{
     ActorMessage, ControlPlaneState, Output, SessionInput, ShardContext, TimerKey, TunnelInput, accept,
-    overload, owner_relay, pseudowires, ride_through, session, sites, tunnel,
+    early_control, overload, owner_relay, pseudowires, ride_through, session, sites, tunnel,
 };
 
 const LOG_TARGET: &str = "holdfast::actors::shard";
@@ -115,6 +115,7 @@ impl ShardEngine {
         tunnel::start_due(context);
         overload::start_calls(context, now, self.next_turn());
         owner_relay::expire(context);
+        early_control::release(context, now).into_iter().for_each(|packet| self.route(packet));
         context.opened.borrow_mut().expire(now);
         accept::evict_half_open(context);
         accept::serve_waiting(context);
@@ -214,6 +215,9 @@ impl ShardEngine {
                     self.deliver(packet, true);
                 }
             }
+            InboundMessage::EarlyControl { from, to, tunnel, datagram } => {
+                early_control::hold(&self.context, (from, to), tunnel, datagram);
+            }
             packet => match relay_codec::tunnel_of(&packet) {
                 Some(tunnel) if !self.context.shared.table.published().owns(tunnel) => {
                     owner_relay::relay_to_owner(&self.context, tunnel, packet);
@@ -229,7 +233,7 @@ impl ShardEngine {
     /// Handles a packet for a tunnel of this node.
     fn deliver(&self, packet: InboundMessage, relayed: bool) {
         match packet {
-            InboundMessage::Relayed { .. } => {}
+            InboundMessage::Relayed { .. } | InboundMessage::EarlyControl { .. } => {}
             InboundMessage::Disconnect { tunnel, session: Some(session) } => {
                 self.dispatch_session_command((tunnel, session), SessionCommand::administrative_end())
             }

@@ -108,6 +108,16 @@ fn ip_protocol_115_is_protected_only_in_routed_mode() {
 }
 
 #[test]
+fn an_scccn_for_an_unknown_tunnel_needs_the_protection_of_its_addresses() {
+    let table = table();
+    let scccn = [0xc8, 2, 0, 20, 0, 99, 0, 0, 0, 1, 0, 1, 0x80, 8, 0, 0, 0, 0, 0, 3];
+    let is_admitted = |interface| {
+        admits(&table, table.ipsec().arrival(at("203.0.113.7", 1701), LNS, 0, interface), LNS, &scccn)
+    };
+    assert!(is_admitted(VTI) && !is_admitted(ETHERNET));
+}
+
+#[test]
 fn a_new_sa_carries_data_only_after_the_peer_has_used_it() {
     let mut table = table();
     open(&mut table, 4, at(NAT, 4500), Some(Mode::Transport));

@@ -24,6 +24,8 @@ const LOG_TARGET: &str = "holdfast::io::shard::ingress";
 /// Maximum PPP frames of unknown sessions that a shard sends to the control plane per second. The excess is
 /// dropped and counted as `unknown_session`.
 const EARLY_FRAMES_PER_SECOND: u32 = 500;
+/// The same for control messages of unknown tunnels. The excess is counted as `unknown_tunnel`.
+const EARLY_MESSAGES_PER_SECOND: u32 = 500;
 
 impl Worker {
     /// Handles one batch from a socket, and returns the number of its messages.
@@ -189,6 +191,7 @@ impl Worker {
                 }
             }
             UplinkAction::Foreign { shard } => self.buffer_for_shard(shard, origin, octets),
+            UplinkAction::Drop(DropReason::UnknownTunnel) => self.handle_unknown_tunnel(origin, octets),
             action => return self.dispatch(action, tos, octets),
         }
         None
@@ -310,6 +313,23 @@ impl Worker {
         }
     }
 
+    /// Sends a new tunnel's control message to the control plane, because this node's table may lag behind the owner's.
+    /// Drops all other datagrams.
+    fn handle_unknown_tunnel(&mut self, ReceiveMetadata { from, to, .. }: ReceiveMetadata, octets: &[u8]) {
+        let may_lag = self.inter_node.is_some() && self.backlog.is_none();
+        if may_lag
+            && let Some((tunnel, message)) = uplink::early_control(&from, octets)
+            && self.early_messages.take(self.now, EARLY_MESSAGES_PER_SECOND)
+        {
+            let datagram = octets[message].to_vec();
+            if self.send_to_control_plane(InboundMessage::EarlyControl { from, to, tunnel, datagram }) {
+                self.shard.counters.count_control();
+            }
+        } else {
+            self.shard.counters.count_drop(DropReason::UnknownTunnel);
+        }
+    }
+
     /// Sends a PPP frame of an unknown session to the control plane, because the tunnel's owner may already
     /// have the session. A standalone node has all sessions, so it drops the frame.
     fn report_early_frame(&mut self, tunnel: TunnelId, session: SessionId, frame: &[u8]) {
@@ -331,7 +351,10 @@ impl Worker {
             .map_or(self.shard.settings.shard % threads, |id| id.shard(threads));
         let control = &self.shard.inbound[thread];
         let (free, all) = (control.capacity(), control.max_capacity());
-        let is_setup = matches!(message, InboundMessage::Control { tunnel: 0, .. });
+        let is_setup = matches!(
+            message,
+            InboundMessage::Control { tunnel: 0, .. } | InboundMessage::EarlyControl { .. }
+        );
         if is_setup && free <= all / 2 {
             self.shard.counters.count_drop(DropReason::SetupFull);
             return false;

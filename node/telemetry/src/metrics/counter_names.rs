@@ -51,7 +51,8 @@ counters! {
         "Duplicate control messages, which were only acknowledged.";
     ControlMalformed => "control_malformed_total", "Control messages that could not be decoded.";
     ControlUnknownTunnel => "control_unknown_tunnel_total",
-        "StopCCNs with tunnel ID 0 that matched no half-open tunnel.";
+        "StopCCNs with tunnel ID 0 that matched no half-open tunnel, and first messages of a tunnel that did not \
+         appear within a second.";
     ControlDropped => "control_dropped_total",
         "Control messages dropped: invalid header, outside the receive window, or for a closed tunnel.";
     PppEarly => "ppp_early_total",

@@ -88,8 +88,8 @@ limits! {
         "Messages queued per tunnel (256) or session (32); excess messages are dropped, and the peer \
          retransmits them.";
     Held => "held", "messages",
-        "Messages buffered until their tunnel has an owner, per tunnel (8) and in total; excess messages are \
-         dropped, and the peer retransmits them.";
+        "Messages buffered until their tunnel has an owner (8 per tunnel, and a total), or until this node knows it \
+         (256 per control thread); excess messages are dropped, and the peer retransmits them.";
     AccountingOutbox => "accounting_outbox", "records",
         "Pending accounting records; at the limit, the subscriber line with the most pending records loses \
          its oldest one.";

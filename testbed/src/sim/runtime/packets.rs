@@ -9,7 +9,7 @@ use holdfast_dataplane::downlink::{self, HEADROOM};
 use holdfast_dataplane::encapsulation::HEADER_MAX;
 use holdfast_dataplane::ipsec::{self, InterfaceIndex, PayloadKind, SasAndInterfaces};
 use holdfast_dataplane::uplink::{self, ShardSettings, UplinkAction};
-use holdfast_dataplane::{Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
+use holdfast_dataplane::{DropReason, Encapsulation, ForwardingTable, TableUpdate, lcp_echo};
 use holdfast_io::InboundMessage;
 use holdfast_io::inbound::is_terminate_request;
 use holdfast_ppp::frame;
@@ -114,6 +114,10 @@ impl SimulatedPacketPath {
                 let to = table.find_session(to.0.get(), to.1.get());
                 events.extend(to.map(|to| send(table, to, frame.to_vec())));
                 is_terminate_request(frame).then(|| ppp(table.tunnel_of(entry).id, entry.id, frame))
+            }
+            UplinkAction::Drop(DropReason::UnknownTunnel) if shared.cluster.is_some() => {
+                let (tunnel, message) = uplink::early_control(&from, &octets)?;
+                Some(InboundMessage::EarlyControl { from, to, tunnel, datagram: octets[message].to_vec() })
             }
             UplinkAction::Echo { .. }
             | UplinkAction::Ethernet { .. }

@@ -309,6 +309,27 @@ fn unknown_session_frames_are_rate_limited_and_kept_only_in_a_cluster() {
     assert_eq!(counted(true), (all, all + 3 + 3));
 }
 
+#[test]
+fn only_a_member_passes_on_the_first_messages_of_an_unknown_tunnel() {
+    let (mut worker, lac, _core) = worker_with_two_tunnels();
+    let (from, to) = (lac.local_addr().expect("a bound socket"), worker.shard.sockets[0].address);
+    let (inbound, _control_side) = inbound::channels(1);
+    worker.shard.inbound = inbound;
+    worker.now = std::time::Duration::from_secs(7);
+    let scccn = |nr| [0xc8, 2, 0, 20, 0, 99, 0, 0, 0, 1, 0, nr, 0x80, 8, 0, 0, 0, 0, 0, 3];
+    let counted = |worker: &mut Worker, message: &[u8], copies| {
+        (0..copies).for_each(|_| worker.handle_datagram(&mut message.to_vec(), from, to));
+        let totals = worker.shard.counters.totals();
+        (totals.control, totals.dropped(DropReason::UnknownTunnel))
+    };
+    assert_eq!(counted(&mut worker, &scccn(1), 1), (0, 1));
+    join_cluster(&mut worker, &LoopbackCluster::new());
+    assert_eq!(counted(&mut worker, &scccn(2), 1), (0, 2));
+    assert_eq!(counted(&mut worker, &[0xc8, 2, 0, 12, 0, 99, 0, 0, 0, 1, 0, 1], 1), (0, 3));
+    let limit = EARLY_MESSAGES_PER_SECOND;
+    assert_eq!(counted(&mut worker, &scccn(1), limit + 2), (limit.into(), 5));
+}
+
 /// A CE mark from the carrier's network is copied to the inner packet. A packet that is not ECN-capable is
 /// dropped instead.
 #[test]
