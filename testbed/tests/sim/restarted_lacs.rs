@@ -106,7 +106,7 @@ fn a_lagging_member_passes_on_the_scccn_but_not_a_strangers_message() -> Outcome
             if row.state() == TunnelState::HalfOpen && created.insert(tunnel) =>
         {
             let peer = row.peer.as_ref().and_then(|peer| world.peer_at(peer.to_std()?));
-            let stranger = usize::from(peer == Some(Peer::Lac(0)));
+            let stranger = if peer == Some(Peer::Lac(1)) { 2 } else { 1 };
             // This HELLO would take the SCCCN's sequence number.
             let [high, low] = tunnel.get().to_be_bytes();
             let hello = [0xc8, 2, 0, 20, high, low, 0, 0, 0, 1, 0, 1, 0x80, 8, 0, 0, 0, 0, 0, 6];
