@@ -40,7 +40,9 @@ impl Process {
         if check_removal(&group.voters, NodeId::new(node), is_alive).is_err() {
             return false;
         }
-        if self.groups.iter().any(|group| group.owner == NodeId::new(node)) {
+        // The daemon moves each group once. One that comes back, such as for its trunk, fails over after the removal.
+        let at_start = self.removals.entry(node).or_insert_with(|| self.groups.clone());
+        if self.groups.iter().zip(at_start).any(|(now, then)| now == then && now.owner == NodeId::new(node)) {
             self.move_groups(Some(node), None);
         } else if node == self.id {
             self.pass_lead();

@@ -99,6 +99,8 @@ pub struct Process {
     /// End of a disk stall, in simulation time.
     pub(super) disk_stalled_until: Duration,
     pub(super) groups: Vec<Ownership>,
+    /// For each member that this node has begun to remove: the owners of the groups at that time.
+    pub(super) removals: BTreeMap<u64, Vec<Ownership>>,
     pub(super) counters: Counters,
     pub(super) accounting: AccountingState,
     pub(super) radius: SimulatedRadius,
@@ -176,6 +178,7 @@ impl Process {
             cpu_per_step: setup.bottlenecks.cpu_per_step,
             disk_stalled_until: Duration::ZERO,
             groups: Vec::new(),
+            removals: BTreeMap::new(),
             counters,
             accounting: AccountingState::new(rng_for(0), setup.fault_phase),
             radius: SimulatedRadius::new(now, &installed.config, rng_for(1 << 60), setup),
