@@ -128,6 +128,8 @@ pub struct World {
     /// For each stream between nodes: the arrival time of its last message, and that of the last one actually
     /// delivered (most heartbeat copies are skipped). Keyed by sender, sender's boot number and receiver.
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
+    /// The streams, by sender and receiver, that a firewall has reset and that have not connected again.
+    reset_streams: BTreeSet<(u64, u64)>,
     /// Each heartbeat is sent as a datagram and then on the stream. This is the datagram's arrival time, kept
     /// until the stream copy is sent.
     heartbeat_arrival: Option<Duration>,
@@ -178,6 +180,7 @@ impl World {
             links: RouterLinks::default(),
             outages: outages::OutageState::default(),
             streams: BTreeMap::new(),
+            reset_streams: BTreeSet::new(),
             heartbeat_arrival: None,
             arrivals: BTreeMap::new(),
             rng: SimRng::new(seed, 3),
@@ -503,6 +506,10 @@ impl World {
         let stream = wire.is_stream();
         let sooner = self.heartbeat_arrival.take().filter(|_| matches!(wire, NodeMessage::StreamProbe(_)));
         let boot = self.process(from).map_or(0, Process::boot);
+        // Unlike a stalled connection, one that was reset delivers no backlog.
+        if stream && self.reset_streams.contains(&(from, to)) && !self.network.connects(self.now, from, to) {
+            return;
+        }
         let copies = self.network.send(
             self.now,
             NetworkHost::Node(from),
@@ -513,7 +520,7 @@ impl World {
         for after in copies {
             let (mut at, mut wire) = (self.now + after, wire.clone());
             if stream {
-                if !self.streams.contains_key(&(from, boot, to))
+                if (self.reset_streams.remove(&(from, to)) || !self.streams.contains_key(&(from, boot, to)))
                     && let Some(machine) = self.machines.get_mut(&to)
                 {
                     machine.accept_connection(self.now, from);

@@ -83,6 +83,7 @@ impl World {
         let paths: Vec<_> =
             self.others(node).into_iter().flat_map(|other| [(node, other), (other, node)]).collect();
         paths.iter().for_each(|(from, to)| self.refuse_connection(*from, *to));
+        self.reset_streams.extend(&paths);
         paths
             .into_iter()
             .for_each(|(from, to)| self.network.cut(NetworkHost::Node(from), NetworkHost::Node(to), until));
