@@ -391,6 +391,18 @@ fn leadership_transfer_loses_no_proposal() {
 }
 
 #[test]
+fn failed_leadership_transfer_loses_no_proposal_of_a_follower() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    net.wait_for_leader();
+    create_tunnels(&mut net, 2, 0x0301..0x0302);
+    net.kill(3);
+    net.node(1).transfer_leadership(NodeId::new(3)).expect("a voter");
+    net.node(2).propose(9, create(0x0306).into()).expect("room");
+    net.run_until("the verdict", |net| net.is_accepted(9));
+    assert_eq!((net.leader(), net.node(1).messages_dropped()), (Some(1), 0));
+}
+
+#[test]
 fn witness_can_lead_and_transfers_leadership() {
     // For Raft, a witness is an ordinary voter. It just never owns groups.
     let mut net = TestCluster::new(1, &[1, 2, 3]);

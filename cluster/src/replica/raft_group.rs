@@ -53,6 +53,8 @@ pub(super) struct RaftGroup {
     reads: ReadRequests,
     /// Set while too many entries await `apply`: the messages that would add more.
     deferred: Option<Vec<Message>>,
+    /// The followers' proposals from the time of a leadership transfer, which `raft` would drop.
+    held_proposals: Vec<Message>,
     /// The newest table version that each member supports, as reported in its messages.
     versions: BTreeMap<NodeId, u32>,
     /// The term and context of each member's last answer to a heartbeat in this tick.
@@ -88,6 +90,7 @@ impl RaftGroup {
             dropped: 0,
             reads: ReadRequests::new(config),
             deferred: None,
+            held_proposals: Vec::new(),
             versions: BTreeMap::new(),
             heartbeat_answers: BTreeMap::new(),
             offer: None,
@@ -240,11 +243,15 @@ impl RaftGroup {
         if self.is_duplicate_heartbeat_response(&message) {
             return Ok(());
         }
-        if let Some(deferred) = &mut self.deferred
-            && matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgPropose)
-        {
-            match deferred.len() < DEFERRED_MESSAGES_MAX {
-                true => deferred.push(message),
+        let holds_proposals = self.node.raft.lead_transferee.is_some() || !self.held_proposals.is_empty();
+        let queue = match message.get_msg_type() {
+            MessageType::MsgPropose if holds_proposals => Some(&mut self.held_proposals),
+            MessageType::MsgAppend | MessageType::MsgPropose => self.deferred.as_mut(),
+            _ => None,
+        };
+        if let Some(queue) = queue {
+            match queue.len() < DEFERRED_MESSAGES_MAX {
+                true => queue.push(message),
                 false => self.dropped += 1,
             }
             return Ok(());
@@ -255,6 +262,19 @@ impl RaftGroup {
             Err(_) => {
                 self.dropped += 1;
                 Ok(())
+            }
+        }
+    }
+
+    /// Appends the held proposals after a transfer has failed. If it has succeeded, their proposers resubmit them.
+    fn release_proposals(&mut self) -> Result<(), ReplicaError> {
+        if self.node.raft.state != StateRole::Leader {
+            self.held_proposals.clear();
+        }
+        match self.node.raft.lead_transferee {
+            Some(_) => Ok(()),
+            None => {
+                std::mem::take(&mut self.held_proposals).into_iter().try_for_each(|it| self.receive_raft(it))
             }
         }
     }
@@ -315,6 +335,7 @@ impl Consensus for RaftGroup {
 
     fn advance(&mut self, committed: &mut Vec<Committed>) -> Result<(), ReplicaError> {
         let first = committed.len();
+        self.release_proposals()?;
         while self.node.has_ready() || self.request_read_index() {
             self.handle_ready(committed)?;
         }
