@@ -95,6 +95,10 @@ impl World {
             if !self.machines.keys().all(|other| self.are_connected(&[*node, *other])) {
                 found.extend([Scope::Handovers, Scope::Streams(*node)].map(|it| (it, Excuse::MembersCut)));
             }
+            // Without the leader's heartbeats, a node has no lease.
+            if self.leader().is_some_and(|leader| !self.network.carries_heartbeats(self.now, leader, *node)) {
+                found.push((Scope::Handovers, Excuse::MembersCut));
+            }
         }
         let refused = self.metrics.get(Counter::PoolExhausted) + self.metrics.get(Counter::PoolWaiting);
         if std::mem::replace(&mut self.refused_by_pool, refused) < refused && self.setup.small_pool {
