@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::Timers;
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
+use holdfast_cluster::records::SessionState;
+use holdfast_cluster::{Effect, Timers};
 use holdfast_lab::caller::data_message;
 use holdfast_lab::vendor_profiles::VendorProfile;
 use holdfast_telemetry::metrics::Counter;
@@ -403,4 +404,34 @@ fn the_pools_wait_for_the_hold_downs_of_the_table_after_an_outage() -> Outcome {
     assert_eq!(addresses_refused_after_an_outage(None)?, 0);
     assert!(addresses_refused_after_an_outage(Some(Bug::TablePauseIgnored))? > 0);
     Ok(())
+}
+
+/// The restart swallows the request to store the next LNS. Without that entry, the session would never be billed.
+#[test]
+fn a_session_is_stored_as_switched_although_its_tunnel_restarts_just_after_a_move() -> Outcome {
+    let setup = SimulationParams { switching: true, sites: 0, lacs: 1, ..plain(None) };
+    let inside = NetworkConditions { least: ms(20), most: ms(21), ..setup.inside };
+    let mut script = Script::start_with_one_line(SimulationParams { inside, ..setup })?;
+    script.world.end_faults();
+    script.wait(5_200)?;
+    let tunnel = script.world.lacs()[0].tunnel().expect("the LAC has a tunnel");
+    let owner = script.world.furthest_table().expect("a node runs").ownership(tunnel.group()).owner.get();
+    // A follower learns of the next LNS's answer after the leader, at which time the tunnel restarts.
+    let to = (1..=3).find(|node| ![owner, script.leader()].contains(node)).expect("a third node");
+    let groups = vec![tunnel.group().get().into()];
+    script.world.propose(script.leader(), holdfast_cluster::commands::Move { groups, to });
+    script.wait(100)?;
+    script.world.add_subscribers(0, 1, ms(1));
+    let mut has_restarted = false;
+    script.watch(5_000, |world, event| {
+        if let ObservedEvent::Effect { effect: Effect::SessionChanged { row, .. }, .. } = event
+            && row.caller.is_some()
+            && row.state() == SessionState::Connected
+            && !std::mem::replace(&mut has_restarted, true)
+        {
+            world.panic_tunnel(tunnel);
+        }
+    })?;
+    assert!(has_restarted);
+    service::rows_match_subscribers(&script.world)
 }

@@ -83,7 +83,8 @@ impl SessionEngine {
             // The session has left the table, and this actor is about to be stopped.
             return;
         };
-        if let Some(from) = self.waits_for_former_owner(&row).filter(|_| !is_new) {
+        // A session that this actor has begun to switch sends no PPP frames, and its timer would not ask for the row.
+        if let Some(from) = self.waits_for_former_owner(&row).filter(|_| !is_new && self.switched.is_none()) {
             // Without a core, the timer asks for the row again.
             self.core = None;
             return self.wake_at(Some(from));
