@@ -198,7 +198,8 @@ pub fn classify(
     }
 }
 
-/// Whether a datagram's source is its tunnel's peer. An LNS that we have dialled may answer from any port (RFC 2661 §8.1).
+/// Whether a datagram's source is its tunnel's peer. An LNS that we have dialled may answer from any port
+/// (RFC 2661 §8.1).
 #[inline]
 pub fn is_from_peer(from: &SocketAddr, peer: &SocketAddr, may_be_answer: impl FnOnce() -> bool) -> bool {
     peer.ip() == from.ip()
@@ -206,8 +207,8 @@ pub fn is_from_peer(from: &SocketAddr, peer: &SocketAddr, may_be_answer: impl Fn
             || (may_be_answer() && header::transport(from) == header::transport(peer)))
 }
 
-/// Returns the tunnel and the range of a control message that may belong to a tunnel too new for this node's table. Such
-/// a message acknowledges only our SCCRQ or SCCRP, and is no ZLB.
+/// Returns the tunnel and the range of a control message that may belong to a tunnel too new for this node's table.
+/// Such a message acknowledges only our SCCRQ or SCCRP, and is no ZLB.
 pub fn early_control(from: &SocketAddr, datagram: &[u8]) -> Option<(TunnelId, Range<usize>)> {
     let Ok(Header::Control { tunnel, end }) = header::parse_from(from, datagram) else {
         return None;
