@@ -35,6 +35,8 @@ struct PendingCall {
     placed: Duration,
     /// The delay that the daemon must impose, because the line redials too often or has left a session behind.
     delay: Duration,
+    /// [`SETUP_MAX`] for the longest failure timeout since the call was placed. A wait outlasts a timeout that falls.
+    limit: Duration,
     /// The owner of the session that the line has left behind. The login waits for that node to end it.
     earlier_owner: Option<u64>,
     answered: Option<Duration>,
@@ -59,6 +61,7 @@ impl Invariant for CallSetupInvariant {
                         user,
                         placed: now,
                         delay,
+                        limit: Duration::ZERO,
                         earlier_owner,
                         answered: None,
                         failure: None,
@@ -87,9 +90,10 @@ impl Invariant for CallSetupInvariant {
                         .count(excuse.ok_or_else(|| format!("a CDN makes LAC {lac} avoid the LNS"))?);
                 }
                 let limit = world.scaled(SETUP_MAX);
+                self.pending.values_mut().for_each(|call| call.limit = call.limit.max(limit));
                 for (serial, call) in self
                     .pending
-                    .extract_if(.., |_, it| it.failure.is_some() || it.placed + it.delay + limit < now)
+                    .extract_if(.., |_, it| it.failure.is_some() || it.placed + it.delay + it.limit < now)
                 {
                     world.obstacles.count(
                         call.excuse(world)
