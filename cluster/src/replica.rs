@@ -235,6 +235,8 @@ pub struct Replica {
     /// When this node, as leader, last proposed a `Tick` to advance the replicated clock.
     ticked: Option<Duration>,
     ticks: u32,
+    /// Ticks without a leader since the queued moves last expired; see [`Self::expire_moves`].
+    leaderless_ticks: u32,
     compaction: Compaction,
     ceiling: VersionCeiling,
     /// An error from [`Self::sync_log`], which the next [`Self::exchange`] returns.
@@ -321,6 +323,7 @@ impl Replica {
             pace: Duration::ZERO,
             ticked: None,
             ticks: 0,
+            leaderless_ticks: 0,
             compaction: Compaction::default(),
             ceiling: VersionCeiling::default(),
             sync_error: None,
@@ -361,6 +364,7 @@ impl Replica {
     pub fn tick(&mut self, now: Duration, unix: Duration) -> Result<(), ReplicaError> {
         self.tick_consensus();
         self.expire_lost_batches();
+        self.expire_moves();
         self.compaction.tick();
         self.advance_time(now, unix);
         self.ticks = self.ticks.wrapping_add(1);

@@ -2,7 +2,7 @@
 
 use super::test_cluster::TestCluster;
 use super::{MemberChange, Members, MembersError, TransferError};
-use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange};
+use crate::commands::{ChangeTunnel, ExtendedCommand, ExtensionChange, Move};
 use crate::ids::NodeId;
 use crate::testing::{create, first_life, take};
 
@@ -477,4 +477,21 @@ fn table_version_is_raised_when_all_members_support_it() {
     net.start(3, &[1, 2, 3]);
     net.run_until("the newest version", |net| net.all_use_version(newest));
     net.run_until("the same table", TestCluster::has_converged);
+}
+
+#[test]
+fn a_move_does_not_outlast_a_partition_but_other_commands_do() {
+    let mut net = TestCluster::new(1, &[1, 2, 3]);
+    let leader = net.wait_for_leader();
+    let follower = leader % 3 + 1;
+    propose_until_accepted(&mut net, leader, 1, take([], leader, 1));
+    net.cut.insert(follower);
+    net.run(1_000);
+    net.node(follower).propose(2, Move { groups: vec![0], to: leader }.into()).expect("room");
+    net.node(follower).propose(3, take([], follower, 1).into()).expect("room");
+    net.run(2_000);
+    assert!(net.is_unanswered(2));
+    net.cut.clear();
+    net.run_until("the other command is accepted", |net| net.is_accepted(3));
+    assert!(!net.is_accepted(2));
 }

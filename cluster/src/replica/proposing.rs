@@ -9,6 +9,8 @@ use crate::limits::{BATCH_MEMORY_TICKS, BATCH_PATIENCE_TICKS, BATCHES_UNJUDGED_M
 
 /// Ticks of 10 ms between a batch and an extra one with urgent commands.
 const EXTRA_BATCH_TICKS: u32 = 5;
+/// Ticks of 10 ms for which a `Move` may wait for a leader. It is then reported as unanswered.
+const MOVE_PATIENCE_TICKS: u32 = 200;
 
 /// A proposed batch that has not been applied yet.
 #[derive(Debug)]
@@ -122,7 +124,28 @@ impl Replica {
             return;
         }
         // The lost changes must precede later changes of the same tunnels.
-        for (token, command) in lost.into_iter().chain(self.batcher.take_all()) {
+        lost.extend(self.batcher.take_all());
+        self.requeue(lost);
+    }
+
+    /// Drops the moves that wait for a leader. A move that outlasted a partition would surprise the operator who
+    /// was told that it failed, and its target may have been drained or removed since.
+    pub(super) fn expire_moves(&mut self) {
+        self.leaderless_ticks = if self.consensus.can_propose() { 0 } else { self.leaderless_ticks + 1 };
+        if self.leaderless_ticks < MOVE_PATIENCE_TICKS {
+            return;
+        }
+        self.leaderless_ticks = 0;
+        let waiting = self.batcher.take_all().into_iter();
+        let (moves, others): (Vec<_>, _) =
+            waiting.partition(|(_, it)| matches!(it.kind, Some(Kind::Move(_))));
+        self.outputs
+            .extend(moves.into_iter().filter_map(|(token, _)| Some(Output::Unanswered { token: token? })));
+        self.requeue(others);
+    }
+
+    fn requeue(&mut self, commands: Vec<(Option<u64>, ExtendedCommand)>) {
+        for (token, command) in commands {
             let weight = batcher::weight(&self.table, &command);
             if self.batcher.push_weighted(token, command, weight).is_err() {
                 self.outputs.extend(token.map(|token| Output::Unanswered { token }));
