@@ -178,7 +178,8 @@ impl SessionSurvivalInvariant {
         if excuses.contains(&Some(Excuse::SurvivorGone)) {
             return 0;
         }
-        let meets_move = |sent: Duration| moves.values().any(|at| (sent..sent + ROUND_TRIP).contains(at));
+        let round_trip = world.scaled(ROUND_TRIP);
+        let meets_move = |sent: Duration| moves.values().any(|at| (sent..sent + round_trip).contains(at));
         message
             .sent
             .iter()
