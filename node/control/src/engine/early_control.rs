@@ -60,9 +60,10 @@ pub fn release(shard: &ShardContext, now: Duration) -> Vec<InboundMessage> {
 
 /// Whether the table has the message's tunnel, and a packet thread that knew it would have passed the message on.
 fn has_tunnel(shard: &ShardContext, EarlyMessage { from, to, tunnel, .. }: &EarlyMessage) -> bool {
-    shard.shared.directory.tunnel(*tunnel).is_some_and(|facts| {
+    let is_accepted = shard.shared.directory.read_tunnel(*tunnel, |facts| {
         // The packet thread has enforced the IPsec mode of the addresses.
         uplink::is_from_peer(from, &facts.peer, || facts.shared.awaits_answer())
             && facts.ipsec == shard.shared.config.load().ipsec_mode(to.ip(), from.ip())
-    })
+    });
+    is_accepted == Some(true)
 }
