@@ -211,6 +211,12 @@ pub const ALL: &[Scenario] = &[
         play: network::without_udp,
     },
     Scenario {
+        name: "udp-blocked-lossy",
+        about: "block the UDP of the leader, then of another node, with 5% packet loss between the nodes",
+        needs: LabRequirement::Cluster,
+        play: network::lossy_without_udp,
+    },
+    Scenario {
         name: "routers-differ",
         about: "each router loses its link to a different node for 15 s",
         needs: LabRequirement::Cluster,

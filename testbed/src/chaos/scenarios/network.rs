@@ -96,6 +96,26 @@ pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.restore()
 }
 
+/// A node's heartbeats depend on a TCP connection that loses packets. The simulation excuses late calls in that
+/// state, because it has no fast retransmit, so only this scenario requires them.
+pub fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
+    for is_leader in [true, false] {
+        let victim = if is_leader { fixture.leader()? } else { fixture.least_loaded_follower()? };
+        fixture.note(format!("node {victim}"));
+        fixture.measure_event_for(PHASE_DURATION, |bed| {
+            bed.mesh.block_udp(victim);
+            bed.mesh.impair_all(Impairment { loss: LOSSY_LINK.loss, ..Impairment::default() });
+            Ok(())
+        })?;
+        fixture.measure_event(|bed| {
+            bed.mesh.heal();
+            Ok(())
+        })?;
+        fixture.restore()?;
+    }
+    Ok(())
+}
+
 /// Each router loses its link to a different node.
 pub fn routers_differ(fixture: &mut ChaosFixture) -> Result<()> {
     let ids: Vec<u8> = fixture.bed.nodes.keys().copied().collect();

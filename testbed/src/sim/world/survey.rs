@@ -150,6 +150,13 @@ impl World {
         {
             found.extend([Scope::Control(peer), Scope::Data(peer)].map(|scope| (scope, Excuse::MembersCut)));
         }
+        // An owner sends PPP frames only while the leader's heartbeats renew its lease.
+        if owner
+            .zip(self.leader())
+            .is_some_and(|(one, other)| !self.network.carries_heartbeats(self.now, one, other))
+        {
+            found.push((Scope::Data(peer), Excuse::MembersCut));
+        }
         let is_full = |owner| self.full_disks.contains(&owner);
         found.extend(owner.is_some_and(is_full).then_some((Scope::Admission(peer), Excuse::DiskFull)));
         if let Some(survivor) = tunnel.and_then(|id| self.discarded().get(&id)) {
