@@ -27,7 +27,6 @@ use crate::table::indexes::{aggregate_membership, search_fields};
 
 impl ForwardingUpdater {
     pub(super) fn put_session(&mut self, ids: SessionIds, row: &Arc<SessionRow>, list: &Extensions) {
-        let (tunnel, _) = ids;
         self.update_outbound_leg(ids, row);
         let vrf = self.directory.vrfs().id(ids);
         let is_served =
@@ -41,33 +40,11 @@ impl ForwardingUpdater {
         if let Some(site) = SessionKind::of(row).site() {
             self.directory.lines().put(&site.name, ids);
         }
-        let Some(lac) = self.directory.tunnel(tunnel) else {
+        let Some(facts) = self.index_entry(ids, row, list, is_served) else {
             return;
         };
-        let Some(encapsulation) = v3::encapsulation(&lac.peer, lac.peer_tunnel, row) else {
-            return;
-        };
-        let shared = self.update_shared(ids, row);
-        let config = self.config.load();
-        let membership = self.directory.aggregates().membership(&config, lac.profile_in(&config), row);
-        if !membership.is_empty() {
-            shared.join(&self.directory.aggregates().packets);
-        }
-        let is_policed = aggregate_membership::is_policed(&config, row);
-        let is_probed = config.probes_any_line();
-        let facts = SessionIndexEntry {
-            encapsulation,
-            membership,
-            is_served,
-            is_policed,
-            is_probed,
-            shared: shared.clone(),
-            address: address(row),
-            terms: CallBloomFilters::of_call(&search_fields::of_session(row)),
-            is_connecting: holdfast_lns::rows::session_kind::is_connecting(row),
-            row: row.clone(),
-            extensions: list.clone(),
-        };
+        let SessionIndexEntry { encapsulation, membership, is_policed, is_probed, .. } = facts;
+        let shared = facts.shared.clone();
         let before = self.directory.put_session(ids, facts);
         // The ICCN of an ordinary call changes nothing for the packet threads.
         let is_same = |before: &SessionIndexEntry| {
@@ -105,6 +82,37 @@ impl ForwardingUpdater {
             ..entry
         }));
         self.connect_legs(ids, row);
+    }
+
+    /// The directory's entry for a row. `None` if its tunnel or its encapsulation is not known yet.
+    fn index_entry(
+        &mut self,
+        ids: SessionIds,
+        row: &Arc<SessionRow>,
+        list: &Extensions,
+        is_served: bool,
+    ) -> Option<SessionIndexEntry> {
+        let lac = self.directory.tunnel(ids.0)?;
+        let encapsulation = v3::encapsulation(&lac.peer, lac.peer_tunnel, row)?;
+        let shared = self.update_shared(ids, row);
+        let config = self.config.load();
+        let membership = self.directory.aggregates().membership(&config, lac.profile_in(&config), row);
+        if !membership.is_empty() {
+            shared.join(&self.directory.aggregates().packets);
+        }
+        Some(SessionIndexEntry {
+            encapsulation,
+            membership,
+            is_served,
+            is_policed: aggregate_membership::is_policed(&config, row),
+            is_probed: config.probes_any_line(),
+            shared,
+            address: address(row),
+            terms: CallBloomFilters::of_call(&search_fields::of_session(row)),
+            is_connecting: holdfast_lns::rows::session_kind::is_connecting(row),
+            row: row.clone(),
+            extensions: list.clone(),
+        })
     }
 
     /// Updates the pools and routes for a changed row.
