@@ -17,7 +17,7 @@ mod failover_candidates;
 mod failover_reports;
 pub mod fitness;
 pub mod frozen;
-mod heartbeat_transports;
+pub mod heartbeat_transports;
 pub mod host_addresses;
 pub mod joining;
 pub mod latest_by_member;

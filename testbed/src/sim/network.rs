@@ -88,14 +88,6 @@ impl Network {
         ends.into_iter().flatten().all(|until| *until <= now)
     }
 
-    /// Whether heartbeats arrive in time. Without datagrams, they depend on a stream, and one that loses packets
-    /// delays a round trip by more than the failure timeout.
-    pub fn carries_heartbeats(&self, now: Duration, one: u64, other: u64) -> bool {
-        let (one, other) = (NetworkHost::Node(one), NetworkHost::Node(other));
-        let ends = [(one, other), (other, one)].map(|path| self.without_datagrams.get(&path));
-        self.inside.loss == 0 || ends.into_iter().flatten().all(|until| *until <= now)
-    }
-
     /// Whether no packet of one node reaches the other.
     pub fn is_cut(&self, now: Duration, from: u64, to: u64) -> bool {
         self.blocked.get(&(NetworkHost::Node(from), NetworkHost::Node(to))).is_some_and(|until| now < *until)

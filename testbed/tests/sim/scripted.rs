@@ -120,6 +120,25 @@ fn the_audit_ends_the_sessions_whose_cdn_was_discarded() -> Outcome {
     service::rows_match_subscribers(&script.world)
 }
 
+/// Each lost segment stalls the only path of the heartbeats for as long as the shortest lease lasts.
+#[test]
+fn leases_do_not_lapse_while_udp_is_blocked_and_tcp_loses_packets() -> Outcome {
+    for blocks_leader in [true, false] {
+        let setup = plain(None);
+        let inside = NetworkConditions { loss: 50, ..setup.inside };
+        let mut script = Script::start(SimulationParams { inside, ..setup })?;
+        let node = if blocks_leader { script.leader() } else { script.leader() % 3 + 1 };
+        script.fault(Fault::BlockDatagrams { paths: paths_of(node), duration: ms(60_000) }, 3_000)?;
+        script.watch(50_000, |world, _| {
+            let lacking = (1..=3).find(|node| !world.process(*node).expect("it runs").has_lease());
+            assert_eq!(lacking, None, "at {:?}, with node {node} blocked", world.now());
+        })?;
+        script.wait(45_000)?;
+        assert_eq!(script.world.furthest_table().map(|it| it.timers().timeout()), Some(Timers::TIMEOUT_MIN));
+    }
+    Ok(())
+}
+
 #[test]
 fn packet_loss_between_the_nodes_causes_no_election() {
     let elections = |bug| {

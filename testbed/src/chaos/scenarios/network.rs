@@ -45,6 +45,11 @@ fn partition(fixture: &mut ChaosFixture, victim: u8) -> Result<()> {
         bed.mesh.drop_to(victim);
         Ok(())
     })?;
+    heal(fixture)
+}
+
+/// Ends all faults between the nodes, which is an event of its own.
+fn heal(fixture: &mut ChaosFixture) -> Result<()> {
     fixture.measure_event(|bed| {
         bed.mesh.heal();
         Ok(())
@@ -63,11 +68,7 @@ pub fn one_way(fixture: &mut ChaosFixture) -> Result<()> {
             }
             Ok(())
         })?;
-        fixture.measure_event(|bed| {
-            bed.mesh.heal();
-            Ok(())
-        })?;
-        fixture.restore()?;
+        heal(fixture)?;
     }
     Ok(())
 }
@@ -89,15 +90,10 @@ pub fn without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     if !warnings.iter().any(|warning| warning.starts_with("no UDP arrives")) {
         fixture.violation(format!("cluster status lacks the expected warning: {warnings:?}"));
     }
-    fixture.measure_event(|bed| {
-        bed.mesh.heal();
-        Ok(())
-    })?;
-    fixture.restore()
+    heal(fixture)
 }
 
-/// A node's heartbeats depend on a TCP connection that loses packets. The simulation excuses late calls in that
-/// state, because it has no fast retransmit, so only this scenario requires them.
+/// A node's heartbeats depend on a TCP connection that loses packets.
 pub fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
     for is_leader in [true, false] {
         let victim = if is_leader { fixture.leader()? } else { fixture.least_loaded_follower()? };
@@ -107,11 +103,7 @@ pub fn lossy_without_udp(fixture: &mut ChaosFixture) -> Result<()> {
             bed.mesh.impair_all(Impairment { loss: LOSSY_LINK.loss, ..Impairment::default() });
             Ok(())
         })?;
-        fixture.measure_event(|bed| {
-            bed.mesh.heal();
-            Ok(())
-        })?;
-        fixture.restore()?;
+        heal(fixture)?;
     }
     Ok(())
 }

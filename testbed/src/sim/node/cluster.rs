@@ -160,6 +160,15 @@ impl Process {
             pauses.note_frame(self.now);
         }
         match wire {
+            NodeMessage::Probe(_) | NodeMessage::RaftCopy(_) => {
+                self.heartbeats.record_udp(self.now, NodeId::new(from))
+            }
+            NodeMessage::StreamProbe(_) | NodeMessage::Beat => {
+                self.heartbeats.record_tcp(self.now, NodeId::new(from))
+            }
+            _ => {}
+        }
+        match wire {
             NodeMessage::Beat => return,
             NodeMessage::Relay(relay) if pauses.is_stale(&relay) => {
                 return self.runtime.shared.metrics.count(Counter::SetupStale);
@@ -263,6 +272,7 @@ impl Process {
             },
             shortest_timeout: self
                 .shortest_timeout
+                .max(self.heartbeats.needed_timeout(self.now))
                 .max(self.runtime.shared.table.published().mass_redial.needed_timeout(self.now)),
             reachability: self.watch.reach.unwrap_or_default(),
             unfit: Default::default(),
@@ -287,6 +297,11 @@ impl Process {
             }
             self.runtime.table.propose(ProposalReplyTarget::Assign(NodeId::new(assign.from)), assign.into());
         }
+    }
+
+    /// Whether this process could send PPP frames at its last input.
+    pub fn has_lease(&self) -> bool {
+        self.now < self.members.lease_until
     }
 
     /// The failure timeout by which this process paces failovers and elections.

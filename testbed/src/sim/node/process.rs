@@ -14,6 +14,7 @@ use holdfast_cluster::table::Ownership;
 use holdfast_cluster::{NodeId, Replica, ReplicaConfig};
 use holdfast_config::Config;
 use holdfast_protocol::{Group, SessionIds};
+use holdfast_runtime::members::heartbeat_transports::HeartbeatArrivalTimes;
 use holdfast_runtime::members::raft_datagrams::RaftDatagramFilter;
 use holdfast_runtime::members::remote_session_commands::RemoteSessionCommand;
 use holdfast_runtime::members::topics::{Topic, TopicListeners};
@@ -78,6 +79,7 @@ pub struct Process {
     /// `[cluster] failure_timeout`.
     pub(super) shortest_timeout: Duration,
     pub(super) raft_copies: RaftDatagramFilter,
+    pub(super) heartbeats: HeartbeatArrivalTimes,
     /// Members that vote but own no tunnels.
     pub(super) witnesses: BTreeSet<NodeId>,
     /// There has been no leader or no quorum for a while.
@@ -164,6 +166,7 @@ impl Process {
             members: Arc::default(),
             shortest_timeout: Duration::ZERO,
             raft_copies: RaftDatagramFilter::default(),
+            heartbeats: HeartbeatArrivalTimes::default(),
             witnesses: NodeId::each(setup.witness),
             lacks_quorum: false,
             reclaims: setup.reclaims.then(Vec::new),

@@ -95,10 +95,6 @@ impl World {
             if !self.machines.keys().all(|other| self.are_connected(&[*node, *other])) {
                 found.extend([Scope::Handovers, Scope::Streams(*node)].map(|it| (it, Excuse::MembersCut)));
             }
-            // Without the leader's heartbeats, a node has no lease.
-            if self.leader().is_some_and(|leader| !self.network.carries_heartbeats(self.now, leader, *node)) {
-                found.push((Scope::Handovers, Excuse::MembersCut));
-            }
         }
         let refused = self.metrics.get(Counter::PoolExhausted) + self.metrics.get(Counter::PoolWaiting);
         if std::mem::replace(&mut self.refused_by_pool, refused) < refused && self.setup.small_pool {
@@ -125,10 +121,7 @@ impl World {
         subsets.any(|bits| {
             let nodes =
                 Vec::from_iter((0..voters.len()).filter(|at| bits >> at & 1 == 1).map(|at| voters[at]));
-            let hears_all =
-                |one: &u64| nodes.iter().all(|it| self.network.carries_heartbeats(self.now, *one, *it));
-            nodes.iter().all(|node| self.machines[node].works(self.now) && hears_all(node))
-                && self.are_connected(&nodes)
+            nodes.iter().all(|node| self.machines[node].works(self.now)) && self.are_connected(&nodes)
         })
     }
 
@@ -149,13 +142,6 @@ impl World {
             || receiver.is_some_and(|node| !self.members().contains(NodeId::new(node)))
         {
             found.extend([Scope::Control(peer), Scope::Data(peer)].map(|scope| (scope, Excuse::MembersCut)));
-        }
-        // An owner sends PPP frames only while the leader's heartbeats renew its lease.
-        if owner
-            .zip(self.leader())
-            .is_some_and(|(one, other)| !self.network.carries_heartbeats(self.now, one, other))
-        {
-            found.push((Scope::Data(peer), Excuse::MembersCut));
         }
         let is_full = |owner| self.full_disks.contains(&owner);
         found.extend(owner.is_some_and(is_full).then_some((Scope::Admission(peer), Excuse::DiskFull)));

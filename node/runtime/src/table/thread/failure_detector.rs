@@ -136,9 +136,10 @@ impl FailureDetector {
     /// Sends the heartbeats that are due, and decides whether groups or the leadership must move to other
     /// nodes.
     pub fn judge(&mut self, now: Duration, replica: &mut Replica, own: LocalStatus) -> FailureDetectorOutput {
+        let needed = self.timeout_for_load.max(self.members.peer_state.heartbeats.needed_timeout(now));
         let inputs = DetectorInputs {
             own,
-            shortest_timeout: self.timeout_for_load.max(**self.members.shortest_timeout.load()),
+            shortest_timeout: needed.max(**self.members.shortest_timeout.load()),
             reachability: **self.members.own_reach.load(),
             unfit: self.members.fitness().unfit(),
             witnesses: &self.members.witnesses.load(),
