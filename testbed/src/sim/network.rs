@@ -7,7 +7,7 @@ use super::rng::SimRng;
 use super::setup::NetworkConditions;
 
 /// A connection between nodes is dropped after this long without traffic.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Delay that a TCP retransmission adds. Each loss costs Linux's minimum timeout, as if there were no fast retransmit.
 const RETRANSMIT_DELAY: Duration = Duration::from_millis(200);
 

@@ -128,7 +128,7 @@ pub struct World {
     /// For each stream between nodes: the arrival time of its last message, and that of the last one actually
     /// delivered (most heartbeat copies are skipped). Keyed by sender, sender's boot number and receiver.
     streams: BTreeMap<(u64, u64, u64), (Duration, Duration)>,
-    /// The streams, by sender and receiver, that a firewall has reset and that have not connected again.
+    /// The streams, by sender and receiver, that were reset or have timed out, and that have not connected again.
     reset_streams: BTreeSet<(u64, u64)>,
     /// Each heartbeat is sent as a datagram and then on the stream. This is the datagram's arrival time, kept
     /// until the stream copy is sent.

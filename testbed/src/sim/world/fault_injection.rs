@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{ScheduledEvent, TICK, World};
 use crate::sim::faults::Fault;
-use crate::sim::network::NetworkHost;
+use crate::sim::network::{NetworkHost, STREAM_TIMEOUT};
 use crate::sim::node::{CrashKind, NodeMessage, ProcessInput};
 use crate::sim::obstacles::{Excuse, Scope};
 
@@ -89,6 +89,16 @@ impl World {
             .for_each(|(from, to)| self.network.cut(NetworkHost::Node(from), NetworkHost::Node(to), until));
     }
 
+    /// Both ends close a connection that is blocked for long. The next one has no backlog, and no pause behind it.
+    fn expire_connections(&mut self, paths: &[(NetworkHost, NetworkHost)], duration: Duration) {
+        self.reset_streams.extend(paths.iter().filter_map(|path| match path {
+            (NetworkHost::Node(from), NetworkHost::Node(to)) if duration >= STREAM_TIMEOUT => {
+                Some((*from, *to))
+            }
+            _ => None,
+        }));
+    }
+
     /// Injects a fault. The function is long because it has one arm per kind of fault.
     pub fn inject_fault(&mut self, fault: Fault) {
         let now = self.now;
@@ -119,6 +129,7 @@ impl World {
                 self.queue.schedule(now + dies_after, ScheduledEvent::Kill(other));
             }
             Fault::Partition { paths, duration } => {
+                self.expire_connections(&paths, duration);
                 for (from, to) in paths {
                     self.network.cut(from, to, now + duration);
                 }
@@ -129,6 +140,7 @@ impl World {
                 }
             }
             Fault::BlockStreams { paths, duration } => {
+                self.expire_connections(&paths, duration);
                 for (from, to) in paths {
                     self.network.cut_streams(from, to, now + duration);
                 }
