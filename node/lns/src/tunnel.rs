@@ -57,6 +57,7 @@ mod waiting_calls;
 
 pub use cdn_result_codes::{CallRefusal, avoid_lockout};
 pub use commands::{Command, RefusedSessionChange, SessionRequest, TunnelCounter};
+pub use commit::has_pending_change;
 pub use control_stall::{SessionData, StallCheck};
 pub use ethernet_pseudowires::PseudowireLookup;
 pub use extensions::ExtensionLists;

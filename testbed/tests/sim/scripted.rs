@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
-use holdfast_cluster::records::SessionState;
+use holdfast_cluster::records::{SessionRow, SessionState};
 use holdfast_cluster::{Effect, Timers};
 use holdfast_lab::caller::data_message;
 use holdfast_lab::vendor_profiles::VendorProfile;
+use holdfast_lns::rows::terminating;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_testbed::invariants::{AUDIT_DURATION, service};
 use holdfast_testbed::sim::*;
@@ -72,6 +73,29 @@ fn a_message_that_arrives_while_its_tunnel_restarts_needs_no_second_copy() -> Ou
         }
     })?;
     assert!(copies.len() >= 4 && copies.values().all(|(_, count)| *count == 1), "{copies:?}");
+    Ok(())
+}
+
+/// The subscribers' hang-ups wait for the quorum. A core that was restored from the open row would not end its call.
+#[test]
+fn a_session_that_panics_while_its_change_is_pending_follows_that_change() -> Outcome {
+    let mut script = Script::start(SimulationParams { lacs: 8, sites: 0, echoes: false, ..plain(None) })?;
+    let sessions_of = |world: &World, is_wanted: fn(&SessionRow) -> bool| {
+        let tunnels = world.process(1).expect("it runs").replica().table().tunnels();
+        let rows = tunnels.flat_map(|(id, it)| it.sessions().map(move |(session, row)| ((id, session), row)));
+        Vec::from_iter(rows.filter(|(_, row)| is_wanted(row)).map(|(ids, _)| ids))
+    };
+    let is_terminating = |row: &SessionRow| terminating::cause(row).is_some();
+    [2, 3].into_iter().for_each(|node| script.power_off(node, 90_000));
+    script.wait(89_900)?;
+    sessions_of(&script.world, SessionRow::is_open)
+        .into_iter()
+        .for_each(|it| script.world.panic_session(1, it));
+    script.world.end_faults();
+    let mut terminated = false;
+    script.watch(10_000, |world, _| terminated |= !sessions_of(world, is_terminating).is_empty())?;
+    assert!(terminated, "no hang-up was pending");
+    assert_eq!(sessions_of(&script.world, is_terminating), []);
     Ok(())
 }
 

@@ -549,6 +549,8 @@ impl SessionEngine {
                 if is_switched {
                     // The accepted change may include a new expiry date, so reset the timer.
                     self.set_timer();
+                } else if self.core.is_none() && !self.given_up {
+                    self.ask_for_row();
                 }
             }
             SessionCommand::Trace(text) => self.trace(|| SessionEvent::Words(text.to_owned())),

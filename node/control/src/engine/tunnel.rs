@@ -23,7 +23,7 @@ use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::ride_through::liveness_audit::SessionLivenessAudit;
-use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel, avoid_lockout};
+use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel, avoid_lockout, has_pending_change};
 use holdfast_lns::{Now, terminate_cause};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
@@ -503,8 +503,12 @@ impl TunnelEngine {
         self.run(|core, now| core.disconnect(now, session, cdn, end));
     }
 
-    /// Restores a session from its row, which is read once all earlier proposals are decided.
+    /// Restores a session from its row. While a change of that row is pending, the session has to ask again, because
+    /// its new core would never learn of the change.
     fn restore_session(&self, session: SessionId) {
+        if self.core.as_deref().is_some_and(|core| has_pending_change(core, session)) {
+            return;
+        }
         let shared = self.shard.shared.clone();
         let tunnel = self.id;
         let node = shared.clone();

@@ -8,10 +8,16 @@ use holdfast_cluster::Refusal;
 use holdfast_cluster::commands::{ChangeTunnel, ExtensionChange, TunnelUpdate};
 use holdfast_cluster::limits::{SESSION_CHANGES_MAX, TOMBSTONE_MS};
 use holdfast_cluster::records::{QueuedMessage, TunnelState};
-use holdfast_protocol::Progress;
+use holdfast_protocol::{Progress, SessionId};
 
 use super::{Command, OutputAwaitingCommit, Tunnel};
 use crate::{Now, rows};
+
+/// Whether the table has yet to accept or refuse a change of this session.
+pub fn has_pending_change(tunnel: &Tunnel, session: SessionId) -> bool {
+    let proposed = tunnel.proposals.changes().flat_map(|change| &change.sessions);
+    proposed.chain(&tunnel.changes).any(|change| change.id() == Some(session))
+}
 
 impl Tunnel {
     /// Handles the table's acceptance or refusal of the change with this `revision`.

@@ -24,9 +24,13 @@ impl Process {
     /// Makes a random session's actor panic. Returns a description, or `None` if this process has no session.
     pub fn panic_a_session(&mut self, rng: &mut SimRng) -> Option<String> {
         let ids = rng.pick(&self.runtime.sessions().collect::<Vec<_>>())?;
+        self.panic_session(ids);
+        Some(format!("session {}/{} panics", ids.0, ids.1))
+    }
+
+    pub fn panic_session(&mut self, ids: holdfast_protocol::SessionIds) {
         self.runtime.shared.order_session(ids, SessionCommand::InjectPanic);
         self.drain();
-        Some(format!("session {}/{} panics", ids.0, ids.1))
     }
 
     pub fn panic_tunnel(&mut self, tunnel: holdfast_protocol::TunnelId) {

@@ -161,6 +161,10 @@ impl World {
         }
     }
 
+    pub fn panic_session(&mut self, node: u64, ids: holdfast_protocol::SessionIds) {
+        self.at_process(node, |process| process.panic_session(ids));
+    }
+
     /// Makes the survivor of a pair a cluster of its own, and adds a new second node.
     pub fn promote(&mut self, node: u64) {
         self.note(&format!("node {node} is promoted"));

@@ -35,8 +35,8 @@ impl SessionEngine {
         }
     }
 
-    /// Asks the tunnel for the row, which is read once the table has accepted or rejected all earlier changes
-    /// of this session. A session that keeps panicking is cleared instead.
+    /// Asks the tunnel for the row. The tunnel ignores the request until the table has accepted or rejected all earlier
+    /// changes of this session. A session that keeps panicking is cleared instead.
     pub(super) fn ask_for_row(&self) {
         self.ask_tunnel(match self.given_up {
             true => TunnelCommand::GiveUpSession(self.id),
