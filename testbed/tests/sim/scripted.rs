@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
-use holdfast_cluster::records::{SessionRow, SessionState};
+use holdfast_cluster::records::{SessionRow, SessionState, TunnelState};
 use holdfast_cluster::{Effect, Timers};
 use holdfast_lab::caller::data_message;
 use holdfast_lab::vendor_profiles::VendorProfile;
@@ -97,6 +97,33 @@ fn a_session_that_panics_while_its_change_is_pending_follows_that_change() -> Ou
     assert!(terminated, "no hang-up was pending");
     assert_eq!(sessions_of(&script.world, is_terminating), []);
     Ok(())
+}
+
+/// A follower freezes just before it learns that the table has accepted its new tunnel. It learns of the failover later.
+#[test]
+fn a_former_owner_that_wakes_up_sends_no_old_sccrp() -> Outcome {
+    let mut script = Script::start(SimulationParams { lacs: 1, sites: 0, ..plain(None) })?;
+    let (leader, mut frozen, mut applied, mut sent) = (script.leader(), None, 0, 0);
+    while frozen.is_none() {
+        script.world.add_lac();
+        script.watch(12_000, |world, event| match event {
+            ObservedEvent::Effect { node, effect: Effect::TunnelChanged { tunnel, row } }
+                if row.state() == TunnelState::HalfOpen =>
+            {
+                applied += u32::from(frozen == Some((node, tunnel)));
+                let node = world.furthest_table().expect("a node runs").ownership(tunnel.group()).owner.get();
+                if frozen.is_none() && node != leader {
+                    world.inject_fault(Fault::Pause { node, duration: ms(5_000) });
+                    world.inject_fault(Fault::Partition { paths: paths_of(node), duration: ms(6_000) });
+                    frozen = Some((node, tunnel));
+                }
+            }
+            ObservedEvent::Control { node, tunnel, .. } => sent += u32::from(frozen == Some((node, tunnel))),
+            _ => {}
+        })?;
+    }
+    assert!(applied > 0 && sent == 0, "{applied} {sent}");
+    script.finish()
 }
 
 /// Node 1 discards messages until the others return. The LACs then only send HELLOs.

@@ -90,6 +90,8 @@ pub struct ShardContext {
     pub(super) accepted_logins: RefCell<AcceptedLogins>,
     /// The table version at the last tick.
     pub(super) table_version: Cell<u32>,
+    /// When this node had a lease at a tick for the last time, as time since boot.
+    leased_at: Cell<Duration>,
     outputs: RefCell<VecDeque<Output>>,
     /// The latest result of [`Self::now`], as time since boot.
     last_time: Cell<Duration>,
@@ -100,6 +102,7 @@ impl ShardContext {
     pub fn new(shared: Arc<ControlPlaneState>, index: usize, seed: Seed) -> Self {
         Self {
             table_version: Cell::new(shared.table.published().version()),
+            leased_at: Cell::default(),
             shared,
             index,
             timers: RefCell::default(),
@@ -185,6 +188,18 @@ impl ShardContext {
             .cluster
             .as_ref()
             .is_none_or(|cluster| self.shared.clock.since_boot() < cluster.fresh_until())
+    }
+
+    /// Must be called at each tick, because a change of the leader erases the end of the last lease.
+    pub(super) fn note_lease(&self) {
+        if self.has_lease() {
+            self.leased_at.set(self.shared.clock.since_boot());
+        }
+    }
+
+    pub(super) fn time_without_lease(&self) -> Duration {
+        self.note_lease();
+        self.shared.clock.since_boot().saturating_sub(self.leased_at.get())
     }
 
     pub(super) fn set_timer(&self, key: TimerKey, deadline: Option<Duration>) {

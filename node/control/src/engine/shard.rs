@@ -111,6 +111,7 @@ impl ShardEngine {
     pub fn handle_timeout(&mut self) {
         let (context, now) = (&self.context, self.context.now().monotonic);
         self.stale.note_running(now);
+        context.note_lease();
         ride_through::refresh_state(context);
         tunnel::start_due(context);
         overload::start_calls(context, now, self.next_turn());

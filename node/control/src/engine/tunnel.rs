@@ -21,6 +21,7 @@ use holdfast_cluster::limits::{GAP_COPIES_FROM, NAS_ATTRIBUTES_FROM, UNANSWERED_
 use holdfast_cluster::records::{Caller, NasAttributes, Reason, TunnelState, Why};
 use holdfast_cluster::{Initiator, Life, Refusal};
 use holdfast_dataplane::SharedTunnelState;
+use holdfast_io::inbound::SETUP_MESSAGE_MAX_AGE;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::ride_through::liveness_audit::SessionLivenessAudit;
 use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel, avoid_lockout, has_pending_change};
@@ -389,6 +390,9 @@ impl TunnelEngine {
     fn execute_core_command(&mut self, command: Command) {
         match command {
             Command::Transmit(_) if self.shard.is_paused() => {}
+            Command::Transmit(_) if self.may_disturb_later_setup() => {
+                self.shard.shared.metrics.count(Counter::SetupStale)
+            }
             Command::Transmit(datagram) => self.transmit(datagram),
             Command::Propose(change) => self.propose(Arc::unwrap_or_clone(change), Vec::new()),
             Command::ProposeExtended(change, extensions) => {
@@ -445,6 +449,13 @@ impl TunnelEngine {
             Command::Finished => stop(&self.shard, self.id),
             Command::Count(occurrence) => self.count(occurrence),
         }
+    }
+
+    /// Whether this may be a former owner that has woken up with an old SCCRP. A LAC that has restarted meanwhile may
+    /// use the same tunnel ID again, and would take that SCCRP for the answer to its new SCCRQ.
+    fn may_disturb_later_setup(&self) -> bool {
+        self.core.as_ref().is_some_and(|core| core.state() == TunnelState::HalfOpen)
+            && self.shard.time_without_lease() >= SETUP_MESSAGE_MAX_AGE
     }
 
     fn transmit(&self, datagram: Vec<u8>) {

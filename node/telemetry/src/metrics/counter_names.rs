@@ -58,8 +58,8 @@ counters! {
     PppEarly => "ppp_early_total",
         "PPP control frames buffered because they arrived before their session was created.";
     SetupStale => "setup_stale_total",
-        "SCCRQs and PPP setup frames dropped because they had waited for a second or more, for a stalled \
-         control thread or in the connection from another member, or were relayed after their link had opened.";
+        "SCCRQs, SCCRPs and PPP setup frames dropped because they had waited for a second or more, on a stalled \
+         node or in the connection from another member, or were relayed after their link had opened.";
     PppUnknownSession => "ppp_unknown_session_total",
         "PPP control frames dropped because their session is unknown or the buffer for early frames was \
          full.";
