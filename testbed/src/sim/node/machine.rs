@@ -184,7 +184,11 @@ impl Machine {
     }
 
     /// Blocks all disk syncs until `until`.
-    pub fn stall_disk(&mut self, until: Duration) {
+    pub fn stall_disk(&mut self, now: Duration, until: Duration) {
+        // The failure detector runs on the thread that syncs, so a stalled disk is a pause for it.
+        if now < self.start_ends {
+            self.start_ends += until.saturating_sub(now.max(self.disk_stalled_until));
+        }
         self.disk_stalled_until = until;
     }
 
@@ -208,7 +212,8 @@ impl Machine {
     /// Starts a process. Returns its boot number, which identifies its ticks.
     pub fn start(&mut self, now: Duration, setup: &SimulationParams) -> u64 {
         self.boots += 1;
-        (self.started, self.steady_since, self.start_ends) = (now, now, now + START_MAX);
+        (self.started, self.steady_since, self.start_ends) =
+            (now, now, now.max(self.disk_stalled_until) + START_MAX);
         let rng = SimRng::new(self.rng.seed(), self.boots);
         self.installed.disk.begin_turn(now);
         let clock = self.clock(now);

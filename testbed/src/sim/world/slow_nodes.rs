@@ -63,7 +63,7 @@ impl World {
             }
             TimingFault::StalledDisks => {
                 self.record_disturbance(duration);
-                self.machines.values_mut().for_each(|machine| machine.stall_disk(until));
+                self.machines.values_mut().for_each(|machine| machine.stall_disk(self.now, until));
                 Vec::from_iter(self.machines.keys().copied())
                     .into_iter()
                     .for_each(|node| self.note_stall(node, duration));
