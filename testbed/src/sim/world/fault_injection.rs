@@ -33,7 +33,10 @@ impl World {
             if self.now < machine.start_ends() {
                 self.note_start();
             }
-            self.down_since.remove(&node);
+            if self.down_since.remove(&node).is_some_and(|since| since + STREAM_TIMEOUT <= self.now) {
+                // The others have closed its silent connections.
+                self.reset_streams.extend(self.others(node).into_iter().map(|other| (node, other)));
+            }
             self.send_all(node, out);
             self.note(&format!("node {node} resumes"));
             self.network.shuffle();
