@@ -9,6 +9,8 @@ use holdfast_cluster::{Effect, Timers};
 use holdfast_lab::caller::data_message;
 use holdfast_lab::vendor_profiles::VendorProfile;
 use holdfast_lns::rows::terminating;
+use holdfast_protocol::header::ControlHeader;
+use holdfast_protocol::message::Message;
 use holdfast_telemetry::metrics::Counter;
 use holdfast_testbed::invariants::{AUDIT_DURATION, service};
 use holdfast_testbed::sim::*;
@@ -133,6 +135,31 @@ fn ride_through(bug: Option<Bug>) -> Outcome<Script> {
     script.wait(24_900)?;
     assert!(!script.world.discarded().is_empty());
     Ok(script)
+}
+
+/// The routers may send the majority's calls to this node right after that decision.
+#[test]
+fn no_message_is_discarded_after_the_decision_that_ends_ride_through() -> Outcome {
+    let mut world = ride_through(None)?.world;
+    let discards = |world: &mut World| {
+        let before = world.metrics.get(Counter::RideThroughDiscarded);
+        for lac in 0..world.lacs().len() {
+            let tunnel = world.lacs()[lac].tunnel();
+            let stored = world.furthest_table().zip(tunnel).and_then(|(table, id)| table.tunnel(id));
+            if let Some((ns, nr)) = stored.map(|it| (it.row().nr as u16, it.row().ns as u16)) {
+                world.deliver(
+                    lac,
+                    1,
+                    Message::Hello.encode(ControlHeader { tunnel, session: None, ns, nr }, None),
+                );
+            }
+        }
+        world.metrics.get(Counter::RideThroughDiscarded) - before
+    };
+    assert!(discards(&mut world) > 0);
+    world.end_ride_through(1);
+    assert_eq!(discards(&mut world), 0);
+    Ok(())
 }
 
 #[test]

@@ -109,13 +109,14 @@ pub(super) fn acknowledge_and_discard(shard: &ShardContext, packet: &InboundMess
     }
 }
 
-/// Whether ride-through is active now. The cached decision is up to 100 ms old, so this checks that its
-/// deadline has not passed, and that the leader has not renewed this node's lease.
+/// Whether ride-through is active now. The shard's copy is a turn old, and only saves a lock in normal operation.
+/// A node attracts the majority's calls again right after the decision that ends ride-through.
 fn is_riding(shard: &ShardContext) -> bool {
-    let RideThroughMode::Riding { until } = shard.ride_through.borrow().decision.mode else {
-        return false;
-    };
-    shard.shared.clock.since_boot() < until && !shard.has_lease()
+    let now = || shard.shared.clock.since_boot();
+    let is_active = |mode| matches!(mode, RideThroughMode::Riding { until } if now() < until);
+    is_active(shard.ride_through.borrow().decision.mode)
+        && is_active(shard.shared.table.published().ride_through.decision().mode)
+        && !shard.has_lease()
 }
 
 fn acknowledge(shard: &ShardContext, tunnel: TunnelId, datagram: &[u8]) -> bool {

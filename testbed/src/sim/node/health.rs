@@ -14,7 +14,7 @@ use super::process::Process;
 
 /// Ticks between two decisions on ride-through, in which a node without a quorum acknowledges and discards
 /// control messages.
-const DECISION_TICKS: u64 = 5;
+pub(super) const DECISION_TICKS: u64 = 5;
 
 /// Health monitoring state of one process.
 #[derive(Debug, Default)]
@@ -69,6 +69,10 @@ impl Process {
             &seen,
             ForwardedPacketCounts::default,
         ));
+    }
+
+    pub fn end_ride_through(&mut self) {
+        self.runtime.shared.table.published().ride_through.decide(Default::default());
     }
 
     /// Whether this process acknowledges and discards control messages.

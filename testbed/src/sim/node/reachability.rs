@@ -99,6 +99,10 @@ impl Process {
 
     /// Decides what the node announces, as the daemon's health monitor does.
     pub(super) fn update_announcement(&mut self) {
+        // One thread of the daemon first decides on ride-through, and then on the announcement.
+        if self.is_riding() && !self.ticks.is_multiple_of(super::health::DECISION_TICKS) {
+            return;
+        }
         let facts = ReadinessInputs {
             is_isolated: !self.runtime.has_groups(),
             is_lonely: self.lacks_quorum,

@@ -165,6 +165,11 @@ impl World {
         self.at_process(node, |process| process.panic_session(ids));
     }
 
+    /// Publishes the end of ride-through between two turns of the shards, as the daemon's health thread does.
+    pub fn end_ride_through(&mut self, node: u64) {
+        self.at_process(node, Process::end_ride_through);
+    }
+
     /// Makes the survivor of a pair a cluster of its own, and adds a new second node.
     pub fn promote(&mut self, node: u64) {
         self.note(&format!("node {node} is promoted"));
