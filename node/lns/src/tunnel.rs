@@ -67,6 +67,7 @@ use outbound::OutboundTunnelState;
 pub use outbound::{OutboundCall, dialled_endpoint, first_row, store_dialled_endpoint, tie_breaker};
 pub use outgoing_calls::CalledNumberFilter;
 pub use restore::RestoreParams;
+pub use ride_through_resync::UnstoredGapCopies;
 use session_and_accounting_ids::SESSION_ID_HOLD_DOWN_MS;
 use setups_during_handover::PendingCallSetups;
 pub use speed_updates::SessionRowReader;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION};
+use holdfast_cluster::limits::{AUTOMATIC_VERSION_MAX, COMMAND_VERSION, ROLLBACK_VERSION};
 use holdfast_cluster::records::{SessionRow, SessionState, TunnelState};
 use holdfast_cluster::{Effect, Timers};
 use holdfast_lab::caller::data_message;
@@ -101,7 +101,7 @@ fn a_session_that_panics_while_its_change_is_pending_follows_that_change() -> Ou
     Ok(())
 }
 
-/// A follower freezes just before it learns that the table has accepted its new tunnel. It learns of the failover later.
+/// A follower freezes just before it learns that the table has accepted its new tunnel, but not of the failover.
 #[test]
 fn a_former_owner_that_wakes_up_sends_no_old_sccrp() -> Outcome {
     let mut script = Script::start(SimulationParams { lacs: 1, sites: 0, ..plain(None) })?;
@@ -130,7 +130,11 @@ fn a_former_owner_that_wakes_up_sends_no_old_sccrp() -> Outcome {
 
 /// Node 1 discards messages until the others return. The LACs then only send HELLOs.
 fn ride_through(bug: Option<Bug>) -> Outcome<Script> {
-    let mut script = Script::start(plain(bug))?;
+    ride_through_in(plain(bug))
+}
+
+fn ride_through_in(setup: SimulationParams) -> Outcome<Script> {
+    let mut script = Script::start(setup)?;
     [2, 3].into_iter().for_each(|node| script.power_off(node, 25_000));
     script.wait(24_900)?;
     assert!(!script.world.discarded().is_empty());
@@ -183,6 +187,39 @@ fn changes_of_the_owner_do_not_delay_the_skip_after_the_survivor_has_died() {
         }
         Ok(())
     });
+}
+
+#[test]
+fn restarts_of_a_tunnel_do_not_delay_the_skip_before_an_upgrade_is_finalized() -> Outcome {
+    let mut script = ride_through_in(SimulationParams {
+        first_version: Some(ROLLBACK_VERSION),
+        fault_phase: ms(100_000_000),
+        panics_and_coa: false,
+        ..plain(None)
+    })?;
+    script.power_off(1, 60_000);
+    let mut sent = BTreeMap::new();
+    for _ in 0..150 {
+        let mut due = Vec::new();
+        script.watch(200, |world, event| {
+            if let ObservedEvent::PeerSent { tunnel: Some(tunnel), ns, .. } = event {
+                let copies = sent.entry((tunnel, ns)).or_insert(0);
+                *copies += 1;
+                due.extend((*copies >= 2 && world.discarded().contains_key(&tunnel)).then_some(tunnel));
+            }
+        })?;
+        script.wait(50)?;
+        due.into_iter().for_each(|tunnel| script.world.panic_tunnel(tunnel));
+    }
+    assert_eq!(script.world.furthest_table().map(|table| table.version()), Some(ROLLBACK_VERSION));
+    assert!(
+        [Counter::TunnelActorRestarts, Counter::TunnelsResynchronized].iter().all(|it| script
+            .world
+            .metrics
+            .get(*it)
+            > 0)
+    );
+    Ok(())
 }
 
 /// Without keepalives, only the audit finds a subscriber who has hung up during the outage and does not redial.

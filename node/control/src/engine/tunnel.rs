@@ -24,7 +24,9 @@ use holdfast_dataplane::SharedTunnelState;
 use holdfast_io::inbound::SETUP_MESSAGE_MAX_AGE;
 use holdfast_lns::reason::{self, SessionEndCause};
 use holdfast_lns::ride_through::liveness_audit::SessionLivenessAudit;
-use holdfast_lns::tunnel::{Command, SessionRequest, Tunnel, avoid_lockout, has_pending_change};
+use holdfast_lns::tunnel::{
+    Command, SessionRequest, Tunnel, UnstoredGapCopies, avoid_lockout, has_pending_change,
+};
 use holdfast_lns::{Now, terminate_cause};
 use holdfast_planted_bugs::{Bug, is_planted};
 use holdfast_protocol::avp::ResultCode;
@@ -123,6 +125,7 @@ pub struct TunnelEngine {
     /// The tunnel's subscribers are being sent Terminate-Requests.
     closing: bool,
     audit: Option<Box<SessionLivenessAudit>>,
+    gap_copies: UnstoredGapCopies,
     /// The end of the last cluster outage after which this actor has checked that its subscribers are still
     /// there (the audit). It is on the replicated clock of [`Now::elapsed_ms`].
     outage_ms: u64,
@@ -213,6 +216,7 @@ impl TunnelEngine {
             unread: Vec::new(),
             closing: false,
             audit: None,
+            gap_copies: UnstoredGapCopies::default(),
             outage_ms: 0,
             core: None,
             generation: None,
@@ -244,23 +248,7 @@ impl TunnelEngine {
                     false => self.shard.shared.metrics.hit(Limit::Mailbox),
                 }
             }
-            TunnelInput::Datagram(from, datagram) => {
-                self.trace(true, &datagram);
-                self.skip_discarded();
-                let stores_copies = self.shard.shared.table.published().version() >= GAP_COPIES_FROM;
-                let (from, doubt) = (from.unwrap_or(self.peer), self.doubt_period());
-                let is_recovered = self.shard.shared.table.published().is_recovered();
-                self.run(|core, now| {
-                    core.set_doubt(doubt);
-                    if stores_copies {
-                        core.count_gap_copies_in_row(now);
-                    }
-                    if is_recovered {
-                        core.catch_up(now, &datagram);
-                    }
-                    core.handle_input_from(now, from, &datagram);
-                });
-            }
+            TunnelInput::Datagram(from, datagram) => self.on_datagram(from, &datagram),
             TunnelInput::Verdict { life, .. } if self.generation != Some(life) => {}
             TunnelInput::Verdict { revision, refusal, .. } => {
                 self.run_without_limit_check(|core, now| core.handle_verdict(now, revision, refusal));
@@ -377,6 +365,28 @@ impl TunnelEngine {
     /// logged.
     fn span(&self) -> tracing::span::EnteredSpan {
         tracing::info_span!(target: LOG_TARGET, "tunnel", id = %self.id, peer = %self.peer).entered()
+    }
+
+    fn on_datagram(&mut self, from: Option<SocketAddr>, datagram: &[u8]) {
+        self.trace(true, datagram);
+        self.skip_discarded();
+        let stores_copies = self.shard.shared.table.published().version() >= GAP_COPIES_FROM;
+        let (from, doubt) = (from.unwrap_or(self.peer), self.doubt_period());
+        let is_recovered = self.shard.shared.table.published().is_recovered();
+        let mut copies = self.gap_copies;
+        self.run(|core, now| {
+            core.set_doubt(doubt);
+            match stores_copies {
+                true => core.count_gap_copies_in_row(now),
+                false => copies.restore(core, now),
+            }
+            if is_recovered {
+                core.catch_up(now, datagram);
+            }
+            core.handle_input_from(now, from, datagram);
+            copies = UnstoredGapCopies::of(core, now);
+        });
+        self.gap_copies = copies;
     }
 
     fn on_panic(&mut self) {
