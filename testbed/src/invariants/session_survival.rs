@@ -37,6 +37,8 @@ pub(super) struct SessionSurvivalInvariant {
     site_sessions: BTreeMap<String, (TunnelId, SessionId)>,
     /// Calls that may end, because of a Disconnect-Request or the loss of their next LNS.
     may_end: BTreeSet<CallNumber>,
+    /// The calls whose last Configure-Ack may have overtaken a Configure-Request, and when it arrived.
+    opened_out_of_order: BTreeMap<CallNumber, Duration>,
 }
 
 impl Invariant for SessionSurvivalInvariant {
@@ -76,6 +78,18 @@ impl Invariant for SessionSurvivalInvariant {
                 }
             }
             ObservedEvent::DisconnectRequested { serial } => _ = self.may_end.insert(*serial),
+            ObservedEvent::ClientUp { lac, serial, .. } if is_reordering(world, Peer::Lac(*lac)) => {
+                self.opened_out_of_order.insert(*serial, world.now());
+            }
+            // RFC 1661 §4.1 makes the client renegotiate when the overtaken request arrives.
+            ObservedEvent::ClientDown { serial, loss: LossReason::Renegotiated, .. }
+                if self
+                    .opened_out_of_order
+                    .get(serial)
+                    .is_some_and(|at| world.now() <= *at + longest_trip(world)) =>
+            {
+                world.obstacles.count(Excuse::Reordered)
+            }
             ObservedEvent::ClientDown { lac, serial, loss } if !self.is_allowed(*serial, loss) => {
                 return Err(format!("call {serial} of LAC {lac} is lost: {loss:?}"));
             }
@@ -202,6 +216,17 @@ impl SessionSurvivalInvariant {
             )),
         }
     }
+}
+
+/// Whether the path has swapped two frames that may still be on their way.
+fn is_reordering(world: &World, peer: Peer) -> bool {
+    let period = world.now().saturating_sub(longest_trip(world))..world.now();
+    world.obstacles.has(Scope::Data(peer), Excuse::Reordered, period)
+}
+
+/// The longest time from a node to a LAC, which is that of a reordered packet.
+fn longest_trip(world: &World) -> Duration {
+    world.setup.outside.most * 2
 }
 
 /// Echoes are not retransmitted, so short obstacles are enough to lose them all.

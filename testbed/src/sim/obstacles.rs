@@ -100,13 +100,13 @@ impl Obstacles {
 
     /// An obstacle in one of these scopes at any time of the period.
     pub fn find(&self, scopes: &[Scope], period: Range<Duration>) -> Option<Excuse> {
-        let overlaps = |periods: &[Range<Duration>]| {
-            periods
-                .get(periods.partition_point(|it| it.end < period.start))
-                .is_some_and(|it| it.start <= period.end)
-        };
         let mut causes = scopes.iter().filter_map(|scope| self.periods.get(scope)).flatten();
-        causes.find(|(_, periods)| overlaps(periods)).map(|(cause, _)| *cause)
+        causes.find(|(_, periods)| overlaps(periods, &period)).map(|(cause, _)| *cause)
+    }
+
+    /// Like [`Self::find`], for one cause.
+    pub fn has(&self, scope: Scope, cause: Excuse, period: Range<Duration>) -> bool {
+        self.periods.get(&scope).and_then(|causes| causes.get(&cause)).is_some_and(|it| overlaps(it, &period))
     }
 
     /// Counts the use of an excuse.
@@ -117,6 +117,10 @@ impl Obstacles {
     pub fn used(&self) -> ExcuseCounts {
         self.used.borrow().clone()
     }
+}
+
+fn overlaps(sorted: &[Range<Duration>], period: &Range<Duration>) -> bool {
+    sorted.get(sorted.partition_point(|it| it.end < period.start)).is_some_and(|it| it.start <= period.end)
 }
 
 #[cfg(test)]
