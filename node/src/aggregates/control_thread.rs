@@ -107,9 +107,9 @@ impl AggregateController {
         for ((aggregate, (name, number)), sides) in config.aggregates.iter().zip(keys).zip(kept) {
             let mut sides = sides.unwrap_or_else(|| self.init_aggregate(number, config.members.len()));
             let loads = Direction::BOTH.map(|direction| {
-                let others = others.as_ref().map_or(PeerLoad::CutOff, |reports| {
+                let others = others.as_ref().map_or(PeerLoad::CutOff, |(reports, nodes)| {
                     let loads = reports.iter().filter_map(|report| report.0.get(&aggregate.name));
-                    PeerLoad::Heard(loads.map(|loads| loads[direction as usize]).sum(), reports.len() + 1)
+                    PeerLoad::Heard(loads.map(|loads| loads[direction as usize]).sum(), *nodes)
                 });
                 self.adjust((number, aggregate), direction, &mut sides[direction as usize], elapsed, others)
             });
@@ -168,16 +168,17 @@ impl AggregateController {
         }
     }
 
-    /// Returns the reports of the other live members, or `None` if this node cannot reach a majority.
-    fn peer_reports(&self) -> Option<Vec<LoadReport>> {
+    /// Returns the reports of the other live members and the number of live nodes, or `None` if this node cannot reach
+    /// a majority. With a long failure timeout, a silent member's report expires before it counts as down.
+    fn peer_reports(&self) -> Option<(Vec<LoadReport>, usize)> {
         let Some(members) = &self.common.members else {
-            return Some(Vec::new());
+            return Some((Vec::new(), 1));
         };
         let voters = &members.group().voters;
-        if 2 * voters.iter().filter(|node| members.is_alive(**node)).count() <= voters.len() {
-            return None;
-        }
-        Some(LoadReport::of_others(members).into_values().collect())
+        let live = voters.iter().filter(|node| members.is_alive(**node)).count();
+        let reports = Vec::from_iter(LoadReport::of_others(members).into_values());
+        let nodes = live.max(reports.len() + 1);
+        (2 * live > voters.len()).then_some((reports, nodes))
     }
 }
 

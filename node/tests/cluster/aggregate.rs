@@ -34,6 +34,10 @@ fn flood_until(caller: &mut ConnectedLac, what: &str, mut done: impl FnMut() -> 
 fn new_aggregate_rate_limit_covers_existing_sessions_on_every_node() {
     let cluster = TestCluster::new();
     let daemons = cluster.start_three();
+    // The reports of silent members then expire before those members count as down.
+    (1..=3).for_each(|node| {
+        cluster.edit(node, |file| file.replace("[cluster]\n", "[cluster]\nfailure_timeout = '2s'\n"))
+    });
     let mut caller = connect_lac(&cluster.address(1), 1);
     caller.until("the tunnel is up", |caller| caller.lac.established);
     caller.place_call(1);
