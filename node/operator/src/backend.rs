@@ -487,7 +487,7 @@ impl ApiBackend for NodeBackend {
         }
         let why = if disconnect { StopReason::Disconnect } else { StopReason::Keep };
         let sent = self.stop.send(why).await;
-        sent.map_err(|_| ApiError::new(ErrorCode::Unavailable, "the node is already stopping"))?;
+        sent.map_err(|_| ApiError::new(ErrorCode::Unavailable, shutdown::ALREADY_STOPPING))?;
         Ok(self.shared.directory.sessions() as u64)
     }
 

@@ -5,4 +5,4 @@ pub mod coa;
 pub(super) mod disconnect;
 pub(super) mod reload;
 pub mod shared_networks;
-pub(super) mod shutdown;
+pub mod shutdown;

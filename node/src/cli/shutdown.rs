@@ -1,9 +1,11 @@
 //! `holdfast shutdown`: stops the node, and waits for its process to exit.
 
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use holdfast_management::api::{ClientError, ErrorCode, Reply, Request, RequestOptions};
+use holdfast_operator::commands::shutdown::ALREADY_STOPPING;
 use holdfast_service::human;
 
 use super::cluster::wait_for_turn::{self, LockTimeoutArgs, WaitOutcome};
@@ -12,6 +14,7 @@ use super::{CliError, NodeArgs, output, socket_selection};
 
 /// How long `shutdown` waits for the process to exit. Disconnecting 100,000 sessions cleanly takes a while.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(120);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `holdfast shutdown`
 pub fn shutdown(node: &NodeArgs, disconnect: bool, force: bool, json: bool) -> Result<(), CliError> {
@@ -28,6 +31,16 @@ pub fn shutdown(node: &NodeArgs, disconnect: bool, force: bool, json: bool) -> R
 
 /// `holdfast shutdown --in-turn`. It waits instead of failing, because systemd would then send SIGTERM.
 pub fn in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> Result<(), CliError> {
+    // A node that is not running is an error, after which the systemd unit tries the standard socket.
+    socket_selection::connect(node)?;
+    match stop_in_turn(node, timeout, json) {
+        // In Kubernetes, SIGTERM often comes first, and BIRD's container ends as soon as this command does.
+        Err(CliError::Client(error)) if means_stopping(&error) => wait_for_exit(node, json),
+        result => result,
+    }
+}
+
+fn stop_in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> Result<(), CliError> {
     let start = Instant::now();
     while wait_for_turn::wait(node, timeout, start)? == WaitOutcome::Granted {
         let result = stop(node, false, RequestOptions::default(), json);
@@ -37,6 +50,37 @@ pub fn in_turn(node: &NodeArgs, timeout: LockTimeoutArgs, json: bool) -> Result<
         sleep(wait_for_turn::POLL_INTERVAL);
     }
     shutdown(node, false, true, json)
+}
+
+/// Whether the error shows that a node that was running has begun to stop, or has exited.
+fn means_stopping(error: &ClientError) -> bool {
+    match error {
+        ClientError::NoDaemon(_) => true,
+        ClientError::Io { source, .. } => matches!(source.kind(), ConnectionReset | UnexpectedEof),
+        ClientError::Refused(error) => error.message == ALREADY_STOPPING,
+        ClientError::NotAllowed(_) | ClientError::Protocol { .. } => false,
+    }
+}
+
+/// Waits for a node that something else has stopped. What became of its sessions is unknown.
+fn wait_for_exit(node: &NodeArgs, json: bool) -> Result<(), CliError> {
+    let start = Instant::now();
+    while !matches!(socket_selection::connect(node), Err(CliError::Client(ClientError::NoDaemon(_)))) {
+        if start.elapsed() >= SHUTDOWN_TIMEOUT {
+            return Err(still_running());
+        }
+        sleep(EXIT_POLL_INTERVAL);
+    }
+    if json {
+        let report = serde_json::json!({ "sessions": null, "disconnected": null, "forced": false });
+        return output::print_json(&report);
+    }
+    output::print("stopped by a signal, another command or a failure; the node's log has the reason")
+}
+
+fn still_running() -> CliError {
+    let waited = SHUTDOWN_TIMEOUT.as_secs();
+    CliError::Failure(format!("the daemon has not exited after {waited} s; check its log"))
 }
 
 /// Returns the node's reason if it has refused to stop.
@@ -61,8 +105,7 @@ fn stop(node: &NodeArgs, disconnect: bool, options: RequestOptions, json: bool) 
     })?;
     let sessions = sessions.ok_or_else(unexpected_reply)?;
     if !client.wait_for_end(SHUTDOWN_TIMEOUT) {
-        let waited = SHUTDOWN_TIMEOUT.as_secs();
-        return Err(CliError::Failure(format!("the daemon has not exited after {waited} s; check its log")));
+        return Err(still_running());
     }
     if json {
         let report =

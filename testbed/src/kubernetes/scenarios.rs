@@ -91,8 +91,13 @@ pub fn upgrade_from_previous_release(fixture: &mut HelmChartFixture) -> Result<(
 
 fn image(fixture: &mut HelmChartFixture) -> Result<()> {
     fixture.measure("upgrade to another image", |fixture| {
+        // The hooks of the previous release may have failed.
+        fixture.release.kubectl(&["delete", "events", "--field-selector=reason=FailedPreStopHook"])?;
         fixture.release.upgrade(|values| values["image"]["tag"] = "test-2".into())?;
-        fixture.release.settle(3)
+        fixture.release.settle(3)?;
+        let failed =
+            fixture.release.kubectl(&["get", "events", "--field-selector=reason=FailedPreStopHook"])?;
+        expect_that(failed.trim().is_empty(), || format!("a container has ended too early:\n{failed}"))
     })
 }
 

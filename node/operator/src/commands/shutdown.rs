@@ -8,6 +8,9 @@ use holdfast_monitoring::watchers::ride_through_status;
 use holdfast_runtime::table::RuntimeHandles;
 use holdfast_service::human;
 
+/// The reply to a request to stop a node that has begun to stop.
+pub const ALREADY_STOPPING: &str = "the node is already stopping";
+
 /// Like [`check`], but a frozen member first tells the others. Each of them could otherwise stop at the same moment,
 /// and rely on this one.
 pub async fn announce_and_check(common: &RuntimeHandles) -> Result<(), ApiError> {

@@ -1,4 +1,4 @@
-//! Tests of stopping a node that rides through, from the command line and through the API.
+//! Tests of stopping a node that rides through or is already stopping, from the command line and through the API.
 
 use std::fs::{self, File};
 use std::process::Stdio;
@@ -28,6 +28,15 @@ fn survivor(cluster: &TestCluster) -> (Process, SingleCallLac) {
     (first, line)
 }
 
+/// Starts `shutdown --in-turn` for a node that rides through, and returns once the command waits.
+fn wait_in_turn(cluster: &TestCluster) -> Process {
+    let mut command = cluster.command(&["shutdown", "--in-turn", "--config", "1.toml"]);
+    let log = cluster.path("turn.log");
+    let in_turn = Process::start(command.stdout(Stdio::null()).stderr(File::create(&log).unwrap()));
+    cluster.until("the command waits", || fs::read_to_string(&log).unwrap().contains("riding through"));
+    in_turn
+}
+
 #[test]
 fn shutdown_during_ride_through_is_refused_or_waits_for_the_quorum() {
     let cluster = TestCluster::new();
@@ -42,13 +51,42 @@ fn shutdown_during_ride_through_is_refused_or_waits_for_the_quorum() {
         assert!(refused.status == 409 && refused.text.contains("riding through"), "{refused:?}");
     }
 
-    let mut command = cluster.command(&["shutdown", "--in-turn", "--config", "1.toml"]);
-    let log = cluster.path("turn.log");
-    let in_turn = Process::start(command.stdout(Stdio::null()).stderr(File::create(&log).unwrap()));
-    cluster.until("the command waits", || fs::read_to_string(&log).unwrap().contains("riding through"));
+    let in_turn = wait_in_turn(&cluster);
     line.until_answered();
     let _second = cluster.start(2);
     assert_eq!([in_turn, first].map(Process::end), [Some(0); 2]);
+}
+
+#[test]
+fn shutdown_in_turn_succeeds_if_the_node_is_stopped_while_it_waits() {
+    let cluster = TestCluster::new();
+    let (first, _line) = survivor(&cluster);
+    let in_turn = wait_in_turn(&cluster);
+    first.stop(Signal::SIGKILL);
+    assert_eq!(in_turn.end(), Some(0));
+    let late = cluster.holdfast(&["shutdown", "--in-turn", "--config", "1.toml"]);
+    assert!(!late.status.success() && text(&late.stderr).contains("cannot connect"), "{late:?}");
+}
+
+#[test]
+fn shutdown_in_turn_waits_for_a_node_that_is_already_stopping() {
+    let cluster = TestCluster::new();
+    configure(&cluster, &[1, 2, 3], "");
+    let [first, _second, _third] = [1, 2, 3].map(|node| cluster.start(node));
+    cluster.until_balanced(1, &[1, 2, 3]);
+    let mut line = SingleCallLac::dial(&cluster, 1, 1);
+    line.until_up();
+    let [_disconnect, mut in_turn] = [("--disconnect", 1), ("--in-turn", 2)].map(|(flag, requests)| {
+        // The LAC does not acknowledge the StopCCN, so the node takes long to stop.
+        let command = Process::start(&mut cluster.command(&["shutdown", flag, "--config", "1.toml"]));
+        cluster
+            .until("the request arrives", || cluster.log(1).matches("stopped the node").count() == requests);
+        command
+    });
+    assert!(cluster.holdfast(&["status", "--config", "1.toml"]).stderr.is_empty());
+    assert_eq!(in_turn.status(), None);
+    first.stop(Signal::SIGKILL);
+    assert_eq!(in_turn.end(), Some(0));
 }
 
 fn assert_stops(flags: &[&str], outcome: &str) {
