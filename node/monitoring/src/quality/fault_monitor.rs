@@ -12,14 +12,10 @@ use holdfast_runtime::members::Members;
 use holdfast_runtime::table::indexes::directory::TunnelIndexEntry;
 
 use super::LineQualityHandle;
-use super::loss_attribution::{ClusterFaults, MemberFault, ProbeLossClassifier};
+use super::loss_attribution::{ClusterFaults, MemberFault, ProbeLossClassifier, is_receiving};
 use super::messages::Message;
 use super::prober_election::ProberCandidate;
 
-/// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is
-/// longer than the gap from one lost probe on a tunnel's only line, and shorter than the probe timeout of 4
-/// seconds.
-const TUNNEL_IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the packet threads may count unanswered probes (LCP echoes) as loss after an update. The
 /// permission expires because this thread may stall while they keep probing.
 const LOSS_COUNTING_VALIDITY: Duration = Duration::from_secs(3);
@@ -47,7 +43,7 @@ impl FaultMonitor {
         let me = quality.common.table.published().me();
         let (view, mut before) = (self.view(quality, me, now), take(&mut self.tunnels));
         for (id, facts) in tunnels {
-            let is_here = facts.shared.last_received().is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT);
+            let is_here = is_receiving(now, facts.shared.last_received());
             let receives = |peer: &&ProberCandidate| {
                 peer.node != me && peer.claims.get(id).is_some_and(|claim| claim.hears)
             };

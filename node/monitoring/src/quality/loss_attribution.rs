@@ -10,6 +10,10 @@ use std::time::Duration;
 
 use holdfast_cluster::NodeId;
 
+/// If no packet of a tunnel arrives for this long, its packets may be arriving at another node. This is longer than
+/// the gap between two probes. A node must still notice the silence within the probe timeout of 4 seconds, although
+/// the fast path reports its last packet a second late and this check runs only once per second.
+const TUNNEL_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long loss counting stays suspended after a fault has ended. The packet threads check each line only
 /// once per second, and must not miss the suspension.
 const SUSPENSION_HOLD_TIME: Duration = Duration::from_millis(1_500);
@@ -44,6 +48,11 @@ pub struct ProbeLossClassifier {
     /// The members that last received the tunnel's packets.
     receivers: BTreeSet<NodeId>,
     uncertain_until: Duration,
+}
+
+/// Returns whether this node still receives a tunnel, given the time of its last packet.
+pub fn is_receiving(now: Duration, last_received: Option<Duration>) -> bool {
+    last_received.is_some_and(|at| now < at + TUNNEL_IDLE_TIMEOUT)
 }
 
 impl ProbeLossClassifier {
@@ -101,6 +110,25 @@ mod tests {
             assert_eq!(loss_timeline(Some(fault), "333---1111"), "LL??????LL");
             assert_eq!(loss_timeline(Some(fault), "------1111"), "LL?????LLL");
             assert_eq!(loss_timeline(Some(fault), "2222222222"), "LLLLLLLLLL");
+        }
+    }
+
+    /// The routers send the tunnel to member 3 from the time 10 s on, so a probe from then is final at 14 s.
+    #[test]
+    fn detour_of_fast_path_traffic_is_noticed_before_its_first_probe_is_lost() {
+        let ms = Duration::from_millis;
+        // The fast path's poll is due after a second, and its thread wakes up every 200 ms.
+        let reported_last_packet = ms(11_200);
+        let mut view = ClusterFaults::default();
+        view.faults.insert(NodeId::new(3), MemberFault::Unreliable);
+        for phase in (0..1_000).step_by(50) {
+            let mut trust = ProbeLossClassifier::default();
+            let counts = |now: Duration| {
+                let is_here = is_receiving(now, Some(now.min(reported_last_packet)));
+                trust.update(now, &view, is_here.then_some(NodeId::new(1)).into_iter().collect())
+            };
+            let verdicts = Vec::from_iter((9_000 + phase..14_000).step_by(1_000).map(ms).map(counts));
+            assert_eq!((verdicts[0], verdicts[4]), (true, false), "with checks at {phase} ms of each second");
         }
     }
 
