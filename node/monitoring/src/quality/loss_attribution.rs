@@ -21,6 +21,9 @@ const SUSPENSION_HOLD_TIME: Duration = Duration::from_millis(1_500);
 /// announcements one after the other, and in between one of them receives all tunnels. A longer detour is
 /// detected because no packets arrive.
 const DETOUR_MAX: Duration = Duration::from_millis(3_500);
+/// How long loss counting is suspended after a tunnel has moved to another member. The former receiver stays the prober
+/// for up to that long, and meanwhile gets its replies in datagrams from the new one, whose loss it cannot detect.
+const PROBER_CHANGE_MAX: Duration = Duration::from_millis(5_500);
 
 /// Why another member may fail to forward probe replies to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,18 +65,20 @@ impl ProbeLossClassifier {
         let is_any_unreliable = view.faults.values().any(|fault| *fault == MemberFault::Unreliable);
         let is_known = !self.receivers.is_empty();
         let has_faulty_receiver = receivers.union(&self.receivers).any(|node| view.faults.contains_key(node));
-        let is_path_unsure = if receivers.is_empty() {
-            view.has_send_errors || is_any_unreliable || (!is_known && !view.faults.is_empty())
-        } else {
-            // Routers usually move a tunnel because its old path has failed.
-            let has_moved = is_known && !receivers.is_subset(&self.receivers);
-            self.receivers = receivers;
-            has_moved
-        };
-        if view.is_unsettled && is_any_unreliable {
-            self.uncertain_until = now + DETOUR_MAX;
+        let is_path_unsure = receivers.is_empty()
+            && (view.has_send_errors || is_any_unreliable || (!is_known && !view.faults.is_empty()));
+        let suspension = if is_known && !receivers.is_subset(&self.receivers) {
+            PROBER_CHANGE_MAX
+        } else if view.is_unsettled && is_any_unreliable {
+            DETOUR_MAX
         } else if view.is_unsettled || has_faulty_receiver || is_path_unsure {
-            self.uncertain_until = self.uncertain_until.max(now + SUSPENSION_HOLD_TIME);
+            SUSPENSION_HOLD_TIME
+        } else {
+            Duration::ZERO
+        };
+        self.uncertain_until = self.uncertain_until.max(now + suspension);
+        if !receivers.is_empty() {
+            self.receivers = receivers;
         }
         now >= self.uncertain_until
     }
@@ -107,7 +112,7 @@ mod tests {
     #[test]
     fn loss_is_not_counted_until_traffic_of_a_failed_member_is_rerouted() {
         for fault in [MemberFault::Down, MemberFault::Unreliable] {
-            assert_eq!(loss_timeline(Some(fault), "333---1111"), "LL??????LL");
+            assert_eq!(loss_timeline(Some(fault), "333---11111111"), "LL??????????LL");
             assert_eq!(loss_timeline(Some(fault), "------1111"), "LL?????LLL");
             assert_eq!(loss_timeline(Some(fault), "2222222222"), "LLLLLLLLLL");
         }
@@ -145,7 +150,7 @@ mod tests {
 
     #[test]
     fn route_change_or_local_fault_suspends_loss_counting() {
-        assert_eq!(loss_timeline(None, "112222"), "LL??LL");
+        assert_eq!(loss_timeline(None, "1122222222"), "LL??????LL");
         for (is_unsettled, has_send_errors) in [(true, false), (false, true)] {
             let view = ClusterFaults { is_unsettled, has_send_errors, ..ClusterFaults::default() };
             assert!(!ProbeLossClassifier::default().update(Duration::ZERO, &view, BTreeSet::new()));
