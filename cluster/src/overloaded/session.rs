@@ -84,6 +84,9 @@ impl SessionRow {
     /// Fails if an overloaded field is invalid, so that its accessor would return a default.
     pub fn check_encoding(&self) -> Result<(), Undecodable> {
         self.line.iter().try_for_each(check_entry)?;
+        // Only L2TPv3 has session IDs of 32 bits.
+        let has_valid_id = u16::try_from(self.peer_session_id).is_ok() || self.pseudowire().is_some();
+        require(has_valid_id, "peer's session ID")?;
         self.ppp.as_ref().map_or(Ok(()), PppRow::check_encoding)
     }
 

@@ -86,6 +86,7 @@ fn check_encoding_names_the_invalid_session_field() {
         (line(0x1_0001, &[0x18, 0x80, 0x20]), "Ethernet pseudowire"),
         (line(0x1_0002, &[0xff]), "line rates"),
         (line(0x1_0003, &[]), "line attributes"),
+        (SessionRow { peer_session_id: 0x1_0000, ..valid.clone() }, "peer's session ID"),
         (ncp(0x80fd), "MPPE keys"),
         (ncp(0x8057), "network protocols"),
         (ncp(0x8281), "network protocols"),

@@ -93,7 +93,9 @@ impl ForwardingUpdater {
         is_served: bool,
     ) -> Option<SessionIndexEntry> {
         let lac = self.directory.tunnel(ids.0)?;
-        let encapsulation = v3::encapsulation(&lac.peer, lac.peer_tunnel, row)?;
+        // A damaged row may have lost its peer's ID. Its other changes, such as a new filter, must still apply.
+        let encapsulation = v3::encapsulation(&lac.peer, lac.peer_tunnel, row)
+            .or_else(|| Some(self.directory.session(ids.0, ids.1)?.encapsulation))?;
         let shared = self.update_shared(ids, row);
         let config = self.config.load();
         let membership = self.directory.aggregates().membership(&config, lac.profile_in(&config), row);
