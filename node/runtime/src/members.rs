@@ -36,6 +36,7 @@ pub mod reports;
 pub mod request_queue;
 mod restart_lock;
 pub mod ride_through_inputs;
+pub mod share_claim;
 pub mod topics;
 pub mod trace_messages;
 pub mod trunk_reports;
@@ -226,7 +227,7 @@ impl Members {
     /// Tells a member that an operator has drained it.
     pub fn tell_drained(&self, node: NodeId, me: NodeId) {
         if node == me {
-            self.peer_state.drained.store(true, Relaxed);
+            self.peer_state.handle_drain();
         } else {
             self.peers.send(node, Frame::Order(pending_handovers::HandoverMessage::Drained.encode()));
         }
@@ -235,6 +236,11 @@ impl Members {
     /// Whether an operator has drained this node since the last call.
     pub fn take_drained(&self) -> bool {
         self.peer_state.drained.swap(false, Relaxed)
+    }
+
+    /// Tells a node that lost its groups in a failover from one that was drained.
+    pub fn share_claim(&self) -> &share_claim::ShareClaim {
+        &self.peer_state.share_claim
     }
 
     /// Sets whether this node is attaching the XDP program, which resets its NICs' links. Meanwhile it does

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use arc_swap::ArcSwap;
@@ -23,6 +24,7 @@ use super::remote_session_commands::RemoteCommandQueue;
 use super::reports::Report;
 use super::request_queue::RequestQueue;
 use super::restart_lock::RestartLock;
+use super::share_claim::ShareClaim;
 use super::topics::{Topic, TopicListeners};
 
 /// Maximum queued handover requests. Further requests are ignored, and their sender then moves the groups
@@ -62,6 +64,7 @@ pub struct SharedPeerState {
     pub(crate) peer_connected: AtomicBool,
     /// An operator has drained this node.
     pub(crate) drained: AtomicBool,
+    pub(crate) share_claim: ShareClaim,
     /// Set while this node is out of service to attach the XDP program.
     pub(crate) resets_links: AtomicBool,
     /// Members that are being stopped.
@@ -105,9 +108,16 @@ impl SharedPeerState {
             frozen: FreezeTracker::default(),
             peer_connected: AtomicBool::new(false),
             drained: AtomicBool::new(false),
+            share_claim: ShareClaim::default(),
             resets_links: AtomicBool::new(false),
             packet_sink: OnceLock::new(),
         }
+    }
+
+    /// Records that an operator has drained this node.
+    pub(crate) fn handle_drain(&self) {
+        self.share_claim.handle_drain();
+        self.drained.store(true, Relaxed);
     }
 
     /// Records that a member has connected. Its stopping flag survives reconnects of the same process, and is

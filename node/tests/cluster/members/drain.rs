@@ -248,3 +248,37 @@ fn member_becomes_a_witness_and_back_through_reloads() {
         });
     }
 }
+
+/// Pauses node 3 until the other nodes have taken its groups, and returns once it has learnt that.
+fn fail_over_from_node_3(cluster: &TestCluster, daemon: &Process) {
+    // The node checks twice a second whether it owns groups.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    daemon.signal(Signal::SIGSTOP).unwrap();
+    cluster.until_all_groups_owned(1, &[1, 2]);
+    daemon.signal(Signal::SIGCONT).unwrap();
+    cluster.until("node 3 is back without groups", || {
+        let status = cluster.status(3);
+        member(&status, 3, "groups") == 0 && (1..=3).all(|node| member(&status, node, "state") == "alive")
+    });
+}
+
+#[test]
+fn planned_restart_returns_the_groups_after_a_failover_but_not_after_a_drain() {
+    let cluster = TestCluster::new();
+    let [_one, _two, three] = cluster.start_three();
+    let stop_in_turn = |daemon: Process| {
+        let stopped = cluster.holdfast(&["shutdown", "--in-turn", "--config", "3.toml"]);
+        assert!(stopped.status.success(), "{}", text(&stopped.stderr));
+        drop(daemon);
+        ["stopped-in-turn", "stopped-empty"].map(|marker| cluster.path("3").join(marker).exists())
+    };
+    fail_over_from_node_3(&cluster, &three);
+    assert_eq!(stop_in_turn(three), [true, false], "{}", cluster.logs());
+    let three = cluster.start(3);
+    cluster.until("node 3 has its share", || !cluster.path("3").join("stopped-in-turn").exists());
+    assert!(member(&cluster.status(3), 3, "groups").as_u64() > Some(0), "{}", cluster.logs());
+
+    fail_over_from_node_3(&cluster, &three);
+    cluster.retry_on_leader(3, &["drain", "3"]);
+    assert_eq!(stop_in_turn(three), [false, true], "{}", cluster.logs());
+}

@@ -85,6 +85,10 @@ pub(crate) async fn next_request(
             is_resetting_links: members.is_resetting_links(),
             has_unowned_groups: Group::all().any(|group| published.owner(group) == NodeId::NONE),
         };
+        // While the node replays its log, the table can show groups that it owned before a drain.
+        if published.caught_up() {
+            members.share_claim().observe(node.owns_groups);
+        }
         if let Some(among) = reclaim.handle_timeout(clock::since_boot(), node) {
             return Some(among);
         }

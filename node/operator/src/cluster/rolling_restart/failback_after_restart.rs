@@ -40,8 +40,8 @@ const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
 /// happens before the lock is granted, because a host shutdown does not wait indefinitely.
 pub(super) async fn write_marker_file(shared: &NodeHandles, members: &Members) {
     let config = shared.config.load_full();
-    let is_empty =
-        shared.table.published().own_groups().next().is_none() && !members.fitness().has_given_up_groups();
+    let has_lost_groups = members.share_claim().is_held() || members.fitness().has_given_up_groups();
+    let is_empty = shared.table.published().own_groups().next().is_none() && !has_lost_groups;
     // A witness is not marked as drained, because it may be a serving node after the restart.
     let may_be_drained = is_empty && !members.is_witness(config.node.id);
     let write = holdfast_io::tasks::blocking(move || {

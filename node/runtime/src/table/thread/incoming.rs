@@ -130,7 +130,7 @@ impl PeerDispatcher {
     fn on_hand_over(&self, from: NodeId, order: pending_handovers::HandoverMessage) {
         match order {
             pending_handovers::HandoverMessage::Stopping => self.peer_state.set_stopping(from, true),
-            pending_handovers::HandoverMessage::Drained => self.peer_state.drained.store(true, Relaxed),
+            pending_handovers::HandoverMessage::Drained => self.peer_state.handle_drain(),
             pending_handovers::HandoverMessage::HandOver(order) => {
                 if !self.peer_state.handovers.push(order) {
                     tracing::warn!(
