@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
@@ -213,6 +213,11 @@ impl Arrivals {
         let Some(&[origin, number, high, low]) = found else {
             return;
         };
+        // Between a daemon's death and BIRD's blackhole route, the host forwards the tunnels like any other traffic
+        // of the default VRF. A subscriber's packet in there has not left its tunnel.
+        if (NETWORKS[network], at) == ("default", End::Router) && is_from_lac_to_anycast(packet) {
+            return;
+        }
         let (flow, version) = (&FLOWS[usize::from(number)], packet[0] >> 4);
         let label = (NETWORKS[usize::from(origin)], flow.name, version);
         let is_error = i32::from(packet[if version == 4 { 9 } else { 6 }]) != libc::IPPROTO_UDP;
@@ -222,6 +227,16 @@ impl Arrivals {
             self.correct.insert((label, u16::from_be_bytes([high, low])));
         }
     }
+}
+
+/// Whether this is an L2TP datagram of the LAC. No subscriber has the LAC's address.
+fn is_from_lac_to_anycast(packet: &[u8]) -> bool {
+    let addresses =
+        [LAC, ANYCAST].map(|text| text.parse::<Ipv4Addr>().expect("an address").octets()).concat();
+    packet[0] == 0x45
+        && i32::from(packet[9]) == libc::IPPROTO_UDP
+        && packet[12..20] == addresses
+        && packet[22..24] == 1701_u16.to_be_bytes()
 }
 
 /// The labels of the first `flows` that must arrive.
