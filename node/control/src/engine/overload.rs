@@ -82,6 +82,9 @@ fn report(shard: &ShardContext, state: &mut OverloadState, now: Duration) {
     let has_slow_commits = shard.commit_time.get() > SLOW_ENTRY && !starts.window.is_short_of_cpu(now);
     let (cpu, commits) = if has_slow_commits { (0, own) } else { (own, 0) };
     let monitor = &shared.table.published().mass_redial;
+    if starts.window.is_short_of_cpu(now) {
+        monitor.note_cpu_shortage();
+    }
     let radius = std::mem::take(&mut state.queued_logins);
     // Without a quorum, the calls wait for another reason.
     let backlog = (!shard.is_paused()).then_some(Backlog { cpu, commits, radius, lac_window });

@@ -25,6 +25,10 @@ const STRAINED_TIMEOUT: Duration = Duration::from_millis(1_500);
 const STRAINED_HOLD_TIME: Duration = Duration::from_secs(10);
 /// The members that a mass redial has made stall need this long to recover from it.
 const RECOVERY_TICKS: u64 = 20;
+/// A shard's report of a CPU shortage counts until its next one is overdue.
+const SHORTAGE_TICKS: u64 = 3;
+/// This many logins within [`RATE_TICKS`] are a burst, also if the LACs pace them so that no call waits.
+const BURST_LOGINS: u64 = 50;
 
 /// Waiting calls, by what they wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,6 +61,8 @@ struct Reports {
     strained_until: Duration,
     /// Until this tick, the node would not cope with the calls of a stalling member either.
     unsteady_until: u64,
+    /// Until this tick, a shard of this node cannot keep up.
+    short_of_cpu_until: u64,
     current: Option<(u64, MassRedial)>,
 }
 
@@ -112,6 +118,12 @@ impl Reports {
         let counts = self.shards.values().map(|backlog| backlog.by_bottleneck().map(|(_, calls)| calls));
         counts.fold(MassRedial::default(), MassRedial::plus)
     }
+
+    /// Whether a burst of calls uses up this node's CPU time. Such a node need not stall, but would with more calls.
+    fn is_saturated(&self) -> bool {
+        let logins = self.logins.front().zip(self.logins.back()).map_or(0, |(last, first)| last.1 - first.1);
+        self.ticks < self.short_of_cpu_until && (self.current.is_some() || logins >= BURST_LOGINS)
+    }
 }
 
 impl MassRedialMonitor {
@@ -148,13 +160,20 @@ impl MassRedialMonitor {
         }
     }
 
+    /// Records that a shard cannot keep up. It repeats this at every report while that lasts.
+    pub fn note_cpu_shortage(&self) {
+        let reports = &mut *self.0.lock();
+        reports.short_of_cpu_until = reports.ticks + SHORTAGE_TICKS;
+    }
+
     /// The failure timeout with which this node keeps its lease. Without one, its calls lose PPP frames.
     pub fn needed_timeout(&self, now: Duration) -> Duration {
         if now < self.0.lock().strained_until { STRAINED_TIMEOUT } else { Duration::ZERO }
     }
 
     /// Returns the health that the node reports. A well node gets the tunnels of all stalling ones, which only makes a
-    /// mass redial worse if the node has stalled under its own share, or if several others are overloaded.
+    /// mass redial worse if the node has stalled under its own share, has no CPU time to spare, or if several others
+    /// are overloaded.
     pub fn health_under_load(&self, measured: Health) -> Health {
         let reports = &mut *self.0.lock();
         let overloaded =
@@ -164,7 +183,8 @@ impl MassRedialMonitor {
         if would_stall && reports.current.is_some() {
             reports.unsteady_until = reports.ticks + RECOVERY_TICKS;
         }
-        if reports.ticks < reports.unsteady_until { measured.max(Health::Unsteady) } else { measured }
+        let is_unsteady = reports.ticks < reports.unsteady_until || reports.is_saturated();
+        if is_unsteady { measured.max(Health::Unsteady) } else { measured }
     }
 
     pub fn current(&self) -> Option<MassRedial> {
@@ -211,6 +231,25 @@ mod tests {
         assert_eq!(after(&monitor, 100, 1, Health::Well), Health::Unsteady);
         assert_eq!(after(&monitor, 40, 0, Health::Well), Health::Well);
         assert_eq!(after(&monitor, 5, 2, Health::Well), Health::Unsteady);
+    }
+
+    #[test]
+    fn node_does_not_stand_in_while_a_burst_of_calls_uses_up_its_cpu() {
+        // The health after five ticks with a CPU shortage, and after five more without one.
+        let health = |logins_per_tick: u64, waiting_elsewhere: u32| {
+            let monitor = MassRedialMonitor::default();
+            let step = |tick: u64| {
+                (tick < 5).then(|| monitor.note_cpu_shortage());
+                monitor.handle(NodeId::new(2), &waiting_elsewhere.to_be_bytes());
+                monitor.tick(Duration::from_secs(tick), tick * logins_per_tick);
+                monitor.health_under_load(Health::Well)
+            };
+            let health = Vec::from_iter((0..10).map(step));
+            [health[4], health[9]]
+        };
+        assert_eq!(health(0, 900), [Health::Unsteady, Health::Well], "a mass redial");
+        assert_eq!(health(30, 0), [Health::Unsteady, Health::Well], "paced calls");
+        assert_eq!(health(2, 0), [Health::Well, Health::Well], "an ordinary day");
     }
 
     #[test]
