@@ -162,6 +162,8 @@ pub async fn unblock_service_manager(is_member: bool) -> Infallible {
 /// Describes why a starting node is not ready, and the remedy.
 pub fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> String {
     match members {
+        // A standalone node never has members, and a member has none until it has loaded its table.
+        None => "loading its session table: try again in a few seconds".to_owned(),
         Some(members) if members.is_removed(node) && members.group().contains(node) => format!(
             "waiting to be added: this node was removed from the cluster while it was down; run \"holdfast \
              cluster add {node}\" on another node, or stop this node and delete its [[member]] from the \
@@ -185,7 +187,7 @@ pub fn describe_wait_reason(node: NodeId, members: Option<&Members>) -> String {
             "waiting for a quorum of the cluster: start the other node of this pair. If that node has failed and \
              was not promoted before, power it off and run \"holdfast cluster promote --force\" here".to_owned()
         }
-        _ => {
+        Some(_) => {
             "waiting for a quorum of the cluster: start the other members, or check why they are unreachable"
                 .to_owned()
         }
@@ -309,5 +311,16 @@ impl ApiBackend for StartupCommandHandler {
 
     async fn inject(&self, _fault: InjectedFault) -> Result<(), ApiError> {
         self.refusal()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_without_members_does_not_ask_for_a_quorum() {
+        let text = StartupStatus::new(NodeId::new(1)).text();
+        assert!(text.contains("loading its session table") && !text.contains("quorum"), "{text}");
     }
 }
