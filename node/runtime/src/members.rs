@@ -199,14 +199,18 @@ impl Members {
     /// Returns the best confirmed reachability of the LACs and the core among the other nodes that serve
     /// subscribers and are not sick (stalling or hung), or `None` if there is no such node.
     pub fn best_stand_in(&self) -> Option<Extent> {
-        let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
-        self.peer_state.failover.best(clock::since_boot(), serves)
+        self.peer_state.failover.best(clock::since_boot(), |node| self.can_stand_in(node))
     }
 
     /// Like [`Self::best_stand_in`], but also leaves out the unsteady nodes.
     pub fn best_well_stand_in(&self) -> Option<Extent> {
-        let serves = |node| !self.is_witness(node) && !self.drops_sessions(node);
-        self.peer_state.failover.best_well(clock::since_boot(), serves)
+        self.peer_state.failover.best_well(clock::since_boot(), |node| self.can_stand_in(node))
+    }
+
+    /// Only voters count. A learner or a removed node holds no elections, so its heartbeats still name a leader after
+    /// the cluster has lost its quorum.
+    fn can_stand_in(&self, node: NodeId) -> bool {
+        self.group.load().voters.contains(&node) && !self.is_witness(node) && !self.drops_sessions(node)
     }
 
     /// Whether a member that still runs has begun to stop.

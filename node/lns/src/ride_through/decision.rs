@@ -40,7 +40,7 @@ pub struct RideThroughInputs {
     /// The cluster's current failure timeout.
     pub failure_timeout: Duration,
     /// When this node must stop forwarding (`[cluster] isolation_limit`); zero if this process has never been
-    /// in sync with a leader.
+    /// in sync with a leader, or if the node was removed from the cluster.
     pub forward_until: Duration,
     /// Whether this node has routes to the LACs and to the core network.
     pub routes: Ways,

@@ -15,10 +15,12 @@ impl Members {
     /// table's thread.
     pub fn observe(&self, me: NodeId) -> RideThroughInputs {
         let (connected, witnesses) = (self.peers.connected(), self.witnesses.load());
+        // A removed node has no lease either, but the routers send it nothing that it could keep alive.
+        let forward_until_ms = if self.is_removed(me) { 0 } else { self.forward_until_ms.load(Relaxed) };
         RideThroughInputs {
             lease_until: self.fresh_until(),
             failure_timeout: self.timing().timers.timeout(),
-            forward_until: Duration::from_millis(self.forward_until_ms.load(Relaxed)),
+            forward_until: Duration::from_millis(forward_until_ms),
             routes: **self.own_reach.load(),
             best_other: self.best_stand_in(),
             ..of_members(me, &self.group(), &witnesses, &connected, |node| self.is_alive(node))

@@ -54,6 +54,22 @@ fn removed_node_reports_its_removal_and_can_be_added_again() {
 }
 
 #[test]
+fn last_member_rides_through_and_a_removed_node_does_not() {
+    let cluster = TestCluster::new();
+    let mut daemons: Vec<Process> = cluster.start_three().into();
+    let leader = cluster.leader(1);
+    let [removed, follower] = *others(leader) else { panic!("expected three nodes") };
+    cluster.retry_on_leader(leader, &["remove", &removed.to_string()]);
+    cluster.until("it knows", || cluster.log(removed).contains("this node was removed from the cluster"));
+
+    // The leader loses its lease after the removed node, so it is the later one to ride through.
+    daemons.remove(usize::from(follower) - 1).stop(Signal::SIGKILL);
+    cluster.until("the last member rides through", || cluster.log(leader).contains("riding through"));
+    let log = cluster.log(removed);
+    assert!(!log.contains("riding through"), "{log}");
+}
+
+#[test]
 fn status_shows_the_replication_lag_of_each_node() {
     let cluster = TestCluster::new();
     let mut daemons: Vec<Process> = cluster.start_three().into();
