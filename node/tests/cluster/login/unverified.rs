@@ -186,8 +186,11 @@ fn rejected_logins_get_limited_sessions_without_accounting_while_the_test_accoun
     bed.lac = authenticated;
 
     bed.edit("[[policy]]\nname = \"basic", "session_timeout = \"1s\"\n[[policy]]\nname = \"basic");
-    let call = bed.dial("suspended", "any").expect("online");
-    bed.until_over(call);
+    // On a busy machine, the timeout can expire before the client has seen the session open.
+    if let Some(call) = bed.dial("suspended", "any") {
+        bed.until_over(call);
+    }
+    bed.until_printed(&["why", "suspended"], "the session timeout expired");
     bed.edit("session_timeout = \"1s\"", "");
     bed.edit("[login]", "[login]\nmax_rejected = 1");
     let call = bed.dial("suspended", "any").expect("online");
