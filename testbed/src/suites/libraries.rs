@@ -20,7 +20,7 @@ use super::{SuiteOutcome, TestRunContext};
 pub const NAME: &str = "libraries";
 
 /// The commits whose API must be kept. Add each release.
-const RELEASES: [&str; 5] = ["e42d45e", "3d25fd46", "05707f7", "95ec2bc", "e967d1e"];
+const RELEASES: [&str; 6] = ["e42d45e", "3d25fd46", "05707f7", "95ec2bc", "e967d1e", "c80441ab"];
 /// The directories of the libraries. Each package is named `holdfast-DIRECTORY`.
 const LIBRARIES: [&str; 3] = ["protocol", "ppp", "cluster"];
 /// The directories in a library whose programs use only its public API.
