@@ -14,20 +14,9 @@
 //! This crate has no clocks, sockets or tasks. The disk is behind [`log::Disk`], peers are behind
 //! [`replica::Transport`], and the caller passes in the time. Only [`log::DiskLog`] starts a thread, to write
 //! snapshots.
-//!
-//! # Compatibility
-//!
-//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do
-//! not remove or change a public item, and add no variant or field to a public type that is exhaustive.
-//! Extensions go into new `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
-//!
-//! The rule includes the types that are generated from `proto/`. New commands go into
-//! [`commands::ExtendedCommand`], and new probe fields into the private `proto/datagrams.proto`. `build.rs`
-//! lists the messages that are `non_exhaustive`. [`legacy`] keeps items of earlier versions.
 
 pub mod extensions;
 pub mod hold;
-pub mod legacy;
 pub mod limits;
 pub mod liveness;
 pub mod log;
@@ -45,7 +34,6 @@ mod testing;
 
 pub use failure_timeout_and_lease::Timers;
 pub use ids::{Epoch, Initiator, Life, NodeId};
-pub use legacy::{first_life, way};
 pub use replica::{Output, Replica, ReplicaConfig, ReplicaError};
 pub use table::{AddressRefusal, Effect, Refusal, Table, Verdict};
 

@@ -86,7 +86,6 @@ use holdfast_planted_bugs::{Bug, is_planted};
 
 use crate::ids::NodeId;
 
-pub use crate::legacy::WayToLacs;
 pub use degraded::{Service, most_able};
 pub use failover::{Judgement, Reassign};
 pub use quorum::Members;

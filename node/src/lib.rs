@@ -4,11 +4,7 @@
 //! This crate is internal to the Holdfast daemon. It is not a library, and its API may change in any release.
 
 pub mod aggregates;
-mod aliases;
 pub mod call;
 pub mod cli;
 mod rate_division;
 pub mod server;
-
-#[doc(hidden)]
-pub use aliases::*;

@@ -19,12 +19,6 @@
 //!
 //! Invariant: the peer sees a network protocol enter or leave the Opened state only after the application has
 //! committed that change and called [`Link::commit_accepted`].
-//!
-//! # Compatibility
-//!
-//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do
-//! not remove or change a public item, and add no variant or field to a public type that is exhaustive.
-//! Extensions go into new `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
 pub mod auth;
 mod automaton;

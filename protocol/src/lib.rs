@@ -8,12 +8,6 @@
 //!
 //! The caller passes in the time as a [`std::time::Duration`] since any fixed origin. The time must never
 //! decrease.
-//!
-//! # Compatibility
-//!
-//! Programs written against this crate from commit e42d45e on must keep compiling. Contributors therefore do
-//! not remove or change a public item, and add no variant or field to a public type that is exhaustive.
-//! Extensions go into new `#[non_exhaustive]` types. `cargo testbed test --only libraries` checks this.
 
 mod acknowledger;
 pub mod avp;

@@ -10,7 +10,7 @@ const PAGES_MAX: usize = 36;
 const WORDS_MAX: usize = 60_000;
 
 const GENERATED: [&str; 4] = ["alerts.md", "configuration.md", "metrics.md", "radius-attributes.md"];
-const ABOUT_RELEASES: [&str; 4] = ["CHANGELOG.md", "design/libraries.md", "storage-formats.md", "upgrade.md"];
+const ABOUT_RELEASES: [&str; 3] = ["CHANGELOG.md", "storage-formats.md", "upgrade.md"];
 
 /// Words with which a page would describe what an earlier release did, or what must wait for an upgrade.
 const RELEASE_WORDS: [&str; 10] = [

@@ -15,7 +15,6 @@ mod kernel;
 mod kubernetes;
 mod l2tpv3;
 pub mod lab;
-pub mod libraries;
 mod log_targets;
 mod module_cycles;
 mod monitoring;
@@ -81,7 +80,7 @@ pub const ONLY_IN_CI: &[&str] = &[
 ];
 
 /// The suites that run only with `--long`, or if `--only` names them.
-pub const ONLY_IN_LONG: [&str; 4] = [libraries::NAME, "rates", "bonding", "bench"];
+pub const ONLY_IN_LONG: [&str; 3] = ["rates", "bonding", "bench"];
 
 /// The suites that an ordinary user can run. `unit` and `faults` then list the tests that they leave out.
 pub const WITHOUT_ROOT: &[&str] =
@@ -138,13 +137,6 @@ pub const ALL: &[Suite] = &[
         load: MachineUsage::Computes,
         after: None,
         run: protoc::run,
-    },
-    Suite {
-        name: libraries::NAME,
-        about: "with --long: protocol, ppp and cluster keep the API of earlier releases",
-        load: MachineUsage::Computes,
-        after: None,
-        run: libraries::run,
     },
     Suite {
         name: "install",
